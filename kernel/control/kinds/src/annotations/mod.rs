@@ -4,7 +4,7 @@ mod known;
 mod tests;
 mod unenforced;
 
-use crate::{Document, FieldValue};
+use crate::{Document, FieldValue, pod::template_path};
 use known::{ANY, APPARMOR, OF_INTERFACE, OWN, POD_SECURITY, RESTRICTING, WITHOUT_EFFECT};
 use network_annotations::{Meaning, ingress, service};
 use sampan_api::{Selection, ingress_annotations::timeout, kinds::nearest, meta::LAST_APPLIED, wasm_annotations};
@@ -95,17 +95,6 @@ fn misplaced(kind: &str, key: &str, value: &str) -> Option<String> {
 
 fn no_effect(why: &str) -> Option<String> {
     Some(format!("{NO_EFFECT}: {why}"))
-}
-
-fn template_path(kind: &str) -> Option<&'static str> {
-    match kind {
-        "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" | "ReplicationController" | "Job" => {
-            Some("spec.template")
-        }
-        "CronJob" => Some("spec.jobTemplate.spec.template"),
-        "PodTemplate" => Some("template"),
-        _ => None,
-    }
 }
 
 fn is_of_pods(key: &str) -> bool {

@@ -53,6 +53,27 @@ pub(crate) const POD: Strategy = Strategy {
     ..Strategy::DEFAULT
 };
 
+/// Returns the position of the template of pods in the objects of a built-in kind.
+pub(crate) fn template_path(kind: &str) -> Option<&'static str> {
+    match kind {
+        "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" | "ReplicationController" | "Job" => {
+            Some("spec.template")
+        }
+        "CronJob" => Some("spec.jobTemplate.spec.template"),
+        "PodTemplate" => Some("template"),
+        _ => None,
+    }
+}
+
+/// Returns the spec of a pod, or of the pods that are made from an object's template.
+pub fn spec_in(object: &Document) -> Option<&Value> {
+    match object.kind.as_str() {
+        _ if object.is_custom() => None,
+        "Pod" => Some(&object["spec"]),
+        kind => Some(&object.at(template_path(kind)?)["spec"]),
+    }
+}
+
 fn validate_manifest(pod: &Document, causes: &mut Causes) {
     spec_of_manifest("spec", &pod["spec"], false, causes);
     causes.own_labels(&pod.metadata);
@@ -151,4 +172,28 @@ pub fn initialize_status(key: &Key, pod: &mut Document, state: &Snapshot, now_ms
     });
     let class = QosClass::of_json(&with_defaults.as_ref().unwrap_or(pod)["spec"]).as_str();
     pod.set("status", json!({"phase": "Pending", "qosClass": class}));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_spec_of_pods_is_found_in_built_in_kinds_only() {
+        let template = json!({"template": {"spec": 1}});
+        let found = |version: &str, kind: &str, field: &str, value: &Value| {
+            let object = json!({"apiVersion": version, "kind": kind, "metadata": {"name": "a"}, field: value});
+            spec_in(&Document::from_value(object).unwrap()).is_some_and(|spec| *spec == 1)
+        };
+        assert!(found("v1", "Pod", "spec", &json!(1)));
+        assert!(found("v1", "PodTemplate", "template", &template["template"]));
+        assert!(found("batch/v1", "Job", "spec", &template));
+        assert!(found(
+            "batch/v1",
+            "CronJob",
+            "spec",
+            &json!({"jobTemplate": {"spec": template}})
+        ));
+        assert!(!found("example.com/v1", "Job", "spec", &template));
+    }
 }

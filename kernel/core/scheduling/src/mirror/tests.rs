@@ -330,7 +330,7 @@ fn long_lists_of_values_are_split_and_other_excess_gets_a_warning() {
             .map(|term| Vec::from_iter(term.expressions.iter().map(|one| one.values.len())));
         assert_eq!(Vec::from_iter(sizes), expected);
     }
-    assert_eq!(crate::limit_warning("Pod", &spec("In", 2048)), None);
-    let warning = crate::limit_warning("Job", &json!({"template": {"spec": spec("In", 2049)}}));
+    assert_eq!(crate::limit_warning(&spec("In", 2048)), None);
+    let warning = crate::limit_warning(&spec("In", 2049));
     assert!(warning.unwrap().ends_with("the limit is 32"));
 }

@@ -13,9 +13,8 @@ use crate::{
     symbols::Symbols,
 };
 use k8s_openapi::api::core::v1::PodSpec;
-use sampan_api::{Object, plugin::DEFAULT_SCHEDULER};
+use sampan_api::{Object, decode, plugin::DEFAULT_SCHEDULER};
 use sampan_sandbox::scheduler::MAX_SPREAD;
-use serde::Deserialize;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -46,20 +45,14 @@ pub fn check(what: &str, count: usize, most: usize) -> Result<(), LimitExceeded>
     }
 }
 
-/// Returns a warning if the pods of an object would never be scheduled, because they exceed a limit of the contract. `spec` is
-/// the spec of a pod or of a workload.
-pub fn limit_warning(kind: &str, spec: &Value) -> Option<String> {
-    let spec = match kind {
-        "Pod" => spec,
-        "CronJob" => &spec["jobTemplate"]["spec"]["template"]["spec"],
-        _ => &spec["template"]["spec"],
-    };
+/// Returns a warning if a pod with this spec would never be scheduled, because it exceeds a limit of the contract.
+pub fn limit_warning(spec: &Value) -> Option<String> {
     let is_bound = spec["nodeName"].as_str().is_some_and(|node| !node.is_empty());
     // Most pods are far below all limits, and are not parsed.
     if is_bound || !has_long_list(spec) {
         return None;
     }
-    let spec = PodSpec::deserialize(spec).ok()?;
+    let spec: PodSpec = decode::from_value(spec).ok()?;
     let why = class::read(&spec, "", &BTreeMap::new(), None, &mut Symbols::default()).err()?;
     Some(format!("a pod with this spec cannot be scheduled: it has {why}"))
 }

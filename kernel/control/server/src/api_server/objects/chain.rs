@@ -95,10 +95,7 @@ impl ApiServer {
 }
 
 fn limit_warning(object: &Document) -> Option<String> {
-    if object.is_custom() {
-        return None;
-    }
-    sampan_scheduling::limit_warning(&object.kind, &object["spec"])
+    sampan_kinds::pod::spec_in(object).and_then(sampan_scheduling::limit_warning)
 }
 
 /// Adds warnings that an earlier attempt of the write has not added.
