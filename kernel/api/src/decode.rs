@@ -1,18 +1,35 @@
 //! Deserialises JSON text, and names the field of an error.
 //!
-//! Kubernetes' types are large, and the compiler generates their code anew for each kind of reader. All of them are therefore
-//! read from a `str` without an adapter, and the path of an error is computed afterwards from its position.
-use crate::Cause;
+//! Kubernetes' types are large, and the compiler generates their code anew for each kind of reader and in each crate. All of them are
+//! therefore read from a `str` by one function, and the path of an error is computed afterwards from its position.
+use crate::{Cause, plugin::PluginSpec};
+use k8s_openapi::api::core::v1::{Pod, PodSpec, ServiceSpec};
 use serde::de::DeserializeOwned;
+
+type Parser<T> = fn(&str) -> serde_json::Result<T>;
+
+/// The parser of a field, which may be null.
+type OfField<T> = Parser<Option<T>>;
+
+/// Compiles the parsers that several crates use here, once.
+#[used]
+static SHARED: (Parser<Pod>, OfField<PodSpec>, OfField<ServiceSpec>, OfField<PluginSpec>) =
+    (parse, parse, parse, parse);
+
+/// With `inline(never)`, an optimised crate links to the instance that one of its dependencies has, and compiles no other.
+#[inline(never)]
+fn parse<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    serde_json::from_str(json)
+}
 
 /// Deserialises the JSON of the field `root`, or of a whole object if `root` is empty.
 ///
 /// # Errors
 /// The cause, with a path such as `spec.containers[0].name`.
 pub fn from_str<T: DeserializeOwned>(root: &str, json: &str) -> Result<T, Cause> {
-    serde_json::from_str(json).or_else(|error| {
+    parse(json).or_else(|error| {
         let again = crate::json::without_repeated_keys(json.as_bytes(), &error);
-        let value = again.and_then(|json| serde_json::from_str(&json).ok());
+        let value = again.and_then(|json| parse(&json).ok());
         value.ok_or_else(|| cause(root, json, &error))
     })
 }
@@ -22,7 +39,7 @@ pub fn from_str<T: DeserializeOwned>(root: &str, json: &str) -> Result<T, Cause>
 /// # Errors
 /// If the value does not have the type's form.
 pub fn from_value<T: DeserializeOwned>(value: &serde_json::Value) -> serde_json::Result<T> {
-    serde_json::from_str(&value.to_string())
+    parse(&value.to_string())
 }
 
 fn cause(root: &str, json: &str, error: &serde_json::Error) -> Cause {
