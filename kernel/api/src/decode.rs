@@ -7,14 +7,15 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec, ServiceSpec};
 use serde::de::DeserializeOwned;
 
 type Parser<T> = fn(&str) -> serde_json::Result<T>;
-
-/// The parser of a field, which may be null.
 type OfField<T> = Parser<Option<T>>;
 
-/// Compiles the parsers that several crates use here, once.
+/// Compiles the parsers of the types that several crates read here, once.
 #[used]
-static SHARED: (Parser<Pod>, OfField<PodSpec>, OfField<ServiceSpec>, OfField<PluginSpec>) =
-    (parse, parse, parse, parse);
+static SHARED: (Parser<Pod>, Parser<PodSpec>) = (parse, parse);
+
+/// As [`SHARED`], for the fields of objects, which may be null.
+#[used]
+static SHARED_FIELDS: (OfField<PodSpec>, OfField<ServiceSpec>, OfField<PluginSpec>) = (parse, parse, parse);
 
 /// With `inline(never)`, an optimised crate links to the instance that one of its dependencies has, and compiles no other.
 #[inline(never)]

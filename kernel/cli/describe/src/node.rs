@@ -1,6 +1,7 @@
 //! Description of a node, with the resources of its pods.
 use super::{Related, page::Page};
 use sampan_api::{
+    decode,
     pod_model::{is_finished, resources::Peak},
     quantity::{self, Resources, format_bytes, format_millis},
 };
@@ -112,7 +113,7 @@ fn system(node: &Value, page: &mut Page) {
 
 /// Returns the requests and limits of a pod.
 fn resources(pod: &Doc) -> (Resources, Resources) {
-    let spec = serde_json::from_value(pod.at("/spec").clone()).unwrap_or_default();
+    let spec = decode::from_value(pod.at("/spec")).unwrap_or_default();
     let requests = quantity::pod_requests(&spec).unwrap_or_default();
     let limits = Resources {
         milli_cpu: quantity::pod_limit(&spec, "cpu", quantity::millis).unwrap_or(0),
@@ -180,7 +181,7 @@ fn pods(pods: &[&Doc], node: &Value, now: Moment, page: &mut Page) {
 
 /// Returns the rows of a node's huge pages, and then those of its extended resources.
 fn other_resources(pods: &[&Doc], allocatable: &[(String, String)]) -> Vec<Vec<String>> {
-    let read = |pod: &&Doc| serde_json::from_value(pod.at("/spec").clone()).unwrap_or_default();
+    let read = |pod: &&Doc| decode::from_value(pod.at("/spec")).unwrap_or_default();
     let specs: Vec<_> = pods.iter().map(read).collect();
     let sums = |name: &str| {
         let mut sums = [0_u64; 2];

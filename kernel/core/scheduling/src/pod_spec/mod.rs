@@ -52,7 +52,7 @@ pub fn limit_warning(spec: &Value) -> Option<String> {
     if is_bound || !has_long_list(spec) {
         return None;
     }
-    let spec = decode::from_value::<Option<PodSpec>>(spec).ok()??;
+    let spec: PodSpec = decode::from_value(spec).ok()?;
     let why = class::read(&spec, "", &BTreeMap::new(), None, &mut Symbols::default()).err()?;
     Some(format!("a pod with this spec cannot be scheduled: it has {why}"))
 }
