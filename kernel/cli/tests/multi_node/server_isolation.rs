@@ -36,11 +36,17 @@ async fn transfer_leadership(group: &Group, server: usize, leads: bool) {
 /// count as lost. Returns the time since `since`.
 async fn scale(group: &Group, by: usize, replicas: usize, since: Instant) -> Duration {
     group.ok(by, &format!("scale deployment/web --replicas={replicas}"));
-    while pods(group, by, None).len() != replicas {
-        let late = since.elapsed() > GRACE;
-        assert!(!late, "the nodes do not apply the change: {}", cluster(group, by));
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    until(group, "the nodes apply the change", || {
+        let is_applied = pods(group, by, None).len() == replicas;
+        let ready = NODES.into_iter().all(|host| is_ready_by(group, by, host));
+        assert!(
+            ready,
+            "a node is lost before it applies the change: {}",
+            cluster(group, by)
+        );
+        is_applied
+    })
+    .await;
     since.elapsed()
 }
 
@@ -50,6 +56,11 @@ fn cluster(group: &Group, by: usize) -> String {
 
 /// Checks that clients which try this server first switch to another, also for requests that are not repeated.
 async fn check_clients_switch(group: &Group, isolated: usize) {
+    // The server refuses at once. Had it waited for a leader, it would add that a write may have been committed.
+    let alone = group.session(isolated).with_min_timeout(TIMEOUT);
+    waits::until_async!(let read = crate::load::read(&alone, "no-such").await.map_err(|error| format!("{error:#}"));
+        read.as_ref().is_err_and(|why| why.contains("has had no leader") && !why.contains("may have been committed")),
+        within TIMEOUT, every 100 ms, "s{isolated} does not refuse at once: {read:?}");
     let began = Instant::now();
     let session = group.session_from(isolated).with_min_timeout(TIMEOUT);
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "switched-", "namespace": "default"}});
@@ -71,11 +82,8 @@ async fn check_clients_switch(group: &Group, isolated: usize) {
         .with_min_timeout(TIMEOUT)
         .list(&selection)
         .await;
-    let took = began.elapsed();
-    println!("three clients switched to another server in {took:?}");
+    println!("three clients switched to another server in {:?}", began.elapsed());
     assert!(!found.unwrap().objects.is_empty());
-    // Less than an election takes: the isolated server refuses at once.
-    assert!(took < Duration::from_secs(2), "{took:?}");
 }
 
 #[test]

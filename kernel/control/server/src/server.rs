@@ -145,7 +145,7 @@ impl Server {
             cluster_name: config.cluster_name.clone(),
             policies: Arc::new(policies),
             events,
-            liveness: Arc::new(NodeLiveness::new(config.node_grace)),
+            liveness: Arc::new(NodeLiveness::new(config.node_grace, config.node_clock.clone())),
             nodes,
             extensions: Default::default(),
             flow_control: Default::default(),

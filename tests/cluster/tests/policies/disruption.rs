@@ -1,7 +1,7 @@
 //! Tests of PodDisruptionBudgets: their status counts the selected pods, and preemption avoids protected pods.
 use crate::{
     control_plane,
-    rules::{SETTLE_DELAY, class, get, node_of, nodes, pod, pod_key, until_active},
+    rules::{class, get, node_of, nodes, pod, pod_key, until_active, until_pods_are_retried},
 };
 use cluster::ControlPlane;
 use sampan_api::{Key, Operation, Write};
@@ -72,7 +72,7 @@ async fn preemption_spares_pods_that_a_budget_protects_where_there_is_a_choice()
     plane
         .until("the other pod is preempted", |plane| going(plane, "free"))
         .await;
-    tokio::time::sleep(SETTLE_DELAY).await;
+    until_pods_are_retried(&plane).await;
     assert!(
         !going(&plane, "guarded"),
         "the protected pod stays while another one can be preempted"

@@ -4,9 +4,6 @@ use cluster::ControlPlane;
 use sampan_api::{Key, Object, Operation, Selection, Write, plan::Deletion};
 use serde_json::{Value, json};
 
-/// Time in which a wrong decision would show.
-pub const SETTLE_DELAY: std::time::Duration = std::time::Duration::from_millis(1500);
-
 /// Creates nodes in zones, each with capacity for `pods` pods of a tenth of a core.
 pub async fn nodes(plane: &ControlPlane, zones: &[(&str, &str)], pods: u32) {
     for (name, zone) in zones {
@@ -205,7 +202,7 @@ async fn the_less_important_make_room() {
             !events(plane, "low2", "Preempted").is_empty()
         })
         .await;
-    tokio::time::sleep(SETTLE_DELAY).await;
+    until_pods_are_retried(&plane).await;
     let others = [0, 1, 3]
         .into_iter()
         .filter(|n| going(&plane, &format!("low{n}")))
@@ -242,6 +239,23 @@ pub async fn until_active(plane: &ControlPlane) {
         .until("the scheduler decides", |plane| {
             scheduling_message(plane, "probe").contains("affinity rules")
         })
+        .await;
+}
+
+/// Waits until the scheduler has tried the waiting pods again, so that a wrong decision would show. A node without room
+/// wakes them, and with them a sentinel: it is the last in the queue, and its message counts the nodes.
+pub async fn until_pods_are_retried(plane: &ControlPlane) {
+    let count = plane.server.replica().snapshot().count(&Selection::of("nodes"));
+    let sentinel = format!("sentinel{count}");
+    pod(plane, &sentinel, json!({}), near("podAffinity", "nobody", "zone")).await;
+    let has_tried =
+        |plane: &ControlPlane, nodes| scheduling_message(plane, &sentinel).starts_with(&format!("0/{nodes} "));
+    plane
+        .until("the sentinel is tried", |plane| has_tried(plane, count))
+        .await;
+    nodes(plane, &[(&sentinel, "a")], 0).await;
+    plane
+        .until("the sentinel is tried again", |plane| has_tried(plane, count + 1))
         .await;
 }
 
@@ -286,7 +300,7 @@ async fn a_group_is_placed_together_or_not_at_all() {
         .await;
     let message = events(&plane, "first0", "FailedScheduling").join("; ");
     assert!(message.contains("must be scheduled together"), "{message}");
-    tokio::time::sleep(SETTLE_DELAY).await;
+    until_pods_are_retried(&plane).await;
     assert_eq!(node_of(&plane, "first0") + &node_of(&plane, "first1"), "");
     pod(&plane, "first2", member("first"), json!({})).await;
     plane.until_bound("first").await;
@@ -302,7 +316,7 @@ async fn a_group_is_placed_together_or_not_at_all() {
     plane
         .until("the pods have a message", |plane| waits(plane).contains("of its group"))
         .await;
-    tokio::time::sleep(SETTLE_DELAY).await;
+    until_pods_are_retried(&plane).await;
     let bound = (0..3)
         .filter(|n| !node_of(&plane, &format!("second{n}")).is_empty())
         .count();
@@ -332,7 +346,7 @@ async fn a_pod_group_says_how_many_are_placed() {
                 .contains("at least 4 must be scheduled together")
         })
         .await;
-    tokio::time::sleep(SETTLE_DELAY).await;
+    until_pods_are_retried(&plane).await;
     assert_eq!(node_of(&plane, "g0") + &node_of(&plane, "g1"), "");
     let fewer = Operation::Merge(json!({"spec": {"minMember": 2}}));
     let key = Key::new("podgroups.scheduling.x-k8s.io", "default", "g");

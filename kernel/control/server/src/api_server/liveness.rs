@@ -18,7 +18,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 static NODES: Gauge<0> = Gauge::new("sampan_nodes", "Nodes at this server's last check as the leader", []);
@@ -41,25 +41,32 @@ pub struct NodeLiveness {
     node_arrived: Notify,
     /// Time without a heartbeat after which a node's status becomes unknown.
     grace: Duration,
+    /// Replaces the monotonic clock for heartbeats and deadlines.
+    clock: Option<watch::Receiver<Instant>>,
     /// The wall clock at each node's last heartbeat, for its Lease.
     renewals: Mutex<HashMap<String, jiff::Timestamp>>,
 }
 
 impl NodeLiveness {
-    pub fn new(grace: Duration) -> Self {
+    pub fn new(grace: Duration, clock: Option<watch::Receiver<Instant>>) -> Self {
         NodeLiveness {
             contacts: Mutex::new(Contacts::new(grace)),
             node_arrived: Notify::new(),
             grace,
+            clock,
             renewals: Mutex::default(),
         }
+    }
+
+    fn now(&self) -> Instant {
+        self.clock.as_ref().map_or_else(Instant::now, |clock| *clock.borrow())
     }
 
     /// Records a heartbeat.
     pub fn record_heartbeat(&self, node: &str) {
         let mut contacts = self.contacts.lock();
         // Read under the lock, so that no heartbeat falls between two calls of `heard_since`.
-        let now = Instant::now();
+        let now = self.now();
         let before = contacts.record(node, now);
         drop(contacts);
         self.renewals.lock().insert(node.to_owned(), jiff::Timestamp::now());
@@ -73,7 +80,7 @@ impl NodeLiveness {
         let interval = self.interval();
         let mut leadership = replica.leadership();
         // The leader knows all heartbeats before this time.
-        let mut forwarded = Instant::now();
+        let mut forwarded = self.now();
         let mut delay = interval;
         loop {
             let following = async {
@@ -88,7 +95,7 @@ impl NodeLiveness {
                 return;
             }
             delay = interval;
-            let now = Instant::now();
+            let now = self.now();
             // Nodes may have stopped while this server led, or could not reach the leader.
             let latest = now.checked_sub(interval * 2).unwrap_or(forwarded);
             let nodes = self.contacts.lock().heard_since(forwarded.max(latest));
@@ -185,7 +192,7 @@ impl NodeLiveness {
         } else {
             self.grace
         };
-        let now = Instant::now();
+        let now = self.now();
         let mut contacts = self.contacts.lock();
         let names: HashSet<&str> = nodes.iter().map(|(key, _)| &*key.name).collect();
         contacts.follow(&names, now + period, begins);
@@ -253,7 +260,7 @@ mod tests {
 
     #[test]
     fn nodes_send_several_heartbeats_in_a_grace_period() {
-        assert_eq!(NodeLiveness::new(Duration::from_secs(40)).interval_ms(), 10_000);
-        assert_eq!(NodeLiveness::new(Duration::from_secs(3)).interval_ms(), 750);
+        assert_eq!(NodeLiveness::new(Duration::from_secs(40), None).interval_ms(), 10_000);
+        assert_eq!(NodeLiveness::new(Duration::from_secs(3), None).interval_ms(), 750);
     }
 }

@@ -12,9 +12,6 @@ use sampan_replica::ReplicaConfig;
 use serde_json::{Value, json};
 use std::{path::Path, time::Duration};
 
-/// Long enough for a loop to make a decision that it must not make.
-const SETTLE_DELAY: Duration = Duration::from_millis(400);
-
 pub(crate) fn open(dir: &Path) -> ReplicaHandle {
     ReplicaHandle::open(&ReplicaConfig::first_member(dir, "test")).unwrap()
 }
@@ -89,6 +86,32 @@ fn until(what: &str, holds: impl Fn() -> bool) {
     waits::until!(holds(), within Duration::from_secs(60), every 5 ms, "it never came about: {what}");
 }
 
+/// Waits until the loop of a plugin's slot has had a turn, also if it may not decide. The sentinel is a copy of the plugin
+/// that becomes the slot's shadow: only the loop calls it, when it creates the instance.
+fn until_slot_has_run(replica: &ReplicaHandle, policies: &Policies, plugin: &str) {
+    let (name, original) = (format!("{plugin}-sentinel"), Key::new(RESOURCE, "", plugin));
+    let spec = PluginSpec {
+        mode: Mode::Standby,
+        ..replica.snapshot().get(&original).unwrap().field("spec").unwrap()
+    };
+    let sentinel = Object::new(kinds::of_resource(RESOURCE).unwrap(), "", &name);
+    commit(replica, sentinel.with_field("spec", &spec));
+    let calls = || policies.figures(&name).map(|figures| figures.calls);
+    until("the sentinel is loaded", || calls().is_some());
+    let (before, shadow) = (calls(), Operation::Merge(json!({"spec": {"mode": Mode::Shadow}})));
+    commit_write(replica, Write::new(original.sibling(&name), shadow));
+    until("the loop has called the sentinel", || calls() > before);
+}
+
+/// Waits until the scheduling loop has ended the turn in which it learned of a pod: it answers queries between turns.
+fn until_scheduler_has_seen(policies: &Policies, pod: &str) {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    until("the scheduler knows the pod", || {
+        let answer = runtime.block_on(policies.explain("", Key::new("pods", "default", pod), 0));
+        !answer.is_err_and(|error| error.message.contains("it is not being scheduled"))
+    });
+}
+
 #[test]
 fn policies_decide_only_where_and_while_their_member_leads() {
     let dir = tempfile::tempdir().unwrap();
@@ -117,7 +140,8 @@ fn policies_decide_only_where_and_while_their_member_leads() {
         &json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, "spec": spec}),
     );
     create_pod(&replica, "first");
-    std::thread::sleep(SETTLE_DELAY);
+    until_slot_has_run(&replica, &policies, "replicaset");
+    until_scheduler_has_seen(&policies, "first");
     let pods = placed(&replica);
     assert!(
         pods.len() == 1 && pods[0].1.is_null(),
@@ -139,12 +163,13 @@ fn policies_decide_only_where_and_while_their_member_leads() {
 
     // In a term that is not the replica's nothing is committed, and refused decisions are made again.
     lead.send_replace(Some(term + 1));
+    until_slot_has_run(&replica, &policies, "spread");
     create_pod(&replica, "second");
-    std::thread::sleep(SETTLE_DELAY);
+    until_scheduler_has_seen(&policies, "second");
     assert!(!all_placed(4), "committed in another term");
     lead.send_replace(None);
     create_pod(&replica, "third");
-    std::thread::sleep(SETTLE_DELAY);
+    until_scheduler_has_seen(&policies, "third");
     assert_eq!(placed(&replica).iter().filter(|pod| pod.1.is_null()).count(), 2);
     lead.send_replace(Some(term));
     until("five pods are placed", || all_placed(5));

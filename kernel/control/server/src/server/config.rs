@@ -12,7 +12,14 @@ use sampan_replica::peers::member;
 use sampan_sandbox::Compiler;
 use sampan_state::{Snapshot, ranges};
 use sampan_tls::Lifetimes;
-use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::watch;
 
 /// Default time without a heartbeat after which a node counts as lost. Kubernetes had the same default for a long time.
 pub const NODE_GRACE: Duration = Duration::from_secs(40);
@@ -55,6 +62,8 @@ pub struct ServerConfig {
     pub quota_bytes: u64,
     /// Time without a heartbeat after which a node's status becomes unknown.
     pub node_grace: Duration,
+    /// The clock on which that time passes; none: the monotonic clock. A test advances it by hand.
+    pub node_clock: Option<watch::Receiver<Instant>>,
     /// Time for which events are kept.
     pub event_ttl: Duration,
     pub pod_gc: crate::PodGcConfig,
@@ -98,6 +107,7 @@ impl ServerConfig {
             builtin_plugins: Vec::new(),
             quota_bytes: sampan_replica::DEFAULT_QUOTA,
             node_grace: NODE_GRACE,
+            node_clock: None,
             event_ttl: Duration::from_secs(60 * 60),
             pod_gc: crate::PodGcConfig::default(),
             snapshots: None,

@@ -1,27 +1,14 @@
 //! Test of images for all nodes while one of them is dead.
-use crate::{
-    nodes::{ready, register, serve_node},
-    test_server::{TestServer, config},
-};
+use crate::nodes::{NodeClock, register, serve_node};
 use sampan_api::{
     ApiError,
     rpc::{self, runtime_client::RuntimeClient},
 };
-use sampan_server::{Server, ServerConfig};
-use std::time::Duration;
 use tokio_stream::StreamExt;
 
 #[tokio::test]
 async fn images_reach_the_other_nodes_when_one_is_dead() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = ServerConfig {
-        node_grace: Duration::from_secs(3),
-        ..config(dir.path())
-    };
-    let bench = TestServer {
-        server: Some(Server::start(config).await.unwrap()),
-        dir,
-    };
+    let (bench, clock) = NodeClock::start_server().await;
     for name in ["n1", "n2"] {
         serve_node(&bench, name, name).await;
     }
@@ -42,9 +29,7 @@ async fn images_reach_the_other_nodes_when_one_is_dead() {
     let pulled = steps.iter().filter(|step| step.is_ok()).count();
     assert!(pulled == 2 && steps[2].is_err(), "{steps:?}");
 
-    let mut objects = bench.objects();
-    waits::until_async!(ready(&objects.get("nodes", "n3").await.unwrap()) != Some("True"),
-        within Duration::from_secs(120), every 50 ms, "n3 stays ready");
+    clock.advance_until_lost(&bench, "n3", &["n1", "n2"]).await;
     let left_out = "node \"n3\" was left out: it is not ready";
     let loaded = runtime.load_image(archive()).await.unwrap();
     assert_eq!(loaded.metadata().get("warning").unwrap(), left_out);

@@ -23,8 +23,8 @@ fn secret(name: &str, kind: &str, pair: &KeyPair) -> Value {
         "stringData": {"tls.crt": pair.cert_pem, "tls.key": pair.key_pem}})
 }
 
-/// Returns the warnings of all Ingresses, sorted, with their counts.
-async fn event_lines(client: &mut Client) -> Vec<String> {
+/// Returns the events of a type about all Ingresses, sorted, with their counts.
+async fn event_lines(client: &mut Client, kind: &str) -> Vec<String> {
     let request = rpc::ListRequest {
         selection: selection("events"),
         ..Default::default()
@@ -33,7 +33,7 @@ async fn event_lines(client: &mut Client) -> Vec<String> {
     let events = events
         .iter()
         .map(json_of)
-        .filter(|event| event["involvedObject"]["kind"] == "Ingress" && event["type"] == "Warning");
+        .filter(|event| event["involvedObject"]["kind"] == "Ingress" && event["type"] == kind);
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let line = |event: Value| {
         assert_eq!(event["source"]["component"], "ingress");
@@ -46,7 +46,7 @@ async fn event_lines(client: &mut Client) -> Vec<String> {
 }
 
 async fn until_events(client: &mut Client, wanted: &[&str]) {
-    waits::until_async!(let lines = event_lines(client).await;
+    waits::until_async!(let lines = event_lines(client, "Warning").await;
         lines.len() == wanted.len() && lines.iter().zip(wanted).all(|(line, wanted)| line.starts_with(wanted)),
         within Duration::from_secs(30), every 100 ms, "{lines:#?}\nwanted: {wanted:#?}");
 }
@@ -88,8 +88,9 @@ async fn each_problem_of_an_ingress_is_reported_once() {
     // Neither solved nor known problems are reported again; new ones are.
     client.create(secret("none", "kubernetes.io/tls", &pair)).await.unwrap();
     client.create(service("none")).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(2500)).await;
-    assert_eq!(event_lines(&mut client).await.len(), wanted.len());
+    waits::until_async!(let resolved = event_lines(&mut client, "Normal").await; resolved.len() == 2,
+        within Duration::from_secs(30), every 100 ms, "two problems are not resolved: {resolved:#?}");
+    assert_eq!(event_lines(&mut client, "Warning").await.len(), wanted.len());
     client.delete("services", "web").await.unwrap();
     wanted.extend([
         "crossed ServiceMissing x1",

@@ -1,11 +1,13 @@
 //! Tests of nodes that stop sending heartbeats, and of calls forwarded to nodes.
-use crate::test_server::{TestServer, pod};
+use crate::test_server::{TestServer, config, pod};
 use sampan_api::{
     ApiError, Reason,
     rpc::{self, nodes_client::NodesClient, runtime_client::RuntimeClient, runtime_server::RuntimeServer},
 };
+use sampan_server::ServerConfig;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
 use tokio_stream::StreamExt;
 use tonic::{
     Request, Response, Status, Streaming,
@@ -13,7 +15,7 @@ use tonic::{
 };
 
 /// Returns the status of a node's condition `Ready`.
-pub fn ready(node: &Value) -> Option<&str> {
+fn ready(node: &Value) -> Option<&str> {
     let conditions = node["status"]["conditions"].as_array()?;
     conditions.iter().find(|condition| condition["type"] == "Ready")?["status"].as_str()
 }
@@ -42,35 +44,65 @@ async fn register_at(bench: &TestServer, name: &str, port: u16) {
         .unwrap();
 }
 
-/// Sends a node's heartbeats until the test ends.
-async fn send_heartbeats(bench: &TestServer, node: &'static str) {
-    let beats = tokio_stream::iter(std::iter::repeat_with(move || rpc::HeartbeatRequest {
-        node: node.to_owned(),
-    }))
-    .throttle(Duration::from_millis(100));
-    let answers = NodesClient::new(bench.agent(node)).heartbeat(beats).await;
-    let mut answers = answers.unwrap().into_inner();
-    tokio::spawn(async move { while let Ok(Some(_)) = answers.message().await {} });
+/// Sends a heartbeat, and waits until the server has recorded it.
+async fn send_heartbeat(bench: &TestServer, node: &str) {
+    let beat = tokio_stream::once(rpc::HeartbeatRequest { node: node.to_owned() });
+    let answers = NodesClient::new(bench.agent(node)).heartbeat(beat).await;
+    answers.unwrap().into_inner().message().await.unwrap().unwrap();
+}
+
+/// The clock on which the grace period of nodes passes.
+pub struct NodeClock(watch::Sender<Instant>);
+
+impl NodeClock {
+    const GRACE: Duration = Duration::from_millis(600);
+
+    /// Starts a server whose clock stands still until the test advances it.
+    pub async fn start_server() -> (TestServer, Self) {
+        let (clock, node_clock) = watch::channel(Instant::now());
+        let bench = TestServer::start_as(|dir| ServerConfig {
+            node_grace: Self::GRACE,
+            node_clock: Some(node_clock),
+            ..config(dir)
+        });
+        (bench.await, NodeClock(clock))
+    }
+
+    /// Advances the clock until the node `silent` is lost, and returns it. The nodes `alive` send a heartbeat before
+    /// each step.
+    pub async fn advance_until_lost(&self, bench: &TestServer, silent: &str, alive: &[&str]) -> Value {
+        let (begun, mut client) = (*self.0.borrow(), bench.objects());
+        let mut step = async || {
+            for node in alive {
+                send_heartbeat(bench, node).await;
+            }
+            self.0.send_modify(|now| *now += Self::GRACE / 2);
+            client.get("nodes", silent).await.unwrap()
+        };
+        let node = waits::until_async!(let node = step().await; ready(&node) == Some("Unknown"),
+            within Duration::from_secs(120), every 50 ms, "the status is not Unknown: {node}");
+        assert!(*self.0.borrow() - begun > Self::GRACE, "lost within its grace period");
+        node
+    }
 }
 
 #[tokio::test]
 async fn silence_is_written_down_and_heartbeats_are_not() {
-    let bench = TestServer::start().await;
+    let (bench, clock) = NodeClock::start_server().await;
     register(&bench, "quiet").await;
     register(&bench, "loud").await;
-    send_heartbeats(&bench, "loud").await;
     let before = bench.server().replica().snapshot().revision();
     let mut client = bench.objects();
-    let quiet = waits::until_async!(let quiet = client.get("nodes", "quiet").await.unwrap();
-        ready(&quiet) == Some("Unknown"),
-        within Duration::from_secs(15), every 50 ms, "the status is not Unknown: {quiet}");
+    let quiet = clock.advance_until_lost(&bench, "quiet", &["loud"]).await;
     assert_eq!(quiet["status"]["conditions"][0]["reason"], "NodeStatusUnknown");
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    // The loss of a further node proves that the server has checked the first two again.
+    register(&bench, "sentinel").await;
+    clock.advance_until_lost(&bench, "sentinel", &["loud"]).await;
     assert_eq!(ready(&client.get("nodes", "loud").await.unwrap()), Some("True"));
     assert_eq!(
         bench.server().replica().snapshot().revision(),
-        before + 2,
-        "the status of one node, and the Lease of the other"
+        before + 4,
+        "the status of one node, the Lease of the other, and the sentinel with its status"
     );
     let mut lease = async || {
         let request = rpc::ListRequest {
@@ -82,8 +114,8 @@ async fn silence_is_written_down_and_heartbeats_are_not() {
     let first = lease().await;
     assert_eq!(first["metadata"]["namespace"], "kube-node-lease");
     assert_eq!(first["spec"]["holderIdentity"], "loud");
-    let renewed = async { while lease().await["spec"]["renewTime"] == first["spec"]["renewTime"] {} };
-    tokio::time::timeout(Duration::from_secs(30), renewed).await.unwrap();
+    send_heartbeat(&bench, "loud").await;
+    assert_ne!(lease().await["spec"]["renewTime"], first["spec"]["renewTime"]);
     assert_eq!(lease().await["metadata"], first["metadata"], "a renewal is no write");
     bench.stop().await;
 }
@@ -259,7 +291,6 @@ pub async fn serve_node(bench: &TestServer, name: &'static str, certified: &str)
         .unwrap()
         .add_service(RuntimeServer::new(Echo(name)));
     tokio::spawn(router.serve_with_incoming(incoming));
-    send_heartbeats(bench, name).await;
 }
 
 #[tokio::test]

@@ -203,7 +203,7 @@ async fn the_cluster_says_how_it_is() {
     ] {
         assert!(text.contains(name), "{name}: {text}");
     }
-    assert_eq!(NodeLiveness::new(Duration::from_secs(4)).interval_ms(), 1000);
+    assert_eq!(NodeLiveness::new(Duration::from_secs(4), None).interval_ms(), 1000);
     bench.stop().await;
 }
 
@@ -219,9 +219,15 @@ async fn old_events_are_forgotten() {
     let mut client = bench.objects();
     let event =
         serde_json::json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "e"}, "involvedObject": {}});
-    client.create(event).await.unwrap();
-    assert!(client.get("events", "e").await.is_ok());
-    waits::until_async!(client.get("events", "e").await.is_err(),
-        within Duration::from_secs(30), every 100 ms, "the event is still there");
+    let created = crate::test_server::written(&client.create(event).await.unwrap());
+    let created: jiff::Timestamp = created["metadata"]["creationTimestamp"]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
+    waits::until_async!(client.get("events", "e").await.is_err_and(|error| error.reason == sampan_api::Reason::NotFound),
+        within Duration::from_secs(60), every 100 ms, "the event is still there");
+    let age = jiff::Timestamp::now().duration_since(created);
+    assert!(age.as_secs() >= 2, "it is gone after {age:#}");
     bench.stop().await;
 }

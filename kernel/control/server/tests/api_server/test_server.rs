@@ -19,6 +19,8 @@ pub struct TestServer {
 pub fn config(dir: &Path) -> ServerConfig {
     let mut config = ServerConfig::new(dir.join("server"), dir.join("cache"), "127.0.0.1:0".parse().unwrap());
     config.node_grace = Duration::from_millis(600);
+    // The clock stands still, so no node is lost however late a thread is.
+    config.node_clock = Some(tokio::sync::watch::channel(std::time::Instant::now()).1);
     config
 }
 

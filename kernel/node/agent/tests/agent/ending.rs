@@ -125,7 +125,9 @@ async fn a_finished_job_with_a_sidecar_outlives_its_agent() {
     let before = bench.plane.until_phase("helped", "Succeeded").await["status"].clone();
     bench.agent.take().unwrap().shutdown(false).await;
     bench.start_agent().await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    // The agent reports the pods that it has adopted before any new one.
+    bench.create_script("sentinel", "Never", "exit 0");
+    bench.plane.until_phase("sentinel", "Succeeded").await;
     let after = bench.plane.get("pods", "helped").unwrap()["status"].clone();
     for field in ["phase", "containerStatuses", "initContainerStatuses"] {
         assert_eq!(after[field], before[field]);

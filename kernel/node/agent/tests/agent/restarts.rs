@@ -31,7 +31,9 @@ async fn a_new_agent_finds_its_pods_again() {
     drop(bench.agent.take());
     end();
     bench.until_log(&ends, "ending").await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    let shim_dir = bench.pod_dir(ends["metadata"]["uid"].as_str().unwrap()).join("shim");
+    waits::until_async!(sampan_shim::read_exit(&shim_dir, "main").unwrap().is_some(),
+        within Duration::from_secs(30), every 25 ms, "the shim does not record the exit");
     bench.plane.delete("pods", "goes", 0);
     bench.start_agent().await;
 
@@ -49,7 +51,6 @@ async fn a_new_agent_finds_its_pods_again() {
     assert_eq!(pid_of(&bench, &stays), shim);
     let gone = bench.pod_dir(goes["metadata"]["uid"].as_str().unwrap());
     waits::until_async!(!gone.exists(), within Duration::from_secs(15), every 25 ms, "a deleted pod is removed");
-    let _ = ends;
     // The new agent still controls the pod.
     bench.plane.delete("pods", "stays", 10);
     bench.plane.until_gone("stays").await;
@@ -110,7 +111,11 @@ async fn pods_run_on_while_the_control_plane_is_away() {
     bench.until_log(&job, "done").await;
     bench.plane.delete("pods", "web", 5);
     bench.create_script("new", "Never", "echo new");
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let record = bench
+        .pod_dir(job["metadata"]["uid"].as_str().unwrap())
+        .join("record.json");
+    waits::until_async!(fs::read_to_string(&record).is_ok_and(|text| text.contains("Succeeded")),
+        within Duration::from_secs(30), every 25 ms, "the agent does not see the end of the job");
     assert_eq!(
         bench.plane.get("pods", "job").unwrap()["status"]["phase"],
         "Running",

@@ -107,7 +107,11 @@ fn a_deployment_has_one_replica_set_whether_it_has_its_defaults_or_not() {
     until("both have pods", || {
         bench.replica.snapshot().count(&Selection::of("pods")) == 2
     });
-    std::thread::sleep(SETTLE_DELAY);
+    // The controller handles changes in their order, so it has seen the first two ReplicaSets when this one has a pod.
+    commit(&bench.replica, workload("Deployment", "sentinel", &json!("c:1")));
+    until("the sentinel has a pod", || {
+        bench.replica.snapshot().count(&Selection::of("pods")) >= 3
+    });
     for (name, policy) in [("old", Value::Null), ("new", json!("Always"))] {
         let sets = sets(name);
         assert_eq!(sets.len(), 1, "{name}: {sets:?}");

@@ -135,7 +135,7 @@ fn a_controller_that_fails_on_everything_is_rolled_back_and_works_once_it_is_act
         bench.patch(key, json!({"data": {"how": "well"}}));
     }
     // The loop is idle when the plugin becomes active again.
-    std::thread::sleep(SETTLE_DELAY);
+    until_slot_has_run(&bench.replica, &bench.policies, PLUGIN);
     bench.patch(Key::new(RESOURCE, "", PLUGIN), json!({"spec": {"mode": Mode::Active}}));
     names.iter().for_each(|name| bench.until_seen(name));
     bench.policies.shutdown();
@@ -154,21 +154,17 @@ fn limited() -> PluginSpec {
 #[test]
 fn a_controller_that_writes_an_object_again_and_again_is_slowed_down_there() {
     let bench = Fixture::start(limited());
+    let begun = Instant::now();
     bench.map("contested", "fight");
     until("it is slowed down", || {
         !bench.events("contested", "ControllerThrottled").is_empty()
     });
-    let written = || bench.data("contested", "count").parse::<u64>().unwrap();
-    let before = written();
-    std::thread::sleep(SETTLE_DELAY);
-    // It may write once in three seconds.
-    assert!(
-        (20..30).contains(&before) && written() <= before + 1,
-        "{before}, {}",
-        written()
-    );
     bench.map("other", "");
     bench.until_seen("other");
+    // After the burst it may write once in three seconds.
+    let written: u64 = bench.data("contested", "count").parse().unwrap();
+    let most = 21 + begun.elapsed().as_secs() / 3;
+    assert!((20..=most).contains(&written), "{written} writes, at most {most}");
     until("the plugin shows it", || {
         let throttled = bench.condition("Throttled");
         throttled.contains("it wrote configmaps \"contested\"") && throttled.contains(" times within ")
@@ -179,15 +175,17 @@ fn a_controller_that_writes_an_object_again_and_again_is_slowed_down_there() {
 #[test]
 fn a_controller_that_never_stops_creating_is_slowed_down() {
     let bench = Fixture::start(limited());
+    let begun = Instant::now();
     bench.map("first", "multiply");
     until("it is slowed down", || {
         !bench.events(PLUGIN, "ControllerThrottled").is_empty()
     });
-    std::thread::sleep(SETTLE_DELAY);
-    let maps = bench.replica.snapshot().count(&Selection::of("configmaps"));
-    assert!((50..60).contains(&maps), "{maps}");
     bench.map("other", "");
     bench.until_seen("other");
+    // After the burst it may create an object in twelve seconds. The test has created two.
+    let created = bench.replica.snapshot().count(&Selection::of("configmaps")) as u64 - 2;
+    let most = 51 + begun.elapsed().as_secs() / 12;
+    assert!((50..=most).contains(&created), "{created} objects, at most {most}");
     bench.policies.shutdown();
 }
 
