@@ -260,3 +260,37 @@ fn a_large_log_is_rotated(cluster: &Cluster, logs: &Path) {
     let shapes = files.iter().map(|name| name.replace(|c: char| c.is_ascii_digit(), "0"));
     assert_eq!(Vec::from_iter(shapes), ["0.log", "0.log.00000000-000000"]);
 }
+
+#[test]
+fn a_filter_selects_the_lines_of_server_and_agent_about_one_pod() {
+    if !have(&["busybox"]) || !is_root() {
+        return;
+    }
+    let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    cluster.load_busybox("busybox:1");
+    assert_eq!(cluster.stop(), 0);
+    let log = cluster.dir.path().join("log");
+    cluster.again_with(|up| {
+        up.env("RUST_LOG", "[{object=pods/default/web}]=debug")
+            .stderr(File::create(&log).unwrap())
+    });
+    for name in ["web2", "web"] {
+        cluster.ok(&format!("run {name} --image=busybox:1 --restart=Never -- sh -c true"));
+        cluster.until(&format!("get pod {name}"), |out| out.contains("Completed"));
+    }
+    let text = fs::read_to_string(&log).unwrap();
+    println!("{text}");
+    for (span, words) in [
+        (
+            "reconcile{slot=\"default-scheduler\" object=pods/default/web}",
+            "bound the pod",
+        ),
+        ("pod{object=pods/default/web}", "action=Start"),
+        ("pod{object=pods/default/web}", "report=Exited"),
+    ] {
+        let is_logged = text.lines().any(|line| line.contains(span) && line.contains(words));
+        assert!(is_logged, "{span} lacks {words:?}");
+    }
+    assert!(!text.contains("web2"), "another pod has lines");
+    cluster.finish();
+}

@@ -20,7 +20,7 @@ pub use computing::computing;
 pub use controllers::{ControlPlane, ControllerLoop, Documents, ReviewResult, restart_controller};
 pub use conversion::{ConversionError, ConversionPlugins};
 pub use events::EventRecorder;
-pub use policy_loop::{PolicyHandler, PolicyLoop};
+pub use policy_loop::{PolicyHandler, PolicyLoop, reconcile_span};
 pub use registry::{
     DefaultPlugin, LoadFailure, LoadedPlugin, PluginRegistry,
     comparison::{DifferingDecision, MAX_DIFFERENCES, Report as ComparisonReport, Side},

@@ -3,7 +3,7 @@
 //!
 //! The loops run on every server, so that the instances of a new leader are up to date. They decide only while their
 //! server leads, and their decisions are committed in that term or not at all.
-use sampan_api::Reason;
+use sampan_api::{Key, Reason};
 use sampan_replica::{Batch, Changes, IDLE_WAKE_UPS, ReplicaHandle};
 use sampan_state::Snapshot;
 use std::time::Instant;
@@ -154,6 +154,12 @@ impl PolicyLoop {
             () = until(due) => LoopEvent::Due,
         }
     }
+}
+
+/// Enters the span of a decision about an object. A server logs no spans of this level by default, so it costs one
+/// comparison, and warnings name their object themselves.
+pub fn reconcile_span(slot: &str, key: &Key, reason: Option<&str>) -> tracing::span::EnteredSpan {
+    tracing::info_span!("reconcile", slot, object = %format_args!("{}/{}", key.resource, key.path()), reason).entered()
 }
 
 fn is_due(work: &impl PolicyHandler) -> bool {

@@ -23,7 +23,7 @@ pub use status::restart_controller;
 
 use crate::{
     events::EventRecorder,
-    policy_loop::PolicyHandler,
+    policy_loop::{PolicyHandler, reconcile_span},
     registry::{LoadedPlugin, PluginRegistry},
     slot_instances::{Role, SlotInstances},
 };
@@ -119,7 +119,8 @@ impl PolicyHandler for ControllerLoop {
                 self.shadow.1.forget(&event.key);
             }
             for key in running.instance.watch_mapper.keys(event, &snapshot) {
-                self.queue.add(key, now);
+                let trigger = if key == event.key { "changed" } else { "related change" };
+                self.queue.add(key, now, trigger);
             }
         }
     }
@@ -167,7 +168,7 @@ impl PolicyHandler for ControllerLoop {
         let has_reviewed = self.reviews.has_finished();
         self.commit_reviewed(term);
         let keys = match self.failures.probe() {
-            Some(probe) => vec![probe.clone()],
+            Some(probe) => vec![(probe.clone(), "probe")],
             None => {
                 let now = Instant::now();
                 metrics::taken(&self.slot, self.queue.waits(now).take(MAX_BATCH));
@@ -181,7 +182,8 @@ impl PolicyHandler for ControllerLoop {
             self.control_plane.documents(),
         ));
         let (mut plans, mut keys) = (Vec::new(), keys.into_iter());
-        for key in keys.by_ref() {
+        for (key, trigger) in keys.by_ref() {
+            let _span = reconcile_span(&self.slot, &key, Some(trigger));
             if let Some(plan) = self.reconcile(&key, &reader, &state)
                 && !self.reviews.defers(&key)
                 && self.admit(&key, &plan)
@@ -195,7 +197,7 @@ impl PolicyHandler for ControllerLoop {
             }
         }
         let now = Instant::now();
-        keys.for_each(|key| self.queue.add(key, now));
+        keys.for_each(|(key, trigger)| self.queue.add(key, now, trigger));
         let has_writes = plans.iter().any(|(_, plan)| !plan.writes.is_empty());
         self.commit(term, plans);
         self.publish_conditions(term);
@@ -275,6 +277,7 @@ impl ControllerLoop {
         metrics::WORK.time([self.slot.as_str()], took);
         let plan = match answer? {
             Ok(Ok(mut plan)) => {
+                tracing::debug!(writes = plan.writes.len(), "the plugin has made a plan");
                 // Compares before admission adds the defaults, since the shadow's plan has none.
                 self.compare_shadow(key, reader, now, (&plan, took));
                 if let Err(error) = self.control_plane.complete(&self.slot, &mut plan.writes, state) {
@@ -314,11 +317,12 @@ impl ControllerLoop {
         match committed {
             Ok(results) => {
                 for ((key, plan), result) in full.into_iter().zip(results) {
+                    let _span = reconcile_span(&self.slot, &key, None);
                     self.throttle.settle(&plan.writes, result.is_ok(), now);
                     match result {
                         Ok(_) => self.done(&key, plan),
                         // The plan was based on an outdated object: reconcile again.
-                        Err(error) if error.reason == Reason::Conflict => self.queue.add(key, now),
+                        Err(error) if error.reason == Reason::Conflict => self.queue.add(key, now, "conflict"),
                         Err(error) if error.reason == Reason::Forbidden => {
                             self.commit_within_limits(term, key, plan, &error)
                         }
@@ -347,12 +351,12 @@ impl ControllerLoop {
         }
         let now = Instant::now();
         for (key, after) in plan.wake_ups {
-            self.queue.add(key, now + after);
+            self.queue.add(key, now + after, "requeue");
         }
     }
 
     fn failed(&mut self, key: Key, message: &str) {
-        tracing::debug!(slot = self.slot, %key, message, "could not reconcile");
+        tracing::debug!(error = message, "could not reconcile");
         if self.queue.failures(&key) + 1 == REPORT_AFTER_FAILURES {
             self.events.warning(&key, "ReconcileFailed", message);
         }

@@ -1,6 +1,7 @@
 //! Holds the plans of a controller while admission reviews them. A review runs as a task of its own, since it may take long:
 //! only the plan's key waits for it.
 use super::{ControllerLoop, ReviewResult, slot_controller::Settings};
+use crate::reconcile_span;
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key};
 use sampan_sandbox::controller::ControllerPlan;
@@ -101,13 +102,14 @@ impl ControllerLoop {
         let finished = std::mem::take(&mut *self.reviews.finished.plans.lock());
         let mut admitted = Vec::new();
         for (key, plan, result) in finished {
+            let _span = reconcile_span(&self.slot, &key, None);
             if self
                 .reviews
                 .running
                 .remove(&key)
                 .is_some_and(|running| running.is_outdated)
             {
-                self.queue.add(key.clone(), Instant::now());
+                self.queue.add(key.clone(), Instant::now(), "changed in review");
             }
             match result {
                 Ok(None) => admitted.push((key, plan)),

@@ -95,7 +95,7 @@ impl ControllerLoop {
         }
         let now = Instant::now();
         for (key, after) in plan.wake_ups.into_iter().filter(|(_, after)| !after.is_zero()) {
-            self.queue.add(key, now + after);
+            self.queue.add(key, now + after, "requeue");
         }
         self.queue.failed(key, now);
     }

@@ -14,6 +14,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Delay before a key that was set aside is tried again because something else than its object has changed.
 const SET_ASIDE_DELAY: Duration = Duration::from_secs(600);
 
+/// Why a key is queued, for the log.
+pub type Trigger = &'static str;
+
 /// Why a key is held back.
 #[derive(Clone, Copy, Debug)]
 enum Hold {
@@ -33,7 +36,7 @@ enum Hold {
 /// `due` and `order` hold the same keys, each once and with the same time.
 #[derive(Debug, Default)]
 pub struct WorkQueue {
-    due: HashMap<Key, Instant>,
+    due: HashMap<Key, (Instant, Trigger)>,
     order: BTreeSet<(Instant, u64, Key)>,
     failures: HashMap<Key, u32>,
     held: HashMap<Key, Hold>,
@@ -54,24 +57,24 @@ impl WorkQueue {
             held: std::mem::take(&mut self.held),
             ..WorkQueue::default()
         };
-        keys.into_iter().for_each(|key| self.add(key, now));
+        keys.into_iter().for_each(|key| self.add(key, now, "resync"));
     }
 
     /// Queues a key for `when`, or for the time until which it is held back, unless it is already due earlier.
-    pub fn add(&mut self, key: Key, when: Instant) {
+    pub fn add(&mut self, key: Key, when: Instant, trigger: Trigger) {
         let when = match self.held.get(&key) {
             Some(Hold::Stopped) => return,
             Some(Hold::SetAside(until) | Hold::Throttled(until)) => when.max(*until),
             None => when,
         };
         match self.due.get(&key) {
-            Some(known) if *known <= when => return,
-            Some(known) => {
+            Some((known, _)) if *known <= when => return,
+            Some((known, _)) => {
                 self.order.remove(&(*known, hash_of(&key), key.clone()));
             }
             None => {}
         }
-        self.due.insert(key.clone(), when);
+        self.due.insert(key.clone(), (when, trigger));
         self.order.insert((when, hash_of(&key), key));
     }
 
@@ -82,12 +85,11 @@ impl WorkQueue {
     }
 
     /// Takes up to `most` keys that are due.
-    pub fn take(&mut self, most: usize, now: Instant) -> Vec<Key> {
+    pub fn take(&mut self, most: usize, now: Instant) -> Vec<(Key, Trigger)> {
         let mut taken = Vec::new();
         while taken.len() < most && self.order.first().is_some_and(|(due, ..)| *due <= now) {
             if let Some((_, _, key)) = self.order.pop_first() {
-                self.due.remove(&key);
-                taken.push(key);
+                taken.extend(self.due.remove(&key).map(|(_, trigger)| (key, trigger)));
             }
         }
         taken
@@ -103,7 +105,7 @@ impl WorkQueue {
     /// Queues a key again after a failure, with back-off.
     pub fn failed(&mut self, key: Key, now: Instant) {
         let delay = self.retry_delay(&key);
-        self.add(key, now + delay);
+        self.add(key, now + delay, "retry");
     }
 
     /// Counts a failure of a key, and returns the delay before the next attempt.
@@ -132,7 +134,7 @@ impl WorkQueue {
     pub fn throttle(&mut self, key: Key, wait: Duration, now: Instant) {
         let until = now + wait.max(self.retry_delay(&key));
         self.held.insert(key.clone(), Hold::Throttled(until));
-        self.add(key, until);
+        self.add(key, until, "throttled");
     }
 
     /// Holds a key back for good.
@@ -164,13 +166,17 @@ mod tests {
     fn each_once_and_the_earlier_time_counts() {
         let (mut keys, now) = (WorkQueue::default(), Instant::now());
         let key = Key::new("pods", "default", "a");
-        keys.add(key.clone(), now + Duration::from_secs(5));
-        keys.add(key.clone(), now);
-        keys.add(key.clone(), now + Duration::from_secs(9));
-        keys.add(Key::new("pods", "default", "later"), now + Duration::from_secs(9));
+        keys.add(key.clone(), now + Duration::from_secs(5), "retry");
+        keys.add(key.clone(), now, "changed");
+        keys.add(key.clone(), now + Duration::from_secs(9), "requeue");
+        keys.add(
+            Key::new("pods", "default", "later"),
+            now + Duration::from_secs(9),
+            "requeue",
+        );
         let second = Duration::from_secs(1);
         assert_eq!(Vec::from_iter(keys.waits(now + second)), [second]);
-        assert_eq!(keys.take(9, now), [key]);
+        assert_eq!(keys.take(9, now), [(key, "changed")]);
         assert_eq!(keys.next_due(), Some(now + Duration::from_secs(9)));
     }
 
@@ -198,11 +204,11 @@ mod tests {
         keys.set_aside(key.clone(), now);
         assert_eq!(keys.next_due(), None);
         // Something else has changed.
-        keys.add(key.clone(), now);
+        keys.add(key.clone(), now, "changed");
         assert_eq!(keys.next_due(), Some(now + SET_ASIDE_DELAY));
         assert!(keys.release(&key) && !keys.release(&key));
-        keys.add(key.clone(), now);
-        assert_eq!(keys.take(1, now), [key]);
+        keys.add(key.clone(), now, "changed");
+        assert_eq!(keys.take(1, now), [(key, "changed")]);
     }
 
     #[test]
@@ -212,11 +218,11 @@ mod tests {
         let second = Duration::from_secs(1);
         keys.throttle(key.clone(), second, now);
         assert!(!keys.release(&key));
-        keys.add(key.clone(), now);
+        keys.add(key.clone(), now, "changed");
         assert_eq!(keys.next_due(), Some(now + second));
-        assert_eq!(keys.take(1, now + second), std::slice::from_ref(&key));
+        assert_eq!(keys.take(1, now + second), [(key.clone(), "throttled")]);
         keys.stop(key.clone());
         keys.refill(vec![key.clone(), Key::new("pods", "default", "b")], now);
-        assert_eq!(keys.take(9, now), [Key::new("pods", "default", "b")]);
+        assert_eq!(keys.take(9, now), [(Key::new("pods", "default", "b"), "resync")]);
     }
 }

@@ -19,13 +19,14 @@ use sampan_container::{Auth, ImageConfig, Prepared, Store};
 use sampan_shim::{Event, Phase, Reason, Request};
 use sampan_supervision::spawn_loop;
 use std::{fs, io, path::Path, sync::Arc, time::Instant};
+use tracing::{Instrument, Span};
 
 /// Number of further attempts to remove a pod's directory that gains files meanwhile.
 const REMOVE_RETRIES: usize = 10;
 
 const PANICKED: &str = "the node has panicked: see its log";
 
-/// Starts an action. The pod waits for its report, so its task must not die unnoticed.
+/// Starts an action in the current span, which is the pod's.
 pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
     let (node, desired) = (node.clone(), entry.desired.clone());
     let link = entry.link.clone();
@@ -36,13 +37,11 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             let failed = Report::ImageFailed { index, reason, message };
             spawn_or_report(node.clone(), entry, failed, ensure_image(node, desired, index));
         }
-        Action::CreateSandbox => drop(spawn_loop(sandbox::create(node, desired))),
-        Action::RemoveSandbox => drop(spawn_loop(sandbox::remove(node, desired, link))),
-        Action::Start { index, attempt } => drop(spawn_loop(start::start(node, desired, link, ips, index, attempt))),
-        Action::Stop { index } => drop(spawn_loop(async move {
-            stop(&node.images.store, desired, link, index).await;
-        })),
-        Action::Kill { index } => drop(spawn_loop(signal(desired, link, index, libc::SIGKILL))),
+        Action::CreateSandbox => spawn(sandbox::create(node, desired)),
+        Action::RemoveSandbox => spawn(sandbox::remove(node, desired, link)),
+        Action::Start { index, attempt } => spawn(start::start(node, desired, link, ips, index, attempt)),
+        Action::Stop { index } => spawn(async move { stop(&node.images.store, desired, link, index).await }),
+        Action::Kill { index } => spawn(signal(desired, link, index, libc::SIGKILL)),
         Action::Probe { index, kind, attempt } => {
             node.counters.probes.lock().entry(desired.uid.clone()).or_default();
             let result = ProbeResult::Failure(PANICKED.to_owned());
@@ -55,10 +54,10 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             let probing = probe(node.clone(), desired, (ip, link), (index, kind, attempt));
             spawn_or_report(node, entry, failed, probing);
         }
-        Action::RunHook { index, hook, attempt } => drop(spawn_loop(async move {
+        Action::RunHook { index, hook, attempt } => spawn(async move {
             let uid = desired.uid.clone();
             node.report(&uid, run_hook(desired, (ip, link), (index, hook, attempt)).await);
-        })),
+        }),
         Action::Resize {
             index,
             attempt,
@@ -67,16 +66,21 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             let result = resize::resize(&node, &desired, index, changes_memory_limit);
             node.report(&desired.uid, Report::Resized { index, attempt, result });
         })),
-        Action::UpdateVolumes => drop(spawn_loop(volumes::update(node, desired, ips))),
-        Action::MeasureStorage => drop(spawn_loop(volumes::measure(node, desired))),
+        Action::UpdateVolumes => spawn(volumes::update(node, desired, ips)),
+        Action::MeasureStorage => spawn(volumes::measure(node, desired)),
         Action::Forget => forget(&node, entry),
         Action::Event { .. } => {}
     }
 }
 
+/// Spawns an action. The pod waits for its report, so its task must not die unnoticed.
+fn spawn(action: impl Future<Output = ()> + Send + 'static) {
+    spawn_loop(action.in_current_span());
+}
+
 /// Spawns an action whose input comes from outside. Its panic fails the action, and not the process.
 fn spawn_or_report(node: Arc<Node>, pod: &PodEntry, failed: Report, action: impl Future<Output = ()> + Send + 'static) {
-    let (task, uid) = (tokio::spawn(action), pod.desired.uid.clone());
+    let (task, uid) = (tokio::spawn(action.in_current_span()), pod.desired.uid.clone());
     tokio::spawn(async move {
         if task.await.is_err_and(|error| error.is_panic()) {
             node.report(&uid, failed);
@@ -189,7 +193,8 @@ fn compilation_note(index: Index, image: &str, step: Compilation) -> Report {
     }
 }
 
-/// Returns the credentials of the pod's `imagePullSecrets`. Missing Secrets are skipped with an event, as in Kubernetes.
+/// Returns the credentials of the pod's `imagePullSecrets`. Secrets that are missing or cannot be fetched are skipped with
+/// an event, as in Kubernetes.
 pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
     let spec = desired.pod.spec.as_ref();
     let names = spec
@@ -203,8 +208,24 @@ pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
     if wanted.is_empty() {
         return Vec::new();
     }
-    let Ok(sources) = node.sources(&desired.namespace, &wanted).await else {
-        return Vec::new();
+    let warn = |message: String| {
+        let note = Report::Note {
+            container: None,
+            warning: true,
+            reason: "FailedToRetrieveImagePullSecret",
+            message,
+        };
+        node.report(&desired.uid, note);
+    };
+    let sources = match node.sources(&desired.namespace, &wanted).await {
+        Ok(sources) => sources,
+        Err(error) => {
+            tracing::warn!(%error, "cannot fetch the pull secrets");
+            warn(format!(
+                "the pull secrets cannot be fetched, so a pull may be refused: {error}"
+            ));
+            return Vec::new();
+        }
     };
     let missing = wanted
         .secrets
@@ -212,13 +233,9 @@ pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
         .filter(|name| !sources.secrets.contains_key(*name));
     let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");
     if !missing.is_empty() {
-        let note = Report::Note {
-            container: None,
-            warning: true,
-            reason: "FailedToRetrieveImagePullSecret",
-            message: format!("the pull secrets {missing} do not exist in this namespace, so a pull may be refused"),
-        };
-        node.report(&desired.uid, note);
+        warn(format!(
+            "the pull secrets {missing} do not exist in this namespace, so a pull may be refused"
+        ));
     }
     let configs = sources.secrets.values().filter_map(|secret| {
         let data = secret.data.as_ref()?;
@@ -291,7 +308,7 @@ pub async fn signal(desired: Desired, link: Option<ShimClient>, index: Index, nu
         signal: number,
     };
     if let Err(error) = link.call(request).await {
-        tracing::debug!(pod = desired.name, container = spec.name, %error, "cannot send a signal");
+        tracing::debug!(container = spec.name, %error, "cannot send a signal");
     }
 }
 
@@ -337,7 +354,6 @@ pub async fn run_hook(
     };
     if let Err(error) = &result {
         tracing::debug!(
-            pod = desired.name,
             container = container.name,
             ?hook,
             %error,
@@ -368,11 +384,11 @@ fn forget(node: &Arc<Node>, entry: &PodEntry) {
         node.writer.delete(key(desired), &desired.uid);
     }
     let work = {
-        let dir = dir.clone();
-        move || remove_pod_dir(&dir, &volumes)
+        let (dir, span) = (dir.clone(), Span::current());
+        move || span.in_scope(|| remove_pod_dir(&dir, &volumes))
     };
     let (records, storage, pod) = (node.records.clone(), node.storage.clone(), desired.pod.clone());
-    spawn_loop(async move {
+    spawn(async move {
         // Otherwise a late record could be written into a directory that is being removed.
         records.barrier().await;
         if let Ok(Err(error)) = tokio::task::spawn_blocking(work).await

@@ -10,6 +10,7 @@ use crate::{
 use sampan_network::interfaces;
 use sampan_shim::ContainerState;
 use std::{collections::HashMap, fs, sync::Arc};
+use tracing::Instrument;
 
 /// Returns the pods that have a directory. Invalid and incomplete directories are removed.
 pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
@@ -21,7 +22,12 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
         let record =
             PodRecord::read(&node.pod_dir(&uid)).filter(|record| record.pod.metadata.uid.as_deref() == Some(&uid));
         match record {
-            Some(record) if is_uid(&uid) => drop(pods.insert(uid.clone(), adopt_one(node, &uid, record).await)),
+            Some(record) if is_uid(&uid) => {
+                let desired = Desired::new(Arc::new(record.pod));
+                let span = desired.span();
+                let entry = adopt_one(node, &uid, desired, &record.manifests).instrument(span).await;
+                pods.insert(uid, entry);
+            }
             _ => clear(node, &uid).await,
         }
     }
@@ -53,15 +59,14 @@ async fn move_processes(node: &Arc<Node>) {
     }
 }
 
-async fn adopt_one(node: &Arc<Node>, uid: &str, record: PodRecord) -> PodEntry {
-    let desired = Desired::new(Arc::new(record.pod));
+async fn adopt_one(node: &Arc<Node>, uid: &str, desired: Desired, manifests: &[String]) -> PodEntry {
     let status = desired.pod.status.clone().unwrap_or_default();
     let shim_dir = node.shim_dir(uid);
     // A shim is useless if its pod never got a network.
     let whole = status.pod_ip.as_deref().is_some_and(|ip| !ip.is_empty());
     let found = match runtime::alive(&shim_dir) {
         Some(_) if whole => sandbox::connect(node, uid, &shim_dir).await.inspect_err(|error| {
-            tracing::warn!(pod = desired.name, uid, %error, "a pod's shim is alive but does not answer");
+            tracing::warn!(uid, %error, "a pod's shim is alive but does not answer");
         }),
         _ => Err(std::io::Error::other("it is gone")),
     };
@@ -74,7 +79,7 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, record: PodRecord) -> PodEntry {
     let actual = restore(&desired, &status, survivors, link.is_some(), node.clock.now());
     if link.is_some() {
         node.images
-            .keep(uid, record.manifests.iter().filter_map(|digest| digest.parse().ok()));
+            .keep(uid, manifests.iter().filter_map(|digest| digest.parse().ok()));
         if let Some(addresses) = interfaces::Addresses::of_texts(&actual.ips) {
             node.addresses.lock().keep(uid, addresses.v4);
             if let Some(network) = node.network.as_ref().filter(|_| !desired.is_on_host()) {
@@ -82,7 +87,7 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, record: PodRecord) -> PodEntry {
             }
         }
     }
-    tracing::info!(pod = desired.name, uid, alive = link.is_some(), "adopted a pod");
+    tracing::info!(uid, alive = link.is_some(), "adopted a pod");
     PodEntry::new(desired, actual, link)
 }
 

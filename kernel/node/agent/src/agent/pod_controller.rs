@@ -24,6 +24,8 @@ pub struct PodEntry {
     pub link: Option<ShimClient>,
     /// Status that was last sent to the control plane.
     pub shown: Option<PodStatus>,
+    /// Entered for all work on the pod, and inherited by its tasks.
+    span: tracing::Span,
     wake_at: Option<Millis>,
     /// Weight that the cgroup of the current sandbox has got.
     cpu_shares: Option<u64>,
@@ -32,6 +34,7 @@ pub struct PodEntry {
 impl PodEntry {
     pub fn new(desired: Desired, actual: Actual, link: Option<ShimClient>) -> Self {
         PodEntry {
+            span: desired.span(),
             desired,
             actual,
             link,
@@ -183,7 +186,8 @@ impl PodController {
         let uid = desired.uid.clone();
         // The uid and the containers' names become file names.
         if !is_uid(&uid) || !desired.containers.iter().all(|spec| is_uid(&spec.name)) {
-            return tracing::warn!(pod = desired.name, uid, "invalid pod uid or container name");
+            let _span = desired.span().entered();
+            return tracing::warn!(uid, "invalid pod uid or container name");
         }
         let now = self.node.clock.now();
         match self.pods.get_mut(&uid) {
@@ -288,6 +292,8 @@ impl PodController {
     fn apply_report(&mut self, uid: &str, report: Report) {
         let now = self.node.clock.now();
         if let Some(entry) = self.pods.get_mut(uid) {
+            let _span = entry.span.clone().entered();
+            tracing::debug!(?report);
             let actions = reconcile::apply_report(&entry.desired, &mut entry.actual, report, now);
             self.perform(uid, actions);
             self.sync_pod(uid);
@@ -298,6 +304,7 @@ impl PodController {
     fn sync_pod(&mut self, uid: &str) {
         let now = self.node.clock.now();
         let Some(entry) = self.pods.get_mut(uid) else { return };
+        let _span = entry.span.clone().entered();
         entry.actual.wall = self.offsets.wall;
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
@@ -324,6 +331,7 @@ impl PodController {
         let Some(entry) = self.pods.get(uid) else { return };
         let now = self.offsets.wall.of(self.node.clock.now());
         for action in actions {
+            tracing::debug!(?action);
             match action {
                 Action::Event {
                     container,

@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::mpsc, task::spawn_blocking, time::timeout};
+use tracing::Instrument;
 
 /// Why a node could not be removed completely.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +53,8 @@ pub async fn remove_node(mut config: AgentConfig) -> Result<(), RemovalError> {
     let dirs = directory::pod_dirs(&config);
     let stopping = dirs.iter().filter_map(|dir| {
         let desired = Desired::new(Arc::new(PodRecord::read(dir)?.pod));
-        Some(stop_pod(&config, &store, dir, desired))
+        let span = desired.span();
+        Some(stop_pod(&config, &store, dir, desired).instrument(span))
     });
     futures::future::join_all(stopping).await;
     let failures = spawn_blocking(move || remove_remains(&config, &dirs)).await;
@@ -94,7 +96,7 @@ pub async fn stop_pod(config: &AgentConfig, store: &Store, dir: &Path, desired: 
                 Action::RunHook { index, hook, attempt } => {
                     let ended = actions::run_hook(desired, (actual.ip(), link), (index, hook, attempt));
                     let reports = reports.clone();
-                    tokio::spawn(async move { reports.send(ended.await).is_ok() });
+                    tokio::spawn(async move { reports.send(ended.await).is_ok() }.in_current_span());
                 }
                 _ => {}
             }

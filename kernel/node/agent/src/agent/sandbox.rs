@@ -186,7 +186,7 @@ async fn start_shim(
     // Before the first container, which inherits the shim's cgroup in the hierarchies without controllers.
     let cgroup = node.runtime_cgroup.clone();
     if let Ok(Err(error)) = spawn_blocking(move || cgroup.add(pid)).await {
-        tracing::warn!(pod = desired.name, %error, "the pod ends with the agent's unit, unless KillMode=process");
+        tracing::warn!(%error, "the pod ends with the agent's unit, unless KillMode=process");
     }
     let connected = connect(node, uid, &dir).await;
     Ok(connected.map_err(SandboxError::Connect)?.0)
@@ -268,7 +268,7 @@ pub async fn remove(node: Arc<Node>, desired: Desired, link: Option<ShimClient>)
     node.counters.operation("remove_podsandbox", begun, true);
     let dir = node.volumes_dir(&desired.uid);
     if let Ok(Err(error)) = spawn_blocking(move || volumes::remove(&dir)).await {
-        tracing::warn!(pod = desired.name, uid = desired.uid, %error, "cannot remove the volumes of a pod");
+        tracing::warn!(uid = desired.uid, %error, "cannot remove the volumes of a pod");
     }
     node.storage.unpublish(&desired.pod).await;
     node.report(&desired.uid, Report::SandboxRemoved);
@@ -280,7 +280,7 @@ async fn tear_down(node: &Arc<Node>, desired: &Desired, link: Option<ShimClient>
         let _ = timeout(SHUTDOWN_TIMEOUT, link.call(Request::Shutdown)).await;
     }
     if let Err(error) = clear_remains(node, uid).await {
-        tracing::warn!(pod = desired.name, uid, %error, "cannot remove everything of a pod");
+        tracing::warn!(uid, %error, "cannot remove everything of a pod");
     }
     if let Some(network) = &node.network {
         network.pod_down(uid);

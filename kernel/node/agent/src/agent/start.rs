@@ -130,9 +130,9 @@ async fn create(
     for message in builder.unsupported().into_iter().chain(edits.warnings.clone()) {
         warn("Unsupported", message);
     }
-    let pod = builder.desired.pod.clone();
+    let (pod, span) = (builder.desired.pod.clone(), tracing::Span::current());
     // The image lease is released once the spec is built: by then the image is recorded as used by the pod.
-    let mut spec = spawn_blocking(move || builder.spec(prepared))
+    let mut spec = spawn_blocking(move || span.in_scope(|| builder.spec(prepared)))
         .await
         .map_err(not_created)??;
     edits.apply(&mut spec, |name| {

@@ -96,7 +96,7 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
                     None
                 }
                 (Err(error), kept) => {
-                    tracing::debug!(pod = desired.name, %error, "cannot fetch a token");
+                    tracing::debug!(%error, "cannot fetch a token");
                     tokens.is_complete = false;
                     kept.map(|(token, _)| token)
                 }

@@ -81,7 +81,7 @@ pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
             spawn_blocking(work).await.unwrap_or(false) && is_complete
         }
         Err(error) => {
-            tracing::debug!(pod = desired.name, %error, "cannot fetch the objects of volumes");
+            tracing::debug!(%error, "cannot fetch the objects of volumes");
             false
         }
     };

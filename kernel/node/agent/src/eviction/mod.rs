@@ -82,14 +82,15 @@ async fn evict_one(node: &Arc<Node>, shortages: Vec<Shortage>) {
             .into_iter()
             .find_map(|shortage| Some((shortage.signal, victim::choose(&choosing, &pods, shortage)?)))
     };
-    let Ok(Some((signal, (uid, message)))) = tokio::task::spawn_blocking(choose).await else {
+    let Ok(Some((signal, (pod, message)))) = tokio::task::spawn_blocking(choose).await else {
         return;
     };
-    tracing::warn!(uid, "evicting a pod: {message}");
+    let uid = &pod.uid;
+    pod.span().in_scope(|| tracing::warn!(uid, "evicting a pod: {message}"));
     *node.counters.evictions.lock().entry(signal.name()).or_default() += 1;
-    node.report(&uid, Report::Evicted { message });
+    node.report(uid, Report::Evicted { message });
     let deadline = Instant::now() + EVICTION_TIMEOUT;
-    while Instant::now() < deadline && with_sandbox(node).await.iter().any(|desired| desired.uid == uid) {
+    while Instant::now() < deadline && with_sandbox(node).await.iter().any(|desired| desired.uid == *uid) {
         sleep(EVICTION_POLL_INTERVAL).await;
     }
 }

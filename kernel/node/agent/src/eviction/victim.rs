@@ -11,8 +11,8 @@ use std::cmp::Reverse;
 const MIN_BYTES: u64 = 1 << 20;
 const MIN_INODES: u64 = 200;
 
-/// Returns the uid of the pod to evict, and the message for it. Blocks.
-pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Option<(String, String)> {
+/// Returns the pod to evict, and the message for it. Blocks.
+pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Option<(Desired, String)> {
     let signal = shortage.signal;
     let (pod, used) = first(pods.iter().zip(usage(node, pods, signal)), signal)?;
     let [threshold, available, used, requested] =
@@ -22,7 +22,7 @@ pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Optio
          {used}, request is {requested}.",
         signal.resource()
     );
-    Some((pod.uid.clone(), message))
+    Some((pod.clone(), message))
 }
 
 fn first<'a>(pods: impl Iterator<Item = (&'a Desired, u64)>, signal: Signal) -> Option<(&'a Desired, u64)> {

@@ -197,6 +197,11 @@ impl Desired {
         }
     }
 
+    /// Creates the span of the pod's lines in the log. It has the highest level, since it names the pod of warnings too.
+    pub fn span(&self) -> tracing::Span {
+        tracing::error_span!(parent: None, "pod", object = %format_args!("pods/{}/{}", self.namespace, self.name))
+    }
+
     /// Returns the pod's name as in Kubernetes' messages: `web_default(uid)`.
     pub fn full_name(&self) -> String {
         format!("{}_{}({})", self.name, self.namespace, self.uid)

@@ -10,6 +10,7 @@ use tokio::{
     },
     sync::{mpsc, oneshot},
 };
+use tracing::Instrument;
 
 /// Bytes that are read at once. Each pod has such a buffer, and most messages are shorter.
 const READ_BUFFER: usize = 1024;
@@ -60,7 +61,11 @@ impl ShimClient {
             next: 1,
             on_event: Box::new(on_event),
         };
-        spawn_loop(conversation.run(BufReader::with_capacity(READ_BUFFER, reader)));
+        spawn_loop(
+            conversation
+                .run(BufReader::with_capacity(READ_BUFFER, reader))
+                .in_current_span(),
+        );
         match link.call(Request::Watch).await {
             Ok(Reply::State { containers }) => Ok((link, containers)),
             Ok(_) => Err(io::Error::other("the shim did not answer with its state")),

@@ -11,6 +11,7 @@ use crate::{
 use sampan_api::{
     ApiError, Operation, Plan, Reason, Revision, Write, plan::Binding, pod_model::conditions, time::Timestamp,
 };
+use sampan_plugin_host::reconcile_span;
 use sampan_sandbox::scheduler::Unplaced;
 use sampan_state::Committed;
 use serde_json::{Value, json};
@@ -162,6 +163,8 @@ impl SchedulingLoop {
     /// Emits the event of why a pod waits, and returns the plan that writes it; `None` if the pod's status says so already.
     pub(super) fn unschedulable(&self, id: u32, node: Option<&str>, message: &str) -> Option<Plan> {
         let key = &self.mirror.pods.get(id)?.key;
+        let _span = reconcile_span(&self.slot, key, None);
+        tracing::debug!(why = message, "the pod waits");
         self.events.warning_once(key, "FailedScheduling", message);
         let pod = self.replica.snapshot().get(key)?;
         let status = pod.field_value("status");
@@ -207,6 +210,8 @@ impl SchedulingLoop {
                     self.queue.placed(id);
                     self.unplaced_pods.remove(id);
                     if let Some(pod) = self.mirror.pods.get(id) {
+                        let _span = reconcile_span(&self.slot, &pod.key, None);
+                        tracing::debug!(node, "bound the pod");
                         let path = pod.key.path();
                         let message = format!("Successfully assigned {path} to {node}");
                         self.events.normal(&pod.key, "Scheduled", &message);
@@ -236,7 +241,8 @@ impl SchedulingLoop {
     /// Handles a decision that the state machine refused.
     fn refused(&mut self, id: u32, node: &str, error: &ApiError) {
         let Some(pod) = self.mirror.pods.get(id) else { return };
-        tracing::debug!(pod = %pod.key, node, %error, "the state machine refused a decision");
+        let _span = reconcile_span(&self.slot, &pod.key, None);
+        tracing::debug!(node, %error, "the state machine refused a decision");
         // A deleted pod leaves the queue with its deletion event.
         if error.reason != Reason::NotFound {
             self.events.warning_once(&pod.key, "FailedScheduling", &error.message);
