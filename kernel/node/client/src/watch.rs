@@ -1,7 +1,7 @@
 //! Watches objects of the control plane, and resumes after interruptions.
 use crate::{Backoff, ControlPlane};
 use sampan_api::{ApiError, Object, Reason, rpc};
-use std::collections::HashSet;
+use std::{collections::HashSet, num::NonZeroU64};
 use tokio::sync::mpsc;
 
 /// A change of the watched objects.
@@ -13,6 +13,30 @@ pub enum WatchEvent {
     Deleted(Box<Object>),
     /// The initial list is complete: the uids of all its objects. All others are gone.
     Synced(HashSet<String>),
+}
+
+/// How far the receiver has got, and so where the next watch begins.
+#[derive(Clone, Copy)]
+enum State {
+    /// The receiver needs a list: it has had none, or its revision has expired.
+    Empty,
+    /// The receiver has all changes up to this revision.
+    Watching(NonZeroU64),
+}
+
+impl State {
+    /// Returns the revision for a request. In the protocol, 0 asks for a list first.
+    fn revision(self) -> u64 {
+        match self {
+            State::Empty => 0,
+            State::Watching(revision) => revision.get(),
+        }
+    }
+
+    /// Records that the receiver has all changes up to a revision.
+    fn advance(&mut self, revision: u64) {
+        *self = NonZeroU64::new(revision.max(self.revision())).map_or(State::Empty, State::Watching);
+    }
 }
 
 /// Sends all objects of the selection and then their changes to `changes`, until its receiver is dropped. While the
@@ -45,11 +69,11 @@ pub async fn watch_revisions(plane: ControlPlane, selection: rpc::Selection, rev
 
 /// Watches again after each interruption. Ends only if the receiver of `revisions` was dropped.
 async fn keep_watching(plane: &ControlPlane, selection: &rpc::Selection, revisions: &mpsc::Sender<Vec<WatchEvent>>) {
-    let mut revision = 0;
+    let mut state = State::Empty;
     let mut backoff = Backoff::default();
     loop {
         let connection = plane.connection();
-        let watching = watch_once(plane, selection, &mut revision, &mut backoff, revisions);
+        let watching = watch_once(plane, selection, &mut state, &mut backoff, revisions);
         match plane.on_connection(connection, watching).await {
             Ok(()) => return,
             Err(error) if error.reason == Reason::Expired => {
@@ -57,7 +81,7 @@ async fn keep_watching(plane: &ControlPlane, selection: &rpc::Selection, revisio
                     resource = selection.resource,
                     "the watch's revision has expired: listing again"
                 );
-                revision = 0;
+                state = State::Empty;
             }
             Err(error) => {
                 tracing::debug!(resource = selection.resource, %error, "the watch was interrupted");
@@ -72,23 +96,23 @@ async fn keep_watching(plane: &ControlPlane, selection: &rpc::Selection, revisio
 async fn watch_once(
     plane: &ControlPlane,
     selection: &rpc::Selection,
-    revision: &mut u64,
+    state: &mut State,
     backoff: &mut Backoff,
     revisions: &mpsc::Sender<Vec<WatchEvent>>,
 ) -> Result<(), ApiError> {
     let request = rpc::WatchRequest {
         selection: Some(selection.clone()),
-        revision: *revision,
+        revision: state.revision(),
     };
     let mut stream = plane.objects().watch(request).await?.into_inner();
-    let mut pending = PendingEvents::after(*revision);
+    let mut pending = PendingEvents::new(*state);
     while let Some(event) = stream.message().await? {
         backoff.reset();
         let Some(events) = pending.push(&event)? else { continue };
         if !events.is_empty() && revisions.send(events).await.is_err() {
             return Ok(());
         }
-        *revision = event.revision.max(*revision);
+        state.advance(event.revision);
     }
     Err(ApiError::unavailable("the control plane ended the watch"))
 }
@@ -101,11 +125,10 @@ struct PendingEvents {
 }
 
 impl PendingEvents {
-    /// A watch from revision 0 begins with the existing objects.
-    fn after(revision: u64) -> Self {
+    fn new(state: State) -> Self {
         PendingEvents {
             events: Vec::new(),
-            listed: (revision == 0).then(HashSet::new),
+            listed: matches!(state, State::Empty).then(HashSet::new),
         }
     }
 
@@ -138,9 +161,9 @@ mod tests {
     use std::time::Duration;
 
     /// Returns how many events are passed on after each of these.
-    fn passed_on(revision: u64, events: &[(rpc::EventType, bool)]) -> Vec<Option<usize>> {
+    fn passed_on(state: State, events: &[(rpc::EventType, bool)]) -> Vec<Option<usize>> {
         let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "a");
-        let mut pending = PendingEvents::after(revision);
+        let mut pending = PendingEvents::new(state);
         let push = |&(kind, continues): &(rpc::EventType, bool)| {
             let event = rpc::WatchEvent {
                 r#type: kind.into(),
@@ -157,9 +180,12 @@ mod tests {
     fn the_events_of_a_revision_or_a_list_are_passed_on_together() {
         use rpc::EventType::{Added, Bookmark, Deleted, Modified};
         let revisions = [(Modified, true), (Deleted, true), (Added, false), (Modified, false)];
-        assert_eq!(passed_on(5, &revisions), [None, None, Some(3), Some(1)]);
+        assert_eq!(
+            passed_on(State::Watching(NonZeroU64::MIN), &revisions),
+            [None, None, Some(3), Some(1)]
+        );
         let list = [(Added, false), (Added, false), (Bookmark, false), (Bookmark, false)];
-        assert_eq!(passed_on(0, &list), [None, None, Some(3), Some(0)]);
+        assert_eq!(passed_on(State::Empty, &list), [None, None, Some(3), Some(0)]);
     }
 
     #[tokio::test]

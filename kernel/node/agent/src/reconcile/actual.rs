@@ -126,9 +126,8 @@ pub struct Container {
     /// Empty before the first run.
     pub container_id: String,
     pub backoff: Backoff,
-    /// Set while it is being stopped: the time at which it is killed, or `Millis::MAX` once it was.
+    /// Set while it is being stopped: the time at which it is killed.
     pub kill_at: Option<Millis>,
-    /// Progress until the stop signal.
     pub stopping: Stopping,
     pub resize: Resize,
     pub probes: BTreeMap<ProbeKind, Probing>,
@@ -138,7 +137,7 @@ pub struct Container {
     pub ready: bool,
 }
 
-/// Progress of a container's stop until its signal.
+/// Progress of a container's stop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stopping {
     /// It gets the signal as soon as no new connections come to the pod.
@@ -151,6 +150,7 @@ pub enum Stopping {
     Signalled,
     /// The hook or the other containers used up the grace period, and the signal was sent at its end.
     SignalledLate,
+    Killed,
 }
 
 /// An image that is present.

@@ -129,10 +129,7 @@ pub(super) fn stop_one(
 ) {
     let container = &mut actual.containers[index];
     if let Some(earlier) = container.kill_at {
-        // `Millis::MAX` marks a container that was killed.
-        if earlier != Millis::MAX {
-            container.kill_at = Some(earlier.min(kill_at));
-        }
+        container.kill_at = Some(earlier.min(kill_at));
         return;
     }
     step.event(Some(index), false, "Killing", why);
@@ -190,7 +187,7 @@ fn send_signals(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut 
 fn kill_overdue(actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
     for (index, container) in actual.containers.iter_mut().enumerate() {
         let due = match (container.kill_at, container.stopping) {
-            (None | Some(Millis::MAX), _) => continue,
+            (None, _) | (_, Stopping::Killed) => continue,
             (Some(at), Stopping::SignalledLate) => at.saturating_add(MIN_GRACE),
             (Some(at), _) => at,
         };
@@ -201,8 +198,7 @@ fn kill_overdue(actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
             step.wake(due);
             continue;
         }
-        container.kill_at = Some(Millis::MAX);
-        container.stopping = Stopping::Signalled;
+        container.stopping = Stopping::Killed;
         step.act(Action::Kill { index });
     }
 }
