@@ -54,9 +54,10 @@ fn needs(pods: u64, root: bool) -> Vec<(Limit, u64)> {
             (Limit::Sysctl("user.max_net_namespaces"), pods),
             (Limit::Sysctl("user.max_ipc_namespaces"), pods),
             (Limit::Sysctl("user.max_uts_namespaces"), pods),
-            // The shim has one, and each container.
+            // A pod's shim has a mount namespace, and so does each container. This assumes one container for each pod.
             (Limit::Sysctl("user.max_mnt_namespaces"), 2 * pods),
-            // The entries of pods are permanent and do not count. Those for the multicast groups of their interfaces do.
+            // The neighbour entries of pods are permanent, so this limit ignores them. It counts the entries for the
+            // multicast groups of the pods' interfaces.
             (Limit::Sysctl("net.ipv6.neigh.default.gc_thresh3"), 4 * pods),
         ]);
     } else {

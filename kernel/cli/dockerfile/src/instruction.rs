@@ -201,7 +201,7 @@ fn command(rest: &str) -> Result<Command> {
     })
 }
 
-/// Reads a JSON list of strings. Returns `None` for a text that is none.
+/// Parses the arguments of an instruction as a JSON list of strings. Returns `None` if they are plain text.
 fn list(rest: &str) -> Result<Option<Vec<String>>> {
     if !rest.starts_with('[') {
         return Ok(None);

@@ -16,7 +16,8 @@ use std::{
 use tempfile::{TempDir, TempPath};
 use tokio::sync::OwnedMutexGuard;
 
-/// A directory of blobs, and one of temporary files. Archives are built in one, too.
+/// Stores blobs by their digests in one directory, and temporary files in another. The image store has such a pair of
+/// directories, and the build of an archive creates a temporary pair.
 #[derive(Clone)]
 pub(crate) struct Blobs {
     dir: PathBuf,
