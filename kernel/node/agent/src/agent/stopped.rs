@@ -13,6 +13,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
+use tracing::Instrument;
 
 /// The files in which an agent stores the state of its cluster, for a start without servers.
 const CLUSTER_FILES: [&str; 4] = ["servers", "network.json", "network.journal", "dns.json"];
@@ -64,7 +65,7 @@ impl StoppedNode {
         }
         let pods = self.pods.iter();
         // Without a shim nothing runs, and the next agent kills one that does not answer.
-        join_all(pods.map(|(dir, pod)| stop_pod(&earlier, &self.store, dir, pod.clone()))).await;
+        join_all(pods.map(|(dir, pod)| stop_pod(&earlier, &self.store, dir, pod.clone()).instrument(pod.span()))).await;
         sweep_network(&earlier);
     }
 }

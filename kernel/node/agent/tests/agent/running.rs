@@ -236,6 +236,20 @@ async fn a_pod_waits_for_missing_objects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_event_says_why_a_pull_secret_cannot_be_fetched() {
+    let Some(bench) = TestNode::start().await else { return };
+    let secret = manifest("Secret", "login", json!({"data": {".dockerconfigjson": 7}}));
+    bench.plane.create(&secret);
+    let spec = json!({"imagePullSecrets": [{"name": "login"}], "containers": [container("main", SLEEP)]});
+    bench.create_pod("web", spec);
+    waits::until_async!(let events = bench.plane.events("web").concat();
+        events.contains("FailedToRetrieveImagePullSecret: the pull secrets cannot be fetched"),
+        within Duration::from_secs(30), every 25 ms, "{events}");
+    bench.plane.until_phase("web", "Running").await;
+    bench.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn init_containers_sidecars_and_probes() {
     let Some(bench) = TestNode::start().await else { return };
     let mut sidecar = container("proxy", SLEEP);
