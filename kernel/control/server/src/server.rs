@@ -160,7 +160,7 @@ impl Server {
             admission: Arc::new(admission(&replica, &policies, &authority, &nodes, &closing)),
             policies: Arc::new(policies),
             events,
-            liveness: Arc::new(NodeLiveness::new(config.node_grace)),
+            liveness: Arc::new(NodeLiveness::new(config.node_grace, config.node_clock.clone())),
             nodes,
             authority,
             authenticator: Arc::new(authenticator),
