@@ -148,6 +148,8 @@ fn main() -> Result<()> {
     }
 
     build_workloads(&nested, &out)?;
+    let remapped = nested.remapped_paths()?.join("\x1f");
+    println!("cargo:rustc-env=GUEST_RUSTFLAGS={remapped}");
 
     // Static, so that they start fast and need no root filesystem.
     let native = env::var("TARGET")?;

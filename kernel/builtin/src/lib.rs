@@ -70,6 +70,10 @@ pub static WORKER_IMAGE: Component = ("localhost/sampan/federation-worker", FEDE
 /// The images that a node builds by itself when a pod needs them.
 pub static IMAGES: &[Component] = &[SHIPPER_IMAGE, WORKER_IMAGE];
 
+/// The flags with which the Wasm guests are compiled, as in `CARGO_ENCODED_RUSTFLAGS`, for tests that build further ones.
+/// They contain paths of the build machine.
+pub const GUEST_RUSTFLAGS: &str = env!("GUEST_RUSTFLAGS");
+
 /// Returns a component from one of the tables.
 pub fn component(table: &[Component], name: &str) -> Option<&'static [u8]> {
     table.iter().find(|(known, _)| *known == name).map(|(_, bytes)| *bytes)

@@ -1,5 +1,4 @@
 //! Runs a fixed budget of seeds and seeds that once failed, and checks that runs are deterministic.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is the test failing")]
 use sim::{Options, Scenario, Summary, run};
 
 /// Number of seeds in the budget, which take about twenty seconds on one core.

@@ -5,6 +5,7 @@ mod features;
 mod layers;
 pub mod manual;
 mod pod_fields;
+mod test_programs;
 
 pub use features::{other_features, without_workspace_hack};
 pub use layers::{CORE, MAX_CORE_LINES, forbidden_imports, large_crates, lines_without_tests};
@@ -13,6 +14,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
 };
+pub use test_programs::{path_attributes, wrong_test_programs};
 
 /// Names of modules and crates that say nothing about the content.
 pub const BANNED: &[&str] = &[
@@ -153,7 +155,7 @@ pub fn unchecked_programs(root: &Path, files: &[(PathBuf, String)]) -> Vec<Strin
     ];
     let is_test = |path: &PathBuf| {
         let inner = path.strip_prefix(root.join("kernel"));
-        inner.is_ok_and(|inner| inner.to_string_lossy().contains("tests"))
+        inner.is_ok_and(|inner| inner.to_string_lossy().contains("tests")) || path.starts_with(root.join("tests/harness"))
     };
     let mut found = Vec::new();
     for (path, text) in files.iter().filter(|(path, _)| is_test(path)) {

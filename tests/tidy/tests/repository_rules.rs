@@ -145,6 +145,28 @@ fn tests_check_the_programs_that_they_start() {
 }
 
 #[test]
+fn tests_share_code_through_libraries() {
+    let root = tidy::root();
+    let example = (root.join("kernel/cli/tests/a.rs"), "#[path = \"b.rs\"]".to_owned());
+    assert_eq!(tidy::path_attributes(&root, &[example]).len(), 1);
+    none(
+        "move the shared code to `tests/harness`",
+        tidy::path_attributes(&root, &tidy::sources(&root)),
+    );
+}
+
+#[test]
+fn a_crate_has_the_test_programs_that_it_needs() {
+    let empty = serde_json::json!({"kind": ["lib"], "src_path": "/x/src/lib.rs", "test": true});
+    let example = serde_json::json!({"packages": [{"targets": [empty, {"kind": ["test"]}, {"kind": ["test"]}]}]});
+    assert_eq!(tidy::wrong_test_programs(&example, &[]).len(), 2);
+    none(
+        "correct the manifests of these",
+        tidy::wrong_test_programs(&metadata(), &tidy::sources(&tidy::root())),
+    );
+}
+
+#[test]
 fn api_and_state_are_sans_io() {
     let root = tidy::root();
     none("give these as inputs", tidy::not_sans_io(&root, &tidy::sources(&root)));

@@ -1,5 +1,5 @@
 //! Tools of a plugin author: the `sampan` binary, cargo, and compilers of other languages.
-use crate::cargo::{clean, succeeds_or_skips};
+use harness::{paths::guests, cargo::{clean, succeeds_or_skips}, permit::Permit};
 use std::{
     fs,
     os::unix::fs::symlink,
@@ -9,24 +9,12 @@ use std::{
     time::SystemTime,
 };
 
-/// Returns the root of the repository.
-pub fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
-        .canonicalize()
-        .unwrap()
-}
-
-/// Returns the directory in which guests are built. It has the guests that are part of the binary already.
-pub fn guests() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("guests")
-}
-
 /// The place where tests make projects, one test at a time: cargo does not distinguish two projects that bundle the SDK, and
 /// would overwrite one's artifacts with the other's. It builds the SDK once for all projects that are at [`Projects::project`]
 /// and were passed to [`Projects::adopt`].
 pub struct Projects {
     pub dir: PathBuf,
+    _permit: Permit,
     _guard: MutexGuard<'static, ()>,
 }
 
@@ -38,6 +26,7 @@ impl Projects {
         fs::create_dir(&*DIR).unwrap();
         Projects {
             dir: DIR.clone(),
+            _permit: Permit::acquire(),
             _guard,
         }
     }
@@ -108,20 +97,4 @@ pub fn sampan(words: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sampan"));
     command.args(words.split_whitespace());
     command
-}
-
-/// Builds a plugin of `plugins/` and returns the path of its core module.
-pub fn built(name: &str) -> PathBuf {
-    let mut cargo = clean(env!("CARGO"));
-    cargo
-        .current_dir(root().join("plugins"))
-        .args(["build", "--release", "--locked", "--quiet", "-p", name]);
-    cargo
-        .args(["--target", "wasm32-unknown-unknown", "--target-dir"])
-        .arg(guests());
-    ok(&mut cargo);
-    guests().join(format!(
-        "wasm32-unknown-unknown/release/{}.wasm",
-        name.replace('-', "_")
-    ))
 }

@@ -1,9 +1,6 @@
 //! Tests of `plugin new --language`: projects build with their own commands, and report logs and exceptions.
-use crate::{
-    bench::{ok, root, run, sampan},
-    test_server::TestServer,
-    tools::have,
-};
+use crate::authors::bench::{ok, run, sampan};
+use harness::{paths::root, test_server::TestServer, tools::have};
 use std::{
     env, fs,
     path::{Path, PathBuf},

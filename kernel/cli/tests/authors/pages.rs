@@ -1,8 +1,6 @@
 //! Reads the code blocks of a page of the documentation, runs its commands, and compares their output.
-use crate::{
-    bench::{root, run},
-    cargo::clean,
-};
+use crate::authors::bench::run;
+use harness::{cargo::clean, paths::root};
 use std::{
     env, fs,
     path::{Path, PathBuf},

@@ -1,8 +1,6 @@
 //! One policy in three languages: each must answer a trace byte for byte like the policy in Rust, run natively.
-use crate::{
-    bench::{built, ok, root, run, sampan},
-    tools::{find, have},
-};
+use crate::authors::bench::{ok, run, sampan};
+use harness::{paths::root, tools::{find, have}, guests};
 use apart::Apart;
 use sampan_sdk::{
     scheduler::Engine,
@@ -13,6 +11,11 @@ use std::{
     path::{Path, PathBuf},
     process::Command,
 };
+
+/// Builds a plugin of `plugins/` and returns the path of its core module.
+fn built(name: &str) -> PathBuf {
+    guests::build("plugins", "wasm32-unknown-unknown", &[name]).join(format!("{name}.wasm"))
+}
 
 /// A trace in which some pods do not fit anywhere, and the native answers of `apart` to it.
 struct Expected {

@@ -1,9 +1,6 @@
 //! Test of `plugin new`: the project of each world builds, passes its own tests, and loads.
-use crate::{
-    bench::{Projects, has_crates, ok, run, sampan},
-    cargo::clean,
-    test_server::TestServer,
-};
+use crate::authors::bench::{Projects, has_crates, ok, run, sampan};
+use harness::{cargo::clean, test_server::TestServer};
 use std::fs;
 
 /// Returns a part of what the project of a world answers to the sample of `plugin test`.

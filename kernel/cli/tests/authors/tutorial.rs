@@ -1,9 +1,6 @@
 //! Runs `docs/guides/writing-a-scheduler.md`: its commands are run, its files written, and its shown output is compared.
-use crate::{
-    bench::{Projects, has_crates, root},
-    pages::{Block, Shell, blocks, shows},
-    test_server::TestServer,
-};
+use crate::authors::{bench::{Projects, has_crates}, pages::{Block, Shell, blocks, shows}};
+use harness::{test_server::TestServer, paths::root};
 use std::fs;
 
 #[test]

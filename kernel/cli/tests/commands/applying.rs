@@ -1,5 +1,5 @@
 //! Tests of `apply` and `delete` with files as people save them, kinds that are not supported, kustomizations and pruning.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 
 /// Four objects; two are of kinds that only Kubernetes has.
 const MIXED: &str = "\
@@ -250,7 +250,7 @@ fn force_recreates_an_object_whose_immutable_field_differs() {
 #[test]
 fn managers_of_a_server_side_apply_own_their_fields() {
     let mut server = TestServer::new();
-    let whole = server.file("whole.yaml", crate::test_server::NGINX);
+    let whole = server.file("whole.yaml", harness::test_server::NGINX);
     let head = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: nginx-deployment}\n";
     let part = server.file("part.yaml", &format!("{head}spec: {{minReadySeconds: 7}}"));
     let apply = |file: &str, flags: &str| format!("apply --server-side -f {file} {flags}");

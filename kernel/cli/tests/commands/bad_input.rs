@@ -1,5 +1,5 @@
 //! Tests of invalid input: the error names the place, and nothing is changed.
-use crate::test_server::{NGINX, TestServer};
+use harness::test_server::{NGINX, TestServer};
 
 #[test]
 fn errors_name_the_line_and_field_of_a_manifest() {

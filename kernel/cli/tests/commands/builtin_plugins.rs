@@ -1,5 +1,5 @@
 //! Tests that the built-in plugins reach the state, although a new cluster is ready before it has stored them.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 
 /// Returns whether the state is as large as all built-in plugins, by the output of [`STATE_BYTES`].
 fn has_all(state_bytes: &str) -> bool {

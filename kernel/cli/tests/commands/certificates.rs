@@ -1,5 +1,5 @@
 //! Tests of `certificate`: listing, renewing, and the errors when a certificate is not accepted.
-use crate::test_server::{TIMEOUT, TestServer, sampan};
+use harness::test_server::{TIMEOUT, TestServer, sampan};
 use sampan_auth::pki::Authority;
 use sampan_server::{Lifetimes, enroll::node_file};
 use sampan_session::contexts::Contexts;

@@ -1,6 +1,6 @@
 //! Tests of commands about the cluster and the user: `cluster-info`, `api-versions`, `auth`, `top`, and of kubectl's
 //! commands that are missing.
-use crate::test_server::{TestServer, sampan};
+use harness::test_server::{TestServer, sampan};
 
 #[test]
 fn the_addresses_of_servers_and_cluster_services_are_listed() {

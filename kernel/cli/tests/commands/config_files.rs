@@ -1,5 +1,5 @@
 //! Commands that rewrite a config file keep the fields, entries, comments and links of others.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::symlink};
 

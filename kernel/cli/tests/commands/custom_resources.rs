@@ -1,5 +1,5 @@
 //! The commands with custom kinds, and the garbage collector with their objects.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 
 /// An object before its definition. Its kind has the name of a built-in one.
 const MANIFESTS: &str = "\

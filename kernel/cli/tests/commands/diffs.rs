@@ -1,5 +1,5 @@
 //! Tests of `diff`.
-use crate::test_server::{NGINX, TestServer};
+use harness::test_server::{NGINX, TestServer};
 
 #[test]
 fn diff_shows_what_apply_would_change() {

@@ -1,5 +1,5 @@
 //! Tests of `cordon` and `drain`.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 use serde_json::json;
 
 /// Creates a node that is ready, as its agent would.

@@ -1,5 +1,5 @@
 //! Commands pass over servers of their context that belong to another cluster, or hang.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 use std::net::TcpListener;
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests of commands that create objects from flags or change single fields, with kubectl's words: `expose`, `set`,
 //! `taint`, `create`.
-use crate::test_server::{NGINX, TestServer};
+use harness::test_server::{NGINX, TestServer};
 
 #[test]
 fn a_deployment_is_exposed_as_a_service() {

@@ -1,5 +1,5 @@
 //! Tests of `image build --output`, which needs no server.
-use crate::test_server::{TIMEOUT, sampan};
+use harness::test_server::{TIMEOUT, sampan};
 use std::{
     fs::{self, File},
     os::unix::fs::symlink,

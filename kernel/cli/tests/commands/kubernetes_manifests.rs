@@ -1,6 +1,6 @@
 //! Test of manifests that were written for Kubernetes: fields without an effect here are refused by name, and a
 //! manifest that says the same in other words replaces nothing.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 use serde_json::Value;
 
 /// A Deployment that leaves out what has a default.

@@ -1,5 +1,5 @@
 //! Tests of `up` and `join`: shutdown, restart, and refused starts.
-use crate::test_server::{TestServer, sampan, up};
+use harness::test_server::{TestServer, sampan, up};
 use std::{
     io::{BufRead, BufReader},
     os::unix::fs::PermissionsExt,

@@ -1,5 +1,5 @@
 //! Test of a list whose stream of pages breaks.
-use crate::test_server::{TIMEOUT, TestServer};
+use harness::test_server::{TIMEOUT, TestServer};
 use sampan_api::rpc;
 use sampan_session::{Session, WriteOptions, contexts::Contexts};
 use serde_json::json;

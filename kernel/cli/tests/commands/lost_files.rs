@@ -1,8 +1,6 @@
 //! Tests of servers that start with lost or damaged files.
-use crate::{
-    node_lifecycle::{Machine, join},
-    test_server::{TIMEOUT, TestServer, sampan},
-};
+use crate::commands::node_lifecycle::{Machine, join};
+use harness::test_server::{TIMEOUT, TestServer, sampan};
 use std::fs;
 
 #[test]

@@ -1,5 +1,5 @@
 //! Tests of a node's life without root: its port, its deletion, a server at a new address, and a second join.
-use crate::test_server::{TIMEOUT, TestServer, sampan};
+use harness::test_server::{TIMEOUT, TestServer, sampan};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::{self, File},

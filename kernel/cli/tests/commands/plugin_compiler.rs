@@ -1,5 +1,5 @@
 //! Test of the process that compiles plugins: it has a low priority, ends with the server, and leaves no files behind.
-use crate::test_server::{TIMEOUT, TestServer, sampan};
+use harness::test_server::{TIMEOUT, TestServer, sampan};
 use std::{fs, path::Path};
 
 /// Returns the children of a process that compile plugins.

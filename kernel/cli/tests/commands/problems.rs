@@ -1,8 +1,6 @@
 //! `status` and the dashboard report the same problems, and notice when they end or the server stops answering.
-use crate::{
-    several_contexts::{Running, post},
-    test_server::{TIMEOUT, TestServer},
-};
+use crate::commands::several_contexts::{Running, post};
+use harness::test_server::{TIMEOUT, TestServer};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 

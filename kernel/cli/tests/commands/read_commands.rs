@@ -1,5 +1,5 @@
 //! Tests of commands that read.
-use crate::test_server::{NGINX, TIMEOUT, TestServer, sampan};
+use harness::test_server::{NGINX, TIMEOUT, TestServer, sampan};
 use std::{
     io::{BufRead, BufReader},
     net::{TcpListener, TcpStream},

@@ -1,6 +1,6 @@
 //! Tests of `plugin record`, `replay` and `diff`: recorded decisions are replayed and compared with other policies, and
 //! a snapshot's pods are placed anew.
-use crate::test_server::{TIMEOUT, TestServer, sampan};
+use harness::test_server::{TIMEOUT, TestServer, sampan};
 use serde_json::Value;
 use std::{
     fs,

@@ -1,5 +1,5 @@
 //! Test that applies all manifests of the repository twice, also those in its documentation.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 use serde_json::{Value, json};
 use std::{
     ffi::OsStr,

@@ -1,5 +1,5 @@
 //! `--contexts`, `--all-contexts` and the dashboard, with two clusters whose custom kinds differ.
-use crate::test_server::{TIMEOUT, TestServer, sampan};
+use harness::test_server::{TIMEOUT, TestServer, sampan};
 use sampan_session::contexts::{Access, Contexts};
 use serde_json::{Value, json};
 use std::{

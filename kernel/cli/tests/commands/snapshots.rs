@@ -1,5 +1,5 @@
 //! Tests of `snapshot`: saving under load, inspecting, restoring as a new cluster, and refused input.
-use crate::test_server::{Done, NGINX, TestServer, sampan, up};
+use harness::test_server::{Done, NGINX, TestServer, sampan, up};
 use serde_json::Value;
 use std::{
     fs,

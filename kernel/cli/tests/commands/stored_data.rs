@@ -1,7 +1,7 @@
 //! Data directories of earlier formats open with all their objects. Each of `format-1` to `format-3` was written by one
 //! release; objects.json has what was in it, without events and tokens, which expire. `single_node/stored_volumes.rs` checks
 //! the volumes.
-use crate::test_server::TestServer;
+use harness::test_server::TestServer;
 use sampan_api::Object;
 use sampan_kinds::schema;
 use serde_json::Value;

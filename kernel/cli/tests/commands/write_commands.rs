@@ -1,5 +1,5 @@
 //! Tests of commands that change objects.
-use crate::test_server::{NGINX, TestServer};
+use harness::test_server::{NGINX, TestServer};
 
 #[test]
 fn apply_creates_configures_and_reports_unchanged_objects() {

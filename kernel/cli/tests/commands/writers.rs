@@ -1,5 +1,5 @@
 //! Test of many concurrent writers that share one connection.
-use crate::test_server::{TIMEOUT, TestServer};
+use harness::test_server::{TIMEOUT, TestServer};
 use sampan_api::{Reason, rpc};
 use sampan_session::{Session, contexts::Contexts};
 use serde_json::json;

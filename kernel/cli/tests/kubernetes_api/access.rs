@@ -1,11 +1,6 @@
 //! Tests of roles, tokens and impersonation with kubectl, from outside and from a pod.
-use crate::{
-    clients::{Clients, control_plane, send},
-    cluster::{Cluster, SLEEP, is_root},
-    network::{Network, possible},
-    test_server::TestServer,
-    tools::{find, have},
-};
+use crate::kubernetes_api::clients::{Clients, control_plane, send};
+use harness::{cluster::{Cluster, SLEEP, is_root}, network::{Network, possible}, test_server::TestServer, tools::{find, have}};
 use serde_json::{Value, json};
 use std::{fs, path::Path};
 

@@ -1,10 +1,6 @@
 //! Admission, as users of kubectl see it.
-use crate::{
-    clients::{Clients, control_plane},
-    cluster::{Cluster, SLEEP, is_root},
-    test_server::NGINX,
-    tools,
-};
+use crate::kubernetes_api::clients::{Clients, control_plane};
+use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::NGINX, tools};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use std::{

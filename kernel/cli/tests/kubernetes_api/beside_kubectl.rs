@@ -1,8 +1,6 @@
 //! Compares `sampan` with kubectl: what `describe` shows, and the rights that commands need.
-use crate::{
-    clients::{Clients, control_plane, finish},
-    test_server::TestServer,
-};
+use crate::kubernetes_api::clients::{Clients, control_plane, finish};
+use harness::test_server::TestServer;
 use sampan_api::kinds;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -135,7 +133,7 @@ fn descriptions_lack_nothing(mut objects: Vec<String>, server: &TestServer, kube
         differences.join("\n")
     };
     waits::until!(let differences = compare(); differences.is_empty(),
-        within crate::test_server::TIMEOUT, every 200 ms, "{differences}");
+        within harness::test_server::TIMEOUT, every 200 ms, "{differences}");
 }
 
 /// Commands, each with the rights that kubectl needs for it, as `VERB:RESOURCE`. `DIR` is a directory with manifests.

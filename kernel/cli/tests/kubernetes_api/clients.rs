@@ -1,6 +1,6 @@
 //! Runs kubectl, Helm and curl against the Kubernetes API of a test's cluster.
 #![allow(dead_code)] // Each test program that includes this file uses a part of it.
-use crate::test_server::{Done, TIMEOUT, TestServer};
+use harness::test_server::{Done, TIMEOUT, TestServer};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use skips::programs;

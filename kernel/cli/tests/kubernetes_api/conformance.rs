@@ -1,10 +1,5 @@
 //! Runs the Python tests of `tests/conformance` on a cluster of two nodes in network namespaces.
-use crate::{
-    leftovers,
-    network::{Network, OURS, ip, possible},
-    test_server::TIMEOUT,
-    tools::{busybox, find, have},
-};
+use harness::{permit::Permit, paths::share_cache, leftovers, network::{Network, OURS, ip, possible}, test_server::TIMEOUT, tools::{busybox, find, have}};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::{self, File, Permissions},
@@ -79,11 +74,7 @@ impl TwoNodes {
     }
 
     fn start_host(&mut self, host: usize, args: &str) {
-        // Tests share a cache of compiled plugins.
-        let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("whole-cache");
-        fs::create_dir_all(&cache).unwrap();
-        fs::create_dir(self.data(host)).unwrap();
-        symlink(cache, self.data(host).join("cache")).unwrap();
+        share_cache(&self.data(host));
         let output = File::create(self.path(&format!("output-{host}"))).unwrap();
         let mut command = self.network.command(host, Path::new(SAMPAN));
         command
@@ -222,6 +213,7 @@ fn the_conformance_cases_pass() {
     if !possible() || !have(&["busybox"]) {
         return;
     }
+    let _permit = Permit::acquire();
     let _running = RUNNING.lock().unwrap();
     defer_signals();
     // Creating the network moves the thread to another namespace for good, so the test has a thread of its own.

@@ -1,5 +1,5 @@
 //! Custom resources through kubectl.
-use crate::clients::control_plane;
+use crate::kubernetes_api::clients::control_plane;
 use serde_json::json;
 
 const DEFINITION: &str = "\

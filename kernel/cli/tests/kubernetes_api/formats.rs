@@ -1,5 +1,6 @@
 //! OpenAPI and protobuf bodies, as kubectl uses them.
-use crate::{clients::control_plane, test_server::NGINX};
+use crate::kubernetes_api::clients::control_plane;
+use harness::test_server::NGINX;
 use serde_json::json;
 
 #[test]

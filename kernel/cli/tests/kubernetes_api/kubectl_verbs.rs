@@ -1,5 +1,6 @@
 //! The verbs of kubectl that need no running pod.
-use crate::{clients::control_plane, test_server::NGINX};
+use crate::kubernetes_api::clients::control_plane;
+use harness::test_server::NGINX;
 
 #[test]
 fn kubectl_manages_a_deployment() {

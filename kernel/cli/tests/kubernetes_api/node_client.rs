@@ -1,9 +1,6 @@
 //! Runs a program on `@kubernetes/client-node` against a cluster with a container.
-use crate::{
-    clients::{Clients, finish},
-    cluster::{Cluster, is_root},
-    tools::{find, have},
-};
+use crate::kubernetes_api::clients::{Clients, finish};
+use harness::{cluster::{Cluster, is_root}, tools::{find, have}};
 use std::os::unix::fs::symlink;
 
 #[test]

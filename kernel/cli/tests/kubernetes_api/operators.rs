@@ -1,10 +1,6 @@
 //! An operator on kopf and the Python client, with a custom kind, finalizers and leader election.
-use crate::{
-    clients::{Clients, Process},
-    helm::DEFINITION,
-    test_server::TestServer,
-    tools::find,
-};
+use crate::kubernetes_api::{clients::{Clients, Process}, helm::DEFINITION};
+use harness::{test_server::TestServer, tools::find};
 use std::{net::TcpListener, process::Command};
 
 #[test]

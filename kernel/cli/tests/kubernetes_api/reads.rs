@@ -1,8 +1,6 @@
 //! Discovery, lists, Tables and watches, request by request.
-use crate::{
-    clients::{Clients, control_plane, send},
-    test_server::TestServer,
-};
+use crate::kubernetes_api::clients::{Clients, control_plane, send};
+use harness::test_server::TestServer;
 use serde_json::{Value, json};
 use std::net::TcpListener;
 

@@ -1,5 +1,6 @@
 //! Compares strategic merge patches with those of `kubectl patch --local`, for seeded random objects and patches.
-use crate::{clients::finish, tools::find};
+use crate::kubernetes_api::clients::finish;
+use harness::tools::find;
 use sampan_patch::Patch;
 use seeded::Random;
 use serde_json::{Value, json};

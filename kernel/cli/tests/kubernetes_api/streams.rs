@@ -3,12 +3,8 @@ mod kubelet;
 mod proxy;
 mod websockets;
 
-use crate::{
-    clients::{Clients, finish},
-    cluster::{Cluster, SLEEP, is_root},
-    test_server::{Done, TIMEOUT},
-    tools::{busybox, find, have},
-};
+use crate::kubernetes_api::clients::{Clients, finish};
+use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::{Done, TIMEOUT}, tools::{busybox, find, have}};
 use serde_json::json;
 use std::{
     fs,
@@ -289,7 +285,7 @@ fn forwarding(kubectl: Kubectl<'_>) {
             scope.spawn(move || assert!(std::io::read_to_string(&mut reads).unwrap() == *text));
         }
     });
-    assert!(crate::cluster::get(&local).contains("href=\"/next\""));
+    assert!(harness::cluster::get(&local).contains("href=\"/next\""));
     idle.write_all(b"x").unwrap();
     idle.read_exact(&mut [0]).unwrap();
     // As with Kubernetes, kubectl ends when it is told that a connection was refused.

@@ -1,5 +1,5 @@
 //! Claims, volumes and their classes through kubectl.
-use crate::clients::control_plane;
+use crate::kubernetes_api::clients::control_plane;
 
 const MANIFEST: &str = "---
 {apiVersion: storage.k8s.io/v1, kind: VolumeAttributesClass, metadata: {name: gold}, driverName: image,

@@ -1,5 +1,5 @@
 //! Writes, subresources and their errors, request by request.
-use crate::clients::{control_plane, send};
+use crate::kubernetes_api::clients::{control_plane, send};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -1,12 +1,6 @@
 //! Test that traffic between pods on different hosts is encrypted.
-use crate::{
-    endpoint_churn::set_up,
-    group::{NODES, with_group},
-    network::ip,
-    nodes::{ended, until},
-    steady_clients::{Flow, address, of_pod},
-    tools::have,
-};
+use crate::multi_node::{endpoint_churn::set_up, group::{NODES, with_group}, nodes::{ended, until}, steady_clients::{Flow, address, of_pod}};
+use harness::{network::ip, tools::have};
 use rustix::{
     fd::OwnedFd,
     net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with},

@@ -1,11 +1,7 @@
 //! Tests of machines whose clocks differ by an hour: timestamps do not go back, no node counts as lost, and machines
 //! can join. Once the wrong clock is corrected, the cluster's time follows.
-use crate::{
-    group::{FAKETIME, Group, NON_MEMBER, TIMEOUT, with_group},
-    load::{Load, commit, create},
-    nodes::until,
-    tools::have,
-};
+use crate::multi_node::{group::{FAKETIME, Group, NON_MEMBER, TIMEOUT, with_group}, load::{Load, commit, create}, nodes::until};
+use harness::tools::have;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -92,7 +88,7 @@ fn clocks_that_differ_by_an_hour_do_no_harm() {
         let dir = group.dir.path().join("late");
         let line = format!(
             "join {} --token {expired} --name late --data-dir {}",
-            crate::group::address(0),
+            crate::multi_node::group::address(0),
             dir.display()
         );
         let done = group.run(NON_MEMBER, &line);

@@ -1,8 +1,5 @@
 //! The group's state as clients see it: its leader, its members' progress, and the answers of each server.
-use crate::{
-    group::{Group, HOSTS, REQUEST_TIMEOUT, SERVERS, TIMEOUT},
-    load::read,
-};
+use crate::multi_node::{group::{Group, HOSTS, REQUEST_TIMEOUT, SERVERS, TIMEOUT}, load::read};
 use sampan_api::rpc;
 use sampan_session::{
     Session,

@@ -1,12 +1,6 @@
 //! Test of the volumes of a CSI driver on two nodes. The test itself does the work of the driver's attacher and resizer.
-use crate::{
-    csi_driver::{CAPACITY, NAME, TestDriver, is_mounted},
-    group::{Group, METRICS, NODES, with_group},
-    leftovers,
-    nodes::{join_nodes, until},
-    shared_volumes::{apply, claim, until_prints},
-    tools::have,
-};
+use crate::multi_node::{csi_driver::{CAPACITY, NAME, TestDriver, is_mounted}, group::{Group, METRICS, NODES, with_group}, nodes::{join_nodes, until}, shared_volumes::{apply, claim, until_prints}};
+use harness::{leftovers, tools::have};
 use rustix::mount::{MountFlags, mount};
 use serde_json::{Value, json};
 use std::{

@@ -1,12 +1,6 @@
 //! Tests that requests through a Service succeed while endpoints come and go, and while all servers are down.
-use crate::{
-    group::{Group, NODES, SERVERS, with_group},
-    network::ip,
-    nodes::{Wipe, ended, join_all, pods, until},
-    pod_connectivity::apply_with_clients,
-    steady_clients::{Steady, lookups, of_pod, pages},
-    tools::have,
-};
+use crate::multi_node::{group::{Group, NODES, SERVERS, with_group}, nodes::{Wipe, ended, join_all, pods, until}, pod_connectivity::apply_with_clients, steady_clients::{Steady, lookups, of_pod, pages}};
+use harness::{network::ip, tools::have};
 use serde_json::Value;
 use std::{
     net::{IpAddr, SocketAddr},

@@ -1,11 +1,7 @@
 //! Test of a federation with `examples/federation`: a hub and three members, each a cluster on a host of its own, and
 //! kube-apiserver as a fourth member where it is installed.
-use crate::{
-    group::TIMEOUT,
-    leftovers,
-    network::{Network, ip, possible},
-    tools::find,
-};
+use crate::multi_node::group::TIMEOUT;
+use harness::{paths::share_cache, leftovers, network::{Network, ip, possible}, tools::find};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -39,17 +35,13 @@ impl Clusters {
             dir: tempfile::tempdir().unwrap(),
             processes: Vec::new(),
         };
-        // Tests share a cache of compiled code.
-        let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("whole-cache");
-        fs::create_dir_all(&cache).unwrap();
         // The controller is part of the binary, and needs no signature.
         let key = clusters.path("cosign.pub");
         fs::write(&key, rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
         let signed = format!("--plugin-key {}", key.display());
         for host in [HUB, EAST, WEST, NORTH] {
             let (name, data) = (NAMES[host], clusters.path(NAMES[host]));
-            fs::create_dir(&data).unwrap();
-            std::os::unix::fs::symlink(&cache, data.join("cache")).unwrap();
+            share_cache(&data);
             // The workers run in pods with a network of their own.
             let mode = if host == HUB { signed.as_str() } else { "--rootless" };
             let flags = format!("--name {name} --cluster-name {name} --listen {}:7443", ip(host));

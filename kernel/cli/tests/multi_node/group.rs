@@ -1,14 +1,13 @@
 //! A group of `sampan` processes, each on a host and with a data directory of its own.
 mod processes;
 
-use crate::network::{Network, ip, possible};
+use harness::{network::{Network, ip, possible}, paths::share_cache, permit::Permit};
 use rustix::mount::UnmountFlags;
 use sampan_session::contexts::{Access, Contexts};
 use std::{
     fs,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, Command},
-    sync::{Condvar, Mutex},
     time::{Duration, Instant},
 };
 
@@ -37,35 +36,6 @@ const GRACE: Duration = Duration::from_secs(3);
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Limit of one request.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_millis(2500);
-
-/// Number of groups that run at the same time. Most of their time they wait for each other's timeouts, but a group has up to
-/// six hosts, and the machine few cores.
-const MAX_CONCURRENT: usize = 2;
-
-/// The number of running groups, and its changes.
-static RUNNING: (Mutex<usize>, Condvar) = (Mutex::new(0), Condvar::new());
-
-/// The right to run a group.
-struct Permit;
-
-impl Permit {
-    /// Waits for the end of another group, if there are [`MAX_CONCURRENT`].
-    fn acquire() -> Self {
-        let running = RUNNING.0.lock().unwrap();
-        *RUNNING
-            .1
-            .wait_while(running, |running| *running == MAX_CONCURRENT)
-            .unwrap() += 1;
-        Permit
-    }
-}
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        *RUNNING.0.lock().unwrap() -= 1;
-        RUNNING.1.notify_one();
-    }
-}
 
 /// The group. Its processes, mounts and namespaces are removed when it is dropped.
 pub struct Group {
@@ -167,10 +137,7 @@ impl Group {
     fn prepare(&mut self, host: usize, disk: Option<&str>) {
         let data = self.data(host);
         fs::create_dir_all(data.join("server")).unwrap();
-        // Tests share a cache of compiled plugins.
-        let shared = Path::new(env!("CARGO_TARGET_TMPDIR")).join("whole-cache");
-        fs::create_dir_all(&shared).unwrap();
-        std::os::unix::fs::symlink(shared, data.join("cache")).unwrap();
+        share_cache(&data);
         if let Some(size) = disk {
             let path = data.join("server");
             let options = format!("size={size},mode=0700");

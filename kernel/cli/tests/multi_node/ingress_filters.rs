@@ -1,12 +1,7 @@
 //! Tests of Ingress filters: components that refuse or change requests, that trap, and that are swapped while requests
 //! go on.
-use crate::{
-    endpoint_churn::set_up_on,
-    group::{Group, NODES, with_group},
-    network::ip,
-    nodes::{ended_on, until},
-    tools::have,
-};
+use crate::multi_node::{endpoint_churn::set_up_on, group::{Group, NODES, with_group}, nodes::{ended_on, until}};
+use harness::{network::ip, tools::have};
 use serde_json::Value;
 use std::{
     io::{Read, Write},

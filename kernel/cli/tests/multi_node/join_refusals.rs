@@ -1,10 +1,6 @@
 //! Tests of machines that may not join, of another cluster's servers and of removed servers: none of them disturbs the
 //! group.
-use crate::{
-    group::{Group, NON_MEMBER, address, with_group},
-    load::Load,
-    server_crashes::MAX_WRITE_GAP,
-};
+use crate::multi_node::{group::{Group, NON_MEMBER, address, with_group}, load::Load, server_crashes::MAX_WRITE_GAP};
 use std::{
     fs,
     time::{Duration, Instant},
@@ -80,7 +76,7 @@ async fn two_clusters_mixed_up(group: &mut Group) {
     assert_eq!(done.code, Some(1), "{done:?}");
     // An administrator of the other cluster is unknown here.
     let session = group.session_of(NON_MEMBER, 0);
-    let output = crate::load::read(&session, "counter").await.unwrap_err();
+    let output = crate::multi_node::load::read(&session, "counter").await.unwrap_err();
     println!("an administrator of another cluster: {output:#}");
     waits::until_async!(group.output(NON_MEMBER).contains("cannot reach a member"),
         within MAX_WRITE_GAP, every 50 ms, "{}", group.output(NON_MEMBER));
@@ -116,7 +112,7 @@ fn machines_that_may_not_join_and_removed_servers_do_not_disturb_the_group() {
         // The removed server tells its clients so, and clients that know other servers go to those.
         let output = format!(
             "{:#}",
-            crate::load::read(&group.session(removed), "counter").await.unwrap_err()
+            crate::multi_node::load::read(&group.session(removed), "counter").await.unwrap_err()
         );
         println!("the removed server answers: {output}");
         assert!(

@@ -1,5 +1,5 @@
 //! Test of a leader that is paused, isolated, or cut off in one direction.
-use crate::{group::with_group, load::Load, server_crashes::MAX_WRITE_GAP};
+use crate::multi_node::{group::with_group, load::Load, server_crashes::MAX_WRITE_GAP};
 use std::time::{Duration, Instant};
 
 /// How long a failure lasts, which is longer than any election.

@@ -1,5 +1,6 @@
 //! Finds interfaces, routes, rules and other things that pods have left behind on a node without pods.
-use crate::{dual_stack, group::Group, leftovers, tools::find};
+use crate::multi_node::{dual_stack, group::Group};
+use harness::{leftovers, tools::find};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, path::Path};
 

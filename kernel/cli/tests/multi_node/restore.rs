@@ -1,11 +1,6 @@
 //! Test of a node that joins a restored cluster with its data directory, while its old pods still run.
-use crate::{
-    group::{Group, NODES, SERVERS, with_group},
-    leftovers,
-    nodes::{ended_on, join_all, pods, until},
-    tools::have,
-    volume_moves::{apply, stored},
-};
+use crate::multi_node::{group::{Group, NODES, SERVERS, with_group}, nodes::{ended_on, join_all, pods, until}, volume_moves::{apply, stored}};
+use harness::{leftovers, tools::have};
 use std::fs;
 
 /// A pod that notes its start, its hook and its stop signal in its volume.

@@ -1,5 +1,5 @@
 //! Test that kills leaders and followers repeatedly.
-use crate::{group::with_group, load::Load};
+use crate::multi_node::{group::with_group, load::Load};
 use std::time::{Duration, Instant};
 
 const ROUNDS: usize = 6;

@@ -1,5 +1,5 @@
 //! Test of servers that start long after each other, as after a power failure.
-use crate::group::{Group, SERVERS, with_group};
+use crate::multi_node::group::{Group, SERVERS, with_group};
 use std::{os::unix::net::UnixDatagram, time::Duration};
 
 /// Returns the next message to systemd that contains a text.

@@ -1,10 +1,6 @@
 //! Test of `exec` through each server, and of what is left when the server or the agent of a session ends.
-use crate::{
-    group::{Group, NODES, SERVERS, with_group},
-    leftovers,
-    nodes::{join_all, pods, until},
-    tools::have,
-};
+use crate::multi_node::{group::{Group, NODES, SERVERS, with_group}, nodes::{join_all, pods, until}};
+use harness::{leftovers, tools::have};
 use std::{
     fs,
     io::Read,

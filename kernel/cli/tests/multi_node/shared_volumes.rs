@@ -1,11 +1,6 @@
 //! Test of volumes on a file server, with sshfs and an sshd on a host of the test, and of claims that leave a full node.
-use crate::{
-    group::{Group, HUB, NODES, with_group},
-    leftovers,
-    network::ip,
-    nodes::{join_nodes, until},
-    tools::{find, have},
-};
+use crate::multi_node::{group::{Group, HUB, NODES, with_group}, nodes::{join_nodes, until}};
+use harness::{leftovers, network::ip, tools::{find, have}};
 use serde_json::{Value, json};
 use std::{
     fs,

@@ -1,12 +1,6 @@
 //! Test of a server whose disk hangs, and then fails.
-use crate::{
-    fault_schedule::sync_faults,
-    group::{Group, NODES, with_group},
-    load::Load,
-    network::ip,
-    nodes::until,
-    tools::have,
-};
+use crate::multi_node::{fault_schedule::sync_faults, group::{Group, NODES, with_group}, load::Load, nodes::until};
+use harness::{network::ip, tools::have};
 use std::{fs, path::Path};
 
 /// Returns the status codes of the first server's `/readyz` and `/livez`.

@@ -1,9 +1,7 @@
 //! Clients that send requests continuously from pods and hosts and count failures, and a long-lived connection between
 //! pods.
-use crate::{
-    group::{Group, TIMEOUT},
-    leftovers,
-};
+use crate::multi_node::group::{Group, TIMEOUT};
+use harness::leftovers;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
 use std::{

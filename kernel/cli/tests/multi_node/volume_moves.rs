@@ -1,9 +1,6 @@
 //! Test of `sampan volume move` between two real nodes, while the source, the target and the leader are killed.
-use crate::{
-    group::{Group, NODES, SERVERS, with_group},
-    nodes::{join_nodes, until},
-    tools::have,
-};
+use crate::multi_node::{group::{Group, NODES, SERVERS, with_group}, nodes::{join_nodes, until}};
+use harness::tools::have;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -214,7 +211,7 @@ async fn kills(group: &mut Group) {
             .spawn()
             .unwrap();
         waits::until!(dirs.iter().any(|dir| dir.join("files/big").exists()),
-            within crate::group::TIMEOUT, every 1 ms, "no data arrives: {}", volume.get(group));
+            within crate::multi_node::group::TIMEOUT, every 1 ms, "no data arrives: {}", volume.get(group));
         command.wait().unwrap();
         group.kill(host);
         println!("killed the {victim:?}; the target has {:?}", stored(group, target));

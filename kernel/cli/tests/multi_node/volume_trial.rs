@@ -2,12 +2,8 @@
 //! leaked objects, files, mounts and loop devices.
 //!
 //! `SAMPAN_CLAIMS`, `SAMPAN_ROUNDS` and `SAMPAN_SEED` set the size of the trial and its random choices.
-use crate::{
-    group::{Group, NODES, SERVERS, with_group_grace},
-    leftovers,
-    nodes::{join_all, pods, until},
-    volume_moves::{apply, claim, have_images, stored},
-};
+use crate::multi_node::{group::{Group, NODES, SERVERS, with_group_grace}, nodes::{join_all, pods, until}, volume_moves::{apply, claim, have_images, stored}};
+use harness::leftovers;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs, path::Path, time::Duration};
@@ -110,7 +106,7 @@ fn claims_leak_nothing_under_random_kills() {
             .await;
             kill_and_restart(group, claims, &mut random).await;
             waits::until_async!(let left = leaks(group); left.is_empty(),
-                within crate::group::TIMEOUT, every 100 ms, "seed {seed}, round {round}: {left:#?}");
+                within crate::multi_node::group::TIMEOUT, every 100 ms, "seed {seed}, round {round}: {left:#?}");
             println!("round {round} took {:?}", began.elapsed());
         }
     });

@@ -1,10 +1,5 @@
 //! Runs nginx, redis, PostgreSQL, Python and a JVM from a private registry, and checks what images expect of a runtime.
-use crate::{
-    cluster::{Cluster, get, is_root},
-    debian_images::{PROGRAMS, write_script},
-    registry::{LOGIN, Registry, TOOLS, run},
-    tools::have,
-};
+use harness::{permit::Permit, cluster::{Cluster, get, is_root}, debian_images::{PROGRAMS, write_script}, registry::{LOGIN, Registry, TOOLS, run}, tools::have};
 use serde_json::json;
 use std::{fs, path::Path};
 
@@ -13,6 +8,7 @@ fn well_known_images_run_with_their_usual_manifests() {
     if !have(&TOOLS) || !have(&PROGRAMS) || !have(&["htpasswd", "clang", "ld.lld"]) || !is_root() {
         return;
     }
+    let _permit = Permit::acquire();
     let registry = Registry::start_private();
     let mut cluster = start(&registry);
     registry.push_busybox("1");

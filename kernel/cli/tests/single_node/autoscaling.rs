@@ -1,8 +1,5 @@
 //! Tests of autoscalers on one cluster: containers under load, metrics that pods report, and bad input.
-use crate::{
-    cluster::{Cluster, is_root},
-    tools::have,
-};
+use harness::{cluster::{Cluster, is_root}, tools::have};
 use serde_json::{Value, json};
 use std::{fs, thread};
 

@@ -1,9 +1,6 @@
 //! Test that kills `sampan up` repeatedly under load: no acknowledged write is lost, pods keep running, and rollouts
 //! complete.
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    tools::have,
-};
+use harness::{cluster::{Cluster, SLEEP, is_root}, tools::have};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::Value;
 use std::{
@@ -34,7 +31,7 @@ fn client(dir: &std::path::Path, number: usize, end: &AtomicBool) -> Vec<String>
             break;
         }
         let name = format!("c{number}-{count}");
-        let mut command = crate::test_server::sampan(dir);
+        let mut command = harness::test_server::sampan(dir);
         command.args([
             "create",
             "configmap",

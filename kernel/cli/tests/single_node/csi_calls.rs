@@ -1,10 +1,6 @@
 //! Tests of the calls that a CSI driver gets, and of their order. The tests do the work of its resizer.
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    csi_driver::{NAME, TestDriver},
-    test_server::TIMEOUT,
-    tools::have,
-};
+use crate::multi_node::csi_driver::{NAME, TestDriver};
+use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::TIMEOUT, tools::have};
 use serde_json::{Value, json};
 use std::{fs, path::PathBuf};
 

@@ -1,10 +1,6 @@
 //! Tests of the calls of storage drivers on a real node: plans, room, health, the node's disk, and the modes of plugins.
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    registry::run,
-    tools::have,
-    volumes::{SIZE, apply, claim, expand, output, pod, until, volume_of},
-};
+use crate::single_node::volumes::{SIZE, apply, claim, expand, output, pod, until, volume_of};
+use harness::{cluster::{Cluster, SLEEP, is_root}, registry::run, tools::have};
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command};
 

@@ -1,10 +1,5 @@
 //! Tests of full disks under a cluster: the node's and the server's.
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    registry::{Registry, TOOLS, run},
-    test_server::TIMEOUT,
-    tools::have,
-};
+use harness::{cluster::{Cluster, SLEEP, is_root}, registry::{Registry, TOOLS, run}, test_server::TIMEOUT, tools::have};
 use sampan_api::rpc::MetricsRequest;
 use sampan_session::{Session, contexts::Contexts};
 use std::{

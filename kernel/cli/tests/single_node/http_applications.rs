@@ -1,14 +1,7 @@
 //! Tests of HTTP applications from a registry: those of the toolchains in `tests/applications`, and counters in a
 //! key-value store that outlast their pods.
-use crate::{
-    cluster::Cluster,
-    network::{Network, possible},
-    registry::{Registry, run},
-    toolchains::{guest, publish},
-    tools::have,
-    volumes::{apply, claim, until},
-    wasm_pods::{artifact, pod},
-};
+use crate::single_node::{toolchains::publish, volumes::{apply, claim, until}, wasm_pods::{artifact, pod}};
+use harness::{guests::workload, cluster::Cluster, network::{Network, possible}, registry::{Registry, run}, tools::have};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_container::Digest;
 use serde_json::{Value, json};
@@ -113,7 +106,7 @@ fn a_counter_outlasts_its_pod_on_a_volume_and_in_redis() {
     if !have(&TOOLS) || !possible() {
         return;
     }
-    let component = guest("guest_service.wasm");
+    let component = workload("service");
     with_cluster(move |cluster, registry| {
         let image = publish(cluster, registry, &component, "counter:1");
         let redis = start_redis(cluster, registry);

@@ -1,10 +1,7 @@
 //! Test that a pod does not depend on how its node's process was started.
 #![allow(unsafe_code)] // The attributes of a child are set between fork and exec.
-use crate::{
-    cluster::{Cluster, is_root},
-    tools::have,
-    volumes::{apply, claim, output, pod},
-};
+use crate::single_node::volumes::{apply, claim, output, pod};
+use harness::{cluster::{Cluster, is_root}, tools::have};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::json;
 use std::{

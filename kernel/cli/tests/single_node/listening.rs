@@ -1,8 +1,5 @@
 //! Test of a machine that is both server and node: its own ports are never redirected to Services.
-use crate::{
-    network::{Network, ip, possible},
-    test_server::TIMEOUT,
-};
+use harness::{paths::share_cache, network::{Network, ip, possible}, test_server::TIMEOUT};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{
@@ -29,11 +26,7 @@ impl Machine {
     /// Starts a cluster whose server listens at a port of the host's address.
     fn start(network: Network, port: u16) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join("data")).unwrap();
-        // Tests share a cache of compiled plugins.
-        let shared = Path::new(env!("CARGO_TARGET_TMPDIR")).join("whole-cache");
-        fs::create_dir_all(&shared).unwrap();
-        std::os::unix::fs::symlink(shared, dir.path().join("data/cache")).unwrap();
+        share_cache(&dir.path().join("data"));
         let up = up(&network, dir.path(), port);
         let machine = Machine { network, dir, up };
         machine.is_ready(port);

@@ -1,9 +1,5 @@
 //! Test of the logs on a node: their place and rotation, the search of `sampan logs`, and rsyslog as their shipper.
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    test_server::{TIMEOUT, sampan},
-    tools::{find, have},
-};
+use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::{TIMEOUT, sampan}, tools::{find, have}};
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},

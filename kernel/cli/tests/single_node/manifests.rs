@@ -1,8 +1,5 @@
 //! Tests of manifests as users have them: several documents in a file, written by hand and on different systems.
-use crate::{
-    cluster::{Cluster, get, is_root},
-    tools::have,
-};
+use harness::{cluster::{Cluster, get, is_root}, tools::have};
 use serde_json::{Value, json};
 
 const GUESTBOOK: &str = include_str!("../fixtures/guestbook.yaml");

@@ -1,8 +1,5 @@
 //! Test of a server whose OIDC provider and webhook are behind a proxy.
-use crate::{
-    test_server::{TIMEOUT, TestServer},
-    tools::have,
-};
+use harness::{test_server::{TIMEOUT, TestServer}, tools::have};
 use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},

@@ -1,5 +1,5 @@
 //! Tests without root: as the user `nobody`, who owns nothing but a home directory.
-use crate::{registry::run, tools::find};
+use harness::{registry::run, tools::find};
 use std::{
     fs,
     io::{BufRead, BufReader},
@@ -81,7 +81,7 @@ fn a_cluster_runs_without_root() {
     let code = up.wait().unwrap().code();
     ended.unwrap_or_else(|cause| std::panic::resume_unwind(cause));
     assert_eq!(code, Some(0));
-    assert_eq!(crate::leftovers::processes(dir.path()), Vec::<i32>::new());
+    assert_eq!(harness::leftovers::processes(dir.path()), Vec::<i32>::new());
 
     // For a directory without access the error names `--data-dir`.
     let done = sampan(dir.path(), &["up", "--data-dir", "/proc/1/sampan"])
@@ -131,5 +131,5 @@ fn live(dir: &Path, first: &str) {
     fs::write(path("pod.yaml"), pod).unwrap();
     ok(&["apply", "-f", &path("pod.yaml")]);
     waits::until!(ok(&["describe", "pod", "native"]).contains("root"),
-        within crate::test_server::TIMEOUT, every 200 ms, "{}", ok(&["describe", "pod", "native"]));
+        within harness::test_server::TIMEOUT, every 200 ms, "{}", ok(&["describe", "pod", "native"]));
 }

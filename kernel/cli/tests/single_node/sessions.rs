@@ -2,11 +2,7 @@
 mod client;
 mod new_containers;
 
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    test_server::Done,
-    tools::{busybox, have},
-};
+use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::Done, tools::{busybox, have}};
 use client::Client;
 use rustix::process::Signal;
 use serde_json::json;

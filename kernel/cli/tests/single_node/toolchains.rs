@@ -1,24 +1,10 @@
 //! Tests of components from other toolchains than Rust's: C with clang and Debian's wasi-libc, Python with
 //! componentize-py.
-use crate::{
-    cluster::{Cluster, is_root},
-    registry::{Registry, run},
-    support::build,
-    tools::{find, have},
-};
+use harness::{cluster::{Cluster, is_root}, registry::{Registry, run}, tools::{find, have}};
 use std::{
     fs,
-    path::{Path, PathBuf},
-    sync::LazyLock,
+    path::Path,
 };
-
-/// Returns a file of the guests of the runner's tests: `guest-command.wasm` or `guest_service.wasm`.
-pub fn guest(file: &str) -> PathBuf {
-    // The same packages as in those tests, so that cargo builds them once.
-    const PACKAGES: &[&str] = &["guest-command", "guest-http", "guest-service"];
-    static DIR: LazyLock<PathBuf> = LazyLock::new(|| build("../node/wasm/tests/guests", "wasm32-wasip2", PACKAGES));
-    DIR.join(file)
-}
 
 /// Pushes a component as an artifact that no node has yet, and returns the image's full name.
 pub fn publish(cluster: &Cluster, registry: &Registry, component: &Path, name: &str) -> String {

@@ -1,10 +1,6 @@
 //! Test of `sampan volume`, of the ways in which pods mount volumes, and of what goes wrong around claims, on a real node.
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    registry::run,
-    tools::have,
-    volumes::{apply, claim, loop_devices, output, pod, until, volume_of},
-};
+use crate::single_node::volumes::{apply, claim, loop_devices, output, pod, until, volume_of};
+use harness::{cluster::{Cluster, SLEEP, is_root}, registry::run, tools::have};
 use serde_json::{Value, json};
 use std::{
     fs,

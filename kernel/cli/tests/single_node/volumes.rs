@@ -1,9 +1,5 @@
 //! Test of claims on a real node: each driver, expansion, snapshots, reclaiming, a failing driver, and kills.
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    registry::run,
-    tools::have,
-};
+use harness::{cluster::{Cluster, SLEEP, is_root}, registry::run, tools::have};
 use serde_json::{Value, json};
 use std::{
     fs,

@@ -1,12 +1,6 @@
 //! Tests of the table of fields in `docs/reference/wasm-pods.md` with components. `wasm_pods` has those of the root directory.
-use crate::{
-    cluster::{Cluster, SLEEP, is_root},
-    http_applications::{ready, request},
-    toolchains::guest,
-    tools::have,
-    volumes::{apply, until},
-    wasm_pods::pod,
-};
+use crate::single_node::{http_applications::{ready, request}, volumes::{apply, until}, wasm_pods::pod};
+use harness::{guests::workload, cluster::{Cluster, SLEEP, is_root}, tools::have};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -64,7 +58,7 @@ fn each_field_is_honoured_or_refused() {
     if !is_root() || !have(&["busybox", "curl"]) {
         return;
     }
-    let (program, service) = (guest("guest-command.wasm"), guest("guest_service.wasm"));
+    let (program, service) = (workload("command"), workload("service"));
     let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     cluster.load_busybox("busybox:1");
     let module = cluster.dir.path().join("module.wasm");

@@ -1,13 +1,6 @@
 //! Tests of pods with components: the fields of their spec, the pods of runwasi, and Spin applications.
-use crate::{
-    cluster::{Cluster, get, is_root},
-    leftovers,
-    registry::run,
-    systemd::Unit,
-    toolchains::{REALLOC, component},
-    tools::have,
-    volumes::{apply, until},
-};
+use crate::single_node::{systemd::Unit, toolchains::{REALLOC, component}, volumes::{apply, until}};
+use harness::{cluster::{Cluster, get, is_root}, leftovers, registry::run, tools::have};
 use rustix::process::{Pid, Signal, kill_process};
 use sampan_container::Digest;
 use serde_json::{Value, json};

@@ -1,8 +1,5 @@
 //! Tests of CronJobs, StatefulSets, DaemonSets, ReplicationControllers and quotas, with real containers and Wasm.
-use crate::{
-    cluster::{Cluster, get, is_root},
-    tools::have,
-};
+use harness::{cluster::{Cluster, get, is_root}, tools::have};
 use serde_json::json;
 
 const WORKLOADS: &str = include_str!("../fixtures/workloads.yaml");
@@ -62,7 +59,7 @@ fn each_kind_of_workload_runs_wasm() {
     ];
     assert_eq!(cluster.run_with(&create, "", &[]).code, 0);
     shows(&cluster, "describe cj tick", "condition: Complete");
-    crate::wasm_fields::refused_without_root(&cluster, "localhost/hello:1");
+    crate::single_node::wasm_fields::refused_without_root(&cluster, "localhost/hello:1");
     cluster.finish();
 }
 

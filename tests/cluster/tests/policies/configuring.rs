@@ -1,6 +1,6 @@
 //! Test of a scheduler's configuration: a change takes effect without a restart, and an invalid one is refused and
 //! changes nothing.
-use crate::{control_plane, rules};
+use crate::policies::{control_plane, rules};
 use cluster::ControlPlane;
 use sampan_api::{
     plugin::{Mode, RESOURCE},

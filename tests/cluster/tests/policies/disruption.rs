@@ -1,8 +1,5 @@
 //! Tests of PodDisruptionBudgets: their status counts the selected pods, and preemption avoids protected pods.
-use crate::{
-    control_plane,
-    rules::{SETTLE_DELAY, class, get, node_of, nodes, pod, pod_key, until_active},
-};
+use crate::policies::{control_plane, rules::{SETTLE_DELAY, class, get, node_of, nodes, pod, pod_key, until_active}};
 use cluster::ControlPlane;
 use sampan_api::{Key, Operation, Write};
 use serde_json::{Value, json};

@@ -1,10 +1,6 @@
 //! Tests of a scheduler that ignores all rules: the server checks its bindings, and a pod that makes it trap does not
 //! delay others.
-use crate::{
-    control_plane,
-    rules::{events, node_of, pod, scheduling_message},
-    until_decides,
-};
+use crate::policies::{control_plane, rules::{events, node_of, pod, scheduling_message}, until_decides};
 use cluster::ControlPlane;
 use sampan_api::{
     Key, Operation, Write,

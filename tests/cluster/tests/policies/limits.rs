@@ -1,9 +1,5 @@
 //! Tests of objects beyond the limits of the scheduler's contract.
-use crate::{
-    control_plane,
-    rules::{events, pod, scheduling_message},
-    until_decides,
-};
+use crate::policies::{control_plane, rules::{events, pod, scheduling_message}, until_decides};
 use cluster::ControlPlane;
 use futures::future::join_all;
 use sampan_api::{Key, Operation, Write};

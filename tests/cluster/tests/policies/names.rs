@@ -1,5 +1,5 @@
 //! Test of several schedulers: each name is a slot of its own, whose plugin binds the pods with that `schedulerName`.
-use crate::{control_plane, rules};
+use crate::policies::{control_plane, rules};
 use sampan_api::{
     Key, Object, Operation, Write, kinds,
     plugin::{Mode, PluginSpec, RESOURCE},

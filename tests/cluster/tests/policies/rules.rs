@@ -1,5 +1,5 @@
 //! Tests of the default scheduler: rules between pods, preemption, scheduling gates and pod groups.
-use crate::{control_plane, until_decides};
+use crate::policies::{control_plane, until_decides};
 use cluster::ControlPlane;
 use sampan_api::{Key, Object, Operation, Selection, Write, plan::Deletion};
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Tests of `plugin diff`: a shadow is compared with the active plugin by each decision on live traffic, and by placing
 //! all pods anew.
-use crate::{PROBES, control_plane, until_decides};
+use crate::policies::{PROBES, control_plane, until_decides};
 use cluster::{ControlPlane, TIMEOUT, group::Group};
 use sampan_api::{
     Key, Object, Operation, Plan, Write, kinds,

@@ -1,10 +1,5 @@
 //! Test of a scheduler that leaves pods waiting which the last good one would place.
-use crate::{
-    control_plane,
-    isolation::{careless, requesting},
-    rules::{events, node_of, pod, pod_key, scheduling_message},
-    until_decides,
-};
+use crate::policies::{control_plane, isolation::{careless, requesting}, rules::{events, node_of, pod, pod_key, scheduling_message}, until_decides};
 use cluster::ControlPlane;
 use sampan_api::{
     Key, Object, Operation, Write, kinds,

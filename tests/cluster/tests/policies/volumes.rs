@@ -1,5 +1,5 @@
 //! Tests of the controller `volume-binder` together with scheduling, on nodes without agents.
-use crate::{control_plane, spread_over, until_decides};
+use crate::policies::{control_plane, spread_over, until_decides};
 use cluster::ControlPlane;
 use sampan_api::{
     Key, Operation, Write,

@@ -1,5 +1,5 @@
 //! Tests of DaemonSets, StatefulSets and CronJobs on simulated nodes.
-use crate::control_plane;
+use crate::policies::control_plane;
 use cluster::{ControlPlane, TIMEOUT};
 use sampan_api::{Key, Operation, Plan, Selection, Write, plan::Deletion};
 use serde_json::{Value, json};
@@ -95,7 +95,7 @@ async fn a_daemon_set_rolls_over_100_nodes_within_its_limits() {
         let spec = json!({"template": template(image), "updateStrategy": {"rollingUpdate": rolling}});
         patch_spec(&plane, &Key::new("daemonsets.apps", "default", "a"), spec).await;
         assert_eq!(run_nodes(&plane, image, 100).await, expected);
-        assert_eq!(crate::spread_over(&plane, "a-").len(), 100);
+        assert_eq!(crate::policies::spread_over(&plane, "a-").len(), 100);
     }
     plane.server.shutdown().await;
 }
@@ -122,12 +122,12 @@ async fn a_pod_of_a_stateful_set_leaves_a_lost_node_only_when_that_is_out_of_ser
     .await;
     let has_seen = |plane: &ControlPlane| list(plane, "statefulsets.apps")[0]["status"]["observedGeneration"] == 2;
     plane.until("the controller has seen the eviction", has_seen).await;
-    assert_eq!(Vec::from_iter(crate::spread_over(&plane, "a-")), ["lost"]);
+    assert_eq!(Vec::from_iter(crate::policies::spread_over(&plane, "a-")), ["lost"]);
     let taint = json!({"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"});
     patch_spec(&plane, &node, json!({"taints": [taint]})).await;
     plane
         .until("the pod has moved", |plane| {
-            crate::spread_over(plane, "a-0").contains("other")
+            crate::policies::spread_over(plane, "a-0").contains("other")
         })
         .await;
     plane.server.shutdown().await;

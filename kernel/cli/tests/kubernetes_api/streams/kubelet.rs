@@ -1,8 +1,6 @@
 //! The kubelet's API of a node: its pages through the node proxy, and the rights at its own port.
-use crate::{
-    clients::{Clients, send},
-    test_server::TIMEOUT,
-};
+use crate::kubernetes_api::clients::{Clients, send};
+use harness::test_server::TIMEOUT;
 use serde_json::json;
 
 const PROXY: &str = "/api/v1/nodes/n1/proxy";

@@ -1,6 +1,6 @@
 //! The subresource `proxy` of pods, Services and nodes, and the rights that streams need.
 use super::POD;
-use crate::clients::Clients;
+use crate::kubernetes_api::clients::Clients;
 use std::{
     io::{BufRead, BufReader, Write},
     net::TcpListener,

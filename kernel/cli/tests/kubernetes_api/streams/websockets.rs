@@ -1,6 +1,7 @@
 //! The WebSocket protocols that clients other than kubectl use. They pass through `kubectl proxy`, which adds TLS.
 use super::{POD, Running};
-use crate::{clients::Clients, test_server::TIMEOUT};
+use crate::kubernetes_api::clients::Clients;
+use harness::test_server::TIMEOUT;
 use serde_json::Value;
 use std::net::TcpStream;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message, WebSocket};

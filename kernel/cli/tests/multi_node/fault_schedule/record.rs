@@ -1,6 +1,6 @@
 //! Record of a Deployment's pods and of the nodes during a test. It follows watches, which miss no change: they go on at
 //! another server when theirs is away.
-use crate::group::{Group, TIMEOUT};
+use crate::multi_node::group::{Group, TIMEOUT};
 use sampan_api::rpc;
 use sampan_manifests::doc::{Doc, is_true, list};
 use sampan_session::{WatchEvent, Watcher};

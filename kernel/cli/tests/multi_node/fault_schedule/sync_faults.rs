@@ -1,8 +1,5 @@
 //! Faults of the servers' disks that no file system has on request: slow syncs and failing ones.
-use crate::{
-    group::{Group, SERVERS},
-    nodes::until,
-};
+use crate::multi_node::{group::{Group, SERVERS}, nodes::until};
 use std::{fs, path::PathBuf};
 
 pub fn fault_file(group: &Group, host: usize) -> PathBuf {

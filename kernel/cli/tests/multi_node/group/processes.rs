@@ -1,6 +1,6 @@
 //! The `sampan` processes of a group: commands that run to their end, and the servers and nodes.
 use super::{FAKETIME, Group, METRICS, PORT, SERVERS, TIMEOUT};
-use crate::network::ip;
+use harness::network::ip;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::{self, OpenOptions},
@@ -34,7 +34,7 @@ impl Group {
         if let Some(offset) = self.clocks[host] {
             // Only the wall clock is wrong; the monotonic clock is not.
             command
-                .env("LD_PRELOAD", crate::tools::find(FAKETIME).unwrap())
+                .env("LD_PRELOAD", harness::tools::find(FAKETIME).unwrap())
                 .env("FAKETIME", offset)
                 .env("DONT_FAKE_MONOTONIC", "1")
                 .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");

@@ -1,12 +1,7 @@
 //! Ways to reach pods: host ports, node ports, Endpoints, health checks and `trafficDistribution`.
 use super::{EXPOSED, POD, Places, object};
-use crate::{
-    group::{Group, NODES},
-    network::ip,
-    nodes::until,
-    pod_connectivity::{REQUEST_COUNT, apply, text},
-    steady_clients::{REQUEST_LIMIT, on, page_of},
-};
+use crate::multi_node::{group::{Group, NODES}, nodes::until, pod_connectivity::{REQUEST_COUNT, apply, text}, steady_clients::{REQUEST_LIMIT, on, page_of}};
+use harness::network::ip;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Returns the answer to a request for the host `web-3`, or the error.

@@ -1,6 +1,6 @@
 //! Tests of network plugin swaps during which agents are killed, and of a slot whose active plugin is removed.
 use super::{HUB, NODES, component, load_hub, peers, straight, through_hub, with_group_under_load};
-use crate::{nodes::until, steady_clients::Steady};
+use crate::multi_node::{nodes::until, steady_clients::Steady};
 use std::time::Duration;
 
 /// Times between a swap and the kill of an agent: before it knows of the swap, while it adds the new routes, and before

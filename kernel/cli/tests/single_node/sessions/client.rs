@@ -1,5 +1,5 @@
 //! A running `sampan` command with which a test converses, on a terminal or without one.
-use crate::{cluster::Cluster, test_server::sampan};
+use harness::{cluster::Cluster, test_server::sampan};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open},

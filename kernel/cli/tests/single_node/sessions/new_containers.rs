@@ -4,7 +4,7 @@ use super::{
     client::{Client, echoes},
     refused, script,
 };
-use crate::{cluster::Cluster, registry, tools::have};
+use harness::{cluster::Cluster, registry, tools::have};
 use rustix::process::Signal;
 use serde_json::json;
 

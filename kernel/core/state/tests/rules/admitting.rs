@@ -1,5 +1,5 @@
 //! Admission of new pods: the priority of their class, and the condition of gated pods.
-use crate::fixture::{World, create, key, object, pod, refused};
+use crate::rules::fixture::{World, create, key, object, pod, refused};
 use sampan_api::{Operation, Reason, Write, plan::Deletion};
 use serde_json::{Value, json};
 
@@ -123,7 +123,7 @@ fn of_several_defaults_the_least_is_given() {
 #[test]
 fn gates_are_reported_and_hold_against_bindings() {
     let mut world = World::at_level(4);
-    world.create(crate::fixture::node("n", json!({}), "2", "3"));
+    world.create(crate::rules::fixture::node("n", json!({}), "2", "3"));
     let gated = world.create(pod("p", json!({"schedulingGates": [{"name": "example.com/a"}]})));
     let condition = gated.field_value("status")["conditions"][0].clone();
     assert_eq!(

@@ -1,5 +1,5 @@
 //! Binding: the checks of the state machine.
-use crate::fixture::{World, asking, key, node, object, pod, refused};
+use crate::rules::fixture::{World, asking, key, node, object, pod, refused};
 use sampan_api::{
     Operation, Reason, Write,
     plan::{Binding, POLICY_ANNOTATION, policy_of},

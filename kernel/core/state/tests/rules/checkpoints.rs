@@ -1,5 +1,5 @@
 //! Checkpoints: encoding, decoding, and detecting damage.
-use crate::{fixture::World, replays::play};
+use crate::rules::{fixture::World, replays::play};
 use sampan_api::Reason;
 use sampan_state::{
     CheckpointError, ChecksumVerifier, Command, Header, REVISION_GAP, Store, decode_checkpoint, encode_checkpoint,
@@ -54,7 +54,7 @@ fn a_restored_state_is_the_same_and_goes_on_the_same() {
 fn a_restored_state_knows_its_newest_time() {
     let mut world = World::new();
     world.now_ms += 5_000;
-    world.create(crate::fixture::config("late", serde_json::json!({})));
+    world.create(crate::rules::fixture::config("late", serde_json::json!({})));
     // The empty entry of a new leader.
     world.store.apply(world.store.applied() + 1, Command::default());
     assert_eq!(world.store.newest_time(), world.now_ms);
@@ -74,16 +74,16 @@ fn answers_blobs_and_the_largest_objects_survive() {
     });
     // An object of the maximum size: its status is as large as the rest.
     let half = "x".repeat(sampan_api::MAX_OBJECT_BYTES / 2 - 1000);
-    world.create(crate::fixture::config("big", serde_json::json!({ "x": half })));
+    world.create(crate::rules::fixture::config("big", serde_json::json!({ "x": half })));
     let patch = serde_json::json!({"status": {"x": half}});
     world
         .write(
-            &crate::fixture::key("configmaps", "big"),
+            &crate::rules::fixture::key("configmaps", "big"),
             sampan_api::Operation::MergeStatus(patch),
         )
         .unwrap();
     let keyed = Command {
-        plans: vec![crate::fixture::create(crate::fixture::config("a", serde_json::json!({}))).into()],
+        plans: vec![crate::rules::fixture::create(crate::rules::fixture::config("a", serde_json::json!({}))).into()],
         idempotency_key: "k".into(),
         ..Command::default()
     };
@@ -164,7 +164,7 @@ fn a_new_cluster_begins_with_the_state_under_its_own_name() {
             "nothing runs there that is not there"
         );
     }
-    let made = crate::fixture::create(crate::fixture::config("made", serde_json::json!({})));
+    let made = crate::rules::fixture::create(crate::rules::fixture::config("made", serde_json::json!({})));
     let command = Command {
         plans: vec![made.into()],
         ..Command::default()

@@ -1,5 +1,5 @@
 //! Cluster IPs and node ports belong to one Service each.
-use crate::fixture::{World, create, key, object, refused};
+use crate::rules::fixture::{World, create, key, object, refused};
 use sampan_api::{Operation, Reason, plan::Deletion};
 use sampan_state::claims::Claim;
 use serde_json::{Value, json};

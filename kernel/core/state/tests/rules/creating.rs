@@ -1,5 +1,5 @@
 //! Creation: the metadata that a new object gets, and when it is refused.
-use crate::fixture::{World, asking, config, create, key, pod, refused};
+use crate::rules::fixture::{World, asking, config, create, key, pod, refused};
 use sampan_api::{Key, Operation, Reason, Write};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ fn a_new_object_gets_its_metadata_from_the_kernel() {
 #[test]
 fn a_status_given_at_creation_is_kept() {
     let mut world = World::new();
-    let node = world.create(crate::fixture::node("n", json!({}), "1", "10"));
+    let node = world.create(crate::rules::fixture::node("n", json!({}), "1", "10"));
     assert_eq!(node.field_value("status")["allocatable"]["pods"], "10");
 }
 
@@ -107,7 +107,7 @@ fn a_namespace_must_exist_and_stay() {
 #[test]
 fn a_key_and_its_object_must_agree() {
     let mut world = World::new();
-    let manifest = crate::fixture::object(&asking("p", "1"));
+    let manifest = crate::rules::fixture::object(&asking("p", "1"));
     let mut wrong = |key| world.write(&key, Operation::Create(manifest.clone()));
     refused(wrong(key("configmaps", "p")), Reason::BadRequest, "Pod");
     refused(wrong(Key::new("pods", "", "p")), Reason::BadRequest, "namespace");
@@ -118,7 +118,7 @@ fn a_key_and_its_object_must_agree() {
 fn an_object_too_large_is_refused_however_it_came() {
     let mut world = World::new();
     let large = "x".repeat(sampan_api::MAX_OBJECT_BYTES - 100);
-    let mut object = crate::fixture::object(&config("a", json!({})));
+    let mut object = crate::rules::fixture::object(&config("a", json!({})));
     object.set_field("data", &json!({ "large": large, "more": "y".repeat(200) }));
     let write = Write::new(object.key().unwrap(), Operation::Create(object));
     refused(world.plan(vec![write]), Reason::TooLarge, "limit");
@@ -140,7 +140,7 @@ fn an_object_too_large_is_refused_however_it_came() {
 #[test]
 fn rubbish_in_a_field_the_kernel_reads_harms_nothing() {
     let mut world = World::new();
-    world.create(crate::fixture::node("n", json!({}), "1", "10"));
+    world.create(crate::rules::fixture::node("n", json!({}), "1", "10"));
     for (at, spec) in [json!("text"), json!([1]), json!({"nodeName": 5}), json!(null)]
         .into_iter()
         .enumerate()

@@ -1,5 +1,5 @@
 //! Deletion: immediate, after a grace period, or once the last finalizer is removed.
-use crate::fixture::{START_MS, World, asking, config, key, node, refused};
+use crate::rules::fixture::{START_MS, World, asking, config, key, node, refused};
 use sampan_api::{
     Key, Object, Operation, Reason,
     plan::{Binding, Deletion, Propagation},

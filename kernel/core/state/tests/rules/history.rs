@@ -1,5 +1,5 @@
 //! Event history: every change once and in order, and *Expired* where events were dropped.
-use crate::fixture::{World, config, create, key, refused};
+use crate::rules::fixture::{World, config, create, key, refused};
 use sampan_api::{LabelSelector, Object, Operation, Reason, Selection, Write};
 use sampan_state::{Command, Event, EventKind, Snapshot};
 use serde_json::json;

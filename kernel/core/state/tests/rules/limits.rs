@@ -1,5 +1,5 @@
 //! ResourceQuotas and LimitRanges.
-use crate::fixture::{World, asking, create, key, pod, refused};
+use crate::rules::fixture::{World, asking, create, key, pod, refused};
 use sampan_api::{Operation, Reason, plan::Deletion};
 use serde_json::{Value, json};
 

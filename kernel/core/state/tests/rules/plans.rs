@@ -1,5 +1,5 @@
 //! Plans: applied whole or not at all, with one revision each, and once for each idempotency key.
-use crate::fixture::{World, config, create, key, refused};
+use crate::rules::fixture::{World, config, create, key, refused};
 use sampan_api::{Operation, Plan, Reason, Write};
 use sampan_state::Command;
 use serde_json::json;

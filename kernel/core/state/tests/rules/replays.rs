@@ -1,5 +1,5 @@
 //! Replays: the same commands always give the same state.
-use crate::fixture::{World, asking, config, create, key, node};
+use crate::rules::fixture::{World, asking, config, create, key, node};
 use sampan_api::{Operation, Plan, Write, plan::Binding, plan::Deletion};
 use sampan_state::{Command, Store};
 use seeded::Random;

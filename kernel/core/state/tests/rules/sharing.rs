@@ -1,5 +1,5 @@
 //! Equal parts of stored objects are in memory once.
-use crate::fixture::{World, config, object};
+use crate::rules::fixture::{World, config, object};
 use sampan_api::{Object, Operation};
 use sampan_state::{Decoder, Header, encode_checkpoint};
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
 //! Replacing and merging: what may change, what counts as a change, and conflicts.
-use crate::fixture::{World, config, key, node, object, refused};
+use crate::rules::fixture::{World, config, key, node, object, refused};
 use sampan_api::{Operation, Reason, Write};
 use serde_json::json;
 

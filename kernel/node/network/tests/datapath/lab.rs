@@ -1,5 +1,5 @@
 //! A node with pods, and a host outside; each is a network namespace.
-use crate::traffic::Servers;
+use crate::datapath::traffic::Servers;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_network::{
     datapath::{KernelDatapath, PodLink, Settings},
@@ -38,7 +38,7 @@ pub fn lacking() -> Option<String> {
 #[macro_export]
 macro_rules! or_skip {
     () => {
-        if let Some(lacking) = $crate::lab::lacking() {
+        if let Some(lacking) = $crate::datapath::lab::lacking() {
             skips::skip!("{lacking}");
             return;
         }

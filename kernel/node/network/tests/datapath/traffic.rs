@@ -1,5 +1,5 @@
 //! Servers that return their name and the client's address, and clients.
-use crate::lab::Namespace;
+use crate::datapath::lab::Namespace;
 use std::{
     io::{self, Read, Write},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},

@@ -1,5 +1,5 @@
 //! Names of the cluster.
-use crate::support::*;
+use crate::dns::support::*;
 use hickory_proto::{
     op::ResponseCode,
     rr::RecordType::{A, AAAA, SRV},
@@ -162,7 +162,7 @@ async fn an_address_that_is_not_there_yet() {
 #[tokio::test]
 async fn a_name_resolves_whatever_the_status_holds() {
     let dns = Dns::start(config(&[])).unwrap();
-    let web = crate::support::service("web", serde_json::json!({"clusterIP": "10.96.0.10"}));
+    let web = crate::dns::support::service("web", serde_json::json!({"clusterIP": "10.96.0.10"}));
     dns.changed(&web.with_field("status", &serde_json::json!({"conditions": [{"type": "Seen"}, 7]})));
     assert_eq!(data(&by_udp(dns.addresses()[0], WEB, A).await), ["10.96.0.10"]);
 }

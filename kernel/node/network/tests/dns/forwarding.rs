@@ -1,5 +1,5 @@
 //! Names outside the cluster.
-use crate::support::*;
+use crate::dns::support::*;
 use hickory_proto::{
     op::{Message, ResponseCode},
     rr::{
@@ -145,7 +145,7 @@ async fn lies_are_not_believed() {
     assert_eq!(data(&by_udp(server, "example.org.", A).await), ["192.0.2.1"]);
     assert_eq!((upstream.asked(), figure(&dns, "sampan_dns_unbelieved_total")), (1, 5));
     let liar = Server::new(|request, _| lies(request)).await;
-    let dns = crate::support::dns(&[liar.address]);
+    let dns = crate::dns::support::dns(&[liar.address]);
     let answer = by_udp(dns.addresses()[0], "example.org.", A).await;
     assert_eq!(answer.metadata.response_code, ResponseCode::ServFail);
     assert_eq!(figure(&dns, "sampan_dns_unanswered_total"), 1);

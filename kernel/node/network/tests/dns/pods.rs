@@ -1,5 +1,5 @@
 //! The network of a pod, and the DNS server at the node's address towards it.
-use crate::support::*;
+use crate::dns::support::*;
 use hickory_proto::{op::Message, rr::RecordType::A};
 use sampan_network::{
     dns::{Dns, DnsConfig},

@@ -1,5 +1,5 @@
 //! Compatibility with `dig`, and a benchmark.
-use crate::support::*;
+use crate::dns::support::*;
 use hickory_proto::rr::RecordType::A;
 use std::{
     net::UdpSocket,
@@ -55,7 +55,7 @@ async fn dig_understands_it() {
     );
 }
 
-/// `cargo test -p sampan-network --test dns -- --ignored --nocapture` prints how many questions a second are answered.
+/// `cargo test -p sampan-network dns::tools -- --ignored --nocapture` prints how many questions a second are answered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement, not a test"]
 async fn questions_a_second() {

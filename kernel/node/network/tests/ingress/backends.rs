@@ -1,5 +1,5 @@
 //! Several backends, slow ones, and unreachable ones.
-use crate::fixtures::{Backend, TableBuilder, TestClient, all_to, config, figure, full, get, start};
+use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, all_to, config, figure, full, get, start};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use std::{sync::atomic::Ordering, time::Duration};
@@ -140,7 +140,7 @@ async fn a_backend_has_its_time_and_no_more() {
         tokio::time::sleep(Duration::from_millis(200)).await;
         stream.write_all(b"x").await.unwrap();
     }
-    let answer = crate::fixtures::read_all(stream).await;
+    let answer = crate::ingress::fixtures::read_all(stream).await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     assert!(answer.ends_with("\r\n12"), "{answer}");
     ingress.shutdown().await;

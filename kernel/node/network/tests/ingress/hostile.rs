@@ -1,5 +1,5 @@
 //! Malicious and faulty clients.
-use crate::fixtures::{Backend, all_to, config, figure, raw, read_all, start};
+use crate::ingress::fixtures::{Backend, all_to, config, figure, raw, read_all, start};
 use std::time::{Duration, Instant};
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 

@@ -1,5 +1,5 @@
 //! Redirects to HTTPS, timeouts of routes, and trusted proxies.
-use crate::fixtures::{Backend, TableBuilder, config, full, get, raw, start};
+use crate::ingress::fixtures::{Backend, TableBuilder, config, full, get, raw, start};
 use http::Response;
 use sampan_api::Object;
 use sampan_network::ingress::{Ingress, Table, options::IngressOptions};

@@ -1,5 +1,5 @@
 //! Changes of the table, and shutdown: current requests are completed.
-use crate::fixtures::{Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_to, config, full, start};
+use crate::ingress::fixtures::{Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_to, config, full, start};
 use http::{Request, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;

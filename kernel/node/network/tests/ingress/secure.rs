@@ -1,5 +1,5 @@
 //! HTTP over TLS: selection of the certificate and of the protocol.
-use crate::fixtures::{Backend, TableBuilder, TestClient, config, figure, full, secret, start};
+use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, config, figure, full, secret, start};
 use http::Request;
 use http_body_util::BodyExt;
 use rustls::{

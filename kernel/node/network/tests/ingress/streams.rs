@@ -1,5 +1,5 @@
 //! Long-lived streams to backends that speak HTTP/2.
-use crate::fixtures::{Backend, TableBuilder, TestClient, config, full, start};
+use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, config, full, start};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::StreamBody;

@@ -1,5 +1,5 @@
 //! WebSockets and other upgrades.
-use crate::fixtures::{Backend, TEST_TIMEOUT, TestClient, all_to, config, figure, full, raw, read_all, start};
+use crate::ingress::fixtures::{Backend, TEST_TIMEOUT, TestClient, all_to, config, figure, full, raw, read_all, start};
 use http::{Request, Response, StatusCode, Version};
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
@@ -118,7 +118,7 @@ async fn an_upgrade_that_the_client_did_not_request_fails() {
     })
     .await;
     let ingress = start(config(), all_to(&[&odd]));
-    let (status, _) = crate::fixtures::get(&ingress, "a", "/").await;
+    let (status, _) = crate::ingress::fixtures::get(&ingress, "a", "/").await;
     assert_eq!(status, 502);
     ingress.shutdown().await;
 }

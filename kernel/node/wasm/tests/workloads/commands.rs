@@ -1,5 +1,6 @@
 //! Tests commands: arguments, environment, files, network, exit codes and limits.
-use crate::{guests, output, process};
+use harness::guests;
+use crate::{output, process};
 use sampan_sandbox::Compiler;
 use sampan_wasm::{Mount, Pool, WorkloadEngine, WorkloadSpec, precompile, time_commands};
 use std::{

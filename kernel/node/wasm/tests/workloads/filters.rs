@@ -1,5 +1,5 @@
 //! Tests filters: what they forward and change, and that a failure affects one request only.
-use crate::guests;
+use harness::guests;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{Request, Response, body::Frame};
@@ -53,7 +53,7 @@ fn gate(config: &Value, limits: FilterLimits) -> Arc<Filter> {
     // Otherwise concurrent tests would each compile the same filter.
     static ONE: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let _one = ONE.lock();
-    let filter = Filter::load(&ENGINE, &guests::gate(), config, limits, FILTERS.handle().clone());
+    let filter = Filter::load(&ENGINE, sampan_builtin::GATE, config, limits, FILTERS.handle().clone());
     Arc::new(filter.unwrap())
 }
 
@@ -190,7 +190,7 @@ fn filters_share_memory_and_what_one_took_is_there_again() {
     let cache = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("filters");
     let engine = WorkloadEngine::new(Some(cache), Pool::of(4).sharing(SHARED)).unwrap();
     let load =
-        || Arc::new(Filter::load(&engine, &guests::gate(), &json!({}), LIMITS, FILTERS.handle().clone()).unwrap());
+        || Arc::new(Filter::load(&engine, sampan_builtin::GATE, &json!({}), LIMITS, FILTERS.handle().clone()).unwrap());
     let (one, other, onward) = (load(), load(), Arc::new(EchoUpstream::default()));
     runtime().block_on(async {
         for _ in 0..3 {
@@ -228,7 +228,7 @@ fn the_pools_of_a_node_and_a_workload_fit_into_39_bits() {
     let engine = WorkloadEngine::new(Some(cache), Pool::of(400).sharing(1 << 30)).unwrap();
     let _workload = WorkloadEngine::new(None, Pool::of(0)).unwrap();
     let limits = FilterLimits::default();
-    let filter = Filter::load(&engine, &guests::gate(), &json!({}), limits, FILTERS.handle().clone());
+    let filter = Filter::load(&engine, sampan_builtin::GATE, &json!({}), limits, FILTERS.handle().clone());
     let (filter, onward) = (Arc::new(filter.unwrap()), Arc::new(EchoUpstream::default()));
     runtime().block_on(async {
         assert_eq!(ask(&filter, &onward, get("/", Some("any"))).await.unwrap().0, 201);
@@ -317,7 +317,7 @@ fn long_responses_are_streamed() {
 #[test]
 fn only_filters_are_loaded_as_filters() {
     let engine = PluginEngine::new(None).unwrap();
-    let found = engine.inspect(&guests::gate());
+    let found = engine.inspect(sampan_builtin::GATE);
     assert_eq!(found.world.map(|world| world.to_string()).as_deref(), Some("filter"));
     assert!(found.problems.is_empty(), "{:?}", found.problems);
     let command = std::fs::read(guests::workload("command")).unwrap();

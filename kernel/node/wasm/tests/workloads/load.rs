@@ -1,8 +1,6 @@
 //! Tests servers under many slow requests, and responses that fail midway.
-use crate::{
-    guests,
-    servers::{Running, cached, launch, read},
-};
+use harness::guests;
+use crate::servers::{Running, cached, launch, read};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::{Request, Response, body::Incoming, client::conn::http2};

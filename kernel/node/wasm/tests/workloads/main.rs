@@ -1,14 +1,10 @@
 //! Tests workloads as the shim runs them: each in its own process, for which this test binary is started again.
 #![allow(clippy::unwrap_used)] // A panic in a helper fails the test.
 
-#[path = "../../../../core/sandbox/tests/support/mod.rs"]
-mod support;
-
 mod commands;
 mod compiler;
 mod features;
 mod filters;
-mod guests;
 mod load;
 mod refused;
 mod servers;

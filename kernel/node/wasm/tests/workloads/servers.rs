@@ -1,5 +1,6 @@
 //! Tests servers: a new instance handles each request, whatever other requests do.
-use crate::{guests, process};
+use harness::guests;
+use crate::process;
 use sampan_wasm::{RequestCounts, WorkloadSpec};
 use std::{
     io::{BufRead, BufReader, Read, Write},

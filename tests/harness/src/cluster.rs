@@ -1,5 +1,5 @@
 //! A single-node cluster for tests, with a check that it leaves nothing behind on the machine.
-use crate::{leftovers, test_server::TestServer, tools::busybox};
+use crate::{leftovers, paths::share_cache, test_server::TestServer, tools::busybox};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
@@ -59,14 +59,7 @@ impl Cluster {
     /// Starts a cluster in an existing directory, with a pod range of its own.
     pub fn start(dir: tempfile::TempDir, args: &[&str]) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let data = dir.path().join("data");
-        fs::create_dir_all(&data).unwrap();
-        if !data.join("cache").exists() {
-            // Tests share a cache of compiled plugins.
-            let shared = Path::new(env!("CARGO_TARGET_TMPDIR")).join("whole-cache");
-            fs::create_dir_all(&shared).unwrap();
-            std::os::unix::fs::symlink(shared, data.join("cache")).unwrap();
-        }
+        share_cache(&dir.path().join("data"));
         let number = std::process::id() * 8 + NEXT.fetch_add(1, Ordering::Relaxed);
         let cidr = format!("10.{}.{}.0/24", 192 + number / 256 % 32, number % 256);
         let mut all = vec![

@@ -1,4 +1,5 @@
 //! Runs cargo from a test.
+use sampan_builtin::GUEST_RUSTFLAGS;
 use std::{env, process::Command};
 
 /// Parts of cargo's messages when it does not reach the registry.
@@ -9,7 +10,8 @@ const OFFLINE_MESSAGES: [&str; 4] = [
     "offline",
 ];
 
-/// Returns a command without the environment variables that cargo set for the host and for these tests.
+/// Returns a command without the environment variables that cargo set for the host and for these tests. Builds for Wasm
+/// get the flags of the built-in guests: with others, each would compile their dependencies again.
 pub fn clean(program: &str) -> Command {
     let mut command = Command::new(program);
     for (name, _) in env::vars_os() {
@@ -22,6 +24,13 @@ pub fn clean(program: &str) -> Command {
             || text.starts_with("CARGO_REGISTR");
         if (text.starts_with("CARGO") && !keep) || text.starts_with("RUSTFLAGS") || text.starts_with("RUSTC_W") {
             command.env_remove(&name);
+        }
+    }
+    // Cargo splits these variables at white space.
+    if !GUEST_RUSTFLAGS.contains(char::is_whitespace) {
+        for target in ["WASM32_UNKNOWN_UNKNOWN", "WASM32_WASIP2"] {
+            let flags = GUEST_RUSTFLAGS.replace('\x1f', " ");
+            command.env(format!("CARGO_TARGET_{target}_RUSTFLAGS"), flags);
         }
     }
     command

@@ -1,5 +1,4 @@
 //! Tests of several servers as one group: joining by token, writing at any server, and failures without loss.
-#![allow(clippy::expect_used)] // A panic is the test failing.
 use cluster::group::{Group, namespace};
 use sampan_api::{
     Key, Object, Operation, Plan, Reason, Write,

@@ -72,7 +72,6 @@ impl Network {
     }
 
     /// Creates only the host 0, with nothing but a loopback interface. The calling thread stays where it is.
-    #[allow(dead_code)] // Only the tests of a single node use it.
     pub fn loopback() -> Self {
         let mut network = Network::empty();
         let name = network.namespace("0");

@@ -1,5 +1,5 @@
 //! A control plane in a temporary directory, and `sampan` commands that use it.
-#![allow(dead_code)] // Each test program that includes this file uses a part of it.
+use crate::paths;
 use std::{
     io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
@@ -55,6 +55,7 @@ pub struct Done {
 
 impl TestServer {
     /// Starts a control plane on a free port.
+    #[allow(clippy::new_without_default)] // It starts a process.
     pub fn new() -> Self {
         Self::with(tempfile::tempdir().unwrap(), &["--no-agent"])
     }
@@ -165,7 +166,7 @@ impl Drop for TestServer {
 
 /// Returns a `sampan` command with the contexts of this directory.
 pub fn sampan(dir: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sampan"));
+    let mut command = Command::new(paths::binary());
     command
         .env("SAMPAN_CONFIG", config(dir))
         .env_remove("RUST_LOG")

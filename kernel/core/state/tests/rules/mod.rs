@@ -1,5 +1,4 @@
 //! Tests of the state machine from outside: commands in, results and events out.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is the test failing")]
 mod admitting;
 mod binding;
 mod checkpoints;

@@ -1,12 +1,14 @@
-//! Test of a follower's connection to the leader, which is reused until the follower's certificate changes. It is the
-//! only test of its binary because metrics are those of the process.
-#![allow(clippy::expect_used)] // A panic is the test failing.
+//! Test of a follower's connection to the leader, which is reused until the follower's certificate changes.
 use cluster::group::Group;
 use sampan_api::rpc::{
     MetricsRequest, RotateRequest, StatusRequest, certificates_client::CertificatesClient,
     cluster_client::ClusterClient,
 };
+use std::{env, process::Command};
 use tonic::transport::Channel;
+
+/// The variable that is set in the process that runs only this test.
+const ALONE: &str = "SAMPAN_TEST_ALONE";
 
 /// Returns the number of connections that all servers of this process have accepted.
 async fn connections(client: &mut ClusterClient<Channel>) -> f64 {
@@ -22,8 +24,17 @@ async fn connections(client: &mut ClusterClient<Channel>) -> f64 {
     line.and_then(|number| number.trim().parse().ok()).expect("a number")
 }
 
+/// Metrics are those of the process, so the test starts itself in one without the servers of other tests.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_connection_to_the_leader_is_reused() {
+    if env::var_os(ALONE).is_none() {
+        let mut alone = Command::new(env::current_exe().unwrap());
+        alone.args(["--exact", "groups::leader_connection::the_connection_to_the_leader_is_reused"]);
+        let done = alone.env(ALONE, "1").output().unwrap();
+        let printed = String::from_utf8_lossy(&done.stdout);
+        assert!(printed.contains("test result: ok. 1 passed"), "{printed}");
+        return;
+    }
     let group = Group::of(3).await;
     let follower = (group.leader().await + 1) % 3;
     let channel = group.channel(follower);

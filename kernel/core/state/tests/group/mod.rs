@@ -1,5 +1,4 @@
 //! Tests of a group of replicas in one process. Messages, disks and crashes are simulated, so every seed repeats.
-#![allow(clippy::unwrap_used, reason = "a panic in a test is the test failing")]
 mod cluster;
 
 use cluster::Cluster;

@@ -1,5 +1,4 @@
 //! Tests of operating a group: upgrades, removed servers, standbys, and many machines that join at once.
-#![allow(clippy::expect_used)] // A panic is the test failing.
 use cluster::{TIMEOUT, group::Group};
 use sampan_api::{
     Key,

@@ -1,5 +1,4 @@
 //! Tests of the datapath in the kernel. Pods and a host outside are network namespaces, so they need root.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // A panic here is the test failing.
 mod affinity;
 mod benchmark;
 mod changing;

@@ -1,6 +1,4 @@
 //! Tests of `sampan`'s commands against a real control plane without a node.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // A panic here is the test failing.
-
 mod applying;
 mod bad_input;
 mod builtin_plugins;
@@ -26,6 +24,5 @@ mod repository_manifests;
 mod several_contexts;
 mod snapshots;
 mod stored_data;
-mod test_server;
 mod write_commands;
 mod writers;

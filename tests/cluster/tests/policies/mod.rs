@@ -1,6 +1,5 @@
 //! Tests of schedulers in a real control plane: they bind pods, are swapped under load, and are rolled back when they
 //! fail.
-#![allow(clippy::expect_used, clippy::unwrap_used)] // A panic is the test failing.
 mod configuring;
 mod disruption;
 mod isolation;

@@ -1,6 +1,4 @@
 //! The ingress over real sockets: clients on one side, backends on the other, on loopback addresses.
-#![allow(clippy::unwrap_used)] // Helpers of tests too: a panic there is the test failing.
-
 mod backends;
 mod fixtures;
 mod hostile;

@@ -1,0 +1,9 @@
+//! Tests of plugin development and of the tutorials: projects, plugins in several languages, and the commands of pages and
+//! examples, with real compilers.
+mod bench;
+mod first_hour;
+mod languages;
+mod pages;
+mod policies;
+mod projects;
+mod tutorial;

@@ -1,0 +1,21 @@
+//! Tests of the Kubernetes API with real clients: kubectl, Helm and curl.
+mod access;
+mod admission;
+mod beside_kubectl;
+mod clients;
+mod conformance;
+mod custom_resources;
+mod formats;
+mod helm;
+mod idle_watches;
+mod kubectl_verbs;
+mod node_client;
+mod operators;
+mod plugin_chart;
+mod reads;
+mod responses;
+mod several_servers;
+mod strategic_patches;
+mod streams;
+mod volumes;
+mod writes;

@@ -1,0 +1,4 @@
+//! Tests of groups of servers.
+mod leader_connection;
+mod members;
+mod operating;
