@@ -9,6 +9,7 @@ use http::{Method, header};
 use http_body_util::{BodyExt, Full};
 use serde_json::{Value, json};
 use std::time::Instant;
+use test_manifests::PodManifest;
 use tokio::time::timeout;
 use tonic::{
     body::Body,
@@ -131,7 +132,7 @@ impl Api<'_> {
 
     async fn measure(&self, pods: usize) -> Result<Vec<Figure>> {
         let mut figures = vec![figure("memory at the start", (self.usage)()?.1 / 1e6, "MB")];
-        let create = |number| self.send(Method::POST, POD_PATH.to_owned(), JSON, Some(pod(number)));
+        let create = |number| self.send(Method::POST, POD_PATH.to_owned(), JSON, Some(pending_pod(number)));
         self.rate("create a pod", pods, create, &mut figures).await?;
         let get = |number| self.send(Method::GET, format!("{POD_PATH}/p{}", number % pods), JSON, None);
         self.rate("get a pod", GETS, get, &mut figures).await?;
@@ -182,11 +183,13 @@ fn figure(case: &str, value: f64, unit: &'static str) -> Figure {
 }
 
 /// Returns a pod that no scheduler takes: kube-apiserver runs without one.
-fn pod(number: usize) -> Value {
+fn pending_pod(number: usize) -> Value {
     let requests = json!({"cpu": "100m", "memory": "500Mi"});
-    let container = json!({"name": "c", "image": "example.com/web:1", "resources": {"requests": requests}});
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": format!("p{number}"), "labels": {"app": "web"}},
-        "spec": {"schedulerName": "none", "automountServiceAccountToken": false, "containers": [container]}})
+    PodManifest::named(&format!("p{number}"))
+        .labels(json!({"app": "web"}))
+        .spec(json!({"schedulerName": "none", "automountServiceAccountToken": false}))
+        .container(json!({"name": "c", "image": "example.com/web:1", "resources": {"requests": requests}}))
+        .json()
 }
 
 /// Measures the idle gateway and idle watches on a new server, which has no freed memory to use again.

@@ -14,6 +14,7 @@ use std::{
     path::Path,
     time::{Duration, Instant},
 };
+use test_manifests::PodManifest;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -62,7 +63,7 @@ async fn measure(cluster: &Cluster, home: &Path, pods: usize) -> Result<[Vec<f64
     let mut arrivals = Vec::new();
     for kind in KINDS.into_iter().cycle().take(pods) {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let pod = pod(kind, listener.local_addr()?.port());
+        let pod = probed_pod(kind, listener.local_addr()?.port());
         let (times, receiver) = watch::channel(Vec::new());
         tokio::spawn(answer(kind, listener, times));
         arrivals.push(receiver);
@@ -89,7 +90,7 @@ async fn measure(cluster: &Cluster, home: &Path, pods: usize) -> Result<[Vec<f64
     Ok(samples)
 }
 
-fn pod(kind: &str, port: u16) -> Value {
+fn probed_pod(kind: &str, port: u16) -> Value {
     let handler = match kind {
         "exec" => json!({"command": ["/busybox", "wget", "-qO-", format!("http://127.0.0.1:{port}/")]}),
         _ => json!({"port": port}),
@@ -98,10 +99,10 @@ fn pod(kind: &str, port: u16) -> Value {
         "name": "c", "image": "bench/web:1", "imagePullPolicy": "Never", "command": ["/busybox", "sleep", "600"],
         "readinessProbe": {kind: handler, "periodSeconds": 1},
     });
-    json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": format!("probed-{port}")},
-        "spec": {"hostNetwork": true, "terminationGracePeriodSeconds": 0, "containers": [container]},
-    })
+    PodManifest::named(&format!("probed-{port}"))
+        .spec(json!({"hostNetwork": true, "terminationGracePeriodSeconds": 0}))
+        .container(container)
+        .json()
 }
 
 /// Answers the probes of one pod, and notes when each connects.

@@ -155,7 +155,8 @@ pub fn unchecked_programs(root: &Path, files: &[(PathBuf, String)]) -> Vec<Strin
     ];
     let is_test = |path: &PathBuf| {
         let inner = path.strip_prefix(root.join("kernel"));
-        inner.is_ok_and(|inner| inner.to_string_lossy().contains("tests")) || path.starts_with(root.join("tests/harness"))
+        inner.is_ok_and(|inner| inner.to_string_lossy().contains("tests"))
+            || path.starts_with(root.join("tests/harness"))
     };
     let mut found = Vec::new();
     for (path, text) in files.iter().filter(|(path, _)| is_test(path)) {

@@ -216,6 +216,7 @@ mod tests {
     use super::*;
     use clap::Parser;
     use serde_json::json;
+    use test_manifests::PodManifest;
 
     #[derive(Parser)]
     struct Line {
@@ -223,23 +224,22 @@ mod tests {
         args: DrainArgs,
     }
 
-    fn pod(name: &str, owner: Option<&str>, spec: serde_json::Value) -> Doc {
+    fn owned_pod(name: &str, owner: Option<&str>, spec: serde_json::Value) -> Doc {
         let owners = owner
             .map(|kind| json!([{"kind": kind, "name": "x", "controller": true}]))
             .unwrap_or_default();
-        Doc::new(json!({"apiVersion": "v1", "kind": "Pod", "spec": spec,
-            "metadata": {"name": name, "namespace": "default", "ownerReferences": owners}}))
-        .unwrap()
+        let pod = PodManifest::named(name).namespace("default").spec(spec);
+        Doc::new(pod.metadata(json!({"ownerReferences": owners})).json()).unwrap()
     }
 
     #[test]
     fn pods_that_would_be_lost_need_a_flag() {
         let pods = || {
             vec![
-                pod("kept", Some("ReplicaSet"), json!({})),
-                pod("alone", None, json!({})),
-                pod("data", Some("Job"), json!({"volumes": [{"name": "v", "emptyDir": {}}]})),
-                pod("daemon", Some("DaemonSet"), json!({})),
+                owned_pod("kept", Some("ReplicaSet"), json!({})),
+                owned_pod("alone", None, json!({})),
+                owned_pod("data", Some("Job"), json!({"volumes": [{"name": "v", "emptyDir": {}}]})),
+                owned_pod("daemon", Some("DaemonSet"), json!({})),
             ]
         };
         let sort = |line: &[&str]| Line::parse_from(["drain", "n1"].iter().chain(line)).args.sort(pods());

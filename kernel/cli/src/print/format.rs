@@ -214,18 +214,16 @@ pub(super) fn custom(columns: &[(String, jsonpath::Path)], docs: &[Doc]) -> Tabl
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_manifests::PodManifest;
 
-    fn pod(name: &str) -> Doc {
-        Doc::new(
-            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default"},
-            "spec": {"containers": [{"name": "a", "image": "x"}, {"name": "b", "image": "y"}]}}),
-        )
-        .unwrap()
+    fn document(name: &str) -> Doc {
+        let containers = json!({"containers": [{"name": "a", "image": "x"}, {"name": "b", "image": "y"}]});
+        Doc::new(PodManifest::named(name).namespace("default").spec(containers).json()).unwrap()
     }
 
     #[test]
     fn formats() {
-        let docs = [pod("a"), pod("b")];
+        let docs = [document("a"), document("b")];
         let many = |text: &str| Format::parse(text).unwrap().many(&docs, true).unwrap();
         assert_eq!(many("name"), "pod/a\npod/b\n");
         assert_eq!(many("jsonpath={.items[*].metadata.name}"), "a b");
@@ -257,7 +255,7 @@ mod tests {
             let path = dir.path().join(option);
             std::fs::write(&path, text).unwrap();
             let format = Format::parse(&format!("{option}={}", path.display())).unwrap();
-            format.many(&[pod("a"), pod("b")], true).unwrap()
+            format.many(&[document("a"), document("b")], true).unwrap()
         };
         assert_eq!(formatted("jsonpath-file", "{.items[*].metadata.name}\n"), "a b");
         assert_eq!(formatted("go-template-file", "{{len .items}}\n"), "2\n");

@@ -1,5 +1,9 @@
 //! Tools of a plugin author: the `sampan` binary, cargo, and compilers of other languages.
-use harness::{paths::guests, cargo::{clean, succeeds_or_skips}, permit::Permit};
+use harness::{
+    cargo::{clean, succeeds_or_skips},
+    paths::guests,
+    permit::Permit,
+};
 use std::{
     fs,
     os::unix::fs::symlink,

@@ -1,7 +1,14 @@
 //! Runs the README's first application and its swap, the tutorial and the README of each example as they are written. Each page
 //! gets a new cluster, in a network namespace without a route to other machines.
 use crate::authors::pages::{Block, Shell, blocks, shows};
-use harness::{paths::root, cluster::Cluster, network::{Network, possible}, registry::{Registry, TOOLS, run}, test_server::TIMEOUT, tools::have};
+use harness::{
+    cluster::Cluster,
+    network::{Network, possible},
+    paths::root,
+    registry::{Registry, TOOLS, run},
+    test_server::TIMEOUT,
+    tools::have,
+};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::{
     fs,

@@ -1,7 +1,11 @@
 //! One policy in three languages: each must answer a trace byte for byte like the policy in Rust, run natively.
 use crate::authors::bench::{ok, run, sampan};
-use harness::{paths::root, tools::{find, have}, guests};
 use apart::Apart;
+use harness::{
+    guests,
+    paths::root,
+    tools::{find, have},
+};
 use sampan_sdk::{
     scheduler::Engine,
     testing::placing::{Native, Trace, run as put_through},

@@ -1,6 +1,9 @@
 //! Runs `docs/guides/writing-a-scheduler.md`: its commands are run, its files written, and its shown output is compared.
-use crate::authors::{bench::{Projects, has_crates}, pages::{Block, Shell, blocks, shows}};
-use harness::{test_server::TestServer, paths::root};
+use crate::authors::{
+    bench::{Projects, has_crates},
+    pages::{Block, Shell, blocks, shows},
+};
+use harness::{paths::root, test_server::TestServer};
 use std::fs;
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests of `cordon` and `drain`.
 use harness::test_server::TestServer;
 use serde_json::json;
+use test_manifests::PodManifest;
 
 /// Creates a node that is ready, as its agent would.
 fn node(stage: &TestServer, name: &str) {
@@ -22,22 +23,23 @@ fn node(stage: &TestServer, name: &str) {
 }
 
 /// Creates a running pod without a grace period.
-fn pod(stage: &TestServer, name: &str, node: &str) {
-    let spec =
-        json!({"nodeName": node, "terminationGracePeriodSeconds": 0, "containers": [{"name": "c", "image": "i"}]});
-    let metadata = json!({"name": name, "labels": {"app": "web"}});
-    let manifest = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
+fn create_running_pod(stage: &TestServer, name: &str, node: &str) {
+    let manifest = PodManifest::named(name)
+        .labels(json!({"app": "web"}))
+        .spec(json!({"nodeName": node, "terminationGracePeriodSeconds": 0}))
+        .container(json!({"name": "c", "image": "i"}))
+        .json();
     let done = stage.feed("create -f -", &manifest.to_string());
     assert_eq!(done.code, 0, "{done:?}");
-    let running = r#"{"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}}"#;
+    let ready = r#"{"status":{"conditions":[{"type":"Ready","status":"True"}]}}"#;
     let words = [
         "patch",
-        "pod",
+        "node",
         name,
         "--subresource=status",
         "--type=merge",
         "-p",
-        running,
+        ready,
     ];
     let done = stage.run_with(&words, "", &[]);
     assert_eq!(done.code, 0, "{done:?}");
@@ -56,7 +58,7 @@ fn budget(stage: &TestServer) {
 fn dry_runs_ask_the_server_and_change_nothing() {
     let stage = TestServer::new();
     node(&stage, "n1");
-    pod(&stage, "a", "n1");
+    create_running_pod(&stage, "a", "n1");
     for (how, suffix) in [("client", "(dry run)"), ("server", "(server dry run)")] {
         let cordoned = format!("node/n1 cordoned {suffix}\n");
         assert_eq!(stage.ok(&format!("cordon n1 --dry-run={how}")), cordoned);
@@ -82,8 +84,8 @@ fn drain_waits_for_the_disruption_budget() {
     let stage = TestServer::new();
     node(&stage, "n1");
     node(&stage, "n2");
-    pod(&stage, "a", "n1");
-    pod(&stage, "b", "n1");
+    create_running_pod(&stage, "a", "n1");
+    create_running_pod(&stage, "b", "n1");
     budget(&stage);
     stage.until("get pdb web --no-headers", |out| {
         out.split_whitespace().nth(3) == Some("1")
@@ -92,7 +94,7 @@ fn drain_waits_for_the_disruption_budget() {
         let drain = scope.spawn(|| stage.run("drain n1 --force --timeout=60s"));
         stage.until("get pods -o name", |out| out.lines().count() == 1);
         assert_eq!(stage.ok("get pdb web -o jsonpath={.status.disruptionsAllowed}"), "0");
-        pod(&stage, "c", "n2");
+        create_running_pod(&stage, "c", "n2");
         drain.join().unwrap()
     });
     assert_eq!(drained.code, 0, "{drained:?}");

@@ -1,8 +1,14 @@
 //! Tests of roles, tokens and impersonation with kubectl, from outside and from a pod.
 use crate::kubernetes_api::clients::{Clients, control_plane, send};
-use harness::{cluster::{Cluster, SLEEP, is_root}, network::{Network, possible}, test_server::TestServer, tools::{find, have}};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    network::{Network, possible},
+    test_server::TestServer,
+    tools::{find, have},
+};
 use serde_json::{Value, json};
 use std::{fs, path::Path};
+use test_manifests::PodManifest;
 
 const DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const ROBOT: &str = "system:serviceaccount:default:robot";
@@ -118,7 +124,7 @@ fn tokens_work_until_their_account_is_deleted(server: &TestServer, clients: &Cli
     get("/api/v1/namespaces/default/configmaps", &tokens[0]).is(401);
 }
 
-fn pod(name: &str, mut spec: Value) -> String {
+fn pod_with_kubectl(name: &str, spec: Value) -> String {
     // kubectl may be linked dynamically.
     let kubectl = fs::canonicalize(find("kubectl").unwrap()).unwrap();
     let files = [
@@ -132,9 +138,13 @@ fn pod(name: &str, mut spec: Value) -> String {
     volumes.extend((name == "named").then(|| json!({"name": "vault", "projected": {"sources": [token]}})));
     let mount = |volume: &Value| json!({"name": volume["name"], "mountPath": format!("/{}", volume["name"].as_str().unwrap()), "readOnly": true});
     let mounts = Vec::from_iter(volumes.iter().map(mount));
-    spec["volumes"] = volumes.into();
-    spec["containers"] = json!([{"name": "c", "image": "busybox:1", "imagePullPolicy": "Never", "command": ["sh", "-c", SLEEP], "volumeMounts": mounts}]);
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}).to_string()
+    let pod = PodManifest::named(name)
+        .spec(spec)
+        .spec(json!({"volumes": volumes}))
+        .script(SLEEP)
+        .container_field("imagePullPolicy", "Never")
+        .container_field("volumeMounts", mounts);
+    pod.json().to_string()
 }
 
 #[test]
@@ -160,7 +170,7 @@ fn run_pods() {
         ("plain", json!({})),
         ("shy", json!({"automountServiceAccountToken": false})),
     ] {
-        clients.ok_with("create -f -", &pod(name, spec));
+        clients.ok_with("create -f -", &pod_with_kubectl(name, spec));
     }
     clients.ok("wait --for=condition=Ready pods --all --timeout=120s");
     let list = |pod: &str| cluster.run(&format!("exec {pod} -- busybox ls {DIR}")).out;

@@ -1,7 +1,11 @@
 //! Admission, as users of kubectl see it.
 use crate::kubernetes_api::clients::{Clients, control_plane};
-use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::NGINX, tools};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    test_server::NGINX,
+    tools,
+};
 use serde_json::{Value, json};
 use std::{
     io::{BufRead, BufReader, Read, Write},

@@ -1,7 +1,7 @@
 //! Runs kubectl, Helm and curl against the Kubernetes API of a test's cluster.
 #![allow(dead_code)] // Each test program that includes this file uses a part of it.
-use harness::test_server::{Done, TIMEOUT, TestServer};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use harness::test_server::{Done, TIMEOUT, TestServer};
 use serde_json::Value;
 use skips::programs;
 use std::{

@@ -1,5 +1,12 @@
 //! Runs the Python tests of `tests/conformance` on a cluster of two nodes in network namespaces.
-use harness::{permit::Permit, paths::share_cache, leftovers, network::{Network, OURS, ip, possible}, test_server::TIMEOUT, tools::{busybox, find, have}};
+use harness::{
+    leftovers,
+    network::{Network, OURS, ip, possible},
+    paths::share_cache,
+    permit::Permit,
+    test_server::TIMEOUT,
+    tools::{busybox, find, have},
+};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::{self, File, Permissions},

@@ -1,6 +1,9 @@
 //! Helm installs, upgrades, rolls back, tests and uninstalls a chart that is written as the public ones are.
 use crate::kubernetes_api::clients::{Clients, finish};
-use harness::{cluster::{Cluster, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, is_root},
+    tools::have,
+};
 use std::fs;
 
 const CHART: &str = "apiVersion: v2\nname: shop\nversion: 1.0.0\nkubeVersion: '>=1.30.0-0'\n";

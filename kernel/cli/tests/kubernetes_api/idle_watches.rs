@@ -1,7 +1,7 @@
 //! Watches that nobody reads, and many idle ones: the server stays small, and serves other clients.
 use crate::kubernetes_api::clients::{Clients, control_plane};
-use harness::test_server::{TIMEOUT, TestServer};
 use futures::future::join_all;
+use harness::test_server::{TIMEOUT, TestServer};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use std::fs;

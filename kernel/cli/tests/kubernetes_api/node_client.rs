@@ -1,6 +1,9 @@
 //! Runs a program on `@kubernetes/client-node` against a cluster with a container.
 use crate::kubernetes_api::clients::{Clients, finish};
-use harness::{cluster::{Cluster, is_root}, tools::{find, have}};
+use harness::{
+    cluster::{Cluster, is_root},
+    tools::{find, have},
+};
 use std::os::unix::fs::symlink;
 
 #[test]

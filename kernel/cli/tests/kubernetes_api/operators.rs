@@ -1,5 +1,8 @@
 //! An operator on kopf and the Python client, with a custom kind, finalizers and leader election.
-use crate::kubernetes_api::{clients::{Clients, Process}, helm::DEFINITION};
+use crate::kubernetes_api::{
+    clients::{Clients, Process},
+    helm::DEFINITION,
+};
 use harness::{test_server::TestServer, tools::find};
 use std::{net::TcpListener, process::Command};
 

@@ -1,7 +1,7 @@
 //! A chart installs a signed controller plugin from a registry. Bad upgrades leave the version before deciding.
 use crate::kubernetes_api::clients::{Clients, finish};
-use harness::{registry::Registry, test_server::TestServer, tools::have};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use harness::{registry::Registry, test_server::TestServer, tools::have};
 use rcgen::{KeyPair, SigningKey};
 use sampan_container::Digest;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Responses in protobuf and gzip, watches over WebSocket, and smaller points of the protocol that clients rely on.
 use crate::kubernetes_api::clients::{Clients, control_plane, send};
-use harness::test_server::TIMEOUT;
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use harness::test_server::TIMEOUT;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
     pki_types::{CertificateDer, ServerName, pem::PemObject},

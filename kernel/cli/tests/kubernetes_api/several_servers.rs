@@ -1,6 +1,13 @@
 //! Three servers: tokens and custom kinds work at each, and a controller on the crate `kube` outlives the one that it uses.
-use crate::kubernetes_api::{clients::{Clients, Process, send}, helm::DEFINITION};
-use harness::{cargo, forwarding::forward, test_server::{TIMEOUT, TestServer, sampan}};
+use crate::kubernetes_api::{
+    clients::{Clients, Process, send},
+    helm::DEFINITION,
+};
+use harness::{
+    cargo,
+    forwarding::forward,
+    test_server::{TIMEOUT, TestServer, sampan},
+};
 use sampan_session::contexts::Contexts;
 use serde_json::json;
 use std::{

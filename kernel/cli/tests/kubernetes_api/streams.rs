@@ -4,7 +4,11 @@ mod proxy;
 mod websockets;
 
 use crate::kubernetes_api::clients::{Clients, finish};
-use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::{Done, TIMEOUT}, tools::{busybox, find, have}};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    test_server::{Done, TIMEOUT},
+    tools::{busybox, find, have},
+};
 use serde_json::json;
 use std::{
     fs,

@@ -1,5 +1,10 @@
 //! Tests of servers and nodes that restart at another address, and of the commands that show a group's members.
-use crate::multi_node::{group::{Group, NODES, NON_MEMBER, TIMEOUT, with_group}, load::Load, nodes::until, server_crashes::MAX_WRITE_GAP};
+use crate::multi_node::{
+    group::{Group, NODES, NON_MEMBER, TIMEOUT, with_group},
+    load::Load,
+    nodes::until,
+    server_crashes::MAX_WRITE_GAP,
+};
 use serde_json::Value;
 use std::time::Instant;
 

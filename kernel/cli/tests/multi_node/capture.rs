@@ -1,5 +1,10 @@
 //! Test that traffic between pods on different hosts is encrypted.
-use crate::multi_node::{endpoint_churn::set_up, group::{NODES, with_group}, nodes::{ended, until}, steady_clients::{Flow, address, of_pod}};
+use crate::multi_node::{
+    endpoint_churn::set_up,
+    group::{NODES, with_group},
+    nodes::{ended, until},
+    steady_clients::{Flow, address, of_pod},
+};
 use harness::{network::ip, tools::have};
 use rustix::{
     fd::OwnedFd,

@@ -1,6 +1,10 @@
 //! Tests of machines whose clocks differ by an hour: timestamps do not go back, no node counts as lost, and machines
 //! can join. Once the wrong clock is corrected, the cluster's time follows.
-use crate::multi_node::{group::{FAKETIME, Group, NON_MEMBER, TIMEOUT, with_group}, load::{Load, commit, create}, nodes::until};
+use crate::multi_node::{
+    group::{FAKETIME, Group, NON_MEMBER, TIMEOUT, with_group},
+    load::{Load, commit, create},
+    nodes::until,
+};
 use harness::tools::have;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};

@@ -1,5 +1,8 @@
 //! The group's state as clients see it: its leader, its members' progress, and the answers of each server.
-use crate::multi_node::{group::{Group, HOSTS, REQUEST_TIMEOUT, SERVERS, TIMEOUT}, load::read};
+use crate::multi_node::{
+    group::{Group, HOSTS, REQUEST_TIMEOUT, SERVERS, TIMEOUT},
+    load::read,
+};
 use sampan_api::rpc;
 use sampan_session::{
     Session,

@@ -1,5 +1,10 @@
 //! Test of the volumes of a CSI driver on two nodes. The test itself does the work of the driver's attacher and resizer.
-use crate::multi_node::{csi_driver::{CAPACITY, NAME, TestDriver, is_mounted}, group::{Group, METRICS, NODES, with_group}, nodes::{join_nodes, until}, shared_volumes::{apply, claim, until_prints}};
+use crate::multi_node::{
+    csi_driver::{CAPACITY, NAME, TestDriver, is_mounted},
+    group::{Group, METRICS, NODES, with_group},
+    nodes::{join_nodes, until},
+    shared_volumes::{apply, claim, until_prints},
+};
 use harness::{leftovers, tools::have};
 use rustix::mount::{MountFlags, mount};
 use serde_json::{Value, json};
@@ -7,6 +12,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
 };
+use test_manifests::PodManifest;
 
 const ONE: usize = NODES[0];
 const OTHER: usize = NODES[1];
@@ -49,11 +55,14 @@ fn volume(group: &Group, name: &str, mode: &str, path: &Path) {
 }
 
 /// Returns a pod that has the name of its claim.
-fn pod(name: &str, host: usize, script: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
-        "nodeSelector": {"kubernetes.io/hostname": format!("n{host}")}, "terminationGracePeriodSeconds": 1,
-        "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": name}}],
-        "containers": [{"name": "c", "image": "busybox:1", "command": ["sh", "-c", script], "volumeMounts": []}]}})
+fn pod_with_claim(name: &str, host: usize, script: &str) -> Value {
+    PodManifest::named(name)
+        .spec(json!({"nodeSelector": {"kubernetes.io/hostname": format!("n{host}")}}))
+        .spec(json!({"terminationGracePeriodSeconds": 1}))
+        .script(script)
+        .container_field("volumeMounts", json!([]))
+        .claim("v", name)
+        .json()
 }
 
 fn add_volume(pod: &mut Value, volume: Value, path: &str, read_only: bool) {
@@ -89,7 +98,7 @@ async fn attach(group: &Group, volume: &str, host: usize) {
 
 /// Starts the machine's PostgreSQL on the volume `rows`.
 fn start_database(group: &Group, host: usize) {
-    let mut pod = pod("rows", host, POSTGRES);
+    let mut pod = pod_with_claim("rows", host, POSTGRES);
     pod["spec"]["securityContext"] = json!({"runAsUser": NOBODY, "runAsGroup": NOBODY, "fsGroup": NOBODY});
     pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/data"}]);
     for (number, path) in ["/usr", "/lib", "/lib64", "/etc/passwd"].into_iter().enumerate() {
@@ -137,7 +146,13 @@ fn a_database_keeps_its_rows_on_the_volume_of_a_csi_driver() {
         for name in ["hangs", "lies", "rows"] {
             volume(group, name, "Filesystem", &disk);
         }
-        apply(group, &[pod("hangs", OTHER, "true"), pod("lies", OTHER, "true")]);
+        apply(
+            group,
+            &[
+                pod_with_claim("hangs", OTHER, "true"),
+                pod_with_claim("lies", OTHER, "true"),
+            ],
+        );
         let records = group.data(ONE).join("node/csi");
         fs::create_dir_all(&records).unwrap();
         mount("tmpfs", &records, "tmpfs", MountFlags::empty(), c"size=256k").unwrap();
@@ -251,7 +266,7 @@ async fn block_and_inline(group: &Group, driver: &TestDriver) {
     }
     let device = LoopDevice(String::from_utf8(attached.stdout).unwrap().trim().to_owned());
     volume(group, "device", "Block", Path::new(&device.0));
-    let mut pod = pod(
+    let mut pod = pod_with_claim(
         "device",
         OTHER,
         "! rm /in/text && dd if=/in/text of=/dev/disk conv=fsync",

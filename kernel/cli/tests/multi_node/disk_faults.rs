@@ -1,5 +1,10 @@
 //! Tests of servers with full disks and damaged logs.
-use crate::multi_node::{group::{Group, TIMEOUT, with_group}, load::{Load, commit, create}, nodes::until, server_crashes::MAX_WRITE_GAP};
+use crate::multi_node::{
+    group::{Group, TIMEOUT, with_group},
+    load::{Load, commit, create},
+    nodes::until,
+    server_crashes::MAX_WRITE_GAP,
+};
 use serde_json::json;
 use std::{
     fs,
@@ -59,7 +64,9 @@ async fn reads_elsewhere(group: &Group, full: usize) {
     let began = Instant::now();
     loop {
         let asked = Instant::now();
-        if let Err(error) = crate::multi_node::load::read(&group.session(full).with_min_timeout(TIMEOUT), "no-such").await {
+        if let Err(error) =
+            crate::multi_node::load::read(&group.session(full).with_min_timeout(TIMEOUT), "no-such").await
+        {
             let (message, took) = (format!("{error:#}"), asked.elapsed());
             println!("the full follower, after {took:?}: {message}");
             assert!(

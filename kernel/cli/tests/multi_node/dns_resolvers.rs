@@ -1,6 +1,11 @@
 //! Tests of cluster DNS with the resolvers of glibc and musl, which differ in how they apply search domains and in how
 //! they treat an answer without addresses.
-use crate::multi_node::{endpoint_churn::of_app, group::{Group, NODES, with_group}, nodes::{ended, join_nodes, until}, pod_connectivity::{apply, apply_with_clients, inside, text}};
+use crate::multi_node::{
+    endpoint_churn::of_app,
+    group::{Group, NODES, with_group},
+    nodes::{ended, join_nodes, until},
+    pod_connectivity::{apply, apply_with_clients, inside, text},
+};
 use harness::tools::{busybox, find, have};
 use serde_json::Value;
 use std::{fs, path::Path, process::Command};

@@ -2,8 +2,17 @@
 //! and by name, as far as network policies allow it.
 mod outside;
 
-use crate::multi_node::{group::{Group, HUB, NODES, SERVERS, TIMEOUT, with_group_args}, nodes::{Wipe, ended, is_ready, join_nodes, until}, pod_connectivity::{ REQUEST_COUNT, answering, apply, apply_with_clients, fetch, from_outside, inside, names, of_app, text, }};
-use harness::{network::{ip, ip_v6}, tools::have};
+use crate::multi_node::{
+    group::{Group, HUB, NODES, SERVERS, TIMEOUT, with_group_args},
+    nodes::{Wipe, ended, is_ready, join_nodes, until},
+    pod_connectivity::{
+        REQUEST_COUNT, answering, apply, apply_with_clients, fetch, from_outside, inside, names, of_app, text,
+    },
+};
+use harness::{
+    network::{ip, ip_v6},
+    tools::have,
+};
 use serde_json::Value;
 use std::time::Instant;
 

@@ -1,5 +1,10 @@
 //! Tests that requests through a Service succeed while endpoints come and go, and while all servers are down.
-use crate::multi_node::{group::{Group, NODES, SERVERS, with_group}, nodes::{Wipe, ended, join_all, pods, until}, pod_connectivity::apply_with_clients, steady_clients::{Steady, lookups, of_pod, pages}};
+use crate::multi_node::{
+    group::{Group, NODES, SERVERS, with_group},
+    nodes::{Wipe, ended, join_all, pods, until},
+    pod_connectivity::apply_with_clients,
+    steady_clients::{Steady, lookups, of_pod, pages},
+};
 use harness::{network::ip, tools::have};
 use serde_json::Value;
 use std::{

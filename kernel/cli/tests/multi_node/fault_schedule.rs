@@ -3,8 +3,17 @@
 mod record;
 pub mod sync_faults;
 
-use crate::multi_node::{disk_faults::{fill, free, write_much}, group::{Group, HUB, NODES, SERVERS, with_group_grace}, load::Load, nodes::{Wipe, ended, join_nodes, until}, server_isolation::others};
-use harness::{leftovers, tools::{busybox, have}};
+use crate::multi_node::{
+    disk_faults::{fill, free, write_much},
+    group::{Group, HUB, NODES, SERVERS, with_group_grace},
+    load::Load,
+    nodes::{Wipe, ended, join_nodes, until},
+    server_isolation::others,
+};
+use harness::{
+    leftovers,
+    tools::{busybox, have},
+};
 use record::Record;
 use std::{
     collections::BTreeSet,

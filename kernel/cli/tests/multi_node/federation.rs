@@ -1,8 +1,13 @@
 //! Test of a federation with `examples/federation`: a hub and three members, each a cluster on a host of its own, and
 //! kube-apiserver as a fourth member where it is installed.
 use crate::multi_node::group::TIMEOUT;
-use harness::{paths::share_cache, leftovers, network::{Network, ip, possible}, tools::find};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use harness::{
+    leftovers,
+    network::{Network, ip, possible},
+    paths::share_cache,
+    tools::find,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{

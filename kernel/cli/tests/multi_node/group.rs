@@ -1,7 +1,11 @@
 //! A group of `sampan` processes, each on a host and with a data directory of its own.
 mod processes;
 
-use harness::{network::{Network, ip, possible}, paths::share_cache, permit::Permit};
+use harness::{
+    network::{Network, ip, possible},
+    paths::share_cache,
+    permit::Permit,
+};
 use rustix::mount::UnmountFlags;
 use sampan_session::contexts::{Access, Contexts};
 use std::{

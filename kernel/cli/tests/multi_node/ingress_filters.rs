@@ -1,6 +1,10 @@
 //! Tests of Ingress filters: components that refuse or change requests, that trap, and that are swapped while requests
 //! go on.
-use crate::multi_node::{endpoint_churn::set_up_on, group::{Group, NODES, with_group}, nodes::{ended_on, until}};
+use crate::multi_node::{
+    endpoint_churn::set_up_on,
+    group::{Group, NODES, with_group},
+    nodes::{ended_on, until},
+};
 use harness::{network::ip, tools::have};
 use serde_json::Value;
 use std::{

@@ -1,6 +1,10 @@
 //! Tests of machines that may not join, of another cluster's servers and of removed servers: none of them disturbs the
 //! group.
-use crate::multi_node::{group::{Group, NON_MEMBER, address, with_group}, load::Load, server_crashes::MAX_WRITE_GAP};
+use crate::multi_node::{
+    group::{Group, NON_MEMBER, address, with_group},
+    load::Load,
+    server_crashes::MAX_WRITE_GAP,
+};
 use std::{
     fs,
     time::{Duration, Instant},
@@ -112,7 +116,9 @@ fn machines_that_may_not_join_and_removed_servers_do_not_disturb_the_group() {
         // The removed server tells its clients so, and clients that know other servers go to those.
         let output = format!(
             "{:#}",
-            crate::multi_node::load::read(&group.session(removed), "counter").await.unwrap_err()
+            crate::multi_node::load::read(&group.session(removed), "counter")
+                .await
+                .unwrap_err()
         );
         println!("the removed server answers: {output}");
         assert!(

@@ -1,5 +1,8 @@
 //! Clients that read and write a few cells, send each call once, and record the answers, which must be linearizable.
-use crate::multi_node::{group::SERVERS, load::{change, commit, create, read}};
+use crate::multi_node::{
+    group::SERVERS,
+    load::{change, commit, create, read},
+};
 use sampan_api::Reason;
 use sampan_session::Session;
 use serde_json::json;

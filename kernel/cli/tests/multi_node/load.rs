@@ -1,6 +1,9 @@
 //! Clients that write during failures and record each answer. A write is repeated with its idempotency key until it is
 //! answered, so in the end every server has each write exactly once.
-use crate::multi_node::{group::{Group, SERVERS, TIMEOUT}, linearizability::{self, History}};
+use crate::multi_node::{
+    group::{Group, SERVERS, TIMEOUT},
+    linearizability::{self, History},
+};
 use sampan_api::{Reason, rpc};
 use sampan_session::{Session, failure};
 use serde_json::json;

@@ -1,5 +1,9 @@
 //! Test of `examples/monitoring` with a real Prometheus in a pod: targets, queries, the dashboard and an alert.
-use crate::multi_node::{group::{Group, NODES, SERVERS, TIMEOUT, with_group}, nodes::join_nodes, pod_connectivity::{apply, fetch}};
+use crate::multi_node::{
+    group::{Group, NODES, SERVERS, TIMEOUT, with_group},
+    nodes::join_nodes,
+    pod_connectivity::{apply, fetch},
+};
 use harness::tools::{find, have};
 use serde_json::Value;
 use std::{

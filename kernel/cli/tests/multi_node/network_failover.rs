@@ -1,5 +1,10 @@
 //! Tests of the pod network when an agent is killed, a node dies, or a node starts while all servers are down.
-use crate::multi_node::{endpoint_churn::{dns_of, of_app, service, set_up}, group::{NODES, SERVERS, with_group}, nodes::{ended, is_ready, until}, steady_clients::{Flow, Steady, address, lookups, of_pod, page, pages}};
+use crate::multi_node::{
+    endpoint_churn::{dns_of, of_app, service, set_up},
+    group::{NODES, SERVERS, with_group},
+    nodes::{ended, is_ready, until},
+    steady_clients::{Flow, Steady, address, lookups, of_pod, page, pages},
+};
 use harness::tools::have;
 use std::{
     net::SocketAddr,

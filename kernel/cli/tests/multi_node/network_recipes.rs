@@ -2,8 +2,16 @@
 mod policies;
 mod services;
 
-use crate::multi_node::{group::{Group, NODES, with_group}, nodes::{ended, join_nodes}, pod_connectivity::apply, steady_clients::{address, of_pod}};
-use harness::{network::{OURS, ip}, tools::have};
+use crate::multi_node::{
+    group::{Group, NODES, with_group},
+    nodes::{ended, join_nodes},
+    pod_connectivity::apply,
+    steady_clients::{address, of_pod},
+};
+use harness::{
+    network::{OURS, ip},
+    tools::have,
+};
 use serde_json::Value;
 use std::{collections::BTreeMap, fs::File, net::IpAddr};
 

@@ -1,5 +1,10 @@
 //! Tests that a node's start widens no access, and that the node says which parts of its network have not started.
-use crate::multi_node::{endpoint_churn::{dns_of, of_app, set_up_on}, group::{Group, NODES, SERVERS, with_group}, nodes::{ended_on, is_ready, until}, steady_clients::{Steady, address, lookups, of_pod, on, page, page_of}};
+use crate::multi_node::{
+    endpoint_churn::{dns_of, of_app, set_up_on},
+    group::{Group, NODES, SERVERS, with_group},
+    nodes::{ended_on, is_ready, until},
+    steady_clients::{Steady, address, lookups, of_pod, on, page, page_of},
+};
 use harness::{network::ip, tools::have};
 use std::{
     fs, io,

@@ -1,6 +1,12 @@
 //! Tests of nodes that lose their connection to the servers, one node alone or all of them, and come back.
-use crate::multi_node::{group::{Group, NODES, SERVERS, TIMEOUT, with_group}, network_leftovers};
-use harness::{leftovers, tools::{busybox, have}};
+use crate::multi_node::{
+    group::{Group, NODES, SERVERS, TIMEOUT, with_group},
+    network_leftovers,
+};
+use harness::{
+    leftovers,
+    tools::{busybox, have},
+};
 use serde_json::Value;
 use std::{collections::BTreeSet, path::PathBuf};
 

@@ -3,7 +3,12 @@ mod comparing;
 mod hostile;
 mod interrupted;
 
-use crate::multi_node::{endpoint_churn::{of_app, service, set_up_on}, group::{Group, HUB, NODES, with_group}, nodes::{ended_on, until}, steady_clients::{Flow, Steady, address, of_pod, pages}};
+use crate::multi_node::{
+    endpoint_churn::{of_app, service, set_up_on},
+    group::{Group, HUB, NODES, with_group},
+    nodes::{ended_on, until},
+    steady_clients::{Flow, Steady, address, of_pod, pages},
+};
 use harness::tools::have;
 use serde_json::Value;
 use std::{

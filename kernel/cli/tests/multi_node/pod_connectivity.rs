@@ -1,5 +1,8 @@
 //! Tests of the pod network across nodes: pods reach each other by address, by Service and by name.
-use crate::multi_node::{group::{Group, METRICS, NODES, with_group}, nodes::{Wipe, ended, join_nodes, pods, until}};
+use crate::multi_node::{
+    group::{Group, METRICS, NODES, with_group},
+    nodes::{Wipe, ended, join_nodes, pods, until},
+};
 use harness::{leftovers, network::ip, tools::have};
 use serde_json::Value;
 use std::process::Command;

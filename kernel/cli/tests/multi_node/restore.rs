@@ -1,5 +1,9 @@
 //! Test of a node that joins a restored cluster with its data directory, while its old pods still run.
-use crate::multi_node::{group::{Group, NODES, SERVERS, with_group}, nodes::{ended_on, join_all, pods, until}, volume_moves::{apply, stored}};
+use crate::multi_node::{
+    group::{Group, NODES, SERVERS, with_group},
+    nodes::{ended_on, join_all, pods, until},
+    volume_moves::{apply, stored},
+};
 use harness::{leftovers, tools::have};
 use std::fs;
 

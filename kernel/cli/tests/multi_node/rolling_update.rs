@@ -1,6 +1,11 @@
 //! Test that rolling updates fail no request by node port or by Ingress, though the replaced programs end as soon as
 //! they are told to: clients must have left them before.
-use crate::multi_node::{group::{Group, NODES, with_group}, nodes::{ended, join_nodes, pods}, pod_connectivity::{apply, names}, steady_clients::{REQUEST_LIMIT, Steady, Tally, page_of}};
+use crate::multi_node::{
+    group::{Group, NODES, with_group},
+    nodes::{ended, join_nodes, pods},
+    pod_connectivity::{apply, names},
+    steady_clients::{REQUEST_LIMIT, Steady, Tally, page_of},
+};
 use harness::{network::ip, tools::have};
 
 /// Web servers: the name, the node port and the program. The first exits at SIGTERM, whatever it does at that time. The

@@ -1,6 +1,10 @@
 //! Tests of a rolling upgrade: one server after the other is stopped and started again with another binary, while
 //! clients write and pods run.
-use crate::multi_node::{group::{Group, NON_MEMBER, SERVERS, TIMEOUT, with_group}, load::Load, server_crashes::MAX_WRITE_GAP};
+use crate::multi_node::{
+    group::{Group, NON_MEMBER, SERVERS, TIMEOUT, with_group},
+    load::Load,
+    server_crashes::MAX_WRITE_GAP,
+};
 use harness::tools::{find, have};
 use serde_json::Value;
 use std::{

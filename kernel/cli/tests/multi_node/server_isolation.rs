@@ -1,6 +1,9 @@
 //! Tests of a server that nodes and clients reach but other servers do not, and of a node that does not reach its
 //! server. Packets are dropped, so no connection is refused.
-use crate::multi_node::{group::{Group, NODES, SERVERS, TIMEOUT, with_group_grace}, nodes::{ended, is_ready_by, pods, until, with_nodes}};
+use crate::multi_node::{
+    group::{Group, NODES, SERVERS, TIMEOUT, with_group_grace},
+    nodes::{ended, is_ready_by, pods, until, with_nodes},
+};
 use harness::{network::ip, tools::have};
 use sampan_api::rpc;
 use serde_json::json;

@@ -1,5 +1,8 @@
 //! Test of `exec` through each server, and of what is left when the server or the agent of a session ends.
-use crate::multi_node::{group::{Group, NODES, SERVERS, with_group}, nodes::{join_all, pods, until}};
+use crate::multi_node::{
+    group::{Group, NODES, SERVERS, with_group},
+    nodes::{join_all, pods, until},
+};
 use harness::{leftovers, tools::have};
 use std::{
     fs,

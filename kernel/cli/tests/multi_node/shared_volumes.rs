@@ -1,12 +1,21 @@
 //! Test of volumes on a file server, with sshfs and an sshd on a host of the test, and of claims that leave a full node.
-use crate::multi_node::{group::{Group, HUB, NODES, with_group}, nodes::{join_nodes, until}};
-use harness::{leftovers, network::ip, tools::{find, have}};
+use crate::multi_node::{
+    group::{Group, HUB, NODES, with_group},
+    nodes::{join_nodes, until},
+};
+use harness::{
+    cluster::SLEEP,
+    leftovers,
+    network::ip,
+    tools::{find, have},
+};
 use serde_json::{Value, json};
 use std::{
     fs,
     path::{Path, PathBuf},
     process::{Child, Stdio},
 };
+use test_manifests::PodManifest;
 
 /// An sshd that serves only SFTP, and ends with the test.
 struct FileServer {
@@ -73,12 +82,13 @@ pub fn claim(name: &str, class: &str, mode: &str) -> Value {
 }
 
 /// Returns the pod `CLAIM-HOST`, which the scheduler must place on that host.
-fn pod(claim: &str, host: usize) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": format!("{claim}-{host}")}, "spec": {
-        "nodeSelector": {"kubernetes.io/hostname": format!("n{host}")},
-        "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": claim}}],
-        "containers": [{"name": "c", "image": "busybox:1", "command": ["sh", "-c", "trap 'exit 0' TERM; sleep 600 & wait"],
-            "volumeMounts": [{"name": "v", "mountPath": "/data"}]}]}})
+fn pod_on_host(claim: &str, host: usize) -> Value {
+    PodManifest::named(&format!("{claim}-{host}"))
+        .spec(json!({"nodeSelector": {"kubernetes.io/hostname": format!("n{host}")}}))
+        .script(SLEEP)
+        .claim("v", claim)
+        .mount("v", "/data")
+        .json()
 }
 
 pub async fn until_prints(group: &Group, command: &str, words: &str) {
@@ -149,7 +159,7 @@ fn a_shared_volume_serves_two_nodes_and_outlives_their_agents() {
 
 async fn many_writers(group: &mut Group, server: &FileServer) {
     let [one, other] = NODES;
-    apply(group, &NODES.map(|host| pod("many", host)));
+    apply(group, &NODES.map(|host| pod_on_host("many", host)));
     group.ok(
         0,
         &format!("wait pod/many-{one} pod/many-{other} --for=condition=Ready --timeout=60s"),
@@ -180,7 +190,7 @@ async fn many_writers(group: &mut Group, server: &FileServer) {
 /// After the death of its daemon, a volume is reported, and the next pod gets a new mount.
 async fn dead_daemon(group: &Group) {
     until_prints(group, "describe pvc many", "not connected").await;
-    let mut next = pod("many", NODES[0]);
+    let mut next = pod_on_host("many", NODES[0]);
     next["metadata"]["name"] = "next".into();
     apply(group, &[next]);
     until_prints(group, "exec next -- ls /data", "second").await;
@@ -189,10 +199,10 @@ async fn dead_daemon(group: &Group) {
 /// A second node gets a ReadWriteOnce volume only after the first.
 async fn one_writer(group: &Group) {
     let [one, other] = NODES;
-    apply(group, &[pod("once", one)]);
+    apply(group, &[pod_on_host("once", one)]);
     until_prints(group, &format!("get pod once-{one}"), "Running").await;
     group.ok(0, "volume browse once /");
-    apply(group, &[pod("once", other)]);
+    apply(group, &[pod_on_host("once", other)]);
     until_prints(group, &format!("describe pod once-{other}"), "Multi-Attach error").await;
     group.ok(0, &format!("delete pod once-{one}"));
 }
@@ -202,14 +212,14 @@ async fn one_writer_and_a_reader(group: &Group) {
     let [one, other] = NODES;
     let mut mixed = claim("mixed", "files", "ReadWriteOnce");
     mixed["spec"]["accessModes"] = json!(["ReadWriteOnce", "ReadOnlyMany"]);
-    apply(group, &[mixed, pod("mixed", one)]);
+    apply(group, &[mixed, pod_on_host("mixed", one)]);
     until_prints(group, &format!("get pod mixed-{one}"), "Running").await;
-    let mut reader = pod("mixed", other);
+    let mut reader = pod_on_host("mixed", other);
     reader["metadata"]["name"] = "reader".into();
     reader["spec"]["volumes"][0]["persistentVolumeClaim"]["readOnly"] = true.into();
     apply(group, &[reader]);
     until_prints(group, "get pod reader", "Running").await;
-    apply(group, &[pod("mixed", other)]);
+    apply(group, &[pod_on_host("mixed", other)]);
     until_prints(group, &format!("describe pod mixed-{other}"), "Multi-Attach error").await;
     group.ok(0, &format!("delete pod mixed-{other} reader mixed-{one}"));
 }
@@ -243,7 +253,7 @@ async fn fenced_writer(group: &Group) {
         0,
         &format!("taint node n{other} node.kubernetes.io/out-of-service:NoSchedule"),
     );
-    apply(group, &[pod("once", one)]);
+    apply(group, &[pod_on_host("once", one)]);
     until_prints(group, &format!("get pod once-{one}"), "Running").await;
     let expected = json!({"epoch": 3, "nodes": {format!("n{one}"): 3}});
     assert_eq!(volume(group, "once")["status"]["attachments"], expected);
@@ -284,11 +294,11 @@ async fn full_node(group: &Group) {
         0,
         r#"patch plugin volume-local --type merge -p {"spec":{"config":{"maxVolumes":1}}}"#,
     );
-    apply(group, &[local("first"), pod("first", full)]);
+    apply(group, &[local("first"), pod_on_host("first", full)]);
     until_prints(group, "get pvc first", "Bound").await;
     let mut second = local("second");
     second["metadata"]["annotations"] = json!({"volume.kubernetes.io/selected-node": format!("n{full}")});
-    let mut spec = pod("second", full)["spec"].take();
+    let mut spec = pod_on_host("second", full)["spec"].take();
     spec["nodeSelector"].take();
     let labels = json!({"app": "second"});
     let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "second"},

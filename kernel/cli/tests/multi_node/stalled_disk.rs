@@ -1,5 +1,10 @@
 //! Test of a server whose disk hangs, and then fails.
-use crate::multi_node::{fault_schedule::sync_faults, group::{Group, NODES, with_group}, load::Load, nodes::until};
+use crate::multi_node::{
+    fault_schedule::sync_faults,
+    group::{Group, NODES, with_group},
+    load::Load,
+    nodes::until,
+};
 use harness::{network::ip, tools::have};
 use std::{fs, path::Path};
 

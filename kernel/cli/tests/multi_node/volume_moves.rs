@@ -1,5 +1,8 @@
 //! Test of `sampan volume move` between two real nodes, while the source, the target and the leader are killed.
-use crate::multi_node::{group::{Group, NODES, SERVERS, with_group}, nodes::{join_nodes, until}};
+use crate::multi_node::{
+    group::{Group, NODES, SERVERS, with_group},
+    nodes::{join_nodes, until},
+};
 use harness::tools::have;
 use serde_json::{Value, json};
 use std::{

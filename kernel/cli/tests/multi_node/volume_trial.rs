@@ -2,7 +2,11 @@
 //! leaked objects, files, mounts and loop devices.
 //!
 //! `SAMPAN_CLAIMS`, `SAMPAN_ROUNDS` and `SAMPAN_SEED` set the size of the trial and its random choices.
-use crate::multi_node::{group::{Group, NODES, SERVERS, with_group_grace}, nodes::{join_all, pods, until}, volume_moves::{apply, claim, have_images, stored}};
+use crate::multi_node::{
+    group::{Group, NODES, SERVERS, with_group_grace},
+    nodes::{join_all, pods, until},
+    volume_moves::{apply, claim, have_images, stored},
+};
 use harness::leftovers;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};

@@ -1,5 +1,8 @@
 //! Tests of pod addresses: the plugin in the slot `ipam` assigns them, or the node itself where no plugin works.
-use harness::{cluster::{Cluster, SLEEP, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

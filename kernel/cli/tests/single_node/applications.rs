@@ -1,5 +1,11 @@
 //! Runs nginx, redis, PostgreSQL, Python and a JVM from a private registry, and checks what images expect of a runtime.
-use harness::{permit::Permit, cluster::{Cluster, get, is_root}, debian_images::{PROGRAMS, write_script}, registry::{LOGIN, Registry, TOOLS, run}, tools::have};
+use harness::{
+    cluster::{Cluster, get, is_root},
+    debian_images::{PROGRAMS, write_script},
+    permit::Permit,
+    registry::{LOGIN, Registry, TOOLS, run},
+    tools::have,
+};
 use serde_json::json;
 use std::{fs, path::Path};
 

@@ -1,5 +1,8 @@
 //! Tests of autoscalers on one cluster: containers under load, metrics that pods report, and bad input.
-use harness::{cluster::{Cluster, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, is_root},
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::{fs, thread};
 

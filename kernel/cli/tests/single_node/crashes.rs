@@ -1,6 +1,9 @@
 //! Test that kills `sampan up` repeatedly under load: no acknowledged write is lost, pods keep running, and rollouts
 //! complete.
-use harness::{cluster::{Cluster, SLEEP, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    tools::have,
+};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::Value;
 use std::{

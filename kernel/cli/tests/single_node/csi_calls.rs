@@ -1,8 +1,13 @@
 //! Tests of the calls that a CSI driver gets, and of their order. The tests do the work of its resizer.
 use crate::multi_node::csi_driver::{NAME, TestDriver};
-use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::TIMEOUT, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    test_server::TIMEOUT,
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::{fs, path::PathBuf};
+use test_manifests::PodManifest;
 
 fn start() -> Option<(Cluster, TestDriver)> {
     if !have(&["busybox"]) || !is_root() {
@@ -36,15 +41,14 @@ fn volume(cluster: &Cluster, name: &str) {
     until_status(cluster, name, "phase", "Bound");
 }
 
-fn pod(cluster: &Cluster, name: &str, claims: &[&str], script: &str) {
-    let entries = |claim: &&str| {
-        let volume = json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}});
-        (volume, json!({"name": claim, "mountPath": format!("/{claim}")}))
-    };
-    let (volumes, mounts): (Vec<_>, Vec<_>) = claims.iter().map(entries).unzip();
-    let spec = json!({"volumes": volumes, "terminationGracePeriodSeconds": 1,
-        "containers": [{"name": "c", "image": "busybox:1", "command": ["sh", "-c", script], "volumeMounts": mounts}]});
-    create(cluster, "Pod", name, spec);
+fn create_pod(cluster: &Cluster, name: &str, claims: &[&str], script: &str) {
+    let mut pod = PodManifest::named(name).script(script);
+    for claim in claims {
+        pod = pod.claim(claim, claim).mount(claim, &format!("/{claim}"));
+    }
+    let pod = pod.spec(json!({"terminationGracePeriodSeconds": 1}));
+    let done = cluster.feed("apply -f -", &pod.json().to_string());
+    assert_eq!(done.code, 0, "{done:?}");
 }
 
 #[track_caller]
@@ -77,9 +81,9 @@ fn only_calls_that_may_have_had_an_effect_are_undone() {
     let Some((mut cluster, driver)) = start() else { return };
     for name in ["malformed", "pending", "strict", "shared", "older"] {
         volume(&cluster, name);
-        pod(&cluster, name, &[name], SLEEP);
+        create_pod(&cluster, name, &[name], SLEEP);
     }
-    pod(&cluster, "second", &["shared"], SLEEP);
+    create_pod(&cluster, "second", &["shared"], SLEEP);
     cluster.ok("wait pod/shared pod/second pod/older --for=condition=Ready --timeout=60s");
     for name in ["malformed", "pending", "strict"] {
         cluster.until(&format!("describe pod {name}"), |text| text.contains("NodeStageVolume"));
@@ -87,7 +91,7 @@ fn only_calls_that_may_have_had_an_effect_are_undone() {
     cluster.ok("delete pod malformed second");
     cluster.ok(&format!("delete csidriver {NAME}"));
     volume(&cluster, "unattached");
-    pod(&cluster, "unattached", &["unattached"], SLEEP);
+    create_pod(&cluster, "unattached", &["unattached"], SLEEP);
     let in_use = "get node n1 -o jsonpath={.status.volumesInUse}";
     cluster.until(in_use, |names| names.contains("unattached"));
     waits::until!(undone(&driver, "shared") == [1, 0], within TIMEOUT, every 50 ms, "the second pod keeps its mount");
@@ -131,7 +135,7 @@ fn volumes_are_mounted_side_by_side_and_grow_before_their_containers_start() {
         volume(&cluster, name);
     }
     resize(&cluster, "2Gi");
-    pod(&cluster, "p", &claims, &format!("echo /grows/*; {SLEEP}"));
+    create_pod(&cluster, "p", &claims, &format!("echo /grows/*; {SLEEP}"));
     assert_eq!(cluster.until("logs p", |log| !log.is_empty()), "/grows/grown\n");
     assert!(driver.has_seen(&["StageRequest", "120000m"]) && !driver.has_seen(&["timeout: None"]));
 
@@ -142,7 +146,7 @@ fn volumes_are_mounted_side_by_side_and_grow_before_their_containers_start() {
         "allocatedResourceStatuses.storage",
         "NodeResizeInfeasible",
     );
-    pod(&cluster, "later", &["grows"], SLEEP);
+    create_pod(&cluster, "later", &["grows"], SLEEP);
     cluster.ok("wait pod/later --for=condition=Ready --timeout=60s");
     assert_eq!(driver.count(&["ExpandRequest"]), 2);
     resize(&cluster, "3Gi");

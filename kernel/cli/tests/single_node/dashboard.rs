@@ -1,5 +1,11 @@
 //! Uses `sampan dashboard` in Chromium, on a cluster with three Deployments that are stuck. `dashboard.mjs` has the steps.
-use harness::{cluster::{Cluster, SLEEP}, forwarding::forward, network::{self, Network}, test_server::{TIMEOUT, sampan}, tools::{find, have}};
+use harness::{
+    cluster::{Cluster, SLEEP},
+    forwarding::forward,
+    network::{self, Network},
+    test_server::{TIMEOUT, sampan},
+    tools::{find, have},
+};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_session::contexts::{Access, Contexts};
 use serde_json::{Value, json};

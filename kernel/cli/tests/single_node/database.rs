@@ -1,7 +1,12 @@
 //! Test of PostgreSQL as a StatefulSet on a claim: no committed row is lost, whatever is killed while it writes,
 //! while its volume grows, and after a snapshot is restored.
 use crate::single_node::volumes::{apply, claim, until};
-use harness::{cluster::{Cluster, is_root}, leftovers, registry::{Registry, TOOLS}, tools::have};
+use harness::{
+    cluster::{Cluster, is_root},
+    leftovers,
+    registry::{Registry, TOOLS},
+    tools::have,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::{collections::BTreeSet, fs, path::Path, process::Command};

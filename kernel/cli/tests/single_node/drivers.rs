@@ -1,6 +1,10 @@
 //! Tests of the calls of storage drivers on a real node: plans, room, health, the node's disk, and the modes of plugins.
-use crate::single_node::volumes::{SIZE, apply, claim, expand, output, pod, until, volume_of};
-use harness::{cluster::{Cluster, SLEEP, is_root}, registry::run, tools::have};
+use crate::single_node::volumes::{SIZE, apply, claim, expand, output, pod_in_volume, until, volume_of};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    registry::run,
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command};
 
@@ -59,15 +63,18 @@ fn btrfs(cluster: &Cluster) {
     }
     class(cluster, "btrfs", "image", json!({"fsType": "btrfs"}));
     apply(cluster, claim("tree", "btrfs", "256Mi"));
-    apply(cluster, pod("tree", &format!("echo one > file; {SIZE}; {SLEEP}")));
+    apply(
+        cluster,
+        pod_in_volume("tree", &format!("echo one > file; {SIZE}; {SLEEP}")),
+    );
     until(cluster, "logs tree", "256");
     expand(cluster, "tree", "btrfs", "600Mi");
     let mut copy = claim("twig", "btrfs", "700Mi");
     copy["spec"]["dataSource"] = json!({"kind": "PersistentVolumeClaim", "name": "tree"});
     apply(cluster, copy);
     let script = format!("cat file; echo two > file; {SIZE}");
-    assert_eq!(output(cluster, &pod("twig", &script)), "one\n700");
-    let mut neighbour = pod("tree", &script);
+    assert_eq!(output(cluster, &pod_in_volume("twig", &script)), "one\n700");
+    let mut neighbour = pod_in_volume("tree", &script);
     neighbour["metadata"]["name"] = "beside".into();
     assert_eq!(output(cluster, &neighbour), "one\n600");
 }
@@ -107,12 +114,12 @@ fn attributes(cluster: &Cluster) {
 fn overlays(cluster: &Cluster) {
     class(cluster, "scratch", "image", json!({"discardWrites": "true"}));
     apply(cluster, claim("golden", "image", "16Mi"));
-    output(cluster, &pod("golden", "echo golden > file"));
+    output(cluster, &pod_in_volume("golden", "echo golden > file"));
     let mut copy = claim("trial", "scratch", "16Mi");
     copy["spec"]["dataSource"] = json!({"kind": "PersistentVolumeClaim", "name": "golden"});
     apply(cluster, copy);
     for _ in 0..2 {
-        let printed = output(cluster, &pod("trial", "echo more >> file; cat file"));
+        let printed = output(cluster, &pod_in_volume("trial", "echo more >> file; cat file"));
         assert_eq!(printed, "golden\nmore");
     }
     let overlays = volume_of(cluster, "trial").1.join("overlays");
@@ -122,7 +129,7 @@ fn overlays(cluster: &Cluster) {
 fn archive(cluster: &Cluster) {
     class(cluster, "archived", "local", json!({"onDelete": "archive"}));
     apply(cluster, claim("old", "archived", "1Gi"));
-    output(cluster, &pod("old", "echo kept > file"));
+    output(cluster, &pod_in_volume("old", "echo kept > file"));
     let (volume, dir) = volume_of(cluster, "old");
     cluster.ok("delete pvc old");
     cluster.until("get pv", |all| !all.contains(&volume));
@@ -132,7 +139,7 @@ fn archive(cluster: &Cluster) {
 
     // The driver cannot be asked about a volume with a damaged layout.
     apply(cluster, claim("torn", "archived", "1Gi"));
-    output(cluster, &pod("torn", "echo kept > file"));
+    output(cluster, &pod_in_volume("torn", "echo kept > file"));
     let (volume, dir) = volume_of(cluster, "torn");
     fs::write(dir.join("layout.json"), "{").unwrap();
     cluster.ok("delete pvc torn");
@@ -145,7 +152,7 @@ fn archive(cluster: &Cluster) {
 fn health(cluster: &Cluster) {
     class(cluster, "small", "memory", json!({}));
     apply(cluster, claim("brim", "small", "1Mi"));
-    apply(cluster, pod("brim", &format!("cat /dev/zero > big; {SLEEP}")));
+    apply(cluster, pod_in_volume("brim", &format!("cat /dev/zero > big; {SLEEP}")));
     until(cluster, "describe pvc brim", "the file system is full");
     expand(cluster, "brim", "small", "2Mi");
     until(cluster, "describe pvc brim", "VolumeConditionNormal");
@@ -166,17 +173,17 @@ fn room(cluster: &Cluster) {
         apply(cluster, claim(name, "few", size));
     }
     until(cluster, "get node n1 -o jsonpath={.metadata.annotations}", "few");
-    apply(cluster, pod("huge", "true"));
+    apply(cluster, pod_in_volume("huge", "true"));
     until(cluster, "describe pod huge", "did not have enough free storage");
-    output(cluster, &pod("first", "true"));
+    output(cluster, &pod_in_volume("first", "true"));
     until(cluster, "get node n1 -o json", "limit of 1 volume");
-    apply(cluster, pod("second", "true"));
+    apply(cluster, pod_in_volume("second", "true"));
     until(
         cluster,
         "describe pod second",
         "the class few on n1: the node has reached",
     );
-    let mut forced = pod("forced", "true");
+    let mut forced = pod_in_volume("forced", "true");
     forced["spec"]["nodeName"] = "n1".into();
     apply(cluster, forced);
     until(cluster, "describe pvc forced", "limit of 1 volume");
@@ -193,7 +200,10 @@ fn modes(cluster: &Cluster) {
     load(cluster, "hostile-storage", "liar", "--slot mine");
     class(cluster, "mine", "mine", json!({}));
     apply(cluster, claim("steady", "mine", "8Mi"));
-    apply(cluster, pod("steady", &format!("echo one > file; echo done; {SLEEP}")));
+    apply(
+        cluster,
+        pod_in_volume("steady", &format!("echo one > file; echo done; {SLEEP}")),
+    );
     until(cluster, "logs steady", "done");
     let diff = cluster.run("plugin diff two -o wide").out;
     let has_row = |words: [&str; 2]| diff.lines().any(|row| words.iter().all(|word| row.contains(word)));
@@ -219,7 +229,7 @@ fn modes(cluster: &Cluster) {
     }
     cluster.ok("plugin activate two");
     assert!(!is_tmpfs("swapped"));
-    let mut neighbour = pod("steady", &format!("cat file; {SIZE}"));
+    let mut neighbour = pod_in_volume("steady", &format!("cat file; {SIZE}"));
     neighbour["metadata"]["name"] = "later".into();
     assert_eq!(output(cluster, &neighbour), "one\n8");
     cluster.ok("plugin rollback two");
@@ -283,12 +293,12 @@ fn the_disk_of_volumes_may_be_full_or_have_quotas() {
 
 fn full_disk(cluster: &Cluster, disk: &Path) {
     apply(cluster, claim("plain", "local", "1Mi"));
-    output(cluster, &pod("plain", "true"));
+    output(cluster, &pod_in_volume("plain", "true"));
     until(cluster, "describe pvc plain", "SizeNotEnforced");
     class(cluster, "sparse", "image", json!({}));
     apply(cluster, claim("early", "sparse", "16Mi"));
     let script = format!("echo kept > file; busybox sync file; echo done; {SLEEP}");
-    apply(cluster, pod("early", &script));
+    apply(cluster, pod_in_volume("early", &script));
     until(cluster, "logs early", "done");
 
     fs::write(disk.join("filler"), vec![1; 48 << 20]).unwrap_err();
@@ -298,11 +308,11 @@ fn full_disk(cluster: &Cluster, disk: &Path) {
     fs::remove_file(disk.join("filler")).unwrap();
     until(cluster, "get pvc late", "Bound");
     cluster.ok("delete pod early");
-    assert_eq!(output(cluster, &pod("early", "cat file")), "kept");
+    assert_eq!(output(cluster, &pod_in_volume("early", "cat file")), "kept");
 }
 
 fn quotas(cluster: &Cluster) {
-    let fill = pod("limited", "dd if=/dev/zero of=big bs=1M count=6 conv=fsync 2>&1");
+    let fill = pod_in_volume("limited", "dd if=/dev/zero of=big bs=1M count=6 conv=fsync 2>&1");
     apply(cluster, claim("limited", "local", "4Mi"));
     assert!(!output(cluster, &fill).contains("6+0 records out"));
     expand(cluster, "limited", "local", "8Mi");

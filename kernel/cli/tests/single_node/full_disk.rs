@@ -1,5 +1,10 @@
 //! Tests of full disks under a cluster: the node's and the server's.
-use harness::{cluster::{Cluster, SLEEP, is_root}, registry::{Registry, TOOLS, run}, test_server::TIMEOUT, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    registry::{Registry, TOOLS, run},
+    test_server::TIMEOUT,
+    tools::have,
+};
 use sampan_api::rpc::MetricsRequest;
 use sampan_session::{Session, contexts::Contexts};
 use std::{
@@ -7,10 +12,7 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
 };
-
-/// The end of a pod's manifest. A change of the ConfigMap makes the node write the token's file again.
-const TOKEN_VOLUME: &str = ", volumeMounts: [{name: v, mountPath: /v}]}
-  volumes: [{name: v, projected: {sources: [{serviceAccountToken: {path: token}}, {configMap: {name: settings}}]}}]";
+use test_manifests::PodManifest;
 
 /// A small tmpfs, which is unmounted when dropped.
 struct Disk {
@@ -59,11 +61,17 @@ fn count(dir: &Path) -> usize {
     fs::read_dir(dir).unwrap().count()
 }
 
-fn pod(name: &str, image: &str, script: &str, more: &str) -> String {
-    format!(
-        "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec:\n  terminationGracePeriodSeconds: 2\n  \
-         containers:\n  - {{name: c, image: \"{image}\", command: [sh, -c, \"{script}\"]{more}\n"
-    )
+/// Applies a pod, which mounts the volume under its name.
+fn apply_pod(cluster: &Cluster, name: &str, image: &str, script: &str, volume: Option<Value>) {
+    let mut pod = PodManifest::named(name)
+        .spec(json!({"terminationGracePeriodSeconds": 2}))
+        .script(script)
+        .container_field("image", image);
+    if let Some(volume) = volume {
+        let name = volume["name"].as_str().unwrap();
+        pod = pod.mount(name, &format!("/{name}")).volume(volume);
+    }
+    cluster.feed("apply -f -", &pod.json().to_string());
 }
 
 #[test]
@@ -78,9 +86,12 @@ fn a_node_recovers_from_a_full_disk() {
     let mut cluster = Cluster::start(dir, &["--insecure-registry", &registry.host, "--eviction-hard="]);
     cluster.load_busybox("busybox:1");
     let speaks = "trap 'exit 0' TERM; i=0; while :; do i=$((i+1)); echo line $i; sleep 0.1 & wait; done";
-    cluster.feed("apply -f -", &pod("speaks", "busybox:1", speaks, "}"));
+    apply_pod(&cluster, "speaks", "busybox:1", speaks, None);
     cluster.ok("create configmap settings --from-literal=a=1");
-    cluster.feed("apply -f -", &pod("token", "busybox:1", SLEEP, TOKEN_VOLUME));
+    // A change of the ConfigMap makes the node write the token's file again.
+    let sources = json!([{"serviceAccountToken": {"path": "token"}}, {"configMap": {"name": "settings"}}]);
+    let volume = json!({"name": "v", "projected": {"sources": sources}});
+    apply_pod(&cluster, "token", "busybox:1", SLEEP, Some(volume));
     cluster.ok("wait --for=condition=Ready pod/speaks pod/token --timeout=60s");
     let tmp = disk.path.join("images/tmp");
     let images = cluster.ok("image ls -q");
@@ -99,9 +110,9 @@ fn a_node_recovers_from_a_full_disk() {
     assert_eq!((cluster.ok("image ls -q"), count(&tmp)), (images, 0));
 
     // New pods that need the disk wait with an event, and the running pod continues.
-    cluster.feed("apply -f -", &pod("pulls", &image, SLEEP, "}"));
-    let mounts = ", volumeMounts: [{name: v, mountPath: /v}]}\n  volumes: [{name: v, configMap: {name: settings}}]";
-    cluster.feed("apply -f -", &pod("mounts", "busybox:1", SLEEP, mounts));
+    apply_pod(&cluster, "pulls", &image, SLEEP, None);
+    let volume = json!({"name": "v", "configMap": {"name": "settings"}});
+    apply_pod(&cluster, "mounts", "busybox:1", SLEEP, Some(volume));
     for name in ["pulls", "mounts"] {
         let wanted = format!("pod/{name}");
         cluster.until("events --types=Warning", |events| {
@@ -159,8 +170,8 @@ fn disk_pressure_takes_pulled_images_first_and_then_the_pod_that_fills_the_disk(
     let built = cluster.ok("image ls -q");
     cluster.ok(&format!("image pull {}/busybox:2", registry.host));
     let writes = format!("dd if=/dev/zero of=/large bs=1M count=4; echo written; {SLEEP}");
-    cluster.feed("apply -f -", &pod("small", "busybox:1", SLEEP, "}"));
-    cluster.feed("apply -f -", &pod("large", "busybox:1", &writes, "}"));
+    apply_pod(&cluster, "small", "busybox:1", SLEEP, None);
+    apply_pod(&cluster, "large", "busybox:1", &writes, None);
     cluster.ok("wait --for=condition=Ready pod/small --timeout=60s");
     cluster.until("logs large", |log| log.contains("written"));
 
@@ -172,7 +183,7 @@ fn disk_pressure_takes_pulled_images_first_and_then_the_pod_that_fills_the_disk(
     cluster.until("get node n1 -o jsonpath={.spec.taints}", |taints| {
         taints.contains("disk-pressure")
     });
-    cluster.feed("apply -f -", &pod("later", "busybox:1", SLEEP, "}"));
+    apply_pod(&cluster, "later", "busybox:1", SLEEP, None);
     cluster.until("get pod later -o yaml", |pod| pod.contains("Unschedulable"));
     disk.free();
     cluster.ok("wait --for=condition=Ready pod/later pod/small --timeout=60s");
@@ -198,7 +209,7 @@ fn a_server_recovers_from_a_full_disk() {
     let audit_log = disk.path.join("audit.log");
     let mut cluster = Cluster::start(dir, &["--audit-log", &audit_log.display().to_string()]);
     cluster.load_busybox("busybox:1");
-    cluster.feed("apply -f -", &pod("stays", "busybox:1", SLEEP, "}"));
+    apply_pod(&cluster, "stays", "busybox:1", SLEEP, None);
     cluster.ok("wait --for=condition=Ready pod/stays --timeout=60s");
     let stays = cluster.list("pods");
     let processes = cluster.processes(&stays);
@@ -260,10 +271,9 @@ fn deleting_a_pod_and_its_claim_frees_the_disk_that_they_filled() {
     let claim = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: hog}\n\
         spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}\n";
     let writes = "trap 'exit 0' TERM; while :; do cat /dev/zero >> /d/x; sleep 0.1; done";
-    let mounts = ", volumeMounts: [{name: d, mountPath: /d}]}\n  \
-        volumes: [{name: d, persistentVolumeClaim: {claimName: hog}}]";
+    let volume = json!({"name": "d", "persistentVolumeClaim": {"claimName": "hog"}});
     cluster.feed("apply -f -", claim);
-    cluster.feed("apply -f -", &pod("hog", "busybox:1", writes, mounts));
+    apply_pod(&cluster, "hog", "busybox:1", writes, Some(volume));
     cluster.ok("wait --for=condition=Ready pod/hog --timeout=60s");
     cluster.note();
     let free_blocks = || rustix::fs::statvfs(&disk.path).unwrap().f_bfree;

@@ -1,5 +1,9 @@
 //! Test of a Service whose pod uses the network of a node that has only a loopback address.
-use harness::{cluster::{Cluster, SLEEP}, network::{Network, possible}, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP},
+    network::{Network, possible},
+    tools::have,
+};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::json;
 use std::{os::fd::AsFd, thread};

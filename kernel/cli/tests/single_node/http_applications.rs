@@ -1,7 +1,17 @@
 //! Tests of HTTP applications from a registry: those of the toolchains in `tests/applications`, and counters in a
 //! key-value store that outlast their pods.
-use crate::single_node::{toolchains::publish, volumes::{apply, claim, until}, wasm_pods::{artifact, pod}};
-use harness::{guests::workload, cluster::Cluster, network::{Network, possible}, registry::{Registry, run}, tools::have};
+use crate::single_node::{
+    toolchains::publish,
+    volumes::{apply, claim, until},
+    wasm_pods::{artifact, one_shot_pod},
+};
+use harness::{
+    cluster::Cluster,
+    guests::workload,
+    network::{Network, possible},
+    registry::{Registry, run},
+    tools::have,
+};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_container::Digest;
 use serde_json::{Value, json};
@@ -52,7 +62,7 @@ fn with_cluster(test: impl FnOnce(&Cluster, &Registry) + Send + 'static) {
 fn server(name: &str, image: &str) -> Value {
     let container = json!({"name": "app", "image": image, "ports": [{"containerPort": 8080}],
         "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1}});
-    pod(name, json!({"containers": [container]}))
+    one_shot_pod(name, json!({"containers": [container]}))
 }
 
 /// Waits until a pod is ready, which may take a compilation, and returns its address.
@@ -69,7 +79,7 @@ fn start_redis(cluster: &Cluster, registry: &Registry) -> String {
     let container = json!({"name": "redis", "image": format!("{}/redis:1", registry.host),
         "command": ["redis-server", "--save", "", "--requirepass", REDIS_PASSWORD],
         "readinessProbe": {"tcpSocket": {"port": 6379}, "periodSeconds": 1}});
-    apply(cluster, pod("redis", json!({"containers": [container]})));
+    apply(cluster, one_shot_pod("redis", json!({"containers": [container]})));
     let address = ready(cluster, "redis");
     cluster.ok(&format!(
         "create secret generic redis --from-literal=url=redis://:{REDIS_PASSWORD}@{address}:6379"

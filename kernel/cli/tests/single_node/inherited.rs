@@ -1,7 +1,10 @@
 //! Test that a pod does not depend on how its node's process was started.
 #![allow(unsafe_code)] // The attributes of a child are set between fork and exec.
-use crate::single_node::volumes::{apply, claim, output, pod};
-use harness::{cluster::{Cluster, is_root}, tools::have};
+use crate::single_node::volumes::{apply, claim, output, pod_in_volume};
+use harness::{
+    cluster::{Cluster, is_root},
+    tools::have,
+};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::json;
 use std::{
@@ -21,7 +24,7 @@ fn report(cluster: &Cluster, name: &str) -> String {
     // The next image has another layer, which is unpacked anew.
     cluster.file("busybox/previous", name);
     apply(cluster, claim(name, "local", "1Mi"));
-    let mut pod = pod(name, REPORT);
+    let mut pod = pod_in_volume(name, REPORT);
     let spec = &mut pod["spec"];
     spec["securityContext"] = json!({"runAsUser": 1000, "runAsGroup": 1000});
     spec["volumes"] = json!([spec["volumes"][0], {"name": "e", "emptyDir": {}},

@@ -1,5 +1,10 @@
 //! Tests of `install` and `uninstall` on two hosts. A script takes the place of `systemctl`, and runs the unit's command.
-use harness::{cluster::SLEEP, leftovers, network::{Network, ip, possible}, tools::{busybox, have}};
+use harness::{
+    cluster::SLEEP,
+    leftovers,
+    network::{Network, ip, possible},
+    tools::{busybox, have},
+};
 use serde_json::json;
 use std::{
     fs::{self, Permissions},

@@ -1,5 +1,9 @@
 //! Test of a machine that is both server and node: its own ports are never redirected to Services.
-use harness::{paths::share_cache, network::{Network, ip, possible}, test_server::TIMEOUT};
+use harness::{
+    network::{Network, ip, possible},
+    paths::share_cache,
+    test_server::TIMEOUT,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{

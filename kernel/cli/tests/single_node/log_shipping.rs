@@ -1,6 +1,11 @@
 //! Tests of `sampan logs ship`: against a receiver that is written from the documentation of Elasticsearch's bulk API, and
 //! against OpenSearch.
-use harness::{cluster::{Cluster, SLEEP}, network::{Network, ip, possible}, test_server::TIMEOUT, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP},
+    network::{Network, ip, possible},
+    test_server::TIMEOUT,
+    tools::have,
+};
 use parking_lot::Mutex;
 use rustix::{
     process::{Pid, Signal, kill_process},

@@ -1,5 +1,9 @@
 //! Test of the logs on a node: their place and rotation, the search of `sampan logs`, and rsyslog as their shipper.
-use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::{TIMEOUT, sampan}, tools::{find, have}};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    test_server::{TIMEOUT, sampan},
+    tools::{find, have},
+};
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},
@@ -7,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command},
 };
+use test_manifests::PodManifest;
 
 /// A second namespace, and the rights of rsyslog's Kubernetes module.
 const OBJECTS: &str = "\
@@ -55,7 +60,7 @@ fn logs_have_the_kubelets_names_and_are_searched_and_shipped() {
     apply(&cluster, OBJECTS);
     let script = format!("echo an error; seq 20; {SLEEP}");
     for namespace in ["default", "shop"] {
-        apply(&cluster, &pod(namespace, "web", &script).to_string());
+        apply(&cluster, &logging_pod(namespace, "web", &script).to_string());
         cluster.until(&format!("logs web -n {namespace}"), |log| log.ends_with("20\n"));
     }
     cluster.ok("wait --for=condition=Ready pod/web");
@@ -105,12 +110,12 @@ fn followed_logs_outlast_a_restart_and_a_rollout_and_end_with_their_pods() {
     };
     ends(follow(&cluster, "none", &[]), "");
     let waiting = follow(&cluster, "waiting", &["--wait"]);
-    apply(&cluster, &pod("default", "once", "echo once").to_string());
+    apply(&cluster, &logging_pod("default", "once", "echo once").to_string());
     ends(follow(&cluster, "once", &[]), "once\n");
     prints(&waiting.1, "once\n");
     cluster.ok("delete pod once");
 
-    let mut spec = pod("default", "", &format!("echo start; {SLEEP}"))["spec"].take();
+    let mut spec = logging_pod("default", "", &format!("echo start; {SLEEP}"))["spec"].take();
     spec["restartPolicy"] = "Always".into();
     let labels = json!({"app": "web"});
     let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
@@ -134,11 +139,13 @@ fn followed_logs_outlast_a_restart_and_a_rollout_and_end_with_their_pods() {
     cluster.finish();
 }
 
-fn pod(namespace: &str, name: &str, script: &str) -> Value {
-    let container = json!({"name": "c", "image": "busybox:1", "command": ["sh", "-c", script]});
-    let metadata = json!({"namespace": namespace, "name": name, "labels": {"app": "web"}});
-    let spec = json!({"restartPolicy": "OnFailure", "automountServiceAccountToken": false, "containers": [container]});
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+fn logging_pod(namespace: &str, name: &str, script: &str) -> Value {
+    PodManifest::named(name)
+        .namespace(namespace)
+        .labels(json!({"app": "web"}))
+        .spec(json!({"restartPolicy": "OnFailure", "automountServiceAccountToken": false}))
+        .script(script)
+        .json()
 }
 
 #[track_caller]
@@ -164,7 +171,7 @@ fn dir_of(cluster: &Cluster, logs: &Path, pod: &str) -> PathBuf {
 fn a_pod_reads_its_own_log(cluster: &Cluster, logs: &Path) {
     let files = "/host/pods/default_reader_*/c/0.log /host/containers/reader_default_c-*.log";
     let script = format!("for file in {files}; do cat $file >/dev/null && echo readable; done");
-    let mut reader = pod("default", "reader", &script);
+    let mut reader = logging_pod("default", "reader", &script);
     reader["spec"]["volumes"] = json!([{"name": "logs", "hostPath": {"path": logs}}]);
     reader["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "logs", "mountPath": "/host", "readOnly": true}]);
     apply(cluster, &reader.to_string());
@@ -176,7 +183,7 @@ fn a_pod_reads_its_own_log(cluster: &Cluster, logs: &Path) {
 }
 
 fn pods_are_searched(cluster: &Cluster) {
-    let mut pending = pod("default", "pending", "true");
+    let mut pending = logging_pod("default", "pending", "true");
     pending["spec"]["nodeSelector"] = json!({"no": "node"});
     apply(cluster, &pending.to_string());
     let search = "logs -l app=web -A --grep error --since 1h";
@@ -195,7 +202,7 @@ fn pods_are_searched(cluster: &Cluster) {
     };
     until_lines(2);
     let script = "echo fine; [ -e /runs/first ] && exec echo second error; echo first error; : >/runs/first; exit 1";
-    let mut later = pod("shop", "later", script);
+    let mut later = logging_pod("shop", "later", script);
     later["spec"]["volumes"] = json!([{"name": "runs", "emptyDir": {}}]);
     later["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "runs", "mountPath": "/runs"}]);
     apply(cluster, &later.to_string());
@@ -247,7 +254,7 @@ fn rsyslog_ships_lines_with_metadata(cluster: &Cluster, logs: &Path, api: &str) 
 
 fn a_large_log_is_rotated(cluster: &Cluster, logs: &Path) {
     let script = "echo first mark; dd if=/dev/zero bs=1M count=11 2>/dev/null; echo; echo last mark";
-    apply(cluster, &pod("default", "large", script).to_string());
+    apply(cluster, &logging_pod("default", "large", script).to_string());
     cluster.until("get pod large -o jsonpath={.status.phase}", |phase| {
         phase.trim() == "Succeeded"
     });

@@ -1,5 +1,8 @@
 //! Tests of manifests as users have them: several documents in a file, written by hand and on different systems.
-use harness::{cluster::{Cluster, get, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, get, is_root},
+    tools::have,
+};
 use serde_json::{Value, json};
 
 const GUESTBOOK: &str = include_str!("../fixtures/guestbook.yaml");

@@ -1,6 +1,11 @@
 //! Test of the Kubernetes tutorials' nginx Deployment from creation to deletion, with images that other tools built and
 //! pushed to a real registry.
-use harness::{cluster::{Cluster, get, is_root}, registry::{Registry, TOOLS}, test_server::NGINX, tools::have};
+use harness::{
+    cluster::{Cluster, get, is_root},
+    registry::{Registry, TOOLS},
+    test_server::NGINX,
+    tools::have,
+};
 use std::{collections::BTreeSet, time::Duration};
 
 const DEPLOYMENT: &str = "deployment/nginx-deployment";

@@ -1,5 +1,8 @@
 //! Tests of a pod's life in one cluster: configuration that changes, hooks, sidecars, and a rollout that fails.
-use harness::{cluster::{Cluster, SLEEP, get, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP, get, is_root},
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::fs;
 

@@ -1,8 +1,11 @@
 //! Test of a server whose OIDC provider and webhook are behind a proxy.
-use harness::{test_server::{TIMEOUT, TestServer}, tools::have};
 use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
+use harness::{
+    test_server::{TIMEOUT, TestServer},
+    tools::have,
 };
 use serde_json::json;
 use std::{

@@ -1,5 +1,8 @@
 //! Tests of the resources of running pods: their change in place, and their measurement.
-use harness::{cluster::{Cluster, SLEEP, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::{fs, thread};
 

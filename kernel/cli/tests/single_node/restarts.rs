@@ -1,6 +1,9 @@
 //! Test of a restart of `sampan up`: pods that have ended keep their results, and the files of running ones follow
 //! their ConfigMaps and Secrets.
-use harness::{cluster::{Cluster, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, is_root},
+    tools::have,
+};
 
 /// A ConfigMap and a Secret with the same word.
 const WORDS: &str = "\

@@ -1,5 +1,10 @@
 //! Test of a workload that is scaled to zero: connections to its Service wait, and wake it.
-use harness::{cluster::{Cluster, SLEEP}, network::{Network, ip, possible}, test_server::{TIMEOUT, TestServer}, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP},
+    network::{Network, ip, possible},
+    test_server::{TIMEOUT, TestServer},
+    tools::have,
+};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::{Value, json};
 use std::{

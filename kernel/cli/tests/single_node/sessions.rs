@@ -2,8 +2,12 @@
 mod client;
 mod new_containers;
 
-use harness::{cluster::{Cluster, SLEEP, is_root}, test_server::Done, tools::{busybox, have}};
 use client::Client;
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    test_server::Done,
+    tools::{busybox, have},
+};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{

@@ -1,6 +1,11 @@
 //! Test that the pods of a data directory of format 2 or 3 start again and find the data of their volumes. volumes.txt has the
 //! line that each pod wrote at its first start; a pod with an empty volume writes another.
-use harness::{cluster::Cluster, network::{Network, possible}, test_server::TestServer, tools::have};
+use harness::{
+    cluster::Cluster,
+    network::{Network, possible},
+    test_server::TestServer,
+    tools::have,
+};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::{fs, os::fd::AsFd, path::Path, thread};
 

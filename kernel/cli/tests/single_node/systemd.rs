@@ -1,5 +1,8 @@
 //! Test of `sampan up` as a service. The test plays systemd: it has a cgroup for the unit, a socket and a `systemctl`.
-use harness::{cluster::{Cluster, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, is_root},
+    tools::have,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::{

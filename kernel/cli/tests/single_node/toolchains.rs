@@ -1,10 +1,11 @@
 //! Tests of components from other toolchains than Rust's: C with clang and Debian's wasi-libc, Python with
 //! componentize-py.
-use harness::{cluster::{Cluster, is_root}, registry::{Registry, run}, tools::{find, have}};
-use std::{
-    fs,
-    path::Path,
+use harness::{
+    cluster::{Cluster, is_root},
+    registry::{Registry, run},
+    tools::{find, have},
 };
+use std::{fs, path::Path};
 
 /// Pushes a component as an artifact that no node has yet, and returns the image's full name.
 pub fn publish(cluster: &Cluster, registry: &Registry, component: &Path, name: &str) -> String {

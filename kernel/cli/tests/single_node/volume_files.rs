@@ -1,6 +1,10 @@
 //! Test of `sampan volume`, of the ways in which pods mount volumes, and of what goes wrong around claims, on a real node.
-use crate::single_node::volumes::{apply, claim, loop_devices, output, pod, until, volume_of};
-use harness::{cluster::{Cluster, SLEEP, is_root}, registry::run, tools::have};
+use crate::single_node::volumes::{apply, claim, loop_devices, output, pod_in_volume, until, volume_of};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    registry::run,
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -53,11 +57,14 @@ fn full_backing_disk(cluster: &Cluster) {
         "provisioner": "local"});
     apply(cluster, immediate);
     apply(cluster, claim("first", "now", "1Mi"));
-    let printed = output(cluster, &pod("first", "echo kept > file; dd if=/dev/zero of=big 2>&1"));
+    let printed = output(
+        cluster,
+        &pod_in_volume("first", "echo kept > file; dd if=/dev/zero of=big 2>&1"),
+    );
     assert!(printed.contains("No space left"), "{printed}");
     apply(cluster, claim("second", "now", "1Mi"));
     until(cluster, "describe pvc second", "ProvisioningFailed");
-    assert_eq!(output(cluster, &pod("first", "rm big; cat file")), "kept");
+    assert_eq!(output(cluster, &pod_in_volume("first", "rm big; cat file")), "kept");
     until(cluster, "get pvc second", "Bound");
     cluster.ok("delete pvc first second");
     cluster.until("get pv -o name", str::is_empty);
@@ -92,7 +99,7 @@ fn archives(cluster: &Cluster) {
     }
     assert_eq!(run("tar", &["-tf", &path("two.tar")]).lines().count(), 6);
     assert!(run("tar", &["--xattrs", "-tvvf", &path("two.tar")]).contains("user.note"));
-    assert_eq!(output(cluster, &pod("one", "cat conf/app.ini")), "port = 80");
+    assert_eq!(output(cluster, &pod_in_volume("one", "cat conf/app.ini")), "port = 80");
     assert!(cluster.ok("volume browse one conf").contains("-rw-r--r--   70:71"));
     assert!(
         cluster
@@ -130,7 +137,7 @@ fn replacing(cluster: &Cluster, home: &Path) {
     assert_eq!(loop_devices(&volume_of(cluster, "one").1), 0);
 
     cluster.ok(&format!("volume import two {} --replace", path("large.tar")));
-    apply(cluster, pod("two", SLEEP));
+    apply(cluster, pod_in_volume("two", SLEEP));
     until(cluster, "get pod two", "Running");
     assert_eq!(cluster.ok("volume browse two").lines().count(), 2);
     refused(
@@ -152,7 +159,7 @@ fn images(cluster: &Cluster) {
     fs::create_dir_all(root.join("v1")).unwrap();
     fs::write(root.join("v1/weights"), "42\n").unwrap();
     cluster.ok(&format!("image build {} -t model:1 --cmd none", root.display()));
-    let mut reader = pod("model", "cat v1/weights /part/weights; rm v1/weights");
+    let mut reader = pod_in_volume("model", "cat v1/weights /part/weights; rm v1/weights");
     reader["spec"]["volumes"] = json!([{"name": "v", "image": {"reference": "model:1"}}]);
     let mounts = reader["spec"]["containers"][0]["volumeMounts"].as_array_mut().unwrap();
     mounts.push(json!({"name": "v", "mountPath": "/part", "subPath": "v1"}));
@@ -169,7 +176,7 @@ fn images(cluster: &Cluster) {
 /// `subPathExpr`, links in a `subPath`, recursive read-only mounts, and mounts that the node makes later.
 fn mounts(cluster: &Cluster) {
     apply(cluster, claim("parts", "local", "1Mi"));
-    let mut writer = pod(
+    let mut writer = pod_in_volume(
         "parts",
         "echo mine > /own/file; cat pods/parts/file; busybox ln -s / root",
     );
@@ -185,7 +192,7 @@ fn mounts(cluster: &Cluster) {
     // A file that arrives after the group has changed keeps its owner only if the root is trusted.
     apply(cluster, claim("group", "local", "1Mi"));
     for (policy, expected) in [("Always", ""), ("OnRootMismatch", "0"), ("Always", "2000")] {
-        let mut member = pod(
+        let mut member = pod_in_volume(
             "group",
             "busybox stat -c %g file 2>/dev/null; echo > file; busybox chgrp 0 file",
         );
@@ -204,7 +211,7 @@ fn mounts(cluster: &Cluster) {
     };
     mount(&host);
     mount(&host.join("early"));
-    let mut watcher = pod(
+    let mut watcher = pod_in_volume(
         "host",
         "echo > /sealed/early/file; until cat late/file; do sleep 0.1; done 2>/dev/null",
     );
@@ -232,7 +239,7 @@ fn wasm(cluster: &Cluster) {
     let (source, module) = (cluster.file("try.c", program), cluster.file("try.wasm", ""));
     run("clang", &["--target=wasm32-wasi", "-o", &module, &source]);
     cluster.ok(&format!("image build {module} -t try:1"));
-    let mut workload = pod("wasm", "");
+    let mut workload = pod_in_volume("wasm", "");
     workload["spec"]["volumes"] = json!([{"name": "image", "image": {"reference": "busybox:1"}},
         {"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": claim("", "image", "16Mi")["spec"]}}}]);
     workload["spec"]["containers"] = json!([{"name": "c", "image": "try:1", "env": [{"name": "PART", "value": "wasm"}],
@@ -325,7 +332,7 @@ fn neighbours(cluster: &Cluster, metrics: &str) {
         apply(cluster, claim(name, class, "16Mi"));
         apply(
             cluster,
-            pod(
+            pod_in_volume(
                 name,
                 &format!("dd if=/dev/zero of=big bs=1M count={megabytes} conv=fsync 2>&1; {SLEEP}"),
             ),
@@ -361,7 +368,7 @@ fn neighbours(cluster: &Cluster, metrics: &str) {
         "stays until the claim modest is deleted",
     );
     cluster.ok("delete pod modest");
-    assert_eq!(output(cluster, &pod("modest", "ls")), "big");
+    assert_eq!(output(cluster, &pod_in_volume("modest", "ls")), "big");
     cluster.ok("delete pvc modest");
     cluster.until("get pv", |all| !all.contains(&volume));
     assert!(!dir.exists());

@@ -1,10 +1,15 @@
 //! Test of claims on a real node: each driver, expansion, snapshots, reclaiming, a failing driver, and kills.
-use harness::{cluster::{Cluster, SLEEP, is_root}, registry::run, tools::have};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    registry::run,
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::{
     fs,
     path::{Path, PathBuf},
 };
+use test_manifests::PodManifest;
 
 const CLASSES: &str = "
 {apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: xfs}, provisioner: image,
@@ -36,11 +41,14 @@ pub fn claim(name: &str, class: impl Into<Value>, size: &str) -> Value {
 }
 
 /// Returns a pod with the name of its claim, which runs a script in the volume.
-pub fn pod(name: &str, script: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"restartPolicy": "Never",
-        "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": name}}],
-        "containers": [{"name": "c", "image": "busybox:1", "command": ["sh", "-c", script], "workingDir": "/data",
-            "volumeMounts": [{"name": "v", "mountPath": "/data"}]}]}})
+pub fn pod_in_volume(name: &str, script: &str) -> Value {
+    PodManifest::named(name)
+        .spec(json!({"restartPolicy": "Never"}))
+        .script(script)
+        .container_field("workingDir", "/data")
+        .claim("v", name)
+        .mount("v", "/data")
+        .json()
 }
 
 /// Runs a pod to its end, deletes it, and returns its output.
@@ -117,18 +125,21 @@ fn claims_keep_their_data_and_leave_nothing_behind() {
 fn directories(cluster: &Cluster) {
     apply(cluster, claim("plain", Value::Null, "1Gi"));
     until(cluster, "describe pvc plain", "waiting for first consumer");
-    assert_eq!(output(cluster, &pod("plain", "umask 077; echo one > file")), "");
-    let mut member = pod("plain", "echo two >> file; cat file; echo > /part/new");
+    assert_eq!(
+        output(cluster, &pod_in_volume("plain", "umask 077; echo one > file")),
+        ""
+    );
+    let mut member = pod_in_volume("plain", "echo two >> file; cat file; echo > /part/new");
     member["spec"]["securityContext"] = json!({"runAsUser": 1000, "fsGroup": 2000});
     let mounts = member["spec"]["containers"][0]["volumeMounts"].as_array_mut().unwrap();
     mounts.push(json!({"name": "v", "mountPath": "/part", "subPath": "a/b"}));
     assert_eq!(output(cluster, &member), "one\ntwo");
-    let mut reader = pod("plain", "rm -f file");
+    let mut reader = pod_in_volume("plain", "rm -f file");
     reader["spec"]["volumes"][0]["persistentVolumeClaim"]["readOnly"] = true.into();
     assert!(output(cluster, &reader).contains("Read-only file system"));
 
     let (volume, dir) = volume_of(cluster, "plain");
-    apply(cluster, pod("plain", SLEEP));
+    apply(cluster, pod_in_volume("plain", SLEEP));
     until(cluster, "get pod plain", "Running");
     cluster.ok("delete pvc plain --wait=false");
     until(cluster, "describe pvc plain", "stays until the pod plain is deleted");
@@ -141,7 +152,7 @@ fn directories(cluster: &Cluster) {
 /// The data outlives its claim and its PersistentVolume, and a new one finds it.
 fn retained(cluster: &Cluster) {
     apply(cluster, claim("kept", "kept", "1Gi"));
-    output(cluster, &pod("kept", "echo still here > file"));
+    output(cluster, &pod_in_volume("kept", "echo still here > file"));
     let (volume, _) = volume_of(cluster, "kept");
     cluster.ok("delete pvc kept");
     until(cluster, &format!("get pv {volume}"), "Released");
@@ -152,7 +163,7 @@ fn retained(cluster: &Cluster) {
             "persistentVolumeReclaimPolicy": "Delete", "csi": {"driver": "local", "volumeHandle": volume}}});
     apply(cluster, again);
     apply(cluster, claim("kept", "", "1Gi"));
-    assert_eq!(output(cluster, &pod("kept", "cat file")), "still here");
+    assert_eq!(output(cluster, &pod_in_volume("kept", "cat file")), "still here");
 }
 
 fn host_path_for_wasm(cluster: &Cluster) {
@@ -168,7 +179,7 @@ fn host_path_for_wasm(cluster: &Cluster) {
     apply(cluster, volume);
     for class in ["manual", "image"] {
         apply(cluster, claim(class, class, "16Mi"));
-        let mut wasm = pod(class, "");
+        let mut wasm = pod_in_volume(class, "");
         wasm["spec"]["containers"][0]["image"] = "write:1".into();
         wasm["spec"]["containers"][0]["workingDir"].take();
         assert_eq!(output(cluster, &wasm), "written");
@@ -182,9 +193,9 @@ fn sizes(cluster: &Cluster) {
     for class in ["memory", "image"] {
         let name = format!("full-{class}");
         apply(cluster, claim(&name, class, "16Mi"));
-        assert!(output(cluster, &pod(&name, &format!("echo kept > file; {FILL}"))).contains("No space left"));
+        assert!(output(cluster, &pod_in_volume(&name, &format!("echo kept > file; {FILL}"))).contains("No space left"));
         expand(cluster, &name, class, "48Mi");
-        let printed = output(cluster, &pod(&name, &format!("cat file; {FILL}")));
+        let printed = output(cluster, &pod_in_volume(&name, &format!("cat file; {FILL}")));
         assert!(
             printed.contains("kept") && printed.contains("20+0 records out"),
             "{printed}"
@@ -202,7 +213,7 @@ fn snapshots(cluster: &Cluster) {
     apply(cluster, claim("live", "xfs", "300Mi"));
     apply(
         cluster,
-        pod("live", &format!("busybox grep /data /proc/mounts > options; {COUNT}")),
+        pod_in_volume("live", &format!("busybox grep /data /proc/mounts > options; {COUNT}")),
     );
     until(cluster, "logs live", "2");
     expand(cluster, "live", "xfs", "500Mi");
@@ -211,7 +222,7 @@ fn snapshots(cluster: &Cluster) {
         "metadata": {"name": "noon"}, "spec": {"source": {"persistentVolumeClaimName": "live"}}});
     apply(cluster, snapshot);
     until(cluster, "get vs noon", "true");
-    let mut neighbour = pod("live", &format!("echo ruined > options; {SIZE}"));
+    let mut neighbour = pod_in_volume("live", &format!("echo ruined > options; {SIZE}"));
     neighbour["metadata"]["name"] = "neighbour".into();
     assert!(output(cluster, &neighbour).parse::<u32>().unwrap() > 400);
     let noon = json!({"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "noon"});
@@ -223,7 +234,7 @@ fn snapshots(cluster: &Cluster) {
         let mut copy = claim(name, "xfs", "700Mi");
         copy["spec"]["dataSource"] = source;
         apply(cluster, copy);
-        let printed = output(cluster, &pod(name, &format!("cat rows options; {SIZE}")));
+        let printed = output(cluster, &pod_in_volume(name, &format!("cat rows options; {SIZE}")));
         assert!(
             printed.starts_with(&acknowledged) && printed.contains(options),
             "{printed}"
@@ -260,7 +271,7 @@ fn failing_driver(cluster: &Cluster) {
     .unwrap();
     cluster.ok(&format!("plugin load {file} --name hostile --slot image --activate"));
     apply(cluster, claim("despite", "image", "16Mi"));
-    assert_eq!(output(cluster, &pod("despite", "ls -A; echo empty")), "empty");
+    assert_eq!(output(cluster, &pod_in_volume("despite", "ls -A; echo empty")), "empty");
     expand(cluster, "despite", "image", "32Mi");
     for words in ["lacks that file system", "as intended", "did not end within"] {
         until(cluster, "events", words);
@@ -272,7 +283,7 @@ fn failing_driver(cluster: &Cluster) {
 fn kills(cluster: &mut Cluster) {
     let mount = volume_of(cluster, "live").1.join("mount");
     let ephemeral = |(number, class): (usize, &str)| {
-        let mut pod = pod(&format!("brief-{number}"), &format!("echo > file || exit; {SLEEP}"));
+        let mut pod = pod_in_volume(&format!("brief-{number}"), &format!("echo > file || exit; {SLEEP}"));
         let template = json!({"spec": claim("", class, "16Mi")["spec"]});
         pod["spec"]["volumes"] = json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": template}}]);
         pod["spec"]["restartPolicy"] = "Always".into();
@@ -296,7 +307,7 @@ fn kills(cluster: &mut Cluster) {
     // The shims of the later pods have copies of its mount.
     cluster.ok("delete pod live");
     cluster.until("get pods", |_| loop_devices(mount.parent().unwrap()) == 0);
-    assert!(output(cluster, &pod("live", "cat rows")).starts_with(acknowledged.trim()));
+    assert!(output(cluster, &pod_in_volume("live", "cat rows")).starts_with(acknowledged.trim()));
     cluster.note();
     cluster.ok("delete pvc,vs,pods --all --wait=false");
     cluster.kill();

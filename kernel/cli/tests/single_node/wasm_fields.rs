@@ -1,6 +1,14 @@
 //! Tests of the table of fields in `docs/reference/wasm-pods.md` with components. `wasm_pods` has those of the root directory.
-use crate::single_node::{http_applications::{ready, request}, volumes::{apply, until}, wasm_pods::pod};
-use harness::{guests::workload, cluster::{Cluster, SLEEP, is_root}, tools::have};
+use crate::single_node::{
+    http_applications::{ready, request},
+    volumes::{apply, until},
+    wasm_pods::one_shot_pod,
+};
+use harness::{
+    cluster::{Cluster, SLEEP, is_root},
+    guests::workload,
+    tools::have,
+};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -99,7 +107,7 @@ fn environment(cluster: &Cluster) {
     ];
     apply(
         cluster,
-        pod("variables", json!({"hostname": "own", "containers": containers})),
+        one_shot_pod("variables", json!({"hostname": "own", "containers": containers})),
     );
 
     assert_eq!(until_ended(cluster, "variables", "shown")["exitCode"], 0);
@@ -144,7 +152,7 @@ fn identity(cluster: &Cluster) {
     let spec = json!({"securityContext": {"supplementalGroups": [3000], "fsGroup": 4000}, "containers": containers,
         "volumes": [{"name": "host", "hostPath": {"path": host}},
             {"name": "login", "secret": {"secretName": "login", "defaultMode": 0o440}}]});
-    apply(cluster, pod("identity", spec));
+    apply(cluster, one_shot_pod("identity", spec));
 
     for (name, _, _, start) in cases {
         until_ended(cluster, "identity", name);
@@ -180,7 +188,7 @@ fn lifecycle(cluster: &Cluster) {
     ];
     let spec = json!({"os": {"name": "linux"}, "initContainers": [server], "containers": containers,
         "hostAliases": [{"ip": "127.0.0.1", "hostnames": ["alias.test"]}]});
-    apply(cluster, pod("lifecycle", spec));
+    apply(cluster, one_shot_pod("lifecycle", spec));
 
     assert_eq!(until_ended(cluster, "lifecycle", "terminated")["exitCode"], 143);
     assert_eq!(until_ended(cluster, "lifecycle", "killed")["exitCode"], 137);
@@ -208,7 +216,7 @@ fn host_namespaces(cluster: &Cluster) {
     let containers = [side, command("app", &["sleep"], json!({}))];
     apply(
         cluster,
-        pod(
+        one_shot_pod(
             "host",
             json!({"hostPID": true, "hostIPC": true, "containers": containers}),
         ),
@@ -270,9 +278,9 @@ fn refusals(cluster: &Cluster) {
     let spec = json!({"os": {"name": "linux"}, "containers": Vec::from_iter(containers),
         "volumes": [{"name": "data", "emptyDir": {}}, {"name": "conf", "configMap": {"name": "conf"}},
             {"name": "login", "secret": {"secretName": "login"}}]});
-    apply(cluster, pod("refused", spec));
+    apply(cluster, one_shot_pod("refused", spec));
     let shared = json!({"shareProcessNamespace": true, "containers": [command("c", &[], json!({}))]});
-    apply(cluster, pod("shared", shared));
+    apply(cluster, one_shot_pod("shared", shared));
 
     for (number, (words, _)) in cases.iter().enumerate() {
         assert_refused(cluster, "refused", &format!("c{number}"), CONFIG_ERROR, words);
@@ -295,7 +303,7 @@ pub fn refused_without_root(cluster: &Cluster, image: &str) {
     for (field, mut spec) in cases {
         let name = field.to_lowercase();
         spec["containers"] = json!([{"name": "c", "image": image}]);
-        apply(cluster, pod(&name, spec));
+        apply(cluster, one_shot_pod(&name, spec));
         assert_refused(cluster, &name, "c", "RootRequired", &format!("{field} needs root"));
     }
 }

@@ -1,6 +1,15 @@
 //! Tests of pods with components: the fields of their spec, the pods of runwasi, and Spin applications.
-use crate::single_node::{systemd::Unit, toolchains::{REALLOC, component}, volumes::{apply, until}};
-use harness::{cluster::{Cluster, get, is_root}, leftovers, registry::run, tools::have};
+use crate::single_node::{
+    systemd::Unit,
+    toolchains::{REALLOC, component},
+    volumes::{apply, until},
+};
+use harness::{
+    cluster::{Cluster, get, is_root},
+    leftovers,
+    registry::run,
+    tools::have,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use sampan_container::Digest;
 use serde_json::{Value, json};
@@ -9,6 +18,7 @@ use std::{
     os::unix::fs::{MetadataExt, PermissionsExt},
     time::Duration,
 };
+use test_manifests::PodManifest;
 
 /// Prints `$PWD`, and for each argument `PATH` the file's first line. For `+PATH` it writes to the file.
 const FILES: &str = r#"#include <stdio.h>
@@ -27,9 +37,11 @@ int main(int count, char **words) {
 }
 "#;
 
-pub fn pod(name: &str, mut spec: Value) -> Value {
-    spec["restartPolicy"] = json!("Never");
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+pub fn one_shot_pod(name: &str, spec: Value) -> Value {
+    PodManifest::named(name)
+        .spec(spec)
+        .spec(json!({"restartPolicy": "Never"}))
+        .json()
 }
 
 /// Builds `files:1`, which has the component of [`FILES`] and the file `/greeting`.
@@ -67,9 +79,9 @@ fn a_component_honours_the_spec_of_its_pod() {
         "initContainers": [container("root", json!({}), &args)],
         "containers": [container("sealed", json!({"readOnlyRootFilesystem": true}), &args),
             container("user", user, &["/greeting", "+/greeting", "+/host/file"])]});
-    apply(&cluster, pod("fields", spec));
+    apply(&cluster, one_shot_pod("fields", spec));
     let probed = json!({"name": "c", "image": "files:1", "livenessProbe": {"exec": {"command": ["true"]}}});
-    apply(&cluster, pod("probed", json!({"containers": [probed]})));
+    apply(&cluster, one_shot_pod("probed", json!({"containers": [probed]})));
 
     until(&cluster, "get pod fields -o jsonpath={.status.phase}", "Succeeded");
     for (name, line) in [
@@ -147,18 +159,18 @@ fn the_pods_of_runwasi_and_of_spinkube_run() {
     }
     let both = json!({"runtimeClassName": "wasm", "containers": [{"name": "app", "image": "primes:1", "args": ["1000"]},
         {"name": "side", "image": "busybox:1", "command": ["sh", "-c", "true"]}]});
-    apply(&cluster, pod("both", both));
+    apply(&cluster, one_shot_pod("both", both));
     let mut shop = json!({"runtimeClassName": "spin", "containers": [{"name": "app", "image": "shop:1", "command": ["/"],
         "readinessProbe": {"httpGet": {"path": "/api/x", "port": 80}, "periodSeconds": 1}}]});
-    apply(&cluster, pod("unset", shop.clone()));
+    apply(&cluster, one_shot_pod("unset", shop.clone()));
     shop["containers"][0]["env"] = json!([{"name": "SPIN_VARIABLE_TOKEN", "value": "t"}]);
-    apply(&cluster, pod("shop", shop.clone()));
+    apply(&cluster, one_shot_pod("shop", shop.clone()));
     shop["containers"][0]["terminationMessagePath"] = json!("/last");
-    apply(&cluster, pod("message", shop.clone()));
+    apply(&cluster, one_shot_pod("message", shop.clone()));
     cluster.ok("create configmap conf --from-literal=level=debug");
     shop["volumes"] = json!([{"name": "conf", "configMap": {"name": "conf"}}]);
     shop["containers"][0]["volumeMounts"] = json!([{"name": "conf", "mountPath": "/level", "subPath": "level"}]);
-    apply(&cluster, pod("file", shop));
+    apply(&cluster, one_shot_pod("file", shop));
 
     until(&cluster, "get pod both -o jsonpath={.status.phase}", "Succeeded");
     assert!(cluster.ok("logs both -c app").contains("168 primes below 1000"));
@@ -196,7 +208,7 @@ fn template(cluster: &Cluster) -> i32 {
 /// Starts a pod, checks that its runner has the address layout of the template, and returns the runner and its address.
 fn start_forked(cluster: &Cluster, name: &str) -> (i32, String) {
     let container = json!({"name": "c", "image": "hello:1", "securityContext": {"runAsUser": 1000}});
-    apply(cluster, pod(name, json!({"containers": [container]})));
+    apply(cluster, one_shot_pod(name, json!({"containers": [container]})));
     cluster.ok(&format!("wait pod/{name} --for=condition=Ready --timeout=60s"));
     let pods = cluster.list(&format!("pod {name}"));
     let address = format!("{}:8080", pods[0]["status"]["podIP"].as_str().unwrap());

@@ -1,5 +1,8 @@
 //! Tests of CronJobs, StatefulSets, DaemonSets, ReplicationControllers and quotas, with real containers and Wasm.
-use harness::{cluster::{Cluster, get, is_root}, tools::have};
+use harness::{
+    cluster::{Cluster, get, is_root},
+    tools::have,
+};
 use serde_json::json;
 
 const WORKLOADS: &str = include_str!("../fixtures/workloads.yaml");

@@ -1,6 +1,10 @@
 //! Tests of a machine that starts with a wrong clock, which is then corrected.
-use harness::{cluster::{Cluster, is_root}, test_server::{TIMEOUT, TestServer, up}, tools::{find, have}};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use harness::{
+    cluster::{Cluster, is_root},
+    test_server::{TIMEOUT, TestServer, up},
+    tools::{find, have},
+};
 use jiff::Timestamp;
 use serde_json::Value;
 use std::{

@@ -270,10 +270,10 @@ impl Container<'_> {
 mod tests {
     use super::*;
     use serde_json::json;
+    use test_manifests::PodManifest;
 
-    fn pod(spec: serde_json::Value) -> Object {
-        Object::from_value(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec}))
-            .unwrap()
+    fn pod_object(spec: serde_json::Value) -> Object {
+        Object::from_value(&PodManifest::named("p").spec(spec).json()).unwrap()
     }
 
     #[test]
@@ -289,10 +289,10 @@ mod tests {
             json!({"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}, "limits": {"memory": "1Gi", "cpu": "9"}}}]}),
             json!({"containers": [{"name": "c", "resources": null}], "overhead": {"cpu": "5m", "ephemeral-storage": "1Gi"}}),
         ] {
-            let typed = pod(spec.clone()).field("spec").unwrap();
+            let typed = pod_object(spec.clone()).field("spec").unwrap();
             let expected = sampan_api::quantity::pod_requests(&typed).unwrap();
             assert_eq!(
-                PodView::of(&pod(spec.clone())).unwrap().requests.usual,
+                PodView::of(&pod_object(spec.clone())).unwrap().requests.usual,
                 expected,
                 "{spec}"
             );
@@ -302,7 +302,7 @@ mod tests {
     #[test]
     fn numbers_nulls_and_escapes_are_read() {
         let spec = json!({"nodeName": "a\"b", "containers": [{"resources": {"requests": {"cpu": 2, "memory": 1024}}}]});
-        let view = PodView::of(&pod(spec)).unwrap();
+        let view = PodView::of(&pod_object(spec)).unwrap();
         assert_eq!(
             (
                 view.node.as_str(),
@@ -312,20 +312,25 @@ mod tests {
             ("a\"b", 2000, 1024)
         );
         let spec = json!({"nodeName": null, "containers": null, "tolerations": null});
-        assert_eq!(PodView::of(&pod(spec)).unwrap().node, "");
-        assert!(PodView::of(&pod(json!("text"))).is_err());
+        assert_eq!(PodView::of(&pod_object(spec)).unwrap().node, "");
+        assert!(PodView::of(&pod_object(json!("text"))).is_err());
         assert!(
-            PodView::of(&pod(json!({"schedulingGates": [{"name": "a"}]})))
+            PodView::of(&pod_object(json!({"schedulingGates": [{"name": "a"}]})))
                 .unwrap()
                 .gated
         );
-        assert!(!PodView::of(&pod(json!({"schedulingGates": []}))).unwrap().gated);
-        assert!(PodView::of(&pod(json!({"containers": [{"resources": {"requests": {"cpu": "x"}}}]}))).is_err());
+        assert!(!PodView::of(&pod_object(json!({"schedulingGates": []}))).unwrap().gated);
+        assert!(
+            PodView::of(&pod_object(
+                json!({"containers": [{"resources": {"requests": {"cpu": "x"}}}]})
+            ))
+            .is_err()
+        );
     }
     #[test]
     fn extended_resources_are_summed_by_name() {
         let container = |demands: serde_json::Value| json!({"name": "c", "resources": demands});
-        let view = PodView::of(&pod(json!({
+        let view = PodView::of(&pod_object(json!({
             "containers": [
                 container(json!({"limits": {"example.com/gpu": 2}})),
                 container(json!({"requests": {"example.com/gpu": "1", "hugepages-2Mi": "4Mi"}, "limits": {"example.com/gpu": "9"}})),
@@ -346,7 +351,7 @@ mod tests {
         // An invalid quantity is reported, and does not affect other resources.
         for amount in [json!("x"), json!([]), json!("-1"), json!(null)] {
             let demands = json!({"requests": {"example.com/gpu": amount, "example.com/nic": "1", "cpu": "1"}});
-            let view = PodView::of(&pod(json!({"containers": [container(demands)]}))).unwrap();
+            let view = PodView::of(&pod_object(json!({"containers": [container(demands)]}))).unwrap();
             assert_eq!(view.unreadable.as_deref(), Some("example.com/gpu"), "{amount}");
             assert_eq!((view.requests.usual.milli_cpu, view.requests.others.len()), (1000, 1));
         }

@@ -175,7 +175,7 @@ mod tests {
         }
     }
 
-    fn pod(name: &str) -> Key {
+    fn pod_key(name: &str) -> Key {
         Key::new("pods", "default", name)
     }
 
@@ -202,10 +202,10 @@ mod tests {
     #[test]
     fn a_deletion_follows_the_latest_status() {
         let (mut pending, mut correlator) = (PendingWrites::default(), EventCorrelator::new("n1", 7));
-        pending.add_status(pod("web"), status("u1", "old"));
+        pending.add_status(pod_key("web"), status("u1", "old"));
         let (batch, _) = next_batch(&mut pending, &mut correlator);
-        pending.add_status(pod("web"), status("u1", "new"));
-        pending.add_deletion(pod("web"), "u1".to_owned());
+        pending.add_status(pod_key("web"), status("u1", "new"));
+        pending.add_deletion(pod_key("web"), "u1".to_owned());
         pending.put_back(batch);
         let (_, operations) = next_batch(&mut pending, &mut correlator);
         assert_eq!(operations, [Operation::ReplaceStatus(*status("u1", "new"))]);
@@ -220,7 +220,7 @@ mod tests {
         pending.add_event(event());
         let batch = pending.take_batch();
         pending.put_back(batch);
-        pending.add_deletion(pod("web"), "u1".to_owned());
+        pending.add_deletion(pod_key("web"), "u1".to_owned());
         assert!(matches!(pending.take_batch()[..], [PendingWrite::Deletion(..)]));
         assert!(matches!(pending.take_batch()[..], [PendingWrite::Event(_)]));
     }
@@ -229,7 +229,7 @@ mod tests {
     fn no_batch_exceeds_the_limit() {
         let (mut pending, mut correlator) = (PendingWrites::default(), EventCorrelator::new("n1", 7));
         for number in 0..MAX_BATCH + 3 {
-            pending.add_deletion(pod(&number.to_string()), String::new());
+            pending.add_deletion(pod_key(&number.to_string()), String::new());
         }
         pending.add_event(event());
         assert_eq!(next_batch(&mut pending, &mut correlator).0.len(), MAX_BATCH);
@@ -241,7 +241,7 @@ mod tests {
         let mut pending = PendingWrites::default();
         let long = "x".repeat(FULL_BATCH_BYTES / 2);
         for uid in ["u1", "u2", "u3"] {
-            pending.add_status(pod(uid), status(uid, &long));
+            pending.add_status(pod_key(uid), status(uid, &long));
         }
         assert_eq!(pending.take_batch().len(), 2);
         assert_eq!(pending.take_batch().len(), 1);

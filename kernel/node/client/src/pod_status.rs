@@ -67,7 +67,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn pod(revision: Revision, conditions: &[(&str, &str)]) -> Object {
+    fn with_conditions(revision: Revision, conditions: &[(&str, &str)]) -> Object {
         let conditions = conditions.iter().map(|(kind, is)| json!({"type": kind, "status": is}));
         let mut object = Object::default();
         object.metadata.resource_version = revision;
@@ -77,25 +77,28 @@ mod tests {
 
     #[test]
     fn only_the_own_conditions_of_an_older_view_are_written() {
-        let mut status = pod(3, &[("Ready", "True"), ("changed", "False"), ("removed", "True")]);
+        let mut status = with_conditions(3, &[("Ready", "True"), ("changed", "False"), ("removed", "True")]);
         let stored = [
             ("Ready", "False"),
             ("changed", "True"),
             ("added", "True"),
             ("PodResizePending", "True"),
         ];
-        rebase(&mut status, &pod(5, &stored));
+        rebase(&mut status, &with_conditions(5, &stored));
         assert_eq!(
             status,
-            pod(5, &[("Ready", "True"), ("changed", "True"), ("added", "True")])
+            with_conditions(5, &[("Ready", "True"), ("changed", "True"), ("added", "True")])
         );
     }
 
     #[test]
     fn own_writes_do_not_outdate_a_view() {
         let mut own = OwnRevisions::default();
-        own.committed(&pod(3, &[]), 7);
-        own.committed(&pod(3, &[]), 9);
-        assert_eq!([2, 3, 7, 10].map(|seen| own.expected(&pod(seen, &[]))), [2, 9, 9, 10]);
+        own.committed(&with_conditions(3, &[]), 7);
+        own.committed(&with_conditions(3, &[]), 9);
+        assert_eq!(
+            [2, 3, 7, 10].map(|seen| own.expected(&with_conditions(seen, &[]))),
+            [2, 9, 9, 10]
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! The nodes and pods of Kubernetes' scheduler_perf: nodes with 4 CPUs, 32 GiB and 110 pods, and pods that request 100m
 //! and 500 MiB.
 use serde_json::{Value, json};
+use test_manifests::PodManifest;
 
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 const HOST: &str = "kubernetes.io/hostname";
@@ -26,39 +27,35 @@ pub fn node_status() -> Value {
 }
 
 /// Returns a pod without a name and a namespace.
-fn pod(cpu: &str, labels: &Value, more: Value) -> Value {
+fn template(cpu: &str, labels: &Value, more: Value) -> Value {
     let room = json!({"cpu": cpu, "memory": "500Mi"});
-    let mut spec = json!({"containers": [{
-        "name": "pause", "image": "pause:3.10", "ports": [{"containerPort": 80}],
-        "resources": {"limits": room, "requests": room},
-    }]});
-    if let (Value::Object(spec), Value::Object(more)) = (&mut spec, more) {
-        spec.extend(more);
-    }
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": labels}, "spec": spec})
+    let container = json!({"name": "pause", "image": "pause:3.10", "ports": [{"containerPort": 80}],
+        "resources": {"limits": room, "requests": room}});
+    let pod = PodManifest::unnamed().labels(labels.clone());
+    pod.container(container).spec(more).json()
 }
 
 pub fn plain() -> Value {
-    pod("100m", &json!({}), json!({}))
+    template("100m", &json!({}), json!({}))
 }
 
 /// Returns a pod of which four nearly fill a node.
 pub fn unimportant() -> Value {
-    pod("900m", &json!({}), json!({"terminationGracePeriodSeconds": 0}))
+    template("900m", &json!({}), json!({"terminationGracePeriodSeconds": 0}))
 }
 
 /// Returns a pod for which three pods of [`unimportant`] must be preempted.
 pub fn important() -> Value {
-    pod("3", &json!({}), json!({"priorityClassName": "system-cluster-critical"}))
+    template("3", &json!({}), json!({"priorityClassName": "system-cluster-critical"}))
 }
 
 /// Returns a pod that is larger than any node.
 pub fn too_large() -> Value {
-    pod("9", &json!({}), json!({"priorityClassName": "system-cluster-critical"}))
+    template("9", &json!({}), json!({"priorityClassName": "system-cluster-critical"}))
 }
 
 pub fn gated() -> Value {
-    pod("100m", &json!({}), json!({"schedulingGates": [{"name": "bench"}]}))
+    template("100m", &json!({}), json!({"schedulingGates": [{"name": "bench"}]}))
 }
 
 /// Returns a pod that can only run on this node, like that of a DaemonSet.
@@ -66,14 +63,14 @@ pub fn pinned(node: &str) -> Value {
     let terms = json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}]);
     let required = json!({"nodeSelectorTerms": terms});
     let affinity = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}});
-    pod("100m", &json!({}), json!({ "affinity": affinity }))
+    template("100m", &json!({}), json!({ "affinity": affinity }))
 }
 
 pub fn of_a_zone() -> Value {
     let zones = json!([{"key": ZONE, "operator": "In", "values": ["zone1", "zone2"]}]);
     let required = json!({"nodeSelectorTerms": [{"matchExpressions": zones}]});
     let affinity = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}});
-    pod("100m", &json!({}), json!({ "affinity": affinity }))
+    template("100m", &json!({}), json!({ "affinity": affinity }))
 }
 
 /// Returns a pod with an affinity to pods of the same colour, or an anti-affinity.
@@ -86,7 +83,7 @@ pub fn related(kind: &str, colour: &str, topology: &str, preferred: bool) -> Val
     } else {
         json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]})
     };
-    pod(
+    template(
         "100m",
         &json!({"color": colour}),
         json!({"affinity": { (kind): terms }}),
@@ -110,7 +107,7 @@ pub fn spread(when: &str) -> Value {
         "maxSkew": 5, "topologyKey": ZONE, "whenUnsatisfiable": when,
         "labelSelector": {"matchLabels": {"color": "blue"}},
     });
-    pod(
+    template(
         "100m",
         &json!({"color": "blue"}),
         json!({"topologySpreadConstraints": [constraint]}),

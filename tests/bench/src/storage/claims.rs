@@ -1,5 +1,5 @@
 //! The time that claims and snapshots take.
-use super::{TIMEOUT, claim, delete, pod, programs, until, until_phase, watch};
+use super::{TIMEOUT, claim, delete, pod_with_claim, programs, until, until_phase, watch};
 use crate::figure::{Figure, percentile};
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
@@ -30,7 +30,7 @@ pub async fn latencies(session: &Session, class: &str, pods_dir: &Path) -> Resul
         session
             .apply(&claim(&name, class, "64Mi"), WriteOptions::default())
             .await?;
-        let created = session.apply(&pod(&name), WriteOptions::default()).await?;
+        let created = session.apply(&pod_with_claim(&name), WriteOptions::default()).await?;
         let created = created.object.context("the pod was not returned")?;
         let uid = created.value["metadata"]["uid"].as_str().unwrap_or_default();
         // The node writes this record when it has mounted the volume.

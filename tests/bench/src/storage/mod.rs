@@ -13,6 +13,7 @@ use sampan_daemon::up::{Cluster, Settings};
 use sampan_session::{Session, WatchEvent, Watcher};
 use serde_json::{Value, json};
 use std::{fs, path::Path, time::Duration};
+use test_manifests::PodManifest;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -56,12 +57,13 @@ fn claim(name: &str, class: &str, size: &str) -> Value {
 }
 
 /// Returns a pod that mounts the claim of its name.
-fn pod(name: &str) -> Value {
-    let container = json!({"name": "c", "image": "bench/web:1", "imagePullPolicy": "Never",
-        "volumeMounts": [{"name": "data", "mountPath": "/data"}]});
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name},
-        "spec": {"terminationGracePeriodSeconds": 0, "restartPolicy": "Never", "containers": [container],
-            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]}})
+fn pod_with_claim(name: &str) -> Value {
+    PodManifest::named(name)
+        .spec(json!({"terminationGracePeriodSeconds": 0, "restartPolicy": "Never"}))
+        .container(json!({"name": "c", "image": "bench/web:1", "imagePullPolicy": "Never"}))
+        .claim("data", name)
+        .mount("data", "/data")
+        .json()
 }
 
 fn watch(session: &Session, resource: &str) -> Watcher {

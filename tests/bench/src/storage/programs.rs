@@ -1,5 +1,5 @@
 //! fio and pgbench in a pod's volume and in a directory of the node. Pods mount the node's programs, so both run the same.
-use super::{claim, pod, until_phase, watch};
+use super::{claim, pod_with_claim, until_phase, watch};
 use crate::{
     figure::{Figure, beside, missing, percentile},
     testbed::output_of,
@@ -164,7 +164,7 @@ fn on_loop_device(script: &str, dir: &Path) -> Result<String> {
 
 /// Runs a script in the volume of a claim, and returns its output.
 pub async fn in_pod(session: &Session, claim: &str, name: &str, script: &str) -> Result<String> {
-    let mut pod = pod(claim);
+    let mut pod = pod_with_claim(claim);
     pod["metadata"]["name"] = name.into();
     let spec = &mut pod["spec"];
     spec["securityContext"] = json!({"runAsUser": USER, "runAsGroup": USER});

@@ -29,7 +29,10 @@ async fn connections(client: &mut ClusterClient<Channel>) -> f64 {
 async fn the_connection_to_the_leader_is_reused() {
     if env::var_os(ALONE).is_none() {
         let mut alone = Command::new(env::current_exe().unwrap());
-        alone.args(["--exact", "groups::leader_connection::the_connection_to_the_leader_is_reused"]);
+        alone.args([
+            "--exact",
+            "groups::leader_connection::the_connection_to_the_leader_is_reused",
+        ]);
         let done = alone.env(ALONE, "1").output().unwrap();
         let printed = String::from_utf8_lossy(&done.stdout);
         assert!(printed.contains("test result: ok. 1 passed"), "{printed}");

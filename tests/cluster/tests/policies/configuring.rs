@@ -28,7 +28,7 @@ async fn configure(objects: &mut ObjectsClient<Channel>, config: &Value) -> Resu
 /// Creates three pods and returns the nodes to which they are bound.
 async fn preferred(plane: &ControlPlane, prefix: &str) -> Vec<String> {
     for n in 0..3 {
-        rules::pod(plane, &format!("{prefix}{n}"), json!({}), json!({})).await;
+        rules::create_pod(plane, &format!("{prefix}{n}"), json!({}), json!({})).await;
     }
     plane.until_bound(prefix).await;
     let mut nodes: Vec<String> = plane.bindings(prefix).into_iter().map(|(_, node, _)| node).collect();
@@ -44,7 +44,7 @@ async fn weights_apply_without_a_restart_and_invalid_ones_are_refused() {
     rules::until_active(&plane).await;
     for n in 0..20 {
         let there = json!({"nodeSelector": {"kubernetes.io/hostname": "full"}});
-        rules::pod(&plane, &format!("there{n}"), json!({}), there).await;
+        rules::create_pod(&plane, &format!("there{n}"), json!({}), there).await;
     }
     plane.until_bound("there").await;
     assert_eq!(
@@ -94,7 +94,7 @@ async fn weights_apply_without_a_restart_and_invalid_ones_are_refused() {
 async fn until_follows(plane: &ControlPlane, node: &str) {
     for round in 0..500 {
         let prefix = format!("follow-{node}-{round}-");
-        rules::pod(plane, &prefix, json!({}), json!({})).await;
+        rules::create_pod(plane, &prefix, json!({}), json!({})).await;
         plane.until_bound(&prefix).await;
         let now = rules::node_of(plane, &prefix);
         let key = rules::pod_key(&prefix);

@@ -1,5 +1,8 @@
 //! Tests of PodDisruptionBudgets: their status counts the selected pods, and preemption avoids protected pods.
-use crate::policies::{control_plane, rules::{SETTLE_DELAY, class, get, node_of, nodes, pod, pod_key, until_active}};
+use crate::policies::{
+    control_plane,
+    rules::{SETTLE_DELAY, class, create_pod, get, node_of, nodes, pod_key, until_active},
+};
 use cluster::ControlPlane;
 use sampan_api::{Key, Operation, Write};
 use serde_json::{Value, json};
@@ -46,7 +49,7 @@ async fn preemption_spares_pods_that_a_budget_protects_where_there_is_a_choice()
     }
     // The protected pod has the lower priority, and would be preempted first without the budget.
     for (name, class) in [("guarded", "least"), ("free", "low")] {
-        pod(
+        create_pod(
             &plane,
             name,
             json!({ "app": name }),
@@ -64,7 +67,7 @@ async fn preemption_spares_pods_that_a_budget_protects_where_there_is_a_choice()
         })
         .await;
     assert_eq!(counted(&plane, "b")["disruptionsAllowed"], 0);
-    let high = |name: &'static str| pod(&plane, name, json!({}), json!({"priorityClassName": "high"}));
+    let high = |name: &'static str| create_pod(&plane, name, json!({}), json!({"priorityClassName": "high"}));
     high("first").await;
     plane
         .until("the other pod is preempted", |plane| going(plane, "free"))

@@ -1,6 +1,10 @@
 //! Tests of a scheduler that ignores all rules: the server checks its bindings, and a pod that makes it trap does not
 //! delay others.
-use crate::policies::{control_plane, rules::{events, node_of, pod, scheduling_message}, until_decides};
+use crate::policies::{
+    control_plane,
+    rules::{create_pod, events, node_of, scheduling_message},
+    until_decides,
+};
 use cluster::ControlPlane;
 use sampan_api::{
     Key, Operation, Write,
@@ -38,7 +42,7 @@ fn poison() -> serde_json::Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pod_that_a_fresh_instance_places_is_not_blamed_and_the_trap_is_counted() {
     let plane = careless(500).await;
-    pod(&plane, "healthy", json!({}), requesting("115m")).await;
+    create_pod(&plane, "healthy", json!({}), requesting("115m")).await;
     let is_blamed = |plane: &ControlPlane| !events(plane, "healthy", "FailedScheduling").is_empty();
     let is_decided = |plane: &ControlPlane| is_blamed(plane) || node_of(plane, "healthy") == "n1";
     plane.until("the pod is bound or blamed", is_decided).await;
@@ -56,7 +60,7 @@ async fn a_pod_that_a_fresh_instance_places_is_not_blamed_and_the_trap_is_counte
 async fn a_pod_that_poisons_the_policy_is_put_aside_and_the_others_go_on() {
     let plane = careless(500).await;
     // First one such pod alone, then one among many others.
-    pod(&plane, "poison", json!({}), poison()).await;
+    create_pod(&plane, "poison", json!({}), poison()).await;
     plane
         .until("the pod has an event", |plane| {
             !events(plane, "poison", "FailedScheduling").is_empty()
@@ -68,7 +72,7 @@ async fn a_pod_that_poisons_the_policy_is_put_aside_and_the_others_go_on() {
         "{message}"
     );
     plane.pods("many", 100).await;
-    pod(&plane, "venom", json!({"other": "class"}), poison()).await;
+    create_pod(&plane, "venom", json!({"other": "class"}), poison()).await;
     plane.pods("more", 100).await;
     plane.until_bound("many").await;
     plane.until_bound("more").await;
@@ -104,7 +108,7 @@ async fn a_refused_binding_is_reported_and_retried() {
         Write::new(Key::new("nodes", "", "n1"), patch)
     };
     plane.commit(vec![cordon(true)]).await;
-    pod(&plane, "stubborn", json!({}), json!({})).await;
+    create_pod(&plane, "stubborn", json!({}), json!({})).await;
     plane
         .until("the pod has an event", |plane| {
             !events(plane, "stubborn", "FailedScheduling").is_empty()
@@ -153,7 +157,7 @@ async fn a_pod_that_a_scheduler_refused_is_tried_at_once_by_the_next_one() {
     let plane = control_plane().await;
     plane.node("n1", 500).await;
     until_decides(&plane, "scheduler").await;
-    pod(&plane, "choosy", json!({}), json!({"nodeSelector": {"disk": "ssd"}})).await;
+    create_pod(&plane, "choosy", json!({}), json!({"nodeSelector": {"disk": "ssd"}})).await;
     plane
         .until("the pod is refused", |plane| {
             scheduling_message(plane, "choosy").contains("node affinity/selector")

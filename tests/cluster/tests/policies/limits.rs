@@ -1,5 +1,9 @@
 //! Tests of objects beyond the limits of the scheduler's contract.
-use crate::policies::{control_plane, rules::{events, pod, scheduling_message}, until_decides};
+use crate::policies::{
+    control_plane,
+    rules::{create_pod, events, scheduling_message},
+    until_decides,
+};
 use cluster::ControlPlane;
 use futures::future::join_all;
 use sampan_api::{Key, Operation, Write};
@@ -13,7 +17,7 @@ async fn each_of_many_labels_of_a_node_counts_and_other_limits_are_named() {
     let keys = Vec::from_iter((100..250).map(|number| format!("feature-{number}")));
     let selecting = keys
         .iter()
-        .map(|key| pod(&plane, key, json!({}), json!({"nodeSelector": {key: "true"}})));
+        .map(|key| create_pod(&plane, key, json!({}), json!({"nodeSelector": {key: "true"}})));
     join_all(selecting).await;
     let labels: Value = keys.iter().map(|key| (key, "true")).collect();
     let labelling = Operation::Merge(json!({"metadata": {"labels": labels}}));
@@ -26,7 +30,7 @@ async fn each_of_many_labels_of_a_node_counts_and_other_limits_are_named() {
         let terms = json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": key, "operator": "DoesNotExist"}]}]});
         let spec = json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}});
         let name = format!("without-{key}");
-        pod(&plane, &name, json!({}), spec).await;
+        create_pod(&plane, &name, json!({}), spec).await;
         let is_refused = |plane: &ControlPlane| scheduling_message(plane, &name).contains("didn't match");
         plane.until("the label keeps the pod away", is_refused).await;
     }
@@ -34,10 +38,10 @@ async fn each_of_many_labels_of_a_node_counts_and_other_limits_are_named() {
     let constraint = |key| json!({"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "DoNotSchedule"});
     let constraints = Vec::from_iter(keys[..17].iter().map(constraint));
     let spec = json!({"nodeName": "n", "topologySpreadConstraints": constraints});
-    pod(&plane, "bound", json!({}), spec).await;
+    create_pod(&plane, "bound", json!({}), spec).await;
     large_pods_are_placed_by_all_their_labels(&plane, &keys).await;
     let group = json!({"scheduling.x-k8s.io/pod-group": "g", "scheduling.x-k8s.io/min-member": "5000"});
-    pod(&plane, "member", group, json!({})).await;
+    create_pod(&plane, "member", group, json!({})).await;
     for (name, reason) in [("bound", "SchedulerLimit"), ("member", "FailedScheduling")] {
         let is_named = |plane: &ControlPlane| events(plane, name, reason).concat().contains("the limit is");
         plane.until("the limit is named", is_named).await;
@@ -53,12 +57,12 @@ async fn large_pods_are_placed_by_all_their_labels(plane: &ControlPlane, keys: &
         "tolerations": each(|key, _| json!({"key": key, "operator": "Exists"})),
         "containers": each(|key, n| json!({"name": key, "image": key, "ports": [{"containerPort": n, "hostPort": n}]})),
         "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}});
-    pod(plane, "large", keys.iter().map(|key| (key, "true")).collect(), spec).await;
+    create_pod(plane, "large", keys.iter().map(|key| (key, "true")).collect(), spec).await;
     plane.until_bound("large").await;
 
     let terms = json!([{"labelSelector": {"matchLabels": {"feature-249": "true"}}, "topologyKey": keys[0]}]);
     let spec = json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}});
-    pod(plane, "apart", json!({}), spec).await;
+    create_pod(plane, "apart", json!({}), spec).await;
     let is_refused = |plane: &ControlPlane| scheduling_message(plane, "apart").contains("anti-affinity");
     plane.until("the last label keeps the pod away", is_refused).await;
 }

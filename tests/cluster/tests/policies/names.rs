@@ -20,7 +20,7 @@ async fn pods_are_placed_by_the_scheduler_that_they_name() {
     let object = Object::new(kind, "", "tight").with_field("spec", &tight);
     for (prefix, name) in [("packed", "tight"), ("usual", "default-scheduler"), ("lost", "nobody")] {
         for n in 0..6 {
-            rules::pod(
+            rules::create_pod(
                 &plane,
                 &format!("{prefix}{n}"),
                 json!({}),

@@ -3,6 +3,7 @@ use crate::policies::{control_plane, until_decides};
 use cluster::ControlPlane;
 use sampan_api::{Key, Object, Operation, Selection, Write, plan::Deletion};
 use serde_json::{Value, json};
+use test_manifests::PodManifest;
 
 /// Time in which a wrong decision would show.
 pub const SETTLE_DELAY: std::time::Duration = std::time::Duration::from_millis(1500);
@@ -24,16 +25,10 @@ pub fn pod_key(name: &str) -> Key {
 }
 
 /// Creates a pod of a tenth of a core with labels and further fields of its spec.
-pub async fn pod(plane: &ControlPlane, name: &str, labels: Value, more: Value) {
+pub async fn create_pod(plane: &ControlPlane, name: &str, labels: Value, more: Value) {
     let container = json!({"name": "c", "image": "i", "resources": {"requests": {"cpu": "100m"}}});
-    let mut spec = json!({ "containers": [container] });
-    if let (Some(spec), Value::Object(more)) = (spec.as_object_mut(), more) {
-        spec.extend(more);
-    }
-    let metadata = json!({"name": name, "namespace": "default", "labels": labels});
-    plane
-        .create(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
-        .await;
+    let pod = PodManifest::named(name).namespace("default").labels(labels);
+    plane.create(pod.container(container).spec(more).json()).await;
 }
 
 /// Returns the node of a pod, or an empty text while it waits.
@@ -86,7 +81,7 @@ async fn pod_affinity_and_anti_affinity_are_respected() {
     nodes(&plane, &[("a1", "a"), ("b1", "b"), ("b2", "b")], 20).await;
     until_decides(&plane, "scheduler").await;
     // The pod waits for one that it has an affinity to, and is retried when that one exists.
-    pod(&plane, "web", json!({"app": "web"}), near("podAffinity", "db", "zone")).await;
+    create_pod(&plane, "web", json!({"app": "web"}), near("podAffinity", "db", "zone")).await;
     plane
         .until("the pod has a message", |plane| {
             scheduling_message(plane, "web").contains("pod affinity rules")
@@ -99,7 +94,7 @@ async fn pod_affinity_and_anti_affinity_are_respected() {
     );
     let status = get(&plane, "web").unwrap().field_value("status");
     assert_eq!(status["conditions"][0]["observedGeneration"], 1, "{status}");
-    pod(
+    create_pod(
         &plane,
         "db",
         json!({"app": "db"}),
@@ -112,7 +107,7 @@ async fn pod_affinity_and_anti_affinity_are_respected() {
     // One pod fits on each of the three hosts, and the fourth has to wait.
     for n in 0..4 {
         let far = near("podAntiAffinity", "shy", "kubernetes.io/hostname");
-        pod(&plane, &format!("shy{n}"), json!({"app": "shy"}), far).await;
+        create_pod(&plane, &format!("shy{n}"), json!({"app": "shy"}), far).await;
     }
     let bound = |plane: &ControlPlane| {
         let nodes = (0..4).map(|n| node_of(plane, &format!("shy{n}")));
@@ -145,7 +140,7 @@ async fn pods_spread_over_zones() {
         "labelSelector": {"matchLabels": {"app": "s"}}});
     for n in 0..10 {
         let spec = json!({"topologySpreadConstraints": [constraint]});
-        pod(&plane, &format!("s{n}"), json!({"app": "s"}), spec).await;
+        create_pod(&plane, &format!("s{n}"), json!({"app": "s"}), spec).await;
     }
     plane.until_bound("s").await;
     let in_b = (0..10).filter(|n| node_of(&plane, &format!("s{n}")) == "b1").count();
@@ -172,7 +167,7 @@ async fn the_less_important_make_room() {
     plane.create(class("never", 50, "Never")).await;
     for n in 0..4 {
         let class = if n == 2 { "least" } else { "low" };
-        pod(
+        create_pod(
             &plane,
             &format!("low{n}"),
             json!({}),
@@ -181,13 +176,13 @@ async fn the_less_important_make_room() {
         .await;
     }
     plane.until_bound("low").await;
-    pod(&plane, "never", json!({}), json!({"priorityClassName": "never"})).await;
+    create_pod(&plane, "never", json!({}), json!({"priorityClassName": "never"})).await;
     plane
         .until("the pod has a message", |plane| {
             scheduling_message(plane, "never").contains("preemptionPolicy=Never")
         })
         .await;
-    pod(&plane, "high", json!({}), json!({"priorityClassName": "high"})).await;
+    create_pod(&plane, "high", json!({}), json!({"priorityClassName": "high"})).await;
     let going = |plane: &ControlPlane, name: &str| {
         get(plane, name).is_some_and(|pod| pod.metadata.deletion_timestamp.is_some())
     };
@@ -237,7 +232,7 @@ async fn the_less_important_make_room() {
 pub async fn until_active(plane: &ControlPlane) {
     let term = json!({"topologyKey": "zone", "labelSelector": {"matchLabels": {"app": "nobody"}}});
     let spec = json!({"affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}});
-    pod(plane, "probe", json!({}), spec).await;
+    create_pod(plane, "probe", json!({}), spec).await;
     plane
         .until("the scheduler decides", |plane| {
             scheduling_message(plane, "probe").contains("affinity rules")
@@ -250,14 +245,14 @@ async fn a_gated_pod_waits_for_its_gates() {
     let plane = control_plane().await;
     nodes(&plane, &[("n1", "a")], 20).await;
     until_decides(&plane, "scheduler").await;
-    pod(
+    create_pod(
         &plane,
         "gated",
         json!({}),
         json!({"schedulingGates": [{"name": "example.com/wait"}]}),
     )
     .await;
-    pod(&plane, "free", json!({}), json!({})).await;
+    create_pod(&plane, "free", json!({}), json!({})).await;
     plane.until_bound("free").await;
     assert_eq!(node_of(&plane, "gated"), "");
     assert_eq!(
@@ -277,7 +272,7 @@ async fn a_group_is_placed_together_or_not_at_all() {
     until_active(&plane).await;
     let member = |group: &str| json!({"scheduling.x-k8s.io/pod-group": group, "pod-group.scheduling.sigs.k8s.io/min-available": "3"});
     for n in 0..2 {
-        pod(&plane, &format!("first{n}"), member("first"), json!({})).await;
+        create_pod(&plane, &format!("first{n}"), member("first"), json!({})).await;
     }
     plane
         .until("the pods have an event", |plane| {
@@ -288,11 +283,11 @@ async fn a_group_is_placed_together_or_not_at_all() {
     assert!(message.contains("must be scheduled together"), "{message}");
     tokio::time::sleep(SETTLE_DELAY).await;
     assert_eq!(node_of(&plane, "first0") + &node_of(&plane, "first1"), "");
-    pod(&plane, "first2", member("first"), json!({})).await;
+    create_pod(&plane, "first2", member("first"), json!({})).await;
     plane.until_bound("first").await;
     // Only two pods of the next group would fit.
     for n in 0..3 {
-        pod(&plane, &format!("second{n}"), member("second"), json!({})).await;
+        create_pod(&plane, &format!("second{n}"), member("second"), json!({})).await;
     }
     let waits = |plane: &ControlPlane| {
         scheduling_message(plane, "second0")
@@ -323,7 +318,7 @@ async fn a_pod_group_says_how_many_are_placed() {
     plane.create(group).await;
     for n in 0..2 {
         let labels = json!({"scheduling.x-k8s.io/pod-group": "g"});
-        pod(&plane, &format!("g{n}"), labels, json!({})).await;
+        create_pod(&plane, &format!("g{n}"), labels, json!({})).await;
     }
     plane
         .until("the pods have an event", |plane| {
@@ -360,7 +355,7 @@ async fn a_group_without_a_place_in_its_time_is_reported_and_tried_again() {
         .await;
     for n in 0..3 {
         let labels = json!({"scheduling.x-k8s.io/pod-group": "g"});
-        pod(&plane, &format!("g{n}"), labels, json!({})).await;
+        create_pod(&plane, &format!("g{n}"), labels, json!({})).await;
     }
     plane
         .until("the group is being scheduled", |plane| {
@@ -397,7 +392,7 @@ async fn a_group_without_a_place_in_its_time_is_reported_and_tried_again() {
     );
     // The group reserves no capacity.
     for n in 0..2 {
-        pod(&plane, &format!("other{n}"), json!({}), json!({})).await;
+        create_pod(&plane, &format!("other{n}"), json!({}), json!({})).await;
     }
     plane.until_bound("other").await;
     nodes(&plane, &[("n2", "a"), ("n3", "a")], 2).await;

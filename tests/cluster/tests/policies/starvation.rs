@@ -1,5 +1,10 @@
 //! Test of a scheduler that leaves pods waiting which the last good one would place.
-use crate::policies::{control_plane, isolation::{careless, requesting}, rules::{events, node_of, pod, pod_key, scheduling_message}, until_decides};
+use crate::policies::{
+    control_plane,
+    isolation::{careless, requesting},
+    rules::{create_pod, events, node_of, pod_key, scheduling_message},
+    until_decides,
+};
 use cluster::ControlPlane;
 use sampan_api::{
     Key, Object, Operation, Write, kinds,
@@ -31,12 +36,12 @@ async fn a_scheduler_that_starves_a_pod_is_named_and_rolled_back_unless_it_may_h
     plane.commit(copies).await;
     let mut held = requesting("114m");
     held["schedulerName"] = json!("quota");
-    pod(&plane, "held", json!({}), held).await;
+    create_pod(&plane, "held", json!({}), held).await;
     let is_refused = |plane: &ControlPlane| scheduling_message(plane, "held").contains("Insufficient cpu");
     plane.until("the first pod is refused", is_refused).await;
 
     // This pod comes later, so its slot is checked after the other one.
-    pod(&plane, "starved", json!({}), requesting("114m")).await;
+    create_pod(&plane, "starved", json!({}), requesting("114m")).await;
     plane.until_bound("starved").await;
     let (spec, status) = plane.plugin("careless");
     assert_eq!((spec.mode, &status["phase"]), (Mode::Standby, &json!("Failed")));
@@ -63,7 +68,7 @@ async fn nominations_starve(labels: Value, has_ending_pod: bool) {
     plane.node("n", 500).await;
     until_decides(&plane, "scheduler").await;
     if has_ending_pod {
-        pod(&plane, "ending", json!({}), json!({"nodeName": "n"})).await;
+        create_pod(&plane, "ending", json!({}), json!({"nodeName": "n"})).await;
         let deletion = Write::new(pod_key("ending"), Operation::Delete(Default::default()));
         plane.commit(vec![deletion]).await;
     }
@@ -72,7 +77,7 @@ async fn nominations_starve(labels: Value, has_ending_pod: bool) {
     let is_ready = |plane: &ControlPlane| plane.plugin("patient").1["phase"] == "Ready";
     plane.until("the plugin decides", is_ready).await;
     for name in ["starved-1", "starved-2"] {
-        pod(&plane, name, labels.clone(), json!({})).await;
+        create_pod(&plane, name, labels.clone(), json!({})).await;
     }
     plane.until_bound("starved").await;
     assert_eq!(plane.plugin("patient").1["phase"], "Failed");
@@ -90,7 +95,7 @@ async fn refused_bindings_starve() {
         .await;
     let mut spec = requesting("100m");
     spec["containers"][0]["resources"]["limits"] = json!({"example.com/gpu": "1"});
-    pod(&plane, "starved", json!({}), spec).await;
+    create_pod(&plane, "starved", json!({}), spec).await;
     plane.until_bound("starved").await;
     assert_eq!(plane.plugin("careless").1["phase"], "Failed");
     plane.server.shutdown().await;

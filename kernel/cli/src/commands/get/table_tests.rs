@@ -3,6 +3,7 @@ use super::listing;
 use crate::print::{Moment, table::TableOptions};
 use sampan_manifests::doc::Doc;
 use serde_json::{Value, json};
+use test_manifests::PodManifest;
 
 fn now() -> Moment {
     Moment::parse("2026-03-01T12:00:00Z").unwrap()
@@ -25,13 +26,16 @@ fn wide() -> TableOptions {
 }
 
 /// Returns a pod with this number of containers, and a status.
-fn pod(name: &str, containers: usize, status: Value) -> Value {
-    let containers: Vec<Value> = (0..containers)
-        .map(|i| json!({"name": format!("c{i}"), "image": "x"}))
-        .collect();
-    json!({"apiVersion": "v1", "kind": "Pod", "status": status, "spec": {"nodeName": "n1", "containers": containers,
-        "initContainers": [{"name": "i0", "image": "x"}, {"name": "i1", "image": "x"}]},
-        "metadata": {"name": name, "namespace": "default", "creationTimestamp": "2026-03-01T11:57:57Z"}})
+fn pod_with_status(name: &str, containers: usize, status: Value) -> Value {
+    let container = |name: String| json!({"name": name, "image": "x"});
+    let containers = Vec::from_iter((0..containers).map(|i| container(format!("c{i}"))));
+    let first = [0, 1].map(|i| container(format!("i{i}")));
+    PodManifest::named(name)
+        .namespace("default")
+        .metadata(json!({"creationTimestamp": "2026-03-01T11:57:57Z"}))
+        .spec(json!({"nodeName": "n1", "containers": containers, "initContainers": first}))
+        .status(status)
+        .json()
 }
 
 fn running(name: &str, ready: bool, restarts: i64) -> Value {
@@ -49,56 +53,56 @@ fn done(name: &str, code: i64, reason: &str) -> Value {
 }
 
 fn all_sorts_of_pods() -> Vec<Value> {
-    let mut going = pod(
+    let mut going = pod_with_status(
         "going",
         1,
         json!({"phase": "Running", "containerStatuses": [running("c0", true, 0)]}),
     );
     going["metadata"]["deletionTimestamp"] = "2026-03-01T12:00:30Z".into();
-    let mut ended = pod(
+    let mut ended = pod_with_status(
         "ended-and-going",
         1,
         json!({"phase": "Succeeded", "containerStatuses": [done("c0", 0, "Completed")]}),
     );
     ended["metadata"]["deletionTimestamp"] = "2026-03-01T12:00:30Z".into();
     vec![
-        pod("new", 1, json!({})),
-        pod(
+        pod_with_status("new", 1, json!({})),
+        pod_with_status(
             "fine",
             2,
             json!({"phase": "Running", "containerStatuses": [running("c0", true, 0), running("c1", true, 0)]}),
         ),
-        pod(
+        pod_with_status(
             "half",
             2,
             json!({"phase": "Running", "containerStatuses": [running("c0", true, 1), running("c1", false, 0)]}),
         ),
-        pod(
+        pod_with_status(
             "crashing",
             1,
             json!({"phase": "Running", "containerStatuses": [waiting("CrashLoopBackOff")]}),
         ),
-        pod(
+        pod_with_status(
             "done",
             1,
             json!({"phase": "Succeeded", "containerStatuses": [done("c0", 0, "Completed")]}),
         ),
-        pod(
+        pod_with_status(
             "failed",
             1,
             json!({"phase": "Failed", "containerStatuses": [done("c0", 3, "")]}),
         ),
-        pod(
+        pod_with_status(
             "init",
             1,
             json!({"phase": "Pending", "initContainerStatuses": [done("i0", 0, ""), running("i1", false, 0)]}),
         ),
-        pod(
+        pod_with_status(
             "init-bad",
             1,
             json!({"phase": "Pending", "initContainerStatuses": [done("i0", 7, "")]}),
         ),
-        pod("evicted", 1, json!({"phase": "Failed", "reason": "Evicted"})),
+        pod_with_status("evicted", 1, json!({"phase": "Failed", "reason": "Evicted"})),
         going,
         ended,
     ]
@@ -127,7 +131,7 @@ ended-and-going   0/1     Completed          0             2m3s
 fn wide_pods_say_where_they_are() {
     let status = json!({"phase": "Running", "podIP": "10.42.0.7", "containerStatuses": [running("c0", true, 0)]});
     assert_eq!(
-        show(vec![pod("a", 1, status)], &wide()),
+        show(vec![pod_with_status("a", 1, status)], &wide()),
         "NAME   READY   STATUS    RESTARTS   AGE    IP          NODE   NOMINATED NODE   READINESS GATES\n\
          a      1/1     Running   0          2m3s   10.42.0.7   n1     <none>           <none>\n"
     );

@@ -302,7 +302,7 @@ mod tests {
         }
     }
 
-    fn pod(name: &str, containers: Vec<(String, Load)>) -> PodLoad {
+    fn pod_load(name: &str, containers: Vec<(String, Load)>) -> PodLoad {
         PodLoad {
             namespace: "default".into(),
             name: name.into(),
@@ -353,8 +353,8 @@ mod tests {
     fn pods_are_sorted_by_name_or_by_load() {
         let loads = || {
             vec![
-                pod("b", vec![("web".into(), load(5, 10)), ("proxy".into(), load(7, 1))]),
-                pod("a", vec![("web".into(), load(1, 99))]),
+                pod_load("b", vec![("web".into(), load(5, 10)), ("proxy".into(), load(7, 1))]),
+                pod_load("a", vec![("web".into(), load(1, 99))]),
             ]
         };
         assert_eq!(

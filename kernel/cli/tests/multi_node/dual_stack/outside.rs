@@ -1,7 +1,11 @@
 //! Access to a dual-stack cluster from outside: load balancers at the nodes' addresses and at addresses of a pool, and
 //! Ingresses.
 use super::{Pods, host_of, object};
-use crate::multi_node::{group::{Group, NODES}, nodes::until, pod_connectivity::{REQUEST_COUNT, answering, apply, by_name, fetch, from_outside, names}};
+use crate::multi_node::{
+    group::{Group, NODES},
+    nodes::until,
+    pod_connectivity::{REQUEST_COUNT, answering, apply, by_name, fetch, from_outside, names},
+};
 use harness::network::{ip, ip_v6};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -1,5 +1,8 @@
 //! Faults of the servers' disks that no file system has on request: slow syncs and failing ones.
-use crate::multi_node::{group::{Group, SERVERS}, nodes::until};
+use crate::multi_node::{
+    group::{Group, SERVERS},
+    nodes::until,
+};
 use std::{fs, path::PathBuf};
 
 pub fn fault_file(group: &Group, host: usize) -> PathBuf {

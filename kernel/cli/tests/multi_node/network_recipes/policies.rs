@@ -1,7 +1,11 @@
 //! The usual NetworkPolicies. Each is applied to the web servers, and all connections are tried within each node and
 //! between both.
 use super::Places;
-use crate::multi_node::{group::{Group, NODES, TIMEOUT}, pod_connectivity::apply, steady_clients::{Flow, on, page_of}};
+use crate::multi_node::{
+    group::{Group, NODES, TIMEOUT},
+    pod_connectivity::apply,
+    steady_clients::{Flow, on, page_of},
+};
 use std::{
     net::{IpAddr, SocketAddr, TcpListener, TcpStream},
     thread::JoinHandle,

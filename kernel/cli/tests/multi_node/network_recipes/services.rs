@@ -1,6 +1,11 @@
 //! Ways to reach pods: host ports, node ports, Endpoints, health checks and `trafficDistribution`.
 use super::{EXPOSED, POD, Places, object};
-use crate::multi_node::{group::{Group, NODES}, nodes::until, pod_connectivity::{REQUEST_COUNT, apply, text}, steady_clients::{REQUEST_LIMIT, on, page_of}};
+use crate::multi_node::{
+    group::{Group, NODES},
+    nodes::until,
+    pod_connectivity::{REQUEST_COUNT, apply, text},
+    steady_clients::{REQUEST_LIMIT, on, page_of},
+};
 use harness::network::ip;
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -187,7 +187,7 @@ mod tests {
     use super::*;
     use sampan_api::{Operation, Write};
 
-    fn pod(spec: &serde_json::Value) -> Object {
+    fn with_spec(spec: &serde_json::Value) -> Object {
         Object::default().with_field("spec", spec)
     }
 
@@ -202,10 +202,10 @@ mod tests {
             json!({"containers": [{"envFrom": [{"secretRef": {"name": "s"}}]}]}),
             json!({"initContainers": [{"env": [{"valueFrom": {"secretKeyRef": {"name": "s"}}}]}]}),
         ] {
-            assert!(names_secret(&pod(&spec), "s"), "{spec}");
-            assert!(!names_secret(&pod(&spec), "t"), "{spec}");
+            assert!(names_secret(&with_spec(&spec), "s"), "{spec}");
+            assert!(!names_secret(&with_spec(&spec), "t"), "{spec}");
         }
-        let (mut wasm, name) = (pod(&json!({})), wasm_annotations::KEY_VALUE_SECRET);
+        let (mut wasm, name) = (with_spec(&json!({})), wasm_annotations::KEY_VALUE_SECRET);
         wasm.metadata.annotations.insert(name.to_owned(), "s/t".to_owned());
         assert!(names_secret(&wasm, "s") && !names_secret(&wasm, "t"));
     }

@@ -1,5 +1,5 @@
 //! Tests of authentication and authorization.
-use crate::test_server::{Client, TestServer, key, pod, selection};
+use crate::test_server::{Client, TestServer, key, pod_on, selection};
 use sampan_api::{
     ApiError, Reason,
     rpc::{
@@ -164,10 +164,10 @@ async fn an_agent_keeps_to_its_node() {
             .await
             .unwrap();
     }
-    let mut own = pod("own", "n1");
+    let mut own = pod_on("own", "n1");
     own["spec"]["volumes"] = json!([{"name": "v", "secret": {"secretName": "s1"}}]);
     admin.create(own).await.unwrap();
-    admin.create(pod("other", "n2")).await.unwrap();
+    admin.create(pod_on("other", "n2")).await.unwrap();
     let mut agent = Client(ObjectsClient::new(bench.agent("n1")));
     let end = || {
         Operation::Delete(rpc::Deletion {

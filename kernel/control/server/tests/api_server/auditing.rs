@@ -88,7 +88,7 @@ async fn the_log_has_the_annotations_of_admission() {
         .patch("namespaces", "default", sampan_api::rpc::PatchType::Merge, labels)
         .await
         .unwrap();
-    objects.create(crate::test_server::pod("p", "")).await.unwrap();
+    objects.create(crate::test_server::pod_on("p", "")).await.unwrap();
     let annotation = "\"pod-security.kubernetes.io/audit-violations\":\"would violate PodSecurity";
     text_with(&bench.dir.path().join("audit.log"), annotation).await;
     bench.stop().await;

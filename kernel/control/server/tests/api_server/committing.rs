@@ -1,5 +1,5 @@
 //! Tests of commits: plans are atomic, and a repeated key commits once.
-use crate::test_server::{Client, TestServer, config_map, key, pod};
+use crate::test_server::{Client, TestServer, config_map, key, pod_on};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{
     Reason,
@@ -61,7 +61,7 @@ async fn a_plan_is_whole_or_nothing() {
 async fn a_key_commits_once() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
-    let mut named = pod("p", "");
+    let mut named = pod_on("p", "");
     named["metadata"] = json!({"generateName": "p-"});
     let write = rpc::Write {
         key: Some(key("pods", "")),

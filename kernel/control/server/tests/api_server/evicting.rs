@@ -1,5 +1,5 @@
 //! Tests of PriorityClasses, and of evictions limited by PodDisruptionBudgets.
-use crate::test_server::{Client, TestServer, config, json_of, key, pod, written};
+use crate::test_server::{Client, TestServer, config, json_of, key, pod_on, written};
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_server::{Server, cluster_object::Build};
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ fn class(name: &str, value: i32, default: bool) -> Value {
 }
 
 fn of_class(name: &str, class: &str) -> Value {
-    let mut pod = pod(name, "");
+    let mut pod = pod_on(name, "");
     pod["spec"]["priorityClassName"] = class.into();
     pod
 }
@@ -82,7 +82,7 @@ async fn classes_give_new_pods_their_priority() {
         .await
         .unwrap_err();
     assert_eq!(error.causes[0].field, "value");
-    let made = written(&client.create(pod("q", "")).await.unwrap());
+    let made = written(&client.create(pod_on("q", "")).await.unwrap());
     assert_eq!(
         (&made["spec"]["priority"], &made["spec"]["priorityClassName"]),
         (&json!(5), &json!("usual"))
@@ -93,7 +93,7 @@ async fn classes_give_new_pods_their_priority() {
 /// Creates pods on a node, with their phase and readiness.
 async fn pods(client: &mut Client, of: &[(&str, &str, &str)]) {
     for (name, phase, ready) in of {
-        let mut pod = pod(name, "n");
+        let mut pod = pod_on(name, "n");
         pod["metadata"]["labels"] = json!({"app": "web"});
         client.create(pod).await.unwrap();
         let status = json!({"status": {"phase": phase, "conditions": [{"type": "Ready", "status": ready}]}});

@@ -1,5 +1,5 @@
 //! Tests of RuntimeClasses, the ranges and addresses of Services, PodTemplates, and the kinds that are only stored.
-use crate::test_server::{Client, TestServer, config_with, pod, written};
+use crate::test_server::{Client, TestServer, config_with, pod_on, written};
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Write, dual_stack::ClusterRanges, rpc::PatchType,
     runtime_class::HANDLER_ANNOTATION,
@@ -19,7 +19,7 @@ fn wrong_fields(error: ApiError) -> String {
 }
 
 fn pod_of_class(name: &str, more: &[(&str, Value)]) -> Value {
-    let mut pod = pod(name, "");
+    let mut pod = pod_on(name, "");
     pod["spec"]["runtimeClassName"] = "small".into();
     for (field, value) in more {
         pod["spec"][*field] = value.clone();
@@ -229,7 +229,7 @@ async fn objects_are_checked_and_those_without_effect_get_a_warning() {
     let claim = client.get("resourceclaims", "a").await.unwrap();
     assert_eq!(claim["spec"]["devices"]["requests"][0]["exactly"]["count"], 1);
 
-    let mut spec = pod("a", "")["spec"].take();
+    let mut spec = pod_on("a", "")["spec"].take();
     spec["volumes"] = json!([{"name": "v", "csi": {"driver": "a.example"}}]);
     let template = object("v1", "PodTemplate", "a", json!({"template": {"spec": spec}}));
     let created = client.create(template).await.unwrap();

@@ -1,5 +1,5 @@
 //! Tests of nodes that stop sending heartbeats, and of calls forwarded to nodes.
-use crate::test_server::{TestServer, pod};
+use crate::test_server::{TestServer, pod_on};
 use sampan_api::{
     ApiError, Reason,
     rpc::{self, nodes_client::NodesClient, runtime_client::RuntimeClient, runtime_server::RuntimeServer},
@@ -106,11 +106,11 @@ async fn a_request_that_cannot_be_forwarded_says_why() {
     assert!(error.message.contains("no node yet"), "{error}");
     let error = ApiError::from(runtime.logs(logs("none")).await.unwrap_err());
     assert_eq!(error.reason, Reason::NotFound);
-    client.create(pod("waiting", "")).await.unwrap();
+    client.create(pod_on("waiting", "")).await.unwrap();
     let error = ApiError::from(runtime.logs(logs("waiting")).await.unwrap_err());
     assert!(error.message.contains("not bound to a node yet"), "{error}");
     register(&bench, "away").await;
-    client.create(pod("there", "away")).await.unwrap();
+    client.create(pod_on("there", "away")).await.unwrap();
     let error = ApiError::from(runtime.logs(logs("there")).await.unwrap_err());
     assert_eq!(error.reason, Reason::Unavailable);
     assert!(
@@ -267,7 +267,11 @@ async fn the_network_is_asked_of_nodes() {
     let bench = TestServer::start().await;
     for name in ["n1", "n2"] {
         serve_node(&bench, name, name).await;
-        bench.objects().create(pod(&format!("on-{name}"), name)).await.unwrap();
+        bench
+            .objects()
+            .create(pod_on(&format!("on-{name}"), name))
+            .await
+            .unwrap();
     }
     let mut runtime = RuntimeClient::new(bench.admin());
     // A registered node without a running agent: nothing listens on its port.
@@ -318,7 +322,7 @@ async fn the_network_is_asked_of_nodes() {
             "2 n1 10.96.0.1 from  of "
         ]
     );
-    let mut on_host = pod("on-host", "n2");
+    let mut on_host = pod_on("on-host", "n2");
     on_host["spec"]["hostNetwork"] = true.into();
     bench.objects().create(on_host).await.unwrap();
     let request = rpc::TraceRequest {
@@ -356,7 +360,11 @@ async fn calls_are_passed_on_to_the_right_node() {
     let bench = TestServer::start().await;
     for name in ["n1", "n2"] {
         serve_node(&bench, name, name).await;
-        bench.objects().create(pod(&format!("on-{name}"), name)).await.unwrap();
+        bench
+            .objects()
+            .create(pod_on(&format!("on-{name}"), name))
+            .await
+            .unwrap();
     }
     let mut runtime = RuntimeClient::new(bench.admin());
     let request = rpc::LogsRequest {

@@ -1,5 +1,5 @@
 //! Tests of the generic verbs.
-use crate::test_server::{TestServer, config_map, deployment, key, own_config_maps, pod, written};
+use crate::test_server::{TestServer, config_map, deployment, key, own_config_maps, pod_on, written};
 use sampan_api::{
     Reason,
     rpc::{self, PatchType, write_response::Outcome},
@@ -170,7 +170,7 @@ async fn some_fields_stay() {
     assert_eq!(error.causes[0].field, "spec.selector");
     assert!(error.causes[0].message.contains("immutable"), "{error}");
 
-    client.create(pod("p", "")).await.unwrap();
+    client.create(pod_on("p", "")).await.unwrap();
     let error = client
         .patch("pods", "p", PatchType::Merge, json!({"spec": {"nodeName": "n1"}}))
         .await
@@ -298,7 +298,7 @@ async fn pages_show_one_revision() {
 async fn field_selectors_know_the_fields_of_a_kind() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
-    client.create(pod("a", "")).await.unwrap();
+    client.create(pod_on("a", "")).await.unwrap();
     let request = |resource: &str, selector: &str| rpc::ListRequest {
         selection: Some(rpc::Selection {
             resource: resource.to_owned(),

@@ -1,5 +1,5 @@
 //! Tests of the collection of pods.
-use crate::test_server::{TestServer, config_with, pod};
+use crate::test_server::{TestServer, config_with, pod_on};
 use sampan_api::{Object, Operation, Plan, Selection, Write};
 use sampan_server::{PodGcConfig, Server, ServerConfig};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ async fn collecting_server() -> TestServer {
 async fn a_pod_of_a_lost_node_holds_its_quota_only_for_its_grace_period() {
     let test = collecting_server().await;
     let mut objects = test.objects();
-    let mut lost = pod("lost", "n1");
+    let mut lost = pod_on("lost", "n1");
     lost["spec"]["terminationGracePeriodSeconds"] = 1.into();
     for object in [
         json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}),
@@ -40,11 +40,11 @@ async fn a_pod_of_a_lost_node_holds_its_quota_only_for_its_grace_period() {
     ] {
         objects.create(object).await.unwrap();
     }
-    objects.create(pod("next", "n1")).await.unwrap_err();
+    objects.create(pod_on("next", "n1")).await.unwrap_err();
     objects.delete("pods", "lost").await.unwrap();
     let is_free = |quota: &Value| quota["status"]["used"]["pods"] == "0";
     objects.until("resourcequotas", "q", is_free).await;
-    objects.create(pod("next", "n1")).await.unwrap();
+    objects.create(pod_on("next", "n1")).await.unwrap();
     objects.get("pods", "lost").await.unwrap();
     test.stop().await;
 }
@@ -52,20 +52,20 @@ async fn a_pod_of_a_lost_node_holds_its_quota_only_for_its_grace_period() {
 #[tokio::test]
 async fn surplus_terminated_pods_and_those_of_missing_nodes_are_deleted() {
     let test = collecting_server().await;
-    let mut counted = pod("counted", "gone");
+    let mut counted = pod_on("counted", "gone");
     counted["metadata"]["finalizers"] = json!(["example.com/count"]);
     let writes = vec![
         create(
             json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}),
             json!({}),
         ),
-        create(pod("a", "n1"), json!({"phase": "Succeeded"})),
-        create(pod("b", "n1"), json!({"phase": "Failed"})),
-        create(pod("c", "n1"), json!({"phase": "Succeeded"})),
-        create(pod("evicted", "n1"), json!({"phase": "Failed", "reason": "Evicted"})),
-        create(pod("running", "n1"), json!({"phase": "Running"})),
-        create(pod("lost", "gone"), json!({"phase": "Running"})),
-        create(pod("lost-ended", "gone"), json!({"phase": "Succeeded"})),
+        create(pod_on("a", "n1"), json!({"phase": "Succeeded"})),
+        create(pod_on("b", "n1"), json!({"phase": "Failed"})),
+        create(pod_on("c", "n1"), json!({"phase": "Succeeded"})),
+        create(pod_on("evicted", "n1"), json!({"phase": "Failed", "reason": "Evicted"})),
+        create(pod_on("running", "n1"), json!({"phase": "Running"})),
+        create(pod_on("lost", "gone"), json!({"phase": "Running"})),
+        create(pod_on("lost-ended", "gone"), json!({"phase": "Succeeded"})),
         create(counted, json!({"phase": "Running"})),
     ];
     test.server().replica().commit_one(Plan { writes }).await.unwrap();

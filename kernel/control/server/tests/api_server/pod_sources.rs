@@ -1,5 +1,5 @@
 //! Tests of what follows a change of the ConfigMaps and Secrets of pods.
-use crate::test_server::{TestServer, config_map, config_with, deployment, pod, written};
+use crate::test_server::{TestServer, config_map, config_with, deployment, pod_on, written};
 use sampan_api::rpc::{self, objects_client::ObjectsClient, write_response::Outcome};
 use serde_json::{Value, json};
 use tonic::Code;
@@ -12,7 +12,7 @@ fn secret(value: &str) -> Value {
 async fn a_node_watches_a_secret_only_while_one_of_its_pods_names_it() {
     let bench = TestServer::start().await;
     let mut client = bench.objects();
-    let mut reader = pod("reader", "n1");
+    let mut reader = pod_on("reader", "n1");
     reader["spec"]["volumes"] = json!([{"name": "v", "secret": {"secretName": "word"}}]);
     reader["spec"]["terminationGracePeriodSeconds"] = 0.into();
     client.create(reader).await.unwrap();

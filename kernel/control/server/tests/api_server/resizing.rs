@@ -1,5 +1,5 @@
 //! Tests of the subresource `resize` of pods, and of bindings to a full node.
-use crate::test_server::{Client, TestServer, key, pod};
+use crate::test_server::{Client, TestServer, key, pod_on};
 use sampan_api::{ApiError, rpc};
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ async fn create(objects: &mut Client) {
         ..Default::default()
     };
     objects.0.patch(request).await.unwrap();
-    let mut pod = pod("p", "n1");
+    let mut pod = pod_on("p", "n1");
     let resources = json!({"requests": {"cpu": "1", "memory": "1Mi"}, "limits": {"cpu": "2", "memory": "1Mi"}});
     pod["spec"]["initContainers"] =
         json!([{"name": "init", "image": "i", "resources": {"limits": {"cpu": "1", "memory": "1Mi"}}}]);
@@ -111,7 +111,7 @@ async fn a_resize_follows_the_rules_and_fits_node_quota_and_limit_range() {
 async fn a_patch_changes_the_resources_of_a_pod_without_a_node() {
     let server = TestServer::start().await;
     let mut objects = server.objects();
-    objects.create(pod("p", "")).await.unwrap();
+    objects.create(pod_on("p", "")).await.unwrap();
     let name = objects.get("pods", "p").await.unwrap()["spec"]["containers"][0]["name"].take();
     let spec = json!({"containers": [{"name": name, "resources": {"requests": {"cpu": "2"}}}]});
     patch(&mut objects, "", spec).await.unwrap();
@@ -124,7 +124,7 @@ async fn a_pod_that_a_client_binds_to_a_full_node_fails_there() {
     let test = TestServer::start().await;
     let mut objects = test.objects();
     create(&mut objects).await;
-    let mut large = pod("large", "");
+    let mut large = pod_on("large", "");
     large["spec"]["schedulerName"] = "other".into();
     large["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "3500m", "memory": "1Mi"}});
     objects.create(large).await.unwrap();

@@ -1,5 +1,5 @@
 //! Tests of roles and bindings: what they grant, and who may write them.
-use crate::test_server::{Client, TestServer, config_map, key, pod, written};
+use crate::test_server::{Client, TestServer, config_map, key, pod_on, written};
 use sampan_api::{
     ApiError, Reason, rbac,
     rpc::{
@@ -144,7 +144,7 @@ async fn rules_name_objects_and_subresources() {
             "{fields}"
         );
     }
-    bench.objects().create(pod("p", "")).await.unwrap();
+    bench.objects().create(pod_on("p", "")).await.unwrap();
     let patch = || json!({"status": {"message": "m"}}).to_string().into();
     commit(&mut bob, "pods", "p", Operation::MergeStatus(patch()))
         .await
@@ -175,7 +175,7 @@ async fn a_role_opens_no_side_path() {
     let deleted = written(&bob.delete("secrets", "s").await.unwrap()).to_string();
     assert!(deleted.contains("uid") && !deleted.contains("c2VjcmV0"), "{deleted}");
 
-    let mut pod = pod("p", "");
+    let mut pod = pod_on("p", "");
     pod["spec"]["volumes"] = json!([{"name": "../v", "emptyDir": {}}]);
     let created = commit(&mut bob, "pods", "p", Operation::Create(pod.to_string().into())).await;
     assert_eq!(created.unwrap_err().reason, Reason::Invalid);
@@ -534,7 +534,7 @@ async fn a_later_plan_does_not_change_a_new_object_unchecked() {
     .await;
     let patch = json!({"spec": {"volumes": [{"name": "../v", "emptyDir": {}}]}});
     let operations = [
-        Operation::Create(pod("p", "").to_string().into()),
+        Operation::Create(pod_on("p", "").to_string().into()),
         Operation::Merge(patch.to_string().into()),
     ];
     let plans = Vec::from(operations.map(|operation| rpc::Plan {

@@ -1,5 +1,5 @@
 //! Equal JSON values get equal answers, however they are spelled.
-use crate::test_server::{Client, TestServer, config_map, key, pod, written};
+use crate::test_server::{Client, TestServer, config_map, key, pod_on, written};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
 use sampan_api::{
     ApiError, Object,
@@ -124,7 +124,7 @@ fn equal_values_become_the_same_text() {
 
 #[test]
 fn the_texts_of_older_servers_stay_as_they_are_and_are_read_by_value() {
-    let mut plain = pod("p", "");
+    let mut plain = pod_on("p", "");
     plain["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]);
     for seed in 0..200 {
         let spec = Speller::new(seed).spell(&plain["spec"]);
@@ -195,11 +195,11 @@ fn cases(stored: &Value) -> Vec<(&'static str, Value, &'static str)> {
         pod["spec"][field] = value;
         pod
     };
-    let new = |field: &str, value: Value| with(pod("p", ""), field, value);
+    let new = |field: &str, value: Value| with(pod_on("p", ""), field, value);
     let added = json!([{"name": "extra", "image": "i:1", "imagePullPolicy": "IfNotPresent", "resources": {},
         "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"}]);
     let debugged = with(stored.clone(), "ephemeralContainers", added.clone());
-    let partial = with(pod("q", "n1"), "ephemeralContainers", added.clone());
+    let partial = with(pod_on("q", "n1"), "ephemeralContainers", added.clone());
     let operations = json!([{"op": "add", "path": "/spec/ephemeralContainers", "value": added}]);
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "data": {"a": "aGk\n="}});
     let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
@@ -251,7 +251,7 @@ async fn equal_values_get_equal_answers() {
         "spec": {"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}]}});
     client.create(definition).await.unwrap();
-    let mut stored = written(&client.create(pod("q", "n1")).await.unwrap());
+    let mut stored = written(&client.create(pod_on("q", "n1")).await.unwrap());
     stored["metadata"] = json!({"name": "q", "namespace": "default"});
     for (call, value, part) in cases(&stored) {
         let expected = format!("{:?}", answer(&mut client, call, value.to_string()).await);

@@ -1,5 +1,5 @@
 //! Tests of the objects that every cluster has.
-use crate::test_server::{TestServer, config, pod, written};
+use crate::test_server::{TestServer, config, pod_on, written};
 use sampan_api::{Key, Reason, rpc::PatchType};
 use sampan_server::{Server, ServerConfig};
 use serde_json::json;
@@ -61,7 +61,7 @@ async fn new_pods_get_the_pull_secrets_of_their_account() {
         ("serviceAccount", json!("builder"), "special"),
         ("imagePullSecrets", secrets("own"), "own"),
     ] {
-        let mut pod = pod(gets, "");
+        let mut pod = pod_on(gets, "");
         pod["spec"][field] = value;
         let created = written(&client.create(pod).await.unwrap());
         assert_eq!(created["spec"]["imagePullSecrets"], secrets(gets));

@@ -9,6 +9,7 @@ use sampan_server::{BuiltinPlugin, Server, ServerConfig, StartError};
 use sampan_tls::KeyPair;
 use serde_json::{Value, json};
 use std::{path::Path, time::Duration};
+use test_manifests::PodManifest;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 pub struct TestServer {
@@ -241,10 +242,10 @@ pub fn deployment(name: &str, replicas: i64, image: &str) -> Value {
         "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "web", "image": image}]}}}})
 }
 
-pub fn pod(name: &str, node: &str) -> Value {
-    let mut spec = json!({"containers": [{"name": "a", "image": "i"}]});
+pub fn pod_on(name: &str, node: &str) -> Value {
+    let mut pod = PodManifest::named(name).container(json!({"name": "a", "image": "i"}));
     if !node.is_empty() {
-        spec["nodeName"] = node.into();
+        pod = pod.spec(json!({"nodeName": node}));
     }
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+    pod.json()
 }

@@ -1,7 +1,7 @@
 //! Tests of the tokens of ServiceAccounts, of impersonation, and of reviews.
 use crate::{
     roles::{binding, channel, client, grant, rule},
-    test_server::{Client, TestServer, config, key, pod, written},
+    test_server::{Client, TestServer, config, key, pod_on, written},
 };
 use base64::{
     Engine,
@@ -24,7 +24,7 @@ pub fn account(name: &str) -> Value {
 }
 
 fn pod_of(name: &str, account: &str) -> Value {
-    let mut pod = pod(name, "n1");
+    let mut pod = pod_on(name, "n1");
     pod["spec"]["serviceAccountName"] = account.into();
     pod
 }
@@ -212,7 +212,7 @@ async fn a_node_gets_only_the_tokens_that_its_pods_mount() {
         shy,
         pod_of("p", "robot"),
         pod_of("q", "shy"),
-        pod("plain", "n1"),
+        pod_on("plain", "n1"),
     ] {
         admin.create(object).await.unwrap();
     }
@@ -262,7 +262,7 @@ async fn a_pod_that_names_its_account_shows_the_volume_unless_an_agent_is_too_ol
     let mut insisting = pod_of("c", "shy");
     insisting["spec"]["automountServiceAccountToken"] = true.into();
     assert!(created(insisting).await["volumes"].is_array());
-    assert!(created(pod("d", "")).await["volumes"].is_null());
+    assert!(created(pod_on("d", "")).await["volumes"].is_null());
     created(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "old"}})).await;
     assert!(created(pod_of("e", "default")).await["volumes"].is_null());
     let upgraded = json!({"metadata": {"annotations": {service_account::NODE_ANNOTATION: "true"}}});

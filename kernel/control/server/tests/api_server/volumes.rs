@@ -1,5 +1,5 @@
 //! Tests of the feature levels of volumes, of their metadata, and of the rights to their files.
-use crate::test_server::{TestServer, config, pod};
+use crate::test_server::{TestServer, config, pod_on};
 use sampan_api::{
     Key, Operation, Plan, Write,
     rpc::{self, volumes_client::VolumesClient},
@@ -31,7 +31,7 @@ async fn pods_get_only_volumes_that_all_servers_understand() {
         ),
         (json!({"name": "v", "emptyDir": {}}), "created"),
     ] {
-        let mut pod = pod("p", "n1");
+        let mut pod = pod_on("p", "n1");
         pod["spec"]["volumes"] = json!([volume]);
         let result = server.objects().create(pod).await;
         let result = result.map_or_else(|error| error.message, |_| "created".to_owned());

@@ -39,7 +39,7 @@ fn plugin(behaviour: &str) -> IpamPlugin {
     plugin
 }
 
-fn pod(name: &str, labels: &[(&str, &str)]) -> Pod {
+fn claimant(name: &str, labels: &[(&str, &str)]) -> Pod {
     Pod {
         namespace: "default".to_owned(),
         name: name.to_owned(),
@@ -57,14 +57,14 @@ fn any(_: Ipv4Addr) -> Result<(), String> {
 }
 
 fn claim(plugin: &mut IpamPlugin, name: &str) -> String {
-    plugin.claim(&pod(name, &[]), any).unwrap().to_string()
+    plugin.claim(&claimant(name, &[]), any).unwrap().to_string()
 }
 
 #[test]
 fn the_plugin_assigns_free_addresses_by_its_configuration() {
     let mut plugin = plugin("");
     let held = |name, last| Holder {
-        pod: pod(name, &[]),
+        pod: claimant(name, &[]),
         address: u32::from(Ipv4Addr::new(10, 42, 0, last)),
     };
     plugin.keep(&[held("a", 2), held("b", 4)]).unwrap();
@@ -74,7 +74,7 @@ fn the_plugin_assigns_free_addresses_by_its_configuration() {
     assert_eq!(claim(&mut plugin, "e"), "10.42.0.2");
     let figures = plugin.figures();
     assert_eq!((figures.calls >= 6, figures.traps), (true, 0));
-    let claimed = self::plugin("label").claim(&pod("x", &[("app", "web"), ("offset", "77")]), any);
+    let claimed = self::plugin("label").claim(&claimant("x", &[("app", "web"), ("offset", "77")]), any);
     assert_eq!(claimed.unwrap(), Ipv4Addr::new(10, 42, 0, 77), "labels come over");
 }
 
@@ -101,7 +101,7 @@ fn it_is_of_its_own_world() {
 fn a_plugin_can_be_called_again_after_a_refusal() {
     let mut plugin = plugin("refuse");
     for name in ["a", "b"] {
-        let error = plugin.claim(&pod(name, &[]), any).unwrap_err();
+        let error = plugin.claim(&claimant(name, &[]), any).unwrap_err();
         let words = format!("default/{name} is to wait");
         assert!(
             matches!(&error, CallError::Refused(message) if *message == words),
@@ -109,7 +109,7 @@ fn a_plugin_can_be_called_again_after_a_refusal() {
         );
     }
     assert_eq!(plugin.figures().traps, 0);
-    let error = self::plugin("words").claim(&pod("a", &[]), any).unwrap_err();
+    let error = self::plugin("words").claim(&claimant("a", &[]), any).unwrap_err();
     assert!(
         matches!(&error, CallError::Refused(message) if message.len() < 5000),
         "words are bounded"
@@ -119,8 +119,8 @@ fn a_plugin_can_be_called_again_after_a_refusal() {
 /// Returns the error of a behaviour. The instance must be poisoned.
 fn failure(behaviour: &str, check: impl FnOnce(Ipv4Addr) -> Result<(), String>) -> CallError {
     let mut hostile = plugin(behaviour);
-    let error = hostile.claim(&pod("a", &[]), check).unwrap_err();
-    let again = hostile.claim(&pod("b", &[]), any);
+    let error = hostile.claim(&claimant("a", &[]), check).unwrap_err();
+    let again = hostile.claim(&claimant("b", &[]), any);
     assert!(matches!(again, Err(CallError::Poisoned)), "{behaviour}");
     assert!(matches!(hostile.release("uid-a"), Err(CallError::Poisoned)));
     assert_eq!(hostile.figures().traps, 1);

@@ -6,6 +6,7 @@ use sampan_api::{Key, Object, plugin::World};
 use sampan_sandbox::{Limits, PluginEngine, scheduler::SchedulerPlugin};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use test_manifests::PodManifest;
 
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
@@ -41,7 +42,7 @@ fn node(random: &mut StdRng, name: &str, plain: bool) -> Object {
 }
 
 /// Returns a random pod. With `plain` it has only rules of version 0.1 of the contract.
-fn pod(random: &mut StdRng, name: &str, plain: bool) -> Object {
+fn random_pod(random: &mut StdRng, name: &str, plain: bool) -> Object {
     let toleration = |random: &mut StdRng| match one(random, &["all", "key", "value", "effect"]) {
         "all" => json!({"operator": "Exists"}),
         "key" => json!({"key": one(random, &["k", "l"]), "operator": "Exists"}),
@@ -71,10 +72,9 @@ fn pod(random: &mut StdRng, name: &str, plain: bool) -> Object {
         }
     }
     let container = json!({"name": "c", "image": "i", "resources": {"requests": requests}});
-    let spec =
-        json!({"nodeSelector": selector, "tolerations": tolerations, "affinity": affinity, "containers": [container]});
-    let metadata = json!({"name": name, "namespace": "default", "uid": name});
-    Object::from_value(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})).unwrap()
+    let spec = json!({"nodeSelector": selector, "tolerations": tolerations, "affinity": affinity});
+    let pod = PodManifest::named(name).namespace("default").uid(name).spec(spec);
+    Object::from_value(&pod.container(container).json()).unwrap()
 }
 
 fn add(mirror: &mut Mirror, pod: &Object, node: &str) -> u32 {
@@ -94,11 +94,11 @@ fn random_mirror(random: &mut StdRng, nodes: usize, plain: bool) -> (Mirror, Pod
         let name = format!("n{n}");
         mirror.node(&node(random, &name, plain), false);
         if random.random_ratio(1, 2) {
-            let there = pod(random, &format!("on-{name}"), plain);
+            let there = random_pod(random, &format!("on-{name}"), plain);
             add(&mut mirror, &there, &name);
         }
     }
-    let new = pod(random, "new", plain);
+    let new = random_pod(random, "new", plain);
     let id = add(&mut mirror, &new, "");
     let pod = mirror.waiting(id).unwrap();
     (mirror, pod)
@@ -185,7 +185,7 @@ fn a_pod_with_unsupported_rules_waits_for_a_policy() {
         "conditions": [{"type": "Ready", "status": "True"}]}),
     );
     mirror.node(&ready, false);
-    let mut plain = pod(random, "plain", true);
+    let mut plain = random_pod(random, "plain", true);
     plain.set_field("spec", &json!({"containers": []}));
     let mut shy = plain.clone();
     shy.metadata.name = "shy".to_owned();

@@ -3,6 +3,7 @@ use super::*;
 use crate::pod_spec::PodState;
 use sampan_sandbox::scheduler::{Bound, Changes, MAX_CHANGES};
 use serde_json::{Value, json};
+use test_manifests::PodManifest;
 
 fn object(value: &Value) -> Object {
     Object::from_value(value).unwrap()
@@ -16,9 +17,11 @@ fn node(name: &str, cpu: &str, labels: Value) -> Object {
     )
 }
 
-fn pod(name: &str, spec: Value) -> Object {
-    let metadata = json!({"name": name, "namespace": "default", "uid": format!("{name}-uid"), "labels": {"app": "a"}});
-    object(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
+fn pod_object(name: &str, spec: Value) -> Object {
+    let pod = PodManifest::named(name)
+        .namespace("default")
+        .uid(&format!("{name}-uid"));
+    object(&pod.labels(json!({"app": "a"})).spec(spec).json())
 }
 
 fn put(mirror: &mut Mirror, pod: &Object, at: u64) -> Option<u32> {
@@ -41,7 +44,7 @@ fn take_changes(mirror: &mut Mirror, symbols: &mut usize) -> Changes {
 fn a_pod_is_sent_when_it_is_bound_ends_and_goes() {
     let (mut mirror, mut symbols) = (Mirror::default(), 1);
     mirror.node(&node("n", "1", json!({})), false);
-    let waiting = pod("p", json!({"containers": []}));
+    let waiting = pod_object("p", json!({"containers": []}));
     let id = put(&mut mirror, &waiting, 1).unwrap();
     let first = take_changes(&mut mirror, &mut symbols);
     assert_eq!((first.nodes.len(), first.classes.len(), first.bound.len()), (1, 1, 0));
@@ -61,7 +64,7 @@ fn a_pod_is_sent_when_it_is_bound_ends_and_goes() {
     assert_eq!(mirror.take_cluster_events(), ClusterEvents::POD_BOUND);
     assert_eq!(put(&mut mirror, &waiting, 4), None, "that is older news");
     // The event of its own binding changes nothing, and the start time is not sent again.
-    let running = pod("p", json!({"nodeName": "n", "containers": []}));
+    let running = pod_object("p", json!({"nodeName": "n", "containers": []}));
     assert_eq!(put(&mut mirror, &running, 5), Some(id));
     assert_eq!(take_changes(&mut mirror, &mut symbols), Changes::default());
 
@@ -75,14 +78,14 @@ fn a_pod_is_sent_when_it_is_bound_ends_and_goes() {
     assert_eq!(take_changes(&mut mirror, &mut symbols).released, [id]);
     assert!(mirror.take_cluster_events().meets(ClusterEvents::CAPACITY_FREED));
     // The class is kept for the next pod.
-    let next = put(&mut mirror, &pod("q", json!({"containers": []})), 7).unwrap();
+    let next = put(&mut mirror, &pod_object("q", json!({"containers": []})), 7).unwrap();
     assert_eq!(mirror.pods.get(next).unwrap().class, class);
 }
 
 #[test]
 fn pods_count_once_their_node_exists_and_a_number_is_reused_after_its_release_was_sent() {
     let (mut mirror, mut symbols) = (Mirror::default(), 1);
-    let early = pod(
+    let early = pod_object(
         "p",
         json!({"nodeName": "n", "containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}),
     );
@@ -109,7 +112,7 @@ fn pods_that_say_the_same_are_of_one_class_and_services_make_siblings() {
         let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [name]}]});
         let required =
             json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}});
-        pod(name, json!({"affinity": required, "containers": []}))
+        pod_object(name, json!({"affinity": required, "containers": []}))
     };
     mirror.node(&node("a", "4", json!({})), false);
     let ids = ["a", "b"].map(|name| put(&mut mirror, &pinned(name), 1).unwrap());
@@ -145,7 +148,7 @@ fn a_pod_over_the_limits_is_refused_but_takes_room_once_it_is_bound() {
     mirror.node(&node("n", "4", json!({})), false);
     let spec = json!({"topologySpreadConstraints": constraints, "nodeName": "n",
         "containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]});
-    let pod = pod("p", spec);
+    let pod = pod_object("p", spec);
     put(&mut mirror, &pod, 1);
     let changes = take_changes(&mut mirror, &mut 1);
     assert_eq!((changes.bound.len(), changes.classes[0].requests.milli_cpu), (1, 1000));
@@ -158,7 +161,7 @@ fn a_pod_over_the_limits_is_refused_but_takes_room_once_it_is_bound() {
 fn a_nomination_is_sent_with_its_pod_and_ends_when_it_is_bound() {
     let (mut mirror, mut symbols) = (Mirror::default(), 1);
     mirror.node(&node("n", "1", json!({})), false);
-    let id = put(&mut mirror, &pod("p", json!({"containers": []})), 1).unwrap();
+    let id = put(&mut mirror, &pod_object("p", json!({"containers": []})), 1).unwrap();
     mirror.nominate(id, Some("n"), 2);
     let changes = take_changes(&mut mirror, &mut symbols);
     assert_eq!((changes.nominated[0].pod, changes.nominated[0].node), (id, 1));
@@ -174,7 +177,7 @@ fn many_changes_are_sent_in_several_calls_in_the_contracts_order() {
     for n in 0..20_000 {
         put(
             &mut mirror,
-            &pod(&format!("p{n}"), json!({"nodeName": "n", "containers": []})),
+            &pod_object(&format!("p{n}"), json!({"nodeName": "n", "containers": []})),
             1,
         );
     }
@@ -221,9 +224,9 @@ fn a_node_keeps_the_labels_that_pods_name_and_those_of_small_families() {
     mirror.node(&node("n", "1", labels.clone()), false);
     let terms = json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "feature.example/f198"}]});
     let apart = json!({"nodeName": "n", "affinity": {"podAntiAffinity": terms}, "containers": []});
-    put(&mut mirror, &pod("bound", apart), 1);
+    put(&mut mirror, &pod_object("bound", apart), 1);
     let selecting = json!({"nodeSelector": {"feature.example/f199": "true"}, "containers": []});
-    let id = put(&mut mirror, &pod("p", selecting), 1);
+    let id = put(&mut mirror, &pod_object("p", selecting), 1);
     mirror.take_dirty();
     mirror.choose_labels_for(id.into_iter());
     let sent = take_changes(&mut mirror, &mut 1).nodes.remove(0);
@@ -235,7 +238,7 @@ fn a_node_keeps_the_labels_that_pods_name_and_those_of_small_families() {
     labels["feature.example/f150"] = "false".into();
     mirror.node(&node("n", "1", labels), false);
     assert_eq!(mirror.take_cluster_events(), ClusterEvents::NODE_CHANGED);
-    let greedy = pod("q", json!({"nodeSelector": features(64), "containers": []}));
+    let greedy = pod_object("q", json!({"nodeSelector": features(64), "containers": []}));
     let id = put(&mut mirror, &greedy, 1);
     let why = mirror.check_label_limit(id.into_iter()).unwrap_err().to_string();
     assert!(why.starts_with("65 labels of one node"), "{why}");
@@ -276,7 +279,7 @@ fn a_large_namespace_keeps_its_labels_and_a_large_budget_protects() {
 
 #[test]
 fn a_pod_keeps_the_labels_that_any_selector_names() {
-    let (mut mirror, mut large) = (Mirror::default(), pod("p", json!({"containers": []})));
+    let (mut mirror, mut large) = (Mirror::default(), pod_object("p", json!({"containers": []})));
     large.metadata.labels = serde_json::from_value(features(200)).unwrap();
     let id = put(&mut mirror, &large, 1).unwrap();
     assert_eq!(mirror.read(&large).refused, None);
@@ -298,7 +301,7 @@ fn a_pod_keeps_the_labels_that_any_selector_names() {
     assert_eq!(last_sent(&mut mirror), "feature.example/f101");
     let constraint = json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": {}, "matchLabelKeys": ["feature.example/f102"]});
-    mirror.read(&pod(
+    mirror.read(&pod_object(
         "q",
         json!({"topologySpreadConstraints": [constraint], "containers": []}),
     ));
@@ -319,7 +322,7 @@ fn long_lists_of_values_are_split_and_other_excess_gets_a_warning() {
     };
     let mut mirror = Mirror::default();
     for (operator, expected) in [("In", vec![vec![64], vec![36]]), ("NotIn", vec![vec![64, 36]])] {
-        mirror.read(&pod("p", spec(operator, 100)));
+        mirror.read(&pod_object("p", spec(operator, 100)));
         let terms = take_changes(&mut mirror, &mut 1)
             .classes
             .remove(0)

@@ -43,7 +43,7 @@ impl State {
 
     /// Creates a pod that requests half of a node's CPU, with more fields in its spec. Its name begins with a number,
     /// since pods that were created in the same millisecond are ordered by name.
-    fn pod(&self, name: &str, labels: Value, more: Value) {
+    fn create_pod(&self, name: &str, labels: Value, more: Value) {
         let container = json!({"name": "c", "image": "i", "resources": {"requests": {"cpu": "100m"}}});
         let mut spec = json!({ "containers": [container] });
         spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -77,9 +77,9 @@ fn answer(scenario: &Scenario, outcome: &SimulationResult, name: &str) -> PodSim
 #[test]
 fn the_less_important_make_room_and_come_again() {
     let state = State::of(&["n"]);
-    state.pod("low", json!({}), json!({"priority": 1}));
-    state.pod("middle", json!({}), json!({"priority": 5}));
-    state.pod("high", json!({}), json!({"priority": 9}));
+    state.create_pod("low", json!({}), json!({"priority": 1}));
+    state.create_pod("middle", json!({}), json!({"priority": 5}));
+    state.create_pod("high", json!({}), json!({"priority": 9}));
     let scenario = state.scenario();
     let outcome = simulate_placement(&scenario, plugin("scheduler")).unwrap();
     let all = (outcome.placed, outcome.waiting, outcome.preemptors, outcome.victims);
@@ -101,19 +101,19 @@ fn the_less_important_make_room_and_come_again() {
 fn a_group_comes_whole_or_not_and_others_stay() {
     let state = State::of(&["m", "n"]);
     let member = |group: &str| json!({"scheduling.x-k8s.io/pod-group": group, "scheduling.x-k8s.io/min-member": "3"});
-    state.pod("other", json!({}), json!({"schedulerName": "mine", "nodeName": "m"}));
-    state.pod(
+    state.create_pod("other", json!({}), json!({"schedulerName": "mine", "nodeName": "m"}));
+    state.create_pod(
         "gated",
         json!({}),
         json!({"schedulingGates": [{"name": "example.com/wait"}]}),
     );
     for n in 0..2 {
-        state.pod(&format!("few{n}"), member("few"), json!({}));
+        state.create_pod(&format!("few{n}"), member("few"), json!({}));
     }
     for n in 0..3 {
-        state.pod(&format!("all{n}"), member("all"), json!({}));
+        state.create_pod(&format!("all{n}"), member("all"), json!({}));
     }
-    state.pod("late", json!({}), json!({"nodeName": "n"}));
+    state.create_pod("late", json!({}), json!({"nodeName": "n"}));
     let scenario = state.scenario();
     assert_eq!((scenario.staying(), scenario.pods.len()), (1, 6));
     let outcome = simulate_placement(&scenario, plugin("scheduler")).unwrap();
@@ -139,10 +139,10 @@ fn a_group_comes_whole_or_not_and_others_stay() {
 fn free_capacity_is_fragmented_where_a_large_pod_has_no_room() {
     let state = State::of(&["m", "n", "o"]);
     for n in 0..3 {
-        state.pod(&format!("p{n}"), json!({}), json!({"priority": n}));
+        state.create_pod(&format!("p{n}"), json!({}), json!({"priority": n}));
     }
     let container = json!({"name": "c", "image": "i", "resources": {"requests": {"cpu": "150m"}}});
-    state.pod("large", json!({}), json!({"containers": [container]}));
+    state.create_pod("large", json!({}), json!({"containers": [container]}));
     let scenario = state.scenario();
     assert_eq!((scenario.large().milli_cpu, scenario.pods.len()), (150, 4));
     let outcome = simulate_placement(&scenario, plugin("scheduler")).unwrap();
@@ -159,7 +159,7 @@ fn free_capacity_is_fragmented_where_a_large_pod_has_no_room() {
 #[test]
 fn the_failure_of_a_policy_names_the_pod() {
     let state = State::of(&["n"]);
-    state.pod("web", json!({}), json!({}));
+    state.create_pod("web", json!({}), json!({}));
     let scenario = state.scenario();
     let failure = |name: &str| {
         let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, name).unwrap();

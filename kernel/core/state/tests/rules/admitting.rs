@@ -1,5 +1,5 @@
 //! Admission of new pods: the priority of their class, and the condition of gated pods.
-use crate::rules::fixture::{World, create, key, object, pod, refused};
+use crate::rules::fixture::{World, create, key, object, pod_with, refused};
 use sampan_api::{Operation, Reason, Write, plan::Deletion};
 use serde_json::{Value, json};
 
@@ -19,7 +19,7 @@ fn class_key(name: &str) -> sampan_api::Key {
 
 /// Creates a pod and returns its priority, preemption policy and class.
 fn given(world: &mut World, name: &str, spec: Value) -> (Value, Value, Value) {
-    let mut spec = world.create(pod(name, spec)).field_value("spec");
+    let mut spec = world.create(pod_with(name, spec)).field_value("spec");
     let mut take = |field: &str| spec[field].take();
     (take("priority"), take("preemptionPolicy"), take("priorityClassName"))
 }
@@ -77,10 +77,10 @@ fn a_priority_that_contradicts_the_class_is_forbidden() {
         ),
         (json!({"preemptionPolicy": "Never"}), "computed PreemptLowerPriority"),
     ] {
-        refused(world.try_create(pod("p", spec)), Reason::Forbidden, words);
+        refused(world.try_create(pod_with("p", spec)), Reason::Forbidden, words);
     }
     // A duplicate field is refused: parsers differ in which value they take.
-    let mut twice = object(&pod("p", json!({})));
+    let mut twice = object(&pod_with("p", json!({})));
     let text = r#"{"priority":0,"priority":9}"#.to_owned();
     twice
         .fields
@@ -109,7 +109,7 @@ fn of_several_defaults_the_least_is_given() {
     let writes = vec![
         Write::new(class_key("a"), Operation::Delete(Deletion::default())),
         Write::new(class_key("c"), default),
-        create(pod("r", json!({}))),
+        create(pod_with("r", json!({}))),
     ];
     world.plan(writes).unwrap();
     let spec = world.get(&key("pods", "r")).unwrap().field_value("spec");
@@ -124,7 +124,7 @@ fn of_several_defaults_the_least_is_given() {
 fn gates_are_reported_and_hold_against_bindings() {
     let mut world = World::at_level(4);
     world.create(crate::rules::fixture::node("n", json!({}), "2", "3"));
-    let gated = world.create(pod("p", json!({"schedulingGates": [{"name": "example.com/a"}]})));
+    let gated = world.create(pod_with("p", json!({"schedulingGates": [{"name": "example.com/a"}]})));
     let condition = gated.field_value("status")["conditions"][0].clone();
     assert_eq!(
         (&condition["type"], &condition["status"], &condition["reason"]),
@@ -148,7 +148,7 @@ fn gates_are_reported_and_hold_against_bindings() {
         )
         .unwrap();
     world.write(&key("pods", "p"), to()).unwrap();
-    let free = world.create(pod("q", json!({"schedulingGates": []})));
+    let free = world.create(pod_with("q", json!({"schedulingGates": []})));
     assert_eq!(free.field_value("status"), json!({"phase": "Pending"}));
 }
 
@@ -157,8 +157,8 @@ fn below_the_feature_level_new_pods_stay_as_they_are() {
     let mut world = World::at_level(3);
     world.create(class("high", 1000, json!({"globalDefault": true})));
     let spec = json!({"priority": 7, "schedulingGates": [{"name": "a"}]});
-    let made = world.create(pod("p", spec.clone()));
+    let made = world.create(pod_with("p", spec.clone()));
     assert_eq!(made.field_value("spec"), spec);
     assert_eq!(made.field_value("status"), json!({"phase": "Pending"}));
-    world.create(pod("q", json!({"priorityClassName": "nobody"})));
+    world.create(pod_with("q", json!({"priorityClassName": "nobody"})));
 }

@@ -1,5 +1,5 @@
 //! Binding: the checks of the state machine.
-use crate::rules::fixture::{World, asking, key, node, object, pod, refused};
+use crate::rules::fixture::{World, asking, key, node, object, pod_with, refused};
 use sampan_api::{
     Operation, Reason, Write,
     plan::{Binding, POLICY_ANNOTATION, policy_of},
@@ -154,7 +154,7 @@ fn taints_are_kept() {
     ];
     for (tolerations, effect, accepted) in cases {
         let mut world = with_node(json!({"taints": [{"key": "gpu", "value": "yes", "effect": effect}]}));
-        world.create(pod("p", json!({"containers": [], "tolerations": tolerations})));
+        world.create(pod_with("p", json!({"containers": [], "tolerations": tolerations})));
         let result = world.write(&key("pods", "p"), to("n"));
         if accepted {
             assert!(result.is_ok(), "{tolerations} against {effect}: {result:?}")
@@ -234,7 +234,7 @@ fn sidecars_init_containers_limits_and_overhead_count_as_in_kubernetes() {
         "initContainers": [container("requests", "250m"), sidecar],
         "overhead": {"cpu": "5m", "memory": "1Mi"},
     });
-    world.create(pod("p", spec));
+    world.create(pod_with("p", spec));
     world.write(&key("pods", "p"), to("n")).unwrap();
     let usage = world.store.snapshot().usage("n");
     let typed: k8s_openapi::api::core::v1::PodSpec = world.get(&key("pods", "p")).unwrap().field("spec").unwrap();
@@ -253,7 +253,7 @@ fn sidecars_count_as_in_kubernetes_once_all_servers_can() {
     });
     let mut world = World::at_level(6);
     world.create(node("n", json!({}), "320m", "9"));
-    world.create(pod("p", spec.clone()));
+    world.create(pod_with("p", spec.clone()));
     refused(world.write(&key("pods", "p"), to("n")), Reason::Conflict, "full");
     world.create(node("large", json!({}), "1", "9"));
     world.write(&key("pods", "p"), to("large")).unwrap();
@@ -261,7 +261,7 @@ fn sidecars_count_as_in_kubernetes_once_all_servers_can() {
     let raised = Operation::MergeStatus(json!({"status": {"level": 7}}));
     world.write(&key("clusters.sampan.dev", "cluster"), raised).unwrap();
     assert_eq!(world.store.snapshot().usage("large").milli_cpu, 300);
-    world.create(pod("q", spec));
+    world.create(pod_with("q", spec));
     world.write(&key("pods", "q"), to("n")).unwrap();
     assert_eq!(world.store.snapshot().usage("n").milli_cpu, 300);
 }
@@ -269,7 +269,7 @@ fn sidecars_count_as_in_kubernetes_once_all_servers_can() {
 /// A pod that requests an extended resource.
 fn with_gpus(name: &str, amount: &str) -> serde_json::Value {
     let demands = json!({"limits": {"example.com/gpu": amount}});
-    pod(
+    pod_with(
         name,
         json!({"containers": [{"name": "c", "image": "i", "resources": demands}]}),
     )
@@ -332,7 +332,7 @@ fn a_pod_that_tolerates_a_cordon_is_bound_once_all_servers_agree() {
         let mut world = World::at_level(level);
         world.create(node("n", json!({"unschedulable": true}), "1", "10"));
         let toleration = json!({"key": "node.kubernetes.io/unschedulable", "operator": "Exists"});
-        world.create(pod("p", json!({"tolerations": [toleration]})));
+        world.create(pod_with("p", json!({"tolerations": [toleration]})));
         assert_eq!(world.write(&key("pods", "p"), to("n")).is_ok(), is_bound);
     }
 }
@@ -361,7 +361,7 @@ fn a_pod_gets_the_zone_of_its_node_from_level_11_on() {
         world.create(zoned);
         world.create(asking("bound", "1"));
         world.write(&key("pods", "bound"), to("n")).unwrap();
-        world.create(pod("placed", json!({"nodeName": "n"})));
+        world.create(pod_with("placed", json!({"nodeName": "n"})));
         for name in ["bound", "placed"] {
             let pod = world.get(&key("pods", name)).unwrap();
             assert_eq!(pod.metadata.labels.get(ZONE).map(String::as_str), expected);

@@ -1,5 +1,5 @@
 //! Creation: the metadata that a new object gets, and when it is refused.
-use crate::rules::fixture::{World, asking, config, create, key, pod, refused};
+use crate::rules::fixture::{World, asking, config, create, key, pod_with, refused};
 use sampan_api::{Key, Operation, Reason, Write};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -145,7 +145,7 @@ fn rubbish_in_a_field_the_kernel_reads_harms_nothing() {
         .into_iter()
         .enumerate()
     {
-        world.create(pod(&format!("p{at}"), spec));
+        world.create(pod_with(&format!("p{at}"), spec));
         let binding = sampan_api::plan::Binding {
             node: "n".into(),
             policy: "sha256:1".into(),

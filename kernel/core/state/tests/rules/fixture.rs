@@ -3,6 +3,7 @@ use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, kinds};
 use sampan_state::{Applied, Command, Committed, Store};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use test_manifests::PodManifest;
 
 /// 2026-03-01T12:00:00Z and some milliseconds, to show where they are dropped.
 pub const START_MS: u64 = 1_772_366_400_123;
@@ -89,13 +90,13 @@ pub fn create(manifest: Value) -> Write {
     Write::new(object.key().unwrap(), Operation::Create(object))
 }
 
-pub fn pod(name: &str, spec: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default"}, "spec": spec})
+pub fn pod_with(name: &str, spec: Value) -> Value {
+    PodManifest::named(name).namespace("default").spec(spec).json()
 }
 
 /// A pod that requests only CPU.
 pub fn asking(name: &str, cpu: &str) -> Value {
-    pod(
+    pod_with(
         name,
         json!({"containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": cpu}}}]}),
     )

@@ -1,5 +1,5 @@
 //! ResourceQuotas and LimitRanges.
-use crate::rules::fixture::{World, asking, create, key, pod, refused};
+use crate::rules::fixture::{World, asking, create, key, pod_with, refused};
 use sampan_api::{Operation, Reason, plan::Deletion};
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ fn manifest(kind: &str, spec: Value) -> Value {
 }
 
 fn with_resources(name: &str, resources: Value) -> Value {
-    pod(name, json!({"containers": [{"name": "c", "resources": resources}]}))
+    pod_with(name, json!({"containers": [{"name": "c", "resources": resources}]}))
 }
 
 fn used(world: &World) -> Value {
@@ -100,7 +100,7 @@ fn a_scope_selects_the_pods_that_count() {
         world.create(manifest("ResourceQuota", quota));
         world.create(asking("outside", "1"));
         refused(
-            world.try_create(pod("inside", counted)),
+            world.try_create(pod_with("inside", counted)),
             Reason::Forbidden,
             "used: pods=0,",
         );

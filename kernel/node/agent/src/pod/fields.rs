@@ -129,13 +129,18 @@ fn scaled(name: &str, text: &str) -> Result<u64, ConfigError> {
 mod tests {
     use super::*;
     use serde_json::json;
+    use test_manifests::PodManifest;
 
-    fn pod() -> Pod {
-        serde_json::from_value(json!({
-            "metadata": {"name": "web", "namespace": "prod", "uid": "u1", "labels": {"app": "web", "tier": "a\"b"}},
-            "spec": {"nodeName": "n1", "containers": [{"name": "c", "resources": {
-                "limits": {"cpu": "1500m", "memory": "64Mi"}, "requests": {"cpu": "250m"}}}, {"name": "d"}]}}))
-        .unwrap()
+    fn web_pod() -> Pod {
+        let resources = json!({"limits": {"cpu": "1500m", "memory": "64Mi"}, "requests": {"cpu": "250m"}});
+        PodManifest::named("web")
+            .namespace("prod")
+            .uid("u1")
+            .labels(json!({"app": "web", "tier": "a\"b"}))
+            .spec(json!({"nodeName": "n1"}))
+            .container(json!({"name": "c", "resources": resources}))
+            .container(json!({"name": "d"}))
+            .parse()
     }
 
     fn facts() -> DownwardApiContext {
@@ -150,7 +155,7 @@ mod tests {
 
     #[test]
     fn fields_of_the_pod() {
-        let get = |path: &str| field(&pod(), &facts(), path).unwrap();
+        let get = |path: &str| field(&web_pod(), &facts(), path).unwrap();
         assert_eq!(get("metadata.name"), "web");
         assert_eq!(get("metadata.labels['app']"), "web");
         assert_eq!(get("metadata.labels['none']"), "");
@@ -161,7 +166,7 @@ mod tests {
         );
         assert_eq!(get("status.podIPs"), "10.42.0.2,fd42::2");
         assert!(
-            field(&pod(), &facts(), "spec.replicas")
+            field(&web_pod(), &facts(), "spec.replicas")
                 .unwrap_err()
                 .message
                 .contains("metadata.name")
@@ -171,7 +176,7 @@ mod tests {
     #[test]
     fn resources_of_a_container() {
         let get = |own: usize, resource: &str, divisor: &str| {
-            let pod = pod();
+            let pod = web_pod();
             let selector = serde_json::from_value(json!({"resource": resource, "divisor": divisor})).unwrap();
             let own = pod.spec.as_ref().unwrap().containers.get(own);
             super::resource(&pod, own, &facts(), &selector).map_err(|error| error.message)

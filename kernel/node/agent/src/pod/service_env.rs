@@ -80,15 +80,16 @@ fn url(address: IpAddr, port: &ServicePort) -> String {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+    use test_manifests::PodManifest;
 
     fn service(namespace: &str, name: &str, spec: Value) -> Service {
         let service = json!({"metadata": {"namespace": namespace, "name": name}, "spec": spec});
         serde_json::from_value(service).unwrap()
     }
 
-    fn pod(namespace: &str, service_env: Option<bool>) -> Pod {
+    fn pod_in(namespace: &str, service_env: Option<bool>) -> Pod {
         let spec = json!({"containers": [], "enableServiceLinks": service_env});
-        serde_json::from_value(json!({"metadata": {"name": "p", "namespace": namespace}, "spec": spec})).unwrap()
+        PodManifest::named("p").namespace(namespace).spec(spec).parse()
     }
 
     #[test]
@@ -96,7 +97,7 @@ mod tests {
         let ports = json!([
             {"name": "http", "port": 80}, {"name": "dns-udp", "port": 53, "protocol": "UDP"}]);
         let redis = service("prod", "redis-main", json!({"clusterIP": "10.0.0.11", "ports": ports}));
-        let got = variables(&pod("prod", None), &[redis]);
+        let got = variables(&pod_in("prod", None), &[redis]);
         let wanted = [
             ("REDIS_MAIN_PORT", "tcp://10.0.0.11:80"),
             ("REDIS_MAIN_PORT_53_UDP", "udp://10.0.0.11:53"),
@@ -131,7 +132,7 @@ mod tests {
             service("prod", "unset", json!({"ports": [{"port": 1}]})),
         ];
         let hosts = |namespace: &str, service_env: Option<bool>| -> Vec<String> {
-            let all = variables(&pod(namespace, service_env), &all).into_iter();
+            let all = variables(&pod_in(namespace, service_env), &all).into_iter();
             let hosts = all.filter(|(name, _)| name.ends_with("_SERVICE_HOST"));
             hosts.map(|(name, value)| format!("{name}={value}")).collect()
         };
@@ -140,7 +141,7 @@ mod tests {
         assert_eq!(hosts("prod", Some(false)), [own]);
         assert_eq!(hosts("default", Some(true)), [own, "WEB_SERVICE_HOST=10.0.0.3"]);
         assert_eq!(hosts("other", None), [own]);
-        let six = variables(&pod("prod", None), &all);
+        let six = variables(&pod_in("prod", None), &all);
         assert_eq!(six["SIX_PORT"], "tcp://[fd00::1]:443");
     }
 }

@@ -154,12 +154,12 @@ mod tests {
     use super::*;
     use crate::pod::security;
     use serde_json::{Value, json};
+    use test_manifests::PodManifest;
 
-    fn pod(mut spec: Value, mut container: Value) -> (Pod, Container) {
+    fn pod_and_container(spec: Value, mut container: Value) -> (Pod, Container) {
         container["name"] = json!("c");
-        spec["containers"] = json!([container]);
-        let pod = serde_json::from_value(json!({"spec": spec})).unwrap();
-        (pod, serde_json::from_value(container).unwrap())
+        let pod = PodManifest::unnamed().spec(spec).container(container.clone());
+        (pod.parse(), serde_json::from_value(container).unwrap())
     }
 
     #[test]
@@ -167,7 +167,7 @@ mod tests {
         let exec = json!({"exec": {"command": ["true"]}});
         let adds = |name: &str| json!({"securityContext": {"capabilities": {"drop": ["ALL"], "add": [name]}}});
         let checked = |spec: Value, container: Value| {
-            let (pod, container) = pod(spec, container);
+            let (pod, container) = pod_and_container(spec, container);
             check(&pod, &container)
         };
         for (container, field) in [
@@ -193,14 +193,14 @@ mod tests {
     #[test]
     fn the_runner_has_no_capability_that_the_container_lacks() {
         let context = json!({"securityContext": {"capabilities": {"drop": ["FOWNER"]}}});
-        let (pod, container) = pod(json!({}), context);
+        let (pod, container) = pod_and_container(json!({}), context);
         let settings = security::settings(&pod, &container).unwrap();
         assert_eq!(capabilities(&settings), ["CAP_DAC_OVERRIDE", "CAP_NET_BIND_SERVICE"]);
     }
 
     #[test]
     fn a_node_without_root_has_only_its_own_user() {
-        let (pod, container) = pod(json!({"securityContext": {"runAsUser": 1000}}), json!({}));
+        let (pod, container) = pod_and_container(json!({"securityContext": {"runAsUser": 1000}}), json!({}));
         let settings = security::settings(&pod, &container).unwrap();
         assert!(check_rootless(&pod, &settings, (1000, 1000)).is_ok());
         let error = check_rootless(&pod, &settings, (1001, 1000)).unwrap_err();

@@ -184,9 +184,10 @@ mod tests {
     use super::*;
     use serde_json::json;
     use std::net::Ipv4Addr;
+    use test_manifests::PodManifest;
 
-    fn pod(spec: serde_json::Value) -> Pod {
-        serde_json::from_value(json!({"metadata": {"name": "web-5d9c", "namespace": "prod"}, "spec": spec})).unwrap()
+    fn web_pod(spec: serde_json::Value) -> Pod {
+        PodManifest::named("web-5d9c").namespace("prod").spec(spec).parse()
     }
 
     fn dns() -> ClusterDns {
@@ -204,7 +205,7 @@ mod tests {
         let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
         let mut addresses = Addresses::from(Ipv4Addr::new(10, 42, 0, 7));
         let write = |addresses: Addresses, spec: &serde_json::Value| {
-            write_files(&pod(spec.clone()), addresses, &dns(), dir.path())
+            write_files(&web_pod(spec.clone()), addresses, &dns(), dir.path())
         };
         write(addresses, &spec).unwrap();
         assert_eq!(read("hostname"), "web-5d9c\n");
@@ -236,15 +237,15 @@ mod tests {
 
     #[test]
     fn host_names_fit() {
-        let mut long = pod(json!({"containers": []}));
+        let mut long = web_pod(json!({"containers": []}));
         long.metadata.name = Some(format!("{}-b", "a".repeat(62)));
         assert_eq!(hostname(&long, &dns()), "a".repeat(62));
         assert_eq!(
-            hostname(&pod(json!({"containers": [], "hostname": "db-0"})), &dns()),
+            hostname(&web_pod(json!({"containers": [], "hostname": "db-0"})), &dns()),
             "db-0"
         );
         let alone = json!({"containers": [], "setHostnameAsFQDN": true});
-        assert_eq!(hostname(&pod(alone), &dns()), "web-5d9c");
+        assert_eq!(hostname(&web_pod(alone), &dns()), "web-5d9c");
     }
 
     #[test]
@@ -255,7 +256,7 @@ mod tests {
                 resolv_conf: ResolvConf::parse(node),
                 hosts: String::new(),
             };
-            resolv_conf(&pod(spec), dns, &of_node).text()
+            resolv_conf(&web_pod(spec), dns, &of_node).text()
         };
         let cluster = "nameserver 10.42.0.1\nsearch prod.svc.cluster.local svc.cluster.local cluster.local example.org\n\
                        options ndots:5\n";

@@ -4,6 +4,7 @@ use crate::cluster_bounds::ClusterBounds;
 use sampan_api::{dual_stack::DualStackRange, ranges};
 use sampan_client::WatchEvent;
 use serde_json::json;
+use test_manifests::PodManifest;
 
 /// The node `here` at 192.0.2.1.
 struct Node {
@@ -86,18 +87,22 @@ fn external(address: &str, protocol: &str) -> Value {
     )
 }
 
-fn pod(node: &str, phase: &str) -> Value {
-    let container = json!({"name": "c", "ports": [{"containerPort": 8080, "hostPort": 80}]});
-    object(
-        "Pod",
-        json!({"nodeName": node, "containers": [container]}),
-        json!({"phase": phase}),
-    )
+fn host_port_pod(node: &str, phase: &str) -> Value {
+    PodManifest::named("front")
+        .namespace("a")
+        .spec(json!({"nodeName": node}))
+        .container(json!({"name": "c", "ports": [{"containerPort": 8080, "hostPort": 80}]}))
+        .status(json!({"phase": phase}))
+        .json()
 }
 
 #[test]
 fn the_first_holder_keeps_a_port_until_it_is_gone() {
-    for holder in [recorded(), external("192.0.2.1", "TCP"), pod("here", "Pending")] {
+    for holder in [
+        recorded(),
+        external("192.0.2.1", "TCP"),
+        host_port_pod("here", "Pending"),
+    ] {
         let mut node = Node::synced();
         node.take(&holder, WatchEvent::Applied);
         node.ports.want(sockets());
@@ -118,8 +123,8 @@ fn others_hold_nothing() {
         pending,
         external("192.0.2.2", "TCP"),
         external("192.0.2.1", "UDP"),
-        pod("there", "Running"),
-        pod("here", "Failed"),
+        host_port_pod("there", "Running"),
+        host_port_pod("here", "Failed"),
     ] {
         let mut node = Node::synced();
         node.take(&other, WatchEvent::Applied);

@@ -18,7 +18,7 @@ fn range(text: &str) -> Range {
     Range::parse(text).unwrap()
 }
 
-fn pod(name: &str, last: u8) -> LocalPod {
+fn local_pod(name: &str, last: u8) -> LocalPod {
     LocalPod {
         uid: name.into(),
         namespace: "default".into(),
@@ -140,7 +140,7 @@ fn objects() -> ObjectIndex {
 }
 
 fn trace(connected: bool, from: &str, to: &str, port: u16, at: PacketLocation) -> Vec<String> {
-    let (a, b) = (pod("a", 2), pod("b", 3));
+    let (a, b) = (local_pod("a", 2), local_pod("b", 3));
     let (datapath, objects) = (datapath(), objects());
     let connected = connected.then(|| sampan_overlay::Connected {
         address: "192.0.2.2:7444".parse().unwrap(),

@@ -1,5 +1,7 @@
 //! Routes of requests, and the requests that backends receive.
-use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, all_to, config, figure, full, get, raw, read_all, start};
+use crate::ingress::fixtures::{
+    Backend, TableBuilder, TestClient, all_to, config, figure, full, get, raw, read_all, start,
+};
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};

@@ -1,5 +1,5 @@
 //! Host name, processes, network, exit codes and output of a container.
-use crate::test_pod::{exit_of, pod, pod_with};
+use crate::test_pod::{exit_of, pod_with, start_pod};
 use sampan_shim::{
     ClientError, ErrorKind, Mount, Phase, Reason, Reply, Request, START_ERROR_CODE, Source, TerminationMessage, User,
     read_exit,
@@ -8,7 +8,7 @@ use std::{fs, os::unix::fs::PermissionsExt};
 
 #[test]
 fn it_has_its_own_names_processes_and_network() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "hostname; echo pid $$; ls /proc | grep -c '^[0-9]'; tail -n +3 /proc/net/dev | cut -d: -f1 | tr -d ' '; \
                   ip -o addr show lo | grep -c 127.0.0.1; readlink /proc/self/ns/net; cat /proc/self/cgroup | grep memory";
     let spec = pod.script("web", script);
@@ -44,7 +44,7 @@ fn it_has_its_own_names_processes_and_network() {
 
 #[test]
 fn exit_codes_and_signals() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let spec = pod.script("code", "exit 7");
     let (state, _) = pod.run(&spec);
     assert_eq!(
@@ -83,7 +83,7 @@ fn exit_codes_and_signals() {
 
 #[test]
 fn a_container_ends_with_its_message() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let path = pod.home.path().join("message");
     fs::write(&path, "").unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o666)).unwrap();
@@ -118,7 +118,7 @@ fn a_container_ends_with_its_message() {
 
 #[test]
 fn environment_directory_and_user() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut spec = pod.script(
         "web",
         "pwd; id -u; id -g; id -G; echo $GREETING; env | wc -l; echo out > /dev/stdout",
@@ -144,7 +144,7 @@ fn environment_directory_and_user() {
 
 #[test]
 fn output_is_a_log_of_lines_and_parts() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "echo one; echo two >&2; sleep 0.05; head -c 20000 /dev/zero | tr '\\0' x; echo; printf end";
     let spec = pod.script("web", script);
     pod.run(&spec);
@@ -175,7 +175,7 @@ fn output_is_a_log_of_lines_and_parts() {
 
 #[test]
 fn much_output_is_rotated_and_whole() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut spec = pod.script("web", "seq 1 20000");
     spec.log.as_mut().unwrap().max_size = 300_000;
     pod.run(&spec);
@@ -203,12 +203,14 @@ fn much_output_is_rotated_and_whole() {
 
 #[test]
 fn a_container_that_cannot_start_says_why() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut refused = |spec: &sampan_shim::ContainerSpec| match pod.start(spec) {
         Err(ClientError::Refused(error)) => (error.kind, error.message),
         other => panic!("{other:?}"),
     };
-    let Some(other) = crate::test_pod::pod() else { return };
+    let Some(other) = crate::test_pod::start_pod() else {
+        return;
+    };
     let mut spec = other.script("web", "");
     spec.args = vec!["/bin/nope".to_owned()];
     let nope = "cannot start container \"web\": exec \"/bin/nope\": no such file or directory";
@@ -270,7 +272,7 @@ fn containers_of_a_pod_share_its_network_and_its_memory_but_not_their_processes(
 
 #[test]
 fn a_full_disk_loses_lines_and_stops_no_container() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut watcher = pod.watcher();
     let mut spec = pod.script("web", "seq 1 200000; exit 6");
     spec.log.as_mut().unwrap().path = "/dev/full".into();

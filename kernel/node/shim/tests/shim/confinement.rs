@@ -1,10 +1,10 @@
 //! Tests of a container's confinement: capabilities, system calls, devices, and masked paths.
-use crate::test_pod::pod;
+use crate::test_pod::start_pod;
 use sampan_shim::User;
 
 #[test]
 fn it_has_dockers_capabilities_and_filter() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "grep -E '^(Cap|Seccomp:|NoNewPrivs)' /proc/self/status | tr -d '\\t'";
     let spec = pod.script("web", script);
     let (_, printed) = pod.run(&spec);
@@ -37,7 +37,7 @@ fn it_has_dockers_capabilities_and_filter() {
 
 #[test]
 fn the_filter_forbids_what_capabilities_alone_would_not() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "mount -t tmpfs none /tmp 2>&1; unshare -U true 2>&1; unshare -m true 2>&1; mknod /tmp/x p && echo pipes are fine";
     let mut spec = pod.script("web", script);
     let (_, printed) = pod.run(&spec);
@@ -55,7 +55,7 @@ fn the_filter_forbids_what_capabilities_alone_would_not() {
 
 #[test]
 fn it_sees_no_device_of_the_node_though_it_may_make_nodes() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "ls /dev | sort | tr '\\n' ' '; echo; mknod /tmp/disk b 254 0 && head -c 1 /tmp/disk 2>&1; \
                   mknod /dev/disk b 254 0 && head -c 1 /dev/disk 2>&1; mknod /dev/shm/null c 1 3 && head -c 1 /dev/shm/null 2>&1; \
                   head -c 4 /dev/zero | wc -c; echo x > /dev/null && test -c /dev/ptmx && echo fine";
@@ -69,7 +69,7 @@ fn it_sees_no_device_of_the_node_though_it_may_make_nodes() {
 
 #[test]
 fn paths_are_masked_and_sealed() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "cat /proc/kcore 2>/dev/null | wc -c; cat /proc/keys | wc -c; ls /sys/firmware | wc -l; \
                   echo 1 2>/dev/null > /proc/sys/kernel/panic || echo sealed; echo b 2>/dev/null > /proc/sysrq-trigger || echo sealed; \
                   mkdir /sys/x 2>/dev/null || echo sealed; touch /fine && echo fine";
@@ -80,7 +80,7 @@ fn paths_are_masked_and_sealed() {
 
 #[test]
 fn a_readonly_root_can_be_written_only_where_something_is_mounted() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut spec = pod.script(
         "web",
         "touch /x 2>&1; touch /scratch/x && echo fine; touch /dev/shm/x && echo fine",
@@ -99,7 +99,7 @@ fn a_readonly_root_can_be_written_only_where_something_is_mounted() {
 
 #[test]
 fn a_privileged_one_sees_and_may_all() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut spec = pod.script("web", "test -e /dev/kmsg && echo kmsg; test -d /sys/firmware && mkdir /tmp/m && mount -t tmpfs x /tmp/m && echo mounted");
     spec.privileged = true;
     spec.unconfined = true;

@@ -1,5 +1,5 @@
 //! Tests of commands in running containers.
-use crate::test_pod::{Pod, pod, wait_for};
+use crate::test_pod::{Pod, start_pod, wait_for};
 use sampan_shim::{ClientError, ErrorKind, ExecResult, ExecSync, MAX_EXEC_OUTPUT, Reply, Request, Rootfs};
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ fn refusal(result: Result<ExecResult, ClientError>) -> (ErrorKind, String) {
 
 #[test]
 fn a_command_sees_what_its_container_sees() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let facts = "id -u; cat /tmp/mark; echo $HOME; pwd; hostname; cat /proc/self/cgroup; for n in pid mnt cgroup net; \
                  do readlink /proc/self/ns/$n; done; grep -E '^(Cap|Seccomp:|NoNewPrivs)' /proc/self/status";
     let mut spec = pod.script("web", &format!("echo here > /tmp/mark; {facts}; sleep 1000"));
@@ -62,7 +62,7 @@ fn a_command_sees_what_its_container_sees() {
 
 #[test]
 fn its_end_is_reported_as_it_was() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let spec = pod.script("web", "sleep 1000");
     pod.start(&spec).unwrap();
     let failed = exec(&mut pod, "web", "echo out; echo err >&2; exit 3", 10_000).unwrap();
@@ -88,7 +88,7 @@ fn its_end_is_reported_as_it_was() {
 
 #[test]
 fn it_ends_when_its_time_is_up_or_its_container_ends() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let spec = pod.script("web", "sleep 1000");
     pod.start(&spec).unwrap();
     let begun = Instant::now();
@@ -135,7 +135,7 @@ fn it_ends_when_its_time_is_up_or_its_container_ends() {
 
 #[test]
 fn a_command_that_cannot_run_is_refused() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     assert_eq!(refusal(exec(&mut pod, "web", "true", 1000)).0, ErrorKind::NotFound);
     let mut spec = pod.script("runner", "sleep 1000");
     spec.rootfs = Rootfs::Host;

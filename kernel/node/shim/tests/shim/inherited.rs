@@ -1,6 +1,6 @@
 //! Tests of what a container would inherit from the thread that starts its shim.
 #![allow(unsafe_code)] // No library wraps these system calls.
-use crate::test_pod::pod;
+use crate::test_pod::start_pod;
 use sampan_shim::User;
 
 #[test]
@@ -20,7 +20,7 @@ fn a_container_has_neither_the_keys_nor_the_memory_policy_of_its_node() {
             2_u64,
         );
     }
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "cat /proc/keys /proc/self/numa_maps | grep -o -e sampan-test-login -e interleave | uniq; echo end";
     let mut spec = pod.script("web", &format!("exec 2>/dev/null; {script}"));
     // Another user sees root's keys only through a keyring of its own process.

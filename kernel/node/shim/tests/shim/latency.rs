@@ -1,5 +1,5 @@
 //! Measures the time of a start, and that of `runc run` if installed. The times are printed, not asserted.
-use crate::test_pod::{SHIM, exit_of, pod};
+use crate::test_pod::{SHIM, exit_of, start_pod};
 use sampan_shim::{PodSpec, Request, launch};
 use std::{
     fs,
@@ -21,7 +21,7 @@ fn report(what: &str, mut times: Vec<Duration>) {
 
 #[test]
 fn how_long_a_start_takes() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut starts = Vec::new();
     let mut watcher = pod.watcher();
     for number in 0..ROUNDS {

@@ -1,5 +1,5 @@
 //! Containers outlive the agent, and end with the shim.
-use crate::test_pod::{Pod, SHIM, exit_of, is_running, pod, pod_with, wait_for};
+use crate::test_pod::{Pod, SHIM, exit_of, is_running, pod_with, start_pod, wait_for};
 use sampan_shim::{
     Client, ClientError, ErrorKind, Mount, Phase, PodSpec, Request, Rootfs, ShimInfo, Source, client, launch,
     read_exit, sweep_cgroups,
@@ -12,7 +12,7 @@ use std::{
 
 #[test]
 fn the_agent_may_go_and_come_back() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let spec = pod.script("web", "while :; do echo tick; sleep 0.02; done");
     let (state, _) = pod.start(&spec).unwrap();
     let info: ShimInfo = serde_json::from_str(&fs::read_to_string(pod.dir.join("shim.json")).unwrap()).unwrap();
@@ -41,7 +41,7 @@ fn the_agent_may_go_and_come_back() {
 
 #[test]
 fn with_the_shim_goes_everything() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut pids = Vec::new();
     for (name, uid) in [("root", 0), ("user", 1000)] {
         let mut spec = pod.script(name, "sleep 1000 & sleep 1001");
@@ -82,7 +82,7 @@ fn with_the_shim_goes_everything() {
 /// With one of them it could not notice the end of the shim, and others lead out of the container.
 #[test]
 fn a_container_is_set_up_without_the_shims_descriptors() {
-    let Some(pod) = pod() else { return };
+    let Some(pod) = start_pod() else { return };
     let shim = pod.launched.info.pid;
     let program = |pid: &str| fs::read_link(format!("/proc/{pid}/exe")).ok();
     let own = program(&shim.to_string());
@@ -120,7 +120,7 @@ fn a_container_is_set_up_without_the_shims_descriptors() {
 
 #[test]
 fn a_pod_has_one_shim() {
-    let Some(pod) = pod() else { return };
+    let Some(pod) = start_pod() else { return };
     let error = launch(Path::new(SHIM), &pod.dir, &PodSpec::default())
         .unwrap_err()
         .to_string();
@@ -131,7 +131,7 @@ fn a_pod_has_one_shim() {
 
 #[test]
 fn a_shim_is_shut_down_by_sigterm_too() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let spec = pod.script("web", "sleep 1000");
     let pid = pod.start(&spec).unwrap().0.pid;
     let killed = skips::programs::command("busybox")
@@ -186,7 +186,7 @@ fn after_the_grace_period_a_container_is_killed_and_a_sidecar_gets_its_signal() 
 
 #[test]
 fn a_container_does_not_run_without_its_apparmor_profile() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut spec = pod.script("web", "true");
     spec.apparmor_profile = Some("sampan-test-missing".to_owned());
     let error = pod.start(&spec).unwrap_err().to_string();
@@ -198,7 +198,7 @@ fn a_container_does_not_run_without_its_apparmor_profile() {
 
 #[test]
 fn nonsense_is_answered() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let ask = |line: &str| {
         let mut stream = client::connect(&pod.dir).unwrap();
         stream.write_all(line.as_bytes()).unwrap();
@@ -225,7 +225,7 @@ fn nonsense_is_answered() {
 
 #[test]
 fn a_program_of_the_node_runs_in_the_pods_network() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut spec = pod.script("runner", "readlink /proc/self/ns/net; hostname; sleep 1000 & exit 5");
     spec.rootfs = Rootfs::Host;
     spec.args[0] = "/bin/sh".to_owned();

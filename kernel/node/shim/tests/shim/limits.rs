@@ -1,11 +1,11 @@
 //! Limits of a container's cgroup, and how exceeding them is reported.
-use crate::test_pod::{pod, pod_with};
+use crate::test_pod::{pod_with, start_pod};
 use sampan_shim::{Limits, Reason};
 use std::fs;
 
 #[test]
 fn too_much_memory_is_an_oom_kill() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut spec = pod.script("web", "head -c 100000000 /dev/zero | tail -c 100000000 | wc -c");
     spec.args = ["tail", "-c", "100000000", "/dev/zero"].map(str::to_owned).to_vec();
     spec.limits = Limits {
@@ -22,7 +22,7 @@ fn too_much_memory_is_an_oom_kill() {
 
 #[test]
 fn cpusets_of_version_one_are_filled_by_the_kernel() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     pod.run(&pod.script("web", "true"));
     let flag = format!("/sys/fs/cgroup/cpuset/{}/cgroup.clone_children", pod.cgroup);
     // Version 2 has no such file.
@@ -31,7 +31,7 @@ fn cpusets_of_version_one_are_filled_by_the_kernel() {
 
 #[test]
 fn processes_and_processor_are_limited() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "for i in 1 2 3 4 5 6 7 8 9 10; do sleep 1 & done; wait; echo never";
     let mut spec = pod.script("forks", script);
     spec.limits = Limits {
@@ -60,7 +60,7 @@ fn processes_and_processor_are_limited() {
 
 #[test]
 fn cgroups_go_with_their_containers_and_the_pod() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let spec = pod.script("web", "sleep 100");
     let (_, warnings) = pod.start(&spec).unwrap();
     assert_eq!(warnings, [] as [&str; 0]);

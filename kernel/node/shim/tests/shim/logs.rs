@@ -1,10 +1,10 @@
 //! Tests of output that cannot be written to a container's log.
-use crate::test_pod::{pod, wait_for};
+use crate::test_pod::{start_pod, wait_for};
 use std::{fs, os::unix::fs::symlink, path::Path};
 
 #[test]
 fn the_log_of_a_container_that_stays_quiet_tells_of_a_loss() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let script = "trap 'echo lost; : >/tmp/printed' USR1; echo ready; while :; do sleep 600 & wait; done";
     let mut spec = pod.script("web", script);
     // Each write opens a new file.
@@ -27,7 +27,7 @@ fn the_log_of_a_container_that_stays_quiet_tells_of_a_loss() {
 
 #[test]
 fn a_container_ends_with_the_loss_that_its_log_cannot_tell() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     fs::create_dir(pod.home.path().join("logs")).unwrap();
     symlink("/dev/full", pod.log("web")).unwrap();
     let (spec, mut watcher) = (pod.script("web", "echo lost"), pod.watcher());

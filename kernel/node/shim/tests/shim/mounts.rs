@@ -1,5 +1,5 @@
 //! Mounts of a container, and images with malicious links.
-use crate::test_pod::{pod, pod_with_shared_mount, wait_for};
+use crate::test_pod::{pod_with_shared_mount, start_pod, wait_for};
 use sampan_shim::{Device, MAX_LAYERS, Mount, Propagation, Rootfs, Source};
 use std::{fs, os::unix::fs::symlink, path::Path};
 
@@ -15,7 +15,7 @@ fn bind(source: &Path, target: &str, readonly: bool) -> Mount {
 
 #[test]
 fn the_first_container_mounts_the_shared_memory_of_all() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let shared = pod.dir.join(sampan_shim::SHARED_MEMORY_DIR);
     let table = fs::read_to_string(format!("/proc/{}/mountinfo", pod.launched.info.pid)).unwrap();
     assert!(shared.exists() && !table.contains(shared.to_str().unwrap()));
@@ -29,7 +29,7 @@ fn the_first_container_mounts_the_shared_memory_of_all() {
 
 #[test]
 fn files_and_directories_are_bound_where_they_are_wanted() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let (data, hosts) = (pod.home.path().join("data"), pod.home.path().join("hosts"));
     fs::create_dir(&data).unwrap();
     fs::write(data.join("in"), "from outside\n").unwrap();
@@ -51,7 +51,7 @@ fn files_and_directories_are_bound_where_they_are_wanted() {
 
 #[test]
 fn links_in_an_image_lead_nowhere_outside() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let image = pod.home.path().join("image");
     let (outside, secret) = (pod.home.path().join("outside"), pod.home.path().join("secret"));
     fs::create_dir(&outside).unwrap();
@@ -82,7 +82,7 @@ fn links_in_an_image_lead_nowhere_outside() {
 
 #[test]
 fn links_in_a_volume_lead_nowhere_outside() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let (volume, outside) = (pod.home.path().join("volume"), pod.home.path().join("outside"));
     fs::create_dir_all(volume.join("data")).unwrap();
     fs::create_dir(&outside).unwrap();
@@ -107,7 +107,7 @@ fn links_in_a_volume_lead_nowhere_outside() {
 
 #[test]
 fn an_image_whose_proc_is_a_link_is_refused() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let image = pod.home.path().join("image");
     fs::remove_dir(image.join("proc")).unwrap();
     symlink("/tmp", image.join("proc")).unwrap();
@@ -121,7 +121,7 @@ fn an_image_whose_proc_is_a_link_is_refused() {
 
 #[test]
 fn many_layers_with_awkward_names_make_one_root() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let mut spec = pod.script("web", "ls /layer | wc -l; cat /layer/top");
     let Rootfs::Overlay { lower, .. } = &mut spec.rootfs else {
         unreachable!()
@@ -139,7 +139,7 @@ fn many_layers_with_awkward_names_make_one_root() {
 
 #[test]
 fn nothing_is_mounted_on_the_node() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let before = fs::read_to_string("/proc/self/mountinfo").unwrap();
     let spec = pod.script("web", "sleep 100");
     pod.start(&spec).unwrap();
@@ -155,7 +155,7 @@ fn nothing_is_mounted_on_the_node() {
 
 #[test]
 fn volumes_of_the_image_are_writable_in_a_readonly_root() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let home = pod.home.path().to_owned();
     fs::create_dir_all(home.join("claim/data")).unwrap();
     fs::create_dir(home.join("image/empty")).unwrap();
@@ -224,7 +224,7 @@ fn mounts_propagate_in_the_directions_that_were_asked_for() {
 
 #[test]
 fn a_container_gets_devices_to_read_or_to_write() {
-    let Some(mut pod) = pod() else { return };
+    let Some(mut pod) = start_pod() else { return };
     let device = |source: &str, target: &str, readonly| Device {
         source: source.into(),
         target: target.to_owned(),

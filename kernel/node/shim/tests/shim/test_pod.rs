@@ -26,7 +26,7 @@ pub struct Pod {
 }
 
 /// Starts a pod. Prints a message and returns `None` if the requirements are not met.
-pub fn pod() -> Option<Pod> {
+pub fn start_pod() -> Option<Pod> {
     pod_with(|_| {})
 }
 

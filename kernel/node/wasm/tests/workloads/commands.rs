@@ -1,6 +1,6 @@
 //! Tests commands: arguments, environment, files, network, exit codes and limits.
-use harness::guests;
 use crate::{output, process};
+use harness::guests;
 use sampan_sandbox::Compiler;
 use sampan_wasm::{Mount, Pool, WorkloadEngine, WorkloadSpec, precompile, time_commands};
 use std::{

@@ -1,6 +1,6 @@
 //! Tests the proposals and imports that run, and that `check` predicts the runner.
-use harness::guests;
 use crate::output;
+use harness::guests;
 use sampan_wasm::{Kind, Pool, WorkloadEngine, WorkloadSpec, check};
 
 const ASYNC_COMMAND: &str = r#"(component

@@ -1,6 +1,6 @@
 //! Tests filters: what they forward and change, and that a failure affects one request only.
-use harness::guests;
 use bytes::Bytes;
+use harness::guests;
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{Request, Response, body::Frame};
 use sampan_sandbox::PluginEngine;
@@ -189,8 +189,18 @@ fn filters_share_memory_and_what_one_took_is_there_again() {
     const SHARED: usize = 16 << 20;
     let cache = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("filters");
     let engine = WorkloadEngine::new(Some(cache), Pool::of(4).sharing(SHARED)).unwrap();
-    let load =
-        || Arc::new(Filter::load(&engine, sampan_builtin::GATE, &json!({}), LIMITS, FILTERS.handle().clone()).unwrap());
+    let load = || {
+        Arc::new(
+            Filter::load(
+                &engine,
+                sampan_builtin::GATE,
+                &json!({}),
+                LIMITS,
+                FILTERS.handle().clone(),
+            )
+            .unwrap(),
+        )
+    };
     let (one, other, onward) = (load(), load(), Arc::new(EchoUpstream::default()));
     runtime().block_on(async {
         for _ in 0..3 {
@@ -228,7 +238,13 @@ fn the_pools_of_a_node_and_a_workload_fit_into_39_bits() {
     let engine = WorkloadEngine::new(Some(cache), Pool::of(400).sharing(1 << 30)).unwrap();
     let _workload = WorkloadEngine::new(None, Pool::of(0)).unwrap();
     let limits = FilterLimits::default();
-    let filter = Filter::load(&engine, sampan_builtin::GATE, &json!({}), limits, FILTERS.handle().clone());
+    let filter = Filter::load(
+        &engine,
+        sampan_builtin::GATE,
+        &json!({}),
+        limits,
+        FILTERS.handle().clone(),
+    );
     let (filter, onward) = (Arc::new(filter.unwrap()), Arc::new(EchoUpstream::default()));
     runtime().block_on(async {
         assert_eq!(ask(&filter, &onward, get("/", Some("any"))).await.unwrap().0, 201);

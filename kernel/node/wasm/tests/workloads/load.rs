@@ -1,7 +1,7 @@
 //! Tests servers under many slow requests, and responses that fail midway.
-use harness::guests;
 use crate::servers::{Running, cached, launch, read};
 use bytes::Bytes;
+use harness::guests;
 use http_body_util::{BodyExt, Empty};
 use hyper::{Request, Response, body::Incoming, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};

@@ -1,6 +1,6 @@
 //! Tests servers: a new instance handles each request, whatever other requests do.
-use harness::guests;
 use crate::process;
+use harness::guests;
 use sampan_wasm::{RequestCounts, WorkloadSpec};
 use std::{
     io::{BufRead, BufReader, Read, Write},

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     plugins::start,
-    test_server::{TestServer, deployment, pod},
+    test_server::{TestServer, deployment, pod_on},
     tokens::account,
 };
 use sampan_api::Selection;
@@ -114,7 +114,7 @@ async fn a_pod_waits_for_its_account() {
         json!({"spec": {"serviceAccountName": "late"}}),
         "serviceaccount \"late\" not found",
     );
-    assert_refused(client.create(with(pod("p", ""), early.clone())).await, words);
+    assert_refused(client.create(with(pod_on("p", ""), early.clone())).await, words);
     let set = with(
         replica_set("default", "web", 2, "i"),
         json!({"spec": {"template": early}}),

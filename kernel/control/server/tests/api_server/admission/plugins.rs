@@ -1,6 +1,6 @@
 //! Plugins of the world `admission`.
 use super::assert_refused;
-use crate::test_server::{TestServer, config_map, pod, written};
+use crate::test_server::{TestServer, config_map, pod_on, written};
 use sampan_api::rpc::{self, plugins_client::PluginsClient};
 use serde_json::{Value, json};
 
@@ -62,7 +62,7 @@ async fn a_plugin_decides_is_shadowed_and_outlasts_a_restart() {
     plugins.shadow(named("strict")).await.unwrap();
     activate(&server, "lax").await;
     assert_eq!(
-        written(&client.create(pod("a", "")).await.unwrap())["metadata"]["labels"]["team"],
+        written(&client.create(pod_on("a", "")).await.unwrap())["metadata"]["labels"]["team"],
         "none"
     );
     let diff = plugins
@@ -89,17 +89,17 @@ async fn a_plugin_decides_is_shadowed_and_outlasts_a_restart() {
     let words =
         "pods \"b\" is forbidden: admission plugin \"strict\" denied the request: the image i must be from example.com";
     let before = timed_reviews();
-    assert_refused(client.create(pod("b", "")).await, words);
+    assert_refused(client.create(pod_on("b", "")).await, words);
     assert!(timed_reviews() > before);
     drop((client, plugins));
     server.restart().await.unwrap();
-    assert_refused(server.objects().create(pod("b", "")).await, words);
+    assert_refused(server.objects().create(pod_on("b", "")).await, words);
     PluginsClient::new(server.admin())
         .rollback(named("strict"))
         .await
         .unwrap();
     until_active(&server, "lax").await;
-    server.objects().create(pod("b", "")).await.unwrap();
+    server.objects().create(pod_on("b", "")).await.unwrap();
     server.stop().await;
 }
 

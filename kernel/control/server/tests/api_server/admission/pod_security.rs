@@ -4,7 +4,7 @@ use super::{
     plugins::{activate, load_into, named, until_active},
     with, within,
 };
-use crate::test_server::{TestServer, config_with, deployment, pod};
+use crate::test_server::{TestServer, config_with, deployment, pod_on};
 use sampan_api::{
     Reason,
     rpc::{self, PatchType, plugins_client::PluginsClient},
@@ -24,7 +24,7 @@ fn label(mode: &str, value: &str) -> Value {
 
 fn pod_with(spec: Value, context: Value) -> Value {
     let containers = json!({"containers": [{"name": "a", "image": "i", "securityContext": context}]});
-    with(pod("p", ""), json!({"spec": with(containers, spec)}))
+    with(pod_on("p", ""), json!({"spec": with(containers, spec)}))
 }
 
 #[tokio::test]
@@ -75,7 +75,7 @@ async fn baseline_refuses_access_to_the_host() {
             Reason::Forbidden
         );
     }
-    let warnings = client.create(within("base", pod("p", ""))).await.unwrap().warnings;
+    let warnings = client.create(within("base", pod_on("p", ""))).await.unwrap().warnings;
     assert!(
         warnings[0].starts_with("would violate PodSecurity \"restricted:latest\": allowPrivilegeEscalation != false"),
         "{warnings:?}"
@@ -165,7 +165,7 @@ async fn a_pod_that_is_not_bound_cannot_be_made_privileged() {
         .patch("namespaces", "default", PatchType::Merge, labelled)
         .await
         .unwrap();
-    client.create(pod("p", "")).await.unwrap();
+    client.create(pod_on("p", "")).await.unwrap();
     let privileged = json!({"containers": [{"name": "a", "securityContext": {"privileged": true}}]});
     for spec in [privileged, json!({"hostPID": true})] {
         assert_refused(
@@ -243,10 +243,10 @@ async fn another_plugin_takes_the_slot_and_sees_only_namespaces_with_labels() {
     activate(&server, "images").await;
     let mut client = server.objects();
     assert_refused(
-        client.create(within("enforce", pod("p", ""))).await,
+        client.create(within("enforce", pod_on("p", ""))).await,
         "must be from example.com",
     );
-    client.create(pod("p", "")).await.unwrap();
+    client.create(pod_on("p", "")).await.unwrap();
     PluginsClient::new(server.admin())
         .rollback(named("images"))
         .await
@@ -261,7 +261,7 @@ async fn a_missing_or_failing_plugin_refuses_pods_only_where_a_level_is_enforced
     let mut server = TestServer::start().await;
     create_namespaces(&server).await;
     assert_refused(
-        server.objects().create(within("enforce", pod("p", ""))).await,
+        server.objects().create(within("enforce", pod_on("p", ""))).await,
         "no plugin for Pod Security",
     );
 
@@ -271,12 +271,16 @@ async fn a_missing_or_failing_plugin_refuses_pods_only_where_a_level_is_enforced
     let mut client = server.objects();
     for name in ["trap", "loop", "trap", "trap"] {
         assert_refused(
-            client.create(within("enforce", pod(name, ""))).await,
+            client.create(within("enforce", pod_on(name, ""))).await,
             "admission plugin \"hostile\" failed",
         );
     }
-    let warnings = client.create(within("warn", pod("trap", ""))).await.unwrap().warnings;
+    let warnings = client
+        .create(within("warn", pod_on("trap", "")))
+        .await
+        .unwrap()
+        .warnings;
     assert!(warnings[0].starts_with("PodSecurity was not checked"), "{warnings:?}");
-    client.create(pod("trap", "")).await.unwrap();
+    client.create(pod_on("trap", "")).await.unwrap();
     server.stop().await;
 }

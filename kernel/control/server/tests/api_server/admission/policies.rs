@@ -1,6 +1,6 @@
 //! Validating and mutating admission policies.
 use super::{VERSION, assert_refused, rules, with};
-use crate::test_server::{TestServer, config_map, deployment, pod, written};
+use crate::test_server::{TestServer, config_map, deployment, pod_on, written};
 use crate::tokens::token;
 use sampan_api::Reason;
 use serde_json::{Value, json};
@@ -150,7 +150,7 @@ async fn a_mutating_policy_applies_parts_and_patches() {
         .await
         .unwrap();
     client.create(binding("Mutating", json!({}))).await.unwrap();
-    let created = written(&client.create(pod("p", "")).await.unwrap());
+    let created = written(&client.create(pod_on("p", "")).await.unwrap());
     assert_eq!(created["metadata"]["labels"], json!({"count": "2"}), "{created}");
     assert!(
         !created["metadata"].to_string().contains("sampan-admission-policy"),
@@ -184,7 +184,7 @@ async fn a_review_sees_what_the_default_plugins_of_kubernetes_add() {
     ] {
         client.create(object).await.unwrap();
     }
-    let mut created = written(&client.create(pod("p", "n1")).await.unwrap());
+    let mut created = written(&client.create(pod_on("p", "n1")).await.unwrap());
     let spec = created["spec"].clone();
     assert_eq!(spec["priority"], 2_000_001_000, "{spec}");
     assert_eq!(spec["tolerations"][1]["tolerationSeconds"], 300);

@@ -4,7 +4,7 @@ use super::{
     mock::{Mock, configuration},
     namespace, rules, with, within,
 };
-use crate::test_server::{Client, TestServer, config_map, deployment, key, pod, written};
+use crate::test_server::{Client, TestServer, config_map, deployment, key, pod_on, written};
 use sampan_api::{
     ApiError, Operation, Reason,
     rpc::{self, PatchType, objects_client::ObjectsClient, runtime_client::RuntimeClient},
@@ -113,7 +113,7 @@ async fn mutations_have_an_order_and_their_result_is_checked() {
         .await
         .unwrap();
     assert_eq!(client.get("configmaps", "b").await.unwrap()["data"]["a"], "yes");
-    let created = written(&client.create(pod("p", "")).await.unwrap());
+    let created = written(&client.create(pod_on("p", "")).await.unwrap());
     assert_eq!(created["spec"]["containers"][1]["imagePullPolicy"], "IfNotPresent");
     for (path, words) in [("move", "cannot be changed"), ("invalid", "no spaces")] {
         client
@@ -253,7 +253,7 @@ async fn subresources_are_reviewed_with_objects_of_their_own() {
         json!({"rules": rules(&["*"], &["pods/exec", "pods/eviction", "*/scale"])}),
     );
     client.create(configuration("Validating", &[webhook])).await.unwrap();
-    client.create(pod("bad", "")).await.unwrap();
+    client.create(pod_on("bad", "")).await.unwrap();
     client.create(deployment("bad", 1, "i")).await.unwrap();
     let seen = || ["/operation", "/subResource", "/object/kind"].map(|at| mock.last().pointer(at).unwrap().clone());
     let command = rpc::ExecCommand {

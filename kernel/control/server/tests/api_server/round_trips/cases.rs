@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     custom_resources::{any, definition, widget},
-    test_server::{TestServer, config_with, pod, written},
+    test_server::{TestServer, config_with, pod_on, written},
 };
 use sampan_api::{
     Operation, kinds,
@@ -77,7 +77,7 @@ async fn a_template_with_stored_zeros_stays_while_other_fields_change() {
         assert_eq!(changed["spec"]["template"], stored["spec"]["template"]);
         assert_eq!(changed["metadata"]["generation"], 2);
     }
-    let mut bound = pod("p", "n");
+    let mut bound = pod_on("p", "n");
     add_zeros(&mut bound["spec"]);
     client.store(&bound).await.unwrap();
     let mut next = through_go(&client.read(&key_of(&bound)).await);
@@ -112,7 +112,7 @@ async fn a_rollback_returns_to_the_revision_with_stored_zeros() {
 #[tokio::test]
 async fn an_object_that_is_older_than_a_rule_is_written_back() {
     let server = TestServer::start().await;
-    let (mut client, mut old) = (server.objects(), pod("p", ""));
+    let (mut client, mut old) = (server.objects(), pod_on("p", ""));
     old["spec"]["tolerations"] = json!([{"key": "a", "operator": "Exists", "value": "b"}]);
     client.create(old.clone()).await.unwrap_err();
     client.store(&old).await.unwrap();
@@ -142,7 +142,7 @@ async fn a_typed_client_keeps_the_fields_of_a_status_that_it_does_not_know() {
 #[tokio::test]
 async fn the_shown_digest_of_the_scheduler_is_not_written_back() {
     let server = TestServer::start().await;
-    let (mut client, mut bound) = (server.objects(), pod("p", "n"));
+    let (mut client, mut bound) = (server.objects(), pod_on("p", "n"));
     client.create(bound.clone()).await.unwrap();
     bound["status"]["conditions"] =
         json!([{"type": "PodScheduled", "status": "True", "message": "scheduled by sha256:a"}]);
@@ -186,7 +186,7 @@ async fn values_that_typed_readers_cannot_read_are_refused() {
         let planned = client.plan(key_of(&object), Operation::MergeStatus(object)).await;
         assert_eq!(planned.unwrap_err().causes[0].field, field);
     }
-    let mut claims = pod("p", "");
+    let mut claims = pod_on("p", "");
     claims["spec"]["resourceClaims"] = json!({});
     assert_eq!(
         client.create(claims).await.unwrap_err().causes[0].field,

@@ -22,7 +22,7 @@ fn node(pods: &str, own: &str) -> NodeBounds {
     }
 }
 
-fn pod(name: &str) -> PodKey {
+fn pod_key(name: &str) -> PodKey {
     PodKey {
         namespace: "default".to_owned(),
         name: name.to_owned(),
@@ -41,7 +41,7 @@ fn bounds() -> Bounds {
         service_ranges: vec![range("10.96.0.0/12"), range("fd00:96::/112")],
         load_balancer_ranges: vec![range("203.0.113.0/24")],
         external_addresses: [address("198.51.100.9")].into(),
-        pods: [pod("a")].into(),
+        pods: [pod_key("a")].into(),
         ..Bounds::default()
     }
 }
@@ -101,7 +101,7 @@ fn rules(name: &str, set: Option<&str>, ports: Option<Vec<Ports>>) -> Entry {
         ports,
     };
     Entry::Rules(PodRules {
-        pod: pod(name),
+        pod: pod_key(name),
         ingress: Some(vec![rule]),
         egress: None,
     })
@@ -294,7 +294,7 @@ fn a_plan_is_taken_whole_or_not_at_all() {
     datapath.apply(&first);
     let checked = |ops: &[Op]| check(ops, ALL, &bounds(), &datapath);
     let remove_set = Op::Remove(EntryKey::Peers("set".to_owned()));
-    let remove_rules = Op::Remove(EntryKey::Rules(pod("a")));
+    let remove_rules = Op::Remove(EntryKey::Rules(pod_key("a")));
     let words = checked(std::slice::from_ref(&remove_set)).unwrap_err();
     assert_eq!(
         words,

@@ -2,6 +2,7 @@
 use super::mounts::Mount;
 use super::*;
 use serde_json::{Value, json};
+use test_manifests::PodManifest;
 
 struct Fixture {
     dir: tempfile::TempDir,
@@ -31,7 +32,7 @@ impl Fixture {
 
     fn set_up(&self, volume: Value) -> Result<PathBuf, String> {
         let places = set_up(
-            &pod(volume),
+            &pod_with_volume(volume),
             &DownwardApiContext::default(),
             &sources(),
             self.dir.path(),
@@ -51,9 +52,9 @@ impl Fixture {
     }
 }
 
-fn pod(volume: Value) -> Pod {
-    let spec = json!({"containers": [], "volumes": [volume]});
-    serde_json::from_value(json!({"metadata": {"name": "web", "labels": {"app": "web"}}, "spec": spec})).unwrap()
+fn pod_with_volume(volume: Value) -> Pod {
+    let pod = PodManifest::named("web").labels(json!({"app": "web"}));
+    pod.spec(json!({"containers": []})).volume(volume).parse()
 }
 
 fn mounts_of(volume_mounts: Value, places: &VolumePaths) -> Result<Vec<Mount>, String> {
@@ -156,7 +157,7 @@ fn a_changed_object_changes_the_files_and_a_deleted_one_leaves_them() {
     let place = bench.set_up(volume()).unwrap();
     let update = |sources: &Sources| {
         let facts = DownwardApiContext::default();
-        let updated = super::update(&pod(volume()), &facts, sources, bench.dir.path());
+        let updated = super::update(&pod_with_volume(volume()), &facts, sources, bench.dir.path());
         (fs::read_to_string(place.join("app.conf")).unwrap(), updated.is_ok())
     };
     assert_eq!(update(&sources_with(json!({"app.conf": "x=2"}))), ("x=2".into(), true));

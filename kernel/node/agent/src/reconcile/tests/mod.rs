@@ -12,6 +12,7 @@ use super::*;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use test_manifests::PodManifest;
 
 /// A pod, its actual state, and a clock.
 struct Fixture {
@@ -23,11 +24,15 @@ struct Fixture {
     wake_at: Option<Millis>,
 }
 
-fn pod(mut spec: Value) -> Pod {
-    // The token would add periodic work to every test.
-    spec["automountServiceAccountToken"] = false.into();
-    let metadata = json!({"name": "web", "namespace": "default", "uid": "u1", "generation": 1});
-    serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
+fn web_pod(spec: Value) -> Pod {
+    PodManifest::named("web")
+        .namespace("default")
+        .uid("u1")
+        .metadata(json!({"generation": 1}))
+        .spec(spec)
+        // The token would add periodic work to every test.
+        .spec(json!({"automountServiceAccountToken": false}))
+        .parse()
 }
 
 fn simple(restart: &str) -> Value {
@@ -36,7 +41,7 @@ fn simple(restart: &str) -> Value {
 
 impl Fixture {
     fn new(spec: Value) -> Self {
-        let desired = Desired::new(Arc::new(pod(spec)));
+        let desired = Desired::new(Arc::new(web_pod(spec)));
         let now = 1_700_000_000_000;
         Fixture {
             actual: Actual::new(&desired, now),
