@@ -63,19 +63,18 @@ const PLUGINS: &[&str] = &[
 /// Plugins that misbehave, for the demo and for tests.
 const HOSTILE: &[&str] = &[
     "hostile-loop",
-    "hostile-trap",
-    "hostile-memory",
-    "hostile-liar",
-    "hostile-flood",
+    "hostile-scheduler-01",
+    "hostile-scheduler-02",
     "hostile-start",
-    "hostile-rubbish",
+    "hostile-controller-01",
+    "hostile-controller-02",
     "hostile-network",
     "hostile-admission",
     "hostile-conversion",
     "hostile-ipam",
     "hostile-storage",
     "hostile-careless",
-    "hostile-patient",
+    "hostile-ingress",
     "hostile-controller",
 ];
 

@@ -148,7 +148,7 @@ impl ControlPlane {
     }
 
     /// Stores a scheduler and activates it in place of `scheduler`, as `plugin load` and `activate` do.
-    pub async fn activate_scheduler(&self, name: &str, bytes: &'static [u8]) {
+    pub async fn activate_scheduler(&self, name: &str, bytes: &'static [u8], config: Value) {
         let digest = self
             .server
             .replica()
@@ -161,6 +161,7 @@ impl ControlPlane {
             digest,
             slot: DEFAULT_SCHEDULER.to_owned(),
             mode: Mode::Active,
+            config,
             ..PluginSpec::default()
         };
         let object = Object::new(kind, "", name).with_field("spec", &spec);

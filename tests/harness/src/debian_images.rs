@@ -10,6 +10,7 @@ use std::{
     os::unix::fs::{PermissionsExt, chown, symlink},
     path::{Path, PathBuf},
     process::Command,
+    sync::OnceLock,
 };
 
 /// Programs by which the packages are known to be installed.
@@ -50,6 +51,7 @@ impl Registry {
     /// Pushes `postgres:1`, with `psql`, `pg_isready` and `pgbench`. It needs `POSTGRES_PASSWORD`, and keeps its data in
     /// `PGDATA`, by default `/var/lib/postgresql/data`.
     pub fn push_postgres(&self) {
+        static ARCHIVE: OnceLock<Vec<u8>> = OnceLock::new();
         let versions = fs::read_dir("/usr/lib/postgresql")
             .unwrap()
             .map(|entry| entry.unwrap().path());
@@ -67,7 +69,7 @@ impl Registry {
             "--config.volume=/var/lib/postgresql/data",
             "--config.stopsignal=SIGINT",
         ];
-        self.push("postgres:1", &settings, |root| {
+        self.push_once(&ARCHIVE, "postgres:1", &settings, |root| {
             base(root, "postgres", &["var/lib/postgresql/data", "var/run/postgresql"]);
             copy_installed(
                 root,

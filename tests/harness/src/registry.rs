@@ -9,6 +9,7 @@ use std::{
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Child, Stdio},
+    sync::OnceLock,
     time::Duration,
 };
 
@@ -78,6 +79,24 @@ impl Registry {
 
     /// Builds an image with the files that `fill` writes and with the given settings, and pushes it.
     pub fn push(&self, name: &str, settings: &[&str], fill: impl FnOnce(&Path)) {
+        let image = self.pack(settings, fill);
+        self.copy(&image, name, &[]);
+    }
+
+    /// As [`Registry::push`], for a large image that is the same in all tests: the first one packs it and keeps the archive.
+    pub(crate) fn push_once(&self, kept: &OnceLock<Vec<u8>>, name: &str, settings: &[&str], fill: impl FnOnce(&Path)) {
+        let archive = self.dir.path().join("image.tar").display().to_string();
+        let bytes = kept.get_or_init(|| {
+            let (from, to) = (self.pack(settings, fill), format!("oci-archive:{archive}"));
+            run("skopeo", &["copy", "--quiet", "--insecure-policy", &from, &to]);
+            fs::read(&archive).unwrap()
+        });
+        fs::write(&archive, bytes).unwrap();
+        self.push_archive(name, &archive);
+    }
+
+    /// Builds an image, and returns its name for skopeo.
+    fn pack(&self, settings: &[&str], fill: impl FnOnce(&Path)) -> String {
         let layout = self.dir.path().join("layout").display().to_string();
         let bundle = self.dir.path().join("bundle");
         let (image, bundle_text) = (format!("{layout}:app"), bundle.display().to_string());
@@ -91,7 +110,7 @@ impl Registry {
         arguments.extend(settings);
         run("umoci", &arguments);
         fs::remove_dir_all(&bundle).unwrap();
-        self.copy(&format!("oci:{image}"), name, &[]);
+        format!("oci:{image}")
     }
 
     /// Pushes an OCI archive unchanged, and returns the image's full name.

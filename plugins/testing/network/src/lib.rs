@@ -1,79 +1,151 @@
-//! A network plugin that misbehaves as configured. `{"how": "trap"}`, `"loop"` and `"outside"` always do.
-//! `{"how": "stumble", "after": 3}` is a full mesh that traps once it has been asked about more than three nodes, and
-//! that ignores nodes with the label `hidden`. A fresh instance that receives all objects at once works.
-use sampan_sdk::{
-    Value,
-    network::{Address, Change, Description, Entry, NamespacedName, Network, Range, Route, Table, View, description},
-};
-use std::{cell::Cell, collections::BTreeSet};
+//! A network plugin that misbehaves as configured. A string, such as `"flood"`, selects a fixed plan that the SDK would not
+//! return. An object configures the [`Mesh`], which plans from the nodes of a real cluster.
+#![cfg(target_arch = "wasm32")]
+mod mesh;
 
-#[derive(Default)]
-pub struct Hostile {
-    how: String,
-    after: u64,
-    asked: Cell<u64>,
+use mesh::Mesh;
+use sampan_sdk::network::bindings::{
+    self,
+    exports::sampan::{lifecycle::lifecycle, network::policy},
+    sampan::network::types::{
+        Address, Backend, Delta, Destination, Entry, EntryKey, Fallback, Frontend, FrontendKey, Identity, Op, PodKey,
+        PodRules, Pool, Protocol, Range, Route, Scope, Table,
+    },
+};
+use sampan_sdk::network::{Network, Planner};
+use std::cell::{Cell, RefCell};
+
+thread_local! {
+    static BEHAVIOUR: RefCell<String> = const { RefCell::new(String::new()) };
+    static MESH: RefCell<Option<Planner<Mesh>>> = const { RefCell::new(None) };
+    static DELTAS: Cell<u32> = const { Cell::new(0) };
 }
 
-impl Network for Hostile {
-    type Key = NamespacedName;
+struct Guest;
 
-    fn describe() -> Description {
-        description("hostile-network", env!("CARGO_PKG_VERSION"), "Misbehaves on purpose.")
+impl lifecycle::Guest for Guest {
+    fn describe() -> lifecycle::Description {
+        let mesh = Mesh::describe();
+        lifecycle::Description {
+            name: mesh.name,
+            version: mesh.version,
+            summary: mesh.summary,
+        }
     }
 
-    fn configure(&mut self, config: &Value) -> Result<(), String> {
-        self.how = config["how"].as_str().unwrap_or("trap").to_owned();
-        self.after = config["after"].as_u64().unwrap_or_default();
+    fn configure(config: String) -> Result<(), String> {
+        if config.starts_with('{') {
+            sampan_sdk::panic_hook::install();
+            return MESH.with_borrow_mut(|mesh| mesh.get_or_insert_default().configure(&config));
+        }
+        BEHAVIOUR.with_borrow_mut(|behaviour| *behaviour = config.trim_matches('"').to_owned());
+        Ok(())
+    }
+}
+
+fn behaviour() -> String {
+    BEHAVIOUR.with_borrow(Clone::clone)
+}
+
+/// A route to 10.244.`third`.0/24 by way of node `via`; node `there` has 10.244.2.0/24.
+fn route(third: u32, via: &str) -> Op {
+    Op::Set(Entry::Route(Route {
+        range: Range {
+            address: Address::V4(0x0af4_0000 | third << 8),
+            prefix: 24,
+        },
+        peer: "there".to_owned(),
+        via: via.to_owned(),
+        underlay: Address::V4(0xc000_0202),
+    }))
+}
+
+fn frontend(address: u32, backends: usize) -> Op {
+    let backend = Backend {
+        address: Address::V4(0x0af4_0207),
+        port: 8080,
+        weight: 1,
+        local: false,
+        terminating: false,
+    };
+    Op::Set(Entry::Frontend(Frontend {
+        key: FrontendKey {
+            destination: Destination::Address(Address::V4(address)),
+            port: 80,
+            protocol: Protocol::Tcp,
+        },
+        scope: Scope::Cluster,
+        service: "default/web".to_owned(),
+        affinity_seconds: 0,
+        sources: Vec::new(),
+        inside: Pool {
+            backends: vec![backend; backends],
+            otherwise: Fallback::Drop,
+        },
+        outside: None,
+    }))
+}
+
+impl policy::Guest for Guest {
+    fn watches() -> Vec<String> {
+        match behaviour().as_str() {
+            "curious" => vec!["secrets".to_owned(); 100],
+            _ => vec!["nodes".to_owned()],
+        }
+    }
+
+    fn tables() -> Vec<Table> {
+        match behaviour().as_str() {
+            _ if MESH.with_borrow(Option::is_some) => Mesh::tables().to_vec(),
+            "beyond" => vec![Table::Routes],
+            _ => vec![Table::Frontends, Table::Routes, Table::Policies, Table::Routes],
+        }
+    }
+
+    fn start(me: Identity) -> Result<(), String> {
+        if me.node == "unwelcome" {
+            return Err("not on this node".to_owned());
+        }
+        MESH.with_borrow_mut(|mesh| mesh.as_mut().map(|mesh| mesh.start(me)));
         Ok(())
     }
 
-    fn watches() -> &'static [&'static str] {
-        &["nodes"]
-    }
-
-    fn tables() -> &'static [Table] {
-        &[Table::Routes]
-    }
-
-    fn touched(&self, change: &Change<'_>, _: &View, keys: &mut BTreeSet<NamespacedName>) {
-        if let Change::Node(pair) = change {
-            keys.insert(pair.name.clone());
+    fn plan(deltas: Vec<Delta>) -> Result<Vec<Op>, String> {
+        DELTAS.set(DELTAS.get() + deltas.len() as u32);
+        if let Some(plan) = MESH.with_borrow_mut(|mesh| Some(mesh.as_mut()?.plan(deltas))) {
+            return Ok(plan);
         }
-    }
-
-    fn desired(&self, key: &NamespacedName, view: &View) -> Vec<Entry> {
-        self.asked.set(self.asked.get() + 1);
-        let Some(node) = view.nodes.get(key).filter(|_| key.name != view.node) else {
-            return Vec::new();
-        };
-        let Some(underlay) = node.internal_addresses().first().copied() else {
-            return Vec::new();
-        };
-        let route = |range| {
-            Entry::Route(Route {
-                range,
-                peer: key.name.clone(),
-                via: key.name.clone(),
-                underlay,
-            })
-        };
-        match &*self.how {
-            "loop" => loop {
-                std::hint::black_box(0);
-            },
-            // All addresses.
-            "outside" => vec![route(Range {
-                address: Address::V4(0),
-                prefix: 0,
-            })],
-            "stumble" if self.asked.get() <= self.after => {
-                let hidden = node.metadata.labels.contains_key("hidden");
-                let ranges = node.pod_ranges().into_iter().filter(|_| !hidden);
-                ranges.map(route).collect()
+        let good = route(2, "there");
+        Ok(match behaviour().as_str() {
+            "trap" => misbehave::trap(),
+            "loop" => misbehave::spin(),
+            "memory" => misbehave::exhaust_memory(),
+            "refuse" => return Err("the view is broken".to_owned()),
+            "flood" => vec![good; 1_000_000],
+            "many" => vec![good; 200_001],
+            "fat" => vec![good, frontend(0x0a60_0001, 20_000)],
+            "outside" => vec![good, route(1, "there")],
+            "detour" => vec![good, route(2, "nowhere")],
+            "hijack" | "beyond" => vec![good, frontend(0x0808_0808, 1)],
+            "stranger" => {
+                let pod = PodKey {
+                    namespace: "default".to_owned(),
+                    name: "elsewhere".to_owned(),
+                };
+                vec![
+                    good,
+                    Op::Set(Entry::Rules(PodRules {
+                        pod,
+                        ingress: None,
+                        egress: None,
+                    })),
+                ]
             }
-            _ => panic!("as intended"),
-        }
+            "unknown" => vec![good, Op::Remove(EntryKey::Peers("nobody".to_owned()))],
+            // One more frontend with each change.
+            _ => vec![good, frontend(0x0a60_0000 + DELTAS.get(), 1)],
+        })
     }
 }
 
-sampan_sdk::export_network!(Hostile);
+bindings::export_world!(Guest with_types_in bindings);

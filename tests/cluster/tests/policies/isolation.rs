@@ -26,7 +26,7 @@ pub async fn careless(pods: u32) -> ControlPlane {
 
 async fn activate_careless(plane: &ControlPlane) {
     let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-careless").expect("a hostile plugin");
-    plane.activate_scheduler("careless", bytes).await;
+    plane.activate_scheduler("careless", bytes, json!({})).await;
 }
 
 /// Returns the spec of a pod with a CPU request, which selects how the scheduler fails.

@@ -102,12 +102,12 @@ async fn policies_decide_and_are_swapped_without_losing_a_pod() {
 }
 
 /// Checks that a failing scheduler is rolled back to the last good one, and that all pods are bound.
-async fn is_rolled_back(hostile: &str, complaint: &str) {
+async fn is_rolled_back(how: &str, complaint: &str) {
     let plane = control_plane().await;
     plane.node("n", 20_000).await;
     until_decides(&plane, "scheduler").await;
-    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, hostile).expect("a hostile plugin");
-    plane.activate_scheduler("hostile", bytes).await;
+    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-scheduler-01").expect("a hostile plugin");
+    plane.activate_scheduler("hostile", bytes, json!({"how": how})).await;
     // Creates pods until the scheduler has failed.
     let started = Instant::now();
     while plane.plugin("hostile").0.mode == Mode::Active && started.elapsed() < TIMEOUT {
@@ -133,32 +133,32 @@ async fn is_rolled_back(hostile: &str, complaint: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduler_that_loops_is_rolled_back() {
-    is_rolled_back("hostile-loop", "did not end within").await;
+    is_rolled_back("loop", "did not end within").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduler_that_traps_is_rolled_back() {
-    is_rolled_back("hostile-trap", "as intended").await;
+    is_rolled_back("trap-with-hook", "as intended").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduler_that_uses_too_much_memory_is_rolled_back() {
-    is_rolled_back("hostile-memory", "memory").await;
+    is_rolled_back("memory", "memory").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduler_that_names_unknown_nodes_is_rolled_back() {
-    is_rolled_back("hostile-liar", "does not exist").await;
+    is_rolled_back("lie", "does not exist").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduler_that_returns_too_many_bindings_is_rolled_back() {
-    is_rolled_back("hostile-flood", "it is too large: the limit is 16 MiB").await;
+    is_rolled_back("flood", "it is too large: the limit is 16 MiB").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scheduler_that_traps_at_its_start_is_rolled_back() {
-    is_rolled_back("hostile-start", "start").await;
+    is_rolled_back("trap-at-start", "start").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -72,8 +72,8 @@ async fn nominations_starve(labels: Value, has_ending_pod: bool) {
         let deletion = Write::new(pod_key("ending"), Operation::Delete(Default::default()));
         plane.commit(vec![deletion]).await;
     }
-    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-patient").unwrap();
-    plane.activate_scheduler("patient", bytes).await;
+    let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-scheduler-02").unwrap();
+    plane.activate_scheduler("patient", bytes, json!("patient")).await;
     let is_ready = |plane: &ControlPlane| plane.plugin("patient").1["phase"] == "Ready";
     plane.until("the plugin decides", is_ready).await;
     for name in ["starved-1", "starved-2"] {

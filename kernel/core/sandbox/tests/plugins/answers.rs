@@ -1,5 +1,5 @@
 //! Tests which answers of schedulers of contract 0.2 are accepted.
-use crate::{ENGINE, pods, support};
+use crate::{ENGINE, component, pods};
 use sampan_api::plugin::World;
 use sampan_sandbox::{
     CallError, Limits,
@@ -8,7 +8,7 @@ use sampan_sandbox::{
 use serde_json::Value;
 use std::sync::LazyLock;
 
-static GUEST: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("scheduler_02"));
+static GUEST: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-scheduler-02"));
 
 fn plugin(behaviour: &str) -> SchedulerPlugin {
     let config = Value::String(behaviour.to_owned());

@@ -1,5 +1,5 @@
 //! Tests what controllers read, and how their plans are checked.
-use crate::{CONTROLLER, ENGINE, support};
+use crate::{CONTROLLER, ENGINE, component};
 use sampan_api::{
     Key, Object, Operation,
     plugin::{World, access::Access},
@@ -15,7 +15,7 @@ use std::{
 };
 
 /// A controller that uses the additions of contract 0.2.
-static WITH_ADDITIONS: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("controller_02"));
+static WITH_ADDITIONS: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-controller-02"));
 
 /// A snapshot with two objects at revision 9.
 struct Two;

@@ -1,6 +1,6 @@
 //! Tests ingress plugins: their input, the check of their plans, and that a hostile one leaves the routing table
 //! unchanged.
-use crate::{ENGINE, support};
+use crate::{ENGINE, component};
 use sampan_api::plugin::World;
 use sampan_sandbox::{
     CallError, Limits, Loaded,
@@ -10,7 +10,7 @@ use sampan_sandbox::{
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
-static INGRESS: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("ingress"));
+static INGRESS: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-ingress"));
 
 fn loaded(behaviour: &str) -> Loaded {
     let config = Value::String(behaviour.to_owned());

@@ -1,5 +1,5 @@
 //! Tests IPAM plugins: their input, the check of their addresses, and the error of each failure.
-use crate::{ENGINE, support};
+use crate::{ENGINE, component};
 use sampan_api::plugin::World;
 use sampan_sandbox::{
     CallError, Limits, Loaded,
@@ -8,7 +8,7 @@ use sampan_sandbox::{
 use serde_json::Value;
 use std::{net::Ipv4Addr, sync::LazyLock, time::Duration};
 
-static IPAM: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("ipam"));
+static IPAM: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-ipam"));
 
 fn loaded(behaviour: &str) -> Loaded {
     let config = Value::String(behaviour.to_owned());
@@ -102,7 +102,7 @@ fn a_plugin_can_be_called_again_after_a_refusal() {
     let mut plugin = plugin("refuse");
     for name in ["a", "b"] {
         let error = plugin.claim(&claimant(name, &[]), any).unwrap_err();
-        let words = format!("default/{name} is to wait");
+        let words = format!("default/{name} is not liked");
         assert!(
             matches!(&error, CallError::Refused(message) if *message == words),
             "{error}"

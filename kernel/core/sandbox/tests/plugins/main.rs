@@ -1,9 +1,6 @@
 //! Tests plugins through the crate's public interface.
 #![allow(clippy::unwrap_used)] // A panic in a helper fails the test.
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod adapted;
 mod answers;
 mod apart;
@@ -21,8 +18,15 @@ use serde_json::Value;
 use std::sync::{Arc, LazyLock};
 
 static ENGINE: LazyLock<Arc<PluginEngine>> = LazyLock::new(|| PluginEngine::new(None).unwrap());
-static SCHEDULER: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("scheduler"));
-static CONTROLLER: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("controller"));
+static SCHEDULER: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-scheduler-01"));
+static CONTROLLER: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-controller-01"));
+
+/// Returns a plugin of `plugins/testing`.
+fn component(name: &str) -> Vec<u8> {
+    sampan_builtin::component(sampan_builtin::HOSTILE, name)
+        .unwrap()
+        .to_vec()
+}
 
 /// Loads a scheduler with this behaviour. Its limits are small, so that hostile ones reach them soon, but a busy
 /// machine must not exceed the deadline by itself.

@@ -1,5 +1,5 @@
 //! Tests network plugins: their input, the check of their plans, and that a hostile one leaves the datapath unchanged.
-use crate::{ENGINE, support};
+use crate::{ENGINE, component};
 use sampan_api::plugin::World;
 use sampan_sandbox::{
     CallError, Limits, Loaded,
@@ -8,7 +8,7 @@ use sampan_sandbox::{
 use serde_json::Value;
 use std::{collections::BTreeMap, net::IpAddr, sync::LazyLock, time::Duration};
 
-static NETWORK: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("network"));
+static NETWORK: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-network"));
 
 fn loaded(behaviour: &str, limits: Limits) -> Loaded {
     let config = Value::String(behaviour.to_owned());

@@ -161,15 +161,15 @@ fn the_failure_of_a_policy_names_the_pod() {
     let state = State::of(&["n"]);
     state.create_pod("web", json!({}), json!({}));
     let scenario = state.scenario();
-    let failure = |name: &str| {
-        let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, name).unwrap();
+    let failure = |how: &str| {
+        let bytes = sampan_builtin::component(sampan_builtin::HOSTILE, "hostile-scheduler-01").unwrap();
         let engine = PluginEngine::new(None).unwrap();
-        let loaded = engine.load(PluginWorld::Scheduler, bytes, &Value::Null, Limits::default());
+        let loaded = engine.load(PluginWorld::Scheduler, bytes, &json!(how), Limits::default());
         let failed = simulate_placement(&scenario, loaded.unwrap().scheduler().unwrap()).unwrap_err();
         failed.to_string()
     };
-    for (name, words) in [("hostile-liar", "which does not exist"), ("hostile-trap", "trapped")] {
-        let failed = failure(name);
+    for (how, words) in [("lie", "which does not exist"), ("trap", "trapped")] {
+        let failed = failure(how);
         assert!(failed.contains(words) && failed.contains("default/00-web"), "{failed}");
     }
 }
