@@ -26,12 +26,17 @@ pub fn guests() -> PathBuf {
     profile_dir().with_file_name("guests")
 }
 
-/// Creates a data directory, and links it to the cache of compiled components that tests share unless it has a cache.
+/// Returns the cache directory that the servers and nodes of tests share, so that each component is compiled once.
+pub fn cache() -> PathBuf {
+    let shared = profile_dir().with_file_name("tmp").join("shared-cache");
+    fs::create_dir_all(&shared).unwrap();
+    shared
+}
+
+/// Creates a data directory, and links it to [`cache`] unless it has a cache.
 pub fn share_cache(data: &Path) {
     fs::create_dir_all(data).unwrap();
     if !data.join("cache").exists() {
-        let shared = profile_dir().with_file_name("tmp").join("whole-cache");
-        fs::create_dir_all(&shared).unwrap();
-        symlink(shared, data.join("cache")).unwrap();
+        symlink(cache(), data.join("cache")).unwrap();
     }
 }

@@ -20,7 +20,6 @@ use sampan_api::{
 use serde_json::json;
 use std::{
     collections::BTreeSet,
-    path::Path,
     sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
@@ -30,7 +29,7 @@ static PROBES: AtomicU32 = AtomicU32::new(0);
 
 /// Starts a control plane. Tests share a cache of compiled plugins.
 async fn control_plane() -> ControlPlane {
-    ControlPlane::start(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("cluster-cache")).await
+    ControlPlane::start(&harness::paths::cache()).await
 }
 
 /// Returns the nodes of the pods with this prefix.

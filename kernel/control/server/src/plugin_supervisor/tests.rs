@@ -26,7 +26,7 @@ pub(crate) fn commit(replica: &ReplicaHandle, object: Object) {
 /// Starts the policies without an admission chain.
 fn start(replica: &ReplicaHandle, leadership: watch::Receiver<Option<u64>>) -> Policies {
     let (engine, events) = (
-        PluginEngine::new(None).unwrap(),
+        PluginEngine::new(Some(harness::paths::cache().join("wasm"))).unwrap(),
         EventRecorder::start(replica.clone(), "test"),
     );
     Policies::start_with_leadership(

@@ -1,5 +1,5 @@
 //! Tests commands: arguments, environment, files, network, exit codes and limits.
-use crate::{output, process};
+use crate::{output, process, servers::cached};
 use harness::guests;
 use sampan_sandbox::Compiler;
 use sampan_wasm::{Mount, Pool, WorkloadEngine, WorkloadSpec, precompile, time_commands};
@@ -12,9 +12,8 @@ use std::{
 fn command(args: &[&str]) -> WorkloadSpec {
     let args = args.iter().map(|arg| (*arg).to_owned()).collect();
     WorkloadSpec {
-        module: guests::workload("command"),
         args,
-        ..WorkloadSpec::default()
+        ..cached("command")
     }
 }
 
@@ -23,6 +22,9 @@ fn it_gets_its_arguments_and_environment_and_no_more() {
     let env = vec!["NAME=value".to_owned(), "EQUALS=a=b".to_owned(), "EMPTY=".to_owned()];
     let (code, out, err) = output(&WorkloadSpec {
         env,
+        // The other tests start compiled code.
+        digest: None,
+        cache: None,
         ..command(&["show", "a b", ""])
     });
     assert_eq!(code, 0, "{err}");
