@@ -7,6 +7,7 @@ use harness::{
 };
 use sampan_api::rpc::MetricsRequest;
 use sampan_session::{Session, contexts::Contexts};
+use serde_json::{Value, json};
 use std::{
     fs,
     io::Write,

@@ -4,6 +4,7 @@ use sampan_api::{Object, Operation, Write, plugin::World as PluginWorld};
 use sampan_replica::{ReplicaConfig, ReplicaHandle};
 use sampan_sandbox::{Limits, PluginEngine, scheduler::SchedulerPlugin};
 use serde_json::{Value, json};
+use test_manifests::PodManifest;
 
 /// The state of a server.
 struct State {
@@ -45,12 +46,10 @@ impl State {
     /// since pods that were created in the same millisecond are ordered by name.
     fn create_pod(&self, name: &str, labels: Value, more: Value) {
         let container = json!({"name": "c", "image": "i", "resources": {"requests": {"cpu": "100m"}}});
-        let mut spec = json!({ "containers": [container] });
-        spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         let number = self.made.get();
         self.made.set(number + 1);
-        let metadata = json!({"name": format!("{number:02}-{name}"), "namespace": "default", "labels": labels});
-        self.create(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}));
+        let pod = PodManifest::named(&format!("{number:02}-{name}")).namespace("default");
+        self.create(pod.labels(labels).container(container).spec(more).json());
     }
 
     fn scenario(&self) -> Scenario {

@@ -1,5 +1,5 @@
 //! Session affinity.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_sandbox::network::{Entry, Frontend, Pool};
 use std::{
     collections::BTreeSet,

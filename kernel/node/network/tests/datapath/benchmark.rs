@@ -1,6 +1,6 @@
 //! The cost of changes beside many Services. Not a test: `cargo test -p sampan-network datapath:: -- --ignored
 //! figures`.
-use crate::datapath::{entries::*, lab::*, or_skip};
+use crate::datapath::{entries::*, lab::*};
 use sampan_sandbox::network::{Frontend, Op, Protocol};
 use std::{
     net::{IpAddr, Ipv4Addr},

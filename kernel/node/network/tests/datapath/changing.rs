@@ -1,5 +1,5 @@
 //! Changes: existing connections continue, refused changes have no effect, and changes by other programs are repaired.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_network::datapath::DatapathError;
 use sampan_sandbox::network::{Entry, EntryKey, Op, Protocol, Route};
 use std::{

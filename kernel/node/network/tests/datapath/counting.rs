@@ -1,5 +1,5 @@
 //! Counters of connections for each frontend.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_sandbox::network::{EntryKey, Fallback, Frontend, FrontendKey, Op, Protocol};
 
 fn count(lab: &mut Lab, key: FrontendKey) -> Option<u64> {

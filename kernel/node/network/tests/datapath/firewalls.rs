@@ -1,5 +1,5 @@
 //! Firewalls of the host that drop packets by default.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_network::firewall::{self, HostFirewall};
 use sampan_sandbox::network::Protocol;
 use std::process::Command;

@@ -1,5 +1,5 @@
 //! Packets with spoofed source addresses.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 
 #[test]
 fn a_pod_speaks_only_with_its_own_address() {

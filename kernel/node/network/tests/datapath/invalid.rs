@@ -1,5 +1,5 @@
 //! Packets that belong to no connection.
-use crate::datapath::{lab::*, or_skip, traffic::TIMEOUT};
+use crate::datapath::{lab::*, traffic::TIMEOUT};
 use rustix::net::{AddressFamily, SocketType, ipproto, socket};
 use std::net::UdpSocket;
 

@@ -35,7 +35,6 @@ pub fn lacking() -> Option<String> {
 }
 
 /// Skips a test that cannot run here, and prints the reason.
-#[macro_export]
 macro_rules! or_skip {
     () => {
         if let Some(lacking) = $crate::datapath::lab::lacking() {
@@ -47,6 +46,7 @@ macro_rules! or_skip {
         }
     };
 }
+pub(crate) use or_skip;
 
 fn ip(arguments: &str) -> Output {
     skips::programs::command("ip")

@@ -1,5 +1,5 @@
 //! Removed backends: unanswered connections get another backend, and established ones continue.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_sandbox::network::{Backend, EntryKey, Frontend, Op, Pool, Protocol};
 use std::{
     io,

@@ -1,5 +1,5 @@
 //! Ports that the node itself listens on.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_network::datapath::Listener;
 use sampan_sandbox::network::{Destination, Entry, Family, Frontend, FrontendKey, Protocol, Scope};
 use std::{

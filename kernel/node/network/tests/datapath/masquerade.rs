@@ -1,5 +1,5 @@
 //! Traffic of pods to the outside of the cluster.
-use crate::datapath::{lab::*, or_skip, traffic::*};
+use crate::datapath::{lab::*, traffic::*};
 
 #[test]
 fn pods_leave_with_the_nodes_address() {

@@ -1,5 +1,5 @@
 //! Network policies.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_sandbox::network::{EntryKey, Op, Protocol};
 use std::net::SocketAddr;
 

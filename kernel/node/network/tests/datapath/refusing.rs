@@ -1,5 +1,5 @@
 //! Connections without a backend, or from sources that are not allowed.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_sandbox::network::{Fallback, Frontend, Protocol, Scope};
 use std::io;
 

@@ -1,5 +1,5 @@
 //! Connections to Services from pods, from the node and from outside.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_sandbox::network::{Fallback, Frontend, Op, Protocol, Scope};
 use std::collections::BTreeMap;
 

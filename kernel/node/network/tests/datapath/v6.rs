@@ -1,5 +1,5 @@
 //! Tests of the datapath with IPv6.
-use crate::datapath::{entries::*, lab::*, or_skip, traffic::*};
+use crate::datapath::{entries::*, lab::*, traffic::*};
 use sampan_sandbox::network::{Destination, Fallback, Family, Frontend, FrontendKey, Pool, Protocol, Scope};
 use std::{fs, net::IpAddr};
 
