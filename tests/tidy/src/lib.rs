@@ -7,6 +7,7 @@ pub mod json_paths;
 mod layers;
 pub mod manual;
 mod pod_fields;
+mod test_programs;
 
 pub use circles::{ONE_WAY_CRATES, circles};
 pub use features::{other_features, without_workspace_hack};
@@ -16,6 +17,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
 };
+pub use test_programs::{path_attributes, wrong_test_programs};
 
 /// Names of modules and crates that say nothing about the content.
 pub const BANNED: &[&str] = &[
@@ -157,6 +159,7 @@ pub fn unchecked_programs(root: &Path, files: &[(PathBuf, String)]) -> Vec<Strin
     let is_test = |path: &PathBuf| {
         let inner = path.strip_prefix(root.join("kernel"));
         inner.is_ok_and(|inner| inner.to_string_lossy().contains("tests"))
+            || path.starts_with(root.join("tests/harness"))
     };
     let mut found = Vec::new();
     for (path, text) in files.iter().filter(|(path, _)| is_test(path)) {

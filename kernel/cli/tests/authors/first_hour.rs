@@ -1,10 +1,10 @@
 //! Runs the README's first application and its swap, the tutorial and the README of each example as they are written. Each page
 //! gets a new cluster, in a network namespace without a route to other machines.
-use crate::{
-    bench::root,
+use crate::authors::pages::{Block, Shell, blocks, shows};
+use harness::{
     cluster::Cluster,
     network::{Network, possible},
-    pages::{Block, Shell, blocks, shows},
+    paths::root,
     registry::{Registry, TOOLS, run},
     test_server::TIMEOUT,
     tools::have,

@@ -1,6 +1,6 @@
 //! Helm installs, upgrades, rolls back, tests and uninstalls a chart that is written as the public ones are.
-use crate::{
-    clients::{Clients, finish},
+use crate::kubernetes_api::clients::{Clients, finish};
+use harness::{
     cluster::{Cluster, is_root},
     tools::have,
 };

@@ -1,10 +1,9 @@
 //! An operator on kopf and the Python client, with a custom kind, finalizers and leader election.
-use crate::{
+use crate::kubernetes_api::{
     clients::{Clients, Process},
     helm::DEFINITION,
-    test_server::TestServer,
-    tools::find,
 };
+use harness::{test_server::TestServer, tools::find};
 use std::{net::TcpListener, process::Command};
 
 #[test]

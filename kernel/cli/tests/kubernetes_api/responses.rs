@@ -1,9 +1,7 @@
 //! Responses in protobuf and gzip, watches over WebSocket, and smaller points of the protocol that clients rely on.
-use crate::{
-    clients::{Clients, control_plane, send},
-    test_server::TIMEOUT,
-};
+use crate::kubernetes_api::clients::{Clients, control_plane, send};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use harness::test_server::TIMEOUT;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
     pki_types::{CertificateDer, ServerName, pem::PemObject},

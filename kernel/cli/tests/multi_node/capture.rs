@@ -1,12 +1,11 @@
 //! Test that traffic between pods on different hosts is encrypted.
-use crate::{
+use crate::multi_node::{
     endpoint_churn::set_up,
     group::{NODES, with_group},
-    network::ip,
     nodes::{ended, until},
     steady_clients::{Flow, address, of_pod},
-    tools::have,
 };
+use harness::{network::ip, tools::have};
 use rustix::{
     fd::OwnedFd,
     net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with},

@@ -1,5 +1,5 @@
 //! The group's state as clients see it: its leader, its members' progress, and the answers of each server.
-use crate::{
+use crate::multi_node::{
     group::{Group, HOSTS, REQUEST_TIMEOUT, SERVERS, TIMEOUT},
     load::read,
 };

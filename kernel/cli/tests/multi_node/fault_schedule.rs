@@ -3,13 +3,15 @@
 mod record;
 pub mod sync_faults;
 
-use crate::{
+use crate::multi_node::{
     disk_faults::{fill, free, write_much},
     group::{Group, HUB, NODES, SERVERS, with_group_grace},
-    leftovers,
     load::Load,
     nodes::{Wipe, ended, join_nodes, until},
     server_isolation::others,
+};
+use harness::{
+    leftovers,
     tools::{busybox, have},
 };
 use record::Record;

@@ -1,12 +1,11 @@
 //! Tests of Ingress filters: components that refuse or change requests, that trap, and that are swapped while requests
 //! go on.
-use crate::{
+use crate::multi_node::{
     endpoint_churn::set_up_on,
     group::{Group, NODES, with_group},
-    network::ip,
     nodes::{ended_on, until},
-    tools::have,
 };
+use harness::{network::ip, tools::have};
 use serde_json::Value;
 use std::{
     io::{Read, Write},

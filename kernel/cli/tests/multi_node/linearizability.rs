@@ -1,5 +1,5 @@
 //! Clients that read and write a few cells, send each call once, and record the answers, which must be linearizable.
-use crate::{
+use crate::multi_node::{
     group::SERVERS,
     load::{change, commit, create, read},
 };

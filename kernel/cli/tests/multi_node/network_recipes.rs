@@ -2,12 +2,14 @@
 mod policies;
 mod services;
 
-use crate::{
+use crate::multi_node::{
     group::{Group, NODES, with_group},
-    network::{OURS, ip},
     nodes::{ended, join_nodes},
     pod_connectivity::apply,
     steady_clients::{address, of_pod},
+};
+use harness::{
+    network::{OURS, ip},
     tools::have,
 };
 use serde_json::Value;

@@ -1,7 +1,10 @@
 //! Tests of nodes that lose their connection to the servers, one node alone or all of them, and come back.
-use crate::{
+use crate::multi_node::{
     group::{Group, NODES, SERVERS, TIMEOUT, with_group},
-    leftovers, network_leftovers,
+    network_leftovers,
+};
+use harness::{
+    leftovers,
     tools::{busybox, have},
 };
 use serde_json::Value;

@@ -1,11 +1,11 @@
 //! Tests of a rolling upgrade: one server after the other is stopped and started again with another binary, while
 //! clients write and pods run.
-use crate::{
+use crate::multi_node::{
     group::{Group, NON_MEMBER, SERVERS, TIMEOUT, with_group},
     load::Load,
     server_crashes::MAX_WRITE_GAP,
-    tools::{find, have},
 };
+use harness::tools::{find, have};
 use serde_json::Value;
 use std::{
     fs,

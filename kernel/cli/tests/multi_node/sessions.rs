@@ -1,10 +1,9 @@
 //! Test of `exec` through each server, and of what is left when the server or the agent of a session ends.
-use crate::{
+use crate::multi_node::{
     group::{Group, NODES, SERVERS, with_group},
-    leftovers,
     nodes::{join_all, pods, until},
-    tools::have,
 };
+use harness::{leftovers, tools::have};
 use std::{
     fs,
     io::Read,

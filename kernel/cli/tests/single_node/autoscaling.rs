@@ -1,5 +1,5 @@
 //! Tests of autoscalers on one cluster: containers under load, metrics that pods report, and bad input.
-use crate::{
+use harness::{
     cluster::{Cluster, is_root},
     tools::have,
 };

@@ -1,5 +1,5 @@
 //! Uses `sampan dashboard` in Chromium, on a cluster with three Deployments that are stuck. `dashboard.mjs` has the steps.
-use crate::{
+use harness::{
     cluster::{Cluster, SLEEP},
     forwarding::forward,
     network::{self, Network},

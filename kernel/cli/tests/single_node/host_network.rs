@@ -1,5 +1,5 @@
 //! Test of a Service whose pod uses the network of a node that has only a loopback address.
-use crate::{
+use harness::{
     cluster::{Cluster, SLEEP},
     network::{Network, possible},
     tools::have,

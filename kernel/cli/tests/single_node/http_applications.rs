@@ -1,13 +1,16 @@
 //! Tests of HTTP applications from a registry: those of the toolchains in `tests/applications`, and counters in a
 //! key-value store that outlast their pods.
-use crate::{
+use crate::single_node::{
+    toolchains::publish,
+    volumes::{apply, claim, until},
+    wasm_pods::{artifact, one_shot_pod},
+};
+use harness::{
     cluster::Cluster,
+    guests::workload,
     network::{Network, possible},
     registry::{Registry, run},
-    toolchains::{guest, publish},
     tools::have,
-    volumes::{apply, claim, until},
-    wasm_pods::{artifact, pod},
 };
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_container::Digest;
@@ -59,7 +62,7 @@ fn with_cluster(test: impl FnOnce(&Cluster, &Registry) + Send + 'static) {
 fn server(name: &str, image: &str) -> Value {
     let container = json!({"name": "app", "image": image, "ports": [{"containerPort": 8080}],
         "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1}});
-    pod(name, json!({"containers": [container]}))
+    one_shot_pod(name, json!({"containers": [container]}))
 }
 
 /// Waits until a pod is ready, which may take a compilation, and returns its address.
@@ -76,7 +79,7 @@ fn start_redis(cluster: &Cluster, registry: &Registry) -> String {
     let container = json!({"name": "redis", "image": format!("{}/redis:1", registry.host),
         "command": ["redis-server", "--save", "", "--requirepass", REDIS_PASSWORD],
         "readinessProbe": {"tcpSocket": {"port": 6379}, "periodSeconds": 1}});
-    apply(cluster, pod("redis", json!({"containers": [container]})));
+    apply(cluster, one_shot_pod("redis", json!({"containers": [container]})));
     let address = ready(cluster, "redis");
     cluster.ok(&format!(
         "create secret generic redis --from-literal=url=redis://:{REDIS_PASSWORD}@{address}:6379"
@@ -113,7 +116,7 @@ fn a_counter_outlasts_its_pod_on_a_volume_and_in_redis() {
     if !have(&TOOLS) || !possible() {
         return;
     }
-    let component = guest("guest_service.wasm");
+    let component = workload("service");
     with_cluster(move |cluster, registry| {
         let image = publish(cluster, registry, &component, "counter:1");
         let redis = start_redis(cluster, registry);

@@ -1,5 +1,5 @@
 //! Tests of `install` and `uninstall` on two hosts. A script takes the place of `systemctl`, and runs the unit's command.
-use crate::{
+use harness::{
     cluster::SLEEP,
     leftovers,
     network::{Network, ip, possible},

@@ -1,6 +1,6 @@
 //! Tests of `sampan logs ship`: against a receiver that is written from the documentation of Elasticsearch's bulk API, and
 //! against OpenSearch.
-use crate::{
+use harness::{
     cluster::{Cluster, SLEEP},
     network::{Network, ip, possible},
     test_server::TIMEOUT,

@@ -1,5 +1,5 @@
 //! Tests of manifests as users have them: several documents in a file, written by hand and on different systems.
-use crate::{
+use harness::{
     cluster::{Cluster, get, is_root},
     tools::have,
 };

@@ -1,5 +1,5 @@
 //! Tests of a pod's life in one cluster: configuration that changes, hooks, sidecars, and a rollout that fails.
-use crate::{
+use harness::{
     cluster::{Cluster, SLEEP, get, is_root},
     tools::have,
 };

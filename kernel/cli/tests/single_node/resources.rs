@@ -1,5 +1,5 @@
 //! Tests of the resources of running pods: their change in place, and their measurement.
-use crate::{
+use harness::{
     cluster::{Cluster, SLEEP, is_root},
     tools::have,
 };

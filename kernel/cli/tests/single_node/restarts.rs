@@ -1,6 +1,6 @@
 //! Test of a restart of `sampan up`: pods that have ended keep their results, and the files of running ones follow
 //! their ConfigMaps and Secrets.
-use crate::{
+use harness::{
     cluster::{Cluster, is_root},
     tools::have,
 };

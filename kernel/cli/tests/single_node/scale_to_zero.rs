@@ -1,5 +1,5 @@
 //! Test of a workload that is scaled to zero: connections to its Service wait, and wake it.
-use crate::{
+use harness::{
     cluster::{Cluster, SLEEP},
     network::{Network, ip, possible},
     test_server::{TIMEOUT, TestServer},

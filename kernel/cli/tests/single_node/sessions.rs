@@ -2,12 +2,12 @@
 mod client;
 mod new_containers;
 
-use crate::{
+use client::Client;
+use harness::{
     cluster::{Cluster, SLEEP, is_root},
     test_server::Done,
     tools::{busybox, have},
 };
-use client::Client;
 use rustix::process::Signal;
 use serde_json::json;
 use std::{

@@ -1,5 +1,5 @@
 //! Test of `sampan up` as a service. The test plays systemd: it has a cgroup for the unit, a socket and a `systemctl`.
-use crate::{
+use harness::{
     cluster::{Cluster, is_root},
     tools::have,
 };

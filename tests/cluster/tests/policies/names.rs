@@ -1,5 +1,5 @@
 //! Test of several schedulers: each name is a slot of its own, whose plugin binds the pods with that `schedulerName`.
-use crate::{control_plane, rules};
+use crate::policies::{control_plane, rules};
 use sampan_api::{
     Key, Object, Operation, Write, kinds,
     plugin::{Mode, PluginSpec, RESOURCE},
@@ -20,7 +20,7 @@ async fn pods_are_placed_by_the_scheduler_that_they_name() {
     let object = Object::new(kind, "", "tight").with_field("spec", &tight);
     for (prefix, name) in [("packed", "tight"), ("usual", "default-scheduler"), ("lost", "nobody")] {
         for n in 0..6 {
-            rules::pod(
+            rules::create_pod(
                 &plane,
                 &format!("{prefix}{n}"),
                 json!({}),

@@ -1,5 +1,5 @@
 //! Faults of the servers' disks that no file system has on request: slow syncs and failing ones.
-use crate::{
+use crate::multi_node::{
     group::{Group, SERVERS},
     nodes::until,
 };

@@ -1,12 +1,12 @@
 //! Ways to reach pods: host ports, node ports, Endpoints, health checks and `trafficDistribution`.
 use super::{EXPOSED, POD, Places, object};
-use crate::{
+use crate::multi_node::{
     group::{Group, NODES},
-    network::ip,
     nodes::until,
     pod_connectivity::{REQUEST_COUNT, apply, text},
     steady_clients::{REQUEST_LIMIT, on, page_of},
 };
+use harness::network::ip;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Returns the answer to a request for the host `web-3`, or the error.

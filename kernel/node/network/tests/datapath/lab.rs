@@ -1,5 +1,5 @@
 //! A node with pods, and a host outside; each is a network namespace.
-use crate::traffic::Servers;
+use crate::datapath::traffic::Servers;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_network::{
     datapath::{KernelDatapath, PodLink, Settings},
@@ -35,10 +35,9 @@ pub fn lacking() -> Option<String> {
 }
 
 /// Skips a test that cannot run here, and prints the reason.
-#[macro_export]
 macro_rules! or_skip {
     () => {
-        if let Some(lacking) = $crate::lab::lacking() {
+        if let Some(lacking) = $crate::datapath::lab::lacking() {
             skips::skip!("{lacking}");
             return;
         }
@@ -47,6 +46,7 @@ macro_rules! or_skip {
         }
     };
 }
+pub(crate) use or_skip;
 
 fn ip(arguments: &str) -> Output {
     skips::programs::command("ip")

@@ -48,7 +48,7 @@ impl TestHost {
     fn set(&self, name: &str, world: World, component: &str, mode: Mode, config: Value) -> Object {
         let built_in = sampan_builtin::component(sampan_builtin::PLUGINS, component);
         let bytes = built_in
-            .or(sampan_builtin::component(sampan_builtin::HOSTILE, component))
+            .or(sampan_builtin::component(test_plugins::HOSTILE, component))
             .unwrap();
         let spec = json!({"world": world, "slot": "ipam", "digest": digest_of(bytes), "mode": mode, "config": config});
         let object = json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": name, "uid": name}, "spec": spec});

@@ -1,5 +1,5 @@
 //! Tests IPAM plugins: their input, the check of their addresses, and the error of each failure.
-use crate::{ENGINE, support};
+use crate::{ENGINE, component};
 use sampan_api::plugin::World;
 use sampan_node_plugins::{
     ipam::{Holder, Identity, IpamPlugin, Pod},
@@ -10,7 +10,7 @@ use sampan_sandbox::{CallError, Limits, Loaded};
 use serde_json::Value;
 use std::{net::Ipv4Addr, sync::LazyLock, time::Duration};
 
-static IPAM: LazyLock<Vec<u8>> = LazyLock::new(|| support::plugin("ipam"));
+static IPAM: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-ipam"));
 
 fn loaded(behaviour: &str) -> Loaded {
     let config = Value::String(behaviour.to_owned());
@@ -41,7 +41,7 @@ fn plugin(behaviour: &str) -> IpamPlugin {
     plugin
 }
 
-fn pod(name: &str, labels: &[(&str, &str)]) -> Pod {
+fn claimant(name: &str, labels: &[(&str, &str)]) -> Pod {
     Pod {
         namespace: "default".to_owned(),
         name: name.to_owned(),
@@ -59,14 +59,14 @@ fn any(_: Ipv4Addr) -> Result<(), String> {
 }
 
 fn claim(plugin: &mut IpamPlugin, name: &str) -> String {
-    plugin.claim(&pod(name, &[]), any).unwrap().to_string()
+    plugin.claim(&claimant(name, &[]), any).unwrap().to_string()
 }
 
 #[test]
 fn the_plugin_assigns_free_addresses_by_its_configuration() {
     let mut plugin = plugin("");
     let held = |name, last| Holder {
-        pod: pod(name, &[]),
+        pod: claimant(name, &[]),
         address: u32::from(Ipv4Addr::new(10, 42, 0, last)),
     };
     plugin.keep(&[held("a", 2), held("b", 4)]).unwrap();
@@ -76,7 +76,7 @@ fn the_plugin_assigns_free_addresses_by_its_configuration() {
     assert_eq!(claim(&mut plugin, "e"), "10.42.0.2");
     let figures = plugin.figures();
     assert_eq!((figures.calls >= 6, figures.traps), (true, 0));
-    let claimed = self::plugin("label").claim(&pod("x", &[("app", "web"), ("offset", "77")]), any);
+    let claimed = self::plugin("label").claim(&claimant("x", &[("app", "web"), ("offset", "77")]), any);
     assert_eq!(claimed.unwrap(), Ipv4Addr::new(10, 42, 0, 77), "labels come over");
 }
 
@@ -106,15 +106,15 @@ fn it_is_of_its_own_world() {
 fn a_plugin_can_be_called_again_after_a_refusal() {
     let mut plugin = plugin("refuse");
     for name in ["a", "b"] {
-        let error = plugin.claim(&pod(name, &[]), any).unwrap_err();
-        let words = format!("default/{name} is to wait");
+        let error = plugin.claim(&claimant(name, &[]), any).unwrap_err();
+        let words = format!("default/{name} is not liked");
         assert!(
             matches!(&error, CallError::Refused(message) if *message == words),
             "{error}"
         );
     }
     assert_eq!(plugin.figures().traps, 0);
-    let error = self::plugin("words").claim(&pod("a", &[]), any).unwrap_err();
+    let error = self::plugin("words").claim(&claimant("a", &[]), any).unwrap_err();
     assert!(
         matches!(&error, CallError::Refused(message) if message.len() < 5000),
         "words are bounded"
@@ -124,8 +124,8 @@ fn a_plugin_can_be_called_again_after_a_refusal() {
 /// Returns the error of a behaviour. The instance must be poisoned.
 fn failure(behaviour: &str, check: impl FnOnce(Ipv4Addr) -> Result<(), String>) -> CallError {
     let mut hostile = plugin(behaviour);
-    let error = hostile.claim(&pod("a", &[]), check).unwrap_err();
-    let again = hostile.claim(&pod("b", &[]), any);
+    let error = hostile.claim(&claimant("a", &[]), check).unwrap_err();
+    let again = hostile.claim(&claimant("b", &[]), any);
     assert!(matches!(again, Err(CallError::Poisoned)), "{behaviour}");
     assert!(matches!(hostile.release("uid-a"), Err(CallError::Poisoned)));
     assert_eq!(hostile.figures().traps, 1);

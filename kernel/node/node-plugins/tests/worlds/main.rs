@@ -1,9 +1,6 @@
 //! Tests the worlds of nodes with guests that misbehave.
 #![allow(clippy::unwrap_used)] // A panic in a helper fails the test.
 
-#[path = "../../../../core/sandbox/tests/support/mod.rs"]
-mod support;
-
 mod ingresses;
 mod ipams;
 mod networks;
@@ -14,3 +11,8 @@ use std::sync::{Arc, LazyLock};
 
 static ENGINE: LazyLock<Arc<PluginEngine>> =
     LazyLock::new(|| PluginEngine::compiled_by(Compiler::default(), None, WORLDS).unwrap());
+
+/// Returns a plugin of `plugins/testing`.
+fn component(name: &str) -> Vec<u8> {
+    sampan_builtin::component(test_plugins::HOSTILE, name).unwrap().to_vec()
+}

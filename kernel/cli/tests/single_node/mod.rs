@@ -1,0 +1,36 @@
+//! Tests of whole clusters: `sampan up` as a process with a node that runs real pods, images and components of other
+//! tools, and failures of a machine.
+mod addresses;
+mod applications;
+mod autoscaling;
+mod crashes;
+mod csi_calls;
+mod dashboard;
+mod database;
+mod drivers;
+mod full_disk;
+mod host_network;
+mod http_applications;
+mod inherited;
+mod installing;
+mod listening;
+mod log_shipping;
+mod logs;
+mod manifests;
+mod nginx;
+mod pod_lifecycle;
+mod proxies;
+mod resources;
+mod restarts;
+mod rootless;
+mod scale_to_zero;
+mod sessions;
+mod stored_volumes;
+mod systemd;
+mod toolchains;
+mod volume_files;
+mod volumes;
+mod wasm_fields;
+mod wasm_pods;
+mod workloads;
+mod wrong_clock;
