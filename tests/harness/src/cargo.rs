@@ -1,6 +1,6 @@
 //! Runs cargo from a test.
-use test_plugins::GUEST_RUSTFLAGS;
 use std::{env, process::Command};
+use test_plugins::GUEST_RUSTFLAGS;
 
 /// Parts of cargo's messages when it does not reach the registry.
 const OFFLINE_MESSAGES: [&str; 4] = [

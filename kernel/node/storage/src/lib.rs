@@ -43,9 +43,9 @@ use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object, Write};
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
 use sampan_csi::{Csi, CsiError};
+use sampan_node_plugins::PluginHost;
 use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
-use sampan_node_plugins::PluginHost;
 use std::{
     collections::HashMap,
     fmt, io,

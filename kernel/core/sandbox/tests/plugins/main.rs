@@ -20,9 +20,7 @@ static CONTROLLER: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-contr
 
 /// Returns a plugin of `plugins/testing`.
 fn component(name: &str) -> Vec<u8> {
-    sampan_builtin::component(test_plugins::HOSTILE, name)
-        .unwrap()
-        .to_vec()
+    sampan_builtin::component(test_plugins::HOSTILE, name).unwrap().to_vec()
 }
 
 /// Loads a scheduler with this behaviour. Its limits are small, so that hostile ones reach them soon, but a busy
