@@ -17,12 +17,14 @@ pub const MAX_SHADOW_CALLS: usize = 16;
 #[error("{0}")]
 pub struct PluginFailure(pub String);
 
+type LoadResult = Result<Arc<Loaded>, PluginFailure>;
+
 /// The plugins of a slot at one moment.
 #[derive(Clone)]
 pub struct OnDemandSlot {
     host: Arc<PluginHost>,
     /// In the order in which they are asked.
-    plugins: Vec<(Arc<Plugin>, Result<Arc<Loaded>, PluginFailure>)>,
+    plugins: Vec<(Arc<Plugin>, LoadResult)>,
     shadow: Option<Arc<Plugin>>,
     /// The failures of a comparison are not reported.
     is_trial: bool,
@@ -84,7 +86,7 @@ impl PluginHost {
     }
 
     /// Loads a plugin. A server that does not answer is no failure of the plugin.
-    async fn fetched(&self, plugin: &Plugin) -> Result<Result<Arc<Loaded>, PluginFailure>, ApiError> {
+    async fn fetched(&self, plugin: &Plugin) -> Result<LoadResult, ApiError> {
         match self.loaded(plugin).await {
             Ok(loaded) => Ok(Ok(loaded)),
             Err(LoadError::Fetch(error)) => Err(error),

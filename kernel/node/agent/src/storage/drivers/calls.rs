@@ -2,10 +2,10 @@
 use super::{DriverResponse, Drivers, with_parameters};
 use crate::storage::StorageError;
 use sampan_node_plugins::{
-    OnDemandSlot, PluginFailure,
+    OnDemandSlot, Plugin, PluginFailure,
     storage::{Layout, Node, Probe, PublishPlan, Removal, Request, Room, StagePlan, StoragePlugin, Volume},
 };
-use sampan_sandbox::CallError;
+use sampan_sandbox::{CallError, Loaded};
 use std::sync::Arc;
 
 /// The driver of one volume.
@@ -147,20 +147,18 @@ impl Driver {
             node: self.facts()?,
         };
         let (token, slot) = (request.token.clone(), &self.slot);
-        let answer = self.plugins.call(
-            &token,
-            DriverResponse::text,
-            move |plugin, loaded| match StoragePlugin::new(loaded)
-                .and_then(|instance| call(instance, &request, &plugin.spec.grants))
-            {
+        let ask = move |plugin: &Plugin, loaded: &Loaded| {
+            let answer = StoragePlugin::new(loaded).and_then(|instance| call(instance, &request, &plugin.spec.grants));
+            match answer {
                 Ok(answer) => Ok(Ok(answer)),
                 Err(CallError::Refused(why)) => Ok(Err(StorageError::Refused(why))),
                 Err(error) => {
                     let (slot, token) = (&plugin.spec.slot, &request.token);
                     Err(PluginFailure(format!("the driver {slot} failed on {token}: {error}")))
                 }
-            },
-        );
+            }
+        };
+        let answer = self.plugins.call(&token, <Result<T, StorageError>>::text, ask);
         let missing = || {
             PluginFailure(format!(
                 "there is no storage driver \"{slot}\": activate a plugin in that slot"
