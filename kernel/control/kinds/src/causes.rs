@@ -148,7 +148,10 @@ impl Causes {
         let field = || Schema::get().field_at(of, path);
         debug_assert!(field().is_some_and(|field| field.constraint.is_some()), "{of}.{path}");
         // Most of these fields are absent, and cost no search in the schema.
-        match Some(value).filter(|value| !value.is_null()).and_then(|_| field()) {
+        if value.is_null() {
+            return;
+        }
+        match field() {
             Some(field) if matches!(field.value, FieldType::List(_)) => {
                 for (number, item) in value.indexed() {
                     self.constraint(&format_args!("{at}[{number}]"), item, field);
