@@ -278,8 +278,7 @@ fn a_filter_selects_the_lines_of_server_and_agent_about_one_pod() {
         cluster.ok(&format!("run {name} --image=busybox:1 --restart=Never -- sh -c true"));
         cluster.until(&format!("get pod {name}"), |out| out.contains("Completed"));
     }
-    let text = fs::read_to_string(&log).unwrap();
-    println!("{text}");
+    let text = || fs::read_to_string(&log).unwrap();
     for (span, words) in [
         (
             "reconcile{slot=\"default-scheduler\" object=pods/default/web}",
@@ -288,9 +287,9 @@ fn a_filter_selects_the_lines_of_server_and_agent_about_one_pod() {
         ("pod{object=pods/default/web}", "action=Start"),
         ("pod{object=pods/default/web}", "report=Exited"),
     ] {
-        let is_logged = text.lines().any(|line| line.contains(span) && line.contains(words));
-        assert!(is_logged, "{span} lacks {words:?}");
+        waits::until!(text().lines().any(|line| line.contains(span) && line.contains(words)),
+            within TIMEOUT, every 50 ms, "{span} lacks {words:?}: {}", text());
     }
-    assert!(!text.contains("web2"), "another pod has lines");
+    assert!(!text().contains("web2"), "another pod has lines: {}", text());
     cluster.finish();
 }

@@ -92,7 +92,13 @@ fn until_slot_has_run(replica: &ReplicaHandle, policies: &Policies, plugin: &str
     let (name, original) = (format!("{plugin}-sentinel"), Key::new(RESOURCE, "", plugin));
     let spec = PluginSpec {
         mode: Mode::Standby,
-        ..replica.snapshot().get(&original).unwrap().field("spec").unwrap()
+        rolled_back: false,
+        ..replica
+            .snapshot()
+            .get(&original)
+            .unwrap()
+            .field::<PluginSpec>("spec")
+            .unwrap()
     };
     let sentinel = Object::new(kinds::of_resource(RESOURCE).unwrap(), "", &name);
     commit(replica, sentinel.with_field("spec", &spec));

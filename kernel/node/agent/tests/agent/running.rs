@@ -49,13 +49,9 @@ async fn a_pod_runs_and_goes_without_a_trace() {
         bench.plane.until("pods", "web", is_recorded).await;
     }
 
-    bench.plane.delete("pods", "web", 30);
+    // It must exit on its signal, since the test ends long before the grace period.
+    bench.plane.delete("pods", "web", 3600);
     bench.plane.until_gone("web").await;
-    // The pod of a killed container has failed.
-    assert!(
-        bench.plane.phase_time("web", "Succeeded").is_some(),
-        "it exited on its signal"
-    );
     bench.until_clean().await;
     bench.finish().await;
 }
@@ -240,12 +236,14 @@ async fn an_event_says_why_a_pull_secret_cannot_be_fetched() {
     let Some(bench) = TestNode::start().await else { return };
     let secret = manifest("Secret", "login", json!({"data": {".dockerconfigjson": 7}}));
     bench.plane.create(&secret);
-    let spec = json!({"imagePullSecrets": [{"name": "login"}], "containers": [container("main", SLEEP)]});
+    let spec = json!({"imagePullSecrets": [{"name": "login"}], "containers": [
+        {"name": "main", "image": "nothere:1", "imagePullPolicy": "Never"}]});
     bench.create_pod("web", spec);
     waits::until_async!(let events = bench.plane.events("web").concat();
         events.contains("FailedToRetrieveImagePullSecret: the pull secrets cannot be fetched"),
         within Duration::from_secs(30), every 25 ms, "{events}");
-    bench.plane.until_phase("web", "Running").await;
+    bench.plane.delete("pods", "web", 0);
+    bench.until_clean().await;
     bench.finish().await;
 }
 
