@@ -14,7 +14,7 @@ pub const MAX_CORE_LINES: usize = 30_000;
 const MAX_CRATE_LINES: usize = 22_000;
 
 /// Crates that every crate may import.
-const LIBRARIES: &str = "atomic-file backoff heap metrics mount-table supervision";
+const LIBRARIES: &str = "atomic-file backoff heap http metrics mount-table supervision";
 
 /// Each crate with the crates that it may import, without the prefix `sampan-`. A crate imports only from rows above it.
 #[rustfmt::skip]
@@ -26,6 +26,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("metrics",     ""),
     ("supervision", ""),
     ("tls",         ""),
+    ("http",        "tls"),
     ("api",         ""),
     // core
     ("state",       "api"),

@@ -165,6 +165,28 @@ pub fn unchecked_programs(root: &Path, files: &[(PathBuf, String)]) -> Vec<Strin
     found
 }
 
+/// Returns the kernel's files that set up hyper's connections themselves, and so may lack the limits of `sampan-http`.
+pub fn bare_hyper(root: &Path, files: &[(PathBuf, String)]) -> Vec<String> {
+    /// The Ingress proxy keeps its own pools of connections, on unboxed sockets.
+    const ALLOWED: [&str; 3] = [
+        "libraries/http",
+        "node/network/src/ingress/h2c.rs",
+        "node/network/src/ingress/upstream.rs",
+    ];
+    let is_checked = |inner: &Path| {
+        !inner.to_string_lossy().contains("tests") && !ALLOWED.iter().any(|allowed| inner.starts_with(allowed))
+    };
+    let is_bare = |text: &str| {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        code.contains("client::conn::") || code.contains("server::conn::")
+    };
+    let kernel = root.join("kernel");
+    let bare = files
+        .iter()
+        .filter(|(path, text)| path.strip_prefix(&kernel).is_ok_and(is_checked) && is_bare(text));
+    bare.map(|(path, _)| path.display().to_string()).collect()
+}
+
 /// Returns modules with a banned name.
 pub fn badly_named(files: &[(PathBuf, String)]) -> Vec<String> {
     let is_banned = |part: &str| BANNED.contains(&part.trim_end_matches(".rs"));

@@ -126,6 +126,20 @@ fn module_headers_say_what_the_module_is() {
 }
 
 #[test]
+fn http_connections_come_from_the_library() {
+    let root = tidy::root();
+    let example = (
+        root.join("kernel/cli/src/a.rs"),
+        "use hyper::server::conn::http1;".to_owned(),
+    );
+    assert_eq!(tidy::bare_hyper(&root, &[example]).len(), 1);
+    none(
+        "use sampan-http in these",
+        tidy::bare_hyper(&root, &tidy::sources(&root)),
+    );
+}
+
+#[test]
 fn skips_are_reported() {
     none(
         "use `skips::skip!`, since libtest hides what a passing test prints",

@@ -7,9 +7,9 @@ use crate::{
 };
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
-use http_body_util::{BodyExt, Limited};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::{body::Incoming, service::service_fn};
+use hyper_util::rt::TokioIo;
+use sampan_http::{listen, server::http1};
 use sampan_session::Global;
 use std::{convert::Infallible, io, net::Ipv4Addr, rc::Rc, time::Duration};
 use tokio::{
@@ -22,9 +22,6 @@ const MAX_CALL: usize = 64 << 10;
 
 /// Time in which the headers of a request must arrive.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Delay after a connection could not be accepted, for example for lack of file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The server of the page.
 pub struct Server {
@@ -64,15 +61,8 @@ impl Server {
 
     async fn accept(self: Rc<Self>) {
         loop {
-            match self.listener.accept().await {
-                Ok((stream, _)) => {
-                    spawn_local(Rc::clone(&self).connection(stream));
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                }
-            }
+            let (stream, _) = listen::accept(&self.listener).await;
+            spawn_local(Rc::clone(&self).connection(stream));
         }
     }
 
@@ -81,10 +71,7 @@ impl Server {
             let server = Rc::clone(&self);
             async move { Ok::<_, Infallible>(server.respond(request).await) }
         });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .serve_connection(TokioIo::new(stream), service);
+        let connection = http1(HEADER_TIMEOUT).serve_connection(TokioIo::new(stream), service);
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a connection of the page failed");
         }
@@ -108,10 +95,10 @@ impl Server {
             let message = "The token is missing or outdated. Open the URL that `sampan dashboard` has printed.";
             return refusal(StatusCode::UNAUTHORIZED, message);
         }
-        let Ok(body) = Limited::new(body, MAX_CALL).collect().await else {
+        let Ok(body) = sampan_http::body::read(body, MAX_CALL).await else {
             return refusal(StatusCode::BAD_REQUEST, "the call is too large or incomplete");
         };
-        let result = calls::route(&body.to_bytes(), &self.clusters).await;
+        let result = calls::route(&body, &self.clusters).await;
         result.unwrap_or_else(|error| response::of_error(&error))
     }
 }

@@ -227,7 +227,7 @@ impl Client {
         }
         Ok(Response {
             status: response.status(),
-            retry_after: sampan_tls::retry_after(response.status(), response.headers()),
+            retry_after: sampan_http::retry_after(response.status(), response.headers()),
             json: serde_json::from_slice(&bytes).unwrap_or_default(),
         })
     }

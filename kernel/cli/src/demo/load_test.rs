@@ -1,8 +1,6 @@
 //! HTTP clients that check that no request fails while the cluster changes.
 use anyhow::{Context, Result, ensure};
-use http_body_util::{BodyExt, Empty};
-use hyper::body::Bytes;
-use hyper_util::rt::TokioIo;
+use sampan_http::{body, client};
 use std::{
     net::SocketAddr,
     sync::{
@@ -18,6 +16,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay after each request of a client, for a few hundred requests per second in total.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Limit of a response, in bytes.
+const MAX_BODY: usize = 1 << 20;
 
 /// Results so far.
 #[derive(Default)]
@@ -88,15 +89,12 @@ async fn run(mut turn: usize, endpoints: watch::Receiver<Vec<SocketAddr>>, expec
 /// Returns the body of `GET /`, over a new connection.
 pub async fn get(endpoint: SocketAddr) -> Result<String> {
     let stream = TcpStream::connect(endpoint).await.context("cannot connect")?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let connection = tokio::spawn(connection);
     let request = http::Request::get("/")
         .header("host", endpoint.to_string())
-        .body(Empty::<Bytes>::new())?;
-    let response = sender.send_request(request).await?;
+        .body(String::new())?;
+    let response = client::send(Box::new(stream), request).await?;
     let status = response.status();
-    let body = response.into_body().collect().await?.to_bytes();
-    connection.abort();
+    let body = body::read(response.into_body(), MAX_BODY).await?;
     ensure!(status.is_success(), "{status}");
     Ok(String::from_utf8_lossy(&body).into_owned())
 }

@@ -2,9 +2,10 @@
 use crate::{backend::Backend, offload::offload, status::Failure, yaml};
 use bytes::Bytes;
 use http::{HeaderMap, Request, header};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::BoxBody};
+use http_body_util::{BodyExt, Full, combinators::BoxBody};
 use hyper::body::{Body, Incoming};
 use sampan_api::{ApiError, Reason, rpc};
+use sampan_http::body::BodyError;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -93,12 +94,9 @@ pub async fn read_authenticated(api: &Backend, body: RequestBody) -> Result<Byte
 }
 
 async fn collect(body: RequestBody) -> Result<Bytes, Failure> {
-    if body.size_hint().lower() > MAX_BYTES as u64 {
-        return Err(too_large().into());
-    }
-    match tokio::time::timeout(READ_TIMEOUT, Limited::new(body, MAX_BYTES).collect()).await {
-        Ok(Ok(body)) => Ok(body.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large().into()),
+    match tokio::time::timeout(READ_TIMEOUT, sampan_http::body::read(body, MAX_BYTES)).await {
+        Ok(Ok(body)) => Ok(body),
+        Ok(Err(BodyError::TooLarge)) => Err(too_large().into()),
         Ok(Err(error)) => Err(Failure::bad_request(format!("cannot read the body: {error}"))),
         Err(_) => Err(ApiError::new(Reason::Timeout, "the body did not arrive within a minute").into()),
     }

@@ -6,19 +6,16 @@ use crate::{
     metrics::{self, Measurement},
     response, router, streams,
 };
-use futures::{StreamExt, TryStreamExt};
-use hyper::{
-    server::conn::{http1, http2},
-    service::service_fn,
-};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use futures::StreamExt;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use sampan_api::rest::RestRequest;
+use sampan_http::{listen, server};
 use sampan_supervision::spawn_loop;
 use sampan_tls::{ClientCertificate, Clients, Credentials, CredentialsError, Socket, TlsIncoming};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::net::TcpListener;
 use tokio_rustls::server::TlsStream;
-use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
@@ -27,9 +24,6 @@ const KEEP_ALIVE: Duration = Duration::from_secs(30);
 const HEADER_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_HEADER_BYTES: u32 = 64 << 10;
 const MAX_STREAMS: u32 = 1000;
-
-/// Delay after a failure to accept, such as for lack of file descriptors.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 type HealthCheck = Box<dyn Fn() -> Option<&'static str> + Send + Sync>;
 
@@ -54,24 +48,15 @@ impl Gateway {
     /// # Errors
     /// If the credentials cannot be used.
     pub fn start(listeners: Vec<TcpListener>, config: GatewayConfig) -> Result<Self, CredentialsError> {
-        let connections = futures::stream::select_all(listeners.into_iter().map(TcpListenerStream::new));
-        let connections = connections.inspect_ok(|stream| drop(stream.set_nodelay(true)));
+        let connections = listen::incoming(listeners);
         // Clients with a token have no certificate.
         let mut incoming = TlsIncoming::new(connections, &config.credentials, Clients::Anybody)?.with_http1();
         metrics::set_build_info();
         let (config, closing) = (Arc::new(config), CancellationToken::new());
         let token = closing.clone();
         let accept = async move {
-            while let Some(accepted) = incoming.next().await {
-                match accepted {
-                    Ok(stream) => drop(tokio::spawn(
-                        token.clone().run_until_cancelled_owned(serve(stream, config.clone())),
-                    )),
-                    Err(error) => {
-                        tracing::warn!(%error, "the Kubernetes API cannot accept a connection");
-                        tokio::time::sleep(RETRY_DELAY).await;
-                    }
-                }
+            while let Some(stream) = incoming.next().await {
+                tokio::spawn(token.clone().run_until_cancelled_owned(serve(stream, config.clone())));
             }
         };
         spawn_loop(closing.clone().run_until_cancelled_owned(accept));
@@ -108,18 +93,12 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
     });
     let stream = TokioIo::new(stream);
     let served = if is_http2 {
-        let connection = http2::Builder::new(TokioExecutor::new())
-            .timer(TokioTimer::new())
+        let connection = server::http2(TokioExecutor::new(), MAX_STREAMS, MAX_HEADER_BYTES)
             .keep_alive_interval(KEEP_ALIVE)
-            .max_concurrent_streams(MAX_STREAMS)
-            .max_header_list_size(MAX_HEADER_BYTES)
             .serve_connection(stream, service);
         connection.await
     } else {
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .serve_connection(stream, service);
+        let connection = server::http1(HEADER_TIMEOUT).serve_connection(stream, service);
         connection.with_upgrades().await
     };
     if let Err(error) = served {

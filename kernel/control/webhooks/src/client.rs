@@ -5,19 +5,16 @@ use super::{
 };
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::{
-    body::Incoming,
-    client::conn::http1::{self, SendRequest},
-};
-use hyper_util::rt::TokioIo;
+use http_body_util::Full;
+use hyper::body::Incoming;
 use parking_lot::Mutex;
 use rustls::sign::SingleCertAndKey;
 use rustls_pki_types::ServerName;
 use sampan_api::{ApiError, Object};
 use sampan_auth::pki::Authority;
+use sampan_http::{body, client, retry_after};
 use sampan_replica::ReplicaHandle;
-use sampan_tls::{Proxies, retry_after};
+use sampan_tls::Proxies;
 use serde_json::Value;
 use std::{
     collections::HashMap,
@@ -29,11 +26,7 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite, DuplexStream},
-    net::TcpStream,
-};
-use tokio_rustls::TlsConnector;
+use tokio::io::DuplexStream;
 use tokio_util::sync::CancellationToken;
 
 /// Limit of an answer. That of a conversion has a whole page of a list.
@@ -102,7 +95,7 @@ struct Activity {
 }
 
 struct Connection {
-    sender: SendRequest<Full<Bytes>>,
+    sender: client::Sender<Full<Bytes>>,
     activity: Arc<Activity>,
 }
 
@@ -199,10 +192,10 @@ impl WebhookClient {
         if !response.status().is_success() {
             return Err(WebhookError::Status(response.status()));
         }
-        let answer = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
+        let answer = body::read(response.into_body(), MAX_ANSWER_BYTES).await;
         let answer = answer.map_err(|error| WebhookError::Answer(error.to_string()))?;
         self.keep(lease);
-        Ok(answer.to_bytes())
+        Ok(answer)
     }
 
     /// Sends a request to an extension API server, and returns once its response begins.
@@ -262,15 +255,13 @@ impl WebhookClient {
             tls.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(own.certified().map_err(failed)?));
         }
         match &target.route {
-            Route::Host(host, port) => {
-                let stream = Proxies::from_env().connect(host, *port).await;
+            Route::Host(host, port) | Route::Endpoint(host, port) => {
+                let proxies = match target.route {
+                    Route::Host(..) => Proxies::from_env(),
+                    _ => Proxies::default(),
+                };
+                let stream = proxies.connect(host, *port).await;
                 let stream = stream.map_err(|error| failed(format!("cannot connect to {host}:{port}: {error}")))?;
-                self.handshake(tls, &target.name, stream).await
-            }
-            Route::Endpoint(host, port) => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await;
-                let stream = stream.map_err(|error| failed(format!("cannot connect to {host}:{port}: {error}")))?;
-                stream.set_nodelay(true).map_err(failed)?;
                 self.handshake(tls, &target.name, stream).await
             }
             Route::Pod(key, port) => {
@@ -286,7 +277,7 @@ impl WebhookClient {
                 tokio::select! {
                     biased;
                     error = refusal => Err(error.into()),
-                    connection = self.handshake(tls, &target.name, near) => connection,
+                    connection = self.handshake(tls, &target.name, Box::new(near)) => connection,
                 }
             }
         }
@@ -296,12 +287,12 @@ impl WebhookClient {
         &self,
         tls: rustls::ClientConfig,
         name: &str,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        stream: sampan_http::Connection,
     ) -> Result<Connection, WebhookError> {
         let server = ServerName::try_from(name.to_owned()).map_err(WebhookError::config)?;
-        let stream = TlsConnector::from(Arc::new(tls)).connect(server, stream).await;
+        let stream = client::start_tls(Arc::new(tls), server, stream).await;
         let stream = stream.map_err(|error| failed(format!("TLS with {name} failed: {error}")))?;
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
+        let (sender, connection) = client::handshake(stream).await.map_err(failed)?;
         let (activity, closing) = (Arc::<Activity>::default(), self.closing.clone());
         activity.is_busy.store(true, Ordering::Relaxed);
         let seen = activity.clone();

@@ -6,7 +6,7 @@
 //! [`lifetimes`] defines when that is. Sessions are never resumed, because a resumed session would keep the certificate
 //! it began with.
 //!
-//! Clients of servers outside the cluster use [`trusting()`], [`Proxies`] and [`retry_after()`].
+//! Clients of servers outside the cluster use [`trusting()`] and [`Proxies`].
 mod anonymous;
 mod certificate;
 mod certified_key;
@@ -18,7 +18,6 @@ mod listen;
 mod proxies;
 mod renewal;
 mod request;
-mod retry_after;
 mod socket;
 mod trusting;
 mod unverified;
@@ -34,7 +33,6 @@ pub use listen::{ClientCertificate, Clients, TlsIncoming};
 pub use proxies::{ByteStream, Proxies, Proxy};
 pub use renewal::{RenewalError, RenewalRequests, Renewer, keep_fresh, renewer};
 pub use request::Request;
-pub use retry_after::retry_after;
 pub use socket::Socket;
 pub use trusting::{authorities_in, machine_authorities, trusting};
 pub use unverified::unverified;

@@ -82,25 +82,24 @@ impl<S> TlsIncoming<S> {
     }
 }
 
-impl<S: Stream<Item = io::Result<TcpStream>> + Unpin> Stream for TlsIncoming<S> {
-    type Item = io::Result<TlsStream<Socket>>;
+impl<S: Stream<Item = TcpStream> + Unpin> Stream for TlsIncoming<S> {
+    type Item = TlsStream<Socket>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         while this.under_way.len() < MAX_CONCURRENT {
             match Pin::new(&mut this.incoming).poll_next(context) {
-                Poll::Ready(Some(Ok(stream))) => {
+                Poll::Ready(Some(stream)) => {
                     let (acceptor, anonymous) = (this.acceptor.clone(), this.anonymous.clone());
                     this.under_way.spawn(handshake(acceptor, anonymous, stream));
                 }
-                Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => break,
             }
         }
         loop {
             match this.under_way.poll_join_next(context) {
-                Poll::Ready(Some(Ok(Ok(stream)))) => return Poll::Ready(Some(Ok(stream))),
+                Poll::Ready(Some(Ok(Ok(stream)))) => return Poll::Ready(Some(stream)),
                 Poll::Ready(Some(Ok(Err(error)))) => tracing::info!(why = %error, "a client's TLS handshake failed"),
                 Poll::Ready(Some(Err(error))) => tracing::error!(%error, "the task of a TLS handshake failed"),
                 Poll::Ready(None) | Poll::Pending => return Poll::Pending,

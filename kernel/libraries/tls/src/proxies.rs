@@ -25,8 +25,8 @@ pub trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
 
-/// The values of the proxy variables.
-#[derive(Clone)]
+/// The values of the proxy variables. By default none is set.
+#[derive(Clone, Default)]
 pub struct Proxies {
     http: String,
     https: String,

@@ -1,12 +1,13 @@
 //! Serves the node's metrics to Prometheus over plain HTTP, on the loopback only.
 use crate::node::Node;
-use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode, header::CONTENT_TYPE};
-use http_body_util::Full;
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use std::{convert::Infallible, sync::Arc, time::Duration};
-use tokio::{net::TcpListener, sync::Semaphore, time::sleep};
+use futures::FutureExt;
+use http::{Method, StatusCode, request::Parts};
+use sampan_http::{
+    listen,
+    server::{self, Handler, TextResponse},
+};
+use std::{sync::Arc, time::Duration};
+use tokio::{net::TcpListener, time::timeout};
 
 /// Concurrent connections. Further ones wait.
 const MAX_CONNECTIONS: usize = 8;
@@ -15,39 +16,19 @@ const MAX_CONNECTIONS: usize = 8;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-
 /// Serves metrics for as long as the future is polled.
 pub async fn serve(node: Arc<Node>, listener: TcpListener) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    loop {
-        let Ok(place) = places.clone().acquire_owned().await else {
-            return;
-        };
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            // For example, too many open files. This is temporary.
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection for metrics");
-                sleep(ACCEPT_RETRY_DELAY).await;
-                continue;
-            }
-        };
+    let serve = |stream| {
         let node = node.clone();
-        tokio::spawn(async move {
-            let answers = service_fn(move |request| answer(node.clone(), request));
-            let mut http = http1::Builder::new();
-            http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-            let connection = http.serve_connection(TokioIo::new(stream), answers);
-            // Errors concern only the client.
-            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
-            drop(place);
-        });
-    }
+        let handler: Handler = Box::new(move |request| answer(node.clone(), request).boxed());
+        let serving = server::serve(&server::http1(HEADER_TIMEOUT), Box::new(stream), handler);
+        async { timeout(CONNECTION_TIMEOUT, serving).await? }
+    };
+    listen::serve_each(listener, MAX_CONNECTIONS, serve).await;
 }
 
-async fn answer(node: Arc<Node>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
-    let (status, text) = match (request.method(), request.uri().path()) {
+async fn answer(node: Arc<Node>, request: Parts) -> TextResponse {
+    let (status, text) = match (&request.method, request.uri.path()) {
         (&Method::GET, "/metrics") => (StatusCode::OK, text(&node).await),
         (_, "/metrics") => (
             StatusCode::METHOD_NOT_ALLOWED,
@@ -55,13 +36,7 @@ async fn answer(node: Arc<Node>, request: Request<Incoming>) -> Result<Response<
         ),
         _ => (StatusCode::NOT_FOUND, "not found: metrics are at /metrics\n".to_owned()),
     };
-    let mut response = Response::new(Full::new(Bytes::from(text)));
-    *response.status_mut() = status;
-    response.headers_mut().insert(
-        CONTENT_TYPE,
-        http::HeaderValue::from_static(sampan_metrics::CONTENT_TYPE),
-    );
-    Ok(response)
+    server::text_response(status, sampan_metrics::CONTENT_TYPE, text)
 }
 
 /// Returns the series of the network and of volumes.

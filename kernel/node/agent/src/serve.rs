@@ -14,7 +14,7 @@ mod usage;
 mod volumes;
 
 use crate::node::Node;
-use futures::{FutureExt, future::BoxFuture, stream::select_all};
+use futures::{FutureExt, StreamExt, future::BoxFuture};
 use http::header::CONTENT_TYPE;
 use kubelet::KubeletApi;
 use sampan_api::rpc::{
@@ -32,12 +32,7 @@ use std::{
 };
 use tokio::{net::TcpListener, sync::watch};
 use tokio_stream::Stream;
-use tonic::{
-    Request, Response, Status, Streaming,
-    body::Body,
-    service::Routes,
-    transport::{Server, server::TcpIncoming},
-};
+use tonic::{Request, Response, Status, Streaming, body::Body, service::Routes, transport::Server};
 
 /// Interval and timeout of pings, by which the sessions of a lost server end.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
@@ -113,12 +108,12 @@ pub fn serve(
 }
 
 fn on(node: Arc<Node>, listeners: Vec<TcpListener>) -> Result<ServeFuture, sampan_tls::CredentialsError> {
-    let accept = |listener: TcpListener| TcpIncoming::from(listener).with_nodelay(Some(true));
-    let incoming = select_all(listeners.into_iter().map(accept));
+    let incoming = sampan_http::listen::incoming(listeners);
     // Clients with a token have no certificate.
     let incoming = TlsIncoming::new(incoming, &node.credentials, Clients::Anybody)?;
     let anonymous = AnonymousConnections::new(MAX_ANONYMOUS, ANONYMOUS_IDLE_TIMEOUT);
     let incoming = incoming.with_http1().with_limit(anonymous.clone());
+    let incoming = incoming.map(Ok::<_, Infallible>);
     let kubelet = KubeletApi::new(node.clone());
     let calls = Routes::new(OwnCertificateServer::new(certificate::OwnCertificateService {
         node: node.clone(),

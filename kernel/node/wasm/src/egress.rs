@@ -9,9 +9,9 @@ use http_body_util::BodyExt;
 use hyper::{
     Request, Response, Uri,
     body::{Body, Frame, Incoming, SizeHint},
-    client::conn::http1,
 };
 use proxy::{Connected, Proxies, Proxy};
+use sampan_http::{Connection, client};
 use std::{
     pin::Pin,
     sync::{Arc, Weak},
@@ -19,11 +19,10 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::TcpStream,
     time::{Instant, Sleep, timeout},
 };
-use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks, io::TokioIo};
+use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 /// Timeout of requests for which the workload sets none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -148,7 +147,7 @@ async fn send(
         Connected::Open(stream) => stream,
         Connected::Busy(response) => return Ok((*response, Box::new(async { Ok(()) }))),
     };
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let (mut sender, connection) = client::handshake(stream).await?;
     // Ends with the response's body, or when the workload drops it.
     let driver = wasmtime_wasi::runtime::spawn(connection);
     let response = timeout(
@@ -161,19 +160,14 @@ async fn send(
     Ok((response, Box::new(async move { driver.await.map_err(Error::from) })))
 }
 
-/// A connection with or without TLS.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-pub(crate) async fn connect(host: String, port: u16, secure: bool) -> Result<Box<dyn Stream>, Error> {
+pub(crate) async fn connect(host: String, port: u16, secure: bool) -> Result<Connection, Error> {
     let stream = TcpStream::connect((host.as_str(), port))
         .await
         .map_err(Error::Connect)?;
     // Small requests should not wait for more data.
     let _ = stream.set_nodelay(true);
     if secure {
-        return Ok(Box::new(tls::handshake(host, stream).await?));
+        return tls::handshake(host, Box::new(stream)).await;
     }
     Ok(Box::new(stream))
 }

@@ -99,27 +99,20 @@ async fn listen(listener: TcpListener, server: Arc<Server>, mut stopped: watch::
     loop {
         let next = async {
             let place = places.clone().acquire_owned().await;
-            (listener.accept().await, place)
+            (sampan_http::listen::accept(&listener).await, place)
         };
         tokio::select! {
             _ = stopped.changed() => break,
             Some(_) = connections.join_next() => (),
-            (accepted, place) = next => match accepted {
-                Ok((stream, _)) => {
-                    server.activity.notify_one();
-                    let connection = Box::pin(serve(stream, server.clone(), every.clone()));
-                    let connection = server.threads.clone().balanced::<()>(connection);
-                    connections.spawn(async move {
-                        connection.await;
-                        drop(place);
-                    });
-                }
-                Err(error) => {
-                    // Out of file descriptors, or the client has gone: both are temporary.
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-            },
+            ((stream, _), place) = next => {
+                server.activity.notify_one();
+                let connection = Box::pin(serve(stream, server.clone(), every.clone()));
+                let connection = server.threads.clone().balanced::<()>(connection);
+                connections.spawn(async move {
+                    connection.await;
+                    drop(place);
+                });
+            }
         }
     }
     for stream in queued(listener) {

@@ -27,10 +27,7 @@ use sampan_tls::{Clients, CredentialsError, TlsIncoming};
 use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpListener, runtime::Handle, sync::mpsc};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{
-    service::Routes,
-    transport::{Server, server::TcpIncoming},
-};
+use tonic::{service::Routes, transport::Server};
 use tonic_health::server::HealthReporter;
 use tower::Layer;
 
@@ -65,9 +62,7 @@ pub async fn serve(
 ) -> Result<RunningServer, CredentialsError> {
     // Fails if a provider is installed already, which is always this one.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let incoming = TcpIncoming::from(listener)
-        .with_nodelay(Some(true))
-        .with_keepalive(Some(KEEP_ALIVE));
+    let incoming = connections::incoming(listener, KEEP_ALIVE);
     // Clients without a certificate may connect for health checks and joins; the authentication layer refuses their other
     // calls.
     let incoming = TlsIncoming::new(incoming, &api.credentials, Clients::Anybody)?;

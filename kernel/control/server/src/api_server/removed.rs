@@ -1,7 +1,7 @@
 //! The listener of a server that is no longer part of its cluster: it refuses every call with the reason. Connections are
 //! short, so that clients switch to other servers.
 use super::{ApiServer, objects::Objects};
-use futures::FutureExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use sampan_api::{ApiError, rpc::objects_server::ObjectsServer};
 use sampan_tls::{Clients, TlsIncoming};
 use std::{
@@ -12,12 +12,7 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
-use tonic::{
-    Status,
-    body::Body,
-    server::NamedService,
-    transport::{Server, server::TcpIncoming},
-};
+use tonic::{Status, body::Body, server::NamedService, transport::Server};
 use tonic_health::ServingStatus;
 use tower::Service;
 
@@ -38,8 +33,8 @@ pub async fn serve_unavailable(
         health.set_service_status(name, ServingStatus::NotServing).await;
     }
     listener.set_nonblocking(true)?;
-    let incoming = TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?);
-    let incoming = TlsIncoming::new(incoming, &api.credentials, Clients::Anybody)?;
+    let incoming = sampan_http::listen::incoming(vec![tokio::net::TcpListener::from_std(listener)?]);
+    let incoming = TlsIncoming::new(incoming, &api.credentials, Clients::Anybody)?.map(Ok::<_, Infallible>);
     let refuse = tower::layer::layer_fn(|inner| RefuseAll {
         inner,
         why: why.clone(),

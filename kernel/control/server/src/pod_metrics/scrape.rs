@@ -1,18 +1,19 @@
 //! Requests the metrics of a pod through its node's port forwarding, since a server may have no route to pods.
 use super::{ReadError, TIMEOUT, exposition::SeriesSum};
 use crate::node_clients::NodeClients;
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty};
-use hyper_util::rt::TokioIo;
+use http_body_util::BodyExt;
 use sampan_api::{ApiError, Object};
-use std::{fmt::Display, future::pending};
+use sampan_http::redirect::{Get, GetError, Policy};
+use std::fmt::Display;
 use tokio::io::DuplexStream;
-use url::{Position, Url};
+use url::Url;
 
 /// Size of the buffer between the HTTP client and the stream to the node.
 const BUFFER_BYTES: usize = 32 << 10;
 
 const MAX_REDIRECTS: usize = 10;
+
+const HEADERS: [(&str, &str); 2] = [("accept", "text/plain;version=0.0.4"), ("connection", "close")];
 
 /// Passes the pod's metrics to `sum`.
 pub(super) async fn scrape(nodes: &NodeClients, pod: &Object, sum: &mut SeriesSum<'_>) -> Result<(), ReadError> {
@@ -35,22 +36,20 @@ async fn follow<F: Future<Output = Result<(), ApiError>>>(
     path: &str,
     sum: &mut SeriesSum<'_>,
 ) -> Result<(), ReadError> {
-    let mut url = Url::parse(&format!("http://localhost:{port}/{}", path.trim_start_matches('/'))).map_err(failed)?;
-    for _ in 0..=MAX_REDIRECTS {
+    let url = Url::parse(&format!("http://localhost:{port}/{}", path.trim_start_matches('/'))).map_err(failed)?;
+    let mut get = Get::new(url, &HEADERS, Policy::SameOrigin, MAX_REDIRECTS);
+    loop {
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
         let forwarding = forward(far)?;
-        let redirect = tokio::select! {
+        let is_read = tokio::select! {
             biased;
             Err(error) = forwarding => return Err(error.into()),
-            result = get(near, port, &url, sum) => result?,
+            result = read(&mut get, near, port, sum) => result?,
         };
-        match redirect {
-            None => return Ok(()),
-            Some(next) if next.origin() == url.origin() => url = next,
-            Some(_) => return Err(failed(format!("port {port} redirects to another host, port or scheme"))),
+        if is_read {
+            return Ok(());
         }
     }
-    Err(failed(format!("port {port} redirects more than {MAX_REDIRECTS} times")))
 }
 
 /// Returns the port with the name `metrics`, or else the first TCP port.
@@ -68,40 +67,26 @@ fn declared_port(pod: &Object) -> Option<u16> {
     port["containerPort"].as_u64()?.try_into().ok()
 }
 
-/// Passes the response to `sum`, or returns where it redirects to.
-async fn get(pipe: DuplexStream, port: u16, url: &Url, sum: &mut SeriesSum<'_>) -> Result<Option<Url>, ReadError> {
-    let request = http::Request::get(&url[Position::BeforePath..Position::AfterQuery])
-        .header("host", format!("localhost:{port}"))
-        .header("accept", "text/plain;version=0.0.4")
-        .header("connection", "close");
-    let request = request.body(Empty::<Bytes>::new()).map_err(failed)?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(pipe))
-        .await
-        .map_err(failed)?;
-    let exchange = async {
-        let mut response = sender.send_request(request).await.map_err(failed)?;
-        if response.status().is_redirection()
-            && let Some(location) = response.headers().get("location")
-        {
-            return url.join(location.to_str().map_err(failed)?).map(Some).map_err(failed);
+/// Passes the response to `sum`. Returns false if it is a redirect that must be followed.
+async fn read(get: &mut Get<'_>, pipe: DuplexStream, port: u16, sum: &mut SeriesSum<'_>) -> Result<bool, ReadError> {
+    let mut response = match get.send(Box::new(pipe)).await {
+        Ok(Some(response)) => response,
+        Ok(None) => return Ok(false),
+        Err(GetError::Redirects(_)) => {
+            return Err(failed(format!("port {port} redirects more than {MAX_REDIRECTS} times")));
         }
-        if !response.status().is_success() {
-            return Err(failed(format!("{} from port {port}", response.status())));
-        }
-        while let Some(frame) = response.frame().await {
-            sum.feed(&frame.map_err(failed)?.into_data().unwrap_or_default())?;
-        }
-        Ok(None)
+        Err(error) => return Err(failed(error)),
     };
-    // An error of the connection also ends the exchange.
-    let connection = async {
-        let _ = connection.await;
-        pending().await
-    };
-    tokio::select! {
-        result = exchange => result,
-        result = connection => result,
+    if response.status().is_redirection() && response.headers().contains_key("location") {
+        return Err(failed(format!("port {port} redirects to another host, port or scheme")));
     }
+    if !response.status().is_success() {
+        return Err(failed(format!("{} from port {port}", response.status())));
+    }
+    while let Some(frame) = response.frame().await {
+        sum.feed(&frame.map_err(failed)?.into_data().unwrap_or_default())?;
+    }
+    Ok(true)
 }
 
 fn failed(error: impl Display) -> ReadError {

@@ -15,11 +15,12 @@ async fn listen(authority: &Authority, anonymous: Arc<AnonymousConnections>) -> 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let credentials = authority.credentials(&authority.good("n1"));
-    let incoming = TlsIncoming::new(TcpListenerStream::new(listener), &credentials, Clients::Anybody);
+    let incoming = TcpListenerStream::new(listener).map(Result::unwrap);
+    let incoming = TlsIncoming::new(incoming, &credentials, Clients::Anybody);
     let mut incoming = incoming.unwrap().with_limit(anonymous);
     tokio::spawn(async move {
         while let Some(stream) = incoming.next().await {
-            let (mut reader, mut writer) = tokio::io::split(stream.unwrap());
+            let (mut reader, mut writer) = tokio::io::split(stream);
             tokio::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
         }
     });

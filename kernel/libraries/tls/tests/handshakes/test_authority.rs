@@ -64,11 +64,10 @@ impl Authority {
 pub async fn echo(credentials: &Arc<Credentials>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let incoming = TcpListenerStream::new(listener);
+    let incoming = TcpListenerStream::new(listener).map(Result::unwrap);
     let mut handshakes = TlsIncoming::new(incoming, credentials, Clients::Known).unwrap();
     tokio::spawn(async move {
-        while let Some(stream) = handshakes.next().await {
-            let mut stream = stream.unwrap();
+        while let Some(mut stream) = handshakes.next().await {
             tokio::spawn(async move {
                 let shown = stream.get_ref().1.peer_certificates().unwrap()[0].clone();
                 let user = Certificate::of_der(&shown).unwrap().user;

@@ -14,15 +14,11 @@ pub enum ProbeError {
     ShimCall(#[from] CallError),
     #[error("dial tcp {0}: {1}")]
     Dial(String, io::Error),
-    #[error("tls: {0}")]
-    Tls(io::Error),
     /// A request cannot be built or sent.
     #[error(transparent)]
     Client(Box<dyn Error + Send + Sync>),
     #[error("Get \"{0}\": {1}")]
-    Get(String, Box<ProbeError>),
-    #[error("stopped after {0} redirects")]
-    Redirects(usize),
+    Get(String, Box<dyn Error + Send + Sync>),
     #[error("HTTP probe failed with statuscode: {0}")]
     HttpStatus(u16),
     #[error("error: failed to connect service at \"{authority}\": {cause}")]

@@ -1,23 +1,20 @@
 //! Probes over HTTP and HTTPS.
-use super::{ProbeError, USER_AGENT, authority, connect, host_of};
+use super::{ProbeError, USER_AGENT, authority, host_of};
 use crate::reconcile::ProbeResult;
-use http_body_util::{BodyExt, Empty};
-use hyper::Response;
-use hyper_util::rt::TokioIo;
-use k8s_openapi::api::core::v1::{HTTPGetAction, HTTPHeader};
-use rustls::pki_types::ServerName;
-use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
-use url::Url;
+use http::Response;
+use k8s_openapi::api::core::v1::HTTPGetAction;
+use sampan_http::{
+    body,
+    redirect::{Get, Policy},
+};
+use sampan_tls::Proxies;
+use std::{error::Error, sync::Arc};
 
 /// Bytes of a response's body that are read.
 const MAX_BODY: usize = 10 << 10;
 
-const MAX_REDIRECTS: usize = 10;
-
-/// Headers of a probe that do not follow a redirect to another scheme or port.
-const CREDENTIALS: [&str; 3] = ["authorization", "proxy-authorization", "cookie"];
+/// As in the kubelet, the tenth redirect is an error.
+const MAX_REDIRECTS: usize = 9;
 
 /// Sends a GET request, which succeeds with a status from 200 to 399. A redirect to another host is a success with a warning.
 pub async fn get(action: &HTTPGetAction, port: u16, address: &str) -> Result<ProbeResult, ProbeError> {
@@ -44,77 +41,21 @@ pub async fn request(action: &HTTPGetAction, port: u16, address: &str) -> Result
     let scheme = if https { "https" } else { "http" };
     let path = action.path.as_deref().unwrap_or("/");
     let slash = if path.starts_with('/') { "" } else { "/" };
-    let first = format!("{scheme}://{}{slash}{path}", authority(host, port));
-    let failed = |error| ProbeError::Get(first.clone(), Box::new(error));
-    let mut url = Url::parse(&first).map_err(ProbeError::client).map_err(failed)?;
-    let origin = url.origin();
-    for _ in 0..MAX_REDIRECTS {
-        let is_credential = |name: &str| CREDENTIALS.iter().any(|known| name.eq_ignore_ascii_case(known));
-        let mut headers: Vec<&HTTPHeader> = action.http_headers.iter().flatten().collect();
-        headers.retain(|header| url.origin() == origin || !is_credential(&header.name));
-        let response = exchange(&url, &headers).await.map_err(failed)?;
-        let status = response.status();
-        let location = response.headers().get("location").filter(|_| status.is_redirection());
-        let next = location.and_then(|location| url.join(location.to_str().ok()?).ok());
-        match next.filter(|next| next.host() == url.host()) {
-            Some(next) => url = next,
-            None => return Ok(response),
-        }
+    let url = format!("{scheme}://{}{slash}{path}", authority(host, port));
+    let given = action.http_headers.iter().flatten();
+    let mut headers: Vec<(&str, &str)> = given.map(|header| (&*header.name, &*header.value)).collect();
+    if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("user-agent")) {
+        headers.insert(0, ("user-agent", USER_AGENT));
     }
-    Err(failed(ProbeError::Redirects(MAX_REDIRECTS)))
+    let response = fetch(&url, &headers).await;
+    response.map_err(|error| ProbeError::Get(url, error))
 }
 
-async fn exchange(url: &Url, headers: &[&HTTPHeader]) -> Result<Response<Vec<u8>>, ProbeError> {
-    let host = url.host_str().unwrap_or_default();
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let stream = connect(host, url.port_or_known_default().unwrap_or(80)).await?;
-    if url.scheme() != "https" {
-        return send(stream, url, headers).await;
-    }
-    let config = sampan_tls::unverified(&[b"http/1.1"]).map_err(ProbeError::client)?;
-    let name = ServerName::try_from(host.to_owned()).map_err(ProbeError::client)?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    send(stream.map_err(ProbeError::Tls)?, url, headers).await
-}
-
-async fn send(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    url: &Url,
-    headers: &[&HTTPHeader],
-) -> Result<Response<Vec<u8>>, ProbeError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(ProbeError::client)?;
-    let mut request = http::Request::get(&url[url::Position::BeforePath..url::Position::AfterQuery]);
-    let named = |name: &str| headers.iter().any(|header| header.name.eq_ignore_ascii_case(name));
-    if !named("host") {
-        request = request.header("host", &url[url::Position::BeforeHost..url::Position::AfterPort]);
-    }
-    if !named("user-agent") {
-        request = request.header("user-agent", USER_AGENT);
-    }
-    for header in headers {
-        request = request.header(&header.name, &header.value);
-    }
-    let request = request.body(Empty::<bytes::Bytes>::new()).map_err(ProbeError::client)?;
-    let exchange = async {
-        let response = sender.send_request(request).await.map_err(ProbeError::client)?;
-        let (head, mut body) = response.into_parts();
-        // Read the body so that the server does not see an aborted response. Longer bodies are cut off.
-        let mut kept = Vec::new();
-        while kept.len() < MAX_BODY
-            && let Some(Ok(frame)) = body.frame().await
-        {
-            kept.extend_from_slice(&frame.into_data().unwrap_or_default());
-        }
-        kept.truncate(MAX_BODY);
-        Ok(Response::from_parts(head, kept))
-    };
-    let mut exchange = std::pin::pin!(exchange);
-    tokio::select! {
-        biased;
-        result = &mut exchange => result,
-        // The server closed the connection: its response may have been received before.
-        _ = connection => exchange.await,
-    }
+async fn fetch(url: &str, headers: &[(&str, &str)]) -> Result<Response<Vec<u8>>, Box<dyn Error + Send + Sync>> {
+    let tls = Arc::new(sampan_tls::unverified(&[b"http/1.1"])?);
+    let mut get = Get::new(url.parse()?, headers, Policy::SameHost, MAX_REDIRECTS);
+    let (head, body) = get.fetch(&Proxies::default(), &tls).await?.into_parts();
+    // The body is read so that the server does not see an aborted response. Only the status decides the result.
+    let (prefix, _) = body::read_prefix(body, MAX_BODY).await;
+    Ok(Response::from_parts(head, prefix))
 }

@@ -9,15 +9,16 @@ mod stats;
 mod summary;
 
 use crate::{node::Node, reconcile};
-use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Response, StatusCode, header::CONTENT_TYPE, request::Parts};
-use http_body_util::Full;
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use futures::FutureExt;
+use http::{Method, StatusCode, request::Parts};
 use k8s_openapi::{List, api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::ListMeta};
+use sampan_http::{
+    Connection,
+    server::{self, Handler, TextResponse, text_response},
+};
 use sample::Pods;
-use std::{convert::Infallible, io, sync::Arc};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader, DuplexStream};
+use std::{io, sync::Arc, time::Duration};
+use tokio::io::{AsyncBufReadExt, BufReader, DuplexStream};
 use tokio_rustls::TlsAcceptor;
 
 const JSON: &str = "application/json";
@@ -29,7 +30,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// Bytes that the pipe of the node proxy holds in each direction.
 const PIPE_BYTES: usize = 64 << 10;
 
-type TextResponse = Response<Full<Bytes>>;
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a request is not answered.
 type Refusal = (StatusCode, String);
@@ -72,27 +73,18 @@ impl KubeletApi {
     /// The gateway speaks TLS if its client has named the scheme `https`.
     async fn serve_proxy(self: Arc<Self>, mut pipe: BufReader<DuplexStream>) -> io::Result<()> {
         if pipe.fill_buf().await?.first() != Some(&TLS_HANDSHAKE) {
-            return self.serve_http(pipe).await;
+            return self.serve_http(Box::new(pipe)).await;
         }
         let config = self.node.credentials.server_config(true).map_err(io::Error::other)?;
         let mut config = Arc::unwrap_or_clone(config);
         config.alpn_protocols.clear();
         let stream = TlsAcceptor::from(Arc::new(config)).accept(pipe).await?;
-        self.serve_http(stream).await
+        self.serve_http(Box::new(stream)).await
     }
 
-    async fn serve_http(
-        self: Arc<Self>,
-        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    ) -> io::Result<()> {
-        let answers = service_fn(move |request: Request<Incoming>| {
-            let answering = self.clone().answer(request.into_parts().0);
-            async move { Ok::<_, Infallible>(answering.await) }
-        });
-        let mut http = http1::Builder::new();
-        http.timer(TokioTimer::new());
-        let connection = http.serve_connection(TokioIo::new(stream), answers);
-        connection.await.map_err(io::Error::other)
+    async fn serve_http(self: Arc<Self>, connection: Connection) -> io::Result<()> {
+        let handler: Handler = Box::new(move |request| self.clone().answer(request).boxed());
+        server::serve(&server::http1(HEADER_TIMEOUT), connection, handler).await
     }
 
     async fn answer(self: Arc<Self>, request: Parts) -> TextResponse {
@@ -129,7 +121,7 @@ impl KubeletApi {
             }
         };
         match text {
-            Some(text) => response(StatusCode::OK, kind, text),
+            Some(text) => text_response(StatusCode::OK, kind, text),
             None => refused((StatusCode::SERVICE_UNAVAILABLE, "the agent is shutting down".to_owned())),
         }
     }
@@ -163,14 +155,5 @@ fn pod_list(node: &Node, pods: &Pods) -> String {
 }
 
 fn refused((status, message): Refusal) -> TextResponse {
-    response(status, PLAIN, message + "\n")
-}
-
-fn response(status: StatusCode, kind: &'static str, text: String) -> TextResponse {
-    let mut response = Response::new(Full::new(Bytes::from(text)));
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    response
+    text_response(status, PLAIN, message + "\n")
 }

@@ -168,7 +168,7 @@ pub(super) fn of_status(
         }
         status => {
             let message = message.map(|message| format!(": {message}")).unwrap_or_default();
-            let after = sampan_tls::retry_after(status, headers);
+            let after = sampan_http::retry_after(status, headers);
             let advice = after.map(|delay| format!("; try again in {} s", delay.as_secs()));
             let error = ImageError::Unreachable {
                 registry,

@@ -196,15 +196,7 @@ async fn serve_tcp(listener: TcpListener, responder: Arc<Responder>) {
     let counts = Counts::default();
     let mut connections = JoinSet::new();
     loop {
-        let (stream, from) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                // For example, too many open files. This is temporary.
-                tracing::warn!(%error, "cannot accept a DNS connection");
-                sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
+        let (stream, from) = sampan_http::listen::accept(&listener).await;
         while connections.try_join_next().is_some() {}
         let Some(counted) = CountGuard::new(&counts, from.ip(), MAX_CONNECTIONS) else {
             responder.metrics.count(DnsCounter::Overload);

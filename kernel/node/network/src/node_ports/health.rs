@@ -3,16 +3,15 @@
 use super::{Port, listen};
 use crate::{
     health::HealthReporter,
-    ingress::Body,
     objects::{
         ObjectChange, ObjectIndex,
         endpoints::{self, is_ready},
     },
 };
-use http::{Response, StatusCode, header};
-use hyper::{server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
+use futures::FutureExt;
+use http::{HeaderValue, StatusCode, header};
 use sampan_api::Key;
+use sampan_http::server::{self, Handler};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -139,17 +138,12 @@ async fn answer(stream: TcpStream, service: Key, endpoints: usize) -> io::Result
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    let respond = service_fn(move |_| {
-        let response = Response::builder()
-            .status(status)
-            .header(header::CONTENT_TYPE, "application/json")
-            .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
-            .header("x-load-balancing-endpoint-weight", endpoints);
-        std::future::ready(response.body(Body::of(body.to_string())))
-    });
-    let connection = http1::Builder::new()
-        .keep_alive(false)
-        .max_buf_size(MAX_BUFFER)
-        .serve_connection(TokioIo::new(stream), respond);
-    timeout(TIMEOUT, connection).await?.map_err(io::Error::other)
+    let mut response = server::text_response(status, "application/json", body.to_string());
+    let headers = response.headers_mut();
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert("x-load-balancing-endpoint-weight", endpoints.into());
+    let handler: Handler = Box::new(move |_| std::future::ready(response.clone()).boxed());
+    let mut settings = server::http1(TIMEOUT);
+    settings.keep_alive(false).max_buf_size(MAX_BUFFER);
+    timeout(TIMEOUT, server::serve(&settings, Box::new(stream), handler)).await?
 }

@@ -9,13 +9,13 @@ pub use loopback::LoopbackPorts;
 use crate::health::{HealthReporter, Part};
 use sampan_supervision::supervised;
 use std::{io, net::SocketAddr, time::Duration};
-use tokio::{net::TcpStream, runtime::Handle, task::JoinSet};
+use tokio::{net::TcpStream, runtime::Handle};
 use tokio_util::task::AbortOnDropHandle;
 
 /// Connections of one port. Further ones wait in the system's queue.
 const MAX_CONNECTIONS: usize = 1024;
 
-/// Delay after a failure to listen or to accept.
+/// Delay after a failure to listen.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A listening port. Dropping it closes the port and its connections.
@@ -59,17 +59,6 @@ where
             tokio::time::sleep(RETRY_DELAY).await;
         };
         drop(waiting);
-        let mut connections = JoinSet::new();
-        loop {
-            tokio::select! {
-                accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                    Ok((stream, _)) => drop(connections.spawn(serve(stream))),
-                    Err(_) => tokio::time::sleep(RETRY_DELAY).await,
-                },
-                Some(ended) = connections.join_next() => if let Ok(Err(error)) = ended {
-                    tracing::debug!(%address, %error, "a connection to a node port ended early");
-                },
-            }
-        }
+        sampan_http::listen::serve_each(listener, MAX_CONNECTIONS, serve).await;
     })))
 }

@@ -1,13 +1,13 @@
 //! Sends a workload's requests through the proxy that its container names.
-use super::{Stream, connect, tls};
+use super::{connect, tls};
 use bytes::Bytes;
 use http::{
     HeaderValue, Method, Request, Response, StatusCode, Uri,
     header::{HOST, PROXY_AUTHORIZATION, RETRY_AFTER},
 };
 use http_body_util::{BodyExt, Empty};
-use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use sampan_http::{Connection, client};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use wasmtime_wasi_http::{Error, WasiBody};
@@ -58,7 +58,7 @@ fn parse(uri: &str) -> Result<Uri, Error> {
 }
 
 pub(super) enum Connected {
-    Open(Box<dyn Stream>),
+    Open(Connection),
     /// The proxy asks for a pause. No error of `wasi:http` could say for how long, so the workload gets this response.
     Busy(Box<Response<WasiBody>>),
 }
@@ -85,7 +85,7 @@ impl Proxy {
     pub async fn connect<B>(&self, request: &mut Request<B>, host: String, secure: bool) -> Result<Connected, Error> {
         if secure {
             return match self.tunnel().await? {
-                Connected::Open(tunnel) => Ok(Connected::Open(Box::new(tls::handshake(host, tunnel).await?))),
+                Connected::Open(tunnel) => tls::handshake(host, tunnel).await.map(Connected::Open),
                 busy @ Connected::Busy(_) => Ok(busy),
             };
         }
@@ -108,7 +108,7 @@ impl Proxy {
         Ok(())
     }
 
-    async fn open(&self) -> Result<Box<dyn Stream>, Error> {
+    async fn open(&self) -> Result<Connection, Error> {
         let uri = self.server.uri();
         let (host, port, secure) = super::destination(uri)?;
         let connected = connect(host, port, secure).await;
@@ -120,9 +120,7 @@ impl Proxy {
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = parse(&self.target)?;
         self.set_headers(&mut request, &self.target)?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(self.open().await?)).await?;
-        let _driver = wasmtime_wasi::runtime::spawn(connection.with_upgrades());
-        let response = sender.send_request(request).await?;
+        let response = client::send(self.open().await?, request).await?;
         if !response.status().is_success() {
             let (proxy, status) = (self.server.uri(), response.status());
             eprintln!("the proxy {proxy} does not connect to {}: {status}", self.target);

@@ -1,15 +1,17 @@
 //! TLS for a workload's outgoing requests, with the certificate authorities of the node and its own.
-use super::Stream;
 use crate::{host::Mount, spec::WorkloadSpec};
 use rustix::fs::{Dir, Mode, OFlags, ResolveFlags, openat2};
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{
+    ClientConfig,
+    pki_types::{CertificateDer, ServerName},
+};
+use sampan_http::{Connection, client};
 use std::{
     fs::File,
     io::Read,
     path::{Path, PathBuf},
     sync::{Arc, LazyLock, OnceLock},
 };
-use tokio_rustls::{TlsConnector, client::TlsStream};
 use wasmtime_wasi_http::Error;
 
 /// The most files with a workload's own authorities, and the most bytes that are read of each.
@@ -57,22 +59,22 @@ fn open(mounts: &[Mount], path: &Path) -> Option<File> {
 }
 
 /// Created at the first request, so that other workloads spend neither time nor memory on the authorities.
-static CONNECTOR: LazyLock<Result<TlsConnector, rustls::Error>> = LazyLock::new(|| {
+static CONFIG: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
     let mut authorities = sampan_tls::machine_authorities();
     authorities.extend(OWN.get().into_iter().flatten().cloned());
     if authorities.is_empty() {
         eprintln!("the node has no certificate authorities for HTTPS: install the package ca-certificates");
     }
-    Ok(Arc::new(sampan_tls::trusting(authorities)?).into())
+    Ok(Arc::new(sampan_tls::trusting(authorities)?))
 });
 
 /// Starts TLS on a connection to `host`. The cause of a failure goes to the log, since WASI's error codes have no text.
-pub(super) async fn handshake<S: Stream>(host: String, stream: S) -> Result<TlsStream<S>, Error> {
+pub(super) async fn handshake(host: String, stream: Connection) -> Result<Connection, Error> {
     let name = ServerName::try_from(host.clone()).map_err(|_| Error::HttpRequestUriInvalid)?;
-    let connector = CONNECTOR
+    let config = CONFIG
         .as_ref()
         .map_err(|error| Error::InternalError(Some(error.to_string())))?;
-    connector.connect(name, stream).await.map_err(|error| {
+    client::start_tls(config.clone(), name, stream).await.map_err(|error| {
         eprintln!("TLS with {host} failed: {error}");
         match error.get_ref().and_then(|cause| cause.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(_)) => Error::TlsCertificateError,

@@ -6,12 +6,13 @@ use hyper::{
     Request, Response, Version,
     body::Incoming,
     header::{CONNECTION, HeaderValue},
-    server::conn::{http1, http2},
     service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
+use sampan_http::server::{drain_after, has_http2_preface, http1, http2};
 use std::{
     convert::Infallible,
+    future::pending,
     net::SocketAddr,
     pin::{Pin, pin},
     sync::{
@@ -39,9 +40,6 @@ const MAX_HEADER_BYTES: u32 = 64 << 10;
 /// Limit of the requests on a connection of HTTP/2.
 const MAX_STREAMS: u32 = 1024;
 
-/// The first bytes of the preface of HTTP/2. No other request starts with them.
-const PREFACE: &[u8; 4] = b"PRI ";
-
 /// Serves until the client closes the connection, or until `stopped` changes and the open requests have ended.
 pub(super) async fn serve(stream: TcpStream, server: Arc<Server>, mut stopped: watch::Receiver<()>) {
     // Responses should not wait for more data.
@@ -53,30 +51,17 @@ pub(super) async fn serve(stream: TcpStream, server: Arc<Server>, mut stopped: w
     });
     let first = tokio::select! {
         biased;
-        first = timeout(IDLE_TIMEOUT, has_preface(&stream)) => first,
+        first = timeout(IDLE_TIMEOUT, has_http2_preface(&stream)) => first,
         () = closing.as_mut() => return,
     };
     let ended = match first {
-        Ok(Ok(true)) => serve_http2(stream, server, closing).await,
-        Ok(Ok(false)) => serve_http1(stream, server, closing, stopping).await,
-        _ => return,
+        Ok(true) => serve_http2(stream, server, closing).await,
+        Ok(false) => serve_http1(stream, server, closing, stopping).await,
+        Err(_) => return,
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection failed");
     }
-}
-
-async fn has_preface(stream: &TcpStream) -> std::io::Result<bool> {
-    let mut first = [0; PREFACE.len()];
-    // A peek does not wait for more bytes if there are some.
-    for _ in 0..100 {
-        let count = stream.peek(&mut first).await?;
-        if count == 0 || count == first.len() || first[..count] != PREFACE[..count] {
-            break;
-        }
-        sleep(Duration::from_millis(10)).await;
-    }
-    Ok(first == *PREFACE)
 }
 
 /// Returns the client's address. A listener for both families reports an IPv4 address as a mapped one.
@@ -105,22 +90,11 @@ async fn serve_http1(
         }
         Ok::<_, Infallible>(response.map(|body| LateError::new(body).boxed_unsync()))
     });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new())
-        .header_read_timeout(IDLE_TIMEOUT)
-        .max_buf_size(MAX_HEADER_BYTES as usize)
-        .half_close(true);
+    let mut http = http1(IDLE_TIMEOUT);
+    http.max_buf_size(MAX_HEADER_BYTES as usize).half_close(true);
     let ended = {
-        let mut connection = pin!(http.serve_connection(TokioIo::new(&mut stream), service));
-        // A request that has arrived is read before the connection counts as quiet.
-        tokio::select! {
-            biased;
-            ended = connection.as_mut() => ended,
-            () = closing => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
-        }
+        let connection = pin!(http.serve_connection(TokioIo::new(&mut stream), service));
+        drain_after(connection, |one| one.graceful_shutdown(), closing, pending()).await
     };
     // In HTTP/1.0 an orderly close is the end of a body, so only a reset tells of a failure.
     if ended.as_ref().is_err_and(hyper::Error::is_user) && has_no_chunks.load(Ordering::Relaxed) {
@@ -139,20 +113,10 @@ async fn serve_http2(
         let responding = server.clone().respond(for_wasi(request), client);
         async { Ok::<_, Infallible>(trailers_only(responding.await)) }
     });
-    let mut http = http2::Builder::new(threads);
-    http.timer(TokioTimer::new())
-        .keep_alive_interval(IDLE_TIMEOUT)
-        .max_header_list_size(MAX_HEADER_BYTES)
-        .max_concurrent_streams(MAX_STREAMS);
-    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
-    tokio::select! {
-        biased;
-        ended = connection.as_mut() => ended,
-        () = closing => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    }
+    let mut http = http2(threads, MAX_STREAMS, MAX_HEADER_BYTES);
+    http.keep_alive_interval(IDLE_TIMEOUT);
+    let connection = pin!(http.serve_connection(TokioIo::new(stream), service));
+    drain_after(connection, |one| one.graceful_shutdown(), closing, pending()).await
 }
 
 /// A gRPC status in the headers must end the stream in the same frame, which a component cannot express in WASI.

@@ -1,12 +1,14 @@
 //! Fetches the public keys of an OpenID Connect provider by its discovery document, and verifies signatures with them.
 use crate::authentication::jwt::{self, Jwt, TokenError};
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
-use rustls_pki_types::ServerName;
-use sampan_tls::{Proxies, retry_after};
+use rustls::ClientConfig;
+use sampan_http::{
+    body,
+    redirect::{Get, Policy},
+    retry_after,
+};
+use sampan_tls::Proxies;
 use serde_json::Value;
 use std::{
     error::Error,
@@ -14,8 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::sync::Mutex;
-use tokio_rustls::TlsConnector;
-use url::{Position, Url};
+use url::Url;
 
 /// The algorithms of signatures that can be verified (RFC 7518).
 pub const ALGORITHMS: [&str; 8] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384"];
@@ -106,7 +107,7 @@ impl IssuerKeys {
     }
 
     async fn fetch(&self) -> Result<Arc<[Value]>, FetchError> {
-        let tls = self.connector()?;
+        let tls = self.tls()?;
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let document = get(&tls, &url).await?;
         if document["issuer"] != self.issuer {
@@ -123,69 +124,36 @@ impl IssuerKeys {
         Ok(keys.iter().take(MAX_KEYS).cloned().collect())
     }
 
-    fn connector(&self) -> Result<TlsConnector, FetchError> {
+    fn tls(&self) -> Result<Arc<ClientConfig>, FetchError> {
         let authorities = match &self.ca_pem {
             Some(pem) => sampan_tls::authorities_in(pem.as_bytes()),
             None => sampan_tls::machine_authorities(),
         };
-        Ok(Arc::new(sampan_tls::trusting(authorities)?).into())
+        Ok(Arc::new(sampan_tls::trusting(authorities)?))
     }
-}
-
-enum Fetched {
-    Document(Value),
-    Redirect(Url),
 }
 
 /// Fetches a document. Redirects are followed, but only to https URLs.
-async fn get(tls: &TlsConnector, first: &str) -> Result<Value, FetchError> {
-    let mut url = Url::parse(first)?;
-    for _ in 0..=MAX_REDIRECTS {
-        let answer = request(tls, &url).await?;
-        match answer {
-            Fetched::Document(document) => return Ok(document),
-            Fetched::Redirect(next) => url = next,
-        }
+async fn get(tls: &Arc<ClientConfig>, url: &str) -> Result<Value, FetchError> {
+    let url = Url::parse(url)?;
+    if url.scheme() != "https" {
+        return Err(format!("{url} is no https URL").into());
     }
-    Err(format!("{first} redirects more than {MAX_REDIRECTS} times").into())
-}
-
-async fn request(tls: &TlsConnector, url: &Url) -> Result<Fetched, FetchError> {
-    let host = url.host_str().filter(|_| url.scheme() == "https");
-    let host = host
-        .ok_or_else(|| format!("{url} is no https URL"))?
-        .trim_matches(['[', ']']);
-    let stream = Proxies::from_env().connect(host, url.port().unwrap_or(443)).await?;
-    let stream = tls.connect(ServerName::try_from(host.to_owned())?, stream).await?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let request = http::Request::get(&url[Position::BeforePath..Position::AfterQuery])
-        .header("host", &url[Position::BeforeHost..Position::AfterPort])
-        .header("accept", "application/json")
-        .body(Empty::<Bytes>::new())?;
-    // The connection ends when its task is aborted.
-    let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
-    let response = sender.send_request(request).await?;
-    if response.status().is_redirection()
-        && let Some(location) = response.headers().get("location")
-    {
-        return Ok(Fetched::Redirect(url.join(location.to_str()?)?));
+    let mut get = Get::new(url, &[("accept", "application/json")], Policy::Https, MAX_REDIRECTS);
+    let response = get.fetch(&Proxies::from_env(), tls).await?;
+    if response.status().is_redirection() {
+        return Err(format!("{} redirects to no https URL", get.url()).into());
     }
     if !response.status().is_success() {
         return Err(Box::new(Refusal {
-            url: url.clone(),
+            url: get.url().clone(),
             status: response.status(),
             retry_after: retry_after(response.status(), response.headers()),
         }));
     }
-    let (mut body, mut json) = (Limited::new(response.into_body(), MAX_DOCUMENT_BYTES), Vec::new());
-    while let Some(frame) = body.frame().await {
-        match frame {
-            Ok(frame) => json.extend_from_slice(&frame.into_data().unwrap_or_default()),
-            // Some servers end a response by closing the connection without TLS' `close_notify`. JSON shows if it is whole.
-            Err(error) => return serde_json::from_slice(&json).map(Fetched::Document).map_err(|_| error),
-        }
-    }
-    Ok(Fetched::Document(serde_json::from_slice(&json)?))
+    // Some servers end a response by closing the connection without TLS' `close_notify`. JSON shows if it is whole.
+    let (json, cut_off) = body::read_prefix(response.into_body(), MAX_DOCUMENT_BYTES).await;
+    serde_json::from_slice(&json).map_err(|error| cut_off.map_or_else(|| error.into(), FetchError::from))
 }
 
 /// Returns `Some` if a JSON Web Key has made a token's signature.

@@ -15,8 +15,9 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::TokioIo;
 use sampan_api::{ApiError, rpc};
+use sampan_http::{Connection, client};
 use std::{fmt::Display, io, sync::Arc, time::Duration};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream};
+use tokio::io::{AsyncWriteExt, DuplexStream};
 use tokio_util::sync::CancellationToken;
 
 /// Time for which a service may still send after the client has closed its side.
@@ -59,12 +60,12 @@ pub async fn serve(
     *request.version_mut() = Version::HTTP_11;
     headers::prepare_request(request.headers_mut(), &original);
     let host = request.headers().get(header::HOST).cloned();
-    let mut response = if is_tls {
-        let (reads, writes) = tokio::io::split(secure(socket).await?);
-        send(tokio::io::join(closing::AnyEnd(reads), writes), request).await?
+    let socket: Connection = if is_tls {
+        secure(socket).await?
     } else {
-        send(socket, request).await?
+        Box::new(socket)
     };
+    let mut response = client::send(socket, request).await.map_err(unreachable_service)?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let (permit, client) =
             upgrade.ok_or_else(|| unreachable_service("it switched protocols without being asked"))?;
@@ -124,24 +125,14 @@ async fn connect(api: &Backend, first: rpc::PortForwardRequest, method: Method) 
 }
 
 /// As in Kubernetes, the certificate is not verified: no authority is known for it.
-async fn secure(socket: DuplexStream) -> Result<tokio_rustls::client::TlsStream<DuplexStream>, ApiError> {
+async fn secure(socket: DuplexStream) -> Result<Connection, ApiError> {
     let config = sampan_tls::unverified(&[b"http/1.1"]).map_err(unreachable_service)?;
     let no_name = std::net::IpAddr::from([0, 0, 0, 0]).into();
-    let handshake = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(no_name, socket);
+    let handshake = client::start_tls(Arc::new(config), no_name, Box::new(socket));
     let finished = tokio::time::timeout(TLS_TIMEOUT, handshake).await;
-    finished
-        .map_err(|_| unreachable_service("the TLS handshake timed out"))?
-        .map_err(unreachable_service)
-}
-
-async fn send(
-    socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    request: http::Request<RequestBody>,
-) -> Result<http::Response<Incoming>, ApiError> {
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket));
-    let (mut sender, connection) = handshake.await.map_err(unreachable_service)?;
-    tokio::spawn(connection.with_upgrades());
-    sender.send_request(request).await.map_err(unreachable_service)
+    let secured = finished.map_err(|_| unreachable_service("the TLS handshake timed out"))?;
+    let (reads, writes) = tokio::io::split(secured.map_err(unreachable_service)?);
+    Ok(Box::new(tokio::io::join(closing::AnyEnd(reads), writes)))
 }
 
 /// Passes the body on as it arrives. Links of a page are changed to lead through the proxy.

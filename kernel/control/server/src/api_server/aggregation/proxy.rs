@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::{HeaderMap, header};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full};
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::{
     authorization::{self, request_info::RequestInfo},
@@ -243,16 +243,16 @@ pub async fn ask(api: &ApiServer, spec: &ApiServiceSpec, method: &str, target: S
     let config = spec.client_config();
     let exchange = async {
         let (response, lease) = api.admission.webhooks.send_to_extension(&config, request).await?;
-        if let Some(delay) = sampan_tls::retry_after(response.status(), response.headers()) {
+        if let Some(delay) = sampan_http::retry_after(response.status(), response.headers()) {
             return Err(WebhookError::Busy(response.status(), delay));
         }
         if !response.status().is_success() {
             return Err(WebhookError::Status(response.status()));
         }
-        let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
+        let body = sampan_http::body::read(response.into_body(), MAX_ANSWER_BYTES).await;
         let body = body.map_err(|error| WebhookError::Answer(error.to_string()))?;
         api.admission.webhooks.keep(lease);
-        Ok(body.to_bytes())
+        Ok(body)
     };
     let answer = tokio::time::timeout(TIMEOUT, exchange).await;
     answer.map_err(|_| WebhookError::Timeout(TIMEOUT))?

@@ -1,9 +1,6 @@
 //! Tests the connection to Redis through an address whose server changes, as that of a Service does.
 use super::*;
-use crate::{
-    Mount, WorkloadSpec,
-    egress::{Stream, tls},
-};
+use crate::{Mount, WorkloadSpec, egress::tls};
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -14,7 +11,7 @@ async fn service(server: Arc<Mutex<SocketAddr>>, tls: Option<TlsAcceptor>) -> So
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            let mut client: Box<dyn Stream> = match &tls {
+            let mut client: sampan_http::Connection = match &tls {
                 Some(tls) => Box::new(tls.accept(client).await.unwrap()),
                 None => Box::new(client),
             };
