@@ -2,8 +2,9 @@
 use crate::{
     autoscalers, body,
     call::Call,
-    duplicates, events,
+    events,
     response::{self, Response},
+    scan::{Head, Scan},
     status::Failure,
     target::Target,
 };
@@ -14,7 +15,6 @@ use sampan_api::{
     rpc::{self, FieldValidation, PatchType, write_response::Outcome},
 };
 use sampan_kinds::schema;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The resources whose objects a PUT creates if they are missing.
@@ -35,28 +35,12 @@ pub const APPLY: &str = "application/apply-patch+yaml";
 
 const PATCH_TYPES: &str = "application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml";
 
-/// The fields of a body that must agree with the path.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Head {
-    api_version: Option<String>,
-    kind: Option<String>,
-    metadata: Option<Names>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Names {
-    name: Option<String>,
-    namespace: Option<String>,
-}
-
 /// Checks that a body is an object for this target. Returns it in the stored version, with apiVersion and kind. The body
-/// of an apply may leave its name to the path.
-fn object_for(target: &Target, json: Bytes, is_apply: bool) -> Result<Bytes, Failure> {
+/// of an apply may leave its name to the path. `head` is given if a scan has read it.
+fn object_for(target: &Target, json: Bytes, head: Option<Head>, is_apply: bool) -> Result<Bytes, Failure> {
     let (api_version, kind) = target.body_kind();
     let unfit = |why: String| Err(Failure::bad_request(why));
-    let head: Head = match sampan_api::json::read(&json) {
+    let head = match head.map_or_else(|| sampan_api::json::read(&json), Ok) {
         Ok(head) if json.trim_ascii_start().starts_with(b"{") => head,
         Ok(_) => {
             return unfit(format!(
@@ -112,18 +96,18 @@ fn object_for(target: &Target, json: Bytes, is_apply: bool) -> Result<Bytes, Fai
     Ok(object.to_string().into())
 }
 
-/// Returns the warnings about repeated keys, which strict validation refuses.
-fn check_duplicates(call: &Call, options: &str, json: &[u8]) -> Result<Vec<String>, Failure> {
+/// Scans a body for repeated keys, unless they are ignored. Strict validation refuses them; otherwise they are warnings.
+fn check_duplicates(call: &Call, options: &str, json: &[u8]) -> Result<Scan, Failure> {
     let validation = call.query.field_validation(options)?;
     if validation == FieldValidation::Ignore || call.content_type.ends_with("protobuf") {
-        return Ok(Vec::new());
+        return Ok(Scan::default());
     }
-    let found = duplicates::find(json);
-    if validation == FieldValidation::Strict && !found.is_empty() {
-        let all = [unknown_fields(json), found].concat().join(", ");
+    let scan = Scan::of(json);
+    if validation == FieldValidation::Strict && !scan.duplicates.is_empty() {
+        let all = [unknown_fields(json), scan.duplicates].concat().join(", ");
         return Err(Failure::bad_request(format!("strict decoding error: {all}")));
     }
-    Ok(found)
+    Ok(scan)
 }
 
 /// Returns a message for each unknown field of a built-in kind's object. The server finds them in the objects that reach it.
@@ -146,8 +130,8 @@ async fn read_object(call: &Call, options: &str, body: Bytes, is_apply: bool) ->
         } else {
             body::to_json(&call.content_type, body)
         }?;
-        let warnings = check_duplicates(call, options, &json)?;
-        Ok((object_for(&call.target, json, is_apply)?, warnings))
+        let Scan { head, duplicates } = check_duplicates(call, options, &json)?;
+        Ok((object_for(&call.target, json, head, is_apply)?, duplicates))
     };
     body::convert(&call.content_type, body, read).await
 }
@@ -226,7 +210,7 @@ pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
         return Err(Failure::invalid_option(options, "force", message));
     }
     let read = |patch: Bytes| -> Result<(Bytes, Vec<String>), Failure> {
-        let warnings = check_duplicates(call, options, &patch)?;
+        let warnings = check_duplicates(call, options, &patch)?.duplicates;
         if !events::is_translated(&target.kind) {
             return Ok((patch, warnings));
         }
