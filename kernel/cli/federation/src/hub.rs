@@ -13,13 +13,11 @@ use federation_model::{
 use sampan_manifests::{doc::condition, manifest};
 use sampan_output::terminal;
 use serde_json::{Map, Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const DEFINITIONS: &str = include_str!("../definitions.yaml");
 
 const DEFAULT_PERIOD_SECONDS: u64 = 5;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time that the controller gets to act on a change that was made just before a `leave`.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
@@ -150,7 +148,10 @@ impl Hub {
             let mut kinds = definitions.iter().map(|one| text(&one["spec"]["names"]["kind"]));
             kinds.all(|kind| federation_model::resource_of(list, kind).is_some())
         };
-        let list = self.wait(&api_path(API_VERSION), self.client.timeout, &has_all).await?;
+        let list = self
+            .client
+            .wait(&api_path(API_VERSION), self.client.timeout, &has_all)
+            .await?;
         ensure!(has_all(&list), "the hub does not serve the kinds of {API_VERSION}");
         Ok(is_first)
     }
@@ -204,7 +205,7 @@ impl Hub {
             let ready = condition(cluster, "Ready");
             ready["status"] == "True" && text(&ready["message"]).is_empty()
         };
-        let last = self.wait(&path, timeout, &is_ready).await?;
+        let last = self.client.wait(&path, timeout, &is_ready).await?;
         let name = text(&cluster["metadata"]["name"]);
         match condition(&last, "Ready")["message"].as_str() {
             _ if is_ready(&last) => Ok(()),
@@ -252,8 +253,8 @@ impl Hub {
         let works = format!("{works}&limit=1");
         let is_empty =
             |list: &Value| items(&list["items"]).is_empty() && text(&list["metadata"]["continue"]).is_empty();
-        let has_left = self.wait(&path, timeout, &Value::is_null).await?.is_null()
-            && is_empty(&self.wait(&works, timeout, &is_empty).await?);
+        let has_left = self.client.wait(&path, timeout, &Value::is_null).await?.is_null()
+            && is_empty(&self.client.wait(&works, timeout, &is_empty).await?);
         let removal = format!("`kubectl delete clusterrole {}` in {name}", account_name(&self.id));
         ensure!(
             has_left,
@@ -306,18 +307,5 @@ impl Hub {
         let role = rest::path(&objects::member_role(&self.id, &Value::Null));
         let member = Client::new(endpoint, self.client.timeout)?;
         member.delete(&role).await
-    }
-
-    /// Reads a path until a condition holds or the time is over, and returns its last value; null if it does not exist. The
-    /// hub may restart meanwhile.
-    async fn wait(&self, path: &str, timeout: Duration, holds: &impl Fn(&Value) -> bool) -> Result<Value> {
-        let began = Instant::now();
-        loop {
-            let value = self.client.find(path).await.map(Option::unwrap_or_default);
-            if value.as_ref().is_ok_and(holds) || began.elapsed() >= timeout {
-                return value;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
     }
 }

@@ -9,7 +9,10 @@ use rustls::{
 };
 use sampan_output::terminal;
 use serde_json::Value;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 /// The most bytes of a response.
 const MAX_RESPONSE: usize = 64 << 20;
@@ -23,10 +26,20 @@ const MAX_FAILURES: u32 = 4;
 
 const FIRST_DELAY: Duration = Duration::from_millis(250);
 
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// A longer `Retry-After` ends the command.
 const MAX_DELAY: Duration = Duration::from_secs(120);
 
 const JSON: &str = "application/json";
+
+/// The error for a `Retry-After` that the client does not wait for.
+#[derive(Debug, thiserror::Error)]
+#[error("{server} asks for a pause of {} s: try again then", .delay.as_secs())]
+struct Busy {
+    server: String,
+    delay: Duration,
+}
 
 struct Response {
     status: StatusCode,
@@ -135,6 +148,20 @@ impl Client {
         self.call(Method::GET, path, JSON, None).await
     }
 
+    /// Reads a path until a condition holds or the time is over, and returns its last value; null if it does not exist. The
+    /// server may restart meanwhile, but a pause that is too long to wait for ends the reading.
+    pub(crate) async fn wait(&self, path: &str, timeout: Duration, holds: &impl Fn(&Value) -> bool) -> Result<Value> {
+        let began = Instant::now();
+        loop {
+            let value = self.find(path).await.map(Option::unwrap_or_default);
+            let is_busy = value.as_ref().is_err_and(|error| error.is::<Busy>());
+            if is_busy || value.as_ref().is_ok_and(holds) || began.elapsed() >= timeout {
+                return value;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Succeeds, too, if the object does not exist.
     pub(crate) async fn delete(&self, path: &str) -> Result<()> {
         self.call(Method::DELETE, path, JSON, None).await?;
@@ -193,10 +220,12 @@ impl Client {
                 .as_ref()
                 .map(|response| (response.status.as_u16(), response.retry_after))
             {
+                Ok((429 | 500.., Some(delay))) if delay > MAX_DELAY => {
+                    let server = server.clone();
+                    bail!(Busy { server, delay });
+                }
                 Ok((429 | 500.., Some(pause))) if attempts < MAX_ATTEMPTS => {
-                    let request = format!("{server} asks for a pause of {} s", pause.as_secs());
-                    ensure!(pause <= MAX_DELAY, "{request}: try again then");
-                    terminal::warn(&request);
+                    terminal::warn(&format!("{server} asks for a pause of {} s", pause.as_secs()));
                     pause
                 }
                 Ok((429 | 502..=504, None)) if attempts < MAX_FAILURES => backoff,

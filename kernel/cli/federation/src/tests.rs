@@ -1,5 +1,5 @@
-//! Tests of the client against a proxy on loopback that plays the server, too.
-use crate::{Client, objects::Worker, read_kubeconfig};
+//! Tests of the client against servers on loopback, of which one is its own proxy.
+use crate::{Client, Endpoint, objects::Worker, read_kubeconfig};
 use rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivateKeyDer};
 use serde_json::{Value, json};
 use std::{
@@ -16,12 +16,18 @@ fn request_line(stream: impl Read) -> String {
     lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().remove(0)
 }
 
-#[tokio::test]
-async fn a_list_goes_through_the_proxy_in_pages_and_outlasts_a_pause_and_a_lost_connection() {
+/// Returns the TLS settings of a server at localhost, and its certificate.
+fn certificate() -> (Arc<ServerConfig>, String) {
     let issued = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(issued.signing_key.serialize_der().into());
     let tls = ServerConfig::builder().with_no_client_auth();
     let tls = Arc::new(tls.with_single_cert(vec![issued.cert.der().clone()], key).unwrap());
+    (tls, issued.cert.pem())
+}
+
+#[tokio::test]
+async fn a_list_goes_through_the_proxy_in_pages_and_outlasts_a_pause_and_a_lost_connection() {
+    let (tls, ca_pem) = certificate();
     let (proxy, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
     let address = proxy.local_addr().unwrap();
     let (server, proxy_url) = (
@@ -33,7 +39,7 @@ async fn a_list_goes_through_the_proxy_in_pages_and_outlasts_a_pause_and_a_lost_
         "users": [{"name": "a", "user": {"token": "secret"}}],
         "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
     });
-    fs::write(dir.path().join("ca"), issued.cert.pem()).unwrap();
+    fs::write(dir.path().join("ca"), ca_pem).unwrap();
     fs::write(dir.path().join("config"), config.to_string()).unwrap();
     let first = r#"{"items": [1], "metadata": {"continue": "a+b"}}"#;
     let script = [
@@ -66,6 +72,28 @@ async fn a_list_goes_through_the_proxy_in_pages_and_outlasts_a_pause_and_a_lost_
     assert_eq!(client.list("/all").await.unwrap(), [1, 2]);
     let times = serving.join().unwrap();
     assert!(times[1] - times[0] >= Duration::from_secs(1));
+}
+
+#[tokio::test]
+async fn a_long_pause_ends_the_polling() {
+    let ((tls, ca_pem), listener) = (certificate(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let endpoint = Endpoint {
+        url: format!("https://localhost:{}", listener.local_addr().unwrap().port()),
+        ca_pem,
+        ..Endpoint::default()
+    };
+    std::thread::spawn(move || {
+        let mut stream = StreamOwned::new(ServerConnection::new(tls).unwrap(), listener.accept().unwrap().0);
+        request_line(&mut stream);
+        let response = b"HTTP/1.1 429 Wait\r\nretry-after: 600\r\ncontent-length: 0\r\n\r\n";
+        stream.write_all(response).unwrap();
+    });
+    let client = Client::new(endpoint, Duration::from_secs(30)).unwrap();
+    let error = client.wait("/a", client.timeout, &Value::is_null).await.unwrap_err();
+    assert!(
+        error.to_string().ends_with("asks for a pause of 600 s: try again then"),
+        "{error}"
+    );
 }
 
 #[test]
