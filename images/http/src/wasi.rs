@@ -5,7 +5,7 @@ use wasip2::{
     clocks::monotonic_clock,
     http::{
         outgoing_handler,
-        types::{Fields, IncomingResponse, Method, OutgoingBody, OutgoingRequest, RequestOptions, Scheme},
+        types::{ErrorCode, Fields, IncomingResponse, Method, OutgoingBody, OutgoingRequest, RequestOptions, Scheme},
     },
     io::{
         poll::{Pollable, poll},
@@ -38,7 +38,7 @@ impl Host for Wasi {
         let (options, nanos) = (RequestOptions::new(), request.timeout.as_nanos().try_into().ok());
         let _ = options.set_first_byte_timeout(nanos);
         let _ = options.set_between_bytes_timeout(nanos);
-        let future = outgoing_handler::handle(outgoing, Some(options)).map_err(|code| format!("{code:?}"))?;
+        let future = outgoing_handler::handle(outgoing, Some(options)).map_err(explain)?;
         // A receiver may answer or fail before it has read the body. The response has the reason.
         if write(&body, request.body.unwrap_or_default(), &mut timer)? {
             let _ = OutgoingBody::finish(body, None);
@@ -46,7 +46,7 @@ impl Host for Wasi {
         timer.wait(&future.subscribe())?;
         match future.get() {
             Some(Ok(Ok(response))) => read(&response, request.until_line, &mut timer),
-            Some(Ok(Err(code))) => Err(format!("{code:?}")),
+            Some(Ok(Err(code))) => Err(explain(code)),
             _ => Err("no response".to_owned()),
         }
     }
@@ -58,6 +58,27 @@ impl Host for Wasi {
     fn sleep(&mut self, time: Duration) {
         std::thread::sleep(time);
     }
+}
+
+/// Returns the message for a failed request. Users read it in logs and in `sampan federation status`.
+fn explain(code: ErrorCode) -> String {
+    let message = match code {
+        ErrorCode::DnsError(_) | ErrorCode::DestinationNotFound => "cannot resolve the host's name",
+        ErrorCode::DnsTimeout => "the name server does not answer",
+        ErrorCode::DestinationUnavailable | ErrorCode::DestinationIpUnroutable => "the host is unreachable",
+        ErrorCode::ConnectionRefused => "connection refused",
+        ErrorCode::ConnectionTerminated | ErrorCode::HttpResponseIncomplete => "the connection closed early",
+        ErrorCode::ConnectionTimeout => "timed out while connecting",
+        ErrorCode::ConnectionReadTimeout | ErrorCode::HttpResponseTimeout => "timed out",
+        ErrorCode::TlsCertificateError => "the server's certificate is not trusted",
+        ErrorCode::TlsProtocolError | ErrorCode::TlsAlertReceived(_) => "the TLS handshake failed",
+        ErrorCode::HttpRequestDenied => "the host is not among the pod's allowed hosts",
+        ErrorCode::HttpProtocolError => "the server sent no valid response",
+        ErrorCode::ConfigurationError => "the URL of the proxy is invalid",
+        ErrorCode::InternalError(Some(message)) => return message,
+        other => return format!("the request failed: {other:?}").replace("ErrorCode::", ""),
+    };
+    message.to_owned()
 }
 
 /// The timeout of a request.
@@ -158,6 +179,12 @@ fn retry_delay(value: &[u8], now: SystemTime) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_is_told_in_words() {
+        assert_eq!(explain(ErrorCode::ConnectionRefused), "connection refused");
+        assert_eq!(explain(ErrorCode::LoopDetected), "the request failed: LoopDetected");
+    }
 
     #[test]
     fn retry_after_has_seconds_or_a_date() {
