@@ -111,6 +111,7 @@ fn build_workloads(nested: &Nested) -> Result<()> {
     let workloads = [
         "sampan-image-hello",
         "sampan-image-primes",
+        "sampan-image-gate",
         "sampan-image-shipper",
         "sampan-image-federation",
     ];
@@ -122,6 +123,7 @@ fn build_workloads(nested: &Nested) -> Result<()> {
     };
     let (built, out) = (nested.run(&images)?, &nested.out);
     copy_changed(&built.join("sampan_image_hello.wasm"), &out.join("hello.wasm"))?;
+    copy_changed(&built.join("sampan_image_gate.wasm"), &out.join("gate.wasm"))?;
     copy_changed(&built.join("sampan-image-primes.wasm"), &out.join("primes.wasm"))?;
     copy_changed(&built.join("sampan-image-shipper.wasm"), &out.join("shipper.wasm"))?;
     copy_changed(&built.join("sampan-image-federation.wasm"), &out.join("worker.wasm"))?;

@@ -1,6 +1,6 @@
-//! Builds the plugins that are not built in, and the filter of `images/`.
+//! Builds the plugins that are not built in.
 use anyhow::Result;
-use sampan_nested_build::{Build, Nested, copy_changed, table};
+use sampan_nested_build::{Nested, table};
 use std::fs;
 
 fn main() -> Result<()> {
@@ -18,12 +18,5 @@ fn main() -> Result<()> {
     nested.build_plugins(&[&hostile[..], &others].concat())?;
     fs::write(nested.out.join("hostile.rs"), table(&hostile))?;
     fs::write(nested.out.join("others.rs"), table(&others))?;
-
-    let built = nested.run(&Build {
-        workspace: "images",
-        packages: &["sampan-image-gate"],
-        target: "wasm32-wasip2",
-        rustflags: "",
-    })?;
-    copy_changed(&built.join("sampan_image_gate.wasm"), &nested.out.join("gate.wasm"))
+    Ok(())
 }

@@ -318,8 +318,11 @@ mod tests {
     #[test]
     fn only_a_world_with_one_slot_refuses_others() {
         let wrong = |world, slot: &str| {
-            let mut spec = PluginSpec::default();
-            (spec.world, spec.slot) = (world, slot.to_owned());
+            let spec = PluginSpec {
+                world,
+                slot: slot.to_owned(),
+                ..PluginSpec::default()
+            };
             spec.wrong_slot()
         };
         let refusal = "\"mine\" is not a slot for IPAM plugins: use \"ipam\"";

@@ -49,6 +49,9 @@ pub static WEB: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/web"));
 /// The demo's wasi:http component.
 pub static HELLO: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/hello.wasm"));
 
+/// A filter for Ingresses. The linker drops it from binaries that do not use it.
+pub static GATE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/gate.wasm"));
+
 /// The demo's wasi:cli command.
 pub static PRIMES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/primes.wasm"));
 

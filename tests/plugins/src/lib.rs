@@ -8,9 +8,6 @@ pub static HOSTILE: &[Component] = include!(concat!(env!("OUT_DIR"), "/hostile.r
 /// The other plugins below `plugins/` that a new cluster does not have.
 pub static OTHERS: &[Component] = include!(concat!(env!("OUT_DIR"), "/others.rs"));
 
-/// A filter for Ingresses.
-pub static GATE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/gate.wasm"));
-
 /// The flags with which the Wasm guests are compiled, as in `CARGO_ENCODED_RUSTFLAGS`, for tests that build further ones.
 /// They contain paths of the build machine.
 pub const GUEST_RUSTFLAGS: &str = env!("GUEST_RUSTFLAGS");

@@ -91,7 +91,7 @@ fn an_ingress_filter_checks_requests_and_is_swapped_under_load() {
         .await;
 
         let gate = group.dir.path().join("gate.wasm");
-        std::fs::write(&gate, test_plugins::GATE).unwrap();
+        std::fs::write(&gate, sampan_builtin::GATE).unwrap();
         let load = |name: &str, config: &str| {
             let line = format!("plugin load {} --name {name} --slot gate --activate", gate.display());
             group.ok(0, &format!("{line} --plugin-config {config}"));
