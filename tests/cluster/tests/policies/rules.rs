@@ -242,7 +242,7 @@ pub async fn until_active(plane: &ControlPlane) {
 pub async fn until_pods_are_retried(plane: &ControlPlane) {
     let count = plane.server.replica().snapshot().count(&Selection::of("nodes"));
     let sentinel = format!("sentinel{count}");
-    pod(plane, &sentinel, json!({}), near("podAffinity", "nobody", "zone")).await;
+    create_pod(plane, &sentinel, json!({}), near("podAffinity", "nobody", "zone")).await;
     let has_tried =
         |plane: &ControlPlane, nodes| scheduling_message(plane, &sentinel).starts_with(&format!("0/{nodes} "));
     plane

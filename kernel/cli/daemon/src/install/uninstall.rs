@@ -3,10 +3,7 @@ use super::{
     require_root,
     systemd::{self, UNIT, Unit, systemctl},
 };
-use crate::up::{
-    self, Settings,
-    config_file::{ConfigFile, Flags},
-};
+use crate::up::{self, Settings, config_file::ConfigFile};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_agent::AgentConfig;
@@ -50,7 +47,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     require_root("uninstall")?;
     let unit = Unit::read()?;
     let path = unit.config_file(args.config_file.as_deref());
-    let (mut flags, mut settings) = match (ConfigFile::read_or(&path, "").and_then(settings_of), &unit) {
+    let (mut of_file, mut settings) = match (ConfigFile::read_or(&path, "").and_then(settings_of), &unit) {
         // The package must be removable. `--purge` deletes nothing on a guess.
         (Err(error), Unit::Installed { data: Some(data), .. }) if !args.purge => {
             terminal::warn(&format!(
@@ -63,14 +60,14 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     let other = args.data_dir.map(std::path::absolute).transpose()?;
     let other = other.filter(|dir| *dir != settings.data);
     if let Some(dir) = &other {
-        (flags, settings) = settings_of(only_data_dir(&path, dir)?)?;
+        (of_file, settings) = settings_of(only_data_dir(&path, dir)?)?;
     } else {
         stop_service(&unit).await?;
     }
     let _server = remove_pods(&settings).await?;
     println!("no pod of {} runs", settings.data.display());
     if args.purge {
-        let contexts = contexts::path(global.config.as_deref().or(flags.global.config.as_deref()))?;
+        let contexts = contexts::path(global.config.as_deref().or(of_file.config.as_deref()))?;
         remove_context(&settings, &contexts)?;
         up::purge(&settings.data)?;
         println!("deleted the data in {}", settings.data.display());
@@ -95,10 +92,9 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     Ok(())
 }
 
-fn settings_of(file: ConfigFile) -> Result<(Flags, Settings)> {
+fn settings_of(file: ConfigFile) -> Result<(Global, Settings)> {
     let flags = file.flags()?;
-    let settings = flags.up.settings()?;
-    Ok((flags, settings))
+    Ok((flags.global, flags.up.settings()?))
 }
 
 fn only_data_dir(path: &Path, data: &Path) -> Result<ConfigFile> {
@@ -108,8 +104,10 @@ fn only_data_dir(path: &Path, data: &Path) -> Result<ConfigFile> {
 
 /// Returns the lines of an invalid configuration file that are valid together. `data` applies if none names a data directory.
 fn valid_part(path: &Path, data: &Path) -> Result<ConfigFile> {
-    let text = fs::File::open(path).map_err(Into::into);
-    let text = text.and_then(|file| manifest::read_text(file, "")).unwrap_or_default();
+    let text = fs::File::open(path)
+        .ok()
+        .and_then(|file| manifest::read_text(file, "").ok());
+    let text = text.unwrap_or_default();
     let unit = only_data_dir(path, data)?;
     let mut valid = String::new();
     // A second `data-dir` is invalid, so the unit's line counts only if the file has none.

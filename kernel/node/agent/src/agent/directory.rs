@@ -17,8 +17,8 @@ const POD_RANGE: &str = "pod-range";
 /// Time in which a FUSE daemon ends after its last mount.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Creates the data directory and its subdirectories.
-pub fn make(config: &AgentConfig) -> Result<(), StartError> {
+/// Creates the data directory and its subdirectories, and claims them.
+pub async fn open(config: &AgentConfig) -> Result<(fs::File, Store), StartError> {
     for dir in [&config.data, &config.pods_dir(), &config.cache] {
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
         made.map_err(|source| StartError::Io {
@@ -26,7 +26,9 @@ pub fn make(config: &AgentConfig) -> Result<(), StartError> {
             source,
         })?;
     }
-    Ok(())
+    let claimed = claim(&config.data).await?;
+    note_pod_range(config);
+    Ok(claimed)
 }
 
 /// Locks the data directory and opens the image store for this agent alone. Retries for a moment, since an agent that
@@ -72,7 +74,7 @@ fn lock(data: &Path) -> Result<fs::File, StartError> {
 }
 
 /// Records the address range of the node's pods. A full disk must not prevent a start, so a failure is only logged.
-pub fn note_pod_range(config: &AgentConfig) {
+fn note_pod_range(config: &AgentConfig) {
     if last_pod_range(config).as_ref() != Some(&config.pod_cidr)
         && let Err(error) = fs::write(config.data.join(POD_RANGE), &config.pod_cidr)
     {

@@ -155,9 +155,7 @@ impl Agent {
     /// See [`StartError`].
     pub async fn start(config: AgentConfig) -> Result<Agent, StartError> {
         let cidr = pod_range(&config)?;
-        directory::make(&config)?;
-        let (lock, store) = directory::claim(&config.data).await?;
-        directory::note_pod_range(&config);
+        let (lock, store) = directory::open(&config).await?;
         let (listener, serves) = listen(config.listen).await?;
         let metrics = OptionFuture::from(config.metrics.map(listen)).await.transpose()?;
         let credentials = initial_credentials(&config)?;

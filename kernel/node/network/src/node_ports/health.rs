@@ -8,8 +8,8 @@ use crate::{
 use futures::FutureExt;
 use http::{HeaderValue, StatusCode, header};
 use sampan_api::Key;
-use sampan_node_plugins::{ObjectChange, ObjectIndex};
 use sampan_http::server::{self, Handler};
+use sampan_node_plugins::{ObjectChange, ObjectIndex};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
