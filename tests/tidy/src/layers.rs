@@ -8,10 +8,10 @@ use std::{
 pub const CORE: &str = "kernel/core";
 
 /// The maximum number of lines of the core, without tests.
-pub const MAX_CORE_LINES: usize = 30_000;
+pub const MAX_CORE_LINES: usize = 27_000;
 
 /// The maximum number of lines of a crate, without tests.
-const MAX_CRATE_LINES: usize = 22_000;
+const MAX_CRATE_LINES: usize = 19_000;
 
 /// Crates that every crate may import.
 const LIBRARIES: &str = "atomic-file backoff heap http metrics mount-table supervision";

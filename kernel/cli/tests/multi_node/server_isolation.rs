@@ -59,7 +59,7 @@ async fn check_clients_switch(group: &Group, isolated: usize) {
     let alone = group.session(isolated).with_min_timeout(TIMEOUT);
     waits::until_async!(let read = crate::multi_node::load::read(&alone, "no-such").await.map_err(|error| format!("{error:#}"));
         read.as_ref().is_err_and(|why| why.contains("has had no leader") && !why.contains("may have been committed")),
-        within TIMEOUT, every 100 ms, "s{isolated} does not refuse at once: {read:?}");
+        within TIMEOUT, every 100 ms, "s{isolated} does not refuse at once: {read:?}").unwrap_err();
     let began = Instant::now();
     let session = group.session_from(isolated).with_min_timeout(TIMEOUT);
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "switched-", "namespace": "default"}});

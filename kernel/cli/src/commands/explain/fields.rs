@@ -296,6 +296,7 @@ mod tests {
                 description: "A text.",
                 default,
                 support,
+                constraint: None,
             }
             .notes()
         };

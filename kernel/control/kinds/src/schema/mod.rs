@@ -44,7 +44,7 @@ pub struct Field {
     pub description: &'static str,
     pub default: Option<Value>,
     pub support: Support,
-    pub(crate) constraint: Option<Constraint>,
+    pub constraint: Option<Constraint>,
 }
 
 impl Field {
@@ -101,7 +101,7 @@ pub enum ListMerge {
 
 /// The values that a field, or each item of its list, may have.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Constraint {
+pub enum Constraint {
     OneOf(Vec<&'static str>),
     EmptyOrOneOf(Vec<&'static str>),
     /// The least and the greatest number.
