@@ -194,22 +194,15 @@ impl Server {
         let again = duplicate(&listener).map_err(listen_error(address))?;
         let (services, steps) = (parts.services(), parts.authentication(audit));
         let (credentials, lifecycle) = (parts.certificate.credentials.clone(), parts.lifecycle.clone());
-        let (mut tasks, status) = (
-            parts.spawn_service_loops(&services, &steps),
-            services.cluster.status.clone(),
-        );
+        let mut tasks = parts.spawn_service_loops(&services, &steps);
+        let status = services.cluster.status.clone();
         let started = serve(services, steps, &credentials, &lifecycle.serving, listener, &threads).await;
         if started.is_err() {
             lifecycle.closing.cancel();
             tokio::join!(stop_policies(&parts.policies), parts.replica.shutdown());
         }
         let running = started?;
-        tasks.push(spawn_loop(stop_serving_when_removed(
-            status,
-            credentials.clone(),
-            lifecycle.clone(),
-            again,
-        )));
+        tasks.push(spawn_loop(stop_serving_when_removed(status, lifecycle.clone(), again)));
         let mut server = Server {
             address,
             replica: parts.replica.clone(),
@@ -389,27 +382,14 @@ fn connect_peers(
 fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec<JoinHandle<()>> {
     let (config, engine, own) = (parts.config, &parts.engine, parts.peers.own().member);
     let (replica, closing) = (|| parts.replica.clone(), || parts.lifecycle.closing.clone());
-    let of_liveness = || (parts.liveness.clone(), replica(), parts.peers.clone(), closing());
-    let watching = {
-        let (liveness, replica, peers, closing) = of_liveness();
-        async move { liveness.mark_silent_nodes(replica, peers, closing).await }
-    };
-    let forwarding = {
-        let (liveness, replica, peers, closing) = of_liveness();
-        async move { liveness.forward_heartbeats(replica, peers, closing).await }
-    };
-    let (peers, build, kube_api) = (parts.peers.clone(), config.build.clone(), parts.kube_api.clone());
+    let (liveness, peers) = (|| parts.liveness.clone(), || parts.peers.clone());
+    let (build, kube_api) = (config.build.clone(), parts.kube_api.clone());
+    let reporting = membership::status::keep_updated(replica(), peers(), build, kube_api, closing());
     let tokens = parts.authenticator.accounts.clone();
     let mut tasks = vec![
-        spawn_loop(watching),
-        spawn_loop(forwarding),
-        spawn_loop(membership::status::keep_updated(
-            replica(),
-            peers,
-            build,
-            kube_api,
-            closing(),
-        )),
+        spawn_loop(liveness().mark_silent_nodes(replica(), peers(), closing())),
+        spawn_loop(liveness().forward_heartbeats(replica(), peers(), closing())),
+        spawn_loop(reporting),
         spawn_loop(membership::availability::run(replica(), closing())),
         spawn_loop(repair::record_members(replica(), own, config.data.clone(), closing())),
         spawn_loop(storage_migration::run(replica(), closing())),

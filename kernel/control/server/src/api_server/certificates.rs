@@ -2,7 +2,7 @@
 //!
 //! Keeps the invariants C2 and C3 of `docs/internals/security.md`.
 use super::{
-    caller,
+    RpcResult, caller,
     join::{addresses, check_csr},
     membership::member_named,
 };
@@ -19,7 +19,7 @@ use sampan_auth::{
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_tls::{Credentials, Renewer};
 use std::{future::Future, sync::Arc, time::Duration};
-use tonic::{Request, Response, Status, transport::Channel};
+use tonic::{Request, Response, transport::Channel};
 
 /// Timeout of asking a server or node for its certificate.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -176,7 +176,7 @@ async fn answered<T>(
     role: &str,
     name: &str,
     time_limit: Duration,
-    answer: impl Future<Output = Result<Response<T>, Status>>,
+    answer: impl Future<Output = RpcResult<T>>,
 ) -> Result<T, ApiError> {
     let away = |why: &str| ApiError::unavailable(format!("cannot reach {role} \"{name}\": {why}"));
     match tokio::time::timeout(time_limit, answer).await {
@@ -194,21 +194,18 @@ async fn answered<T>(
 
 #[tonic::async_trait]
 impl rpc::certificates_server::Certificates for Certificates {
-    async fn list(
-        &self,
-        request: Request<rpc::ListCertificatesRequest>,
-    ) -> Result<Response<rpc::ListCertificatesResponse>, Status> {
+    async fn list(&self, request: Request<rpc::ListCertificatesRequest>) -> RpcResult<rpc::ListCertificatesResponse> {
         authorization::check_admin(&caller(&request)?, "list the cluster's certificates")?;
         let certificates = self.list().await;
         Ok(Response::new(rpc::ListCertificatesResponse { certificates }))
     }
 
-    async fn renew(&self, request: Request<rpc::RenewRequest>) -> Result<Response<rpc::RenewResponse>, Status> {
+    async fn renew(&self, request: Request<rpc::RenewRequest>) -> RpcResult<rpc::RenewResponse> {
         let who = caller(&request)?;
         Ok(Response::new(self.renew(&who, request.get_ref())?))
     }
 
-    async fn rotate(&self, request: Request<rpc::RotateRequest>) -> Result<Response<rpc::Certificate>, Status> {
+    async fn rotate(&self, request: Request<rpc::RotateRequest>) -> RpcResult<rpc::Certificate> {
         authorization::check_admin(&caller(&request)?, "renew the certificates of servers and nodes")?;
         Ok(Response::new(self.rotate(request.get_ref()).await?))
     }
@@ -245,12 +242,12 @@ impl OwnCertificateService {
 
 #[tonic::async_trait]
 impl rpc::own_certificate_server::OwnCertificate for OwnCertificateService {
-    async fn show(&self, request: Request<rpc::ShowOwnRequest>) -> Result<Response<rpc::Certificate>, Status> {
+    async fn show(&self, request: Request<rpc::ShowOwnRequest>) -> RpcResult<rpc::Certificate> {
         authorization::check_admin(&caller(&request)?, "read a server's certificate")?;
         Ok(Response::new(self.current()))
     }
 
-    async fn rotate(&self, request: Request<rpc::RotateOwnRequest>) -> Result<Response<rpc::Certificate>, Status> {
+    async fn rotate(&self, request: Request<rpc::RotateOwnRequest>) -> RpcResult<rpc::Certificate> {
         authorization::check_admin(&caller(&request)?, "renew a server's certificate")?;
         Ok(Response::new(self.renew().await?))
     }

@@ -1,27 +1,26 @@
 //! The gRPC service for the cluster's status, metrics and snapshots.
-use super::{authentication::ANONYMOUS, caller, scrape::ServerMetrics, snapshot, status::ServerStatus};
+use super::{RpcResult, authentication::ANONYMOUS, caller, snapshot, status::ServerStatus};
 use crate::{ResponseStream, builtins::components};
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::{authentication::AccountTokens, authorization};
 use sampan_replica::ReplicaHandle;
 use sampan_sandbox::Precompiled;
 use std::sync::Arc;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 /// Implementation of the service `Cluster`.
 pub struct Cluster {
     pub replica: ReplicaHandle,
     pub status: Arc<ServerStatus>,
-    pub metrics: Arc<ServerMetrics>,
     pub accounts: Arc<AccountTokens>,
     pub precompiled: Precompiled,
 }
 
-send_sync!(Cluster: replica, status, metrics, accounts, precompiled);
+send_sync!(Cluster: replica, status, accounts, precompiled);
 
 #[tonic::async_trait]
 impl rpc::cluster_server::Cluster for Cluster {
-    async fn status(&self, request: Request<rpc::StatusRequest>) -> Result<Response<rpc::StatusResponse>, Status> {
+    async fn status(&self, request: Request<rpc::StatusRequest>) -> RpcResult<rpc::StatusResponse> {
         authorization::check_admin(&caller(&request)?, "read the cluster's status")?;
         Ok(Response::new(if request.get_ref().here {
             self.status.here()
@@ -30,24 +29,21 @@ impl rpc::cluster_server::Cluster for Cluster {
         }))
     }
 
-    async fn version(&self, request: Request<rpc::VersionRequest>) -> Result<Response<rpc::VersionResponse>, Status> {
+    async fn version(&self, request: Request<rpc::VersionRequest>) -> RpcResult<rpc::VersionResponse> {
         caller(&request)?;
         let version = self.status.build.version.clone();
         Ok(Response::new(rpc::VersionResponse { version }))
     }
 
-    async fn metrics(&self, request: Request<rpc::MetricsRequest>) -> Result<Response<rpc::MetricsResponse>, Status> {
+    async fn metrics(&self, request: Request<rpc::MetricsRequest>) -> RpcResult<rpc::MetricsResponse> {
         authorization::check_path(&caller(&request)?, "/metrics", &self.replica.snapshot())?;
-        let metrics = self.metrics.clone();
-        let text = tokio::task::spawn_blocking(move || metrics.text()).await;
+        let status = self.status.clone();
+        let text = tokio::task::spawn_blocking(move || status.metrics()).await;
         let text = text.map_err(|error| ApiError::internal(format!("the metrics could not be read: {error}")))?;
         Ok(Response::new(rpc::MetricsResponse { text }))
     }
 
-    async fn token_issuer(
-        &self,
-        request: Request<rpc::TokenIssuerRequest>,
-    ) -> Result<Response<rpc::TokenIssuerResponse>, Status> {
+    async fn token_issuer(&self, request: Request<rpc::TokenIssuerRequest>) -> RpcResult<rpc::TokenIssuerResponse> {
         let (path, document) = self.accounts.document(request.get_ref().keys);
         let who = caller(&request)?;
         match authorization::check_path(&who, path, &self.replica.snapshot()) {
@@ -60,7 +56,7 @@ impl rpc::cluster_server::Cluster for Cluster {
 
     type SnapshotStream = ResponseStream<rpc::SnapshotPiece>;
 
-    async fn snapshot(&self, request: Request<rpc::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
+    async fn snapshot(&self, request: Request<rpc::SnapshotRequest>) -> RpcResult<Self::SnapshotStream> {
         authorization::check_admin(&caller(&request)?, "take a snapshot, which contains all Secrets")?;
         // The error is ignored: a cluster at its quota must get its snapshot, too, and a snapshot opens without the components.
         let _ = components::store(&self.replica, self.precompiled).await;

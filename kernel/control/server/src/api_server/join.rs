@@ -1,5 +1,6 @@
 //! Handles joins. Of two joins decided on the same state only one commits, and the other is decided again. So two nodes that
 //! join through two servers never receive the same range of addresses.
+use super::membership::Membership;
 use crate::{
     builtins::components,
     cluster_object::{self, Build},
@@ -12,13 +13,10 @@ use sampan_api::{
     dual_stack::{ClusterRanges, DualStackRange},
     is_name, rpc,
 };
-use sampan_auth::pki::Authority;
 use sampan_replica::{
-    ReplicaHandle,
     clock::now_millis,
-    peers::{self, Peer, Peers, is_better, members},
+    peers::{self, Peer, is_better, members},
 };
-use sampan_sandbox::Precompiled;
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
@@ -27,13 +25,11 @@ use sampan_state::{
 use serde_json::json;
 use std::{
     net::IpAddr,
-    sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::{Mutex, Semaphore};
 
 /// Joins handled concurrently; they need no client certificate.
-const MAX_CONCURRENT: usize = 8;
+pub const MAX_CONCURRENT: usize = 8;
 
 /// Delay before a failed join is answered, which makes guessing tokens slow.
 const FAILED_JOIN_DELAY: Duration = Duration::from_secs(1);
@@ -45,18 +41,6 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CSR: usize = 16 << 10;
 const MAX_ADDRESSES: usize = 16;
 
-/// Handles joins.
-pub struct JoinHandler {
-    cluster_name: String,
-    replica: ReplicaHandle,
-    peers: Arc<Peers>,
-    authority: Arc<Authority>,
-    precompiled: Precompiled,
-    turns: Semaphore,
-    /// Serializes the joins on this server, so a join conflicts only with joins on other servers.
-    deciding: Mutex<()>,
-}
-
 /// A join request, parsed.
 struct JoinAttempt<'a> {
     request: &'a rpc::JoinRequest,
@@ -65,31 +49,13 @@ struct JoinAttempt<'a> {
     build: Build,
 }
 
-impl JoinHandler {
-    pub fn new(
-        cluster_name: String,
-        replica: ReplicaHandle,
-        peers: Arc<Peers>,
-        authority: Arc<Authority>,
-        precompiled: Precompiled,
-    ) -> Self {
-        JoinHandler {
-            cluster_name,
-            replica,
-            peers,
-            authority,
-            precompiled,
-            turns: Semaphore::new(MAX_CONCURRENT),
-            deciding: Mutex::default(),
-        }
-    }
-
+impl Membership {
     /// Admits a machine to the cluster.
     ///
     /// # Errors
     /// The reason for the refusal, and what to do.
-    pub async fn join(&self, request: &rpc::JoinRequest) -> Result<rpc::JoinResponse, ApiError> {
-        let Ok(_turn) = self.turns.acquire().await else {
+    pub(super) async fn admit_machine(&self, request: &rpc::JoinRequest) -> Result<rpc::JoinResponse, ApiError> {
+        let Ok(_turn) = self.join_turns.acquire().await else {
             return Err(ApiError::unavailable("the control plane is shutting down"));
         };
         let admitted = match self.parse_request(request) {
@@ -131,7 +97,7 @@ impl JoinHandler {
     }
 
     async fn admit(&self, attempt: &JoinAttempt<'_>) -> Result<rpc::JoinResponse, ApiError> {
-        let _deciding = self.deciding.lock().await;
+        let _deciding = self.deciding_join.lock().await;
         let until = Instant::now() + RETRY_TIMEOUT;
         loop {
             self.replica.barrier().await?;

@@ -21,6 +21,7 @@ use sampan_api::rpc::{
     own_certificate_server::OwnCertificateServer, peers_server::PeersServer, plugins_server::PluginsServer,
     runtime_server::RuntimeServer, volumes_server::VolumesServer,
 };
+use sampan_replica::peers::MAX_MESSAGE_BYTES;
 use sampan_supervision::{spawn_loop, supervised};
 use sampan_tls::{Clients, Credentials, CredentialsError, TlsIncoming};
 use std::{sync::Arc, time::Duration};
@@ -138,7 +139,7 @@ fn routes(services: Services) -> (Routes, Routes) {
         .add_service(MembershipServer::new(services.membership).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(CertificatesServer::new(services.certificates).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(OwnCertificateServer::new(own_certificate).max_decoding_message_size(MAX_REQUEST_BYTES))
-        .add_service(PeersServer::new(services.peers).max_decoding_message_size(PeersService::MAX_MESSAGE_BYTES))
+        .add_service(PeersServer::new(services.peers).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(NodesServer::new(services.nodes).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(VolumesServer::new(services.volumes))
         .add_service(PluginsServer::new(services.plugins).max_decoding_message_size(MAX_CHUNK_BYTES));

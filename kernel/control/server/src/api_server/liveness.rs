@@ -76,7 +76,12 @@ impl NodeLiveness {
     }
 
     /// Forwards heartbeats to the leader, which detects missing nodes, until the server closes.
-    pub async fn forward_heartbeats(&self, replica: ReplicaHandle, peers: Arc<Peers>, closing: CancellationToken) {
+    pub async fn forward_heartbeats(
+        self: Arc<Self>,
+        replica: ReplicaHandle,
+        peers: Arc<Peers>,
+        closing: CancellationToken,
+    ) {
         let interval = self.interval();
         let mut leadership = replica.leadership();
         // The leader knows all heartbeats before this time.
@@ -129,7 +134,12 @@ impl NodeLiveness {
     }
 
     /// Sets the conditions of missing nodes to unknown, while this member leads, until the server closes.
-    pub async fn mark_silent_nodes(&self, replica: ReplicaHandle, peers: Arc<Peers>, closing: CancellationToken) {
+    pub async fn mark_silent_nodes(
+        self: Arc<Self>,
+        replica: ReplicaHandle,
+        peers: Arc<Peers>,
+        closing: CancellationToken,
+    ) {
         let pause = (self.grace / 8).clamp(Duration::from_millis(50), Duration::from_secs(5));
         let mut leadership = replica.leadership();
         let mut led = None;

@@ -1,7 +1,7 @@
 //! The gRPC service for tokens and members; joins are in `join.rs`.
 //!
 //! Keeps the invariant S14 of `docs/internals/state.md`.
-use super::{caller, join::JoinHandler};
+use super::{RpcResult, caller};
 use crate::{
     membership::leadership,
     token::{Role, Token},
@@ -17,23 +17,29 @@ use sampan_replica::{
     clock::now_millis,
     peers::{self, Peer, Peers, members},
 };
+use sampan_sandbox::Precompiled;
 use sampan_state::Snapshot;
 use serde_json::json;
 use std::sync::Arc;
-use tonic::{Request, Response, Status};
+use tokio::sync::{Mutex, Semaphore};
+use tonic::{Request, Response};
 
 /// Minimum and maximum lifetime of a token, in seconds.
 const TTL: std::ops::RangeInclusive<u32> = 1..=365 * 24 * 60 * 60;
 
 /// Implementation of the service `Membership`.
 pub struct Membership {
+    pub cluster_name: String,
     pub replica: ReplicaHandle,
     pub peers: Arc<Peers>,
     pub authority: Arc<Authority>,
-    pub joining: JoinHandler,
+    pub precompiled: Precompiled,
+    pub join_turns: Semaphore,
+    /// Serializes the joins on this server, so a join conflicts only with joins on other servers.
+    pub deciding_join: Mutex<()>,
 }
 
-send_sync!(Membership: replica, peers, authority, joining);
+send_sync!(Membership: cluster_name, replica, peers, authority, precompiled, join_turns, deciding_join);
 
 impl Membership {
     async fn create_token(&self, request: &rpc::CreateTokenRequest) -> Result<rpc::CreateTokenResponse, ApiError> {
@@ -121,22 +127,16 @@ pub fn member_named(state: &Snapshot, name: &str) -> Result<Peer, ApiError> {
 
 #[tonic::async_trait]
 impl rpc::membership_server::Membership for Membership {
-    async fn join(&self, request: Request<rpc::JoinRequest>) -> Result<Response<rpc::JoinResponse>, Status> {
-        Ok(Response::new(self.joining.join(&request.into_inner()).await?))
+    async fn join(&self, request: Request<rpc::JoinRequest>) -> RpcResult<rpc::JoinResponse> {
+        Ok(Response::new(self.admit_machine(&request.into_inner()).await?))
     }
 
-    async fn create_token(
-        &self,
-        request: Request<rpc::CreateTokenRequest>,
-    ) -> Result<Response<rpc::CreateTokenResponse>, Status> {
+    async fn create_token(&self, request: Request<rpc::CreateTokenRequest>) -> RpcResult<rpc::CreateTokenResponse> {
         authorization::check_admin(&caller(&request)?, "create tokens")?;
         Ok(Response::new(self.create_token(request.get_ref()).await?))
     }
 
-    async fn remove_member(
-        &self,
-        request: Request<rpc::RemoveMemberRequest>,
-    ) -> Result<Response<rpc::RemoveMemberResponse>, Status> {
+    async fn remove_member(&self, request: Request<rpc::RemoveMemberRequest>) -> RpcResult<rpc::RemoveMemberResponse> {
         authorization::check_admin(&caller(&request)?, "remove servers")?;
         if let Some(leader) = leadership::channel(&self.replica, &self.peers).await? {
             return MembershipClient::new(leader).remove_member(request.into_inner()).await;
@@ -148,7 +148,7 @@ impl rpc::membership_server::Membership for Membership {
     async fn promote_member(
         &self,
         request: Request<rpc::PromoteMemberRequest>,
-    ) -> Result<Response<rpc::PromoteMemberResponse>, Status> {
+    ) -> RpcResult<rpc::PromoteMemberResponse> {
         authorization::check_admin(&caller(&request)?, "promote servers")?;
         self.promote(&request.get_ref().name).await?;
         Ok(Response::new(rpc::PromoteMemberResponse {}))
@@ -157,7 +157,7 @@ impl rpc::membership_server::Membership for Membership {
     async fn transfer_leadership(
         &self,
         request: Request<rpc::TransferLeadershipRequest>,
-    ) -> Result<Response<rpc::TransferLeadershipResponse>, Status> {
+    ) -> RpcResult<rpc::TransferLeadershipResponse> {
         authorization::check_admin(&caller(&request)?, "transfer leadership")?;
         if let Some(leader) = leadership::channel(&self.replica, &self.peers).await? {
             return MembershipClient::new(leader)

@@ -22,7 +22,7 @@ pub(crate) mod plugins;
 mod removed;
 mod request_span;
 pub(crate) mod runtime;
-pub(crate) mod scrape;
+mod scrape;
 mod server_clocks;
 mod snapshot;
 pub(crate) mod status;
@@ -39,3 +39,6 @@ pub(crate) use server_clocks::keep_time;
 use authentication::caller;
 pub(crate) use join::spec_of;
 pub(crate) use objects::{admit_controller_plan, check_write};
+
+/// The result of a gRPC method.
+type RpcResult<T> = Result<tonic::Response<T>, tonic::Status>;

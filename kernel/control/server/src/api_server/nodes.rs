@@ -1,5 +1,5 @@
 //! The gRPC service for the node agents' heartbeats, and for their calls to wake workloads.
-use super::{NodeLiveness, caller, wake::wake};
+use super::{NodeLiveness, RpcResult, caller, wake::wake};
 use crate::ResponseStream;
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::pki::{Identity, MASTERS};
@@ -26,10 +26,7 @@ pub struct Nodes {
 impl rpc::nodes_server::Nodes for Nodes {
     type HeartbeatStream = ResponseStream<rpc::HeartbeatResponse>;
 
-    async fn heartbeat(
-        &self,
-        request: Request<Streaming<rpc::HeartbeatRequest>>,
-    ) -> Result<Response<Self::HeartbeatStream>, Status> {
+    async fn heartbeat(&self, request: Request<Streaming<rpc::HeartbeatRequest>>) -> RpcResult<Self::HeartbeatStream> {
         let who = caller(&request)?;
         if who.node().is_none() && !who.is_in(MASTERS) {
             return Err(not_that_node(&who, "a node").into());
@@ -39,7 +36,7 @@ impl rpc::nodes_server::Nodes for Nodes {
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
-    async fn wake(&self, request: Request<rpc::WakeRequest>) -> Result<Response<rpc::WakeResponse>, Status> {
+    async fn wake(&self, request: Request<rpc::WakeRequest>) -> RpcResult<rpc::WakeResponse> {
         let who = caller(&request)?;
         if who.node().is_none() && !who.is_in(MASTERS) {
             let message = format!(

@@ -1,7 +1,7 @@
 //! The gRPC service that receives other servers' Raft messages, state and node heartbeats.
 //!
 //! Keeps the invariants S13 and S16 of `docs/internals/state.md`.
-use crate::api_server::{NodeLiveness, caller};
+use crate::api_server::{NodeLiveness, RpcResult, caller};
 use prost::Message as _;
 use sampan_api::{
     ApiError, Reason,
@@ -33,9 +33,6 @@ pub struct PeersService {
 }
 
 impl PeersService {
-    /// Size limit of one message.
-    pub const MAX_MESSAGE_BYTES: usize = sampan_replica::peers::MAX_MESSAGE_BYTES;
-
     /// Checks that the caller is the member in the header, and that the header is addressed to this one.
     ///
     /// # Errors
@@ -120,10 +117,7 @@ fn message_of(bytes: &[u8], from: u64, to: u64) -> Result<Message, ApiError> {
 
 #[tonic::async_trait]
 impl peers_server::Peers for PeersService {
-    async fn messages(
-        &self,
-        request: Request<Streaming<PeerMessages>>,
-    ) -> Result<Response<PeerMessagesResponse>, Status> {
+    async fn messages(&self, request: Request<Streaming<PeerMessages>>) -> RpcResult<PeerMessagesResponse> {
         let who = caller(&request)?;
         let mut chunks = request.into_inner();
         let mut from = None;
@@ -141,7 +135,7 @@ impl peers_server::Peers for PeersService {
         Ok(Response::new(PeerMessagesResponse {}))
     }
 
-    async fn state(&self, request: Request<Streaming<StatePiece>>) -> Result<Response<StateResponse>, Status> {
+    async fn state(&self, request: Request<Streaming<StatePiece>>) -> RpcResult<StateResponse> {
         let who = caller(&request)?;
         let mut chunks = request.into_inner();
         let first = chunks.message().await?.unwrap_or_default();
@@ -166,7 +160,7 @@ impl peers_server::Peers for PeersService {
         Ok(Response::new(StateResponse {}))
     }
 
-    async fn heard(&self, request: Request<HeardRequest>) -> Result<Response<HeardResponse>, Status> {
+    async fn heard(&self, request: Request<HeardRequest>) -> RpcResult<HeardResponse> {
         server(&caller(&request)?)?;
         for node in &request.into_inner().nodes {
             self.liveness.record_heartbeat(node);

@@ -3,7 +3,7 @@ mod exec;
 mod images;
 mod proxy;
 
-use super::{caller, request_span, trace};
+use super::{RpcResult, caller, request_span, trace};
 use crate::{
     ResponseStream,
     node_clients::{Node, NodeClients, no_node},
@@ -18,7 +18,7 @@ use sampan_auth::{
 use sampan_replica::ReplicaHandle;
 use std::{future::Future, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Streaming};
 
 /// Timeout for one of many nodes.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ async fn ask_each<T, F>(
     ask: impl Fn(Node) -> F,
 ) -> Result<(Vec<(Node, T)>, Vec<rpc::NodeProblem>), ApiError>
 where
-    F: Future<Output = Result<Response<T>, Status>>,
+    F: Future<Output = RpcResult<T>>,
 {
     if !name.is_empty() {
         let node = clients.node_named(name)?;
@@ -74,19 +74,6 @@ where
     Ok((answers, problems))
 }
 
-/// Checks access to a subresource of a pod. The node sees only the server's certificate, so it cannot check the caller.
-fn check_pod(
-    replica: &ReplicaHandle,
-    who: &Identity,
-    verb: Verb,
-    (namespace, pod): (&str, &str),
-    subresource: &str,
-) -> Result<(), ApiError> {
-    let key = Key::new("pods", namespace, pod);
-    request_span::record_object(&key);
-    authorization::check_subresource(who, verb, &key, subresource, &replica.snapshot())
-}
-
 /// Takes a sample of a node's counters, or of those of all nodes if the name is empty.
 pub(super) async fn usage(clients: &NodeClients, name: &str, details: bool) -> Result<rpc::UsageResponse, ApiError> {
     let answers = ask_each(clients, name, |mut node| async move {
@@ -112,23 +99,27 @@ pub struct Runtime {
 
 send_sync!(Runtime: replica, nodes, admission, closing);
 
+impl Runtime {
+    /// Checks access to a subresource of a pod. The node sees only the server's certificate, so it cannot check the caller.
+    fn check_pod(&self, who: &Identity, verb: Verb, pod: (&str, &str), subresource: &str) -> Result<(), ApiError> {
+        let (namespace, name) = pod;
+        let key = Key::new("pods", namespace, name);
+        request_span::record_object(&key);
+        authorization::check_subresource(who, verb, &key, subresource, &self.replica.snapshot())
+    }
+}
+
 #[tonic::async_trait]
 impl rpc::runtime_server::Runtime for Runtime {
     type LogsStream = ResponseStream<rpc::LogsResponse>;
 
-    async fn logs(&self, request: Request<rpc::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
+    async fn logs(&self, request: Request<rpc::LogsRequest>) -> RpcResult<Self::LogsStream> {
         let who = caller(&request)?;
         let mut request = request.into_inner();
         if request.namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE.clone_into(&mut request.namespace);
         }
-        check_pod(
-            &self.replica,
-            &who,
-            Verb::Get,
-            (&request.namespace, &request.pod),
-            "log",
-        )?;
+        self.check_pod(&who, Verb::Get, (&request.namespace, &request.pod), "log")?;
         let mut node = self.nodes.node_of_pod(&request.namespace, &request.pod)?;
         match node.client.logs(request).await {
             Ok(answer) => Ok(Response::new(node.chunks(answer.into_inner()))),
@@ -138,10 +129,7 @@ impl rpc::runtime_server::Runtime for Runtime {
 
     type PullImageStream = ResponseStream<rpc::ImageProgress>;
 
-    async fn pull_image(
-        &self,
-        request: Request<rpc::PullImageRequest>,
-    ) -> Result<Response<Self::PullImageStream>, Status> {
+    async fn pull_image(&self, request: Request<rpc::PullImageRequest>) -> RpcResult<Self::PullImageStream> {
         authorization::check_admin(&caller(&request)?, "pull images")?;
         Ok(images::pull(&self.nodes, request.into_inner()).await?)
     }
@@ -149,15 +137,12 @@ impl rpc::runtime_server::Runtime for Runtime {
     async fn load_image(
         &self,
         request: Request<Streaming<rpc::LoadImageRequest>>,
-    ) -> Result<Response<rpc::LoadImageResponse>, Status> {
+    ) -> RpcResult<rpc::LoadImageResponse> {
         authorization::check_admin(&caller(&request)?, "load images")?;
         images::load(&self.nodes, request.into_inner()).await
     }
 
-    async fn list_images(
-        &self,
-        request: Request<rpc::ListImagesRequest>,
-    ) -> Result<Response<rpc::ListImagesResponse>, Status> {
+    async fn list_images(&self, request: Request<rpc::ListImagesRequest>) -> RpcResult<rpc::ListImagesResponse> {
         authorization::check_admin(&caller(&request)?, "list images")?;
         let name = request.into_inner().node;
         let answers = ask_each(&self.nodes, &name, |mut node| async move {
@@ -185,7 +170,7 @@ impl rpc::runtime_server::Runtime for Runtime {
     async fn port_forward(
         &self,
         request: Request<Streaming<rpc::PortForwardRequest>>,
-    ) -> Result<Response<Self::PortForwardStream>, Status> {
+    ) -> RpcResult<Self::PortForwardStream> {
         let who = caller(&request)?;
         let method = request.extensions().get::<http::Method>().cloned();
         let mut chunks = request.into_inner();
@@ -199,7 +184,7 @@ impl rpc::runtime_server::Runtime for Runtime {
             Some(target) => proxy::resolve(self, &who, method.as_ref(), &target, &mut first).await?,
             None => {
                 let pod = (first.namespace.as_str(), first.pod.as_str());
-                check_pod(&self.replica, &who, Verb::Create, pod, "portforward")?;
+                self.check_pod(&who, Verb::Create, pod, "portforward")?;
                 self.admission.allow_port_forward(&who, &first).await?;
                 self.nodes.node_of_pod(&first.namespace, &first.pod)?
             }
@@ -219,20 +204,17 @@ impl rpc::runtime_server::Runtime for Runtime {
 
     type ExecStream = ResponseStream<rpc::ExecResponse>;
 
-    async fn exec(&self, request: Request<Streaming<rpc::ExecRequest>>) -> Result<Response<Self::ExecStream>, Status> {
+    async fn exec(&self, request: Request<Streaming<rpc::ExecRequest>>) -> RpcResult<Self::ExecStream> {
         let who = caller(&request)?;
         Ok(Response::new(exec::forward(self, &who, request.into_inner()).await?))
     }
 
-    async fn trace(&self, request: Request<rpc::TraceRequest>) -> Result<Response<rpc::TraceResponse>, Status> {
+    async fn trace(&self, request: Request<rpc::TraceRequest>) -> RpcResult<rpc::TraceResponse> {
         authorization::check_admin(&caller(&request)?, "trace packets")?;
         Ok(Response::new(trace::trace(&self.nodes, request.into_inner()).await?))
     }
 
-    async fn list_peers(
-        &self,
-        request: Request<rpc::ListPeersRequest>,
-    ) -> Result<Response<rpc::ListPeersResponse>, Status> {
+    async fn list_peers(&self, request: Request<rpc::ListPeersRequest>) -> RpcResult<rpc::ListPeersResponse> {
         authorization::check_admin(&caller(&request)?, "list peers")?;
         let name = request.into_inner().node;
         let answers = ask_each(&self.nodes, &name, |mut node| async move {
@@ -246,7 +228,7 @@ impl rpc::runtime_server::Runtime for Runtime {
         Ok(Response::new(rpc::ListPeersResponse { peers, problems }))
     }
 
-    async fn usage(&self, request: Request<rpc::UsageRequest>) -> Result<Response<rpc::UsageResponse>, Status> {
+    async fn usage(&self, request: Request<rpc::UsageRequest>) -> RpcResult<rpc::UsageResponse> {
         let (who, state) = (caller(&request)?, self.replica.snapshot());
         for resource in ["nodes.metrics.k8s.io", "pods.metrics.k8s.io"] {
             authorization::check(&who, Verb::List, &Key::new(resource, "", ""), &state)?;
@@ -255,10 +237,7 @@ impl rpc::runtime_server::Runtime for Runtime {
         Ok(Response::new(usage(&self.nodes, &node, details).await?))
     }
 
-    async fn remove_image(
-        &self,
-        request: Request<rpc::RemoveImageRequest>,
-    ) -> Result<Response<rpc::RemoveImageResponse>, Status> {
+    async fn remove_image(&self, request: Request<rpc::RemoveImageRequest>) -> RpcResult<rpc::RemoveImageResponse> {
         authorization::check_admin(&caller(&request)?, "remove images")?;
         Ok(images::remove(&self.nodes, request.into_inner()).await?)
     }

@@ -1,6 +1,5 @@
 //! The series that a server reads from its state at each scrape. `docs/reference/server-metrics.md` lists all of a server's series.
-use super::{aggregation, disk_usage};
-use crate::plugin_supervisor::Policies;
+use super::{aggregation, disk_usage, status::ServerStatus};
 use sampan_api::{
     Object, Selection,
     plugin::{self, PluginSpec},
@@ -11,27 +10,15 @@ use sampan_metrics::{
     Value::{Counter, FloatGauge, Gauge},
     labels,
 };
-use sampan_replica::{ReplicaHandle, ReplicaStatus, peers::Peers};
+use sampan_replica::ReplicaStatus;
 use sampan_state::Snapshot;
-use sampan_tls::Credentials;
-use std::{path::PathBuf, sync::Arc};
 
 /// The conditions of a plugin that tell of trouble.
 const PLUGIN_CONDITIONS: [&str; 3] = [plugin::ROLLED_BACK, "Throttled", "ObjectsSetAside"];
 
-/// The parts of a server that have series.
-pub struct ServerMetrics {
-    pub replica: ReplicaHandle,
-    pub peers: Arc<Peers>,
-    pub credentials: Arc<Credentials>,
-    pub policies: Arc<Policies>,
-    /// The server's data directory.
-    pub data: PathBuf,
-}
-
-impl ServerMetrics {
+impl ServerStatus {
     /// Returns all series of a server in Prometheus' text format. Blocks: it reads files, and counts all objects.
-    pub fn text(&self) -> String {
+    pub(super) fn metrics(&self) -> String {
         let (status, state) = (self.replica.status(), self.replica.snapshot());
         let mut exposition = Exposition::default();
         sampan_metrics::process::add(&mut exposition);
@@ -57,7 +44,7 @@ impl ServerMetrics {
     }
 }
 
-fn add_raft(exposition: &mut Exposition, server: &ServerMetrics, status: &ReplicaStatus) {
+fn add_raft(exposition: &mut Exposition, server: &ServerStatus, status: &ReplicaStatus) {
     let mut gauge = |name, help, value| exposition.add(name, help, Labels::new(), Gauge(value));
     let leads = status.leader == status.member && server.replica.has_leader();
     gauge("sampan_leader", "1 if this server leads", u64::from(leads));
@@ -107,7 +94,7 @@ fn add_raft(exposition: &mut Exposition, server: &ServerMetrics, status: &Replic
     }
 }
 
-fn add_storage(exposition: &mut Exposition, server: &ServerMetrics, status: &ReplicaStatus, state: &Snapshot) {
+fn add_storage(exposition: &mut Exposition, server: &ServerStatus, status: &ReplicaStatus, state: &Snapshot) {
     let mut gauge = |name, help, value| exposition.add(name, help, Labels::new(), Gauge(value));
     gauge("sampan_revision", "The revision of the state", state.revision());
     gauge(
@@ -169,7 +156,7 @@ fn add_objects(exposition: &mut Exposition, state: &Snapshot) {
     }
 }
 
-fn add_certificates(exposition: &mut Exposition, server: &ServerMetrics) {
+fn add_certificates(exposition: &mut Exposition, server: &ServerStatus) {
     let own = server.credentials.certificate();
     for (name, certificate) in [("server", &*own), ("authority", server.credentials.authority())] {
         exposition.add(
@@ -221,7 +208,7 @@ fn add_plugin_status(exposition: &mut Exposition, name: &str, object: &Object) {
 }
 
 /// Adds the figures of a plugin, if this server has loaded it.
-fn add_plugin_calls(exposition: &mut Exposition, name: &str, server: &ServerMetrics) {
+fn add_plugin_calls(exposition: &mut Exposition, name: &str, server: &ServerStatus) {
     let Some(figures) = server.policies.figures(name) else {
         return;
     };

@@ -1,6 +1,6 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
 use super::disk_usage;
-use crate::cluster_object::Build;
+use crate::{cluster_object::Build, plugin_supervisor::Policies};
 use sampan_api::{
     ApiError, Key, Reason,
     rpc::{self, StatusRequest, StatusResponse, StuckCause, cluster_client::ClusterClient},
@@ -10,21 +10,26 @@ use sampan_replica::{
     peers::{self, Peer, Peers},
 };
 use sampan_state::{Snapshot, features};
+use sampan_tls::Credentials;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 /// Timeout of asking another server.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The source of this server's status, and of the others'.
+/// The source of this server's status and metrics, and of the others' status.
 pub struct ServerStatus {
     pub cluster_name: String,
     pub replica: ReplicaHandle,
     pub peers: Arc<Peers>,
+    pub credentials: Arc<Credentials>,
+    pub policies: Arc<Policies>,
     /// Version and feature level of this program.
     pub build: Build,
     /// The server's data directory.
     pub data: PathBuf,
 }
+
+send_sync!(ServerStatus: cluster_name, replica, peers, credentials, policies, build, data);
 
 impl ServerStatus {
     /// Returns the status as this server knows it.

@@ -3,7 +3,7 @@ mod mover;
 
 pub use mover::move_volumes;
 
-use super::caller;
+use super::{RpcResult, caller};
 use crate::{
     ResponseStream,
     node_clients::{Node, NodeClients, is_ready},
@@ -37,10 +37,7 @@ impl rpc::volumes_server::Volumes for Volumes {
     type BrowseStream = ResponseStream<rpc::BrowseVolumeResponse>;
     type ExportStream = ResponseStream<rpc::VolumeChunk>;
 
-    async fn measure(
-        &self,
-        request: Request<rpc::MeasureVolumesRequest>,
-    ) -> Result<Response<rpc::MeasureVolumesResponse>, Status> {
+    async fn measure(&self, request: Request<rpc::MeasureVolumesRequest>) -> RpcResult<rpc::MeasureVolumesResponse> {
         authorization::check_admin(&caller(&request)?, "measure volumes")?;
         let with_volumes: BTreeSet<String> = {
             let (state, volumes) = (self.replica.snapshot(), Selection::of(storage::VOLUMES));
@@ -80,7 +77,7 @@ impl rpc::volumes_server::Volumes for Volumes {
         Ok(Response::new(response))
     }
 
-    async fn browse(&self, request: Request<rpc::BrowseVolumeRequest>) -> Result<Response<Self::BrowseStream>, Status> {
+    async fn browse(&self, request: Request<rpc::BrowseVolumeRequest>) -> RpcResult<Self::BrowseStream> {
         authorization::check_admin(&caller(&request)?, "read the files of volumes")?;
         let mut request = request.into_inner();
         let node = self.node_of(request.claim.get_or_insert_default()).await?;
@@ -91,7 +88,7 @@ impl rpc::volumes_server::Volumes for Volumes {
         Ok(Response::new(node.chunks(answer.into_inner())))
     }
 
-    async fn export(&self, request: Request<rpc::VolumeClaim>) -> Result<Response<Self::ExportStream>, Status> {
+    async fn export(&self, request: Request<rpc::VolumeClaim>) -> RpcResult<Self::ExportStream> {
         authorization::check_admin(&caller(&request)?, "read the files of volumes")?;
         let mut claim = request.into_inner();
         let node = self.node_of(&mut claim).await?;
@@ -105,7 +102,7 @@ impl rpc::volumes_server::Volumes for Volumes {
     async fn import(
         &self,
         request: Request<Streaming<rpc::ImportVolumeRequest>>,
-    ) -> Result<Response<rpc::ImportVolumeResponse>, Status> {
+    ) -> RpcResult<rpc::ImportVolumeResponse> {
         authorization::check_admin(&caller(&request)?, "write the files of volumes")?;
         let mut requests = request.into_inner();
         let mut first = requests.message().await?.unwrap_or_default();

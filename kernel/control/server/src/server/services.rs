@@ -7,15 +7,13 @@ use crate::{
         authentication::Authentication,
         certificates::{Certificates, OwnCertificateService},
         cluster::Cluster,
-        join::JoinHandler,
-        keep_time,
+        join, keep_time,
         membership::Membership,
         nodes::Nodes,
         objects::{Discovery, Kinds, Objects, PluginWrites, Reader, Writer},
         peer_service::PeersService,
         plugins::{Plugins, follow_plugins},
         runtime::Runtime,
-        scrape::ServerMetrics,
         status::ServerStatus,
         volumes::{Volumes, move_volumes},
     },
@@ -30,7 +28,7 @@ use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_sandbox::PluginEngine;
 use sampan_supervision::spawn_loop;
 use std::sync::Arc;
-use tokio::task::JoinHandle;
+use tokio::{sync::Semaphore, task::JoinHandle};
 
 /// The parts that a server has started before its services. Only the start sees them together.
 pub struct Parts<'a> {
@@ -80,16 +78,13 @@ impl Parts<'_> {
                 serving: self.lifecycle.serving.clone(),
             },
             membership: Membership {
+                cluster_name: self.config.cluster_name.clone(),
                 replica: self.replica.clone(),
                 peers: self.peers.clone(),
                 authority: self.authority.clone(),
-                joining: JoinHandler::new(
-                    self.config.cluster_name.clone(),
-                    self.replica.clone(),
-                    self.peers.clone(),
-                    self.authority.clone(),
-                    self.engine.precompiled(),
-                ),
+                precompiled: self.engine.precompiled(),
+                join_turns: Semaphore::new(join::MAX_CONCURRENT),
+                deciding_join: Default::default(),
             },
             certificates: Certificates {
                 cluster_name: self.config.cluster_name.clone(),
@@ -176,14 +171,9 @@ impl Parts<'_> {
                 cluster_name: self.config.cluster_name.clone(),
                 replica: self.replica.clone(),
                 peers: self.peers.clone(),
-                build: self.config.build.clone(),
-                data: self.config.data.clone(),
-            }),
-            metrics: Arc::new(ServerMetrics {
-                replica: self.replica.clone(),
-                peers: self.peers.clone(),
                 credentials: self.certificate.credentials.clone(),
                 policies: self.policies.clone(),
+                build: self.config.build.clone(),
                 data: self.config.data.clone(),
             }),
             accounts: self.authenticator.accounts.clone(),

@@ -5,7 +5,6 @@ use crate::{
     membership::removal,
 };
 use sampan_replica::ReplicaHandle;
-use sampan_tls::Credentials;
 use std::{
     net::TcpListener,
     sync::{Arc, OnceLock},
@@ -75,18 +74,13 @@ pub async fn drain_requests(lifecycle: &Lifecycle) {
 }
 
 /// Waits until this server is no longer part of its cluster, and then answers every request with that reason.
-pub async fn stop_serving_when_removed(
-    own: Arc<ServerStatus>,
-    credentials: Arc<Credentials>,
-    lifecycle: Lifecycle,
-    listener: TcpListener,
-) {
+pub async fn stop_serving_when_removed(own: Arc<ServerStatus>, lifecycle: Lifecycle, listener: TcpListener) {
     let lost = removal::wait_until_removed(&own.replica, &own.peers, &own.build, &own.data, &lifecycle.closing).await;
     let Some(why) = lost else { return };
     tracing::error!("this server has stopped serving: {why}");
     let _ = lifecycle.lost.set(why.clone());
     lifecycle.serving.cancel();
-    if let Err(error) = serve_unavailable(&credentials, lifecycle.closing, listener, why).await {
+    if let Err(error) = serve_unavailable(&own.credentials, lifecycle.closing, listener, why).await {
         tracing::error!(%error, "cannot tell clients why this server has stopped serving");
     }
 }

@@ -1,6 +1,6 @@
 //! Apply: creates an object, or merges the manifest with the stored object and the last applied one.
 use super::{
-    ATTEMPTS, Writer,
+    ATTEMPTS, Writer, Written,
     admission::Manifest,
     change::{Change, check_uid},
     response::response,
@@ -30,20 +30,14 @@ use std::sync::Arc;
 
 pub const NEEDS_NAME: &str = "apply needs metadata.name: with generateName there is nothing to merge with; use create";
 
-type Written = Result<rpc::WriteResponse, ApiError>;
-
 impl Writer {
     pub(super) async fn apply(&self, who: &Identity, request: &rpc::ApplyRequest) -> Written {
-        let key = self
-            .kinds
-            .key_of_manifest(&request.json, &request.default_namespace)
-            .await?;
+        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
         request_span::record_object(&key);
         if let Err(refusal) = rights::authorize_apply(&self.replica, who, &key, "") {
             return self.apply_unchanged(who, &key, request).boxed().await.ok_or(refusal);
         }
         let manifest = self
-            .kinds
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
         if manifest.key.name.is_empty() {
@@ -65,9 +59,7 @@ impl Writer {
     ) -> Option<rpc::WriteResponse> {
         authorization::check(who, Verb::Get, key, &self.replica.snapshot()).ok()?;
         let stored = self.replica.snapshot().get(key)?;
-        let read = self
-            .kinds
-            .read_manifest(&request.json, &request.default_namespace, request.field_validation());
+        let read = self.read_manifest(&request.json, &request.default_namespace, request.field_validation());
         let manifest = read.await.ok()?;
         let stored = self.kinds.view(manifest.custom.as_ref(), stored).await.ok()?;
         check_uid(key, &manifest.document.metadata.uid, &stored).ok()?;

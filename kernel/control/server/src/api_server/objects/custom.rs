@@ -1,5 +1,5 @@
 //! Finds the kind that a request or a manifest names, which may be a custom one in the state, and reads manifests by it.
-use super::{admission::Manifest, hooks};
+use super::{Writer, admission::Manifest, hooks};
 use sampan_api::{
     ApiError, Key, Object, Selection, definition, kinds,
     rpc::{self, FieldValidation},
@@ -78,7 +78,9 @@ impl Kinds {
         let head = document.head();
         find_kind(&self.replica, |state| KindVersion::of_manifest(state, &head)).await
     }
+}
 
+impl Writer {
     /// Parses a manifest, and validates it if its kind is built in. A custom object is pruned here, and validated in its admission.
     pub(super) async fn read_manifest(
         &self,
@@ -89,7 +91,7 @@ impl Kinds {
         self.read_replacement(json, default_namespace, unknown, None).await
     }
 
-    /// As [`Kinds::read_manifest`], but accepts the errors that the replaced object has.
+    /// As [`Writer::read_manifest`], but accepts the errors that the replaced object has.
     pub(super) async fn read_replacement(
         &self,
         json: &[u8],
@@ -98,7 +100,7 @@ impl Kinds {
         replaced: Option<&Object>,
     ) -> Result<Manifest, ApiError> {
         let (mut document, metadata) = Document::parse(json)?;
-        let custom = self.kind_of_manifest(&document).await?;
+        let custom = self.kinds.kind_of_manifest(&document).await?;
         let mut warnings = match &custom {
             Some(custom) => {
                 let fields = prune(custom, &mut document, metadata)?.unknown;

@@ -1,6 +1,6 @@
 //! Deletes objects and collections.
 use super::{
-    Reader, Writer,
+    Reader, Writer, Written,
     change::check_uid,
     eviction,
     list_at_revision::Listing,
@@ -26,11 +26,7 @@ use sampan_state::Snapshot;
 const MAX_CONCURRENT: usize = 64;
 
 impl Writer {
-    pub(super) async fn delete(
-        &self,
-        who: &Identity,
-        request: &rpc::DeleteRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn delete(&self, who: &Identity, request: &rpc::DeleteRequest) -> Written {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         request_span::record_object(&key);
         let state = self.replica.snapshot();
@@ -91,13 +87,7 @@ impl Writer {
     }
 
     /// Deletes an object for a user who has the right to.
-    async fn delete_object(
-        &self,
-        who: &Identity,
-        key: Key,
-        request: &rpc::DeleteRequest,
-        state: &Snapshot,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    async fn delete_object(&self, who: &Identity, key: Key, request: &rpc::DeleteRequest, state: &Snapshot) -> Written {
         admission::check_deletion(&key, request.propagation().into())?;
         let stored = state.require(&key)?;
         let found = stored.metadata.resource_version;

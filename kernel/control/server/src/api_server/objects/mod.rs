@@ -30,7 +30,7 @@ pub use discovery::Discovery;
 pub use planned::{admit_controller_plan, check_write};
 pub use policies::PluginWrites;
 
-use super::{NodeLiveness, caller, offload::offload, pagination::PageSnapshots};
+use super::{NodeLiveness, RpcResult, caller, offload::offload, pagination::PageSnapshots};
 use crate::{ResponseStream, node_clients::NodeClients};
 use futures::FutureExt;
 use sampan_admission::Admission;
@@ -39,7 +39,7 @@ use sampan_auth::authentication::Authenticator;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 use watch::RecentJson;
 
 /// Implementation of the service `Objects`.
@@ -91,7 +91,8 @@ send_sync!(Writer: replica, kinds, admission, plugins, authenticator);
 /// Maximum number of attempts for a change that conflicts with others. A follower loses most attempts to the leader's clients.
 const ATTEMPTS: usize = 64;
 
-type RpcResult<T> = Result<Response<T>, Status>;
+/// The result of a write.
+type Written = Result<rpc::WriteResponse, ApiError>;
 
 fn answer<T>(result: Result<T, ApiError>) -> RpcResult<T> {
     Ok(Response::new(result?))

@@ -1,5 +1,5 @@
 //! Answers the reviews of `authentication.k8s.io` and `authorization.k8s.io`: objects that are created, but not stored.
-use super::{Writer, admission::Manifest, response::response};
+use super::{Writer, Written, admission::Manifest, response::response};
 use k8s_openapi::api::{
     authentication::v1::TokenReviewSpec,
     authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec},
@@ -19,12 +19,7 @@ use serde_json::{Value, json};
 
 impl Writer {
     /// Returns a review with its status, to a user who may create it.
-    pub(super) async fn review(
-        &self,
-        who: &Identity,
-        key: Key,
-        request: &rpc::CreateRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn review(&self, who: &Identity, key: Key, request: &rpc::CreateRequest) -> Written {
         let (review, _) = Document::parse(&request.json)?;
         let review = Manifest::new(review, None, &request.default_namespace)?
             .document

@@ -1,6 +1,6 @@
 //! Checks the right to a write before its content is parsed, so that a user without it causes no work. The write checks it again
 //! on the state that it is decided on.
-use super::{Writer, admission::Manifest, custom::Kinds};
+use super::{Writer, admission::Manifest};
 use crate::api_server::request_span;
 use sampan_api::{ApiError, Key, Object, rbac, rpc};
 use sampan_auth::{
@@ -43,13 +43,11 @@ impl Writer {
         }
         authorization::check_subresource(who, verb, &key, subresource, &self.replica.snapshot())
     }
-}
 
-impl Kinds {
     /// Returns the key of a manifest without parsing its other fields.
     pub(super) async fn key_of_manifest(&self, json: &[u8], default_namespace: &str) -> Result<Key, ApiError> {
         let head = Document::from(Object::head(json)?);
-        let custom = self.kind_of_manifest(&head).await?;
+        let custom = self.kinds.kind_of_manifest(&head).await?;
         Ok(Manifest::new(head, custom, default_namespace)?.key)
     }
 }

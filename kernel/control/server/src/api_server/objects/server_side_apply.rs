@@ -1,6 +1,6 @@
 //! The call `ServerSideApply`: reads a manifest that may be a part of an object, and writes what the field manager makes of it.
 use super::{
-    Writer,
+    Writer, Written,
     admission::Manifest,
     apply,
     change::{Change, check_uid},
@@ -25,18 +25,12 @@ use std::sync::Arc;
 const MAX_MANAGER_BYTES: usize = 128;
 
 impl Writer {
-    pub(super) async fn server_side_apply(
-        &self,
-        who: &Identity,
-        request: &rpc::ServerSideApplyRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn server_side_apply(&self, who: &Identity, request: &rpc::ServerSideApplyRequest) -> Written {
         features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
         let key = if request.subresource == "scale" {
             self.kinds.resolve_key(request.key.as_ref()).await?.0
         } else {
-            self.kinds
-                .key_of_manifest(&request.json, &request.default_namespace)
-                .await?
+            self.key_of_manifest(&request.json, &request.default_namespace).await?
         };
         request_span::record_object(&key);
         rights::authorize_apply(&self.replica, who, &key, &request.subresource)?;
@@ -69,12 +63,7 @@ impl Writer {
         Manifest::new(document, custom, &request.default_namespace)
     }
 
-    async fn apply_object(
-        &self,
-        who: &Identity,
-        request: &rpc::ServerSideApplyRequest,
-        manifest: Manifest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    async fn apply_object(&self, who: &Identity, request: &rpc::ServerSideApplyRequest, manifest: Manifest) -> Written {
         let Manifest {
             key,
             custom,
@@ -121,7 +110,6 @@ impl Writer {
             rights::authorize_creation(&self.replica, who, key, document)?;
             // A new object has no other managers, so the manifest must be valid on its own.
             let mut manifest = self
-                .kinds
                 .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
                 .await?;
             manifest.prepare_creation(&self.replica.snapshot());
@@ -131,12 +119,7 @@ impl Writer {
         self.create_or_change(key, |stored| write(stored).boxed()).await
     }
 
-    async fn apply_scale(
-        &self,
-        who: &Identity,
-        request: &rpc::ServerSideApplyRequest,
-        scale: &Object,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    async fn apply_scale(&self, who: &Identity, request: &rpc::ServerSideApplyRequest, scale: &Object) -> Written {
         features::require(&self.replica.snapshot(), Feature::StatusManagers)?;
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;

@@ -1,6 +1,6 @@
 //! Replaces and patches the views of subresources, and creates those that are actions.
 use super::{
-    Writer,
+    Writer, Written,
     change::{Change, check_uid, manager_or},
     custom::key_of,
     response::response,
@@ -23,11 +23,7 @@ use sampan_patch::Patch;
 use serde_json::json;
 
 impl Writer {
-    pub(super) async fn replace_subresource(
-        &self,
-        who: &Identity,
-        request: &rpc::ReplaceRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn replace_subresource(&self, who: &Identity, request: &rpc::ReplaceRequest) -> Written {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         request_span::record_object(&key);
         let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;
@@ -59,7 +55,7 @@ impl Writer {
         change: Change<'_>,
         subresource: Subresource,
         patch: &Patch,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    ) -> Written {
         let patched =
             |stored: &Object, view: Object| Object::from_value(&patch.apply(stored.kind_info().ok(), view.to_value())?);
         let custom = change.custom.clone();
@@ -76,7 +72,7 @@ impl Writer {
         change: Change<'_>,
         subresource: Subresource,
         given: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    ) -> Written {
         let (key, custom) = (change.key.clone(), change.custom.clone());
         let next = |stored: &Object| {
             let given = given(stored)?;
@@ -92,7 +88,7 @@ impl Writer {
         who: &Identity,
         change: Change<'_>,
         next: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    ) -> Written {
         let (key, custom, subresource) = (change.key.clone(), change.custom.clone(), change.subresource);
         let mut written = self.change(who, change, next).await?;
         if let Some(object) = written
@@ -106,11 +102,7 @@ impl Writer {
     }
 
     /// Handles the creation of a subresource, which is an action on its parent.
-    pub(super) async fn create_subresource(
-        &self,
-        who: &Identity,
-        request: &rpc::CreateRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn create_subresource(&self, who: &Identity, request: &rpc::CreateRequest) -> Written {
         let key = key_of(request.key.as_ref())?;
         request_span::record_object(&key);
         match request.subresource.as_str() {
@@ -120,12 +112,7 @@ impl Writer {
         }
     }
 
-    async fn bind(
-        &self,
-        who: &Identity,
-        key: Key,
-        request: &rpc::CreateRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    async fn bind(&self, who: &Identity, key: Key, request: &rpc::CreateRequest) -> Written {
         let state = self.replica.snapshot();
         authorization::check_subresource(who, Verb::Create, &key, "binding", &state)?;
         check_depth(&request.json)?;

@@ -1,5 +1,5 @@
 //! The subresource `token` of ServiceAccounts: answers TokenRequests.
-use super::{Writer, response::response, rights};
+use super::{Writer, Written, response::response, rights};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
 use sampan_admission::Request;
 use sampan_api::{
@@ -34,12 +34,7 @@ const EXTENDED_LIFETIME: i64 = 365 * 24 * 3600;
 const MAX_AUDIENCE_BYTES: usize = 8 << 10;
 
 impl Writer {
-    pub(super) async fn request_token(
-        &self,
-        who: &Identity,
-        key: Key,
-        request: &rpc::CreateRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn request_token(&self, who: &Identity, key: Key, request: &rpc::CreateRequest) -> Written {
         rights::authorize_token(&self.replica, who, &key).await?;
         check_depth(&request.json)?;
         let mut answer = Object::from_json(&request.json)?;

@@ -1,6 +1,6 @@
 //! Creates, replaces and patches objects.
 use super::{
-    ATTEMPTS, Writer,
+    ATTEMPTS, Writer, Written,
     admission::Manifest,
     change::{Change, manager_or},
     hooks::{self, Origin},
@@ -30,25 +30,17 @@ use sampan_state::would_admit;
 const SMALL_REQUEST_BYTES: usize = MAX_OBJECT_BYTES / 64;
 
 impl Writer {
-    pub(super) async fn create(
-        &self,
-        who: &Identity,
-        request: &rpc::CreateRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn create(&self, who: &Identity, request: &rpc::CreateRequest) -> Written {
         if !request.subresource.is_empty() {
             return self.create_subresource(who, request).await;
         }
-        let key = self
-            .kinds
-            .key_of_manifest(&request.json, &request.default_namespace)
-            .await?;
+        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
         request_span::record_object(&key);
         authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
         if hooks::of(&key.resource).origin == Origin::Review {
             return self.review(who, key, request).boxed().await;
         }
         let mut manifest = self
-            .kinds
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
         rights::authorize_creation(&self.replica, who, &manifest.key, &manifest.document)?;
@@ -65,12 +57,7 @@ impl Writer {
     }
 
     /// Completes, checks and writes a new object; retries if an address or a node port was taken, or a slot changed, meanwhile.
-    pub(super) async fn create_object(
-        &self,
-        who: &Identity,
-        manifest: Manifest,
-        dry_run: bool,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn create_object(&self, who: &Identity, manifest: Manifest, dry_run: bool) -> Written {
         let Manifest {
             key,
             custom,
@@ -119,11 +106,7 @@ impl Writer {
         }
     }
 
-    pub(super) async fn replace(
-        &self,
-        who: &Identity,
-        request: &rpc::ReplaceRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn replace(&self, who: &Identity, request: &rpc::ReplaceRequest) -> Written {
         if !request.subresource.is_empty() {
             return self.replace_subresource(who, request).await;
         }
@@ -132,15 +115,11 @@ impl Writer {
         } else {
             Verb::Update
         };
-        let key = self
-            .kinds
-            .key_of_manifest(&request.json, &request.default_namespace)
-            .await?;
+        let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
         request_span::record_object(&key);
         let replaced = self.replica.snapshot().get(&key);
         Change::new(key, verb).authorize(who, &self.replica.snapshot())?;
         let manifest = self
-            .kinds
             .read_replacement(
                 &request.json,
                 &request.default_namespace,
@@ -170,11 +149,7 @@ impl Writer {
         .await
     }
 
-    pub(super) async fn patch(
-        &self,
-        who: &Identity,
-        request: &rpc::PatchRequest,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    pub(super) async fn patch(&self, who: &Identity, request: &rpc::PatchRequest) -> Written {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         request_span::record_object(&key);
         let verb = if request.status {
@@ -210,7 +185,7 @@ impl Writer {
         who: &Identity,
         change: Change<'_>,
         next: impl Fn(&Object) -> Result<T, ApiError> + Sync,
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    ) -> Written {
         let bytes = self
             .replica
             .snapshot()
@@ -226,7 +201,7 @@ impl Writer {
         who: &Identity,
         change: Change<'_>,
         next: &(dyn Fn(&Object) -> Result<Document, ApiError> + Sync),
-    ) -> Result<rpc::WriteResponse, ApiError> {
+    ) -> Written {
         let Change {
             manager,
             expect,

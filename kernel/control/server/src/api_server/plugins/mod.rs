@@ -14,7 +14,7 @@ pub(super) mod transitions;
 
 pub use leader_tasks::run as follow_plugins;
 
-use super::caller;
+use super::{RpcResult, caller};
 use crate::{
     PluginSource, ResponseStream, membership::leadership, node_clients::NodeClients, plugin_supervisor::Policies,
 };
@@ -30,7 +30,7 @@ use sampan_state::Snapshot;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Streaming};
 
 /// Implementation of the service `Plugins`.
 pub struct Plugins {
@@ -64,8 +64,6 @@ const MAX_FORWARDED_BYTES: usize = 64 << 20;
 
 /// Maximum number of concurrent pulls.
 const MAX_PULLS: usize = 4;
-
-type RpcResult<T> = Result<Response<T>, Status>;
 
 /// Maximum number of events in a plugin's history.
 const HISTORY: usize = 20;

@@ -29,13 +29,7 @@ pub async fn forward(
         Some(Process::Attach(_)) => "attach",
         _ => "exec",
     };
-    super::check_pod(
-        &service.replica,
-        who,
-        Verb::Create,
-        (&start.namespace, &start.pod),
-        subresource,
-    )?;
+    service.check_pod(who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
     service.admission.allow_session(who, &start).await?;
     let mut node = service.nodes.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are
