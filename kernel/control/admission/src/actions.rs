@@ -40,15 +40,11 @@ impl Chain<'_> {
         let base = Request::create(who, key, call.dry_run);
         if call.evict && base.is_about("pods") {
             let eviction = || describing(key, json!({"apiVersion": "policy/v1", "kind": "Eviction"}));
-            return self
-                .allow(
-                    &Request {
-                        subresource: "eviction",
-                        ..base
-                    },
-                    eviction,
-                )
-                .await;
+            let request = Request {
+                subresource: "eviction",
+                ..base
+            };
+            return self.allow(&request, eviction).await;
         }
         let deletion = Deletion {
             grace_period_seconds: call.grace_period_seconds,
@@ -65,21 +61,10 @@ impl Chain<'_> {
     }
 
     /// Reviews the binding of a pod to a node.
-    pub async fn allow_binding(&self, request: Request<'_>, node: &str) -> Result<Vec<String>, ApiError> {
-        let binding = || {
-            describing(
-                request.key,
-                json!({"apiVersion": "v1", "kind": "Binding", "target": {"kind": "Node", "name": node}}),
-            )
-        };
-        self.allow(
-            &Request {
-                subresource: "binding",
-                ..request
-            },
-            binding,
-        )
-        .await
+    pub async fn allow_binding(&self, mut request: Request<'_>, node: &str) -> Result<Vec<String>, ApiError> {
+        request.subresource = "binding";
+        let binding = || json!({"apiVersion": "v1", "kind": "Binding", "target": {"kind": "Node", "name": node}});
+        self.allow(&request, || describing(request.key, binding())).await
     }
 }
 
@@ -99,25 +84,15 @@ impl Admission {
             options["command"] = json!(command.args);
             options["tty"] = command.tty.into();
         }
-        self.allow_connection(
-            who,
-            &Key::new("pods", &start.namespace, &start.pod),
-            subresource,
-            options,
-        )
-        .await
+        let key = Key::new("pods", &start.namespace, &start.pod);
+        self.allow_connection(who, &key, subresource, options).await
     }
 
     pub async fn allow_port_forward(&self, who: &Identity, first: &rpc::PortForwardRequest) -> Result<(), ApiError> {
         let ports = Vec::from_iter((!first.check_only).then_some(first.port));
         let options = json!({"apiVersion": "v1", "kind": "PodPortForwardOptions", "ports": ports});
-        self.allow_connection(
-            who,
-            &Key::new("pods", &first.namespace, &first.pod),
-            "portforward",
-            options,
-        )
-        .await
+        let key = Key::new("pods", &first.namespace, &first.pod);
+        self.allow_connection(who, &key, "portforward", options).await
     }
 
     pub async fn allow_proxy(&self, who: &Identity, key: &Key) -> Result<(), ApiError> {

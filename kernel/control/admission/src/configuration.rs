@@ -170,11 +170,7 @@ pub fn check(key: &Key, stored: Option<&Object>, next: &Object, state: &Snapshot
         }
         _ => {}
     }
-    if causes.0.is_empty() {
-        Ok(())
-    } else {
-        Err(validate::invalid(next, causes.0))
-    }
+    validate::conclude(next, causes.0)
 }
 
 #[cfg(test)]

@@ -95,7 +95,7 @@ async fn mutate(
         let view = review.view(version).await?;
         let change = computing(|| {
             policy.with_bindings(review, &view, params, |bindings| {
-                if at == 0 && !policy.conditions_hold(bindings)? {
+                if at == 0 && !policy.conditions.hold(bindings)? {
                     return Ok(None);
                 }
                 mutation

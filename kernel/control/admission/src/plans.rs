@@ -191,16 +191,11 @@ impl Chain<'_> {
             return Err(ApiError::not_found(key));
         }
         let planned = match &write.operation {
-            Operation::Delete(deletion) => self
-                .allow(
-                    &Request {
-                        deletion: Some(deletion),
-                        ..request
-                    },
-                    || None,
-                )
-                .await
-                .map(|_| None)?,
+            Operation::Delete(deletion) => {
+                let deletion = Some(deletion);
+                self.allow(&Request { deletion, ..request }, || None).await?;
+                None
+            }
             Operation::Bind(binding) => self.allow_binding(request, &binding.node).await.map(|_| None)?,
             operation => result_of(operation, key, old)?,
         };

@@ -47,7 +47,7 @@ pub trait Body: Sized {
 pub struct Policy<B> {
     pub name: String,
     pub matcher: Matcher,
-    conditions: Conditions,
+    pub conditions: Conditions,
     variables: Vec<(String, Expression)>,
     param_kind: Option<ParamKind>,
     reads_namespace: bool,
@@ -135,10 +135,6 @@ impl<B: Body> Policy<B> {
             let bindings = bindings.json("namespaceObject", &namespace).json("params", params);
             evaluate(&bindings.expressions("variables", &self.variables))
         })
-    }
-
-    pub fn conditions_hold(&self, bindings: &Bindings<'_>) -> Result<bool, StepError> {
-        self.conditions.hold(bindings)
     }
 }
 

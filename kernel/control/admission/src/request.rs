@@ -112,11 +112,6 @@ impl<'a> Request<'a> {
         is_needed || self.is_about("leases.coordination.k8s.io")
     }
 
-    /// Returns the field `userInfo` of an AdmissionRequest.
-    pub(super) fn user_info(&self) -> Value {
-        self.who.user_info()
-    }
-
     /// Returns the field `options` of an AdmissionRequest.
     pub(super) fn options(&self) -> Value {
         let kind = match self.operation {

@@ -180,7 +180,7 @@ impl<'a> Review<'a> {
             "kind": kind, "resource": resource, "subResource": request.subresource,
             "requestKind": kind, "requestResource": resource, "requestSubResource": request.subresource,
             "name": self.name(), "namespace": namespace, "operation": request.operation.as_str(),
-            "userInfo": request.user_info(), "dryRun": request.dry_run, "options": request.options(),
+            "userInfo": request.who.user_info(), "dryRun": request.dry_run, "options": request.options(),
         })
     }
 

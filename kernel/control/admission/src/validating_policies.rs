@@ -103,19 +103,11 @@ impl Body for Validations {
                 },
             });
         }
-        for (
-            at,
-            AnnotationSpec {
-                key,
-                value_expression: source,
-            },
-        ) in spec.audit_annotations.into_iter().enumerate()
-        {
+        for (at, spec) in spec.audit_annotations.into_iter().enumerate() {
+            let source = &spec.value_expression;
             let field = format!("spec.auditAnnotations[{at}].valueExpression");
-            annotations.push((
-                key,
-                Program::new(&source, environment.compile_string(&source), &field, causes),
-            ));
+            let program = Program::new(source, environment.compile_string(source), &field, causes);
+            annotations.push((spec.key, program));
         }
         Validations { rules, annotations }
     }
@@ -160,7 +152,7 @@ impl Policy<Validations> {
                 message: error.to_string(),
             })
         };
-        match self.conditions_hold(bindings) {
+        match self.conditions.hold(bindings) {
             Ok(true) => {}
             Ok(false) => return Vec::new(),
             Err(error) => return Vec::from_iter(failure(0, error)),

@@ -12,8 +12,8 @@ use crate::{
     pod_metrics::{SampleStore, custom_target},
 };
 use sampan_admission::{Admission, Author};
-use sampan_api::{ApiError, Object, Operation, Write};
-use sampan_auth::pki::Identity;
+use sampan_api::{ApiError, Object, Operation, Write, service_account};
+use sampan_auth::{authentication::groups_in, pki::Identity};
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
 use sampan_state::Snapshot;
 use std::{
@@ -61,13 +61,8 @@ impl ControllerApi {
 
 /// Returns the user that a slot's controller has in Kubernetes, since policies exempt controllers by it.
 fn identity(slot: &str) -> Identity {
-    let groups = [
-        "system:serviceaccounts",
-        "system:serviceaccounts:kube-system",
-        "system:authenticated",
-    ];
-    let user = format!("system:serviceaccount:kube-system:{slot}-controller");
-    Identity::new(user, groups.map(str::to_owned).into())
+    let user = service_account::user("kube-system", &format!("{slot}-controller"));
+    Identity::new(user, groups_in("kube-system"))
 }
 
 impl ControlPlane for ControllerApi {

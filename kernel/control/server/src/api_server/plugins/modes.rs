@@ -201,9 +201,8 @@ impl Plugins {
             let write = write.expecting(object.metadata.resource_version);
             match self.commit(write.into()).await {
                 Err(error) if error.reason == Reason::Conflict => continue,
-                Err(error) => return Err(error),
-                Ok(_) => {}
-            }
+                result => result?,
+            };
             let message = format!("{} was removed", spec.digest);
             self.events.normal(&key, "PluginRemoved", &message);
             self.forget_bytes_of(&object).await;

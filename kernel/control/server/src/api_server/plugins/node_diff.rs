@@ -49,11 +49,7 @@ impl Plugins {
         let answers = stream::iter(nodes).map(|(name, node)| {
             let ask = ask.clone();
             async move {
-                let answer = match node {
-                    Ok(node) => compared(node, ask).await,
-                    Err(error) => Err(error),
-                };
-                let answer = answer.unwrap_or_else(|error| NodeDiff {
+                let answer = compared(node, ask).await.unwrap_or_else(|error| NodeDiff {
                     problem: error.message,
                     ..NodeDiff::default()
                 });
@@ -76,7 +72,8 @@ impl Plugins {
     }
 }
 
-async fn compared(node: Node, ask: CompareHereRequest) -> Result<NodeDiff, ApiError> {
+async fn compared(node: Result<Node, ApiError>, ask: CompareHereRequest) -> Result<NodeDiff, ApiError> {
+    let node = node?;
     let mut client = NodePluginsClient::new(node.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
     node.answer(NODE_TIMEOUT, client.compare(ask)).await
 }
