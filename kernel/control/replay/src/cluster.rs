@@ -46,23 +46,20 @@ impl Cluster {
         self.symbols.extend(named.map(|one| (one.symbol, one.text.clone())));
         let named = changes.namespaces.iter();
         self.namespaces.extend(named.map(|one| (one.name, one.clone())));
-        changes
-            .namespaces_gone
-            .iter()
-            .for_each(|name| drop(self.namespaces.remove(name)));
+        for name in &changes.namespaces_gone {
+            self.namespaces.remove(name);
+        }
         self.budgets
             .extend(changes.budgets.iter().map(|one| (one.id, one.clone())));
         changes.budgets_gone.iter().for_each(|id| drop(self.budgets.remove(id)));
-        self.model
-            .classes
-            .extend(changes.classes.iter().map(|one| (one.id, one.clone())));
+        let classes = changes.classes.iter();
+        self.model.classes.extend(classes.map(|one| (one.id, one.clone())));
         for id in &changes.nodes_gone {
             self.model.remove_node(*id);
             self.asked.remove(id);
         }
-        self.model
-            .nodes
-            .extend(changes.nodes.iter().map(|one| (one.id, one.clone())));
+        let nodes = changes.nodes.iter();
+        self.model.nodes.extend(nodes.map(|one| (one.id, one.clone())));
         changes.released.iter().for_each(|pod| self.release(*pod));
         for one in &changes.bound {
             let counted = Placed {
@@ -76,17 +73,15 @@ impl Cluster {
         for pod in &changes.ending {
             self.model.end(*pod);
         }
-        self.model
-            .nominations
-            .extend(changes.nominated.iter().map(|one| (one.pod, *one)));
-        changes
-            .nominated_no_more
-            .iter()
-            .for_each(|pod| self.end_nomination(*pod));
-        changes
-            .classes_gone
-            .iter()
-            .for_each(|id| drop(self.model.classes.remove(id)));
+        for one in &changes.nominated {
+            self.model.nominations.insert(one.pod, *one);
+        }
+        for pod in &changes.nominated_no_more {
+            self.end_nomination(*pod);
+        }
+        for id in &changes.classes_gone {
+            self.model.classes.remove(id);
+        }
     }
 
     /// Binds a pod to a node.
@@ -101,10 +96,9 @@ impl Cluster {
     /// Removes a pod from its node.
     pub fn release(&mut self, pod: u32) {
         let Some(counted) = self.model.release(pod) else { return };
-        if let (Some(class), Some(asked)) = (
-            self.model.classes.get(&counted.class),
-            self.asked.get_mut(&counted.node),
-        ) {
+        if let Some(class) = self.model.classes.get(&counted.class)
+            && let Some(asked) = self.asked.get_mut(&counted.node)
+        {
             asked.count(class, false);
         }
     }
@@ -190,20 +184,18 @@ impl Cluster {
                 text: text.clone(),
             });
         }
-        self.namespaces
-            .values()
-            .for_each(|one| batches.next_change().namespaces.push(one.clone()));
-        self.budgets
-            .values()
-            .for_each(|one| batches.next_change().budgets.push(one.clone()));
-        self.model
-            .classes
-            .values()
-            .for_each(|one| batches.next_change().classes.push(one.clone()));
-        self.model
-            .nodes
-            .values()
-            .for_each(|one| batches.next_change().nodes.push(one.clone()));
+        for one in self.namespaces.values() {
+            batches.next_change().namespaces.push(one.clone());
+        }
+        for one in self.budgets.values() {
+            batches.next_change().budgets.push(one.clone());
+        }
+        for one in self.model.classes.values() {
+            batches.next_change().classes.push(one.clone());
+        }
+        for one in self.model.nodes.values() {
+            batches.next_change().nodes.push(one.clone());
+        }
         let dirty = DirtySet {
             pods: self.model.pods.keys().copied().map(PodId).collect(),
             nominations: self.model.nominations.keys().copied().map(PodId).collect(),
@@ -243,10 +235,8 @@ impl Cluster {
     }
 
     fn pods(&self, dirty: &DirtySet, batches: &mut ChangeBatches) {
-        let (pods, nominees) = (
-            dirty.pods.iter().map(|id| id.0),
-            dirty.nominations.iter().map(|id| id.0),
-        );
+        let pods = dirty.pods.iter().map(|id| id.0);
+        let nominees = dirty.nominations.iter().map(|id| id.0);
         for change in self.model.pod_changes(pods, nominees) {
             let changes = batches.next_change();
             match change {

@@ -2,18 +2,18 @@
 use super::cluster::Cluster;
 use sampan_api::pod_model::tolerations::Toleration;
 use sampan_sandbox::scheduler::{Amount, Effect, Node, Pod, PodClass, Taint, Unplaced};
-use sampan_scheduling::{CORDON, Demand, NOT_READY, PlacementError};
+use sampan_scheduling::{CORDON, NOT_READY, PlacementError};
 
 /// Returns whether the state machine would accept a binding: the node exists, the pod tolerates its taints, and there is
 /// room.
-pub fn may_bind(world: &Cluster, class: &PodClass, node: u32, asked: &Demand) -> bool {
+pub fn may_bind(world: &Cluster, class: &PodClass, node: u32) -> bool {
     let Some(node) = world.node(node) else {
         return false;
     };
     if taints(world, node).any(|taint| !tolerates(class, &taint)) {
         return false;
     }
-    let mut after = asked.clone();
+    let mut after = world.asked_of(node.id);
     after.count(class, true);
     let all = node.allocatable;
     let extended = |name: u32| {

@@ -185,8 +185,7 @@ impl ReplayRun {
 
     fn finish(mut self, revision: u64) -> Compared {
         let mut pods = Vec::new();
-        let mut order: BTreeMap<usize, u32> = BTreeMap::new();
-        order.extend(self.last.iter().map(|(id, at)| (*at, *id)));
+        let order: BTreeMap<usize, u32> = self.last.iter().map(|(id, at)| (*at, *id)).collect();
         for (at, id) in order {
             let (Some((name, pod, node)), Some(counted)) = (self.asked.get(at), self.world.bound(id).copied()) else {
                 continue;

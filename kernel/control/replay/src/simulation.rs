@@ -212,8 +212,7 @@ impl<'a> Simulation<'a> {
                 continue;
             };
             let class = self.world.class(candidate.pod.class);
-            let asked = self.world.asked_of(*node);
-            let may = class.is_some_and(|class| committer::may_bind(&self.world, class, *node, &asked));
+            let may = class.is_some_and(|class| committer::may_bind(&self.world, class, *node));
             if !may {
                 self.outcome.refused += 1;
                 done.into_iter().for_each(|pod| self.world.release(pod));

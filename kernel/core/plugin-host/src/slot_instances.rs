@@ -104,8 +104,8 @@ impl<P> SlotInstances<P> {
         }
         let mut left = None;
         for (role, wanted) in [(Role::Active, active), (Role::Shadow, shadow)] {
-            let current = self.at(role).as_ref().map(|running| &running.member);
             let excluded = wanted.as_ref().is_some_and(|wanted| self.excluded.contains(wanted));
+            let current = self.at_mut(role).as_ref().map(|running| &running.member);
             if current != wanted.as_ref() && !excluded {
                 if let (Role::Shadow, Some(wanted)) = (role, &wanted) {
                     wanted.comparison.lock().begin();
@@ -162,13 +162,9 @@ impl<P> SlotInstances<P> {
         mut ask: impl FnMut(&mut SlotInstance<P>) -> Result<R, CallError>,
     ) -> Option<R> {
         loop {
-            let mut running = self.at_mut(role).take()?;
-            match ask(&mut running) {
-                Ok(answer) => {
-                    *self.at_mut(role) = Some(running);
-                    return Some(answer);
-                }
-                Err(error) => self.replace_failed(role, running.member, &error, &mut make),
+            match self.ask_once(role, &mut ask)? {
+                Ok(answer) => return Some(answer),
+                Err((member, error)) => self.replace_failed(role, member, &error, &mut make),
             }
         }
     }
@@ -246,13 +242,6 @@ impl<P> SlotInstances<P> {
     pub fn all(&mut self) -> impl Iterator<Item = &mut SlotInstance<P>> {
         let assigned = self.active.iter_mut().chain(&mut self.shadow);
         assigned.chain(&mut self.previous)
-    }
-
-    fn at(&self, role: Role) -> &Option<SlotInstance<P>> {
-        match role {
-            Role::Active => &self.active,
-            Role::Shadow => &self.shadow,
-        }
     }
 
     fn at_mut(&mut self, role: Role) -> &mut Option<SlotInstance<P>> {

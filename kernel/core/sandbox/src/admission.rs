@@ -1,5 +1,5 @@
 //! Plugins of the world `admission`, which change, accept or refuse writes.
-use crate::{CallError, Figures, error::bounded, instance::Instance, world};
+use crate::{CallError, error::bounded, instance::Instance, world};
 use serde_json::Value;
 
 pub(crate) mod bindings {
@@ -93,9 +93,5 @@ impl AdmissionPlugin {
             warnings: warnings.map(bounded).chain(more).collect(),
             object: None,
         })
-    }
-
-    pub fn figures(&self) -> Figures {
-        self.instance.guarded.figures()
     }
 }

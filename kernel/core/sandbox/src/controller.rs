@@ -7,7 +7,7 @@ pub use imports::{Imports, LabelRequirement, Query, SnapshotReader, SnapshotReso
 pub use plan::{ControllerPlan, PolicyEvent};
 
 use crate::{
-    CallError, Description, Figures,
+    CallError, Description,
     instance::{Data, Instance, World},
     world,
 };
@@ -261,9 +261,5 @@ impl ControllerPlugin {
             Some(what) => Err(CallError::Forbidden(what)),
             None => Ok(plan),
         }
-    }
-
-    pub fn figures(&self) -> Figures {
-        self.0.guarded.figures()
     }
 }

@@ -1,5 +1,5 @@
 //! Plugins of the world `conversion`, which convert custom objects between versions.
-use crate::{CallError, Figures, error::bounded, instance::Instance, world};
+use crate::{CallError, error::bounded, instance::Instance, world};
 use serde_json::Value;
 
 pub(crate) mod bindings {
@@ -41,10 +41,6 @@ impl ConversionPlugin {
             },
             Err(reason) => Ok(Err(Unconvertible(bounded(reason)))),
         }
-    }
-
-    pub fn figures(&self) -> Figures {
-        self.instance.guarded.figures()
     }
 }
 

@@ -191,10 +191,9 @@ impl PluginEngine {
             CallError::Refused(reason) => LoadError::Configuration { reason },
             error => LoadError::Start(error),
         };
-        let mut access_request = None;
         let described = match contract.world {
             World::Controller => loaded.controller().and_then(|mut plugin| {
-                access_request = Some(plugin.access_request()?);
+                loaded.access_request = Some(plugin.access_request()?);
                 plugin.predicates()?;
                 plugin.0.describe()
             }),
@@ -205,7 +204,6 @@ impl PluginEngine {
             _ => (contract.describe)(&loaded),
         };
         loaded.description = described.map_err(start)?;
-        loaded.access_request = access_request;
         // The trial is not a use of the plugin.
         loaded.counters = Arc::default();
         Ok(loaded)

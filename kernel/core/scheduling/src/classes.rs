@@ -28,24 +28,13 @@ pub struct ClassEntry {
     pub readings: VecDeque<u128>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Classes {
-    numbers: IdAllocator,
+    numbers: IdAllocator<1, CLASS_NUMBERS>,
     entries: HashMap<ClassId, ClassEntry>,
     /// The ids of classes by their content, without id and siblings.
     known: HashMap<PodClass, ClassId>,
     idle: VecDeque<ClassId>,
-}
-
-impl Default for Classes {
-    fn default() -> Self {
-        Classes {
-            numbers: IdAllocator::below(CLASS_NUMBERS),
-            entries: HashMap::new(),
-            known: HashMap::new(),
-            idle: VecDeque::new(),
-        }
-    }
 }
 
 impl Classes {

@@ -1,35 +1,25 @@
 //! Allocates small ids. An id that was freed is used again only after all plugins know that it is free.
 
-/// Ids from 1 up to a bound. Each id below `next` is in exactly one state: in use, in `quarantined`, or in `free`.
-#[derive(Debug)]
-pub struct IdAllocator {
-    /// The lowest id that was never allocated.
-    next: u32,
-    end: u32,
+/// The ids from `FIRST` to below `END`. Each that was issued is in exactly one state: in use, in `quarantined`, or in `free`.
+#[derive(Debug, Default)]
+pub struct IdAllocator<const FIRST: u32, const END: u32> {
+    /// The number of distinct ids that were allocated so far.
+    issued: u32,
     free: Vec<u32>,
     /// Freed ids that plugins may still know.
     quarantined: Vec<u32>,
 }
 
-impl IdAllocator {
-    /// Creates an allocator of the ids below `end`.
-    pub fn below(end: u32) -> Self {
-        IdAllocator {
-            next: 1,
-            end,
-            free: Vec::new(),
-            quarantined: Vec::new(),
-        }
-    }
-
+impl<const FIRST: u32, const END: u32> IdAllocator<FIRST, END> {
     /// Allocates an id. `None` if there are none left.
     pub fn allocate(&mut self) -> Option<u32> {
         if let Some(number) = self.free.pop() {
             return Some(number);
         }
-        (self.next < self.end).then(|| {
-            self.next += 1;
-            self.next - 1
+        let id = FIRST + self.issued;
+        (id < END).then(|| {
+            self.issued += 1;
+            id
         })
     }
 
@@ -49,7 +39,7 @@ mod tests {
 
     #[test]
     fn a_number_is_reused_only_after_its_release_was_sent_and_none_exceeds_the_bound() {
-        let mut numbers = IdAllocator::below(4);
+        let mut numbers = IdAllocator::<1, 4>::default();
         assert_eq!([numbers.allocate(), numbers.allocate()], [Some(1), Some(2)]);
         numbers.release(1);
         assert_eq!([numbers.allocate(), numbers.allocate()], [Some(3), None]);

@@ -23,6 +23,17 @@ world!(
 );
 
 #[allow(clippy::derivable_impls)] // The type is generated.
+impl Default for types::Resources {
+    fn default() -> Self {
+        types::Resources {
+            milli_cpu: 0,
+            memory: 0,
+            ephemeral_storage: 0,
+        }
+    }
+}
+
+#[allow(clippy::derivable_impls)] // The type is generated.
 impl Default for types::Changes {
     fn default() -> Self {
         types::Changes {

@@ -7,7 +7,7 @@ use sampan_sandbox::scheduler::{Bound, Changes, ClassId, MAX_CHANGES, NodeId, No
 use std::collections::BTreeSet;
 
 /// The ids of changed objects.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct DirtySet {
     pub namespaces: BTreeSet<u32>,
     pub budgets: BTreeSet<u32>,
@@ -19,15 +19,7 @@ pub struct DirtySet {
 
 impl DirtySet {
     pub fn is_empty(&self) -> bool {
-        let DirtySet {
-            namespaces,
-            budgets,
-            classes,
-            nodes,
-            pods,
-            nominations,
-        } = self;
-        namespaces.len() + budgets.len() + classes.len() + nodes.len() + pods.len() + nominations.len() == 0
+        *self == DirtySet::default()
     }
 
     /// Adds further changes.

@@ -49,9 +49,9 @@ pub enum Change {
 }
 
 /// All nodes, by id and by name. `by_name` has exactly the ids in `entries`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Nodes {
-    numbers: IdAllocator,
+    numbers: IdAllocator<1, NODE_NUMBERS>,
     by_name: HashMap<Arc<str>, NodeId>,
     /// Sorted by id, which decides between equal nodes.
     entries: BTreeMap<NodeId, NodeEntry>,
@@ -60,21 +60,13 @@ pub struct Nodes {
     label_keys: BTreeSet<u32>,
 }
 
-impl Default for Nodes {
-    fn default() -> Self {
-        Nodes {
-            numbers: IdAllocator::below(NODE_NUMBERS),
-            by_name: HashMap::new(),
-            entries: BTreeMap::new(),
-            over_label_limit: BTreeSet::new(),
-            label_keys: BTreeSet::new(),
-        }
-    }
-}
-
 impl Nodes {
     pub fn get(&self, id: NodeId) -> Option<&NodeEntry> {
         self.entries.get(&id)
+    }
+
+    pub fn name(&self, id: NodeId) -> Option<String> {
+        self.get(id).map(|node| node.name.to_string())
     }
 
     pub fn number(&self, name: &str) -> Option<NodeId> {

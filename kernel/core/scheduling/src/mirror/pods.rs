@@ -40,31 +40,15 @@ pub struct PodEntry {
 
 /// The pods by id. `by_key`, `on_node`, `bound` and `nominated` are derived from `entries`, and have no empty set and no zero
 /// count.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Pods {
-    numbers: IdAllocator,
+    numbers: IdAllocator<{ NO_POD.0 + 1 }, POD_NUMBERS>,
     by_key: HashMap<Key, PodId>,
     entries: HashMap<PodId, PodEntry>,
     on_node: HashMap<Arc<str>, BTreeSet<PodId>>,
     /// Number of bound pods of each group.
     bound: HashMap<Group, u32>,
     nominated: HashMap<Arc<str>, BTreeSet<PodId>>,
-}
-
-impl Default for Pods {
-    fn default() -> Self {
-        let mut numbers = IdAllocator::below(POD_NUMBERS);
-        // Reserves [`NO_POD`].
-        let _first = numbers.allocate();
-        Pods {
-            numbers,
-            by_key: HashMap::new(),
-            entries: HashMap::new(),
-            on_node: HashMap::new(),
-            bound: HashMap::new(),
-            nominated: HashMap::new(),
-        }
-    }
 }
 
 impl Pods {

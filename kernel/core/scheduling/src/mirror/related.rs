@@ -53,21 +53,11 @@ struct BudgetEntry {
 }
 
 /// The disruption budgets.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Budgets {
-    numbers: IdAllocator,
+    numbers: IdAllocator<1, { u32::MAX }>,
     by_key: HashMap<Key, u32>,
     entries: BTreeMap<u32, BudgetEntry>,
-}
-
-impl Default for Budgets {
-    fn default() -> Self {
-        Budgets {
-            numbers: IdAllocator::below(u32::MAX),
-            by_key: HashMap::new(),
-            entries: BTreeMap::new(),
-        }
-    }
 }
 
 impl Budgets {

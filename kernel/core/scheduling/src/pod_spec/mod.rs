@@ -68,7 +68,7 @@ fn has_long_list(value: &Value) -> bool {
 /// The parts of a pod's spec and labels that the scheduling loop uses.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PodInfo {
-    /// 0 if it has none, for the reason in `refused`.
+    /// [`ClassId::NONE`] if it has none, for the reason in `refused`.
     pub class: ClassId,
     pub scheduler: Arc<str>,
     pub gated: bool,

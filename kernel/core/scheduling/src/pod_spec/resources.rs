@@ -20,7 +20,7 @@ const SCORED_CPU: u64 = 100;
 const SCORED_MEMORY: u64 = 200 << 20;
 
 /// Amounts by resource name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Amounts {
     pub resources: Resources,
     pub pods: u32,
@@ -35,22 +35,6 @@ pub struct Demand {
     pub ephemeral_storage: u64,
     pub pods: u32,
     pub extended: BTreeMap<u32, u64>,
-}
-
-const NOTHING: Resources = Resources {
-    milli_cpu: 0,
-    memory: 0,
-    ephemeral_storage: 0,
-};
-
-impl Default for Amounts {
-    fn default() -> Self {
-        Amounts {
-            resources: NOTHING,
-            pods: 0,
-            others: BTreeMap::new(),
-        }
-    }
 }
 
 impl Amounts {

@@ -96,7 +96,7 @@ impl SchedulingLoop {
             digest,
             bound,
             message,
-            node: self.name_of(NodeId(explained.node)),
+            node: self.mirror.nodes.name(NodeId(explained.node)).unwrap_or_default(),
             nodes: self.mirror.nodes.count() as u32,
             verdicts: explained.verdicts.iter().map(|verdict| self.verdict(verdict)).collect(),
         }
@@ -105,18 +105,13 @@ impl SchedulingLoop {
     fn verdict(&self, verdict: &Verdict) -> rpc::NodeVerdict {
         let against = verdict.against.iter();
         rpc::NodeVerdict {
-            node: self.name_of(NodeId(verdict.node)),
+            node: self.mirror.nodes.name(NodeId(verdict.node)).unwrap_or_default(),
             against: against
                 .map(|rule| refusal::reason(rule, &self.mirror.symbols))
                 .collect(),
             scores: verdict.scores.iter().map(score).collect(),
             total: verdict.total,
         }
-    }
-
-    fn name_of(&self, node: NodeId) -> String {
-        let entry = self.mirror.nodes.get(node);
-        entry.map(|entry| entry.name.to_string()).unwrap_or_default()
     }
 }
 

@@ -129,16 +129,11 @@ impl Mirror {
     /// Updates a class. Pods of a class with other requests are counted anew.
     fn put_class(&mut self, class: &PodClass) {
         let id = ClassId(class.id);
-        let before = self.classes.get(&id).map(|known| known.requests);
-        let pods: Vec<_> = if before.is_some_and(|before| before != class.requests) {
-            self.pods
-                .iter()
-                .filter(|(_, place)| place.1 == id)
-                .map(|(pod, place)| (*pod, *place))
-                .collect()
-        } else {
-            Vec::new()
-        };
+        let mut pods: Vec<(PodId, (NodeId, ClassId))> = Vec::new();
+        if self.classes.get(&id).is_some_and(|old| old.requests != class.requests) {
+            let of_class = self.pods.iter().filter(|(_, place)| place.1 == id);
+            pods.extend(of_class.map(|(pod, place)| (*pod, *place)));
+        }
         pods.iter().for_each(|(pod, _)| self.release(*pod));
         self.classes.insert(id, class.clone());
         pods.into_iter().for_each(|(pod, place)| self.bind(pod, place, true));
@@ -210,12 +205,7 @@ impl Mirror {
     }
 
     fn asked(&self, class: ClassId) -> Resources {
-        const NOTHING: Resources = Resources {
-            milli_cpu: 0,
-            memory: 0,
-            ephemeral_storage: 0,
-        };
-        self.classes.get(&class).map_or(NOTHING, |class| class.requests)
+        self.classes.get(&class).map(|class| class.requests).unwrap_or_default()
     }
 
     /// Returns the pods and their distinct classes. A pinned pod has a class of its own.

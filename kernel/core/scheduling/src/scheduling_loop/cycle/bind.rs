@@ -243,7 +243,7 @@ impl SchedulingLoop {
     fn refused(&mut self, id: PodId, node: &str, error: &ApiError) {
         let Some(pod) = self.mirror.pods.get(id) else { return };
         let _span = reconcile_span(&self.slot, &pod.key, None);
-        tracing::debug!(node, %error, "the state machine refused a decision");
+        tracing::debug!(pod = %pod.key, node, %error, "the state machine refused a decision");
         // A deleted pod leaves the queue with its deletion event.
         if error.reason != Reason::NotFound {
             self.events.warning_once(&pod.key, "FailedScheduling", &error.message);
@@ -320,6 +320,6 @@ fn count_results(
 /// Returns the pods of a unit that were placed, with the names of their nodes.
 fn places(mirror: &Mirror, unit: &Unit, nodes: &[u32]) -> Vec<(PodId, String)> {
     let placed = unit.pods.iter().zip(nodes);
-    let named = placed.filter_map(|(id, node)| Some((*id, mirror.nodes.get(NodeId(*node))?.name.to_string())));
+    let named = placed.filter_map(|(id, node)| Some((*id, mirror.nodes.name(NodeId(*node))?)));
     named.collect()
 }

@@ -56,20 +56,14 @@ fn side(placed: &Placement, took: Duration) -> Side {
 }
 
 fn differing(mirror: &Mirror, pod: &Pod, nodes: [NodeId; 2], why: String, at_ms: u64) -> DifferingDecision {
-    let name = |node: NodeId| {
-        mirror
-            .nodes
-            .get(node)
-            .map(|node| node.name.to_string())
-            .unwrap_or_default()
-    };
+    let [active, candidate] = nodes.map(|node| mirror.nodes.name(node).unwrap_or_default());
     let key = mirror.pods.get(pod.id()).map(|pod| pod.key.clone());
     DifferingDecision {
         resource: "pods".to_owned(),
         namespace: key.as_ref().map(|key| key.namespace.to_string()).unwrap_or_default(),
         name: key.map(|key| key.name.to_string()).unwrap_or_default(),
-        active: name(nodes[0]),
-        candidate: name(nodes[1]),
+        active,
+        candidate,
         why,
         at_ms,
     }
@@ -80,9 +74,8 @@ fn why(mirror: &Mirror, pod: &Pod, at: usize, placed: &Placement) -> String {
     let Some(decision) = placed.unplaced.iter().find(|one| one.pod as usize == at) else {
         return String::new();
     };
-    let node = mirror.nodes.get(decision.nominated()).map(|node| node.name.to_string());
     let preemption = Preemption {
-        node,
+        node: mirror.nodes.name(decision.nominated()),
         victims: decision.victims.len(),
         never: mirror.pods.get(pod.id()).is_some_and(|pod| !pod.info.may_preempt),
     };
