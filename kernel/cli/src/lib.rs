@@ -11,5 +11,6 @@ pub mod owner_pods;
 pub mod remote;
 mod several_contexts;
 pub mod targets;
+mod time_limit;
 
 pub use command_line::main;

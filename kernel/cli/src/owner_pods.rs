@@ -1,7 +1,6 @@
 //! Pods and ports of workloads and Services.
-use crate::targets::{self, Scope};
 use anyhow::{Result, bail};
-use sampan_api::LabelSelector;
+use sampan_api::{LabelSelector, rpc};
 use sampan_manifests::doc::{Doc, list};
 use sampan_printers::columns;
 use sampan_session::Session;
@@ -28,19 +27,10 @@ pub async fn pods_of(owner: &Doc, session: &Session) -> Result<Vec<Doc>> {
         labels.clear();
     }
     LabelSelector::parse(&labels)?;
-    let scope = Scope {
-        labels,
-        ..Scope::default()
-    };
-    let mut selection = scope.selection(targets::kind("pods")?, session);
-    owner.namespace().clone_into(&mut selection.namespace);
+    let selection = rpc::Selection::within("pods", owner.namespace()).with_labels(labels);
     let mut found = session.list(&selection).await?.objects;
     if owner.kind.kind == "Job" {
-        found.retain(|pod| {
-            list(&pod.value, "/metadata/ownerReferences")
-                .iter()
-                .any(|o| o["uid"] == owner.uid())
-        });
+        found.retain(|pod| pod.is_owned_by(owner));
     }
     if found.is_empty() {
         bail!(

@@ -86,6 +86,11 @@ impl Scope {
         }
     }
 
+    /// Lists the objects of a kind.
+    pub async fn list(&self, kind: &KindInfo, session: &Session) -> Result<Vec<Doc>> {
+        Ok(session.list(&self.selection(kind, session)).await?.objects)
+    }
+
     /// Checks the selectors before any request is sent.
     pub fn check(&self) -> Result<()> {
         LabelSelector::parse(&self.labels).map_err(|error| anyhow!(error.message))?;
@@ -126,7 +131,8 @@ pub fn parse(args: &[String]) -> Result<Vec<Target>> {
         return Ok(Vec::new());
     };
     if first.contains('/') {
-        return args.iter().map(|arg| slashed(arg)).collect();
+        let named = |arg: &String| slashed(arg).map(|(kind, name)| Target::named(kind, name));
+        return args.iter().map(named).collect();
     }
     if let Some(slash) = args.iter().skip(1).find(|arg| arg.contains('/')) {
         bail!("\"{slash}\" already has a resource type: leave out the \"{first}\" before it");
@@ -150,13 +156,22 @@ pub fn parse(args: &[String]) -> Result<Vec<Target>> {
     Ok(kinds.into_iter().flat_map(named).collect())
 }
 
-fn slashed(arg: &str) -> Result<Target> {
+/// Splits `TYPE/NAME`.
+fn slashed(arg: &str) -> Result<(&'static KindInfo, &str)> {
     match arg.split_once('/') {
         Some((kind_name, name)) if !kind_name.is_empty() && !name.is_empty() && !name.contains('/') => {
-            Ok(Target::named(kind(kind_name)?, name))
+            Ok((kind(kind_name)?, name))
         }
         _ => bail!("cannot read \"{arg}\": expected TYPE/NAME, as in deploy/web"),
     }
+}
+
+/// Returns the key that `POD` or `TYPE/NAME` names.
+pub fn pod_or_typed(arg: &str, namespace: &str) -> Result<Key> {
+    if !arg.contains('/') {
+        return Ok(Key::new("pods", namespace, arg));
+    }
+    slashed(arg).map(|(kind, name)| key(kind, namespace, name))
 }
 
 impl TargetArgs {
@@ -272,7 +287,7 @@ impl TargetArgs {
                         target.kind.plural
                     );
                 }
-                None => docs.extend(session.list(&scope.selection(target.kind, session)).await?.objects),
+                None => docs.extend(scope.list(target.kind, session).await?),
             }
         }
         Ok(docs)

@@ -104,10 +104,9 @@ pub fn run(args: &ReplayArgs) -> Result<ExitCode> {
         other.name = format!("{}-{}", other.name, number + 2);
     }
     let mut replayed = Vec::new();
-    for policy in recording.map_or(&[][..], |_| &policies) {
-        let put =
-            |recording: &Recording| replay::compare(recording, policy.component.plugin()?).context(policy.name.clone());
-        if let Some(compared) = recording.map(put).transpose()? {
+    if let Some(recording) = recording {
+        for policy in &policies {
+            let compared = replay::compare(recording, policy.component.plugin()?).context(policy.name.clone())?;
             replayed.push(Replayed { policy, compared });
         }
     }

@@ -137,7 +137,7 @@ async fn describe_context(session: &Session) -> Result<Value> {
 /// Returns a sample of the counters of a node, or of its pod with this UID. Null if no container of the pod runs.
 async fn usage(node: String, pod: Option<String>, session: &Session) -> Result<Value> {
     let request = rpc::UsageRequest { node, details: false };
-    let found = session.once(async { session.runtime().usage(request).await }).await?;
+    let found = session.once(session.runtime().usage(request)).await?;
     let node = found.nodes.first().context("the node does not answer")?;
     let (cpu, memory) = match pod {
         None => (node.cpu_micros, node.memory_bytes),

@@ -16,6 +16,7 @@ mod server;
 mod streams;
 mod summaries;
 
+pub use plugins::runs_on_nodes;
 pub use server::Server;
 
 use anyhow::Result;

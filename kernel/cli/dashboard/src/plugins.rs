@@ -35,8 +35,7 @@ pub async fn figures(session: &Session) -> Result<Value> {
 /// Returns `None` if the server has no statistics, for example because the plugin was just removed.
 async fn figures_of(name: &str, session: &Session) -> Option<(String, Value)> {
     let request = rpc::PluginRequest { name: name.to_owned() };
-    let call = async { session.plugins().describe(request).await };
-    let found = session.once(call).await.ok()?;
+    let found = session.once(session.plugins().describe(request)).await.ok()?;
     let value = json!({"calls": found.calls, "traps": found.traps, "p99Micros": found.p99_micros,
         "memoryBytes": found.memory_bytes, "compared": found.compared, "differed": found.differed});
     Some((name.to_owned(), value))
@@ -49,7 +48,7 @@ pub async fn diff(name: String, session: &Session) -> Result<rpc::PluginDiff> {
         most: MAX_DIFFERENCES,
         ..rpc::PluginDiffRequest::default()
     };
-    session.once(async { session.plugins().diff(request).await }).await
+    session.once(session.plugins().diff(request)).await
 }
 
 pub async fn activate(name: String, session: &Session) -> Result<Value> {

@@ -156,7 +156,7 @@ pub async fn logs(log: Log, session: &Session) -> Result<Response> {
         tail: Some(TAIL),
         ..rpc::LogsRequest::default()
     };
-    let mut stream = session.once(async { session.runtime().logs(request).await }).await?;
+    let mut stream = session.once(session.runtime().logs(request)).await?;
     // The page says that the log has ended, and asks again; then it gets the error, if that lasts.
     Ok(response::streamed(move |chunks| async move {
         while let Ok(Some(chunk)) = stream.message().await {

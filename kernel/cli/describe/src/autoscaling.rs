@@ -6,8 +6,7 @@ use serde_json::Value;
 
 pub fn describe(doc: &Doc, page: &mut Page) {
     let count = |pointer: &str| number(&doc.value, pointer);
-    page.field(0, "Name", doc.name());
-    page.field(0, "Namespace", doc.namespace());
+    page.name(doc);
     page.metadata(doc);
     page.field(0, "Reference", reference(doc.at("/spec/scaleTargetRef")));
     page.field(0, "Metrics", "( current / target )");

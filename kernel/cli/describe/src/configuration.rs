@@ -8,12 +8,8 @@ use serde_json::Value;
 
 /// Adds name, namespace, labels and annotations.
 pub fn heading(doc: &Doc, page: &mut Page) {
-    page.field(0, "Name", doc.name());
-    if doc.kind.namespaced {
-        page.field(0, "Namespace", doc.namespace());
-    }
-    page.map(0, "Labels", doc.at("/metadata/labels"));
-    page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+    page.name(doc);
+    page.labels_and_annotations(doc);
 }
 
 pub fn config_map(doc: &Doc, page: &mut Page) {
@@ -56,16 +52,11 @@ fn decoded(value: &Value) -> Vec<u8> {
 
 pub fn namespace(doc: &Doc, related: &Related, page: &mut Page) {
     heading(doc, page);
-    let going = !doc.at("/metadata/deletionTimestamp").is_null();
-    page.field(
-        0,
-        "Status",
-        if going {
-            "Terminating".to_owned()
-        } else {
-            or_else(doc.text("/status/phase"), "Active")
-        },
-    );
+    let phase = match doc.at("/metadata/deletionTimestamp") {
+        Value::Null => doc.text("/status/phase"),
+        _ => "Terminating",
+    };
+    page.field(0, "Status", or_else(phase, "Active"));
     page.conditions(
         &doc.value,
         &["Type", "Status", "LastTransitionTime", "Reason", "Message"],

@@ -187,12 +187,10 @@ fn backend(backend: &Value, related: &Related) -> String {
 }
 
 pub fn policy(doc: &Doc, page: &mut Page) {
-    page.field(0, "Name", doc.name());
-    page.field(0, "Namespace", doc.namespace());
+    page.name(doc);
     let created = doc.text("/metadata/creationTimestamp");
     page.field(0, "Created on", created.replace('T', " ").replace('Z', " +0000 UTC"));
-    page.map(0, "Labels", doc.at("/metadata/labels"));
-    page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+    page.labels_and_annotations(doc);
     page.head(0, "Spec");
     let pods = match selector(doc.at("/spec/podSelector")) {
         all if all == "<none>" => "<none> (Allowing the specific traffic to all pods in this namespace)".to_owned(),

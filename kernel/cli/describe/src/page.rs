@@ -77,10 +77,22 @@ impl Page {
         self.list(level, name, pairs);
     }
 
-    /// Adds the labels, the annotations and the time of creation.
-    pub fn metadata(&mut self, doc: &Doc) {
+    /// Adds the name, and the namespace if the kind has one.
+    pub fn name(&mut self, doc: &Doc) {
+        self.field(0, "Name", doc.name());
+        if doc.kind.namespaced {
+            self.field(0, "Namespace", doc.namespace());
+        }
+    }
+
+    pub fn labels_and_annotations(&mut self, doc: &Doc) {
         self.map(0, "Labels", doc.at("/metadata/labels"));
         self.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+    }
+
+    /// Adds the labels, the annotations and the time of creation.
+    pub fn metadata(&mut self, doc: &Doc) {
+        self.labels_and_annotations(doc);
         self.created(doc);
     }
 
@@ -110,14 +122,8 @@ impl Page {
     /// Adds a table with underlined headers.
     pub fn table(&mut self, level: usize, headers: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
         self.line(level, headers.join("\t"));
-        self.line(
-            level,
-            headers
-                .iter()
-                .map(|header| "-".repeat(header.len()))
-                .collect::<Vec<_>>()
-                .join("\t"),
-        );
+        let lines = Vec::from_iter(headers.iter().map(|header| "-".repeat(header.len())));
+        self.line(level, lines.join("\t"));
         for row in rows {
             let row: Vec<String> = row.into_iter().map(|cell| cell.replace('\t', " ")).collect();
             self.line(level, row.join("\t"));

@@ -11,8 +11,7 @@ use serde_json::Value;
 
 pub fn describe(doc: &Doc, now: Moment, page: &mut Page) {
     let pod = &doc.value;
-    page.field(0, "Name", doc.name());
-    page.field(0, "Namespace", doc.namespace());
+    page.name(doc);
     page.field(0, "Priority", doc.at("/spec/priority").as_i64().unwrap_or(0));
     page.field_if(0, "Priority Class Name", doc.text("/spec/priorityClassName"));
     page.field_if(0, "Runtime Class Name", doc.text("/spec/runtimeClassName"));
@@ -27,8 +26,7 @@ pub fn describe(doc: &Doc, now: Moment, page: &mut Page) {
     if !doc.text("/status/startTime").is_empty() {
         page.field(0, "Start Time", age::long(doc.text("/status/startTime")));
     }
-    page.map(0, "Labels", doc.at("/metadata/labels"));
-    page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+    page.labels_and_annotations(doc);
     status(doc, now, page);
     seccomp(0, &pod["spec"], page);
     page.field(0, "IP", doc.text("/status/podIP"));
@@ -82,10 +80,7 @@ fn status(doc: &Doc, now: Moment, page: &mut Page) {
 
 /// Adds the controlling owner.
 pub fn controlled_by(doc: &Doc, page: &mut Page) {
-    if let Some(owner) = list(&doc.value, "/metadata/ownerReferences")
-        .iter()
-        .find(|owner| owner["controller"] == true)
-    {
+    if let Some(owner) = doc.controller() {
         page.field(
             0,
             "Controlled By",

@@ -14,8 +14,7 @@ pub fn priority_class(doc: &Doc, page: &mut Page) {
 }
 
 pub fn disruption_budget(doc: &Doc, page: &mut Page) {
-    page.field(0, "Name", doc.name());
-    page.field(0, "Namespace", doc.namespace());
+    page.name(doc);
     for (name, field) in [
         ("Min available", "/spec/minAvailable"),
         ("Max unavailable", "/spec/maxUnavailable"),

@@ -28,8 +28,7 @@ pub fn volume(doc: &Doc, now: Moment, page: &mut Page) {
 }
 
 pub fn claim(doc: &Doc, related: &Related, now: Moment, page: &mut Page) {
-    page.field(0, "Name", doc.name());
-    page.field(0, "Namespace", doc.namespace());
+    page.name(doc);
     page.field(0, "StorageClass", doc.text("/spec/storageClassName"));
     page.field(0, "Status", status(doc, now));
     page.field(0, "Volume", doc.text("/spec/volumeName"));
@@ -125,8 +124,7 @@ fn status(doc: &Doc, now: Moment) -> String {
 }
 
 fn metadata(doc: &Doc, page: &mut Page) {
-    page.map(0, "Labels", doc.at("/metadata/labels"));
-    page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
+    page.labels_and_annotations(doc);
     page.field(
         0,
         "Finalizers",

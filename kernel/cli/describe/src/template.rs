@@ -16,15 +16,9 @@ pub fn describe(template: &Value, page: &mut Page) {
         page.annotations(1, "Annotations", at(template, "/metadata/annotations"));
     }
     page.field_if(1, "Service Account", text(template, "/spec/serviceAccountName"));
-    if !list(template, "/spec/initContainers").is_empty() {
-        containers(
-            1,
-            "Init Containers",
-            list(template, "/spec/initContainers"),
-            &[],
-            None,
-            page,
-        );
+    let init = list(template, "/spec/initContainers");
+    if !init.is_empty() {
+        containers(1, "Init Containers", init, &[], None, page);
     }
     containers(1, "Containers", list(template, "/spec/containers"), &[], None, page);
     volumes(1, list(template, "/spec/volumes"), page);
@@ -183,11 +177,7 @@ fn probe(probe: &Value) -> String {
         return format!("exec [{}] {attrs}", command.join(" "));
     }
     if let Some(get) = probe.get("httpGet") {
-        let scheme = if text(get, "/scheme").is_empty() {
-            "http".to_owned()
-        } else {
-            text(get, "/scheme").to_lowercase()
-        };
+        let scheme = or_else(text(get, "/scheme"), "http").to_lowercase();
         return format!(
             "http-get {scheme}://{}:{}{} {attrs}",
             text(get, "/host"),

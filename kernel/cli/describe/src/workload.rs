@@ -3,24 +3,14 @@ use super::{Related, page::Page, pod::controlled_by, storage, template};
 use sampan_manifests::doc::{Doc, at, list, number, plain, text};
 use sampan_printers::{
     age,
-    columns::{joined, or_none, selector},
+    columns::{joined, or_else, or_none, selector},
 };
 use serde_json::Value;
 
-fn heading(doc: &Doc, page: &mut Page) {
-    page.field(0, "Name", doc.name());
-    page.field(0, "Namespace", doc.namespace());
-}
-
-fn metadata(doc: &Doc, page: &mut Page) {
-    page.map(0, "Labels", doc.at("/metadata/labels"));
-    page.annotations(0, "Annotations", doc.at("/metadata/annotations"));
-}
-
 pub fn deployment(doc: &Doc, related: &Related, page: &mut Page) {
-    heading(doc, page);
+    page.name(doc);
     page.created(doc);
-    metadata(doc, page);
+    page.labels_and_annotations(doc);
     page.field(0, "Selector", selector(doc.at("/spec/selector")));
     let of = |field: &str| number(&doc.value, &format!("/status/{field}"));
     page.field(
@@ -35,10 +25,7 @@ pub fn deployment(doc: &Doc, related: &Related, page: &mut Page) {
             of("unavailableReplicas")
         ),
     );
-    let or = |pointer: &str, default: &str| match plain(doc.at(pointer)) {
-        none if none.is_empty() => default.to_owned(),
-        value => value,
-    };
+    let or = |pointer: &str, default: &str| or_else(&plain(doc.at(pointer)), default);
     let strategy = or("/spec/strategy/type", "RollingUpdate");
     page.field(0, "StrategyType", &strategy);
     page.field(0, "MinReadySeconds", number(&doc.value, "/spec/minReadySeconds"));
@@ -96,14 +83,14 @@ fn pods_status(pods: &[Doc]) -> String {
 }
 
 pub fn replica_set(doc: &Doc, related: &Related, page: &mut Page) {
-    heading(doc, page);
+    page.name(doc);
     let format = if doc.kind.kind == "ReplicaSet" {
         selector
     } else {
         joined
     };
     page.field(0, "Selector", format(doc.at("/spec/selector")));
-    metadata(doc, page);
+    page.labels_and_annotations(doc);
     controlled_by(doc, page);
     let wanted = doc.at("/spec/replicas").as_i64().unwrap_or(1);
     page.field(
@@ -117,18 +104,15 @@ pub fn replica_set(doc: &Doc, related: &Related, page: &mut Page) {
 }
 
 pub fn job(doc: &Doc, related: &Related, page: &mut Page) {
-    heading(doc, page);
+    page.name(doc);
     page.field(0, "Selector", selector(doc.at("/spec/selector")));
-    metadata(doc, page);
+    page.labels_and_annotations(doc);
     controlled_by(doc, page);
-    let or_unset = |pointer: &str| match plain(doc.at(pointer)) {
-        none if none.is_empty() => "<unset>".to_owned(),
-        value => value,
-    };
+    let or_unset = |pointer: &str| or_else(&plain(doc.at(pointer)), "<unset>");
     page.field(0, "Parallelism", or_unset("/spec/parallelism"));
     page.field(0, "Completions", or_unset("/spec/completions"));
     let mode = doc.text("/spec/completionMode");
-    page.field(0, "Completion Mode", if mode.is_empty() { "NonIndexed" } else { mode });
+    page.field(0, "Completion Mode", or_else(mode, "NonIndexed"));
     page.field(0, "Suspend", doc.at("/spec/suspend") == &Value::Bool(true));
     page.field(0, "Backoff Limit", doc.at("/spec/backoffLimit").as_i64().unwrap_or(6));
     if let Some(seconds) = doc.at("/spec/ttlSecondsAfterFinished").as_i64() {
@@ -180,10 +164,10 @@ fn update_strategy(doc: &Doc, page: &mut Page) {
 }
 
 pub fn stateful_set(doc: &Doc, related: &Related, page: &mut Page) {
-    heading(doc, page);
+    page.name(doc);
     page.created(doc);
     page.field(0, "Selector", selector(doc.at("/spec/selector")));
-    metadata(doc, page);
+    page.labels_and_annotations(doc);
     let [wanted, total] = ["/spec/replicas", "/status/replicas"].map(|pointer| number(&doc.value, pointer));
     page.field(0, "Replicas", format_args!("{wanted} desired | {total} total"));
     page.field_if(0, "Service Name", doc.text("/spec/serviceName"));
@@ -205,10 +189,10 @@ pub fn stateful_set(doc: &Doc, related: &Related, page: &mut Page) {
 }
 
 pub fn daemon_set(doc: &Doc, related: &Related, page: &mut Page) {
-    heading(doc, page);
+    page.name(doc);
     page.field(0, "Selector", selector(doc.at("/spec/selector")));
     page.field(0, "Node-Selector", joined(doc.at("/spec/template/spec/nodeSelector")));
-    metadata(doc, page);
+    page.labels_and_annotations(doc);
     for (name, field) in [
         ("Desired Number of Nodes Scheduled", "/desiredNumberScheduled"),
         ("Current Number of Nodes Scheduled", "/currentNumberScheduled"),
@@ -227,8 +211,8 @@ pub fn daemon_set(doc: &Doc, related: &Related, page: &mut Page) {
 }
 
 pub fn cron_job(doc: &Doc, page: &mut Page) {
-    heading(doc, page);
-    metadata(doc, page);
+    page.name(doc);
+    page.labels_and_annotations(doc);
     for (name, pointer) in [
         ("Schedule", "/spec/schedule"),
         ("Time Zone", "/spec/timeZone"),

@@ -71,7 +71,7 @@ pub fn table(table: &mut Table, headers: bool, keys: Vec<SortKey>) {
         let (columns, rows) = (table.headers().to_vec(), with_keys(keys, table.take_rows()));
         send(Part::Rows { columns, rows, headers });
     } else {
-        print!("{}", table.take(headers));
+        print!("{}", table.to_text(headers));
     }
 }
 
@@ -266,7 +266,7 @@ impl Merger {
             if before.is_some_and(|before| before != index) {
                 text.push('\n');
             }
-            text.push_str(&group.table.take(group.headers && before != Some(index)));
+            text.push_str(&group.table.to_text(group.headers && before != Some(index)));
         }
         text
     }

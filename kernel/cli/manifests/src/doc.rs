@@ -113,6 +113,17 @@ impl Doc {
     pub fn condition(&self, name: &str) -> &Value {
         condition(&self.value, name)
     }
+
+    /// Returns the owner reference of the object's controller.
+    pub fn controller(&self) -> Option<&Value> {
+        let owners = list(&self.value, "/metadata/ownerReferences");
+        owners.iter().find(|owner| owner["controller"] == true)
+    }
+
+    pub fn is_owned_by(&self, owner: &Doc) -> bool {
+        let owners = list(&self.value, "/metadata/ownerReferences");
+        owners.iter().any(|reference| reference["uid"] == owner.uid())
+    }
 }
 
 #[cfg(test)]

@@ -53,7 +53,7 @@ impl Table {
     }
 
     /// Formats and removes the rows that were added since the last call.
-    pub fn take(&mut self, headers: bool) -> String {
+    pub fn to_text(&mut self, headers: bool) -> String {
         let rows = self.take_rows();
         let head = headers.then(|| self.headers.clone());
         let count = self.headers.len().max(rows.iter().map(Vec::len).max().unwrap_or(0));
@@ -71,11 +71,6 @@ impl Table {
         out
     }
 
-    /// Formats the whole table.
-    pub fn to_text(&mut self, headers: bool) -> String {
-        self.take(headers)
-    }
-
     fn line(&self, cells: &[String], colours: bool, out: &mut String) {
         let last = cells.iter().rposition(|cell| !cell.is_empty()).unwrap_or(0);
         for (index, cell) in cells.iter().enumerate().take(last + 1) {
@@ -85,13 +80,7 @@ impl Table {
             };
             out.push_str(&shown);
             if index < last {
-                let room = self
-                    .widths
-                    .get(index)
-                    .copied()
-                    .unwrap_or(0)
-                    .saturating_sub(cell.chars().count())
-                    + 3;
+                let room = self.widths[index].saturating_sub(cell.chars().count()) + 3;
                 out.extend(std::iter::repeat_n(' ', room));
             }
         }
@@ -133,18 +122,18 @@ mod tests {
         let mut table = Table::new(["NAME", "READY", "AGE"]);
         table.row(["a-long-name", "1/1", "5s"]);
         assert_eq!(
-            table.take(true),
+            table.to_text(true),
             "NAME          READY   AGE\na-long-name   1/1     5s\n"
         );
         table.row(["b", "0/1", ""]);
-        assert_eq!(table.take(false), "b             0/1\n");
+        assert_eq!(table.to_text(false), "b             0/1\n");
     }
 
     #[test]
     fn colours_do_not_shift_columns() {
         let mut table = Table::new(["STATUS", "AGE"]).coloured(true);
         table.row(["Running", "5s"]);
-        let text = table.take(true);
+        let text = table.to_text(true);
         assert!(text.contains("\u{1b}[32mRunning\u{1b}[0m   "), "{text:?}");
     }
 }

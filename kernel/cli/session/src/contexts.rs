@@ -160,12 +160,7 @@ impl Contexts {
                  use-context NAME`"
             );
         }
-        let Some(context) = self
-            .contexts
-            .iter()
-            .find(|known| known.name == name)
-            .map(|known| &known.context)
-        else {
+        let Some(NamedContext { context, .. }) = self.contexts.iter().find(|known| known.name == name) else {
             let known: Vec<_> = self.contexts.iter().map(|known| known.name.as_str()).collect();
             let known = if known.is_empty() {
                 "none (`sampan up` creates one)".to_owned()
@@ -174,23 +169,15 @@ impl Contexts {
             };
             bail!("context \"{name}\" does not exist; known contexts: {known}");
         };
-        let cluster = self
-            .clusters
-            .iter()
-            .find(|known| known.name == context.cluster)
-            .map(|known| &known.cluster);
-        let cluster = cluster.with_context(|| {
+        let cluster = self.clusters.iter().find(|known| known.name == context.cluster);
+        let NamedCluster { cluster, .. } = cluster.with_context(|| {
             format!(
                 "context \"{name}\" refers to cluster \"{}\", which does not exist",
                 context.cluster
             )
         })?;
-        let user = self
-            .users
-            .iter()
-            .find(|known| known.name == context.user)
-            .map(|known| &known.user);
-        let user = user.with_context(|| {
+        let user = self.users.iter().find(|known| known.name == context.user);
+        let NamedUser { user, .. } = user.with_context(|| {
             format!(
                 "context \"{name}\" refers to user \"{}\", which does not exist",
                 context.user

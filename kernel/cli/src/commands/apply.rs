@@ -101,7 +101,7 @@ pub struct Sorted {
 ///
 /// # Errors
 /// The first manifest that is malformed, or that no file is given.
-pub fn read_files(files: &Files) -> Result<Vec<Manifest>> {
+fn read_files(files: &Files) -> Result<Vec<Manifest>> {
     if files.filename.is_empty() {
         bail!("must specify one of -f FILE, -f DIRECTORY or -f - for stdin");
     }
@@ -150,7 +150,7 @@ pub fn sort(mut manifests: Vec<Manifest>, selector: Option<&str>, session: &Sess
 ///
 /// # Errors
 /// If the first one finds that no server can be reached, which ends the command.
-pub fn with_server(index: usize, result: Result<Written>) -> Result<Result<Written>> {
+fn with_server(index: usize, result: Result<Written>) -> Result<Result<Written>> {
     match result {
         Err(error) if index == 0 && failure::is_unreachable(&error) => Err(error),
         result => Ok(result),
@@ -158,7 +158,7 @@ pub fn with_server(index: usize, result: Result<Written>) -> Result<Result<Writt
 }
 
 /// Prints the result of a write, and warnings and errors with their position in the manifest.
-pub fn conclude(
+fn conclude(
     ready: &Ready,
     result: Result<Written>,
     done: Option<&str>,
@@ -176,7 +176,7 @@ pub fn conclude(
 }
 
 /// The result of a client-side dry run.
-pub fn untried(doc: &Doc, outcome: Outcome) -> Written {
+fn untried(doc: &Doc, outcome: Outcome) -> Written {
     Written {
         object: Some(doc.clone()),
         outcome,
@@ -263,11 +263,11 @@ impl ApplyArgs {
 }
 
 async fn would_apply(doc: &Doc, session: &Session) -> Result<Written> {
-    match session.get(&doc.key()).await {
-        Ok(_) => Ok(untried(doc, Outcome::Configured)),
-        Err(error) if failure::is_not_found(&error) => Ok(untried(doc, Outcome::Created)),
-        Err(error) => Err(error),
-    }
+    let outcome = session
+        .find(&doc.key())
+        .await?
+        .map_or(Outcome::Created, |_| Outcome::Configured);
+    Ok(untried(doc, outcome))
 }
 
 /// Replaces an object. A custom one needs a revision, so a manifest without one gets the current one, as in kubectl.
@@ -280,16 +280,28 @@ async fn replace_one(doc: &Doc, options: WriteOptions, session: &Session) -> Res
 }
 
 pub async fn replace(args: ReplaceArgs, session: &Session) -> Result<()> {
+    let options = args.validate.asked(&args.write_flags);
+    let write = async |doc: &Doc| replace_one(doc, options, session).await;
+    write_each(&args.files, "replaced", &args.write_flags, session, write).await
+}
+
+/// Writes the objects of the files, unless it is a dry run on the client, and prints each as `done`.
+pub async fn write_each(
+    files: &Files,
+    done: &str,
+    write_flags: &WriteArgs,
+    session: &Session,
+    write: impl AsyncFn(&Doc) -> Result<Written>,
+) -> Result<()> {
     let mut errors = ErrorTracker::default();
-    let sorted = sort(read_files(&args.files)?, None, session)?;
+    let sorted = sort(read_files(files)?, None, session)?;
     for (index, ready) in sorted.ready.iter().enumerate() {
-        let result = if args.write_flags.on_client() {
-            Ok(untried(&ready.doc, Outcome::Configured))
+        let result = if write_flags.on_client() {
+            Ok(untried(&ready.doc, Outcome::Unspecified))
         } else {
-            replace_one(&ready.doc, args.validate.asked(&args.write_flags), session).await
+            write(&ready.doc).await
         };
-        let result = with_server(index, result)?;
-        conclude(ready, result, Some("replaced"), &args.write_flags, &mut errors);
+        conclude(ready, with_server(index, result)?, Some(done), write_flags, &mut errors);
     }
     sorted.unknown.iter().for_each(|error| errors.fail(error));
     errors.finish()

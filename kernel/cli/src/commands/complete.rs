@@ -136,7 +136,7 @@ async fn names(kind: &str, global: &Global) -> Result<Vec<String>> {
         limit: MAX_NAMES,
         ..rpc::ListRequest::default()
     };
-    let page = session.once(async { session.objects().list(request).await }).await?;
+    let page = session.once(session.objects().list(request)).await?;
     let keys = page.objects.into_iter().filter_map(|object| object.key);
     Ok(keys.map(|key| key.name).collect())
 }

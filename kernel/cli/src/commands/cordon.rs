@@ -50,7 +50,7 @@ pub async fn nodes(
                 ..Scope::default()
             };
             scope.check()?;
-            Ok(session.list(&scope.selection(kind, session)).await?.objects)
+            scope.list(kind, session).await
         }
         (names, "") => {
             let mut docs = Vec::new();

@@ -1,6 +1,9 @@
 //! `delete`: deletes objects, and waits until they are gone.
 use super::write_args::DryRun;
-use crate::targets::{self, Scope, Target, TargetArgs};
+use crate::{
+    targets::{self, Scope, Target, TargetArgs},
+    time_limit::within,
+};
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use sampan_api::rpc::{self, write_response::Outcome};
@@ -126,17 +129,13 @@ pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
             }
             Ok::<_, anyhow::Error>(())
         };
-        if args.timeout.is_zero() {
-            all.await?
-        } else {
-            match tokio::time::timeout(args.timeout, all).await {
-                Ok(result) => result?,
-                Err(_) => bail!(
-                    "timed out waiting for the deletion after {:?}; it continues in the background",
-                    args.timeout
-                ),
-            }
-        }
+        let Ok(waited) = within(args.timeout, all).await else {
+            bail!(
+                "timed out waiting for the deletion after {:?}; it continues in the background",
+                args.timeout
+            );
+        };
+        waited?;
     }
     errors.finish()
 }
@@ -162,7 +161,7 @@ async fn objects(
                 Err(error) => errors.fail(&error),
             },
             None if args.by_selector() => {
-                docs.extend(session.list(&scope.selection(target.kind, session)).await?.objects);
+                docs.extend(scope.list(target.kind, session).await?);
             }
             None => bail!(
                 "must specify which {}: a name, a selector (-l) or --all",

@@ -46,14 +46,8 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
             Some(name) => match session.get(&targets::key(target.kind, &namespace, name)).await {
                 Ok(doc) => docs.push(doc),
                 Err(error) if failure::is_not_found(&error) => {
-                    let alike = session
-                        .list(&Scope::default().selection(target.kind, session))
-                        .await?
-                        .objects;
-                    let alike: Vec<Doc> = alike
-                        .into_iter()
-                        .filter(|doc| doc.name().starts_with(name.as_str()))
-                        .collect();
+                    let mut alike = Scope::default().list(target.kind, session).await?;
+                    alike.retain(|doc| doc.name().starts_with(name.as_str()));
                     if alike.is_empty() {
                         errors.fail(&error);
                     }
@@ -61,7 +55,7 @@ pub async fn run(args: DescribeArgs, session: &Session) -> Result<()> {
                 }
                 Err(error) => errors.fail(&error),
             },
-            None => docs.extend(session.list(&scope.selection(target.kind, session)).await?.objects),
+            None => docs.extend(scope.list(target.kind, session).await?),
         }
     }
     if docs.is_empty() && !errors.failed() {
@@ -100,13 +94,12 @@ impl Reader<'_> {
     }
 
     async fn get(&mut self, resource: &'static str, namespace: &str, name: &str) -> Result<Option<Doc>> {
-        match self.session.get(&Key::new(resource, namespace, name)).await {
-            Err(error) if failure::is_not_found(&error) => Ok(None),
+        match self.session.find(&Key::new(resource, namespace, name)).await {
             Err(error) if failure::is_forbidden(&error) => {
                 self.forbidden.push(resource);
                 Ok(None)
             }
-            found => found.map(Some),
+            found => found,
         }
     }
 }
@@ -131,11 +124,7 @@ pub async fn related(doc: &Doc, events: bool, session: &Session) -> Result<Relat
     let (mut related, forbidden) = (Related::default(), Vec::new());
     let mut reader = Reader { session, forbidden };
     let all = || rpc::Selection::within("", doc.namespace());
-    let owned = |other: &Doc| {
-        list(&other.value, "/metadata/ownerReferences")
-            .iter()
-            .any(|o| o["uid"] == doc.uid())
-    };
+    let owned = |other: &Doc| other.is_owned_by(doc);
     match doc.built_in_kind() {
         "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
             related.pods = reader.list("pods", all()).await?;

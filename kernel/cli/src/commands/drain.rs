@@ -1,5 +1,6 @@
 //! `drain`: cordons a node, evicts its pods as their disruption budgets allow, and waits until they are gone.
 use super::{cordon, delete::until_gone, write_args::DryRun};
+use crate::time_limit::within;
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::{Reason, pod_model::is_finished, rpc};
@@ -95,17 +96,11 @@ async fn drain(args: &DrainArgs, node: &Doc, session: &Session) -> Result<()> {
         ));
     }
     let evictions = sorted.evict.iter().map(|pod| evict(pod, args, session));
-    let all = futures::future::join_all(evictions);
-    let results = if args.timeout.is_zero() {
-        all.await
-    } else {
-        match tokio::time::timeout(args.timeout, all).await {
-            Ok(results) => results,
-            Err(_) => bail!(
-                "timed out waiting for pods to terminate after {:?}; the node stays cordoned",
-                args.timeout
-            ),
-        }
+    let Ok(results) = within(args.timeout, futures::future::join_all(evictions)).await else {
+        bail!(
+            "timed out waiting for pods to terminate after {:?}; the node stays cordoned",
+            args.timeout
+        );
     };
     results.into_iter().collect::<Result<Vec<()>>>()?;
     println!("{} drained{}", node.full_name(), args.dry_run.suffix());
@@ -119,9 +114,7 @@ impl DrainArgs {
         let mut sorted = Sorted::default();
         for pod in pods {
             let path = pod.key().path();
-            let owner = list(&pod.value, "/metadata/ownerReferences")
-                .iter()
-                .find(|owner| owner["controller"] == true);
+            let owner = pod.controller();
             let finished = is_finished(pod.text("/status/phase"));
             if !pod.at("/metadata/annotations/kubernetes.io~1config.mirror").is_null() {
                 continue;

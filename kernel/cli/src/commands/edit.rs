@@ -154,14 +154,7 @@ fn as_patch(original: &Doc, edited: &Doc) -> rpc::PatchRequest {
 
 /// Opens a text in the editor and returns the edited text.
 fn in_editor(text: &str) -> Result<String> {
-    let mut file = tempfile::Builder::new()
-        .prefix("sampan-edit-")
-        .suffix(".yaml")
-        .tempfile()
-        .context("cannot write a temporary file to edit")?;
-    file.write_all(text.as_bytes())
-        .and_then(|()| file.flush())
-        .context("cannot write a temporary file to edit")?;
+    let file = temporary(text).context("cannot write a temporary file to edit")?;
     let editor = ["KUBE_EDITOR", "VISUAL", "EDITOR"]
         .into_iter()
         .find_map(|name| std::env::var(name).ok().filter(|e| !e.is_empty()));
@@ -191,11 +184,15 @@ fn read(path: &Path) -> Result<String> {
 }
 
 fn keep(text: &str) -> Result<String> {
+    let (_, path) = temporary(text)?.keep()?;
+    Ok(path.display().to_string())
+}
+
+fn temporary(text: &str) -> std::io::Result<tempfile::NamedTempFile> {
     let mut file = tempfile::Builder::new()
         .prefix("sampan-edit-")
         .suffix(".yaml")
         .tempfile()?;
     file.write_all(text.as_bytes())?;
-    let (_, path) = file.keep()?;
-    Ok(path.display().to_string())
+    Ok(file)
 }

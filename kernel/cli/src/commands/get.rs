@@ -211,7 +211,6 @@ struct Lines {
     table_options: TableOptions,
     table: Table,
     headers: bool,
-    event_names: bool,
 }
 
 async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], session: &Session) -> Result<()> {
@@ -243,7 +242,6 @@ async fn watch(args: &GetArgs, mut scope: Scope, targets: &[(Target, String)], s
     let mut lines = Lines {
         table: table::for_kind(target.kind, &table_options),
         headers: !table_options.no_headers,
-        event_names: table_options.events,
         format,
         table_options,
     };
@@ -293,7 +291,7 @@ impl Lines {
     }
 
     fn object(&mut self, event: &str, doc: &Doc) -> Result<()> {
-        let shown = if self.event_names {
+        let shown = if self.table_options.events {
             Doc {
                 kind: doc.kind,
                 value: serde_json::json!({"type": event, "object": doc.value}),

@@ -146,14 +146,13 @@ pub async fn run(args: &LogsArgs, session: &Session) -> Result<()> {
         args.check_concurrency(sources.len())?;
     }
     let prefix = args.prefix || args.is_search() || (args.all_pods && sources.len() > 1);
+    let mut errors = ErrorTracker::default();
     if args.follow && sources.len() > 1 {
-        let mut errors = ErrorTracker::default();
         for result in join_all(sources.iter().map(|source| read(args, source, prefix, session))).await {
             errors.note(result);
         }
         return if args.ignore_errors { Ok(()) } else { errors.finish() };
     }
-    let mut errors = ErrorTracker::default();
     for source in &sources {
         match read(args, source, prefix, session).await {
             Err(error) if args.is_search() || (sources.len() > 1 && args.ignore_errors) => errors.fail(&error),
@@ -165,23 +164,13 @@ pub async fn run(args: &LogsArgs, session: &Session) -> Result<()> {
 
 /// Returns the pods that the arguments name.
 async fn named_pods(args: &LogsArgs, session: &Session) -> Result<Vec<Doc>> {
-    let kind = targets::kind("pods")?;
-    let (kind, name) = match args.args.as_slice() {
+    let target = match args.args.as_slice() {
         [] => bail!("must specify a pod, TYPE/NAME or a selector (-l)"),
-        [first, rest @ ..] if first.contains('/') => {
-            if rest.len() > 1 {
-                bail!("only one pod can be named: use a selector (-l) for several");
-            }
-            match targets::parse(std::slice::from_ref(first))?.pop() {
-                Some(targets::Target { kind, name: Some(name) }) => (kind, name),
-                _ => bail!("cannot read \"{first}\": expected TYPE/NAME"),
-            }
-        }
-        [pod] | [pod, _] => (kind, pod.clone()),
+        [target] | [target, _] => target,
         _ => bail!("only one pod can be named: use a selector (-l) for several"),
     };
-    let named = session.get(&targets::key(kind, &session.namespace, &name)).await?;
-    if kind.kind == "Pod" {
+    let named = session.get(&targets::pod_or_typed(target, &session.namespace)?).await?;
+    if named.kind.kind == "Pod" {
         return Ok(vec![named]);
     }
     let mut found = owner_pods::pods_of(&named, session).await?;

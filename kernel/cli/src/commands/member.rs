@@ -63,18 +63,14 @@ pub async fn run(args: MemberArgs, session: &Session) -> Result<()> {
             Ok(())
         }
         MemberCommand::Remove { name } => {
-            let request = || rpc::RemoveMemberRequest { name: name.clone() };
-            session
-                .once(async { session.membership().remove_member(request()).await })
-                .await?;
+            let request = rpc::RemoveMemberRequest { name: name.clone() };
+            session.once(session.membership().remove_member(request)).await?;
             println!("member \"{name}\" removed");
             Ok(())
         }
         MemberCommand::Lead { name } => {
-            let request = || rpc::TransferLeadershipRequest { name: name.clone() };
-            let leader = session
-                .once(async { session.membership().transfer_leadership(request()).await })
-                .await?;
+            let request = rpc::TransferLeadershipRequest { name: name.clone() };
+            let leader = session.once(session.membership().transfer_leadership(request)).await?;
             println!("member \"{}\" leads", leader.name);
             Ok(())
         }

@@ -14,9 +14,7 @@ use serde_json::{Value, json};
 /// Lists the peers of all nodes.
 pub async fn run(format: &Format, no_headers: bool, session: &Session) -> Result<()> {
     let request = rpc::ListPeersRequest::default();
-    let answer = session
-        .once(async { session.runtime().list_peers(request).await })
-        .await?;
+    let answer = session.once(session.runtime().list_peers(request)).await?;
     let mut peers = answer.peers;
     peers.sort_by(|a, b| (&a.node, &a.name).cmp(&(&b.node, &b.name)));
     match format {

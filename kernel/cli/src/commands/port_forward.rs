@@ -79,19 +79,9 @@ struct ForwardTarget {
 }
 
 pub async fn run(args: PortForwardArgs, session: &Session) -> Result<()> {
-    let target = if args.target.contains('/') {
-        targets::parse(std::slice::from_ref(&args.target))?.pop()
-    } else {
-        Some(targets::Target {
-            kind: targets::kind("pods")?,
-            name: Some(args.target.clone()),
-        })
-    };
-    let Some(targets::Target { kind, name: Some(name) }) = target else {
-        bail!("cannot read \"{}\": expected a pod or TYPE/NAME", args.target);
-    };
-    let named = session.get(&targets::key(kind, &session.namespace, &name)).await?;
-    let pod = match kind.kind {
+    let key = targets::pod_or_typed(&args.target, &session.namespace)?;
+    let named = session.get(&key).await?;
+    let pod = match named.kind.kind {
         "Pod" => named.clone(),
         _ => owner_pods::pods_of(&named, session).await?.remove(0),
     };

@@ -90,9 +90,9 @@ async fn write_subresource(args: &ScaleArgs, doc: &Doc, session: &Session) -> Re
         default_namespace: doc.namespace().to_owned(),
         ..Default::default()
     };
-    match session.once(async { session.objects().replace(replace).await }).await {
+    match session.once(session.objects().replace(replace)).await {
         Err(error) if is_forbidden(&error) => {
-            let patched = session.once(async { session.objects().patch(patch).await }).await;
+            let patched = session.once(session.objects().patch(patch)).await;
             patched.map(drop)
         }
         replaced => replaced.map(drop),
@@ -138,13 +138,10 @@ async fn scale(args: &ScaleArgs, mut doc: Doc, session: &Session) -> Result<()> 
 
 /// Returns the objects to scale. As in kubectl, those of files are not read from the server, which needs the right to `get`.
 async fn objects(args: &ScaleArgs, session: &Session, errors: &mut ErrorTracker) -> Result<Vec<Doc>> {
-    match args.which.manifests(session)? {
+    let which = &args.which;
+    match which.manifests(session)? {
         Some(docs) => Ok(docs),
-        None => {
-            args.which
-                .objects(session, &args.which.scope(false), args.all, errors)
-                .await
-        }
+        None => which.objects(session, &which.scope(false), args.all, errors).await,
     }
 }
 

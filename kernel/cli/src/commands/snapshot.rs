@@ -130,9 +130,7 @@ struct Saved {
 /// Writes the snapshot that the server streams, and verifies its checksum.
 async fn receive(session: &Session, out: &mut impl Write) -> Result<Saved> {
     let request = rpc::SnapshotRequest::default();
-    let mut stream = session
-        .once(async { session.cluster().snapshot(request).await })
-        .await?;
+    let mut stream = session.once(session.cluster().snapshot(request)).await?;
     let bar = progress::stream("snapshot");
     let mut check = ChecksumVerifier::default();
     let mut saved = Saved::default();

@@ -76,9 +76,7 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
                 single_use,
                 description,
             };
-            let made = session
-                .once(async { session.membership().create_token(request).await })
-                .await?;
+            let made = session.once(session.membership().create_token(request)).await?;
             println!("{}", made.token);
             Ok(())
         }
@@ -98,10 +96,7 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
 }
 
 async fn list(session: &Session) -> Result<()> {
-    let tokens = session
-        .list(&Scope::default().selection(targets::kind("tokens")?, session))
-        .await?
-        .objects;
+    let tokens = Scope::default().list(targets::kind("tokens")?, session).await?;
     if tokens.is_empty() {
         eprintln!("No tokens found: create one with `sampan token create`");
         return Ok(());

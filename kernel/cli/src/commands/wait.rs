@@ -120,7 +120,7 @@ pub async fn run(args: WaitArgs, session: &Session) -> Result<()> {
                 target.kind.plural
             );
         }
-        let found = session.list(&scope.selection(target.kind, session)).await?.objects;
+        let found = scope.list(target.kind, session).await?;
         let named = |doc: Doc| (Target::named(doc.kind, doc.name()), doc.namespace().to_owned());
         waited.extend(found.into_iter().map(named));
     }

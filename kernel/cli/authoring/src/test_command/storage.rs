@@ -26,31 +26,23 @@ pub fn driver(loaded: &Loaded, objects: &Objects, grants: &[String], out: &mut T
 }
 
 fn life_of(loaded: &Loaded, volume: &Volume, grants: &[String], out: &mut Transcript) -> Result<()> {
-    step(out, "capacity", volume, |request| {
-        StoragePlugin::new(loaded)?.capacity(request)
-    })?;
-    let Some(layout) = step(out, "create", volume, |request| {
-        StoragePlugin::new(loaded)?.create(request, None)
-    })?
-    else {
+    let plugin = || StoragePlugin::new(loaded);
+    step(out, "capacity", volume, |request| plugin()?.capacity(request))?;
+    let Some(layout) = step(out, "create", volume, |request| plugin()?.create(request, None))? else {
         return Ok(());
     };
     let is_remote = layout.backing == Backing::Remote;
     let epoch = u64::from(is_remote);
     if is_remote {
-        step(out, "topology", volume, |request| {
-            StoragePlugin::new(loaded)?.topology(request, &layout)
-        })?;
+        step(out, "topology", volume, |request| plugin()?.topology(request, &layout))?;
         step(out, "attach", volume, |request| {
-            StoragePlugin::new(loaded)?.attach(request, &layout, epoch)
+            plugin()?.attach(request, &layout, epoch)
         })?;
     }
     step(out, "stage", volume, |request| {
-        StoragePlugin::new(loaded)?.stage(request, &layout, epoch, grants)
+        plugin()?.stage(request, &layout, epoch, grants)
     })?;
-    step(out, "publish", volume, |request| {
-        StoragePlugin::new(loaded)?.publish(request, &layout)
-    })?;
+    step(out, "publish", volume, |request| plugin()?.publish(request, &layout))?;
     let probe = Probe {
         failure: None,
         read_only: false,
@@ -58,26 +50,20 @@ fn life_of(loaded: &Loaded, volume: &Volume, grants: &[String], out: &mut Transc
         free_bytes: GIB / 2,
     };
     step(out, "health", volume, |request| {
-        StoragePlugin::new(loaded)?.health(request, &layout, &probe)
+        plugin()?.health(request, &layout, &probe)
     })?;
-    step(out, "snapshot", volume, |request| {
-        StoragePlugin::new(loaded)?.snapshot(request, &layout)
-    })?;
+    step(out, "snapshot", volume, |request| plugin()?.snapshot(request, &layout))?;
     let larger = Volume {
         bytes: layout.bytes + GIB,
         ..volume.clone()
     };
-    step(out, "expand", &larger, |request| {
-        StoragePlugin::new(loaded)?.expand(request, &layout)
-    })?;
+    step(out, "expand", &larger, |request| plugin()?.expand(request, &layout))?;
     if is_remote {
         step(out, "detach", volume, |request| {
-            StoragePlugin::new(loaded)?.detach(request, &layout, epoch)
+            plugin()?.detach(request, &layout, epoch)
         })?;
     }
-    step(out, "delete", volume, |request| {
-        StoragePlugin::new(loaded)?.delete(request, &layout)
-    })?;
+    step(out, "delete", volume, |request| plugin()?.delete(request, &layout))?;
     Ok(())
 }
 

@@ -139,7 +139,7 @@ fn page(findings: &[Finding], colours: bool) -> String {
         (warn, 0) => format!("A node can run on this machine (warnings: {warn})."),
         (_, fail) => format!("A node or its containers cannot run on this machine: {fail} of the checks failed."),
     };
-    format!("{}\n{verdict}\n", table.take(false))
+    format!("{}\n{verdict}\n", table.to_text(false))
 }
 
 /// Reads and trims a small file of procfs or sysfs; `None` if it cannot be read.

@@ -29,10 +29,7 @@ pub fn outdated(doc: &Doc) -> Option<Problem> {
 }
 
 fn hex_digest(component: &[u8]) -> String {
-    let digits = Sha256::digest(component)
-        .into_iter()
-        .flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+    format!("{:x}", Sha256::digest(component))
 }
 
 #[cfg(test)]

@@ -177,11 +177,17 @@ impl Session {
     /// `NotFound`, or as [`Session::once`].
     pub async fn get(&self, key: &Key) -> Result<Doc> {
         let request = rpc::GetRequest::of(key);
-        let request = &request;
-        let object = self
-            .retry(|| async { self.objects().get(request.clone()).await })
-            .await?;
+        let get = || async { self.objects().get(request.clone()).await };
+        let object = self.retry(get).await?;
         Ok(Doc::from_message(&object)?)
+    }
+
+    /// As [`Self::get`], but returns `None` if the object does not exist.
+    pub async fn find(&self, key: &Key) -> Result<Option<Doc>> {
+        match self.get(key).await {
+            Err(error) if failure::is_not_found(&error) => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     /// Lists all selected objects, page by page.
@@ -290,11 +296,8 @@ impl Session {
             dry_run: options.dry_run,
             field_validation: options.unknown.into(),
         };
-        let request = &request;
-        Written::of(
-            self.retry(|| async { self.objects().apply(request.clone()).await })
-                .await?,
-        )
+        let apply = || async { self.objects().apply(request.clone()).await };
+        Written::of(self.retry(apply).await?)
     }
 
     /// # Errors

@@ -1,6 +1,5 @@
 //! The events of one object from repeated reads, for users who may get it but not watch it.
 use super::{Session, WatchEvent};
-use crate::failure;
 use anyhow::Result;
 use sampan_api::Key;
 use sampan_manifests::doc::Doc;
@@ -29,10 +28,7 @@ impl Polling {
         if std::mem::replace(&mut self.has_begun, true) {
             tokio::time::sleep(INTERVAL).await;
         }
-        let now = match session.get(&self.key).await {
-            Err(error) if failure::is_not_found(&error) => None,
-            found => Some(found?),
-        };
+        let now = session.find(&self.key).await?;
         let synced = WatchEvent::Synced(now.as_ref().map_or(0, Doc::revision));
         let mut events = Vec::new();
         match (std::mem::replace(&mut self.last, now.clone()), now) {

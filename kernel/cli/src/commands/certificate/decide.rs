@@ -57,7 +57,7 @@ async fn decide(name: &str, condition: &str, write_flags: &WriteArgs, session: &
                 dry_run: write_flags.on_server(),
                 ..ReplaceRequest::default()
             };
-            let response = session.once(async { session.objects().replace(request).await }).await?;
+            let response = session.once(session.objects().replace(request)).await?;
             response.object.as_ref().map(Doc::from_message).transpose()?
         }
         patched => patched?.object,

@@ -89,13 +89,11 @@ fn keep(path: &Path, access: &Access, pair: &KeyPair) -> Result<()> {
 }
 
 async fn rotate(target: Target, session: &Session) -> Result<()> {
-    let request = || rpc::RotateRequest {
+    let request = rpc::RotateRequest {
         role: target.role.to_owned(),
         name: target.name.clone(),
     };
-    let answer = session
-        .once(async { session.certificates().rotate(request()).await })
-        .await?;
+    let answer = session.once(session.certificates().rotate(request)).await?;
     let certificate = Certificate::of_der(&answer.der).context("the server's response")?;
     println!(
         "{} \"{}\": the certificate was renewed and is valid until {}",

@@ -5,7 +5,7 @@ use sampan_output::{
     Table, tabwriter,
     terminal::{self, Color, paint},
 };
-use sampan_printers::age;
+use sampan_printers::{age, columns::or_none};
 use sampan_session::ContextCertificate;
 use sampan_tls::{Certificate, Validity, lifetimes};
 use serde_json::{Value, json};
@@ -136,13 +136,6 @@ pub fn page(row: &Row, now: Timestamp) -> String {
     let Some(certificate) = &row.certificate else {
         return format!("{}\n", row.problem);
     };
-    let none = |list: Vec<String>| {
-        if list.is_empty() {
-            "<none>".to_owned()
-        } else {
-            list.join(", ")
-        }
-    };
     let (expires, over) = Row::expires(certificate, now);
     let expires = if over && terminal::colours() {
         paint(Color::Bad, &expires)
@@ -160,9 +153,9 @@ pub fn page(row: &Row, now: Timestamp) -> String {
          Valid from:\t{}\nExpires:\t{expires}{left}\n",
         row.name,
         certificate.user,
-        none(certificate.groups.clone()),
+        or_none(&certificate.groups.join(", ")),
         certificate.issuer,
-        none(alternatives(certificate)),
+        or_none(&alternatives(certificate).join(", ")),
         certificate.key,
         certificate.serial,
         certificate.fingerprint,

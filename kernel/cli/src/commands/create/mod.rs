@@ -11,7 +11,7 @@ mod scheduling;
 mod service;
 
 use super::{
-    apply::{conclude, read_files, sort, untried, with_server},
+    apply::write_each,
     write_args::{Validate, WriteArgs},
 };
 use crate::targets::TargetArgs;
@@ -21,7 +21,6 @@ use data::{DataArgs, SecretArgs};
 use ingress::IngressArgs;
 use jobs::{CronJobArgs, JobArgs};
 use quota::QuotaArgs;
-use sampan_api::rpc::write_response::Outcome;
 use sampan_manifests::{doc::Doc, manifest::Files};
 use sampan_session::{Global, Session, WriteOptions, failure::ErrorTracker};
 use scheduling::{DisruptionBudgetArgs, PriorityClassArgs};
@@ -148,7 +147,9 @@ pub async fn run(args: CreateArgs, global: &Global) -> Result<()> {
         if args.files.filename.is_empty() {
             bail!("must specify -f FILE or the kind of the object: `sampan create --help` lists the kinds");
         }
-        return from_files(&args.files, args.validate, &args.write_flags, &global.session()?).await;
+        let (session, options) = (&global.session()?, args.validate.asked(&args.write_flags));
+        let write = async |doc: &Doc| session.create(&doc.value, options).await;
+        return write_each(&args.files, "created", &args.write_flags, session, write).await;
     };
     if args.files.recursive || !args.files.filename.is_empty() {
         bail!("cannot specify both -f and the kind of the object");
@@ -268,22 +269,6 @@ fn in_namespace(value: Value, namespace: Option<&str>) -> Result<Doc> {
         doc.value["metadata"]["namespace"] = namespace.into();
     }
     Ok(doc)
-}
-
-async fn from_files(files: &Files, validate: Validate, write_flags: &WriteArgs, session: &Session) -> Result<()> {
-    let mut errors = ErrorTracker::default();
-    let sorted = sort(read_files(files)?, None, session)?;
-    for (index, ready) in sorted.ready.iter().enumerate() {
-        let result = if write_flags.on_client() {
-            Ok(untried(&ready.doc, Outcome::Created))
-        } else {
-            session.create(&ready.doc.value, validate.asked(write_flags)).await
-        };
-        let result = with_server(index, result)?;
-        conclude(ready, result, Some("created"), write_flags, &mut errors);
-    }
-    sorted.unknown.iter().for_each(|error| errors.fail(error));
-    errors.finish()
 }
 
 fn namespace(args: &NamespaceArgs) -> Value {

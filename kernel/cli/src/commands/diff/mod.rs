@@ -121,11 +121,7 @@ async fn compare(ready: &Ready, mode: &ServerSideArgs, session: &Session) -> Res
     loop {
         let written = mode.apply(&ready.doc, dry_run, session).await?;
         let merged = written.object.context("the server returned no object")?;
-        let live = match session.get(&merged.key()).await {
-            Ok(live) => Some(live),
-            Err(error) if failure::is_not_found(&error) => None,
-            Err(error) => return Err(error),
-        };
+        let live = session.find(&merged.key()).await?;
         // A controller may have changed the object between the two calls.
         let is_same = live.as_ref().map_or(0, Doc::revision) == merged.revision();
         if is_same || attempt == ATTEMPTS {

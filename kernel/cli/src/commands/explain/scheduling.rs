@@ -23,9 +23,7 @@ pub async fn run(args: ExplainArgs, session: &Session) -> Result<()> {
         name: name.clone(),
         most: args.nodes,
     };
-    let explained = session
-        .once(async { session.plugins().explain_scheduling(request.clone()).await })
-        .await?;
+    let explained = session.once(session.plugins().explain_scheduling(request)).await?;
     match args.output.unwrap_or_default() {
         Format::Json => println!("{}", pretty(&value(&explained))),
         Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&value(&explained))?),
@@ -68,11 +66,7 @@ fn table(explained: &SchedulingExplanation, wide: bool) -> Table {
         } else {
             "<none>".to_owned()
         };
-        let against = if verdict.against.is_empty() {
-            "<none>".to_owned()
-        } else {
-            verdict.against.join(", ")
-        };
+        let against = or_none(&verdict.against.join(", "));
         table.row([verdict.node.clone(), total, scores(verdict, wide), against]);
     }
     table

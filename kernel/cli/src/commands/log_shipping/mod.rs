@@ -14,7 +14,7 @@ use receiver::ReceiverArgs;
 use sampan_api::rpc::{DeleteRequest, Propagation};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
-use sampan_session::{Global, Session, WriteOptions, failure::is_not_found};
+use sampan_session::{Global, Session, WriteOptions};
 
 const EXAMPLES: &str = "Examples:
   sampan logs ship --to https://search.example:9200 --username me --password-file password.txt
@@ -131,9 +131,8 @@ async fn apply(docs: &mut [Doc], flags: &WriteArgs, session: &Session) -> Result
 async fn stop(flags: &WriteArgs, session: &Session) -> Result<()> {
     let mut has_found = false;
     for object in objects::identities().into_iter().rev() {
-        let doc = match session.get(&Doc::new(object)?.key()).await {
-            Err(error) if is_not_found(&error) => continue,
-            doc => doc?,
+        let Some(doc) = session.find(&Doc::new(object)?.key()).await? else {
+            continue;
         };
         has_found = true;
         if !flags.on_client() {

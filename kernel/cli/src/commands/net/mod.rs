@@ -79,7 +79,7 @@ pub async fn run(args: NetArgs, session: &Session) -> Result<()> {
                 },
                 ..rpc::TraceRequest::default()
             };
-            let answer = session.once(async { session.runtime().trace(request).await }).await?;
+            let answer = session.once(session.runtime().trace(request)).await?;
             show(&answer.steps, &output.unwrap_or_default())
         }
     }

@@ -1,10 +1,9 @@
 //! Waits until the servers or nodes use an activated plugin. Until then, the previous plugin makes the decisions.
+use crate::time_limit::within;
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::{
-    plugin::World,
-    rpc::{self, Activation, NodeActivation},
-};
+use sampan_api::rpc::{self, Activation, NodeActivation};
+use sampan_dashboard::runs_on_nodes;
 use sampan_manifests::doc::{Doc, number};
 use sampan_output::{progress, terminal};
 use sampan_printers::age;
@@ -45,11 +44,7 @@ impl ActivationArgs {
             until_nodes_switch(&latest, session, &mut pending).await?;
             Ok(latest)
         };
-        let waited = if self.timeout.is_zero() {
-            Ok(waiting.await)
-        } else {
-            tokio::time::timeout(self.timeout, waiting).await
-        };
+        let waited = within(self.timeout, waiting).await;
         spinner.finish_and_clear();
         match waited {
             Ok(result) => result,
@@ -81,10 +76,6 @@ async fn until_decides(plugin: &Doc, session: &Session) -> Result<Doc> {
             WatchEvent::Synced(_) | WatchEvent::Restarted => {}
         }
     }
-}
-
-pub(super) fn runs_on_nodes(plugin: &Doc) -> bool {
-    World::named(plugin.text("/spec/world")).is_some_and(World::runs_on_nodes)
 }
 
 /// Waits until all nodes that answer use a plugin, if it runs on nodes. `pending` names those that do not yet.

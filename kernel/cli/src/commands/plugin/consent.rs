@@ -8,7 +8,7 @@ use sampan_api::{
 };
 use sampan_manifests::doc::{list, plain};
 use sampan_output::terminal;
-use sampan_session::{Session, failure, plugin_upload::chunks};
+use sampan_session::{Session, plugin_upload::chunks};
 use std::io::IsTerminal;
 
 /// The export of controllers, without its version. Plugins of other worlds have no grants.
@@ -55,10 +55,10 @@ pub async fn grants(
 
 /// Returns the grants of the plugin that is loaded under this name.
 async fn former_grants(name: &str, session: &Session) -> Result<Vec<String>> {
-    match session.get(&Key::new(plugin::RESOURCE, "", name)).await {
-        Err(error) if failure::is_not_found(&error) => Ok(Vec::new()),
-        former => Ok(list(&former?.value, "/spec/grants").iter().map(plain).collect()),
-    }
+    let former = session.find(&Key::new(plugin::RESOURCE, "", name)).await?;
+    Ok(former.map_or_else(Vec::new, |doc| {
+        list(&doc.value, "/spec/grants").iter().map(plain).collect()
+    }))
 }
 
 fn has_terminal() -> bool {

@@ -61,7 +61,7 @@ pub async fn run(args: DiffArgs, session: &Session) -> Result<()> {
         most: 0,
         node: args.node.clone().unwrap_or_default(),
     };
-    let diff = session.once(async { session.plugins().diff(request).await }).await?;
+    let diff = session.once(session.plugins().diff(request)).await?;
     match args.output.unwrap_or_default() {
         Format::Json => println!("{}", pretty(&value(&diff))),
         Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&value(&diff))?),

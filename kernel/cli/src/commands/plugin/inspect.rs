@@ -1,9 +1,11 @@
 //! `plugin inspect`: shows the server's inspection of a component.
+use crate::commands::version::print;
 use anyhow::{Result, bail};
 use sampan_api::rpc::{InspectResponse, PluginHeader};
 use sampan_authoring::component;
 use sampan_formats::Format;
 use sampan_output::{progress::size, tabwriter};
+use sampan_printers::columns::or_none;
 use sampan_session::{Session, plugin_upload::chunks};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -16,25 +18,12 @@ pub async fn run(file: &Path, output: Option<Format>, session: &Session) -> Resu
     let found = session
         .once(client.inspect(chunks(PluginHeader::default(), &bytes)))
         .await?;
-    match output {
-        None => print!("{}", inspection(&found)),
-        Some(format) => print!("{}", value_text(&format, &inspection_value(&found))?),
-    }
+    print(output.as_ref(), &inspection_value(&found), || inspection(&found))?;
     if found.problems.is_empty() {
         Ok(())
     } else {
         bail!("{} cannot be loaded as a plugin", file.display())
     }
-}
-
-/// Formats a value that is not an API object.
-fn value_text(format: &Format, value: &Value) -> Result<String> {
-    Ok(match format {
-        Format::Json => sampan_manifests::json::pretty(value),
-        Format::Template(template) => template.render(value)?,
-        Format::Yaml => sampan_manifests::yaml::to_text(value)?,
-        _ => bail!("unsupported output format: use yaml, json or jsonpath=…"),
-    })
 }
 
 fn inspection_value(found: &InspectResponse) -> Value {
@@ -44,20 +33,7 @@ fn inspection_value(found: &InspectResponse) -> Value {
 }
 
 fn inspection(found: &InspectResponse) -> String {
-    let or_none = |text: &str| {
-        if text.is_empty() {
-            "<none>".to_owned()
-        } else {
-            text.to_owned()
-        }
-    };
-    let list = |items: &[String]| {
-        if items.is_empty() {
-            "<none>".to_owned()
-        } else {
-            items.join("\n\t")
-        }
-    };
+    let list = |items: &[String]| or_none(&items.join("\n\t"));
     let mut text = format!(
         "Name:\t{}\nVersion:\t{}\nSummary:\t{}\n",
         or_none(&found.name),

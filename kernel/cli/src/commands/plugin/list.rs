@@ -21,10 +21,7 @@ const NAMED: usize = 3;
 
 pub async fn list(output: Option<Format>, session: &Session) -> Result<()> {
     let kind = targets::kind("plugins")?;
-    let docs = session
-        .list(&targets::Scope::default().selection(kind, session))
-        .await?
-        .objects;
+    let docs = targets::Scope::default().list(kind, session).await?;
     let format = output.unwrap_or_default();
     if !format.is_table() {
         print!("{}", format.many(&docs, true)?);
@@ -50,13 +47,12 @@ pub async fn list(output: Option<Format>, session: &Session) -> Result<()> {
 
 /// Returns the nodes on which a plugin has failed since its last change, and the age of the last failure.
 fn failed_on(plugin: &Doc, events: &[Doc], now: Moment) -> String {
-    let revision = |doc: &Doc| doc.text("/metadata/resourceVersion").parse::<u64>().unwrap_or(0);
     let is_of_it = |event: &&Doc| {
         let about = event.at("/involvedObject");
         about["name"] == plugin.name()
             && about["uid"] == plugin.uid()
             && event.text("/reason") == FAILED
-            && revision(event) > revision(plugin)
+            && event.revision() > plugin.revision()
     };
     let mut nodes: BTreeMap<&str, &str> = BTreeMap::new();
     for event in events.iter().filter(is_of_it) {
@@ -89,8 +85,7 @@ pub async fn describe(name: &str, session: &Session) -> Result<()> {
     };
     let mut related = crate::commands::describe::related(&doc, true, session).await?;
     // Servers have no statistics of plugins that run on nodes; their failures are in the events.
-    let on_nodes = super::activation::runs_on_nodes(&doc);
-    related.figures = (!on_nodes).then_some(figures);
+    related.figures = (!sampan_dashboard::runs_on_nodes(&doc)).then_some(figures);
     print!("{}", sampan_describe::describe(&doc, &related, Moment::now()));
     Ok(())
 }

@@ -74,7 +74,7 @@ async fn receive<W: Write>(args: &RecordArgs, session: &Session, writer: &mut Wr
         slot: args.slot.clone(),
         decisions: args.count.unwrap_or_default(),
     };
-    let mut stream = session.once(async { session.plugins().record(request).await }).await?;
+    let mut stream = session.once(session.plugins().record(request)).await?;
     tracing::info!(slot = args.slot, "recording started");
     let lasts = args.lasts.or_else(|| args.count.is_none().then_some(DEFAULT_DURATION));
     let end = lasts.map(|lasts| Instant::now() + lasts);

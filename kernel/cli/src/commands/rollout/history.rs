@@ -3,7 +3,7 @@
 use super::{WriteArgs, is_paused};
 use anyhow::{Context, Result, anyhow, bail};
 use sampan_api::rpc;
-use sampan_manifests::doc::{Doc, list, plain};
+use sampan_manifests::doc::{Doc, plain};
 use sampan_output::Table;
 use sampan_patch::difference;
 use sampan_session::Session;
@@ -29,18 +29,8 @@ async fn past(doc: &Doc, session: &Session) -> Result<Vec<Doc>> {
         _ => "controllerrevisions.apps",
     };
     let selection = rpc::Selection::within(resource, doc.namespace());
-    let owned = |set: &Doc| {
-        list(&set.value, "/metadata/ownerReferences")
-            .iter()
-            .any(|owner| owner["uid"] == doc.uid())
-    };
-    let mut sets: Vec<Doc> = session
-        .list(&selection)
-        .await?
-        .objects
-        .into_iter()
-        .filter(owned)
-        .collect();
+    let mut sets = session.list(&selection).await?.objects;
+    sets.retain(|set| set.is_owned_by(doc));
     for set in &mut sets {
         if let Some(mut template) = set.at("/data/spec/template").as_object().cloned() {
             template.remove("$patch");

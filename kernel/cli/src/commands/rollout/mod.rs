@@ -98,46 +98,30 @@ enum Verb {
 
 pub async fn run(args: RolloutArgs, session: &Session) -> Result<()> {
     let mut errors = ErrorTracker::default();
-    match args.verb {
-        Verb::Status {
-            which,
-            watch,
-            timeout,
-            revision,
-        } => {
-            for doc in workloads(&which, session, &mut errors).await? {
-                errors.note(status::follow(&doc, watch, timeout, revision, session).await);
-            }
-        }
-        Verb::History { which, revision } => {
-            for doc in workloads(&which, session, &mut errors).await? {
-                errors.note(history::show(&doc, revision, session).await);
-            }
-        }
-        Verb::Undo {
-            which,
-            to_revision,
-            write_flags,
-        } => {
-            for doc in workloads(&which, session, &mut errors).await? {
-                errors.note(history::undo(&doc, to_revision, &write_flags, session).await);
-            }
-        }
-        Verb::Restart { which, write_flags } => {
-            for doc in workloads(&which, session, &mut errors).await? {
-                errors.note(restart(&doc, &write_flags, session).await);
-            }
-        }
-        Verb::Pause { which, write_flags } => {
-            for doc in workloads(&which, session, &mut errors).await? {
-                errors.note(pause(&doc, true, &write_flags, session).await);
-            }
-        }
-        Verb::Resume { which, write_flags } => {
-            for doc in workloads(&which, session, &mut errors).await? {
-                errors.note(pause(&doc, false, &write_flags, session).await);
-            }
-        }
+    let (Verb::Status { which, .. }
+    | Verb::History { which, .. }
+    | Verb::Undo { which, .. }
+    | Verb::Restart { which, .. }
+    | Verb::Pause { which, .. }
+    | Verb::Resume { which, .. }) = &args.verb;
+    for doc in &workloads(which, session, &mut errors).await? {
+        errors.note(match &args.verb {
+            Verb::Status {
+                watch,
+                timeout,
+                revision,
+                ..
+            } => status::follow(doc, *watch, *timeout, *revision, session).await,
+            Verb::History { revision, .. } => history::show(doc, *revision, session).await,
+            Verb::Undo {
+                to_revision,
+                write_flags,
+                ..
+            } => history::undo(doc, *to_revision, write_flags, session).await,
+            Verb::Restart { write_flags, .. } => restart(doc, write_flags, session).await,
+            Verb::Pause { write_flags, .. } => pause(doc, true, write_flags, session).await,
+            Verb::Resume { write_flags, .. } => pause(doc, false, write_flags, session).await,
+        });
     }
     errors.finish()
 }

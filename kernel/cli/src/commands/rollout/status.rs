@@ -1,4 +1,5 @@
 //! `rollout status`, with kubectl's messages.
+use crate::time_limit::within;
 use anyhow::{Result, anyhow, bail};
 use sampan_manifests::doc::{Doc, condition, number, text};
 use sampan_output::{progress, terminal};
@@ -57,16 +58,13 @@ pub async fn follow(doc: &Doc, watch: bool, timeout: Duration, revision: i64, se
         return Ok(());
     }
     let following = follow_to_end(doc, revision, session);
-    if timeout.is_zero() {
-        return following.await;
-    }
     let timed_out = |_| {
         anyhow!(
             "timed out waiting for {} after {timeout:?}: the rollout continues",
             doc.full_name()
         )
     };
-    tokio::time::timeout(timeout, following).await.map_err(timed_out)?
+    within(timeout, following).await.map_err(timed_out)?
 }
 
 async fn follow_to_end(doc: &Doc, revision: i64, session: &Session) -> Result<()> {

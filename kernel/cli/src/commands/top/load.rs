@@ -96,17 +96,11 @@ pub async fn measure(node: &str, details: bool, session: &Session) -> Result<Vec
         node: node.to_owned(),
         details,
     };
-    let first = sample(&request, session).await?;
+    let first = session.once(session.runtime().usage(request.clone())).await?;
     tokio::time::sleep(INTERVAL).await;
-    let second = sample(&request, session).await?;
+    let second = session.once(session.runtime().usage(request)).await?;
     warn_of(&second.problems);
     Ok(loads(&first, &second))
-}
-
-async fn sample(request: &rpc::UsageRequest, session: &Session) -> Result<rpc::UsageResponse> {
-    session
-        .once(async { session.runtime().usage(request.clone()).await })
-        .await
 }
 
 fn loads(first: &rpc::UsageResponse, second: &rpc::UsageResponse) -> Vec<NodeLoad> {

@@ -193,7 +193,7 @@ impl SelectionArgs {
             ..Scope::default()
         };
         scope.check()?;
-        Ok(session.list(&scope.selection(kind, session)).await?.objects)
+        scope.list(kind, session).await
     }
 }
 
