@@ -2,7 +2,7 @@
 use crate::{
     ObjectChange,
     ingress::{self, Secret},
-    network::{Address, Bounds, Family, NodeBounds, PodKey, Range, ranges_of},
+    network::{Address, Bounds, NodeBounds, PodKey, Range, ranges_of},
 };
 use sampan_api::{Key, Object, dual_stack::DualStackRange, json::FieldValue, ranges};
 use std::{
@@ -151,10 +151,7 @@ fn secrets_of(key: &Key, ingress: &Object) -> Vec<Secret> {
 /// Returns the range that consists of one address.
 fn alone(address: Address) -> Range {
     Range {
-        prefix: match address.family() {
-            Family::V4 => 32,
-            Family::V6 => 128,
-        },
+        prefix: address.width(),
         address,
     }
 }

@@ -51,15 +51,8 @@ impl ObjectIndex {
                 known.synced = true;
                 let gone = known
                     .objects
-                    .iter()
-                    .filter(|(_, object)| !uids.contains(&object.metadata.uid));
-                let gone: Vec<Key> = gone.map(|(key, _)| key.clone()).collect();
-                gone.into_iter()
-                    .map(|key| {
-                        known.objects.remove(&key);
-                        ObjectChange { key, object: None }
-                    })
-                    .collect()
+                    .extract_if(.., |_, object| !uids.contains(&object.metadata.uid));
+                gone.map(|(key, _)| ObjectChange { key, object: None }).collect()
             }
         }
     }

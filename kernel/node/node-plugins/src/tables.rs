@@ -27,17 +27,16 @@ pub trait TableEntry: Clone + Debug + Eq + Send + 'static {
     fn table_of(key: &Self::Key) -> Self::Table;
     fn set(self) -> Self::Op;
     fn remove(key: Self::Key) -> Self::Op;
-    fn change_of(op: &Self::Op) -> TableChange<'_, Self>;
+    /// Returns the key that an operation changes, and its entry afterwards.
+    fn change_of(op: &Self::Op) -> (Self::Key, Option<&Self>);
+
+    fn key_of(op: &Self::Op) -> Self::Key {
+        Self::change_of(op).0
+    }
 }
 
 /// An entry in one table, and the entry of the same key in another.
 pub type Difference<'a, E> = (Option<&'a E>, Option<&'a E>);
-
-/// Effect of an operation.
-pub enum TableChange<'a, E: TableEntry> {
-    Set(&'a E),
-    Remove(&'a E::Key),
-}
 
 /// Implements [`TableEntry`] for the generated types `Entry`, `EntryKey`, `Table` and `Op` of a world, which provides
 /// `Entry::key` and `EntryKey::table`.
@@ -64,10 +63,10 @@ macro_rules! tabled {
                 Op::Remove(key)
             }
 
-            fn change_of(op: &Op) -> $crate::tables::TableChange<'_, Self> {
+            fn change_of(op: &Op) -> (EntryKey, Option<&Self>) {
                 match op {
-                    Op::Set(entry) => $crate::tables::TableChange::Set(entry),
-                    Op::Remove(key) => $crate::tables::TableChange::Remove(key),
+                    Op::Set(entry) => (Entry::key(entry), Some(entry)),
+                    Op::Remove(key) => (key.clone(), None),
                 }
             }
         }
@@ -88,8 +87,11 @@ impl<E: TableEntry> Default for Tables<E> {
 impl<E: TableEntry> Tables<E> {
     /// Creates tables from entries, without checks.
     pub fn with(entries: impl IntoIterator<Item = E>) -> Self {
-        let mut tables = Tables::default();
-        entries.into_iter().for_each(|entry| tables.insert(entry));
+        let mut tables = Self::default();
+        for entry in entries {
+            let key = entry.key();
+            tables.0.entry(E::table_of(&key)).or_default().insert(key, entry);
+        }
         tables
     }
 
@@ -137,26 +139,17 @@ impl<E: TableEntry> Tables<E> {
 
     /// Applies operations that were checked.
     pub(crate) fn apply(&mut self, ops: &[E::Op]) {
-        for op in ops {
-            match E::change_of(op) {
-                TableChange::Set(entry) => self.insert(entry.clone()),
-                TableChange::Remove(key) => {
-                    let table = E::table_of(key);
-                    let Some(entries) = self.0.get_mut(&table) else {
-                        continue;
-                    };
-                    entries.remove(key);
-                    if entries.is_empty() {
-                        self.0.remove(&table);
-                    }
-                }
+        for (key, entry) in ops.iter().map(E::change_of) {
+            let table = E::table_of(&key);
+            let entries = self.0.entry(table).or_default();
+            match entry {
+                Some(entry) => entries.insert(key, entry.clone()),
+                None => entries.remove(&key),
+            };
+            if entries.is_empty() {
+                self.0.remove(&table);
             }
         }
-    }
-
-    fn insert(&mut self, entry: E) {
-        let key = entry.key();
-        self.0.entry(E::table_of(&key)).or_default().insert(key, entry);
     }
 
     fn all(&self) -> impl Iterator<Item = (&E::Key, &E)> {
@@ -194,10 +187,7 @@ impl<'a, E: TableEntry> EntriesAfterPlan<'a, E> {
         }
         let mut after = EntriesAfterPlan(BTreeMap::new());
         for (number, op) in ops.iter().enumerate() {
-            let (key, entry) = match E::change_of(op) {
-                TableChange::Set(entry) => (entry.key(), Some(entry)),
-                TableChange::Remove(key) => (key.clone(), None),
-            };
+            let (key, entry) = E::change_of(op);
             let refused = |why: InvalidAnswer| {
                 let verb = if entry.is_some() { "set" } else { "remove" };
                 invalid!("operation {number} of its plan ({verb} {key}): {why}")

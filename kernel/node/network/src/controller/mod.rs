@@ -29,9 +29,9 @@ use sampan_api::plugin::World;
 use sampan_client::BatchWriter;
 use sampan_node_plugins::{
     Assignments, ClusterBounds, ObjectIndex, PluginHost,
-    ingress::{EntryKey, HostName, IngressPlugin, Op as RoutingOp, Routing},
+    ingress::{Entry as RoutingEntry, EntryKey, HostName, IngressPlugin, Op as RoutingOp, Routing},
     network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range, Table},
-    tables::Slots,
+    tables::{Slots, TableEntry},
 };
 use sampan_overlay::PeerStatus;
 use std::{
@@ -202,11 +202,12 @@ impl NetworkController {
             self.settle(&ops);
             self.waking.release();
             self.health.set(Part::Waking, self.waking.failure().cloned());
-            self.slots.finish_round(&self.objects, &self.cluster_bounds);
-            self.ingresses.finish_round(&self.objects, &self.cluster_bounds);
             if let Some(began) = began {
                 pace.charge(pacing::thread_time().saturating_sub(began), Instant::now());
             }
+            // The time of shadows is not charged: a slow one would make later changes wait ten times as long.
+            self.slots.finish_round(&self.objects, &self.cluster_bounds);
+            self.ingresses.finish_round(&self.objects, &self.cluster_bounds);
             self.persist();
             for look in std::mem::take(&mut self.looks) {
                 look(&self);
@@ -324,10 +325,7 @@ impl NetworkController {
         let routings = || self.ingresses.sums().map(|(_, routing)| routing);
         let hosts = self.ingress_options.take_changed_hosts();
         if !std::mem::take(&mut self.resuming) && self.ingress_server.failure().is_none() {
-            let keys = ops.iter().map(|op| match op {
-                RoutingOp::Set(entry) => entry.key(),
-                RoutingOp::Remove(key) => key.clone(),
-            });
+            let keys = ops.iter().map(RoutingEntry::key_of);
             let current = |key: EntryKey| (key.clone(), routings().filter_map(|routing| routing.get(&key)).last());
             let changed: ChangedEntries<'_> = keys.chain(hosts.into_iter().map(EntryKey::Host)).map(current).collect();
             if changed.is_empty() {

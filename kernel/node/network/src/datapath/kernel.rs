@@ -10,7 +10,10 @@ use super::{
     routes::{Routes, Undo},
     state::{Changed, State},
 };
-use sampan_node_plugins::network::{Datapath, Entry, FrontendKey, Op, PodKey};
+use sampan_node_plugins::{
+    network::{Datapath, Entry, FrontendKey, Op, PodKey},
+    tables::TableEntry,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -114,13 +117,7 @@ impl KernelDatapath {
     /// # Errors
     /// If the change is refused. The previous datapath then remains.
     pub fn change(&mut self, ops: &[Op]) -> Result<ChangeResult, DatapathError> {
-        let changed: Changed<'_> = ops
-            .iter()
-            .map(|op| match op {
-                Op::Set(entry) => (entry.key(), Some(entry)),
-                Op::Remove(key) => (key.clone(), None),
-            })
-            .collect();
+        let changed: Changed<'_> = ops.iter().map(Entry::change_of).collect();
         self.transact(|next, settings, changes| next.change(&changed, settings, changes))
     }
 

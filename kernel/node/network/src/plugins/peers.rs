@@ -3,7 +3,8 @@ use ipnet::IpNet;
 use sampan_api::{Object, ranges};
 use sampan_node_plugins::{
     ObjectChange,
-    network::{Datapath, Entry, EntryKey, Op, Range, Table},
+    network::{Datapath, Entry, Op, Range, Table},
+    tables::TableEntry,
 };
 use sampan_overlay::Peer;
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -41,10 +42,7 @@ impl Peers {
 
     /// Returns all peers, if these operations may have changed them.
     pub fn changed<'a>(&mut self, datapaths: impl Iterator<Item = &'a Datapath>, ops: &[Op]) -> Option<Vec<Peer>> {
-        let is_route = |op: &Op| match op {
-            Op::Set(entry) => entry.key().table() == Table::Routes,
-            Op::Remove(key) => matches!(key, EntryKey::Route(_)),
-        };
+        let is_route = |op: &Op| Entry::key_of(op).table() == Table::Routes;
         if !self.stale && !ops.iter().any(is_route) {
             return None;
         }

@@ -17,7 +17,7 @@ use sampan_api::Key;
 use sampan_node_plugins::{
     ingress::{self, IngressPlugin},
     network::{Entry, EntryKey, NetworkPlugin, Op},
-    tables::Slots,
+    tables::{Slots, TableEntry},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -201,16 +201,10 @@ impl NetworkPersister {
                 Op::Set(Entry::Peers(_)) => Urgency::Written,
                 _ => Urgency::Synced,
             });
-            self.unsaved.datapath.insert(match op {
-                Op::Set(entry) => entry.key(),
-                Op::Remove(key) => key.clone(),
-            });
+            self.unsaved.datapath.insert(Entry::key_of(op));
         }
         for op in routing {
-            let key = match op {
-                ingress::Op::Set(entry) => entry.key(),
-                ingress::Op::Remove(key) => key.clone(),
-            };
+            let key = ingress::Entry::key_of(op);
             self.raise(if matches!(key, ingress::EntryKey::Host(_)) {
                 Urgency::Synced
             } else {

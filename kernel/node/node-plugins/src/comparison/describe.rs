@@ -3,6 +3,7 @@ use crate::{
     ingress::{self, Path},
     network::{self, Fallback, Pool, Protocol, Rule, Scope},
 };
+use std::net::SocketAddr;
 
 /// Maximum number of facts shown for an entry, and maximum length of a fact in bytes.
 const MAX_FIELDS: usize = 6;
@@ -84,11 +85,7 @@ fn pool_facts(whence: &str, pool: &Pool) -> Vec<String> {
         Fallback::Drop => "dropped",
     };
     let backends = pool.backends.iter().map(|backend| {
-        let port = backend.port;
-        let address = match backend.address {
-            address @ network::Address::V4(_) => format!("{address}:{port}"),
-            address @ network::Address::V6(_) => format!("[{address}]:{port}"),
-        };
+        let address = SocketAddr::new(backend.address.into(), backend.port);
         let weight = match backend.weight {
             1 => String::new(),
             weight => format!(" weight {weight}"),
@@ -143,7 +140,7 @@ impl Describe for ingress::Entry {
                     ingress::Protocol::H2c => "HTTP/2",
                 };
                 let backends = pool.backends.iter().map(|backend| {
-                    let to = std::net::SocketAddr::new(backend.address.into(), backend.port);
+                    let to = SocketAddr::new(backend.address.into(), backend.port);
                     format!("→ {to} weight {}", backend.weight)
                 });
                 [protocol.to_owned()].into_iter().chain(backends).collect()

@@ -34,7 +34,7 @@ impl Address {
         }
     }
 
-    fn width(self) -> u8 {
+    pub(crate) fn width(self) -> u8 {
         match self {
             Address::V4(_) => 32,
             Address::V6(_) => 128,

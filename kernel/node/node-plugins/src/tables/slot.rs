@@ -5,7 +5,7 @@
 //! and a fresh instance is started soon; after three failures within a minute, the last good plugin takes over.
 //!
 //! Keeps the invariant N6 of `docs/internals/networking.md`.
-use super::{OpOf, Planner, TableChange, TableEntry, TableOf, Tables};
+use super::{OpOf, Planner, TableEntry, TableOf, Tables};
 use crate::{
     Assignment, ObjectChange, ObjectIndex, Plugin, Runner,
     comparison::{Describe, differing_facts, shown},
@@ -111,7 +111,7 @@ impl<P: Planner> Slot<P> {
     pub(super) fn ask(&mut self, objects: &ObjectIndex, bounds: &P::Bounds) -> Vec<OpOf<P>> {
         let ops = self.active.ask(objects, bounds);
         if self.shadow.is_some() {
-            self.changed_keys.extend(ops.iter().map(key_of::<P::Entry>));
+            self.changed_keys.extend(ops.iter().map(P::Entry::key_of));
         }
         ops
     }
@@ -125,7 +125,7 @@ impl<P: Planner> Slot<P> {
             shadow.sum = self.active.sum.clone();
             shadow.runner.stop();
         }
-        keys.extend(shadow.ask(objects, bounds).iter().map(key_of::<P::Entry>));
+        keys.extend(shadow.ask(objects, bounds).iter().map(P::Entry::key_of));
         let (active, own) = (&self.active.sum, &shadow.sum);
         if let Some(plugin) = shadow.runner.plugin()
             && self.active.runner.running().is_some()
@@ -192,13 +192,6 @@ impl<P: Planner> Planning<P> {
             None
         };
         ops.unwrap_or_default()
-    }
-}
-
-fn key_of<E: TableEntry>(op: &E::Op) -> E::Key {
-    match E::change_of(op) {
-        TableChange::Set(entry) => entry.key(),
-        TableChange::Remove(key) => key.clone(),
     }
 }
 
