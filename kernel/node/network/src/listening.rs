@@ -73,7 +73,7 @@ impl Listening {
     pub fn set(&self, part: ListenerOwner, at: impl IntoIterator<Item = Listener>) {
         let at: BTreeSet<Listener> = at.into_iter().collect();
         self.0.send_if_modified(|parts| {
-            let differs = parts.get(&part).is_some_and(|known| *known != at) || !parts.contains_key(&part);
+            let differs = parts.get(&part) != Some(&at);
             parts.insert(part, at);
             differs
         });

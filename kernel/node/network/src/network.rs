@@ -337,16 +337,12 @@ impl Network {
 
     /// Returns the peers of the overlay.
     pub async fn peers(&self) -> Vec<PeerStatus> {
-        let (answer, wait) = oneshot::channel();
-        let _ = self.inputs.send(ControllerEvent::Peers(answer));
-        wait.await.unwrap_or_default()
+        self.ask(ControllerEvent::Peers).await
     }
 
     /// Returns all metrics in Prometheus' text format.
     pub async fn metrics(&self) -> String {
-        let (answer, wait) = oneshot::channel();
-        let _ = self.inputs.send(ControllerEvent::Metrics(answer));
-        let metrics = wait.await.unwrap_or_default();
+        let metrics = self.ask(ControllerEvent::Metrics).await;
         let dns = self.dns.as_ref().map(|dns| dns.metrics()).unwrap_or_default();
         metrics.text(&dns)
     }
@@ -358,9 +354,7 @@ impl Network {
 
     /// Returns the path of a packet from here on.
     pub async fn trace(&self, packet: Packet, at: PacketLocation) -> Vec<TraceStep> {
-        let (answer, wait) = oneshot::channel();
-        let _ = self.inputs.send(ControllerEvent::Trace { packet, at, answer });
-        wait.await.unwrap_or_default()
+        self.ask(|answer| ControllerEvent::Trace { packet, at, answer }).await
     }
 
     /// Returns the Services for the environment variables of a pod: that of the API, and those of a namespace if one is
@@ -378,9 +372,14 @@ impl Network {
 
     /// Stops serving Ingresses. Returns when the current requests are complete, or after a timeout.
     pub async fn close_ingress(&self) {
-        let (done, closed) = oneshot::channel();
-        let _ = self.inputs.send(ControllerEvent::CloseIngress(done));
-        let _ = closed.await;
+        self.ask(ControllerEvent::CloseIngress).await;
+    }
+
+    /// Returns the controller's answer to an event, or the default if the controller has stopped.
+    async fn ask<T: Default>(&self, event: impl FnOnce(oneshot::Sender<T>) -> ControllerEvent) -> T {
+        let (answer, wait) = oneshot::channel();
+        let _ = self.inputs.send(event(answer));
+        wait.await.unwrap_or_default()
     }
 
     /// Stops the network. `clear` removes everything of it from this machine. Blocks for some milliseconds.

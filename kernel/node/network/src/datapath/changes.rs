@@ -139,17 +139,14 @@ impl Changes {
         for (_, name, _, rules) in &self.rules {
             counts.chains.insert(name.clone(), rules.len());
         }
-        let by = |elements: &Elements| -> Vec<(String, usize)> {
-            elements.iter().map(|(set, all)| (set.clone(), all.len())).collect()
-        };
-        for (set, count) in by(&self.removed) {
-            if let Some(had) = counts.sets.get_mut(&set) {
-                *had = had.saturating_sub(count);
+        for (set, removed) in &self.removed {
+            if let Some(had) = counts.sets.get_mut(set) {
+                *had = had.saturating_sub(removed.len());
             }
         }
-        for (set, count) in by(&self.added) {
-            if let Some(had) = counts.sets.get_mut(&set) {
-                *had += count;
+        for (set, added) in &self.added {
+            if let Some(had) = counts.sets.get_mut(set) {
+                *had += added.len();
             }
         }
         for name in &self.gone_chains {

@@ -170,11 +170,14 @@ pub(super) fn bits(load: Expression, mask: u32, none: bool) -> Vec<Expression> {
     };
     vec![load, keep, compare]
 }
-/// Sets a bit of the packet's mark.
-pub(super) fn mark(bit: u32) -> Vec<Expression> {
+/// The bit of the packet mark for packets that leave with the node's address. kube-proxy uses the same.
+pub(super) const MASQUERADE_MARK: u32 = 0x4000;
+
+/// Sets [`MASQUERADE_MARK`].
+pub(super) fn mark() -> Vec<Expression> {
     vec![
         Expression::Meta(Meta::Mark, SCRATCH),
-        Expression::Bits(SCRATCH, number(!bit), number(bit)),
+        Expression::Bits(SCRATCH, number(!MASQUERADE_MARK), number(MASQUERADE_MARK)),
         Expression::SetMark(SCRATCH),
     ]
 }

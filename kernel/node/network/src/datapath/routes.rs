@@ -12,13 +12,15 @@ use rtnetlink::{
 use sampan_node_plugins::network::{Address, Range};
 use std::{collections::BTreeMap, io, net::IpAddr};
 
+/// Distinguishes our routes from others.
+const PROTOCOL: RouteProtocol = RouteProtocol::Other(201);
+
 /// Interface and source address of one of our routes in the kernel.
 type InstalledRoute = (u32, Option<IpAddr>);
 
 pub(super) struct Routes {
     netlink: Netlink,
     overlay: Option<String>,
-    protocol: RouteProtocol,
     sources: Vec<IpAddr>,
 }
 
@@ -34,7 +36,6 @@ impl Routes {
         Ok(Routes {
             netlink: Netlink::open().map_err(DatapathError::step("open a netlink socket for routes"))?,
             overlay: settings.overlay_interface.clone(),
-            protocol: RouteProtocol::Other(settings.route_protocol),
             sources: settings.node_addresses.clone(),
         })
     }
@@ -163,7 +164,7 @@ impl Routes {
             .copied()
     }
 
-    fn message(&self, range: Range) -> RouteMessage {
+    fn message(range: Range) -> RouteMessage {
         let mut message = RouteMessage::default();
         let address = IpAddr::from(range.address);
         message.header.address_family = match address {
@@ -172,7 +173,7 @@ impl Routes {
         };
         message.header.destination_prefix_length = range.prefix;
         message.header.table = RouteHeader::RT_TABLE_MAIN;
-        message.header.protocol = self.protocol;
+        message.header.protocol = PROTOCOL;
         message.header.scope = match address {
             IpAddr::V4(_) => RouteScope::Link,
             IpAddr::V6(_) => RouteScope::Universe,
@@ -183,7 +184,7 @@ impl Routes {
     }
 
     fn set(&mut self, range: Range, (index, source): InstalledRoute) -> io::Result<()> {
-        let mut message = self.message(range);
+        let mut message = Self::message(range);
         message.attributes.push(RouteAttribute::Oif(index));
         if let Some(source) = source {
             message.attributes.push(RouteAttribute::PrefSource(source.into()));
@@ -192,7 +193,7 @@ impl Routes {
     }
 
     fn remove(&mut self, range: Range) -> io::Result<()> {
-        let message = self.message(range);
+        let message = Self::message(range);
         self.netlink.request(RouteNetlinkMessage::DelRoute(message), 0)
     }
 
@@ -208,16 +209,16 @@ impl Routes {
                 .map_err(DatapathError::step("list the routes"))?;
             for answer in asked {
                 if let RouteNetlinkMessage::NewRoute(route) = answer {
-                    found.extend(self.read(&route));
+                    found.extend(Self::read(&route));
                 }
             }
         }
         Ok(found)
     }
 
-    fn read(&self, route: &RouteMessage) -> Option<(Range, InstalledRoute)> {
+    fn read(route: &RouteMessage) -> Option<(Range, InstalledRoute)> {
         let header = &route.header;
-        if header.protocol != self.protocol || header.table != RouteHeader::RT_TABLE_MAIN {
+        if header.protocol != PROTOCOL || header.table != RouteHeader::RT_TABLE_MAIN {
             return None;
         }
         let (mut destination, mut index, mut source) = (None, None, None);

@@ -3,7 +3,7 @@
 //! Keeps the invariant N7 of `docs/internals/networking.md`.
 use super::{
     nft::{Expression, Register, Verdict, expression::*},
-    registers::{FAMILIES, PacketRegisters, SCRATCH, act, bits, goto, named, number, rule, verdict},
+    registers::{FAMILIES, MASQUERADE_MARK, PacketRegisters, SCRATCH, act, bits, goto, named, number, rule, verdict},
     settings::{InvalidInterface, Settings, interface, octets},
 };
 use sampan_node_plugins::network::{Family, Range};
@@ -272,11 +272,10 @@ fn entering_overlay(overlay: &[u8], pods: &Range) -> Vec<Expression> {
 
 /// Returns the rules for packets that leave with an address of this node (masquerading).
 pub(super) fn leaving(settings: &Settings) -> Result<Vec<Vec<Expression>>, InvalidInterface> {
-    let bit = settings.masquerade_mark;
-    let marked = bits(Expression::Meta(Meta::Mark, SCRATCH), bit, false);
+    let marked = bits(Expression::Meta(Meta::Mark, SCRATCH), MASQUERADE_MARK, false);
     let unmark = vec![
         Expression::Meta(Meta::Mark, SCRATCH),
-        Expression::Bits(SCRATCH, number(!bit), number(0)),
+        Expression::Bits(SCRATCH, number(!MASQUERADE_MARK), number(0)),
         Expression::SetMark(SCRATCH),
     ];
     let masquerade = || vec![Expression::Masquerade];

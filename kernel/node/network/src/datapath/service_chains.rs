@@ -5,7 +5,6 @@ use super::{
     nft::{Element, Expression, Verdict},
     registers::{PacketRegisters, mark, named, no_priority, number, rule, verdict},
     services::COUNTED,
-    settings::Settings,
 };
 use imbl::OrdMap;
 use sampan_node_plugins::network::Family;
@@ -55,7 +54,7 @@ impl Shape {
         format!("{node}{side}{masquerade}-{}{affinity}", self.places)
     }
 
-    fn rules(&self, mark_bit: u32) -> Vec<Vec<Expression>> {
+    fn rules(&self) -> Vec<Vec<Expression>> {
         let registers = PacketRegisters(self.family);
         let set = |name: &str| named(&format!("{}-{name}", self.side.name()), self.family);
         let go = || {
@@ -80,7 +79,7 @@ impl Shape {
             rule([registers.load_frontend(self.at_node), vec![counted]]),
         ];
         if self.masquerade {
-            rules.push(mark(mark_bit));
+            rules.push(mark());
         }
         if self.affinity > 0 {
             let map = named("affinity", self.family);
@@ -192,10 +191,10 @@ impl<K: Ord + Clone> IdAllocator<K> {
 }
 
 /// Creates and removes the chains of shapes.
-pub(super) fn settle((fresh, gone): IdChanges<Shape>, settings: &Settings, changes: &mut Changes) {
+pub(super) fn settle((fresh, gone): IdChanges<Shape>, changes: &mut Changes) {
     for (shape, id) in fresh {
         let chain = shape.chain();
-        changes.chain(&chain, None, shape.rules(settings.masquerade_mark));
+        changes.chain(&chain, None, shape.rules());
         changes.add("shapes", Element::verdict(number(id), Verdict::Goto(chain)));
     }
     for (shape, id) in gone {

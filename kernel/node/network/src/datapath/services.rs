@@ -253,7 +253,7 @@ impl Frontends {
                 self.one(key, old, new, &mut used, changes);
             }
         }
-        self.settle(&before, used, settings, changes);
+        self.settle(&before, used, changes);
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &FrontendKey> {
@@ -280,14 +280,14 @@ impl Frontends {
     }
 
     /// Adds all frontends of `other`, with the same places.
-    pub(super) fn take_over(&mut self, other: &Frontends, settings: &Settings, changes: &mut Changes) {
+    pub(super) fn take_over(&mut self, other: &Frontends, changes: &mut Changes) {
         self.reserve(&other.reserved, changes);
         let before = self.clone();
         let mut used = TouchedEntries::default();
         for (key, served) in &other.all {
             self.one(key, None, Some(served.clone()), &mut used, changes);
         }
-        self.settle(&before, used, settings, changes);
+        self.settle(&before, used, changes);
     }
 
     fn one(
@@ -323,8 +323,8 @@ impl Frontends {
         };
     }
 
-    fn settle(&mut self, before: &Self, used: TouchedEntries, settings: &Settings, changes: &mut Changes) {
-        service_chains::settle(self.shapes.settle(&before.shapes, used.shapes), settings, changes);
+    fn settle(&mut self, before: &Self, used: TouchedEntries, changes: &mut Changes) {
+        service_chains::settle(self.shapes.settle(&before.shapes, used.shapes), changes);
         let (fresh, gone) = self.sources.settle(&before.sources, used.sources);
         for ((family, list), id) in fresh {
             let name = format!("{}-{id}", named("sources", family));

@@ -27,14 +27,10 @@ pub struct Settings {
     pub node_addresses: Vec<IpAddr>,
     /// If true, traffic of pods to the outside of the cluster leaves with the node's address.
     pub masquerade: bool,
-    /// The single bit of the packet mark that the datapath uses. It marks packets that leave with the node's address.
-    pub masquerade_mark: u32,
-    /// Protocol number that distinguishes our routes from others.
-    pub route_protocol: u8,
 }
 
 impl Default for Settings {
-    /// Settings without pods, with the packet mark of kube-proxy.
+    /// Settings without pods.
     fn default() -> Self {
         Settings {
             table: "sampan".to_owned(),
@@ -45,8 +41,6 @@ impl Default for Settings {
             service_ranges: Vec::new(),
             node_addresses: Vec::new(),
             masquerade: true,
-            masquerade_mark: 0x4000,
-            route_protocol: 201,
         }
     }
 }
@@ -70,13 +64,6 @@ impl Settings {
                     "the name of the overlay's interface {overlay} begins like those of pods' interfaces"
                 ));
             }
-        }
-        if self.masquerade_mark.count_ones() != 1 {
-            return wrong(format!("the mark {:#x} must be a single bit", self.masquerade_mark));
-        }
-        // Numbers up to 4 belong to the kernel and its own tools.
-        if self.route_protocol <= 4 {
-            return wrong(format!("the route protocol {} is reserved", self.route_protocol));
         }
         Ok(())
     }

@@ -57,7 +57,7 @@ impl State {
     pub(super) fn rebuild(&self, settings: &Settings) -> Result<(State, Changes), DatapathError> {
         let (mut state, mut changes) = State::begin(settings)?;
         state.change_routes(self.routes.clone(), settings, &mut changes);
-        state.frontends.take_over(&self.frontends, settings, &mut changes);
+        state.frontends.take_over(&self.frontends, &mut changes);
         state.policies.take_over(&self.policies, &mut changes).map_err(unfit)?;
         let keys: Vec<PodKey> = self.pods.keys().cloned().collect();
         state.set_pods(&keys, self.pods.clone(), &Policies::default(), &mut changes)?;

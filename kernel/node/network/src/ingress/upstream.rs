@@ -3,7 +3,10 @@
 //! Keeps the invariant I1 of `docs/internals/networking.md`.
 use super::{IngressTimeouts, body::Body, h2c};
 use http::{Request, Response};
-use hyper::{body::Incoming, client::conn::http1};
+use hyper::{
+    body::Incoming,
+    client::conn::{TrySendError, http1},
+};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use sampan_node_plugins::ingress::Protocol;
@@ -44,6 +47,15 @@ pub enum UpstreamError {
     Unsent(Box<Request<Body>>, String),
     /// The backend may have received the request.
     Sent(hyper::Error),
+}
+
+impl From<TrySendError<Request<Body>>> for UpstreamError {
+    fn from(mut error: TrySendError<Request<Body>>) -> Self {
+        match error.take_message() {
+            Some(request) => UpstreamError::Unsent(request.into(), error.error().to_string()),
+            None => UpstreamError::Sent(error.into_error()),
+        }
+    }
 }
 
 impl Upstream {
@@ -111,22 +123,15 @@ impl Upstream {
         mut sender: http1::SendRequest<Body>,
         request: Request<Body>,
     ) -> Result<Response<Incoming>, UpstreamError> {
-        match sender.try_send_request(request).await {
-            Ok(response) => {
-                let upstream = self.clone();
-                // The connection can be reused once the response was read completely.
-                tokio::spawn(async move {
-                    if sender.ready().await.is_ok() {
-                        upstream.keep(sender);
-                    }
-                });
-                Ok(response)
+        let response = sender.try_send_request(request).await?;
+        let upstream = self.clone();
+        // The connection can be reused once the response was read completely.
+        tokio::spawn(async move {
+            if sender.ready().await.is_ok() {
+                upstream.keep(sender);
             }
-            Err(mut error) => Err(match error.take_message() {
-                Some(request) => UpstreamError::Unsent(request.into(), error.error().to_string()),
-                None => UpstreamError::Sent(error.into_error()),
-            }),
-        }
+        });
+        Ok(response)
     }
 
     async fn send_h2c(
@@ -141,13 +146,7 @@ impl Upstream {
         if let Err(error) = sender.ready().await {
             return Err(UpstreamError::Unsent(request.into(), error.to_string()));
         }
-        let mut response = sender
-            .try_send_request(request)
-            .await
-            .map_err(|mut error| match error.take_message() {
-                Some(request) => UpstreamError::Unsent(request.into(), error.error().to_string()),
-                None => UpstreamError::Sent(error.into_error()),
-            })?;
+        let mut response = sender.try_send_request(request).await?;
         response.extensions_mut().insert(permit);
         Ok(response)
     }

@@ -5,6 +5,7 @@ use super::{
     ipv6,
     netlink::{CREATE, Netlink, REPLACE},
 };
+use rtnetlink::packet_route::link::LinkAttribute;
 use sampan_api::dual_stack::DualStackRange;
 use std::{fs, io, net::IpAddr};
 
@@ -42,8 +43,9 @@ impl Gateway {
     fn configure(&self, route_flags: u16) -> Result<(), InterfaceError> {
         let mut node = Netlink::open().context("open a netlink socket")?;
         let index = node.index_of(&self.interface).context("find the overlay's interface")?;
-        node.set_mtu(index, self.mtu).context("set the overlay's MTU")?;
-        node.set_queue_length(index, QUEUE_LENGTH)
+        node.set(index, LinkAttribute::Mtu(self.mtu))
+            .context("set the overlay's MTU")?;
+        node.set(index, LinkAttribute::TxQueueLen(QUEUE_LENGTH))
             .context("set the overlay's queue length")?;
         if self.range.ranges().is_dual() {
             ipv6::enable(&self.interface).context("enable IPv6 on the overlay's interface")?;
@@ -55,7 +57,7 @@ impl Gateway {
         }
         node.set_up(index).context("set the overlay's interface up")?;
         for (services, address) in self.services.iter().zip(own) {
-            match node.add_route_with(route_flags, index, services, address) {
+            match node.add_route(route_flags, index, services, address) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 result => result.context("set the route to Services")?,
             }

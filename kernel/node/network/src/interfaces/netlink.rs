@@ -132,11 +132,7 @@ impl Netlink {
     /// Returns the index of an interface, and its alias if it has one.
     pub(crate) fn index_and_alias_of(&mut self, name: &str) -> io::Result<(u32, Option<String>)> {
         let link = self.link(name)?;
-        let alias = link.attributes.into_iter().find_map(|attribute| match attribute {
-            LinkAttribute::IfAlias(alias) => Some(alias),
-            _ => None,
-        });
-        Ok((link.header.index, alias))
+        Ok((link.header.index, alias_of(link)))
     }
 
     /// Returns the MTU of an interface, if it has one.
@@ -151,20 +147,11 @@ impl Netlink {
     /// Returns the index and alias of all interfaces that have an alias.
     pub(crate) fn aliases(&mut self) -> io::Result<Vec<(u32, String)>> {
         let answers = self.exchange(RouteNetlinkMessage::GetLink(LinkMessage::default()), NLM_F_DUMP)?;
-        let alias = |link: LinkMessage| {
-            let alias = link.attributes.iter().find_map(|attribute| match attribute {
-                LinkAttribute::IfAlias(alias) => Some(alias.clone()),
-                _ => None,
-            });
-            alias.map(|alias| (link.header.index, alias))
-        };
-        Ok(answers
-            .into_iter()
-            .filter_map(|answer| match answer {
-                RouteNetlinkMessage::NewLink(link) => alias(link),
-                _ => None,
-            })
-            .collect())
+        let aliases = answers.into_iter().filter_map(|answer| match answer {
+            RouteNetlinkMessage::NewLink(link) => Some((link.header.index, alias_of(link)?)),
+            _ => None,
+        });
+        Ok(aliases.collect())
     }
 
     pub(crate) fn set_up(&mut self, index: u32) -> io::Result<()> {
@@ -175,18 +162,10 @@ impl Netlink {
         self.request(RouteNetlinkMessage::SetLink(link), 0)
     }
 
-    pub(crate) fn set_mtu(&mut self, index: u32, mtu: u32) -> io::Result<()> {
+    pub(crate) fn set(&mut self, index: u32, attribute: LinkAttribute) -> io::Result<()> {
         let mut link = LinkMessage::default();
         link.header.index = index;
-        link.attributes.push(LinkAttribute::Mtu(mtu));
-        self.request(RouteNetlinkMessage::SetLink(link), 0)
-    }
-
-    /// Sets the number of packets that may wait to be sent.
-    pub(crate) fn set_queue_length(&mut self, index: u32, packets: u32) -> io::Result<()> {
-        let mut link = LinkMessage::default();
-        link.header.index = index;
-        link.attributes.push(LinkAttribute::TxQueueLen(packets));
+        link.attributes.push(attribute);
         self.request(RouteNetlinkMessage::SetLink(link), 0)
     }
 
@@ -197,13 +176,6 @@ impl Netlink {
             _ => None,
         };
         Ok(self.link(name)?.attributes.into_iter().find_map(dropped).unwrap_or(0))
-    }
-
-    pub(crate) fn set_alias(&mut self, index: u32, alias: &str) -> io::Result<()> {
-        let mut link = LinkMessage::default();
-        link.header.index = index;
-        link.attributes.push(LinkAttribute::IfAlias(alias.to_owned()));
-        self.request(RouteNetlinkMessage::SetLink(link), 0)
     }
 
     pub(crate) fn delete_link(&mut self, index: u32) -> io::Result<()> {
@@ -245,12 +217,8 @@ impl Netlink {
     }
 
     /// Adds a route to a range through an interface. The node's own packets use `source`.
-    pub(crate) fn add_route(&mut self, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
-        self.add_route_with(REPLACE, index, to, source)
-    }
-
     /// `flags` are [`CREATE`] or [`REPLACE`].
-    pub(crate) fn add_route_with(&mut self, flags: u16, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
+    pub(crate) fn add_route(&mut self, flags: u16, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
         let mut message = route(to.addr(), RouteScope::Link, RouteType::Unicast);
         message.attributes.push(RouteAttribute::Oif(index));
         message.attributes.push(RouteAttribute::PrefSource(source.into()));
@@ -277,6 +245,13 @@ impl Netlink {
         message.attributes.push(RouteAttribute::Gateway(gateway.into()));
         self.request(RouteNetlinkMessage::NewRoute(message), REPLACE)
     }
+}
+
+fn alias_of(link: LinkMessage) -> Option<String> {
+    link.attributes.into_iter().find_map(|attribute| match attribute {
+        LinkAttribute::IfAlias(alias) => Some(alias),
+        _ => None,
+    })
 }
 
 fn family(of: IpAddr) -> AddressFamily {

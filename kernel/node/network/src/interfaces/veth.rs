@@ -5,7 +5,7 @@ use super::{
     error::{ErrorContext, InterfaceError},
     ipv6,
     namespace::on_own_thread,
-    netlink::{CREATE, Netlink},
+    netlink::{CREATE, Netlink, REPLACE},
 };
 use rtnetlink::packet_route::{
     RouteNetlinkMessage,
@@ -118,7 +118,8 @@ impl VethPair {
 
     fn node_end(&self, node: &mut Netlink, name: &str) -> Result<(), InterfaceError> {
         let index = node.index_of(name).context("find its interface")?;
-        node.set_alias(index, &self.alias()).context("mark its interface")?;
+        node.set(index, LinkAttribute::IfAlias(self.alias()))
+            .context("mark its interface")?;
         if self.addresses.v6.is_some() {
             ipv6::enable(name).context("enable IPv6 on its interface")?;
         } else {
@@ -128,7 +129,8 @@ impl VethPair {
             node.add_address(index, own).context("set the node's address")?;
             node.add_neighbour(index, pod, self.hardware("pod"))
                 .context("set its neighbour")?;
-            node.add_route(index, pod.into(), own).context("set its route")?;
+            node.add_route(REPLACE, index, pod.into(), own)
+                .context("set its route")?;
         }
         if let Some(rate) = self.bandwidth.to_pod {
             bandwidth::limit(node, index, rate)?;
@@ -203,14 +205,7 @@ impl VethPair {
 
 fn alias_prefix(owner: &str) -> String {
     // The kernel limits an alias to 255 bytes.
-    let tail: String = owner
-        .chars()
-        .rev()
-        .take(180)
-        .collect::<Vec<_>>()
-        .into_iter()
-        .rev()
-        .collect();
+    let tail: String = owner.chars().skip(owner.chars().count().saturating_sub(180)).collect();
     format!("sampan:{tail}:")
 }
 
@@ -444,7 +439,7 @@ mod tests {
         host.inside(move || {
             assert_eq!(mtu(), 1500, "there is none");
             let mut node = Netlink::open().unwrap();
-            node.set_mtu(1, 8900).unwrap();
+            node.set(1, LinkAttribute::Mtu(8900)).unwrap();
             node.set_up(1).unwrap();
             let route = ["route", "add", "default", "dev", "lo"];
             assert!(Command::new(&ip).args(route).status().unwrap().success());

@@ -153,7 +153,7 @@ impl Batch {
     pub(in crate::datapath) fn set(&mut self, kind: &SetKind) {
         self.sets += 1;
         let number = self.sets;
-        self.push_message(NEW_SET, SetKind::FLAGS, |bytes| kind.write(bytes, number));
+        self.push_message(NEW_SET, F_CREATE, |bytes| kind.write(bytes, number));
     }
 
     pub(in crate::datapath) fn delete_set(&mut self, name: &str) {

@@ -1,7 +1,7 @@
 //! Sets and maps, and their elements.
 use super::{
     expression::{Expression, Verdict},
-    message::{Bytes, F_CREATE},
+    message::Bytes,
 };
 
 const INTERVAL: u32 = 4;
@@ -102,8 +102,6 @@ impl SetKind {
             bytes.nested(17, |bytes| Expression::Counter.write_alone(bytes));
         }
     }
-
-    pub(super) const FLAGS: u16 = F_CREATE;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

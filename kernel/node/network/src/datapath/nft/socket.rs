@@ -17,9 +17,6 @@ const RECEIVE_BUFFER: usize = 16 << 20;
 /// Maximum number of datagrams read for one answer: more than there can be, so that reading always ends.
 const MAX_DATAGRAMS: usize = 2_000_000;
 
-/// Number of errors kept for a batch; the first one is reported.
-const MAX_REFUSALS: usize = 16;
-
 const ERROR: u16 = 2;
 const CAPPED: u16 = 0x100;
 
@@ -142,8 +139,7 @@ impl Socket {
     }
 
     fn outcome(&mut self, batch: &Batch) -> Result<(), SendError> {
-        let mut refusals: Vec<Refusal> = Vec::new();
-        let mut confirmed = false;
+        let (mut first_refusal, mut confirmed) = (None::<Refusal>, false);
         for _ in 0..MAX_DATAGRAMS {
             match self.read() {
                 Ok(Some(datagram)) => {
@@ -151,8 +147,8 @@ impl Socket {
                         let code = code(&received);
                         if code == 0 {
                             confirmed |= received.sequence == batch.last();
-                        } else if refusals.len() < MAX_REFUSALS {
-                            refusals.push(refusal(batch, &received, code));
+                        } else if first_refusal.is_none() {
+                            first_refusal = Some(refusal(batch, &received, code));
                         }
                     }
                 }
@@ -164,7 +160,7 @@ impl Socket {
                 Err(error) => return Err(SendError::Io(error)),
             }
         }
-        match refusals.into_iter().next() {
+        match first_refusal {
             Some(refusal) if refusal.code == libc::ERESTART => Err(SendError::Raced),
             Some(refusal) => Err(SendError::Refused(refusal)),
             None if confirmed => Ok(()),
