@@ -3,18 +3,29 @@ use super::{ProbeError, USER_AGENT, authority, host_of};
 use crate::reconcile::ProbeResult;
 use http::Response;
 use k8s_openapi::api::core::v1::HTTPGetAction;
+use rustls::{ClientConfig, client::Resumption};
 use sampan_http::{
     body,
     redirect::{Get, Policy},
 };
 use sampan_tls::Proxies;
-use std::{error::Error, sync::Arc};
+use std::{
+    error::Error,
+    sync::{Arc, LazyLock},
+};
 
 /// Bytes of a response's body that are read.
 const MAX_BODY: usize = 10 << 10;
 
 /// As in the kubelet, the tenth redirect is an error.
 const MAX_REDIRECTS: usize = 9;
+
+/// All probes share it, since even a plain one may be redirected to HTTPS. Each makes a full handshake.
+static TLS: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
+    let mut config = sampan_tls::unverified(&[b"http/1.1"])?;
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
+});
 
 /// Sends a GET request, which succeeds with a status from 200 to 399. A redirect to another host is a success with a warning.
 pub async fn get(action: &HTTPGetAction, port: u16, address: &str) -> Result<ProbeResult, ProbeError> {
@@ -52,7 +63,7 @@ pub async fn request(action: &HTTPGetAction, port: u16, address: &str) -> Result
 }
 
 async fn fetch(url: &str, headers: &[(&str, &str)]) -> Result<Response<Vec<u8>>, Box<dyn Error + Send + Sync>> {
-    let tls = Arc::new(sampan_tls::unverified(&[b"http/1.1"])?);
+    let tls = TLS.clone()?;
     let mut get = Get::new(url.parse()?, headers, Policy::SameHost, MAX_REDIRECTS);
     let (head, body) = get.fetch(&Proxies::default(), &tls).await?.into_parts();
     // The body is read so that the server does not see an aborted response. Only the status decides the result.
