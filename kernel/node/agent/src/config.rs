@@ -176,8 +176,6 @@ impl AgentConfig {
             data: self.data.clone(),
             pods_dir: self.pods_dir(),
             kubelet_dir: self.kubelet_dir.clone(),
-            cache: self.cache.clone(),
-            compiler: self.compiler.clone(),
             runtime_cgroup: self.runtime_cgroup(),
         }
     }

@@ -21,6 +21,7 @@ mod control;
 mod eviction;
 mod host;
 mod images;
+mod io_error;
 mod logs;
 mod metrics;
 mod node;

@@ -263,16 +263,16 @@ impl ControlPlane {
         Ok(bytes)
     }
 
-    /// Commits each plan on its own, and returns a result for each.
+    /// Commits one plan.
     ///
     /// # Errors
-    /// If the whole request failed: the control plane is unreachable, or denies it.
-    pub async fn commit(&self, plans: &[Plan]) -> Result<Vec<Result<(), ApiError>>, ApiError> {
-        let results = self.commit_revisions(plans).await?;
-        Ok(results.into_iter().map(|result| result.map(drop)).collect())
+    /// If the control plane refuses, or is unreachable.
+    pub async fn commit(&self, plan: impl Into<Plan>) -> Result<(), ApiError> {
+        let results = self.commit_revisions(&[plan.into()]).await?;
+        results.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    /// Like [`ControlPlane::commit`], and returns the revision of each plan.
+    /// Commits each plan on its own, and returns its revision or its error. Fails if the whole request has failed.
     pub(crate) async fn commit_revisions(&self, plans: &[Plan]) -> Result<Vec<Result<Revision, ApiError>>, ApiError> {
         let plans = plans.iter().map(rpc::Plan::from).collect();
         let request = rpc::CommitRequest {

@@ -85,13 +85,18 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// Returns the empty credentials for another host that a registry redirects to.
-    pub(crate) fn withheld_from(host: &str) -> Self {
+    fn new(secret: Option<Secret>, origin: String) -> Self {
         Self {
-            secret: None,
-            origin: format!("it redirects to {host}, which does not get its credentials: name that host in the image"),
+            secret,
+            origin,
             helper_failure: None,
         }
+    }
+
+    /// Returns the empty credentials for another host that a registry redirects to.
+    pub(crate) fn withheld_from(host: &str) -> Self {
+        let origin = format!("it redirects to {host}, which does not get its credentials: name that host in the image");
+        Self::new(None, origin)
     }
 }
 
@@ -158,18 +163,13 @@ impl Auth {
     /// Returns the credentials for an image's registry.
     pub(crate) async fn find(&self, image: &Reference) -> Result<Credentials> {
         match self {
-            Self::Anonymous => Ok(Credentials {
-                secret: None,
-                origin: "no credentials were given".to_owned(),
-                helper_failure: None,
-            }),
+            Self::Anonymous => Ok(Credentials::new(None, "no credentials were given".to_owned())),
             Self::Entry(auth) => {
                 let secret = decode(auth).map_err(|reason| ImageError::malformed("credentials of the pull", reason))?;
-                Ok(Credentials {
-                    secret: Some(secret),
-                    origin: "with the credentials of the pull".to_owned(),
-                    helper_failure: None,
-                })
+                Ok(Credentials::new(
+                    Some(secret),
+                    "with the credentials of the pull".to_owned(),
+                ))
             }
             Self::Config(bytes) => find_in_secret(bytes, image),
             Self::ConfigFile(path) => find_in_file(path.clone(), image).await,
@@ -192,22 +192,17 @@ async fn find_in_file(path: PathBuf, image: &Reference) -> Result<Credentials> {
     let what = path.display().to_string();
     let Some(bytes) = blocking(move || read(&path)).await? else {
         let origin = format!("no credentials were found: {what} does not exist");
-        return Ok(Credentials {
-            secret: None,
-            origin,
-            helper_failure: None,
-        });
+        return Ok(Credentials::new(None, origin));
     };
     let config = ConfigFile::parse(&bytes, &what)?;
     let Some(name) = config.program(image) else {
         return config.stored(&what, image);
     };
     match program::ask(name, image).await {
-        Ok(secret) => Ok(Credentials {
-            secret: Some(secret),
-            origin: format!("with the answer of the credential helper {name:?}"),
-            helper_failure: None,
-        }),
+        Ok(secret) => Ok(Credentials::new(
+            Some(secret),
+            format!("with the answer of the credential helper {name:?}"),
+        )),
         Err(error) => {
             let mut found = config.stored(&what, image)?;
             let failure = format!("the credential helper {name:?} failed: {error}");
@@ -272,19 +267,14 @@ impl ConfigFile {
                 .secret()
                 .map_err(|reason| ImageError::malformed(place.clone(), reason))?
             {
-                return Ok(Credentials {
-                    secret: Some(secret),
-                    origin: format!("with the credentials of {place}"),
-                    helper_failure: None,
-                });
+                return Ok(Credentials::new(
+                    Some(secret),
+                    format!("with the credentials of {place}"),
+                ));
             }
         }
         let origin = format!("{what} has no entry for {}", image.registry());
-        Ok(Credentials {
-            secret: None,
-            origin,
-            helper_failure: None,
-        })
+        Ok(Credentials::new(None, origin))
     }
 }
 

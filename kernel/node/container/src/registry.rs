@@ -73,15 +73,9 @@ impl Registry {
     pub(crate) async fn connect(image: &Reference, options: &PullOptions) -> Result<Self> {
         let credentials = options.auth.find(image).await?;
         let (host, client) = (image.host(), transport::client(options).await?);
-        let plain = if options
-            .plain_http
-            .iter()
-            .any(|plain| plain == host || plain == image.registry())
-        {
-            true
-        } else {
-            image.is_loopback() && transport::speaks_plain_http(&client, host).await
-        };
+        let is_listed = |plain: &String| plain == host || plain == image.registry();
+        let plain = options.plain_http.iter().any(is_listed)
+            || (image.is_loopback() && transport::speaks_plain_http(&client, host).await);
         let base = format!("{}://{host}", if plain { "http" } else { "https" });
         Ok(Self {
             client,
@@ -108,7 +102,7 @@ impl Registry {
     }
 
     async fn ask_for_document(&self, method: Method, of: &str) -> Result<Response, RequestFailure> {
-        let url = format!("{}/v2/{}/manifests/{of}", self.base, self.image.repository());
+        let url = self.url(&format!("manifests/{of}"));
         let accept = [OCI_INDEX, OCI_MANIFEST, DOCKER_INDEX, DOCKER_MANIFEST].join(", ");
         self.send(method, &url, &[(ACCEPT, accept)], None).await
     }
@@ -160,7 +154,7 @@ impl Registry {
     /// Requests a blob from an offset on. Returns the offset at which the response really starts. The content is not
     /// verified yet.
     pub(crate) async fn blob(&self, blob: &Descriptor, offset: u64) -> Result<(Response, u64), RequestFailure> {
-        let url = format!("{}/v2/{}/blobs/{}", self.base, self.image.repository(), blob.digest);
+        let url = self.url(&format!("blobs/{}", blob.digest));
         let accept = (ACCEPT, "application/octet-stream, */*".to_owned());
         if offset > 0 {
             match self

@@ -171,7 +171,10 @@ impl Csi {
 
     async fn write_status(&self, claim: &Object, status: Value) -> Result<(), CsiError> {
         let write = Write::new(claim.key()?, Operation::MergeStatus(json!({"status": status})));
-        Ok(self.commit(write.expecting(claim.metadata.resource_version)).await?)
+        Ok(self
+            .plane
+            .commit(write.expecting(claim.metadata.resource_version))
+            .await?)
     }
 }
 

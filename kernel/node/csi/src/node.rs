@@ -3,7 +3,7 @@
 //! Keeps the invariant X4 of `docs/internals/storage.md`.
 use crate::{CsiError, driver::Driver, publication::Publication};
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Key, Write};
+use sampan_api::Key;
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -233,9 +233,5 @@ impl Csi {
         let message = format!("the CSI driver {driver} has not answered for {seconds} s");
         self.warn(record, "SlowVolumeDriver", message);
         call.await
-    }
-
-    pub(crate) async fn commit(&self, write: Write) -> Result<(), ApiError> {
-        self.plane.commit(&[write.into()]).await?.into_iter().collect()
     }
 }

@@ -36,7 +36,7 @@ impl Csi {
             }
         }
         let labels = Operation::Merge(json!({"metadata": {"labels": topology}}));
-        match self.commit(Write::new(self.node_key(), labels)).await {
+        match self.plane.commit(Write::new(self.node_key(), labels)).await {
             Err(error) if error.reason == Reason::Invalid => Err(driver.fault(format!("has a bad topology: {error}"))),
             result => Ok(result?),
         }
@@ -71,7 +71,7 @@ impl Csi {
         let ids = Value::from_iter(entries.iter().map(|(name, entry)| (*name, entry["nodeID"].clone()))).to_string();
         if known != Some(&ids) {
             let annotation = Operation::Merge(json!({"metadata": {"annotations": {NODE_IDS: ids}}}));
-            self.commit(Write::new(self.node_key(), annotation)).await?;
+            self.plane.commit(Write::new(self.node_key(), annotation)).await?;
         }
         let name = &self.config.node;
         let key = Key::new(storage::CSI_NODES, "", name);
@@ -82,7 +82,7 @@ impl Csi {
             Some(_) => Operation::Merge(object),
             None => Operation::Create(Object::from_value(&object)?),
         };
-        self.commit(Write::new(key, operation)).await
+        self.plane.commit(Write::new(key, operation)).await
     }
 
     pub(crate) async fn keep_reporting_volumes(&self) {
@@ -112,7 +112,7 @@ impl Csi {
         let status = json!({"status": {"volumesInUse": (!names.is_empty()).then_some(&names)}});
         // A write that has timed out may still arrive, and must not undo a later one.
         let write = Write::new(self.node_key(), Operation::MergeStatus(status));
-        self.commit(write.expecting(node.metadata.resource_version)).await
+        self.plane.commit(write.expecting(node.metadata.resource_version)).await
     }
 }
 

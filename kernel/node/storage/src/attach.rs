@@ -106,7 +106,8 @@ impl Storage {
     async fn write_attachments(&self, volume: &Object, patch: Value) -> Result<(), StorageError> {
         let key = Key::new(storage::VOLUMES, "", &volume.metadata.name);
         let write = Write::new(key, Operation::MergeStatus(json!({"status": {"attachments": patch}})));
-        self.commit(write.expecting(volume.metadata.resource_version)).await
+        let write = write.expecting(volume.metadata.resource_version);
+        Ok(self.plane.commit(write).await?)
     }
 
     /// Detaches volumes as their pods go, forever.

@@ -74,7 +74,7 @@ impl Storage {
         let node = self.plane.get(&key).await?;
         if node.is_some_and(|node| node.metadata.annotations.get(storage::ROOM) != text.as_ref()) {
             let patch = json!({"metadata": {"annotations": {storage::ROOM: text}}});
-            self.commit(Write::new(key, Operation::Merge(patch))).await?;
+            self.plane.commit(Write::new(key, Operation::Merge(patch))).await?;
         }
         Ok(())
     }

@@ -136,7 +136,9 @@ impl Storage {
                 data = self.first_report(&object, data).await?;
             }
             let write = Write::new(key.clone(), Operation::MergeStatus(json!({"status": {"data": data}})));
-            self.commit(write.expecting(object.metadata.resource_version)).await?;
+            self.plane
+                .commit(write.expecting(object.metadata.resource_version))
+                .await?;
         }
         // The annotations and the name of a snapshot are its user's, and may be those of any volume.
         if field == "bytes" && object.kind == "PersistentVolume" {
@@ -160,7 +162,9 @@ impl Storage {
                 Err(error) => {
                     let key = Key::new(storage::VOLUMES, "", &volume.metadata.name);
                     let status = json!({"status": {"data": {"error": error.to_string()}}});
-                    self.commit(Write::new(key, Operation::MergeStatus(status))).await?;
+                    self.plane
+                        .commit(Write::new(key, Operation::MergeStatus(status)))
+                        .await?;
                     return Err(error);
                 }
             }

@@ -40,11 +40,10 @@ pub use usage::DirectorySizes;
 
 use drivers::Drivers;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Key, Object, Write};
+use sampan_api::{ApiError, Key, Object};
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
 use sampan_csi::{Csi, CsiError};
 use sampan_node_plugins::PluginHost;
-use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
 use std::{
     collections::HashMap,
@@ -75,9 +74,6 @@ pub struct StorageConfig {
     pub pods_dir: PathBuf,
     /// Directory with the sockets of CSI drivers, and the mounts of their volumes.
     pub kubelet_dir: PathBuf,
-    /// Directory of compiled Wasm.
-    pub cache: PathBuf,
-    pub compiler: Compiler,
     /// The cgroup of FUSE daemons.
     pub runtime_cgroup: RuntimeCgroup,
 }
@@ -143,15 +139,11 @@ pub struct Storage {
     room_changed: Notify,
 }
 
-fn store_of(config: &StorageConfig) -> Store {
-    Store::new(config.data.join("volumes"), config.pods_dir.clone()).with_daemons_in(config.runtime_cgroup.clone())
-}
-
 /// Unmounts the volumes of a node that has no agent and no pods. Blocks.
 pub fn unmount_volumes(config: &StorageConfig) -> io::Result<()> {
     let of_csi = sampan_csi::unmount_all(&csi::config(config).records_dir);
     let exports = nfs::NfsMounts::new(config).unmount_unused();
-    store_of(config).unmount_unused(true).and(exports).and(of_csi)
+    Store::new(config).unmount_unused(true).and(exports).and(of_csi)
 }
 
 impl Storage {
@@ -167,7 +159,7 @@ impl Storage {
             plane: plane.clone(),
             drivers: Drivers::new(config, plugins.clone()),
             csi: Csi::new(csi::config(config), plane.clone(), writer.clone()),
-            store: store_of(config),
+            store: Store::new(config),
             nfs: nfs::NfsMounts::new(config),
             fences: fence::Fences::default(),
             sizes: usage::DirectorySizes::default(),
@@ -203,11 +195,6 @@ impl Storage {
         {
             tracing::warn!(%error, "cannot unmount a volume");
         }
-    }
-
-    async fn commit(&self, write: Write) -> Result<(), StorageError> {
-        let results = self.plane.commit(&[write.into()]).await?;
-        Ok(results.into_iter().collect::<Result<(), _>>()?)
     }
 
     /// Records an event of a volume's claim.

@@ -32,7 +32,9 @@ impl Storage {
         let known = volume.field_value("status")["modification"].take();
         if known["class"] != report["class"] || known["error"] != report["error"] {
             let write = Write::new(key, Operation::MergeStatus(json!({"status": {"modification": report}})));
-            self.commit(write.expecting(volume.metadata.resource_version)).await?;
+            self.plane
+                .commit(write.expecting(volume.metadata.resource_version))
+                .await?;
         }
         result
     }

@@ -18,7 +18,7 @@ mod remote;
 pub use mounts::{detach, is_mount_point, mount_flags};
 
 use super::image::ImageFile;
-use crate::claimed::ClaimedVolume;
+use crate::{StorageConfig, claimed::ClaimedVolume};
 use parking_lot::{Condvar, Mutex};
 use rustix::{
     fs::{Mode, OFlags, ResolveFlags, openat2},
@@ -75,6 +75,7 @@ enum StoredLayout {
 pub struct Store {
     root: PathBuf,
     pods: PathBuf,
+    /// The cgroup of FUSE daemons.
     daemons: RuntimeCgroup,
     locked: Mutex<HashSet<String>>,
     unlocked: Condvar,
@@ -88,19 +89,14 @@ pub struct Entry<'a> {
 }
 
 impl Store {
-    pub fn new(root: PathBuf, pods: PathBuf) -> Self {
+    pub fn new(config: &StorageConfig) -> Self {
         Store {
-            root,
-            pods,
-            daemons: RuntimeCgroup::default(),
+            root: config.data.join("volumes"),
+            pods: config.pods_dir.clone(),
+            daemons: config.runtime_cgroup.clone(),
             locked: Mutex::default(),
             unlocked: Condvar::new(),
         }
-    }
-
-    /// Sets the cgroup of FUSE daemons.
-    pub fn with_daemons_in(self, daemons: RuntimeCgroup) -> Self {
-        Store { daemons, ..self }
     }
 
     fn dir(&self, name: &str) -> io::Result<PathBuf> {

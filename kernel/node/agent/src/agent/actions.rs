@@ -10,7 +10,8 @@ use crate::{
     pod::sources::SourceNames,
     probing::{self, hooks},
     reconcile::{
-        Action, Deletion, Desired, Hook, Index, Millis, ProbeKind, ProbeResult, Report, StopCause, pull_policy,
+        Action, Deletion, Desired, Hook, Index, Millis, PodEvent, ProbeKind, ProbeResult, Report, StopCause,
+        pull_policy,
     },
     runtime::{self, ShimClient},
 };
@@ -69,7 +70,7 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
         Action::UpdateVolumes => spawn(volumes::update(node, desired, ips)),
         Action::MeasureStorage => spawn(volumes::measure(node, desired)),
         Action::Forget => forget(&node, entry),
-        Action::Event { .. } => {}
+        Action::Event(_) => {}
     }
 }
 
@@ -130,7 +131,7 @@ pub fn loss_of(desired: &Desired, event: &runtime::ShimEvent) -> Option<Report> 
     let lost = state.lost_output;
     (lost > 0).then(|| {
         let message = format!("{lost} bytes of output were lost: the log could not be written");
-        Report::warning(desired.index_of(&state.name), "OutputLost", message)
+        Report::Note(PodEvent::warning(desired.index_of(&state.name), "OutputLost", message))
     })
 }
 
@@ -147,8 +148,7 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
     match ensured {
         Ok(ensured) => {
             if let Some(message) = ensured.warning {
-                let note = Report::warning(Some(index), "RegistryUnreachable", message);
-                node.report(&desired.uid, note);
+                node.warn(&desired.uid, Some(index), "RegistryUnreachable", message);
             }
             let progress = |step| node.report(&desired.uid, compilation_note(index, &image, step));
             // The container's start reports a failure.
@@ -178,12 +178,7 @@ fn compilation_note(index: Index, image: &str, step: Compilation) -> Report {
         Compilation::Running => ("Compiling", format!("Compiling image \"{image}\"")),
         Compilation::Ended(time) => ("Compiled", format!("Compiled image \"{image}\" in {time:.1?}")),
     };
-    Report::Note {
-        container: Some(index),
-        warning: false,
-        reason,
-        message,
-    }
+    Report::Note(PodEvent::normal(Some(index), reason, message))
 }
 
 /// Returns the credentials of the pod's `imagePullSecrets`. Secrets that are missing or cannot be fetched are skipped with
@@ -201,15 +196,7 @@ pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
     if wanted.is_empty() {
         return Vec::new();
     }
-    let warn = |message: String| {
-        let note = Report::Note {
-            container: None,
-            warning: true,
-            reason: "FailedToRetrieveImagePullSecret",
-            message,
-        };
-        node.report(&desired.uid, note);
-    };
+    let warn = |message: String| node.warn(&desired.uid, None, "FailedToRetrieveImagePullSecret", message);
     let sources = match node.sources(&desired.namespace, &wanted).await {
         Ok(sources) => sources,
         Err(error) => {

@@ -4,6 +4,7 @@ use super::{
     wasm::{Runner, WasmImage},
 };
 use crate::{
+    io_error::ignoring,
     logs::layout,
     node::Node,
     pod::{
@@ -12,7 +13,7 @@ use crate::{
         security::{self, AppArmorRequest, SecuritySettings},
         spin, volumes,
     },
-    reconcile::{Desired, Report, Role},
+    reconcile::{Desired, Role},
 };
 use k8s_openapi::api::core::v1::Container;
 use sampan_container::{ImageConfig, Prepared, resolve_user};
@@ -140,8 +141,8 @@ impl ContainerSpecBuilder {
         }
         let confinement = self.node.apparmor.confinement(&request)?;
         if let Some(message) = confinement.warning {
-            let note = Report::warning(self.desired.index_of(&self.container.name), "Degraded", message);
-            self.node.report(&self.desired.uid, note);
+            let index = self.desired.index_of(&self.container.name);
+            self.node.warn(&self.desired.uid, index, "Degraded", message);
         }
         Ok(confinement.profile)
     }
@@ -157,12 +158,9 @@ impl ContainerSpecBuilder {
     /// was unpacked.
     fn volumes_dir(&self) -> Result<PathBuf, ConfigError> {
         let dir = self.node.volumes_dir(&self.desired.uid);
-        match fs::create_dir(&dir) {
-            Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
-                Err(not_created(format!("{}: {error}", dir.display())))
-            }
-            _ => Ok(dir),
-        }
+        ignoring(std::io::ErrorKind::AlreadyExists, fs::create_dir(&dir))
+            .map_err(|error| not_created(format!("{}: {error}", dir.display())))?;
+        Ok(dir)
     }
 
     fn container_spec(
@@ -249,13 +247,7 @@ impl ContainerSpecBuilder {
             readonly: mount.read_only,
             within: mount.volume,
         });
-        let message = message.map(|message| Mount {
-            target: message_path(&self.container),
-            source: Source::Bind(message.path.clone()),
-            readonly: false,
-            within: None,
-            propagation: Propagation::default(),
-        });
+        let message = message.map(|message| bind(message.path.clone(), message_path(&self.container)));
         Ok(self
             .shared_memory()
             .chain(files)
@@ -272,13 +264,7 @@ impl ContainerSpecBuilder {
         } else {
             self.node.shim_dir(&self.desired.uid).join(SHARED_MEMORY_DIR)
         };
-        let mount = source.exists().then(|| Mount {
-            target: SHARED_MEMORY.to_owned(),
-            source: Source::Bind(source),
-            readonly: false,
-            within: None,
-            propagation: Propagation::default(),
-        });
+        let mount = source.exists().then(|| bind(source, SHARED_MEMORY.to_owned()));
         mount.into_iter()
     }
 
@@ -300,23 +286,16 @@ impl ContainerSpecBuilder {
     /// Returns the mounts of files in `/etc` about the network.
     pub fn files<'a>(&self, names: &'a [&str]) -> impl Iterator<Item = Mount> + use<'a> {
         let etc = self.node.etc_dir(&self.desired.uid);
-        names.iter().map(move |name| Mount {
-            target: format!("/etc/{name}"),
-            source: Source::Bind(etc.join(name)),
-            readonly: false,
-            within: None,
-            propagation: Propagation::default(),
-        })
+        names
+            .iter()
+            .map(move |name| bind(etc.join(name), format!("/etc/{name}")))
     }
 
     /// Creates new directories for the container's writable layer, and removes those of earlier runs.
     pub fn upper(&self) -> Result<(PathBuf, PathBuf), ConfigError> {
         let dir = self.node.rootfs_dir(&self.desired.uid).join(&self.container.name);
         let failed = |error: std::io::Error| not_created(format!("{}: {error}", dir.display()));
-        match fs::remove_dir_all(&dir) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
-            _ => {}
-        }
+        ignoring(std::io::ErrorKind::NotFound, fs::remove_dir_all(&dir)).map_err(failed)?;
         fs::create_dir_all(&dir).map_err(failed)?;
         Ok((dir.join("upper"), dir.join("work")))
     }
@@ -341,6 +320,17 @@ impl ContainerSpecBuilder {
             words.push("hostPort needs root: connect to the port on the pod's address instead".to_owned());
         }
         words
+    }
+}
+
+/// Returns a writable mount of a path of the node.
+fn bind(source: PathBuf, target: String) -> Mount {
+    Mount {
+        target,
+        source: Source::Bind(source),
+        readonly: false,
+        within: None,
+        propagation: Propagation::default(),
     }
 }
 

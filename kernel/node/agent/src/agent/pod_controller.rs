@@ -4,7 +4,7 @@ use crate::{
     clock::{self, Offsets},
     node::{Node, event::AgentEvent, record::PodRecord, view::PodView},
     pod::limits,
-    reconcile::{self, Action, Actual, Deletion, Desired, Millis, Report, Role, State},
+    reconcile::{self, Action, Actual, Deletion, Desired, Millis, PodEvent, Report, Role, State},
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
@@ -227,8 +227,10 @@ impl PodController {
             return Actual::new(desired, now);
         };
         let (reason, message) = (refusal.reason, refusal.message);
-        let warning = event(desired, None, true, reason, message.clone(), self.offsets.wall.of(now));
-        self.node.writer.event(warning);
+        let warning = PodEvent::warning(None, reason, message.clone());
+        self.node
+            .writer
+            .event(node_event(desired, warning, self.offsets.wall.of(now)));
         Actual::refused(desired, reason, format!("Pod was rejected: {message}"), now)
     }
 
@@ -271,10 +273,9 @@ impl PodController {
                 None => return,
             },
         };
-        let exited = if let Report::Exited { index, .. } = report {
-            Some(index)
-        } else {
-            None
+        let exited = match report {
+            Report::Exited { index, .. } => Some(index),
+            _ => None,
         };
         for report in loss.into_iter().chain([report]) {
             self.apply_report(uid, report);
@@ -333,16 +334,7 @@ impl PodController {
         for action in actions {
             tracing::debug!(?action);
             match action {
-                Action::Event {
-                    container,
-                    warning,
-                    reason,
-                    message,
-                } => {
-                    self.node
-                        .writer
-                        .event(event(&entry.desired, container, warning, reason, message, now));
-                }
+                Action::Event(event) => self.node.writer.event(node_event(&entry.desired, event, now)),
                 action => actions::perform(&self.node, entry, action),
             }
         }
@@ -352,7 +344,7 @@ impl PodController {
     fn show(&mut self, uid: &str, now: Millis) {
         let Some(entry) = self.pods.get_mut(uid) else { return };
         let desired = &entry.desired;
-        let status = reconcile::status(desired, &mut entry.actual, &self.node.status_facts(), now);
+        let status = reconcile::status(desired, &mut entry.actual, &self.node.node_address.texts(), now);
         if entry.shown.as_ref() == Some(&status) {
             return;
         }
@@ -421,15 +413,9 @@ pub fn key(desired: &Desired) -> Key {
     Key::new("pods", &desired.namespace, &desired.name)
 }
 
-fn event(
-    desired: &Desired,
-    container: Option<usize>,
-    warning: bool,
-    reason: &'static str,
-    message: String,
-    at: Millis,
-) -> NodeEvent {
-    let field_path = container.and_then(|index| desired.containers.get(index)).map(|spec| {
+fn node_event(desired: &Desired, event: PodEvent, at: Millis) -> NodeEvent {
+    let container = event.container.and_then(|index| desired.containers.get(index));
+    let field_path = container.map(|spec| {
         let list = match spec.role {
             Role::Init | Role::Sidecar => "initContainers",
             Role::Main => "containers",
@@ -440,9 +426,9 @@ fn event(
     NodeEvent {
         about: ObjectReference::pod(&desired.namespace, &desired.name, &desired.uid),
         field_path: field_path.unwrap_or_default(),
-        warning,
-        reason,
-        message,
+        warning: event.warning,
+        reason: event.reason,
+        message: event.message,
         at,
     }
 }

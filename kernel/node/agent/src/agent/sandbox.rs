@@ -3,6 +3,7 @@
 //! Keeps the invariant N3 of `docs/internals/node.md`.
 use super::tokens;
 use crate::{
+    io_error::ignoring,
     node::{Node, event::AgentEvent, record::PodRecord},
     pod::{ConfigError, runtime_class, volumes},
     pressure::UnderPressure,
@@ -216,8 +217,7 @@ async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), ConfigError
             .map_err(ConfigError::from)
     };
     mounted.await.inspect_err(|error| {
-        let note = Report::warning(None, error.reason, error.message.clone());
-        node.report(&desired.uid, note);
+        node.warn(&desired.uid, None, error.reason, error.message.clone());
     })
 }
 
@@ -330,10 +330,7 @@ pub fn end_shim(info: sampan_shim::ShimInfo) -> io::Result<()> {
 
 fn remove_dirs(node: &Node, uid: &str) -> io::Result<()> {
     for dir in [node.shim_dir(uid), node.rootfs_dir(uid), node.termination_dir(uid)] {
-        match fs::remove_dir_all(dir) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        ignoring(io::ErrorKind::NotFound, fs::remove_dir_all(dir))?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     node::Node,
-    pod::{ConfigError, sources::SourceNames},
+    pod::{ConfigError, ephemeral, sources::SourceNames},
     reconcile::{Desired, Index, Report},
     runtime::{CallError, ShimClient},
 };
@@ -118,10 +118,7 @@ async fn create(
 ) -> Result<(), StartFailure> {
     let (node, container) = (builder.node.clone(), builder.container.clone());
     let uid = builder.desired.uid.clone();
-    let warn = |reason: &'static str, message: String| {
-        let note = Report::warning(Some(index), reason, message);
-        node.report(&uid, note);
-    };
+    let warn = |reason: &'static str, message: String| node.warn(&uid, Some(index), reason, message);
     for message in builder.unsupported().into_iter().chain(edits.warnings.clone()) {
         warn("Unsupported", message);
     }
@@ -147,11 +144,7 @@ async fn create(
 
 fn request(pod: &Pod, spec: ContainerSpec) -> Request {
     let spec = Box::new(spec);
-    let mut ephemeral = pod
-        .spec
-        .iter()
-        .flat_map(|pod| pod.ephemeral_containers.iter().flatten());
-    match ephemeral.find(|container| container.name == spec.name) {
+    match ephemeral::named(pod, &spec.name) {
         Some(container) => {
             let target = container.target_container_name.clone().filter(|name| !name.is_empty());
             Request::StartEphemeral { spec, target }

@@ -3,6 +3,7 @@
 use super::{StartError, directory, removal::stop_pod};
 use crate::{
     config::{AgentConfig, sweep_network},
+    io_error::ignoring,
     node::record::PodRecord,
     reconcile::Desired,
 };
@@ -73,8 +74,6 @@ impl StoppedNode {
 /// Removes a file durably, if it exists.
 fn remove(dir: &Path, name: &str) -> Result<(), StartError> {
     let path = dir.join(name);
-    match fs::remove_file(&path).and_then(|()| fs::File::open(dir)?.sync_all()) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => Err(StartError::Io { path, source }),
-        _ => Ok(()),
-    }
+    let removed = fs::remove_file(&path).and_then(|()| fs::File::open(dir)?.sync_all());
+    ignoring(io::ErrorKind::NotFound, removed).map_err(|source| StartError::Io { path, source })
 }

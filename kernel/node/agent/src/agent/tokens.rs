@@ -71,12 +71,8 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
         by_file: BTreeMap::new(),
         is_complete: true,
     };
-    for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
-        let parts = volume
-            .projected
-            .iter()
-            .flat_map(|projected| projected.sources.iter().flatten());
-        for wanted in parts.filter_map(|part| part.service_account_token.as_ref()) {
+    for volume in volumes::volumes_of(&pod) {
+        for wanted in volumes::projections(volume).filter_map(|part| part.service_account_token.as_ref()) {
             let kept = volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path, node));
             let fetched = match &kept {
                 Some((token, Age::Fresh)) => Ok(token.clone()),

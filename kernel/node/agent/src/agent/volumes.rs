@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 /// # Errors
 /// With the volume whose image is unavailable.
 pub async fn mount_images(node: &Node, desired: &Desired) -> Result<(), ConfigError> {
-    for volume in desired.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
+    for volume in volumes::volumes_of(&desired.pod) {
         let Some(source) = &volume.image else { continue };
         let failed = |message: String| ConfigError::mount(&volume.name, message);
         if node.config.rootless {
@@ -65,12 +65,11 @@ pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
             let Tokens { pod, is_complete, .. } = tokens;
             let (facts, dir) = (node.facts(ips), node.volumes_dir(&uid));
             let (node, uid) = (node.clone(), uid.clone());
-            let note = move |error: ConfigError| Report::warning(None, error.reason, error.message);
             let work = move || {
                 // Without the directory there is nothing to update: the start of the first container sets up the volumes.
                 !dir.exists()
                     || volumes::update(&pod, &facts, &sources, &dir)
-                        .map_err(|error| node.report(&uid, note(error)))
+                        .map_err(|error| node.warn(&uid, None, error.reason, error.message))
                         .is_ok()
             };
             spawn_blocking(work).await.unwrap_or(false) && is_complete

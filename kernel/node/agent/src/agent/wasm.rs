@@ -5,6 +5,7 @@ use super::{
 };
 use crate::{
     compiled_images::digest_of,
+    io_error::ignoring,
     node::Node,
     pod::{
         self, ConfigError, command, env,
@@ -254,10 +255,10 @@ impl Runner<'_> {
 
 /// Creates a directory, but not its parent: the pod may have been removed meanwhile.
 fn private_dir(path: &Path) -> io::Result<()> {
-    match fs::DirBuilder::new().mode(0o700).create(path) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => Ok(()),
-    }
+    ignoring(
+        io::ErrorKind::AlreadyExists,
+        fs::DirBuilder::new().mode(0o700).create(path),
+    )
 }
 
 fn is_core_module(module: &Path) -> bool {

@@ -2,7 +2,10 @@
 //!
 //! WASI has directories but no mounts, so single files of volumes and that of the termination message are placed in it.
 use super::container_spec::{DEFAULT_MESSAGE_PATH, not_created};
-use crate::pod::{ConfigError, volumes::sub_path, wasm::refused};
+use crate::{
+    io_error::ignoring,
+    pod::{ConfigError, volumes::sub_path, wasm::refused},
+};
 use sampan_wasm::Mount;
 use std::{
     fs, io,
@@ -115,10 +118,8 @@ fn free_place(root: &Path, path: &str) -> io::Result<PathBuf> {
         None | Some("") => root.join(name),
         Some(parent) => sub_path(root, parent).map_err(unfit)?.join(name),
     };
-    match fs::remove_file(&place) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(unfit(error)),
-        _ => Ok(place),
-    }
+    ignoring(io::ErrorKind::NotFound, fs::remove_file(&place)).map_err(unfit)?;
+    Ok(place)
 }
 
 /// Copies the content of a directory that no workload can change. The image store limits its depth.

@@ -9,9 +9,7 @@ use super::{
 };
 use crate::{clock::Clock, config::AgentConfig, host::proc_value, pressure::Conditions};
 use futures::future::OptionFuture;
-use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Reason, Write, kinds, pod_model::conditions, rpc, time::Timestamp,
-};
+use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, kinds, pod_model::conditions, rpc, time::Timestamp};
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_devices::Counts;
 use sampan_network::{NetworkHealth, NodeAddress, PreparedNetwork, interfaces::PodCidr};
@@ -77,7 +75,7 @@ impl NodeInfo {
             "ephemeral-storage": format!("{}Ki", disk / 1024),
             "pods": pods.to_string(),
         });
-        let architecture = architecture();
+        let architecture = sampan_container::Platform::here().architecture;
         let mut endpoints = json!({"kubeletEndpoint": {"Port": serves.port()}});
         if let Some(overlay) = network.and_then(PreparedNetwork::listens) {
             endpoints["overlayEndpoint"] = json!({"Port": overlay.port()});
@@ -217,14 +215,6 @@ impl NodeInfo {
     }
 }
 
-fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
-}
-
 fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default().trim().to_owned()
 }
@@ -264,7 +254,10 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
     object.set_field("status", &status);
     let mut is_new = false;
     if identity.uid.get().is_none() {
-        match commit(plane, &[Write::new(identity.key(), Operation::Create(object)).into()]).await {
+        match plane
+            .commit(Write::new(identity.key(), Operation::Create(object)))
+            .await
+        {
             Ok(()) => is_new = true,
             Err(error) if error.reason == Reason::AlreadyExists => {}
             Err(error) => return Err(error.into()),
@@ -285,7 +278,7 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
         let writes = [merge.clone(), Operation::MergeStatus(json!({"status": status}))];
         let writes =
             writes.map(|operation| Write::new(identity.key(), operation).expecting(found.metadata.resource_version));
-        match commit(plane, &[Plan::from(Vec::from(writes))]).await {
+        match plane.commit(Vec::from(writes)).await {
             Err(error) if error.reason == Reason::Conflict && attempts < MAX_ATTEMPTS => attempts += 1,
             result => return Ok(result?),
         }
@@ -311,10 +304,6 @@ fn with_other_conditions(mut status: Value, stored: &Value) -> Value {
     let all: Vec<Value> = conditions::all(&status).iter().chain(others).cloned().collect();
     status["conditions"] = all.into();
     status
-}
-
-async fn commit(plane: &ControlPlane, plans: &[Plan]) -> Result<(), ApiError> {
-    plane.commit(plans).await?.into_iter().collect()
 }
 
 /// Keeps the node registered and sends heartbeats. Returns only when the node has been deleted. `ready` is notified of

@@ -10,7 +10,7 @@ use sampan_tls::{
     Credentials, CredentialsError, KeyPair, RenewalRequests, Renewer, Request, Validity, files::write_pair, keep_fresh,
 };
 use std::{
-    fmt, io,
+    io,
     net::IpAddr,
     path::{Path, PathBuf},
     sync::{
@@ -40,25 +40,15 @@ enum RenewError {
     Io { path: PathBuf, source: io::Error },
 }
 
-/// The message for a node whose certificate has expired, with the reason why it could not be renewed.
-struct CertificateExpired<'a> {
-    node: &'a str,
-    until: Timestamp,
-    why: RenewError,
-}
-
-impl fmt::Display for CertificateExpired<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let CertificateExpired { node, until, why } = self;
-        let now = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
-        write!(
-            f,
-            "the certificate of node \"{node}\" expired at {until} (this machine's clock says {now}), and cannot be renewed \
-             ({why}). The node's pods keep running. If the clock is right, join the cluster again: run `sampan delete \
-             node {node}` and `sampan token create` where the cluster can be reached, then `sampan join SERVER --token \
-             TOKEN` on this machine"
-        )
-    }
+/// Returns the message for a node whose certificate has expired, with the reason why it could not be renewed.
+fn expiry_message(node: &str, until: Timestamp, why: &RenewError) -> String {
+    let now = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
+    format!(
+        "the certificate of node \"{node}\" expired at {until} (this machine's clock says {now}), and cannot be renewed \
+         ({why}). The node's pods keep running. If the clock is right, join the cluster again: run `sampan delete \
+         node {node}` and `sampan token create` where the cluster can be reached, then `sampan join SERVER --token \
+         TOKEN` on this machine"
+    )
 }
 
 /// Keeps the node's certificate valid for as long as the future is polled.
@@ -75,15 +65,7 @@ pub async fn keep_certificate(
         failures.fetch_add(u64::from(renewed.is_err()), Ordering::Relaxed);
         let shown = credentials.certificate();
         renewed.map_err(|why| match shown.validity(Timestamp::now()) {
-            Validity::Over => {
-                let until = shown.not_after;
-                CertificateExpired {
-                    node: &config.name,
-                    until,
-                    why,
-                }
-                .to_string()
-            }
+            Validity::Over => expiry_message(&config.name, shown.not_after, &why),
             _ => why.to_string(),
         })
     };

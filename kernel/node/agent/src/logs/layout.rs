@@ -4,7 +4,7 @@
 //! `logs` in a pod's own directory is a link to its directory there. It is created first and removed last, and nothing
 //! is removed that it does not lead to: other agents may use the same log directory. In pods of earlier versions `logs`
 //! is itself the directory.
-use crate::{reconcile::Desired, runtime::container_hash};
+use crate::{io_error::ignoring, reconcile::Desired, runtime::container_hash};
 use rustix::fs::{CWD, Mode, OFlags, open, renameat};
 use std::{
     fs::{self, DirBuilder, DirEntry, OpenOptions},
@@ -36,7 +36,7 @@ pub fn create(log_dir: &Path, logs: &Path, pod: &Desired, container: &str, attem
         let name = file_name(&format!("{namespace}_"), &pod.name, &format!("_{uid}"))?;
         // A link that exists stays: the pod keeps its place if the log directory is changed or emptied.
         let linked = symlink(std::path::absolute(log_dir)?.join("pods").join(name), logs);
-        unless(ErrorKind::AlreadyExists, linked)?;
+        ignoring(ErrorKind::AlreadyExists, linked)?;
     }
     let place = Place::of(logs);
     if let Some(place) = &place {
@@ -59,7 +59,7 @@ pub fn create(log_dir: &Path, logs: &Path, pod: &Desired, container: &str, attem
         let id = container_hash(uid, container, attempt);
         let name = file_name("", &pod.name, &format!("_{namespace}_{container}-{id}.log"))?;
         let linked = symlink(place.target().join(file), place.root.join("containers").join(name));
-        unless(ErrorKind::AlreadyExists, linked)?;
+        ignoring(ErrorKind::AlreadyExists, linked)?;
     }
     Ok(path)
 }
@@ -96,7 +96,7 @@ pub fn remove(logs: &Path) -> io::Result<()> {
     {
         tracing::warn!(pod = place.name, %error, "cannot hand a removed pod's logs over to the shipper");
     }
-    unless(ErrorKind::NotFound, fs::remove_dir_all(place.dir()))
+    ignoring(ErrorKind::NotFound, fs::remove_dir_all(place.dir()))
 }
 
 /// Removes the logs that wait for a shipper in a pod's log directory. The next shipper counts a gap. Blocks.
@@ -164,10 +164,6 @@ fn file_name(before: &str, pod: &str, after: &str) -> io::Result<String> {
 
 fn make_dir(dir: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(mode).create(dir)
-}
-
-fn unless(harmless: ErrorKind, result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == harmless { Ok(()) } else { Err(error) })
 }
 
 #[cfg(test)]

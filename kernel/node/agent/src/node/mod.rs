@@ -17,7 +17,7 @@ use crate::{
     images::Images,
     logs::layout,
     pod::DownwardApiContext,
-    reconcile::{Actual, Desired, NodeFacts, Report},
+    reconcile::{Actual, Desired, Index, PodEvent, Report},
     runtime::Template,
 };
 use parking_lot::Mutex;
@@ -203,17 +203,16 @@ impl Node {
         }
     }
 
-    pub fn status_facts(&self) -> NodeFacts {
-        NodeFacts {
-            addresses: self.node_address.texts(),
-        }
-    }
-
     /// Returns a copy of the state of all pods; `None` if the agent is ending.
     pub async fn pods(&self) -> Option<Vec<(Desired, Actual)>> {
         let (reply, pods) = oneshot::channel();
         self.inputs.send(AgentEvent::List(reply)).ok()?;
         pods.await.ok()
+    }
+
+    /// Emits a warning about a container, or about the whole pod.
+    pub fn warn(&self, uid: &str, container: Option<Index>, reason: &'static str, message: String) {
+        self.report(uid, Report::Note(PodEvent::warning(container, reason, message)));
     }
 
     pub fn report(&self, uid: &str, report: Report) {

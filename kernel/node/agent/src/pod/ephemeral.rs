@@ -1,5 +1,11 @@
 //! Reads ephemeral containers as ordinary ones, whose fields they share.
-use k8s_openapi::api::core::v1::{Container, PodSpec};
+use k8s_openapi::api::core::v1::{Container, EphemeralContainer, Pod, PodSpec};
+
+/// Returns a container if it is an ephemeral one.
+pub fn named<'a>(pod: &'a Pod, name: &str) -> Option<&'a EphemeralContainer> {
+    let all = pod.spec.as_ref()?.ephemeral_containers.as_ref()?;
+    all.iter().find(|container| container.name == name)
+}
 
 /// Returns the ephemeral containers of a pod, without their targets.
 pub fn containers(spec: &PodSpec) -> Vec<Container> {

@@ -1,5 +1,5 @@
 //! Checks a pod against the handler of its RuntimeClass.
-use super::ConfigError;
+use super::{ConfigError, ephemeral};
 use k8s_openapi::api::core::v1::Pod;
 use sampan_api::runtime_class::{HANDLER_ANNOTATION, Handler};
 
@@ -27,11 +27,7 @@ pub fn handler(pod: &Pod) -> Result<Handler, ConfigError> {
 /// # Errors
 /// If the image is Wasm, and the handler runs only containers.
 pub fn check_image(pod: &Pod, container: &str, is_wasm: bool) -> Result<(), ConfigError> {
-    let mut ephemeral = pod
-        .spec
-        .iter()
-        .flat_map(|spec| spec.ephemeral_containers.iter().flatten());
-    if handler(pod)? == Handler::Both || !is_wasm || ephemeral.any(|other| other.name == container) {
+    if handler(pod)? == Handler::Both || !is_wasm || ephemeral::named(pod, container).is_some() {
         return Ok(());
     }
     Err(ConfigError::config(

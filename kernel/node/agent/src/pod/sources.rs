@@ -1,5 +1,5 @@
 //! The ConfigMaps and Secrets that a pod refers to, and the Services in its environment.
-use super::ConfigError;
+use super::{ConfigError, volumes};
 use k8s_openapi::{
     ByteString,
     api::core::v1::{self as core, Pod},
@@ -48,19 +48,14 @@ impl SourceNames {
     /// Returns the names in the pod's volumes.
     pub fn of_volumes(pod: &Pod) -> Self {
         let mut wanted = SourceNames::default();
-        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        for volume in volumes {
+        for volume in volumes::volumes_of(pod) {
             wanted
                 .config_maps
                 .extend(volume.config_map.iter().map(|source| source.name.clone()));
             wanted
                 .secrets
                 .extend(volume.secret.iter().filter_map(|source| source.secret_name.clone()));
-            for part in volume
-                .projected
-                .iter()
-                .flat_map(|projected| projected.sources.iter().flatten())
-            {
+            for part in volumes::projections(volume) {
                 // The node has the authority's certificate, so the automatic volume needs no server for it.
                 let names = part.config_map.iter().map(|source| source.name.clone());
                 let is_known = |name: &String| name == AUTHORITY_CONFIG_MAP && super::api_access::is_automatic(volume);

@@ -26,11 +26,7 @@ pub fn is_from_api(volume: &core::Volume) -> bool {
 
 /// Returns whether a volume has files of ConfigMaps or the downward API, and neither a Secret nor a token.
 pub fn is_plain_config(volume: &core::Volume) -> bool {
-    let mut parts = volume
-        .projected
-        .iter()
-        .flat_map(|projected| projected.sources.iter().flatten());
-    is_from_api(volume) && !has_secret(volume) && parts.all(|part| part.service_account_token.is_none())
+    is_from_api(volume) && !has_secret(volume) && projections(volume).all(|part| part.service_account_token.is_none())
 }
 
 /// Returns whether an `emptyDir` is on disk, and not in memory.
@@ -112,7 +108,12 @@ fn cannot_lock(dir: &Path, error: &io::Error) -> ConfigError {
     }
 }
 
-fn volumes_of(pod: &Pod) -> impl Iterator<Item = &core::Volume> {
+/// Returns the sources of a projected volume; none for other types.
+pub fn projections(volume: &core::Volume) -> impl Iterator<Item = &core::VolumeProjection> {
+    volume.projected.iter().flat_map(|all| all.sources.iter().flatten())
+}
+
+pub fn volumes_of(pod: &Pod) -> impl Iterator<Item = &core::Volume> {
     pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten())
 }
 
@@ -133,11 +134,7 @@ pub fn set_up_memory(pod: &Pod, dir: &Path) -> Result<(), ConfigError> {
 }
 
 fn has_secret(volume: &core::Volume) -> bool {
-    let mut parts = volume
-        .projected
-        .iter()
-        .flat_map(|projected| projected.sources.iter().flatten());
-    volume.secret.is_some() || parts.any(|part| part.secret.is_some())
+    volume.secret.is_some() || projections(volume).any(|part| part.secret.is_some())
 }
 
 /// Mounts a tmpfs, so that no Secret is written to the node's disk.

@@ -1,6 +1,6 @@
 //! The parts of a pod's spec that are special for a Wasm container: its settings, and the fields that WASI cannot honour.
 //! Servers cannot refuse those fields, since only a node knows the type of an image.
-use super::{ConfigError, Sources, security::SecuritySettings, volumes::VolumePaths};
+use super::{ConfigError, Sources, ephemeral, security::SecuritySettings, volumes::VolumePaths};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use sampan_api::wasm_annotations::{KeyValueSource, WasmSettings};
 use sampan_wasm::KeyValueSpec;
@@ -68,8 +68,7 @@ pub fn check(pod: &Pod, container: &Container) -> Result<(), ConfigError> {
         }
     }
     let Some(spec) = &pod.spec else { return Ok(()) };
-    let mut ephemeral = spec.ephemeral_containers.iter().flatten();
-    let target = ephemeral.find(|other| other.name == container.name);
+    let target = ephemeral::named(pod, &container.name);
     let target = target.and_then(|own| own.target_container_name.as_deref());
     let why = "it joins no process namespace; leave it out";
     if target.is_some_and(|name| !name.is_empty()) {

@@ -12,7 +12,7 @@ pub async fn check(address: &str, port: u16, service: &str) -> Result<(), ProbeE
     let channel = endpoint.connect().await;
     let channel = channel.map_err(|error| ProbeError::GrpcConnect {
         authority,
-        cause: cause(&error),
+        cause: sampan_tls::origin(&error),
     })?;
     let request = HealthCheckRequest {
         service: service.to_owned(),
@@ -27,13 +27,5 @@ pub async fn check(address: &str, port: u16, service: &str) -> Result<(), ProbeE
     match response.into_inner().status() {
         ServingStatus::Serving => Ok(()),
         other => Err(ProbeError::Unhealthy(other.as_str_name())),
-    }
-}
-
-/// Returns the innermost error, since the outer ones have no details.
-fn cause(error: &dyn std::error::Error) -> String {
-    match error.source() {
-        Some(source) => cause(source),
-        None => error.to_string(),
     }
 }

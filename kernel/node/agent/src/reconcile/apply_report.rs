@@ -21,12 +21,7 @@ pub fn apply_report(desired: &Desired, actual: &mut Actual, report: Report, now:
         Report::SourceChanged => periodic::source_changed(actual, now),
         Report::StorageMeasured { excess } => periodic::storage_measured(desired, actual, excess, now, &mut step),
         Report::Evicted { message } => periodic::evict(desired, actual, message, true, now, &mut step),
-        Report::Note {
-            container,
-            warning,
-            reason,
-            message,
-        } => step.event(container, warning, reason, message),
+        Report::Note(event) => step.act(Action::Event(event)),
         of_container => apply_to_container(desired, actual, of_container, now, &mut step),
     }
     step.actions
@@ -43,7 +38,7 @@ fn apply_to_container(
     match report {
         Report::Pulling { index } => {
             let image = &desired.containers[index].image;
-            step.event(Some(index), false, "Pulling", format!("Pulling image \"{image}\""));
+            step.inform(Some(index), "Pulling", format!("Pulling image \"{image}\""));
         }
         Report::ImageReady { index, image, pulled } => image_ready(desired, actual, index, image, pulled, step),
         Report::ImageFailed { index, reason, message } => {
@@ -110,7 +105,7 @@ fn image_ready(
         }
         None => format!("Container image \"{name}\" already present on machine"),
     };
-    step.event(Some(index), false, "Pulled", message);
+    step.inform(Some(index), "Pulled", message);
     let container = &mut actual.containers[index];
     container.pull = Pull::Ready;
     container.pull_backoff = Default::default();
@@ -154,16 +149,11 @@ fn image_failed(
         message,
         not_before: 0,
     });
-    step.event(
-        Some(index),
-        true,
-        if reason == "InvalidImageName" {
-            "InspectFailed"
-        } else {
-            "Failed"
-        },
-        event,
-    );
+    let reason = match reason {
+        "InvalidImageName" => "InspectFailed",
+        _ => "Failed",
+    };
+    step.warn(Some(index), reason, event);
 }
 
 fn sandbox_ready(actual: &mut Actual, ips: Vec<String>, now: Millis) {
@@ -179,7 +169,7 @@ fn sandbox_failed(actual: &mut Actual, message: &str, now: Millis, step: &mut Re
     actual.sandbox_tries += 1;
     actual.sandbox = Sandbox::Absent { not_before };
     let message = format!("Failed to create pod sandbox: {message}");
-    step.event(None, true, "FailedCreatePodSandBox", message.clone());
+    step.warn(None, "FailedCreatePodSandBox", message.clone());
     actual.trouble = Some(message);
 }
 
@@ -189,9 +179,8 @@ fn sandbox_lost(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut 
     if actual.stop.is_some() || step::result(desired, actual).is_some() {
         return;
     }
-    step.event(
+    step.inform(
         None,
-        false,
         "SandboxChanged",
         "Pod sandbox changed, it will be killed and re-created.",
     );
@@ -269,18 +258,8 @@ fn started(
     } else {
         probe::begin(spec, container, now);
     }
-    step.event(
-        Some(index),
-        false,
-        "Created",
-        format!("Created container {}", spec.name),
-    );
-    step.event(
-        Some(index),
-        false,
-        "Started",
-        format!("Started container {}", spec.name),
-    );
+    step.inform(Some(index), "Created", format!("Created container {}", spec.name));
+    step.inform(Some(index), "Started", format!("Started container {}", spec.name));
 }
 
 /// Failures to create a container after which its image is requested again: about five minutes.
@@ -304,9 +283,9 @@ fn not_created(
     let asks_again = container.create_tries.is_multiple_of(TRIES_PER_PULL);
     container.pull = if asks_again { Pull::Unknown } else { Pull::Ready };
     if reason == "FailedMount" {
-        step.event(None, true, "FailedMount", message.clone());
+        step.warn(None, "FailedMount", message.clone());
     } else {
-        step.event(Some(index), true, "Failed", format!("Error: {message}"));
+        step.warn(Some(index), "Failed", format!("Error: {message}"));
     }
     container.state = State::Waiting(Waiting {
         reason: reason.to_owned(),
@@ -328,8 +307,8 @@ fn not_started(
         return;
     }
     let name = &desired.containers[index].name;
-    step.event(Some(index), false, "Created", format!("Created container {name}"));
-    step.event(Some(index), true, "Failed", format!("Error: {message}"));
+    step.inform(Some(index), "Created", format!("Created container {name}"));
+    step.warn(Some(index), "Failed", format!("Error: {message}"));
     container.ran = true;
     container.create_tries = 0;
     container.end(Terminated {

@@ -15,7 +15,7 @@ pub(super) fn ended(
     match hook {
         Hook::PreStop => {
             if !succeeded {
-                step.event(Some(index), true, "FailedPreStopHook", "PreStopHook failed");
+                step.warn(Some(index), "FailedPreStopHook", "PreStopHook failed");
             }
             if container.stopping == Stopping::PreStop {
                 container.stopping = Stopping::Pending;
@@ -25,7 +25,7 @@ pub(super) fn ended(
         Hook::PostStart if container.kill_at.is_some() => {}
         Hook::PostStart if succeeded => probe::begin(&desired.containers[index], container, now),
         Hook::PostStart => {
-            step.event(Some(index), true, "FailedPostStartHook", "PostStartHook failed");
+            step.warn(Some(index), "FailedPostStartHook", "PostStartHook failed");
             let (kill_at, why) = (now.saturating_add(desired.grace), "FailedPostStartHook".to_owned());
             stop::stop_one(desired, actual, index, kill_at, now, why, step);
         }

@@ -25,7 +25,7 @@ pub use backoff::Backoff;
 pub use desired::{ContainerSpec, Deletion, Desired, Hook, Probe, ProbeKind, Restart, Role, port_number, pull_policy};
 pub use resize::ResizeResult;
 pub use restore::{RestoredContainer, restore};
-pub use status::{NodeFacts, qos_class, status};
+pub use status::{qos_class, status};
 pub use step::{has_finished, reconcile};
 pub use wall_time::WallTime;
 
@@ -71,12 +71,7 @@ pub enum Action {
     /// Remove the pod's object and logs. The pod has ended.
     Forget,
     /// Emit an event.
-    Event {
-        container: Option<Index>,
-        warning: bool,
-        reason: &'static str,
-        message: String,
-    },
+    Event(PodEvent),
 }
 
 /// A report of a driver.
@@ -164,22 +159,32 @@ pub enum Report {
         message: String,
     },
     /// An event that changes nothing.
-    Note {
-        container: Option<Index>,
-        warning: bool,
-        reason: &'static str,
-        message: String,
-    },
+    Note(PodEvent),
 }
 
-impl Report {
-    /// Returns the note of a warning about a container, or about the whole pod.
+/// A Kubernetes event about a container, or about the whole pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PodEvent {
+    pub container: Option<Index>,
+    pub warning: bool,
+    pub reason: &'static str,
+    pub message: String,
+}
+
+impl PodEvent {
     pub fn warning(container: Option<Index>, reason: &'static str, message: String) -> Self {
-        Report::Note {
+        PodEvent {
             container,
             warning: true,
             reason,
             message,
+        }
+    }
+
+    pub fn normal(container: Option<Index>, reason: &'static str, message: String) -> Self {
+        PodEvent {
+            warning: false,
+            ..PodEvent::warning(container, reason, message)
         }
     }
 }
@@ -234,12 +239,11 @@ impl ReconcileOutcome {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    fn event(&mut self, container: Option<Index>, warning: bool, reason: &'static str, message: impl Into<String>) {
-        self.act(Action::Event {
-            container,
-            warning,
-            reason,
-            message: message.into(),
-        });
+    fn warn(&mut self, container: Option<Index>, reason: &'static str, message: impl Into<String>) {
+        self.act(Action::Event(PodEvent::warning(container, reason, message.into())));
+    }
+
+    fn inform(&mut self, container: Option<Index>, reason: &'static str, message: impl Into<String>) {
+        self.act(Action::Event(PodEvent::normal(container, reason, message.into())));
     }
 }

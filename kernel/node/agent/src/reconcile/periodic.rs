@@ -112,7 +112,7 @@ pub(super) fn evict(
         earlier.deadline = earlier.deadline.min(stop.deadline);
         return;
     }
-    step.event(None, true, "Evicted", message.clone());
+    step.warn(None, "Evicted", message.clone());
     actual.disruption = by_pressure.then(|| message.clone());
     stop::fail(actual, stop, "Evicted", message);
 }

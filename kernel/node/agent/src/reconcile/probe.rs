@@ -77,18 +77,17 @@ pub(super) fn answered(
         probing.due += probe.period;
         let title = kind.title();
         let message = format!("{title} probe errored and resulted in unknown state: {message}");
-        return step.event(Some(index), true, "Unhealthy", message);
+        return step.warn(Some(index), "Unhealthy", message);
     }
     if let ProbeResult::Warning(message) = result {
         let message = format!("{} probe warning: {message}", kind.title());
-        step.event(Some(index), true, "ProbeWarning", message);
+        step.warn(Some(index), "ProbeWarning", message);
     }
     let counts = record(probing, probe, kind, !matches!(result, ProbeResult::Failure(_)));
     if let ProbeResult::Failure(message) = result {
         if counts {
-            step.event(
+            step.warn(
                 Some(index),
-                true,
                 "Unhealthy",
                 format!("{} probe failed: {message}", kind.title()),
             );

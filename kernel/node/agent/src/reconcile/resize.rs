@@ -160,9 +160,8 @@ pub(super) fn ended(actual: &mut Actual, index: Index, result: ResizeResult, now
             *resize = Resize::new(size);
             // The downward API shows requests and limits.
             actual.volumes.expedite();
-            return step.event(
+            return step.inform(
                 Some(index),
-                false,
                 "ResizeCompleted",
                 "Changed the container's resources in place",
             );
@@ -172,7 +171,7 @@ pub(super) fn ended(actual: &mut Actual, index: Index, result: ResizeResult, now
     };
     resize.progress = progress;
     if resize.error.replace(message.clone()).as_ref() != Some(&message) {
-        step.event(Some(index), true, reason, message);
+        step.warn(Some(index), reason, message);
     }
 }
 

@@ -12,15 +12,9 @@ use sampan_client::{NODE_CONDITIONS, TERMINATED_BY_NODE};
 /// Longest termination messages of all containers of a pod, in bytes. Each container has an equal share.
 const MAX_POD_MESSAGES: usize = 12 << 10;
 
-/// Facts about the node for a pod's status.
-#[derive(Clone, Debug)]
-pub struct NodeFacts {
-    /// The node's addresses, the primary one first.
-    pub addresses: Vec<String>,
-}
-
-/// Returns the pod's current status, and records the transition times of its conditions in `actual`.
-pub fn status(desired: &Desired, actual: &mut Actual, facts: &NodeFacts, now: Millis) -> core::PodStatus {
+/// Returns the pod's current status, and records the transition times of its conditions in `actual`. `host_ips` are the
+/// node's addresses, the primary one first.
+pub fn status(desired: &Desired, actual: &mut Actual, host_ips: &[String], now: Millis) -> core::PodStatus {
     let statuses = |is_listed: fn(Role) -> bool| {
         let pairs = desired.containers.iter().zip(&actual.containers);
         let of_kind = pairs.filter(|(spec, _)| is_listed(spec.role));
@@ -42,14 +36,8 @@ pub fn status(desired: &Desired, actual: &mut Actual, facts: &NodeFacts, now: Mi
         init_container_statuses: init,
         container_statuses: main,
         ephemeral_container_statuses: ephemeral,
-        host_ip: facts.addresses.first().cloned(),
-        host_ips: Some(
-            facts
-                .addresses
-                .iter()
-                .map(|ip| core::HostIP { ip: ip.clone() })
-                .collect(),
-        ),
+        host_ip: host_ips.first().cloned(),
+        host_ips: Some(host_ips.iter().map(|ip| core::HostIP { ip: ip.clone() }).collect()),
         pod_ip: actual.ips.first().cloned(),
         pod_ips: (!actual.ips.is_empty()).then(|| actual.ips.iter().map(|ip| core::PodIP { ip: ip.clone() }).collect()),
         start_time: actual.start_time.map(|at| time(actual.wall.of(at))),

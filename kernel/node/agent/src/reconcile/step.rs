@@ -94,9 +94,8 @@ fn pull_back_off(
         spec.image, waiting.message
     );
     waiting.reason = "ImagePullBackOff".to_owned();
-    step.event(
+    step.inform(
         Some(index),
-        false,
         "BackOff",
         format!("Back-off pulling image \"{}\"", spec.image),
     );
@@ -181,7 +180,7 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
                     message,
                     not_before: due,
                 });
-                step.event(Some(index), true, "BackOff", event);
+                step.warn(Some(index), "BackOff", event);
                 return step.wake(due);
             }
             container.last = Some(ended.clone());
@@ -257,9 +256,4 @@ fn span(millis: Millis) -> String {
         seconds @ 0..60 => format!("{seconds}s"),
         seconds => format!("{}m{}s", seconds / 60, seconds % 60),
     }
-}
-
-/// Returns whether the pod's object is being deleted.
-pub(super) fn is_deleted(desired: &Desired) -> bool {
-    desired.deletion != Deletion::No
 }

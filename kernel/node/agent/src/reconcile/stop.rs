@@ -5,7 +5,6 @@
 use super::{
     Action, Actual, Deletion, Desired, Hook, Index, Millis, ReconcileOutcome, Role, Sandbox, StopCause,
     actual::{Endpoint, Stop, Stopping, Terminal},
-    step::is_deleted,
 };
 
 /// Time after the kill until the sandbox is removed even if processes remain.
@@ -73,7 +72,7 @@ fn notice_deadline(desired: &Desired, actual: &mut Actual, now: Millis, step: &m
         return step.wake(start + deadline);
     }
     let message = "Pod was active on the node longer than the specified deadline".to_owned();
-    step.event(None, false, "DeadlineExceeded", message.clone());
+    step.inform(None, "DeadlineExceeded", message.clone());
     let stop = Stop::new(StopCause::DeadlineExceeded, now, desired.grace);
     fail(actual, stop, "DeadlineExceeded", message);
 }
@@ -132,7 +131,7 @@ pub(super) fn stop_one(
         container.kill_at = Some(earlier.min(kill_at));
         return;
     }
-    step.event(Some(index), false, "Killing", why);
+    step.inform(Some(index), "Killing", why);
     container.kill_at = Some(kill_at);
     container.stopping = Stopping::Pending;
     if desired.containers[index].pre_stop && kill_at > now {
@@ -219,7 +218,7 @@ fn clean_up(desired: &Desired, actual: &mut Actual, step: &mut ReconcileOutcome)
             clean_up(desired, actual, step);
         }
         Sandbox::Removed => {
-            if is_deleted(desired) || cause == Some(StopCause::NodeShutdown) {
+            if desired.deletion != Deletion::No || cause == Some(StopCause::NodeShutdown) {
                 actual.forgotten = true;
                 step.act(Action::Forget);
             }

@@ -1,5 +1,6 @@
 //! Starts a pod's shim so that it outlives the agent.
 use super::template::{ForkedShim, Template};
+use crate::io_error::ignoring;
 use rustix::process::{Signal, kill_process};
 use sampan_shim::{PodSpec, ShimInfo, client};
 use std::{
@@ -107,10 +108,7 @@ async fn ready(output: impl AsyncRead + Unpin) -> Result<ShimInfo, LaunchError> 
 }
 
 fn write_spec(dir: &Path, spec: &PodSpec) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    ignoring(ErrorKind::NotFound, fs::remove_dir_all(dir))?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     fs::write(dir.join("pod.json"), serde_json::to_vec(spec)?)
 }

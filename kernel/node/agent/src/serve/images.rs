@@ -3,7 +3,13 @@ use super::ResponseStream;
 use crate::{images::NotReady, node::Node};
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_container::{Auth, ImageError, Kind, Progress, Reference};
-use std::{io::Write, sync::Arc};
+use std::{
+    io::Write,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
@@ -96,21 +102,25 @@ pub async fn load(
     let failed = |error: std::io::Error| ApiError::unavailable(format!("cannot store the archive: {error}"));
     let dir = node.config.data.join("incoming");
     std::fs::create_dir_all(&dir).map_err(failed)?;
-    let mut file = TemporaryArchive::new(&dir).map_err(failed)?;
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let name = format!("{}-{}.tar", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+    // The file is deleted on drop.
+    let file = sampan_atomic_file::create(&dir.join(name)).map_err(failed)?;
+    let mut length = 0;
     while let Some(piece) = pieces.message().await? {
-        file.length += piece.data.len() as u64;
-        if file.length > MAX_ARCHIVE {
+        length += piece.data.len() as u64;
+        if length > MAX_ARCHIVE {
             return Err(ApiError::new(Reason::TooLarge, "the archive is larger than 64 GiB").into());
         }
-        file.file.write_all(&piece.data).map_err(failed)?;
+        file.as_file().write_all(&piece.data).map_err(failed)?;
     }
-    if file.length == 0 {
+    if length == 0 {
         return Err(ApiError::bad_request("the archive is empty").into());
     }
     let images = node
         .images
         .store
-        .load(&file.path, None)
+        .load(file.path(), None)
         .await
         .map_err(|error| api_error(&error))?;
     for image in &images {
@@ -122,30 +132,6 @@ pub async fn load(
     Ok(rpc::LoadImageResponse {
         images: images.iter().map(|image| familiar(&image.name)).collect(),
     })
-}
-
-/// A file that is deleted on drop.
-struct TemporaryArchive {
-    path: std::path::PathBuf,
-    file: std::fs::File,
-    length: u64,
-}
-
-impl TemporaryArchive {
-    fn new(dir: &std::path::Path) -> std::io::Result<Self> {
-        use std::sync::atomic::{AtomicU64, Ordering};
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let name = format!("{}-{}.tar", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let path = dir.join(name);
-        let file = std::fs::File::create(&path)?;
-        Ok(TemporaryArchive { path, file, length: 0 })
-    }
-}
-
-impl Drop for TemporaryArchive {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.path);
-    }
 }
 
 fn familiar(name: &str) -> String {

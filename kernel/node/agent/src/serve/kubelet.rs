@@ -141,9 +141,9 @@ impl KubeletApi {
 }
 
 fn pod_list(node: &Node, pods: &Pods) -> String {
-    let (facts, now) = (node.status_facts(), node.clock.now());
+    let (host_ips, now) = (node.node_address.texts(), node.clock.now());
     let items = pods.iter().map(|(desired, actual)| Pod {
-        status: Some(reconcile::status(desired, &mut actual.clone(), &facts, now)),
+        status: Some(reconcile::status(desired, &mut actual.clone(), &host_ips, now)),
         metadata: desired.pod.metadata.clone(),
         spec: desired.pod.spec.clone(),
     });

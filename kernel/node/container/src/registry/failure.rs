@@ -7,7 +7,7 @@ use crate::{
 };
 use reqwest::{StatusCode, header::HeaderMap};
 use serde::Deserialize;
-use std::{error::Error, time::Duration};
+use std::time::Duration;
 
 /// Limit of attempts without progress, for each document or blob.
 const MAX_ATTEMPTS: u32 = 4;
@@ -100,18 +100,9 @@ where
     }
 }
 
-/// Returns the last cause in the chain, since the others only repeat it.
-pub(super) fn innermost(error: &(dyn Error + 'static)) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    innermost.to_string()
-}
-
 /// Classifies a missing or interrupted response.
 pub(super) fn of_transport(registry: &str, error: &reqwest::Error) -> RequestFailure {
-    let mut reason = innermost(error);
+    let mut reason = sampan_tls::origin(error);
     let lower = reason.to_lowercase();
     let untrusted =
         lower.contains("certificate") || lower.contains("unknownissuer") || lower.contains("unknown issuer");

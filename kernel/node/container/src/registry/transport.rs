@@ -44,7 +44,7 @@ pub(super) async fn client(options: &PullOptions) -> Result<Client> {
             .proxy(reqwest::Proxy::custom(move |url| Some(proxy_for(&proxies, url)?.url)))
             .tls_backend_preconfigured(tls)
             .build()
-            .map_err(|error| ImageError::malformed("HTTP client", failure::innermost(&error)))
+            .map_err(|error| ImageError::malformed("HTTP client", sampan_tls::origin(&error)))
     })
     .await
 }

@@ -13,7 +13,7 @@
 //! A container that mounts some of the files by `subPath` keeps them as they are: `..for-CONTAINER` links to their
 //! directory, which then stays beside the current one.
 use super::files::{File, Files};
-use crate::host;
+use crate::{host, io_error::ignoring};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use sampan_container::Digest;
 use std::{
@@ -44,10 +44,7 @@ const STAGING: &str = "..staging";
 /// # Errors
 /// If something cannot be written. The volume then has its former files, or the new ones.
 pub fn write(place: &Path, files: &Files, group: Option<u32>) -> io::Result<()> {
-    match fs::create_dir(place) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-        _ => {}
-    }
+    ignoring(ErrorKind::AlreadyExists, fs::create_dir(place))?;
     let current = format!("..{}", digest(files, &host::boot_id()));
     if !is_link(&place.join(DATA), Path::new(&current)) {
         chown(place, None, group)?;
@@ -202,10 +199,7 @@ fn remove(path: &Path) -> io::Result<()> {
         Ok(_) => fs::remove_file(path),
         Err(error) => Err(error),
     };
-    match removed {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    ignoring(ErrorKind::NotFound, removed)
 }
 
 #[cfg(test)]

@@ -60,9 +60,9 @@ impl Fixture {
     }
 
     fn keep(&mut self, actions: Vec<Action>) -> Vec<Action> {
-        let (events, rest): (Vec<_>, Vec<_>) = actions.into_iter().partition(|a| matches!(a, Action::Event { .. }));
+        let (events, rest): (Vec<_>, Vec<_>) = actions.into_iter().partition(|a| matches!(a, Action::Event(_)));
         for event in events {
-            if let Action::Event { reason, message, .. } = event {
+            if let Action::Event(PodEvent { reason, message, .. }) = event {
                 self.events.push(format!("{reason}: {message}"));
             }
         }
@@ -112,7 +112,7 @@ impl Fixture {
                 Action::UpdateVolumes => Report::VolumesUpdated,
                 Action::MeasureStorage => Report::StorageMeasured { excess: None },
                 Action::Kill { index } => self.exit_report(index, 137, 9),
-                Action::Stop { .. } | Action::Forget | Action::Event { .. } => continue,
+                Action::Stop { .. } | Action::Forget | Action::Event(_) => continue,
             };
             todo.extend(self.report(report));
         }
@@ -173,14 +173,7 @@ impl Fixture {
     }
 
     fn status(&mut self) -> PodStatus {
-        status(
-            &self.desired,
-            &mut self.actual,
-            &NodeFacts {
-                addresses: vec!["192.0.2.1".into()],
-            },
-            self.now,
-        )
+        status(&self.desired, &mut self.actual, &["192.0.2.1".to_owned()], self.now)
     }
 
     fn phase(&mut self) -> String {

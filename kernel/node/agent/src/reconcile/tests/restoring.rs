@@ -62,14 +62,7 @@ fn a_finished_pod_is_not_run_again_by_a_new_agent() {
     let mut again = restore(&fixture.desired, &written, Vec::new(), false, fixture.now);
     let actions = reconcile(&fixture.desired, &mut again, fixture.now).actions;
     assert_eq!(actions, [Action::RemoveSandbox], "what may be left is cleared away");
-    let shown = status(
-        &fixture.desired,
-        &mut again,
-        &NodeFacts {
-            addresses: vec!["192.0.2.1".into()],
-        },
-        fixture.now,
-    );
+    let shown = status(&fixture.desired, &mut again, &["192.0.2.1".to_owned()], fixture.now);
     assert_eq!(shown, fixture.status());
 }
 
