@@ -6,9 +6,9 @@ use crate::{
     names::{MAX_LABEL_BYTES, bad_data_key, bad_dns_label, bad_name, is_data_key, is_dns_label, is_label_text},
     schema::{Constraint, Field, FieldType, Schema},
 };
-use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity};
+use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity, service_account::LIFETIMES};
 use serde_json::Value;
-use std::fmt::Display;
+use std::{fmt::Display, net::IpAddr};
 
 #[derive(Debug, Default)]
 pub struct Causes(pub Vec<Cause>);
@@ -191,12 +191,49 @@ impl Causes {
         }
     }
 
-    /// Checks that a field has a DNS subdomain.
+    /// Checks that these fields of `parent` are neither absent nor empty; `at` is its position in the object.
+    pub fn required(&mut self, at: impl Display, parent: &Value, names: &[&str]) {
+        for name in names {
+            if parent[name].is_null() || parent[name] == "" {
+                self.add(format_args!("{at}.{name}"), "required");
+            }
+        }
+    }
+
+    /// Checks that a text is a DNS subdomain.
+    pub fn name(&mut self, field: impl Display, name: &str) {
+        if !is_name(name) {
+            self.add(field, bad_name(name));
+        }
+    }
+
+    /// As [`Causes::name`], if the field is not empty.
+    pub fn optional_name(&mut self, field: impl Display, value: &Value) {
+        if !value.text().is_empty() {
+            self.name(field, value.text());
+        }
+    }
+
+    /// As [`Causes::name`], with another message for an empty field.
     pub fn required_name(&mut self, field: impl Display, value: &Value) {
         match value.text() {
             "" => self.add(field, "required"),
-            name if !is_name(name) => self.add(field, bad_name(name)),
-            _ => {}
+            name => self.name(field, name),
+        }
+    }
+
+    /// Checks and returns an IP address.
+    pub fn address(&mut self, field: impl Display, text: &str) -> Option<IpAddr> {
+        let message = || format!("\"{text}\" is not an address: expected one such as 192.0.2.1");
+        text.parse::<IpAddr>().map_err(|_| self.add(field, message())).ok()
+    }
+
+    /// Checks the `expirationSeconds` of the request for a token; `at` is its position in the object.
+    pub fn token_lifetime(&mut self, at: impl Display, request: &Value) {
+        let seconds = request["expirationSeconds"].as_i64();
+        if let Some(seconds) = seconds.filter(|seconds| !LIFETIMES.contains(seconds)) {
+            let message = format!("{seconds} is out of range: expected 600 (ten minutes) to 2^32");
+            self.add(format_args!("{at}.expirationSeconds"), message);
         }
     }
 

@@ -72,6 +72,13 @@ pub fn is_qualified_name(text: &str) -> bool {
     domain.is_none_or(is_name) && !name.is_empty() && is_label_text(name)
 }
 
+/// Returns true for a domain with a path, such as `example.com/controller`.
+pub fn is_domain_with_path(text: &str) -> bool {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte);
+    let (domain, path) = text.split_once('/').unwrap_or_default();
+    is_name(domain) && !path.is_empty() && path.bytes().all(allowed)
+}
+
 /// Returns true for a key of a ConfigMap or Secret, which becomes the name of a file.
 pub fn is_data_key(key: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);

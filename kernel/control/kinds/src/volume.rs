@@ -1,8 +1,8 @@
 //! Rules and columns that volumes, claims, their classes and snapshots share.
-use crate::{Causes, Document, FieldValue, Request, names::bad_name, schema::Schema};
-use sampan_api::{ApiError, Key, is_name, storage};
+use crate::{Causes, Document, FieldValue, Request, schema::Schema};
+use sampan_api::{ApiError, Key, storage};
 use sampan_printers::{
-    columns::{Column, or_none, standard, wide},
+    columns::{Column, or_else, or_none, standard, wide},
     json::plain,
 };
 use sampan_state::{
@@ -18,14 +18,9 @@ const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 pub(crate) const STATUS: Column = standard("STATUS", |o, _| phase(o).to_owned());
 pub(crate) const CLASS: Column = standard("STORAGECLASS", |o, _| o["spec"]["storageClassName"].text().to_owned());
-pub(crate) const ATTRIBUTES: Column =
-    standard(
-        "VOLUMEATTRIBUTESCLASS",
-        |o, _| match o["spec"]["volumeAttributesClassName"].text() {
-            "" => "<unset>".to_owned(),
-            name => name.to_owned(),
-        },
-    );
+pub(crate) const ATTRIBUTES: Column = standard("VOLUMEATTRIBUTESCLASS", |o, _| {
+    or_else(o["spec"]["volumeAttributesClassName"].text(), "<unset>")
+});
 pub(crate) const MODE: Column = wide("VOLUMEMODE", |o, _| o["spec"]["volumeMode"].text().to_owned());
 pub(crate) const NODE: Column = wide("NODE", |o, _| {
     or_none(&plain(&o["metadata"]["labels"][storage::NODE_LABEL]))
@@ -41,16 +36,14 @@ pub(crate) fn claim_spec(at: &str, spec: &Value, causes: &mut Causes) {
     );
     causes.selector(format_args!("{at}.selector"), &spec["selector"]);
     for field in ["storageClassName", "volumeAttributesClassName", "volumeName"] {
-        if spec[field].as_str().is_some_and(|name| !name.is_empty()) {
-            name(format!("{at}.{field}"), &spec[field], causes);
-        }
+        causes.optional_name(format_args!("{at}.{field}"), &spec[field]);
     }
     for field in ["dataSource", "dataSourceRef"]
         .into_iter()
         .filter(|field| !spec[field].is_null())
     {
         let text = |name: &str| spec[field][name].text();
-        name(format!("{at}.{field}.name"), &spec[field]["name"], causes);
+        causes.name(format_args!("{at}.{field}.name"), text("name"));
         if !matches!(
             (text("apiGroup"), text("kind")),
             ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
@@ -92,13 +85,6 @@ pub(crate) fn admit_mode(object: &Document, state: &Snapshot) -> Result<(), ApiE
 pub(crate) fn size(at: &str, resources: &Value, causes: &mut Causes) {
     if storage::bytes(resources).is_none_or(|bytes| bytes == 0) {
         causes.add(format!("{at}.storage"), "required: a size above 0, such as 10Gi");
-    }
-}
-
-pub(crate) fn name(field: String, value: &Value, causes: &mut Causes) {
-    let name = value.text();
-    if !is_name(name) {
-        causes.add(field, bad_name(name));
     }
 }
 

@@ -1,6 +1,5 @@
 //! The kinds that describe CSI drivers and their work.
 use crate::{Causes, Document, FieldValue, Strategy};
-use sampan_api::service_account::LIFETIMES;
 use sampan_printers::columns::{AGE, NAME, or_else, or_none, standard};
 use serde_json::Value;
 
@@ -85,13 +84,7 @@ fn validate_driver(object: &Document, causes: &mut Causes) {
     }
     causes.unique("spec.tokenRequests", &spec["tokenRequests"], "audience");
     for (at, request) in spec["tokenRequests"].indexed() {
-        if let Some(seconds) = request["expirationSeconds"]
-            .as_i64()
-            .filter(|seconds| !LIFETIMES.contains(seconds))
-        {
-            let message = format!("{seconds} is out of range: expected 600 (ten minutes) to 2^32");
-            causes.add(format!("spec.tokenRequests[{at}].expirationSeconds"), message);
-        }
+        causes.token_lifetime(format_args!("spec.tokenRequests[{at}]"), request);
     }
 }
 

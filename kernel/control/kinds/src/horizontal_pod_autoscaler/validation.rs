@@ -60,7 +60,7 @@ pub fn validate(object: &Document, causes: &mut Causes) {
     }
     let scaled = &spec["scaleTargetRef"];
     if is_custom(scaled) {
-        required("spec.scaleTargetRef", scaled, &["kind", "name"], causes);
+        causes.required("spec.scaleTargetRef", scaled, &["kind", "name"]);
         if spec["minReplicas"] == 0 {
             let message =
                 "0 is not supported for a custom kind, whose Services are unknown while it has no pods: set 1 or more";
@@ -69,7 +69,7 @@ pub fn validate(object: &Document, causes: &mut Causes) {
     } else {
         reference("spec.scaleTargetRef", scaled, &SCALABLE, causes);
     }
-    required("spec", spec, &["maxReplicas"], causes);
+    causes.required("spec", spec, &["maxReplicas"]);
     let min = spec["minReplicas"].as_i64().unwrap_or(1);
     causes.by_schema("spec", spec, "HorizontalPodAutoscalerSpec.minReplicas");
     if min == 0 {
@@ -97,7 +97,7 @@ pub fn validate(object: &Document, causes: &mut Causes) {
 }
 
 fn reference(path: &str, reference: &Value, known: &[&str], causes: &mut Causes) {
-    required(path, reference, &["kind", "name"], causes);
+    causes.required(path, reference, &["kind", "name"]);
     causes.one_of(format_args!("{path}.kind"), &reference["kind"], known);
     let kind = reference["kind"].as_str().filter(|kind| known.contains(kind));
     let version = reference["apiVersion"].as_str().filter(|version| !version.is_empty());
@@ -110,7 +110,7 @@ fn reference(path: &str, reference: &Value, known: &[&str], causes: &mut Causes)
 }
 
 fn metric(path: &str, metric: &Value, causes: &mut Causes) {
-    required(path, metric, &["type"], causes);
+    causes.required(path, metric, &["type"]);
     causes.one_of(
         format_args!("{path}.type"),
         &metric["type"],
@@ -126,14 +126,14 @@ fn metric(path: &str, metric: &Value, causes: &mut Causes) {
     }
     target(&format!("{path}.target"), &source["target"], targets, causes);
     if matches!(kind, "Resource" | "ContainerResource") {
-        required(&path, source, &["name"], causes);
+        causes.required(&path, source, &["name"]);
         causes.by_schema(&path, source, "ResourceMetricSource.name");
     } else {
-        required(&format!("{path}.metric"), &source["metric"], &["name"], causes);
+        causes.required(format_args!("{path}.metric"), &source["metric"], &["name"]);
         causes.selector(format_args!("{path}.metric.selector"), &source["metric"]["selector"]);
     }
     match kind {
-        "ContainerResource" => required(&path, source, &["container"], causes),
+        "ContainerResource" => causes.required(&path, source, &["container"]),
         "Object" => {
             let with_pods = [&["Pod", "Service"][..], &SCALABLE].concat();
             reference(
@@ -148,7 +148,7 @@ fn metric(path: &str, metric: &Value, causes: &mut Causes) {
 }
 
 fn target(path: &str, target: &Value, known: &[&str], causes: &mut Causes) {
-    required(path, target, &["type"], causes);
+    causes.required(path, target, &["type"]);
     causes.one_of(format_args!("{path}.type"), &target["type"], known);
     causes.at_most_one(path, target, &["averageUtilization", "averageValue", "value"]);
     let field = match target["type"].as_str() {
@@ -157,7 +157,7 @@ fn target(path: &str, target: &Value, known: &[&str], causes: &mut Causes) {
         Some("Value") => "value",
         _ => return,
     };
-    required(path, target, &[field], causes);
+    causes.required(path, target, &[field]);
     if thousandths(path, target, field, causes).is_some_and(|amount| amount <= 0) {
         causes.add(format!("{path}.{field}"), "must be more than 0");
     }
@@ -171,19 +171,10 @@ fn rules(path: &str, rules: &Value, causes: &mut Causes) {
     }
     for (at, policy) in rules["policies"].indexed() {
         let path = format!("{path}.policies[{at}]");
-        required(&path, policy, &["type", "value", "periodSeconds"], causes);
+        causes.required(&path, policy, &["type", "value", "periodSeconds"]);
         causes.by_schema(&path, policy, "HPAScalingPolicy.type");
         causes.by_schema(&path, policy, "HPAScalingPolicy.value");
         causes.by_schema(&path, policy, "HPAScalingPolicy.periodSeconds");
-    }
-}
-
-fn required(path: &str, parent: &Value, fields: &[&str], causes: &mut Causes) {
-    for field in fields
-        .iter()
-        .filter(|field| parent[**field].is_null() || parent[**field] == "")
-    {
-        causes.add(format!("{path}.{field}"), "required");
     }
 }
 

@@ -4,6 +4,7 @@ mod tests;
 mod validation;
 
 use crate::{Document, FieldValue, Request, Strategy, default_class};
+use network_annotations::ingress::CLASS as CLASS_ANNOTATION;
 use sampan_api::ApiError;
 use sampan_printers::columns::{AGE, NAME, SHOWN, or_else, or_none, standard};
 use serde_json::{Value, json};
@@ -46,7 +47,7 @@ pub(crate) const INGRESS_CLASS: Strategy = Strategy {
 fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     if request.stored.is_none()
         && next["spec"]["ingressClassName"].is_null()
-        && !next.metadata.annotations.contains_key(validation::CLASS_ANNOTATION)
+        && !next.metadata.annotations.contains_key(CLASS_ANNOTATION)
         && let Some(class) = default_class::name(CLASSES, DEFAULT_CLASS, request.state)
     {
         next.set_in_spec("ingressClassName", class.into());

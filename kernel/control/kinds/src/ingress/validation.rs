@@ -1,17 +1,15 @@
 //! Kubernetes' rules of Ingresses and IngressClasses.
 use crate::{
     Causes, Document, FieldValue,
-    names::{bad_name, is_port_name},
+    names::{is_dns_label, is_domain_with_path, is_port_name},
 };
+use network_annotations::ingress::CLASS as CLASS_ANNOTATION;
 use sampan_api::{
     ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
     is_name,
 };
 use serde_json::Value;
 use std::net::IpAddr;
-
-/// The older annotation for an Ingress's class.
-pub(super) const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 /// Sequences that Exact and Prefix paths must not contain, and must not end with: such a path would never match.
 const FORBIDDEN_IN_PATH: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
@@ -28,9 +26,7 @@ pub fn ingress(object: &Document, causes: &mut Causes) {
         causes.add("spec", "required: defaultBackend or rules");
     }
     if let Some(class) = spec["ingressClassName"].as_str() {
-        if !is_name(class) {
-            causes.add("spec.ingressClassName", bad_name(class));
-        }
+        causes.name("spec.ingressClassName", class);
         if object.metadata.annotations.contains_key(CLASS_ANNOTATION) {
             let field = format!("metadata.annotations.{CLASS_ANNOTATION}");
             causes.add(field, "must not be there beside spec.ingressClassName");
@@ -57,12 +53,7 @@ pub fn ingress(object: &Document, causes: &mut Causes) {
             let name = name.text();
             host(format!("spec.tls[{at}].hosts[{number}]"), name, causes);
         }
-        if let Some(name) = tls["secretName"]
-            .as_str()
-            .filter(|name| !name.is_empty() && !is_name(name))
-        {
-            causes.add(format!("spec.tls[{at}].secretName"), bad_name(name));
-        }
+        causes.optional_name(format_args!("spec.tls[{at}].secretName"), &tls["secretName"]);
     }
 }
 
@@ -85,21 +76,23 @@ fn host(field: String, name: &str, causes: &mut Causes) {
             let message = format!("\"{name}\": a wildcard stands alone for the first label, as in \"*.example.com\"");
             causes.add(field, message);
         }
-    } else if !is_name(name) {
-        causes.add(field, bad_name(name));
+    } else {
+        causes.name(field, name);
     }
 }
 
 fn path(at: &str, path: &Value, causes: &mut Causes) {
     let text = path["path"].text();
     let field = || format!("{at}.path");
-    let absolute = "must be absolute: it begins with \"/\"";
     match path["pathType"].text() {
         "" => causes.add(
             format!("{at}.pathType"),
             "required: Exact, Prefix or ImplementationSpecific",
         ),
-        "Exact" | "Prefix" if !text.starts_with('/') => causes.add(field(), format!("\"{text}\" {absolute}")),
+        "ImplementationSpecific" if text.is_empty() => {}
+        "Exact" | "Prefix" | "ImplementationSpecific" if !text.starts_with('/') => {
+            causes.add(field(), format!("\"{text}\" must be absolute: it begins with \"/\""));
+        }
         "Exact" | "Prefix" => {
             for sequence in FORBIDDEN_IN_PATH.iter().filter(|sequence| text.contains(**sequence)) {
                 causes.add(field(), format!("\"{text}\" must not contain \"{sequence}\""));
@@ -108,10 +101,6 @@ fn path(at: &str, path: &Value, causes: &mut Causes) {
                 causes.add(field(), format!("\"{text}\" must not end with \"{end}\""));
             }
         }
-        "ImplementationSpecific" if !text.is_empty() && !text.starts_with('/') => {
-            causes.add(field(), format!("\"{text}\" {absolute}"));
-        }
-        "ImplementationSpecific" => {}
         _ => causes.by_schema(at, path, "HTTPIngressPath.pathType"),
     }
     backend(&format!("{at}.backend"), &path["backend"], causes);
@@ -122,13 +111,7 @@ fn backend(at: &str, backend: &Value, causes: &mut Causes) {
     match (service.is_null(), resource.is_null()) {
         (true, true) => causes.add(at, "required: service or resource"),
         (false, false) => causes.add(at, "must not have both service and resource"),
-        (true, false) => {
-            for field in ["kind", "name"] {
-                if resource[field].text().is_empty() {
-                    causes.add(format!("{at}.resource.{field}"), "required");
-                }
-            }
-        }
+        (true, false) => causes.required(format_args!("{at}.resource"), resource, &["kind", "name"]),
         (false, true) => self::service(&format!("{at}.service"), service, causes),
     }
 }
@@ -136,7 +119,7 @@ fn backend(at: &str, backend: &Value, causes: &mut Causes) {
 fn service(at: &str, service: &Value, causes: &mut Causes) {
     match service["name"].text() {
         "" => causes.add(format!("{at}.name"), "required"),
-        name if !is_name(name) || name.contains('.') || name.len() > 63 => {
+        name if !is_dns_label(name) => {
             let message =
                 format!("\"{name}\" is not a valid name of a Service: 1 to 63 lower-case letters, digits and '-'");
             causes.add(format!("{at}.name"), message);
@@ -148,11 +131,7 @@ fn service(at: &str, service: &Value, causes: &mut Causes) {
     match (name, number) {
         ("", 0) => causes.add(format!("{at}.port"), "required: name or number"),
         (_, ..=-1 | 1..) if !name.is_empty() => causes.add(format!("{at}.port"), "must not have both name and number"),
-        ("", 1..=65_535) => {}
-        ("", number) => causes.add(
-            format!("{at}.port.number"),
-            format!("{number} is not a valid port: expected 1 to 65535"),
-        ),
+        ("", number) => causes.port_number(format_args!("{at}.port.number"), number),
         (name, _) if !is_port_name(name) => {
             let message = format!(
                 "\"{name}\" is not a valid name of a port: 1 to 15 lower-case letters, digits and '-', with a letter among them"
@@ -167,15 +146,11 @@ pub fn class(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     let controller = spec["controller"].text();
     let field = "spec.controller";
-    let is_prefixed = controller.split_once('/').is_some_and(|(domain, path)| {
-        let of_path = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte);
-        is_name(domain) && !path.is_empty() && path.bytes().all(of_path)
-    });
     if controller.is_empty() {
         causes.add(field, "required: as in \"sampan.dev/ingress\"");
     } else if controller.len() > MAX_CONTROLLER_BYTES {
         causes.add(field, format!("at most {MAX_CONTROLLER_BYTES} bytes"));
-    } else if !is_prefixed {
+    } else if !is_domain_with_path(controller) {
         let message = format!("\"{controller}\" is not a domain-prefixed path, such as \"sampan.dev/ingress\"");
         causes.add(field, message);
     }
@@ -196,7 +171,6 @@ pub fn class(object: &Document, causes: &mut Causes) {
         "Namespace" if namespace.is_empty() => {
             causes.add("spec.parameters.namespace", "required with scope: Namespace")
         }
-        "Cluster" | "Namespace" => {}
         other => causes.one_of("spec.parameters.scope", &other.into(), &["Cluster", "Namespace"]),
     }
 }

@@ -147,11 +147,7 @@ fn duration(job: &Value, now: Moment) -> String {
         "" if is_true(job, "Failed") => condition(job, "Failed")["lastTransitionTime"].text(),
         end => end,
     };
-    elapsed(job["status"]["startTime"].text(), end, now)
-}
-
-/// Returns the time from start to end, or to now if there is no end.
-fn elapsed(start: &str, end: &str, now: Moment) -> String {
+    let start = job["status"]["startTime"].text();
     match age::between(start, end) {
         Some(duration) => duration,
         None if start.is_empty() => String::new(),

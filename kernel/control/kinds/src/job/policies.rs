@@ -143,10 +143,7 @@ fn exit_codes(path: &str, codes: &Value, template: &Value, causes: &mut Causes) 
         causes.add(format!("{path}.containerName"), message);
     }
     let path = format!("{path}.values");
-    let values: Vec<i64> = codes["values"]
-        .indexed()
-        .filter_map(|(_, code)| code.as_i64())
-        .collect();
+    let values: Vec<i64> = codes["values"].items().iter().filter_map(Value::as_i64).collect();
     if values.is_empty() {
         causes.add(&path, "required: at least one");
     }

@@ -1,7 +1,11 @@
 //! Rules of Jobs: completions, limits, the Job's controller, and the pod template.
 use super::policies;
-use crate::{Causes, names::is_dns_label, pod, workload};
-use sampan_api::{JOB_UID_LABEL, is_name};
+use crate::{
+    Causes,
+    names::{is_dns_label, is_domain_with_path},
+    pod, workload,
+};
+use sampan_api::JOB_UID_LABEL;
 use serde_json::{Value, json};
 
 /// Limit of `parallelism` and `maxFailedIndexes` in an indexed Job. It bounds the status, which lists indexes.
@@ -94,14 +98,7 @@ fn given_selector(spec: &Value, causes: &mut Causes) {
 /// Checks the name of a Job's controller: a domain and a path.
 fn managed_by(name: &Value, causes: &mut Causes) {
     let Some(name) = name.as_str() else { return };
-    let is_path = |path: &str| {
-        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte);
-        !path.is_empty() && path.bytes().all(allowed)
-    };
-    let is_valid = name
-        .split_once('/')
-        .is_some_and(|(domain, path)| is_name(domain) && is_path(path));
-    if !is_valid || name.len() > MAX_MANAGED_BY_BYTES {
+    if !is_domain_with_path(name) || name.len() > MAX_MANAGED_BY_BYTES {
         let message = format!(
             "\"{name}\" is not a domain with a path, as in \"example.com/controller\": {MAX_MANAGED_BY_BYTES} \
              characters at most"

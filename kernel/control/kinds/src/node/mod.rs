@@ -49,7 +49,7 @@ fn validate(node: &Document, causes: &mut Causes) {
 /// Checks the ranges of a node's pods.
 fn validate_ranges(spec: &Value, causes: &mut Causes) {
     let range = spec["podCIDR"].text();
-    let mut all: Vec<&str> = spec["podCIDRs"].indexed().filter_map(|(_, one)| one.as_str()).collect();
+    let mut all: Vec<&str> = spec["podCIDRs"].strings().collect();
     match all.first() {
         Some(first) if *first != range => {
             return causes.add("spec.podCIDRs[0]", format!("must be podCIDR, which is \"{range}\""));

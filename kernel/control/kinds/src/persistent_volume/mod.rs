@@ -84,7 +84,7 @@ fn validate(volume: &Document, causes: &mut Causes) {
 
 fn of_plugin(volume: &Document, causes: &mut Causes) {
     let csi = &volume["spec"]["csi"];
-    volume::name("spec.csi.driver".to_owned(), &csi["driver"], causes);
+    causes.name("spec.csi.driver", csi["driver"].text());
     // The handle names the data, so this rule keeps two volumes from sharing it.
     if csi["volumeHandle"] != volume.metadata.name {
         causes.add("spec.csi.volumeHandle", "must be the volume's name");
@@ -107,7 +107,7 @@ fn of_csi_driver(csi: &Value, causes: &mut Causes) {
     causes.driver_name("spec.csi.driver", &csi["driver"]);
     for field in SECRETS.into_iter().filter(|field| !csi[field].is_null()) {
         for part in ["namespace", "name"] {
-            volume::name(format!("spec.csi.{field}.{part}"), &csi[field][part], causes);
+            causes.name(format_args!("spec.csi.{field}.{part}"), csi[field][part].text());
         }
     }
 }

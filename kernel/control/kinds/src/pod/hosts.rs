@@ -5,7 +5,6 @@ use crate::{
 };
 use sampan_api::is_name;
 use serde_json::Value;
-use std::net::IpAddr;
 
 /// Limits of resolvers: name servers, search domains, and the length of all search domains.
 const MAX_NAME_SERVERS: usize = 3;
@@ -22,23 +21,12 @@ pub(super) fn hosts(path: &str, spec: &Value, causes: &mut Causes) {
     }
     for (at, alias) in spec["hostAliases"].indexed() {
         let at = format!("{path}.hostAliases[{at}]");
-        address(format!("{at}.ip"), &alias["ip"], causes);
+        causes.address(format_args!("{at}.ip"), alias["ip"].text());
         for (number, name) in alias["hostnames"].indexed() {
-            let name = name.text();
-            if !is_name(name) {
-                causes.add(format!("{at}.hostnames[{number}]"), bad_name(name));
-            }
+            causes.name(format_args!("{at}.hostnames[{number}]"), name.text());
         }
     }
     dns(path, spec, causes);
-}
-
-fn address(field: String, value: &Value, causes: &mut Causes) {
-    let text = value.text();
-    if text.parse::<IpAddr>().is_err() {
-        let message = format!("\"{text}\" is not an address: expected one such as 192.0.2.1");
-        causes.add(field, message);
-    }
 }
 
 fn dns(path: &str, spec: &Value, causes: &mut Causes) {
@@ -55,12 +43,9 @@ fn dns(path: &str, spec: &Value, causes: &mut Causes) {
         causes.add(at("nameservers"), message);
     }
     for (number, server) in config["nameservers"].indexed() {
-        address(at(&format!("nameservers[{number}]")), server, causes);
+        causes.address(at(&format!("nameservers[{number}]")), server.text());
     }
-    let searches: Vec<&str> = config["searches"]
-        .indexed()
-        .filter_map(|(_, one)| one.as_str())
-        .collect();
+    let searches: Vec<&str> = config["searches"].strings().collect();
     if searches.len() > MAX_SEARCH_DOMAINS {
         let message = format!("{} are too many: {MAX_SEARCH_DOMAINS} at most", searches.len());
         causes.add(at("searches"), message);
@@ -75,9 +60,7 @@ fn dns(path: &str, spec: &Value, causes: &mut Causes) {
         causes.add(at(&format!("searches[{number}]")), bad_name(search));
     }
     for (number, option) in config["options"].indexed() {
-        if option["name"].text().is_empty() {
-            causes.add(at(&format!("options[{number}].name")), "required");
-        }
+        causes.required(at(&format!("options[{number}]")), option, &["name"]);
     }
 }
 

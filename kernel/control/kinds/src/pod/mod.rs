@@ -93,9 +93,7 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     sysctls::sysctls(path, spec, causes);
     scheduling::tolerations(path, spec, causes);
     causes.by_schema(path, spec, "PodSpec.os.name");
-    if !spec["runtimeClassName"].text().is_empty() {
-        causes.required_name(format_args!("{path}.runtimeClassName"), &spec["runtimeClassName"]);
-    }
+    causes.optional_name(format_args!("{path}.runtimeClassName"), &spec["runtimeClassName"]);
 }
 
 fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {

@@ -15,7 +15,7 @@ use sampan_state::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
-use std::cell::RefCell;
+use std::{cell::RefCell, sync::Arc};
 
 const PULL_SECRETS: &str = "imagePullSecrets";
 const MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
@@ -43,11 +43,7 @@ pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiE
         AccountFields::default()
     };
     let name = given.service_account_name.as_deref().filter(|name| !name.is_empty());
-    let account = state.get(&Key::new(
-        service_account::RESOURCE,
-        &key.namespace,
-        name.unwrap_or(DEFAULT_ACCOUNT),
-    ));
+    let account = account_of(key, name.unwrap_or_default(), state);
     if let Some(account) = account.as_ref().filter(|account| restricts_secrets(account)) {
         check_secrets(&pod["spec"], account).map_err(|why| forbidden(key, pod, &why))?;
     }
@@ -82,18 +78,17 @@ pub fn admit_update(key: &Key, stored: &Document, pod: &Document, state: &Snapsh
     if !pod.may_mention("spec", LIST) || pod["spec"][LIST] == stored["spec"][LIST] {
         return Ok(());
     }
-    let name = pod["spec"]["serviceAccountName"]
-        .as_str()
-        .filter(|name| !name.is_empty());
-    let account = state.get(&Key::new(
-        service_account::RESOURCE,
-        &key.namespace,
-        name.unwrap_or(DEFAULT_ACCOUNT),
-    ));
+    let account = account_of(key, pod["spec"]["serviceAccountName"].text(), state);
     let Some(account) = account.filter(|account| restricts_secrets(account)) else {
         return Ok(());
     };
     check_secrets(&json!({LIST: pod["spec"][LIST]}), &account).map_err(|why| forbidden(key, pod, &why))
+}
+
+/// Returns the account that a pod names, or else the default one.
+fn account_of(pod: &Key, name: &str, state: &Snapshot) -> Option<Arc<Object>> {
+    let name = if name.is_empty() { DEFAULT_ACCOUNT } else { name };
+    state.get(&Key::new(service_account::RESOURCE, &pod.namespace, name))
 }
 
 fn restricts_secrets(account: &Object) -> bool {

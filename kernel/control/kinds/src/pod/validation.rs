@@ -37,9 +37,7 @@ fn container<'a>(at: Arguments<'_>, container: &'a Value, names: &mut BTreeSet<&
     } else if !names.insert(name) {
         causes.add(format!("{at}.name"), format!("\"{name}\" is a duplicate"));
     }
-    if container["image"].text().is_empty() {
-        causes.add(format!("{at}.image"), "required");
-    }
+    causes.required(at, container, &["image"]);
     causes.by_schema(at, container, "Container.imagePullPolicy");
     quantities(at, &container["resources"], causes);
     let mut ports = BTreeSet::new();
@@ -98,21 +96,19 @@ fn quantities(at: Arguments<'_>, resources: &Value, causes: &mut Causes) {
     for list in ["requests", "limits"] {
         for (name, value) in resources[list].entries() {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            let problem = match quantity::millis(&text) {
-                Err(error) => Some(error.to_string()),
-                Ok(negative) if negative < 0 => Some(format!("{text} is negative: expected 0 or more")),
-                Ok(_) => None,
+            let message = match quantity::millis(&text) {
+                Err(error) => error.to_string(),
+                Ok(..0) => format!("{text} is negative: expected 0 or more"),
+                Ok(_) => continue,
             };
-            if let Some(message) = problem {
-                causes.add(format!("{at}.resources.{list}.{name}"), message);
-            }
+            causes.add(format!("{at}.resources.{list}.{name}"), message);
         }
-        let of = |which: &str, name: &str| resources[which][name].as_str().and_then(|t| quantity::millis(t).ok());
-        for name in ["cpu", "memory"] {
-            if list == "limits" && of("requests", name) > of("limits", name) && of("limits", name).is_some() {
-                let message = "must not be more than the limit".to_owned();
-                causes.add(format!("{at}.resources.requests.{name}"), message);
-            }
+    }
+    for name in ["cpu", "memory"] {
+        let of = |list: &str| quantity::millis(resources[list][name].as_str()?).ok();
+        if of("limits").is_some_and(|limit| of("requests") > Some(limit)) {
+            let message = "must not be more than the limit";
+            causes.add(format!("{at}.resources.requests.{name}"), message);
         }
     }
 }

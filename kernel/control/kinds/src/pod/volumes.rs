@@ -6,7 +6,7 @@ use crate::{
     names::{bad_dns_label, is_dns_label},
     volume,
 };
-use sampan_api::{ApiError, pod_model::containers::of_json, service_account::LIFETIMES};
+use sampan_api::{ApiError, pod_model::containers::of_json};
 use sampan_state::{Snapshot, features::Feature};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -60,14 +60,9 @@ pub(super) fn volumes(path: &str, spec: &Value, causes: &mut Causes) {
     }
     for kind in ["containers", "initContainers", "ephemeralContainers"] {
         for (number, container) in spec[kind].indexed() {
-            let at = format!("{path}.{kind}[{number}].volumeMounts");
+            let at = format!("{path}.{kind}[{number}]");
             mounts(&at, container, &names, causes);
-            devices(
-                &format!("{path}.{kind}[{number}].volumeDevices"),
-                container,
-                spec,
-                causes,
-            );
+            devices(&format!("{at}.volumeDevices"), container, spec, causes);
         }
     }
 }
@@ -118,11 +113,7 @@ fn volume(at: &str, volume: &Value, causes: &mut Causes) {
     for (number, part) in projected["sources"].indexed() {
         let at = format!("{at}.projected.sources[{number}]");
         causes.at_most_one(&at, part, &PROJECTIONS);
-        let seconds = part["serviceAccountToken"]["expirationSeconds"].as_i64();
-        if let Some(seconds) = seconds.filter(|seconds| !LIFETIMES.contains(seconds)) {
-            let message = format!("{seconds} is out of range: expected 600 (ten minutes) to 2^32");
-            causes.add(format!("{at}.serviceAccountToken.expirationSeconds"), message);
-        }
+        causes.token_lifetime(format_args!("{at}.serviceAccountToken"), &part["serviceAccountToken"]);
         for source in FILE_SOURCES {
             files(&format!("{at}.{source}"), &part[source], causes);
         }
@@ -174,7 +165,7 @@ fn mode(field: String, mode: &Value, causes: &mut Causes) {
 fn mounts(at: &str, container: &Value, volumes: &BTreeSet<&str>, causes: &mut Causes) {
     let mut paths = BTreeSet::new();
     for (number, mount) in container["volumeMounts"].indexed() {
-        let at = format_args!("{at}[{number}]");
+        let at = format_args!("{at}.volumeMounts[{number}]");
         let field = |name: &str| format!("{at}.{name}");
         let text = |name: &str| mount[name].text();
         let (name, path) = (text("name"), text("mountPath"));
@@ -247,11 +238,8 @@ pub fn claims(path: &str, spec: &Value, causes: &mut Causes) {
     for (number, volume) in spec["volumes"].indexed() {
         let (named, ephemeral) = (&volume["persistentVolumeClaim"], &volume["ephemeral"]);
         if !named.is_null() {
-            volume::name(
-                format!("{path}.volumes[{number}].persistentVolumeClaim.claimName"),
-                &named["claimName"],
-                causes,
-            );
+            let field = format!("{path}.volumes[{number}].persistentVolumeClaim.claimName");
+            causes.name(field, named["claimName"].text());
         }
         if !ephemeral.is_null() {
             let at = format!("{path}.volumes[{number}].ephemeral.volumeClaimTemplate.spec");

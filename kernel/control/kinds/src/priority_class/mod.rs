@@ -41,14 +41,13 @@ fn validate(class: &Document, causes: &mut Causes) {
                 format!("{value} is not {system_value}, which this class of the system is worth"),
             );
         }
-        (Some(_), Some(_)) => {}
         (None, Some(value)) if value > MAX_USER_PRIORITY => {
             causes.add(
                 "value",
                 format!("maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}"),
             );
         }
-        (None, Some(_)) => {}
+        _ => {}
     }
     if system.is_none() && name.starts_with(SYSTEM_PREFIX) {
         let message = format!("priority class names with '{SYSTEM_PREFIX}' prefix are reserved for system use only");

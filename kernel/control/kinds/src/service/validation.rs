@@ -1,7 +1,7 @@
 //! Kubernetes' rules of Services that depend on the Service alone. Admission checks addresses and node ports when it assigns them.
 use crate::{
     Causes, Document, FieldValue,
-    names::{bad_dns_label, bad_name, bad_port_name, is_dns_label, is_letter_label, is_port_name},
+    names::{bad_dns_label, bad_port_name, is_dns_label, is_letter_label, is_port_name},
 };
 use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES};
 use sampan_api::{is_name, ranges};
@@ -22,9 +22,8 @@ pub fn validate(object: &Document, causes: &mut Causes) {
     for (at, one) in spec["ports"].indexed() {
         port(&format!("spec.ports[{at}]"), one, causes);
     }
-    let host = spec["externalName"].text();
-    if spec["type"] == "ExternalName" && !host.is_empty() && !is_name(host) {
-        causes.add("spec.externalName", bad_name(host));
+    if spec["type"] == "ExternalName" {
+        causes.optional_name("spec.externalName", &spec["externalName"]);
     }
     let timeout = &spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"];
     if timeout
@@ -88,9 +87,8 @@ fn port(at: &str, port: &Value, causes: &mut Causes) {
 /// Checks an entry of `externalIPs`. Nodes take all packets to it, so it must be an address that other machines can
 /// send to.
 fn external(field: String, text: &str, causes: &mut Causes) {
-    let Ok(address) = text.parse::<IpAddr>() else {
-        let message = format!("\"{text}\" is not an address: expected one such as 192.0.2.1");
-        return causes.add(field, message);
+    let Some(address) = causes.address(&field, text) else {
+        return;
     };
     let is_local = match address {
         IpAddr::V4(address) => address.is_link_local(),
@@ -110,16 +108,12 @@ fn external(field: String, text: &str, causes: &mut Causes) {
 /// Checks `loadBalancerSourceRanges`.
 fn sources(spec: &Value, causes: &mut Causes) {
     let field = "spec.loadBalancerSourceRanges";
-    let mut found = spec["loadBalancerSourceRanges"]
-        .items()
-        .iter()
-        .map(FieldValue::text)
-        .peekable();
-    if found.peek().is_some() && spec["type"] != "LoadBalancer" {
+    let found = spec["loadBalancerSourceRanges"].items();
+    if !found.is_empty() && spec["type"] != "LoadBalancer" {
         let message = "has no effect without a load balancer: set type: LoadBalancer, or leave it out";
         return causes.add(field, message);
     }
-    source_ranges(field, found, causes);
+    source_ranges(field, found.iter().map(FieldValue::text), causes);
 }
 
 fn source_ranges<'a>(field: &str, found: impl Iterator<Item = &'a str>, causes: &mut Causes) {

@@ -66,9 +66,5 @@ fn validate_address(object: &Document, causes: &mut Causes) {
             format!("\"{name}\" is not an IP address in its canonical form, such as 192.0.2.1 or 2001:db8::1");
         causes.add("metadata.name", message);
     }
-    for field in ["resource", "name"] {
-        if spec["parentRef"][field].text().is_empty() {
-            causes.add(format!("spec.parentRef.{field}"), "required");
-        }
-    }
+    causes.required("spec.parentRef", &spec["parentRef"], &["resource", "name"]);
 }

@@ -47,7 +47,7 @@ fn validate(class: &Document, causes: &mut Causes) {
 }
 
 fn validate_attributes(class: &Document, causes: &mut Causes) {
-    volume::name("driverName".to_owned(), &class["driverName"], causes);
+    causes.name("driverName", class["driverName"].text());
     if class["parameters"].as_object().is_none_or(Map::is_empty) {
         causes.add("parameters", "required: at least one parameter of the driver");
     }

@@ -37,7 +37,7 @@ fn validate(object: &Document, causes: &mut Causes) {
     }
     causes.exactly_one("spec.source", source, &fields);
     for field in fields.into_iter().filter(|field| !source[field].is_null()) {
-        volume::name(format!("spec.source.{field}"), &source[field], causes);
+        causes.name(format_args!("spec.source.{field}"), source[field].text());
     }
     if object["spec"]["volumeSnapshotClassName"] == "" {
         causes.add("spec.volumeSnapshotClassName", "may not be empty: leave it out");
