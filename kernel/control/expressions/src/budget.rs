@@ -26,10 +26,6 @@ impl Budget {
         }
     }
 
-    pub fn left(&self) -> u64 {
-        self.total
-    }
-
     pub(crate) fn begin_expression(&mut self) {
         self.expression = PER_EXPRESSION;
     }

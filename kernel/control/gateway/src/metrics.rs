@@ -152,8 +152,7 @@ impl Measurement {
         match &self.resource {
             // Strangers must not be able to create a series for each kind.
             Some((kind, subresource)) if code != StatusCode::UNAUTHORIZED => {
-                let api_version = kind.api_version.as_str();
-                let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+                let (group, version) = kind.group_version();
                 let subresource = subresource.and_then(|at| kind.subresources.get(at));
                 let subresource = subresource.map_or("", String::as_str);
                 [

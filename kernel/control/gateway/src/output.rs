@@ -7,6 +7,7 @@ use crate::{
     query::Query,
     response::{self, JSON, Response},
     status::Failure,
+    streams::tokens,
     table::Columns,
     target::{Target, kind_of_subresource},
 };
@@ -32,14 +33,7 @@ pub struct MediaRange<'a>(pub &'a str);
 impl<'a> MediaRange<'a> {
     /// Returns the entries in the order of preference. A request without any accepts everything.
     pub fn accepted(headers: &'a HeaderMap) -> Vec<Self> {
-        let values = headers
-            .get_all(header::ACCEPT)
-            .iter()
-            .filter_map(|value| value.to_str().ok());
-        let entries = values
-            .flat_map(|value| value.split(','))
-            .filter(|entry| !entry.trim().is_empty());
-        let mut ranges: Vec<_> = entries.map(MediaRange).collect();
+        let mut ranges: Vec<_> = tokens(headers, header::ACCEPT).map(MediaRange).collect();
         ranges.sort_by(|one, other| other.quality().total_cmp(&one.quality()));
         if ranges.is_empty() {
             ranges.push(MediaRange("*/*"));

@@ -1,5 +1,6 @@
 //! Reads the head of a JSON body and finds the keys that occur twice in an object, in one pass. Parsers keep the last of such
 //! keys, and so hide the mistake.
+use sampan_kinds::schema::Path;
 use serde::{
     Deserialize,
     de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor},
@@ -45,29 +46,10 @@ impl Scan {
     }
 }
 
-enum Path<'a> {
-    Root,
-    Key(&'a Path<'a>, &'a str),
-    Index(&'a Path<'a>, usize),
-}
-
-impl Path<'_> {
-    fn text(&self) -> String {
-        match self {
-            Path::Root => String::new(),
-            Path::Key(parent, key) => match parent.text() {
-                parent if parent.is_empty() => (*key).to_owned(),
-                parent => format!("{parent}.{key}"),
-            },
-            Path::Index(parent, index) => format!("{}[{index}]", parent.text()),
-        }
-    }
-}
-
 /// A key, which is copied only if it has escapes.
 #[derive(Deserialize)]
 #[serde(transparent)]
-struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+pub struct Name<'a>(#[serde(borrow)] pub Cow<'a, str>);
 
 /// The value at a path.
 struct Node<'a>(&'a mut Scan, &'a Path<'a>);
@@ -77,17 +59,17 @@ impl Node<'_> {
     fn field(&mut self) -> Option<&mut Option<String>> {
         let head = self.0.head.as_mut()?;
         Some(match self.1 {
-            Path::Key(Path::Root, "apiVersion") => &mut head.api_version,
-            Path::Key(Path::Root, "kind") => &mut head.kind,
-            Path::Key(Path::Key(Path::Root, "metadata"), "name") => &mut head.metadata.as_mut()?.name,
-            Path::Key(Path::Key(Path::Root, "metadata"), "namespace") => &mut head.metadata.as_mut()?.namespace,
+            Path::Field(Path::Root, "apiVersion") => &mut head.api_version,
+            Path::Field(Path::Root, "kind") => &mut head.kind,
+            Path::Field(Path::Field(Path::Root, "metadata"), "name") => &mut head.metadata.as_mut()?.name,
+            Path::Field(Path::Field(Path::Root, "metadata"), "namespace") => &mut head.metadata.as_mut()?.namespace,
             _ => return None,
         })
     }
 
     /// Gives up the head if it needs another type than that of this value.
     fn check_type(&mut self) {
-        if matches!(self.1, Path::Root | Path::Key(Path::Root, "metadata")) || self.field().is_some() {
+        if matches!(self.1, Path::Root | Path::Field(Path::Root, "metadata")) || self.field().is_some() {
             self.0.head = None;
         }
     }
@@ -136,7 +118,7 @@ impl<'de> Visitor<'de> for Node<'_> {
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
         self.check_type();
         let mut index = 0;
-        while let Some(()) = items.next_element_seed(Node(self.0, &Path::Index(self.1, index)))? {
+        while let Some(()) = items.next_element_seed(Node(self.0, &Path::Item(self.1, index)))? {
             index += 1;
         }
         Ok(())
@@ -145,14 +127,14 @@ impl<'de> Visitor<'de> for Node<'_> {
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<(), A::Error> {
         match (self.1, &mut self.0.head) {
             (Path::Root, _) => {}
-            (Path::Key(Path::Root, "metadata"), Some(head)) => head.metadata = Some(Names::default()),
+            (Path::Field(Path::Root, "metadata"), Some(head)) => head.metadata = Some(Names::default()),
             _ => self.check_type(),
         }
         let mut seen = BTreeSet::new();
         while let Some(Name(name)) = fields.next_key()? {
-            let path = Path::Key(self.1, &name);
+            let path = Path::Field(self.1, &name);
             if !seen.insert(name.clone()) && self.0.duplicates.len() < MAX_DUPLICATES {
-                self.0.duplicates.push(format!("duplicate field \"{}\"", path.text()));
+                self.0.duplicates.push(format!("duplicate field \"{path}\""));
             }
             // `json::read` refuses a key that `serde_json` reserves.
             if name.starts_with("$serde_json") {

@@ -180,28 +180,19 @@ fn insert(object: &mut Value, path: &str, value: Value) -> Result<(), Problem> {
         return Ok(());
     }
     match parent(object, path)? {
-        (Value::Object(map), name) => {
-            map.insert(name, value);
-            Ok(())
-        }
+        (Value::Object(map), name) => drop(map.insert(name, value)),
+        (Value::Array(list), step) if step == "-" => list.push(value),
         (Value::Array(list), step) => {
-            let at = if step == "-" {
-                Some(list.len())
-            } else {
-                index(&step, list.len() + 1)
-            };
-            match at {
-                Some(at) => {
-                    list.insert(at, value);
-                    Ok(())
-                }
-                None => Err(Problem::Unfit(format!("\"{path}\" is beyond the end of its list"))),
-            }
+            let beyond = || Problem::Unfit(format!("\"{path}\" is beyond the end of its list"));
+            let at = index(&step, list.len() + 1).ok_or_else(beyond)?;
+            list.insert(at, value);
         }
-        _ => Err(Problem::Unfit(format!(
-            "the parent of \"{path}\" is neither an object nor a list"
-        ))),
+        _ => {
+            let why = format!("the parent of \"{path}\" is neither an object nor a list");
+            return Err(Problem::Unfit(why));
+        }
     }
+    Ok(())
 }
 
 fn remove(object: &mut Value, path: &str) -> Result<Value, Problem> {

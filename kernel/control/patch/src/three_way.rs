@@ -23,26 +23,13 @@ fn objects(
     now: &Map<String, Value>,
     current: &Map<String, Value>,
 ) -> Map<String, Value> {
+    let is_of_others = |name: &str| !last.contains_key(name) && !now.contains_key(name) && !lists.retains_keys();
+    let kept = current.iter().filter(|(name, _)| is_of_others(name));
+    let mut merged: Map<String, Value> = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
     // A null in a manifest removes the field.
-    let wanted = |name: &str| now.get(name).filter(|value| !value.is_null());
-    let mut merged = Map::new();
-    for (name, there) in current {
-        match wanted(name) {
-            Some(wanted) => {
-                let last = last.get(name).unwrap_or(&Value::Null);
-                let value = values(lists.field(name), last, wanted, there);
-                merged.insert(name.clone(), value);
-            }
-            None if last.contains_key(name) || now.contains_key(name) || lists.retains_keys() => {}
-            None => {
-                merged.insert(name.clone(), there.clone());
-            }
-        }
-    }
-    for name in now.keys().filter(|name| !current.contains_key(*name)) {
-        if let Some(wanted) = wanted(name) {
-            merged.insert(name.clone(), without_nulls(wanted));
-        }
+    for (name, wanted) in now.iter().filter(|(_, value)| !value.is_null()) {
+        let [last, there] = [last, current].map(|fields| fields.get(name).unwrap_or(&Value::Null));
+        merged.insert(name.clone(), values(lists.field(name), last, wanted, there));
     }
     merged
 }

@@ -18,10 +18,7 @@ impl Moment {
 
     /// Returns the time since a timestamp in RFC 3339, or `<unknown>`.
     pub fn since(self, time: &str) -> String {
-        match time.parse::<jiff::Timestamp>() {
-            Ok(time) => human(self.0.duration_since(time).as_secs()),
-            Err(_) => "<unknown>".to_owned(),
-        }
+        self.seconds_since(time).map_or_else(|| "<unknown>".to_owned(), human)
     }
 
     /// Returns the age of an object.
@@ -39,11 +36,7 @@ impl Moment {
 
 /// Returns the time between two timestamps in RFC 3339, or `None` if one is missing.
 pub fn between(start: &str, end: &str) -> Option<String> {
-    let (start, end) = (
-        start.parse::<jiff::Timestamp>().ok()?,
-        end.parse::<jiff::Timestamp>().ok()?,
-    );
-    Some(human(end.duration_since(start).as_secs()))
+    Moment::parse(end).ok()?.seconds_since(start).map(human)
 }
 
 /// Formats seconds with the units and precision of kubectl.

@@ -35,8 +35,7 @@ pub fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
 
 /// Joins the strings of the list at a JSON pointer with commas.
 pub fn texts(value: &Value, pointer: &str) -> String {
-    let all: Vec<&str> = list(value, pointer).iter().filter_map(Value::as_str).collect();
-    all.join(",")
+    at(value, pointer).joined()
 }
 
 /// Returns the entries of the map at a JSON pointer, sorted by key.

@@ -149,9 +149,9 @@ impl Credentials {
     /// # Errors
     /// If `host` is not a valid host name.
     pub fn dialer<C>(self: &Arc<Self>, inner: C, host: &str) -> Result<Dialer<C>, CredentialsError> {
-        let resolver = Arc::new(Resolver(self.clone()));
-        let config = client_config(&self.authority, &self.roots, resolver)?;
-        Ok(Dialer::new(inner, config, host_name(host)?))
+        let mut config = client_config(&self.authority, &self.roots)?;
+        config.client_auth_cert_resolver = Arc::new(Resolver(self.clone()));
+        Ok(Dialer::new(inner, Arc::new(config), host_name(host)?))
     }
 
     /// Returns the client and server configurations for QUIC, where each end may be either. Both ends must have a
@@ -207,19 +207,19 @@ impl Credentials {
     }
 }
 
+/// Returns the configuration of a client without a certificate.
 pub(crate) fn client_config(
     authority: &Arc<Certificate>,
     roots: &Arc<RootCertStore>,
-    resolver: Arc<dyn ResolvesClientCert>,
-) -> Result<Arc<ClientConfig>, CredentialsError> {
+) -> Result<ClientConfig, CredentialsError> {
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(ReportingVerifier::new(authority.clone(), roots.clone())?))
-        .with_client_cert_resolver(resolver);
+        .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
-    Ok(Arc::new(config))
+    Ok(config)
 }
 
 pub(crate) fn host_name(host: &str) -> Result<ServerName<'static>, CredentialsError> {
@@ -262,19 +262,5 @@ impl ResolvesClientCert for Resolver {
 
     fn has_certs(&self) -> bool {
         true
-    }
-}
-
-/// For a machine that joins and has no certificate yet.
-#[derive(Debug)]
-pub(crate) struct NoClientCertificate;
-
-impl ResolvesClientCert for NoClientCertificate {
-    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        None
-    }
-
-    fn has_certs(&self) -> bool {
-        false
     }
 }

@@ -4,7 +4,7 @@
 //! Endpoints that use it have the scheme `http`: the channel does not see the TLS.
 use crate::{
     Socket,
-    credentials::{CredentialsError, NoClientCertificate, client_config, host_name, trust},
+    credentials::{CredentialsError, client_config, host_name, trust},
     verify_error::CertificateRejected,
 };
 use http::Uri;
@@ -53,7 +53,7 @@ impl<C> Dialer<C> {
     /// If the authority's certificate cannot be used, or `host` is not a valid host name.
     pub fn of_nobody(ca_pem: &str, inner: C, host: &str) -> Result<Self, CredentialsError> {
         let (authority, roots) = trust(ca_pem)?;
-        let config = client_config(&authority, &roots, Arc::new(NoClientCertificate))?;
+        let config = Arc::new(client_config(&authority, &roots)?);
         Ok(Dialer::new(inner, config, host_name(host)?))
     }
 }

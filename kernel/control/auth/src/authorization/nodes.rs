@@ -100,10 +100,7 @@ pub fn allows(node: &str, verb: Verb, key: &Key, state: &Snapshot) -> bool {
 fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool {
     // Returns whether an object in the same namespace names the key.
     let beside = |resource: &str, names: &dyn Fn(&Object) -> bool| {
-        let selection = sampan_api::Selection {
-            namespace: key.namespace.to_string(),
-            ..sampan_api::Selection::of(resource)
-        };
+        let selection = sampan_api::Selection::within(resource, &key.namespace);
         !key.name.is_empty() && !key.namespace.is_empty() && state.list(&selection).any(|(_, object)| names(&object))
     };
     match which {

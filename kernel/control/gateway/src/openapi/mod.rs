@@ -95,21 +95,12 @@ fn route(request: &Parts) -> Option<(Wanted, &str)> {
     match path.split('/').collect::<Vec<_>>()[..] {
         ["v2"] => {
             let accept = request.headers.get(header::ACCEPT).and_then(|it| it.to_str().ok());
-            let is_protobuf = accept
-                .unwrap_or_default()
-                .split(',')
-                .find_map(|accepted| match accepted.trim() {
-                    one if one.starts_with("application/com.github.proto-openapi.spec.v2") => Some(true),
-                    one => one.starts_with(JSON).then_some(false),
-                });
-            Some((
-                if is_protobuf == Some(true) {
-                    Wanted::V2Protobuf
-                } else {
-                    Wanted::V2Json
-                },
-                "",
-            ))
+            let document = |accepted: &str| match accepted.trim() {
+                one if one.starts_with("application/com.github.proto-openapi.spec.v2") => Some(Wanted::V2Protobuf),
+                one => one.starts_with(JSON).then_some(Wanted::V2Json),
+            };
+            let wanted = accept.unwrap_or_default().split(',').find_map(document);
+            Some((wanted.unwrap_or(Wanted::V2Json), ""))
         }
         ["v3"] => Some((Wanted::Index, "")),
         ["v3", "api", version] => Some((Wanted::GroupVersion, version)),
@@ -136,12 +127,9 @@ fn answer(wanted: Wanted, kinds: &[rpc::Kind], known: Option<&HeaderValue>) -> R
         StatusCode::OK
     };
     let mut response = response::bytes(code, if wanted == Wanted::V2Protobuf { PROTOBUF } else { JSON }, body);
-    response
-        .headers_mut()
-        .insert(header::VARY, HeaderValue::from_static("Accept"));
-    response
-        .headers_mut()
-        .extend(HeaderValue::try_from(tag).map(|tag| (header::ETAG, tag)));
+    let headers = response.headers_mut();
+    headers.insert(header::VARY, HeaderValue::from_static("Accept"));
+    headers.extend(HeaderValue::try_from(tag).map(|tag| (header::ETAG, tag)));
     response
 }
 

@@ -4,7 +4,7 @@ use super::{
     Version,
     built_in::{Definitions, KIND_EXTENSION, group_version_kind},
 };
-use crate::response::JSON;
+use crate::{discovery::verbs_of, response::JSON, target::kind_of_subresource};
 use sampan_api::rpc;
 use serde_json::{Map, Value, json};
 
@@ -128,14 +128,10 @@ pub fn of_kind(definitions: &mut Definitions, kind: &rpc::Kind, name: &str) -> V
             ..object
         };
         let path = format!("{collection}/{{name}}/{subresource}");
-        paths.push(match subresource.as_str() {
-            "scale" => other("autoscaling/v1", "Scale").path(path, &["get", "update", "patch"]),
-            "binding" => other("v1", "Binding").path(path, &["create"]),
-            "eviction" => other("policy/v1", "Eviction").path(path, &["create"]),
-            "token" => other("authentication.k8s.io/v1", "TokenRequest").path(path, &["create"]),
-            "finalize" => object.path(path, &["update"]),
-            stream @ ("log" | "exec" | "attach" | "portforward" | "proxy") => object.path(path, &[stream]),
-            _ => object.path(path, &["get", "update", "patch"]),
+        paths.push(match (subresource.as_str(), kind_of_subresource(subresource)) {
+            (stream @ ("log" | "exec" | "attach" | "portforward" | "proxy"), _) => object.path(path, &[stream]),
+            (name, Some((api_version, kind))) => other(api_version, kind).path(path, verbs_of(name)),
+            (name, None) => object.path(path, verbs_of(name)),
         });
     }
     paths.into_iter().flatten().collect()

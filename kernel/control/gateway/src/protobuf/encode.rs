@@ -9,13 +9,14 @@ use super::{
         put_field, put_nested,
     },
 };
+use crate::scan::Name;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
 use serde_json::value::RawValue;
-use std::{borrow::Cow, fmt};
+use std::fmt;
 
 /// Appends the fields of a JSON object.
 pub fn put_message(out: &mut Vec<u8>, of: &Message, json: &[u8]) -> serde_json::Result<()> {
@@ -38,10 +39,6 @@ impl<'de> Visitor<'de> for Root<'_> {
         put_fields(self.out, self.of, map)
     }
 }
-
-/// A key of a JSON object. It is only copied if it has escapes.
-#[derive(Deserialize)]
-struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Returns the number and the type of the message whose fields belong to the JSON object of this one. There is at most one.
 fn embedded(of: &Message) -> Option<(u32, &'static Message)> {

@@ -32,14 +32,10 @@ pub fn to_json(body: &[u8]) -> Result<Vec<u8>, ApiError> {
     let envelope = body.strip_prefix(MAGIC).ok_or_else(|| {
         ApiError::bad_request("the body is not Kubernetes' protobuf: it does not begin with the bytes 6b 38 73 00")
     })?;
-    let Envelope {
-        api_version,
-        kind,
-        object,
-        encoding,
-        content_type,
-    } = Envelope::read(envelope).ok_or_else(|| ApiError::bad_request("the protobuf body has a malformed envelope"))?;
-    if !encoding.is_empty() || !matches!(content_type, "" | MEDIA_TYPE) {
+    let envelope = Envelope::read(envelope);
+    let envelope = envelope.ok_or_else(|| ApiError::bad_request("the protobuf body has a malformed envelope"))?;
+    let Envelope { api_version, kind, .. } = envelope;
+    if !envelope.encoding.is_empty() || !matches!(envelope.content_type, "" | MEDIA_TYPE) {
         return Err(ApiError::bad_request(
             "the envelope of the protobuf body has a contentEncoding or contentType: send the plain message",
         ));
@@ -54,7 +50,7 @@ pub fn to_json(body: &[u8]) -> Result<Vec<u8>, ApiError> {
                 "no kind \"{kind:.100}\" is registered for version \"{api_version:.100}\" in protobuf: send it as JSON"
             ))
         })?;
-    Decoder::object(api_version, message, object)
+    Decoder::object(api_version, message, envelope.object)
 }
 
 /// Returns the message PartialObjectMetadata. The table has only those that clients send.

@@ -90,8 +90,7 @@ fn number(query: &Query, name: &str, least: u64) -> Result<Option<u64>, ApiError
 }
 
 fn invalid(field: &str, message: &str) -> ApiError {
-    let (field, message) = (field.to_owned(), message.to_owned());
-    ApiError::invalid("PodLogOptions is invalid", vec![Cause { field, message }])
+    ApiError::invalid("PodLogOptions is invalid", vec![Cause::new(field, message)])
 }
 
 /// Ends after `limit` bytes, without waiting for more.

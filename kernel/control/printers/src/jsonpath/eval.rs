@@ -1,5 +1,6 @@
 //! Evaluation of paths and templates.
 use super::{Comparison, Filter, Operand, Part, Path, Step, show};
+use sampan_api::json::FieldValue;
 use serde_json::Value;
 
 pub(super) fn render(parts: &[Part], current: &Value, root: &Value, out: &mut String) {
@@ -32,7 +33,7 @@ fn follow<'a>(step: &Step, value: &'a Value, root: &'a Value) -> Vec<&'a Value> 
         Step::Field(name) => value.get(name).into_iter().collect(),
         Step::Wild => children(value),
         Step::Index(index) => {
-            let items = value.as_array().map(Vec::as_slice).unwrap_or_default();
+            let items = value.items();
             let at = if *index < 0 { items.len() as i64 + index } else { *index };
             usize::try_from(at)
                 .ok()
@@ -47,10 +48,7 @@ fn follow<'a>(step: &Step, value: &'a Value, root: &'a Value) -> Vec<&'a Value> 
             descend(value, &mut all);
             all
         }
-        Step::Filter(filter) => {
-            let items = value.as_array().map(Vec::as_slice).unwrap_or_default();
-            items.iter().filter(|item| passes(filter, item, root)).collect()
-        }
+        Step::Filter(filter) => value.items().iter().filter(|item| passes(filter, item, root)).collect(),
     }
 }
 
@@ -70,7 +68,7 @@ fn descend<'a>(value: &'a Value, all: &mut Vec<&'a Value>) {
 }
 
 fn slice(value: &Value, from: Option<i64>, to: Option<i64>, step: i64) -> Vec<&Value> {
-    let items = value.as_array().map(Vec::as_slice).unwrap_or_default();
+    let items = value.items();
     let length = items.len() as i64;
     let place = |at: i64| if at < 0 { (at + length).max(0) } else { at.min(length) };
     let (from, to) = (place(from.unwrap_or(0)), place(to.unwrap_or(length)));

@@ -79,6 +79,16 @@ impl<'a> Reader<'a> {
         self.chars.get(self.at).copied()
     }
 
+    fn advance(&mut self) -> Option<char> {
+        let next = self.peek()?;
+        self.at += 1;
+        Some(next)
+    }
+
+    fn require(&mut self, expected: char, message: &str) -> Result<(), ParseError> {
+        self.eat(expected).then_some(()).ok_or_else(|| self.wrong(message))
+    }
+
     fn eat(&mut self, expected: char) -> bool {
         let found = self.peek() == Some(expected);
         self.at += usize::from(found);
@@ -171,33 +181,20 @@ impl<'a> Reader<'a> {
     }
 
     fn quoted(&mut self) -> Result<String, ParseError> {
-        let quote = self.peek();
-        self.at += 1;
-        let mut text = String::new();
-        loop {
-            match self.peek() {
-                None => return Err(self.wrong("unterminated text")),
-                c if c == quote => {
-                    self.at += 1;
-                    return Ok(text);
-                }
-                Some('\\') => {
-                    self.at += 1;
-                    match self.peek() {
-                        Some('n') => text.push('\n'),
-                        Some('t') => text.push('\t'),
-                        Some('r') => text.push('\r'),
-                        Some(other) => text.push(other),
-                        None => return Err(self.wrong("unterminated text")),
-                    }
-                    self.at += 1;
-                }
-                Some(c) => {
-                    text.push(c);
-                    self.at += 1;
-                }
+        let (quote, mut text) = (self.advance(), String::new());
+        while let Some(c) = self.advance() {
+            match c {
+                _ if Some(c) == quote => return Ok(text),
+                '\\' => text.extend(self.advance().map(|escaped| match escaped {
+                    'n' => '\n',
+                    't' => '\t',
+                    'r' => '\r',
+                    other => other,
+                })),
+                _ => text.push(c),
             }
         }
+        Err(self.wrong("unterminated text"))
     }
 
     fn path(&mut self) -> Result<Path, ParseError> {
@@ -213,19 +210,14 @@ impl<'a> Reader<'a> {
                     if self.eat('.') {
                         steps.push(Step::Descend);
                     }
-                    match self.peek() {
-                        Some('*') => {
-                            self.at += 1;
-                            steps.push(Step::Wild);
-                        }
-                        // The dot in `.[0]`, or a single `.`, is the value itself.
-                        Some('[') | None => {}
-                        _ => {
-                            let name = self.name();
-                            if !name.is_empty() {
-                                steps.push(Step::Field(name));
-                            }
-                        }
+                    if self.eat('*') {
+                        steps.push(Step::Wild);
+                        continue;
+                    }
+                    // The dot in `.[0]`, or a single `.`, is the value itself.
+                    let name = self.name();
+                    if !name.is_empty() {
+                        steps.push(Step::Field(name));
                     }
                 }
                 Some('[') => steps.push(self.bracket()?),
@@ -266,11 +258,8 @@ impl<'a> Reader<'a> {
             self.numbers()?
         };
         self.spaces();
-        if self.eat(']') {
-            Ok(step)
-        } else {
-            Err(self.wrong("unterminated array"))
-        }
+        self.require(']', "unterminated array")?;
+        Ok(step)
     }
 
     /// Parses a field, `['a']`, or a union of paths, `['a.b','c']`.
@@ -335,9 +324,7 @@ impl<'a> Reader<'a> {
     }
 
     fn filter(&mut self) -> Result<Step, ParseError> {
-        if !self.eat('(') {
-            return Err(self.wrong("expected ( after ?"));
-        }
+        self.require('(', "expected ( after ?")?;
         self.deeper()?;
         self.spaces();
         let left = self.operand()?;
@@ -351,11 +338,8 @@ impl<'a> Reader<'a> {
         };
         self.spaces();
         self.depth -= 1;
-        if self.eat(')') {
-            Ok(Step::Filter(Box::new(Filter { left, test })))
-        } else {
-            Err(self.wrong("unterminated filter"))
-        }
+        self.require(')', "unterminated filter")?;
+        Ok(Step::Filter(Box::new(Filter { left, test })))
     }
 
     fn comparison(&mut self) -> Option<Comparison> {
