@@ -52,14 +52,14 @@ const IMPORTS: &[(&str, &str)] = &[
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
-    ("container",   "tls shim"),
+    ("container",   "tls"),
     ("devices",     "shim"),
     ("overlay",     "tls"),
     ("client",      "api tls"),
     ("csi",         "api client"),
     ("wasm",        "api tls sandbox"),
     ("node-plugins", "api sandbox client"),
-    ("network",     "api tls sandbox wasm overlay client"),
+    ("network",     "api tls sandbox wasm overlay client node-plugins"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
     ("agent",       "api tls sandbox wasm shim container devices client network node-plugins storage"),
     // cli
@@ -77,9 +77,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      node-plugins output manifests session"),
     ("formats",     "api printers kinds go-template output manifests"),
-    ("authoring",   "api sandbox scheduling printers network builtin output manifests formats"),
+    ("authoring",   "api sandbox replay printers node-plugins builtin output manifests formats"),
     ("demo",        "api container network builtin session daemon"),
-    ("sampan",      "api tls replay printers kinds patch shim container wasm builtin node-plugins output manifests session \
+    ("sampan",      "api tls replay printers kinds patch shim container wasm builtin output manifests session \
                      describe dashboard federation kustomize dockerfile daemon formats authoring demo"),
 ];
 
