@@ -10,7 +10,7 @@ pub use on_demand::{OnDemandSlot, PluginFailure};
 use crate::{Assignments, Plugin, plugin::Reporter};
 use parking_lot::Mutex;
 use sampan_api::{
-    Object, Revision,
+    ApiError, Object, Revision,
     plugin::{self, Mode, PluginSpec, World},
     rpc::{Activation, Selection},
 };
@@ -180,7 +180,14 @@ impl PluginHost {
 
     /// Returns the mode and the plugin of an object; None if its world is one of a newer version.
     fn plugin_of(&self, object: &Object) -> Option<(Mode, Arc<Plugin>)> {
-        let (meta, spec) = (&object.metadata, object.field::<PluginSpec>("spec").ok()?.effective());
+        let meta = &object.metadata;
+        let unreadable =
+            |error: &ApiError| tracing::warn!(plugin = meta.name, %error, "this node cannot read a plugin's spec");
+        let spec = object
+            .field::<PluginSpec>("spec")
+            .inspect_err(unreadable)
+            .ok()?
+            .effective();
         Some((spec.mode, self.plugin(&meta.name, &meta.uid, spec)))
     }
 
