@@ -18,7 +18,20 @@ fn cargo(arguments: &[&str], rustflags: &str) -> String {
 }
 
 fn metadata() -> serde_json::Value {
-    let printed = cargo(&["metadata", "--format-version", "1", "--no-deps"], "");
+    metadata_of("Cargo.toml")
+}
+
+fn metadata_of(manifest: &str) -> serde_json::Value {
+    let printed = cargo(
+        &[
+            "metadata",
+            "--format-version=1",
+            "--no-deps",
+            "--manifest-path",
+            manifest,
+        ],
+        "",
+    );
     serde_json::from_str(&printed).expect("cargo metadata prints JSON")
 }
 
@@ -194,10 +207,16 @@ fn a_crate_has_the_test_programs_that_it_needs() {
     let empty = serde_json::json!({"kind": ["lib"], "src_path": "/x/src/lib.rs", "test": true});
     let example = serde_json::json!({"packages": [{"targets": [empty, {"kind": ["test"]}, {"kind": ["test"]}]}]});
     assert_eq!(tidy::wrong_test_programs(&example, &[]).len(), 2);
+    let sources = tidy::sources(&tidy::root());
     none(
         "correct the manifests of these",
-        tidy::wrong_test_programs(&metadata(), &tidy::sources(&tidy::root())),
+        tidy::wrong_test_programs(&metadata(), &sources),
     );
+    for manifest in ["plugins/Cargo.toml", "images/Cargo.toml"] {
+        let mut found = tidy::wrong_test_programs(&metadata_of(manifest), &sources);
+        found.retain(|advice| advice.ends_with("`test = true`"));
+        none("the tests of these do not run", found);
+    }
 }
 
 #[test]
