@@ -53,7 +53,7 @@ fn gate(config: &Value, limits: FilterLimits) -> Arc<Filter> {
     // Otherwise concurrent tests would each compile the same filter.
     static ONE: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let _one = ONE.lock();
-    let filter = Filter::load(&ENGINE, test_plugins::GATE, config, limits, FILTERS.handle().clone());
+    let filter = Filter::load(&ENGINE, sampan_builtin::GATE, config, limits, FILTERS.handle().clone());
     Arc::new(filter.unwrap())
 }
 
@@ -193,7 +193,7 @@ fn filters_share_memory_and_what_one_took_is_there_again() {
         Arc::new(
             Filter::load(
                 &engine,
-                test_plugins::GATE,
+                sampan_builtin::GATE,
                 &json!({}),
                 LIMITS,
                 FILTERS.handle().clone(),
@@ -240,7 +240,7 @@ fn the_pools_of_a_node_and_a_workload_fit_into_39_bits() {
     let limits = FilterLimits::default();
     let filter = Filter::load(
         &engine,
-        test_plugins::GATE,
+        sampan_builtin::GATE,
         &json!({}),
         limits,
         FILTERS.handle().clone(),
@@ -333,7 +333,7 @@ fn long_responses_are_streamed() {
 #[test]
 fn only_filters_are_loaded_as_filters() {
     let engine = PluginEngine::compiled_by(Default::default(), None, sampan_node_plugins::WORLDS).unwrap();
-    let found = engine.inspect(test_plugins::GATE);
+    let found = engine.inspect(sampan_builtin::GATE);
     assert_eq!(found.world.map(|world| world.to_string()).as_deref(), Some("filter"));
     assert!(found.problems.is_empty(), "{:?}", found.problems);
     let command = std::fs::read(guests::workload("command")).unwrap();
