@@ -138,6 +138,11 @@ impl Kernel {
         }
     }
 
+    /// Returns the pods that are bound to a node.
+    pub fn pods_on(&self, node: u32) -> impl Iterator<Item = (u32, &Placed)> {
+        self.model.pods_on(node)
+    }
+
     /// Returns the class of a pod, which is created if necessary.
     pub fn class(&mut self, shape: &PodShape) -> u32 {
         let said = self.symbols.class(shape);
