@@ -217,7 +217,7 @@ fn an_ipam_plugin_is_compared_and_shadows_without_effect() {
     play.cluster.ok(&play.loading("refuses", "refuse"));
     let diff = play.cluster.ok("plugin diff refuses");
     let is_row = |row: &str| {
-        ["pod default/first", &first, "refused: first is not liked"]
+        ["pod default/first", &first, "refused: default/first is not liked"]
             .iter()
             .all(|word| row.contains(word))
     };
