@@ -31,15 +31,15 @@ fn create_running_pod(stage: &TestServer, name: &str, node: &str) {
         .json();
     let done = stage.feed("create -f -", &manifest.to_string());
     assert_eq!(done.code, 0, "{done:?}");
-    let ready = r#"{"status":{"conditions":[{"type":"Ready","status":"True"}]}}"#;
+    let running = r#"{"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}}"#;
     let words = [
         "patch",
-        "node",
+        "pod",
         name,
         "--subresource=status",
         "--type=merge",
         "-p",
-        ready,
+        running,
     ];
     let done = stage.run_with(&words, "", &[]);
     assert_eq!(done.code, 0, "{done:?}");
