@@ -112,6 +112,11 @@ impl<E: TableEntry> Tables<E> {
         self.0.get(&E::table_of(key))?.get(key)
     }
 
+    /// Returns the tables that have entries.
+    pub fn filled(&self) -> impl Iterator<Item = E::Table> {
+        self.0.keys().copied().filter(|table| self.count(*table) > 0)
+    }
+
     /// Returns the number of entries in a table.
     pub fn count(&self, table: E::Table) -> usize {
         self.0.get(&table).map_or(0, BTreeMap::len)

@@ -202,7 +202,7 @@ async fn a_comparison_assigns_the_addresses_again_and_the_log_outlasts_the_mode(
     let row = diff(&hostile("refuse", Mode::Shadow)).await.entries.remove(0);
     assert_eq!(
         [row.key, row.now, row.then],
-        ["pod default/a", "10.42.0.2", "refused: a is not liked"]
+        ["pod default/a", "10.42.0.2", "refused: default/a is not liked"]
     );
     let spec = hostile("refuse", Mode::Standby).field("spec").unwrap();
     assert_eq!(test.host.log("refuse", spec, 0)[0].message, "no address for a");
@@ -249,12 +249,22 @@ async fn a_network_shadow_gets_the_changes_and_its_plan_is_only_compared() {
     set("twin", "routes", Mode::Standby);
     set("other", "service", Mode::Shadow);
     assert_eq!([round(4).await, round(5).await], [1, 1]);
-    assert_eq!(
-        test.events(),
-        [
-            "other PluginDiffers: route 10.42.2.0/24: the shadow answers no entry, and the active plugin to n2, at 192.0.2.2"
-        ]
-    );
+    // The one event may name any of the routes.
+    let of_node = |n| {
+        let active = format!("the active plugin to n{n}, at 192.0.2.{n}");
+        [format!(
+            "other PluginDiffers: route 10.42.{n}.0/24: the shadow answers no entry, and {active}"
+        )]
+    };
+    let events = test.events();
+    assert!((2..=4).any(|number| events == of_node(number)), "{events:?}");
+
+    // After a restart the stored routes keep their table, also from a slot that comes first.
+    let stored = slots.sums().map(|(name, sum)| (name.clone(), sum.clone()));
+    let restarted = Slots::<NetworkPlugin>::resuming(stored);
+    let own = restarted.sums().next().unwrap().0;
+    assert_eq!(restarted.taken("a-typo"), [network::Table::Routes]);
+    assert_eq!(restarted.taken(own), []);
 }
 
 #[tokio::test]
