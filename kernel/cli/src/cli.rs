@@ -254,7 +254,12 @@ fn log(verbose: u8, server: bool) {
         (2, _) => "debug",
         (3.., _) => "trace",
     };
-    let filter = tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| level.into());
+    let filter = tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|error| {
+        if std::env::var_os("RUST_LOG").is_some() {
+            terminal::warn(&format!("RUST_LOG has no effect: {error}"));
+        }
+        level.into()
+    });
     // Fails if a test has installed its own subscriber, which then stays.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -228,6 +228,12 @@ fn plugin_and_status_commands_work() {
         status.contains("Cluster:") && status.contains("0 of 0 ready"),
         "{status}"
     );
+    let mistyped = stage.run_with(
+        &["version"],
+        "",
+        &[("RUST_LOG", "warn,[{object=pods/default/web}=debug")],
+    );
+    assert!(mistyped.err.contains("RUST_LOG has no effect"), "{mistyped:?}");
     let version = stage.ok("version");
     let commit = env!("SAMPAN_COMMIT").get(..8).map(|short| format!("+{short}"));
     let this = format!("v{}{}", env!("CARGO_PKG_VERSION"), commit.unwrap_or_default());

@@ -61,6 +61,10 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     let other = other.filter(|dir| *dir != settings.data);
     if let Some(dir) = &other {
         (of_file, settings) = settings_of(only_data_dir(&path, dir)?)?;
+        if !dir.exists() {
+            // No error, since `--purge` can be repeated.
+            terminal::warn(&format!("{} does not exist, so no pod is stopped", dir.display()));
+        }
     } else {
         stop_service(&unit).await?;
     }
@@ -71,8 +75,8 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
         remove_context(&settings, &contexts)?;
         up::purge(&settings.data)?;
         println!("deleted the data in {}", settings.data.display());
-    } else {
-        println!("the data stays there; `sampan uninstall --purge` deletes it");
+    } else if settings.data.exists() {
+        println!("the data stays there; this command with `--purge` deletes it");
     }
     // These files are removed last: a repeated call needs them to find the data directory.
     if other.is_none() {
@@ -179,15 +183,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config.yaml");
         for (text, data) in [
-            ("quota: [\ncgroup: lab\ndata-dir: /new\n", "/new"),
-            ("---\r\ndata-dirr: /new\r\n\tname: a\r\ncgroup: lab\r\n", "/installed"),
-            ("cgroup: lab\n---\ncgroup: other\n", "/installed"),
+            ("quota: [\nname: lab\ndata-dir: /new\n", "/new"),
+            ("---\r\ndata-dirr: /new\r\n\tquota: 1Gi\r\nname: lab\r\n", "/installed"),
+            ("name: lab\n---\nname: other\n", "/installed"),
         ] {
             fs::write(&path, text).unwrap();
             assert!(ConfigFile::read(&path).is_err(), "{text}");
             let (_, settings) = settings_of(valid_part(&path, Path::new("/installed")).unwrap()).unwrap();
             assert_eq!(
-                (settings.data.as_path(), &*settings.cgroup),
+                (settings.data.as_path(), &*settings.name),
                 (Path::new(data), "lab"),
                 "{text}"
             );

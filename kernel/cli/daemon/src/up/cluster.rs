@@ -97,13 +97,7 @@ impl Cluster {
                 return Err(error);
             }
         }
-        if settings.is_named && settings.name != server.name() {
-            terminal::warn(&format!(
-                "this machine keeps its name \"{}\" in the cluster: --name has no effect",
-                server.name()
-            ));
-        }
-        server.name().clone_into(&mut settings.name);
+        settings.keep_name(server.name());
         settings.save_flags();
         let serve = |(listener, at)| kube_api::serve(listener, &server, &settings).map(|gateway| (gateway, at));
         let mut cluster = Cluster {
@@ -144,7 +138,7 @@ impl Cluster {
         max_pods::check_range(&settings, &enrolled.pod_cidr, Some(enrolled))?;
         settings.ranges = Some(ranges::of_joined(settings.ranges, enrolled)?);
         settings.pod_cidr.clone_from(&enrolled.pod_cidr);
-        settings.name.clone_from(&enrolled.name);
+        settings.keep_name(&enrolled.name);
         let (ca_pem, keys) = node_identity(&settings.data)?;
         let known = servers::known(&settings.data, &enrolled.servers);
         let access = servers::access(&enrolled.cluster_name, &known, &ca_pem, &keys);

@@ -138,6 +138,16 @@ impl Settings {
         }
     }
 
+    /// Takes the name that the machine has in its cluster, and warns if `--name` gives another.
+    pub(super) fn keep_name(&mut self, name: &str) {
+        if self.is_named && self.name != name {
+            terminal::warn(&format!(
+                "this machine keeps its name \"{name}\" in the cluster: --name has no effect"
+            ));
+        }
+        name.clone_into(&mut self.name);
+    }
+
     /// Returns the number of pods that the node's range must hold; 0 if any range will do. Without root, pods have loopback
     /// addresses.
     pub(super) fn addresses_needed(&self) -> u32 {

@@ -100,7 +100,7 @@ async fn until_nodes_switch(plugin: &Doc, session: &Session, pending: &mut Strin
         let nodes = session.retry(list).await?.nodes;
         if let Some(failed) = names(&nodes, Activation::Failed) {
             bail!(
-                "the plugin {name} has failed on {failed}, where the last good one decides: `sampan plugin describe {name}` \
+                "the plugin {name} has failed on {failed}, where the last good one decides, if the slot has one: `sampan plugin describe {name}` \
                  says why, and `sampan plugin rollback {name}` takes it back everywhere"
             );
         }
