@@ -67,7 +67,8 @@ impl Nested {
             if !types.any(|name| name == "cdylib") || !path.starts_with(&folder) {
                 continue;
             }
-            let declaration = Option::deserialize(&package.metadata["sampan"])
+            let tables = &package.metadata;
+            let declaration = Option::deserialize(&tables["sampan"])
                 .with_context(|| format!("{}: [package.metadata.sampan] is invalid", path.display()))?;
             plugins.push(Plugin {
                 name: package.name,
