@@ -115,7 +115,9 @@ fn valid_part(path: &Path, data: &Path) -> Result<ConfigFile> {
     let unit = only_data_dir(path, data)?;
     let mut valid = String::new();
     // A second `data-dir` is invalid, so the unit's line counts only if the file has none.
-    for line in text.lines().chain(unit.text().lines()) {
+    let lines = text.lines().chain(unit.text().lines());
+    // An indented key or a document marker would make all later lines invalid.
+    for line in lines.map(str::trim).filter(|line| line.contains(": ")) {
         let longer = format!("{valid}{line}\n");
         if ConfigFile::parse(path, longer.clone()).and_then(settings_of).is_ok() {
             valid = longer;
