@@ -7,3 +7,9 @@ mod commands;
 mod kubernetes_api;
 mod multi_node;
 mod single_node;
+
+/// Returns the version that the binary must report: the number, and the commit if it is built in a clone.
+fn version() -> String {
+    let commit = env!("SAMPAN_COMMIT").get(..8).map(|short| format!("+{short}"));
+    format!("{}{}", env!("CARGO_PKG_VERSION"), commit.unwrap_or_default())
+}

@@ -235,8 +235,7 @@ fn plugin_and_status_commands_work() {
     );
     assert!(mistyped.err.contains("RUST_LOG has no effect"), "{mistyped:?}");
     let version = stage.ok("version");
-    let commit = env!("SAMPAN_COMMIT").get(..8).map(|short| format!("+{short}"));
-    let this = format!("v{}{}", env!("CARGO_PKG_VERSION"), commit.unwrap_or_default());
+    let this = format!("v{}", crate::version());
     assert!(
         version.starts_with(&format!("Client Version: {this}\nServer Version: v")),
         "{version}"

@@ -117,7 +117,7 @@ fn status_shows_the_state_of_each_server() {
             assert!(member["applied"].as_u64().unwrap() > 0, "{member}");
             assert!(member["disk"]["usedBytes"].as_u64().unwrap() > 0, "{member}");
             assert!(member["disk"]["freeBytes"].as_u64().unwrap() > 0, "{member}");
-            assert_eq!(member["version"], env!("CARGO_PKG_VERSION"), "{member}");
+            assert_eq!(member["version"], crate::version(), "{member}");
             assert!(member["lag"].is_u64(), "{member}");
         }
         assert_eq!(all.iter().filter(|member| member["role"] == "leader").count(), 1);
