@@ -1,5 +1,5 @@
 //! A model of a cluster in the types of the scheduler contract: changes are applied to it, and created from it.
-use cluster_model::{ClusterModel, Contract, Placed, PodChange};
+use cluster_model::{Placed, PodChange, Pods, PodsByNode};
 use sampan_sandbox::scheduler::{Bound, Budget, Changes, Effect, Namespace, Node, Nomination, PodClass, PodId};
 use sampan_scheduling::{
     Demand,
@@ -10,31 +10,18 @@ use std::collections::BTreeMap;
 /// The label with a node's zone.
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// The kernel's types of the contract.
-#[derive(Clone, Debug)]
-pub struct Types;
-
-impl Contract for Types {
-    type Node = Node;
-    type Class = PodClass;
-    type Nomination = Nomination;
-
-    fn priority(class: &PodClass) -> i32 {
-        class.priority
-    }
-
-    fn node_and_class(nomination: &Nomination) -> (u32, u32) {
-        (nomination.node, nomination.class)
-    }
-}
-
 /// A cluster; its objects have ids, and its strings symbols.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     symbols: BTreeMap<u32, String>,
     namespaces: BTreeMap<u32, Namespace>,
     budgets: BTreeMap<u32, Budget>,
-    model: ClusterModel<Types>,
+    nodes: BTreeMap<u32, Node>,
+    classes: BTreeMap<u32, PodClass>,
+    pods: Pods,
+    by_node: PodsByNode,
+    /// By pod.
+    nominations: BTreeMap<u32, Nomination>,
     /// The requests on each node, updated with the bound pods.
     asked: BTreeMap<u32, Demand>,
 }
@@ -53,13 +40,14 @@ impl Cluster {
             .extend(changes.budgets.iter().map(|one| (one.id, one.clone())));
         changes.budgets_gone.iter().for_each(|id| drop(self.budgets.remove(id)));
         let classes = changes.classes.iter();
-        self.model.classes.extend(classes.map(|one| (one.id, one.clone())));
+        self.classes.extend(classes.map(|one| (one.id, one.clone())));
         for id in &changes.nodes_gone {
-            self.model.remove_node(*id);
+            self.nodes.remove(id);
+            self.by_node.release_all(&mut self.pods, *id);
             self.asked.remove(id);
         }
         let nodes = changes.nodes.iter();
-        self.model.nodes.extend(nodes.map(|one| (one.id, one.clone())));
+        self.nodes.extend(nodes.map(|one| (one.id, one.clone())));
         changes.released.iter().for_each(|pod| self.release(*pod));
         for one in &changes.bound {
             let counted = Placed {
@@ -71,32 +59,34 @@ impl Cluster {
             self.bind(one.pod, counted);
         }
         for pod in &changes.ending {
-            self.model.end(*pod);
+            cluster_model::end(&mut self.pods, *pod);
         }
         for one in &changes.nominated {
-            self.model.nominations.insert(one.pod, *one);
+            self.nominations.insert(one.pod, *one);
         }
         for pod in &changes.nominated_no_more {
             self.end_nomination(*pod);
         }
         for id in &changes.classes_gone {
-            self.model.classes.remove(id);
+            self.classes.remove(id);
         }
     }
 
     /// Binds a pod to a node.
     pub fn bind(&mut self, pod: u32, counted: Placed) {
         self.release(pod);
-        if let Some(class) = self.model.classes.get(&counted.class) {
+        if let Some(class) = self.classes.get(&counted.class) {
             self.asked.entry(counted.node).or_default().count(class, true);
         }
-        self.model.bind(pod, counted);
+        self.by_node.bind(&mut self.pods, pod, counted);
     }
 
     /// Removes a pod from its node.
     pub fn release(&mut self, pod: u32) {
-        let Some(counted) = self.model.release(pod) else { return };
-        if let Some(class) = self.model.classes.get(&counted.class)
+        let Some(counted) = self.by_node.release(&mut self.pods, pod) else {
+            return;
+        };
+        if let Some(class) = self.classes.get(&counted.class)
             && let Some(asked) = self.asked.get_mut(&counted.node)
         {
             asked.count(class, false);
@@ -105,31 +95,33 @@ impl Cluster {
 
     /// Nominates a pod for a node. Returns the pods whose nominations that ends.
     pub fn preempt(&mut self, nomination: Nomination) -> Vec<u32> {
-        self.model.preempt(nomination.pod, nomination)
+        cluster_model::preempt(&mut self.nominations, nomination.pod, nomination, |one| {
+            (one.node, self.classes.get(&one.class).map_or(0, |class| class.priority))
+        })
     }
 
     pub fn end_nomination(&mut self, pod: u32) {
-        self.model.nominations.remove(&pod);
+        self.nominations.remove(&pod);
     }
 
     pub fn bound(&self, pod: u32) -> Option<&Placed> {
-        self.model.pods.get(&pod)
+        self.pods.get(&pod)
     }
 
     pub fn count_bound(&self) -> usize {
-        self.model.pods.len()
+        self.pods.len()
     }
 
     pub fn class(&self, id: u32) -> Option<&PodClass> {
-        self.model.classes.get(&id)
+        self.classes.get(&id)
     }
 
     pub fn node(&self, id: u32) -> Option<&Node> {
-        self.model.nodes.get(&id)
+        self.nodes.get(&id)
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
-        self.model.nodes.values()
+        self.nodes.values()
     }
 
     /// Returns the sum of the requests on a node.
@@ -151,13 +143,12 @@ impl Cluster {
 
     /// Returns a node's name; empty if the node does not exist.
     pub fn node_name(&self, id: u32) -> &str {
-        self.model.nodes.get(&id).map_or("", |node| self.text(node.name))
+        self.nodes.get(&id).map_or("", |node| self.text(node.name))
     }
 
     /// Returns the ids of the nodes, by name.
     pub fn by_name(&self) -> BTreeMap<&str, u32> {
-        self.model
-            .nodes
+        self.nodes
             .values()
             .map(|node| (self.text(node.name), node.id))
             .collect()
@@ -190,15 +181,15 @@ impl Cluster {
         for one in self.budgets.values() {
             batches.next_change().budgets.push(one.clone());
         }
-        for one in self.model.classes.values() {
+        for one in self.classes.values() {
             batches.next_change().classes.push(one.clone());
         }
-        for one in self.model.nodes.values() {
+        for one in self.nodes.values() {
             batches.next_change().nodes.push(one.clone());
         }
         let dirty = DirtySet {
-            pods: self.model.pods.keys().copied().map(PodId).collect(),
-            nominations: self.model.nominations.keys().copied().map(PodId).collect(),
+            pods: self.pods.keys().copied().map(PodId).collect(),
+            nominations: self.nominations.keys().copied().map(PodId).collect(),
             ..DirtySet::default()
         };
         self.pods(&dirty, &mut batches);
@@ -226,9 +217,7 @@ impl Cluster {
         };
         if with_nominations {
             dirty.nominations.clone_from(&dirty.pods);
-            dirty
-                .nominations
-                .extend(self.model.nominations.keys().copied().map(PodId));
+            dirty.nominations.extend(self.nominations.keys().copied().map(PodId));
             dirty.budgets.extend(self.budgets.keys());
         }
         dirty
@@ -237,7 +226,7 @@ impl Cluster {
     fn pods(&self, dirty: &DirtySet, batches: &mut ChangeBatches) {
         let pods = dirty.pods.iter().map(|id| id.0);
         let nominees = dirty.nominations.iter().map(|id| id.0);
-        for change in self.model.pod_changes(pods, nominees) {
+        for change in cluster_model::pod_changes(&self.pods, pods, &self.nominations, nominees) {
             let changes = batches.next_change();
             match change {
                 PodChange::Released(pod) => changes.released.push(pod),

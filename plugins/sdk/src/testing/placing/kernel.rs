@@ -7,32 +7,11 @@ use crate::scheduler::{
     no_changes,
     types::{Bound, Changes, Namespace, Node, Nomination, Placement, Pod, PodClass},
 };
-use cluster_model::{ClusterModel, Contract, Placed, PodChange};
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    ops::{Deref, DerefMut},
-};
+use cluster_model::{Placed, PodChange, PodsByNode};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use symbols::SymbolTable;
 
-/// The SDK's types of the contract.
-#[derive(Clone, Debug)]
-pub struct Types;
-
-impl Contract for Types {
-    type Node = Node;
-    type Class = PodClass;
-    type Nomination = Nomination;
-
-    fn priority(class: &PodClass) -> i32 {
-        class.priority
-    }
-
-    fn node_and_class(nomination: &Nomination) -> (u32, u32) {
-        (nomination.node, nomination.class)
-    }
-}
-
-/// The state of the simulated kernel. It has the fields `nodes`, `classes`, `pods` and `nominations` of its model.
+/// The state of the simulated kernel.
 ///
 /// ```
 /// use sampan_sdk::{scheduler::*, testing::{node, placing::{Kernel, Native, Subject}, pod}};
@@ -53,7 +32,11 @@ impl Contract for Types {
 #[derive(Clone, Debug, Default)]
 pub struct Kernel {
     symbols: SymbolTable,
-    model: ClusterModel<Types>,
+    pub nodes: BTreeMap<u32, Node>,
+    pub classes: BTreeMap<u32, PodClass>,
+    pub pods: BTreeMap<u32, Placed>,
+    by_node: PodsByNode,
+    pub nominations: BTreeMap<u32, Nomination>,
     numbers: HashMap<String, u32>,
     last_node: u32,
     sent_nodes: BTreeSet<u32>,
@@ -79,20 +62,6 @@ struct Unsent {
 
 /// The distance between revisions. It leaves room for syncs that take several calls.
 const STEP: u64 = 1 << 20;
-
-impl Deref for Kernel {
-    type Target = ClusterModel<Types>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.model
-    }
-}
-
-impl DerefMut for Kernel {
-    fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.model
-    }
-}
 
 impl Kernel {
     pub fn text(&self, symbol: u32) -> &str {
@@ -127,8 +96,9 @@ impl Kernel {
     /// Removes a node and its pods.
     pub fn remove_node(&mut self, name: &str) {
         let Some(id) = self.numbers.remove(name) else { return };
+        self.nodes.remove(&id);
         // The policy removes the pods of the node itself.
-        for pod in self.model.remove_node(id) {
+        for pod in self.by_node.release_all(&mut self.pods, id) {
             self.unsent.pods.remove(&pod);
         }
         self.nominations.retain(|_, nomination| nomination.node != id);
@@ -140,7 +110,7 @@ impl Kernel {
 
     /// Returns the pods that are bound to a node.
     pub fn pods_on(&self, node: u32) -> impl Iterator<Item = (u32, &Placed)> {
-        self.model.pods_on(node)
+        self.by_node.on(&self.pods, node)
     }
 
     /// Returns the class of a pod, which is created if necessary.
@@ -175,13 +145,13 @@ impl Kernel {
     /// Binds a pod to a node.
     pub fn bind(&mut self, pod: u32, placed: Placed) {
         self.nominations.remove(&pod);
-        self.model.bind(pod, placed);
+        self.by_node.bind(&mut self.pods, pod, placed);
         self.unsent.pods.insert(pod);
     }
 
     /// Removes a pod.
     pub fn release(&mut self, pod: u32) {
-        if self.model.release(pod).is_some() {
+        if self.by_node.release(&mut self.pods, pod).is_some() {
             self.unsent.pods.insert(pod);
         }
     }
@@ -202,7 +172,7 @@ impl Kernel {
 
     /// Marks a pod as ending. It takes up resources until it is released.
     pub fn end(&mut self, pod: u32) {
-        if self.model.end(pod) {
+        if cluster_model::end(&mut self.pods, pod) {
             self.unsent.pods.insert(pod);
         }
     }
@@ -301,7 +271,8 @@ impl Kernel {
             classes_gone: unsent.classes_gone.iter().copied().collect(),
             ..no_changes()
         };
-        for change in self.pod_changes(unsent.pods.iter().copied(), unsent.nominations.iter().copied()) {
+        let (pods, nominees) = (unsent.pods.iter().copied(), unsent.nominations.iter().copied());
+        for change in cluster_model::pod_changes(&self.pods, pods, &self.nominations, nominees) {
             match change {
                 PodChange::Released(pod) => changes.released.push(pod),
                 PodChange::Bound(pod, Placed { node, class, start, .. }) => changes.bound.push(Bound {
@@ -355,7 +326,9 @@ impl Kernel {
             }
             unplaced.victims.iter().for_each(|victim| self.end(*victim));
             let (pod, node, class) = (pod.id, unplaced.nominated, pod.class);
-            self.model.preempt(pod, Nomination { pod, node, class });
+            cluster_model::preempt(&mut self.nominations, pod, Nomination { pod, node, class }, |one| {
+                (one.node, self.classes.get(&one.class).map_or(0, |class| class.priority))
+            });
         }
         problems
     }
