@@ -270,8 +270,18 @@ fn failing_driver(cluster: &Cluster) {
     )
     .unwrap();
     cluster.ok(&format!("plugin load {file} --name hostile --slot image --activate"));
+    // The node gives a driver up at its third failure, and tries it again after another activation.
+    let activate_again = || {
+        cluster.ok("plugin rollback hostile");
+        cluster.ok("plugin activate hostile");
+    };
+    let pod = pod_in_volume("despite", "ls -A; echo empty");
     apply(cluster, claim("despite", "image", "16Mi"));
-    assert_eq!(output(cluster, &pod_in_volume("despite", "ls -A; echo empty")), "empty");
+    assert_eq!(output(cluster, &pod), "empty");
+    until(cluster, "events", "given up on this node");
+    activate_again();
+    assert_eq!(output(cluster, &pod), "empty");
+    activate_again();
     expand(cluster, "despite", "image", "32Mi");
     for words in ["lacks that file system", "as intended", "did not end within"] {
         until(cluster, "events", words);
