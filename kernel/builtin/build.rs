@@ -151,6 +151,8 @@ fn precompile(out: &Path, names: &[&str]) -> Result<String> {
             unsafe { config.cranelift_flag_enable(feature) };
         }
     }
+    // These plugins have no names or lines for a backtrace to show, and an engine also loads code without the two tables.
+    config.generate_address_map(false).native_unwind_info(false);
     let engine = wasmtime::Engine::new(&config).map_err(refused)?;
     let mut hasher = DefaultHasher::new();
     engine.precompile_compatibility_hash().hash(&mut hasher);

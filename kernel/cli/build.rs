@@ -1,5 +1,5 @@
-//! Gives the binary the commit that is checked out, as `SAMPAN_COMMIT`.
-use std::{path::Path, process::Command};
+//! Gives the binary the commit that is checked out, as `SAMPAN_COMMIT`, and the options of its link.
+use std::{env, path::Path, process::Command};
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
@@ -14,6 +14,17 @@ fn main() {
         }
     }
     println!("cargo:rustc-env=SAMPAN_COMMIT={}", commit.unwrap_or_default());
+    if env::var("PROFILE").is_ok_and(|profile| profile == "release") && links_with_lld() {
+        // Many crates compile the same instances of generic functions.
+        println!("cargo:rustc-link-arg-bins=-Wl,--icf=all");
+    }
+}
+
+/// Rust links with LLD for this target, unless the user chooses a linker. GNU ld cannot fold identical code.
+fn links_with_lld() -> bool {
+    env::var("TARGET").is_ok_and(|target| target == "x86_64-unknown-linux-gnu")
+        && env::var_os("RUSTC_LINKER").is_none()
+        && !env::var("CARGO_ENCODED_RUSTFLAGS").is_ok_and(|flags| flags.contains("link"))
 }
 
 fn rev_parse(args: &[&str]) -> Option<String> {
