@@ -1,4 +1,6 @@
 //! Tests of the host with real plugins. The tests play the watch, and no server is reachable.
+mod conflicts;
+
 use super::*;
 use crate::{
     ClusterBounds, ObjectIndex, WORLDS,
@@ -44,13 +46,18 @@ impl TestHost {
         TestHost { host, events }
     }
 
-    /// Applies a Plugin object in the slot `ipam`. A component that is not built in is loaded here, in place of a fetch.
+    /// Applies a Plugin object in the slot `ipam`.
     fn set(&self, name: &str, world: World, component: &str, mode: Mode, config: Value) -> Object {
+        self.set_in("ipam", name, world, component, mode, config)
+    }
+
+    /// Applies a Plugin object. A component that is not built in is loaded here, in place of a fetch.
+    fn set_in(&self, slot: &str, name: &str, world: World, component: &str, mode: Mode, config: Value) -> Object {
         let built_in = sampan_builtin::component(sampan_builtin::PLUGINS, component);
         let bytes = built_in
             .or(sampan_builtin::component(test_plugins::HOSTILE, component))
             .unwrap();
-        let spec = json!({"world": world, "slot": "ipam", "digest": digest_of(bytes), "mode": mode, "config": config});
+        let spec = json!({"world": world, "slot": slot, "digest": digest_of(bytes), "mode": mode, "config": config});
         let object = json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": name, "uid": name}, "spec": spec});
         let object = Object::from_value(&object).unwrap();
         let (engine, (_, plugin)) = (&self.host.engine, self.host.plugin_of(&object).unwrap());

@@ -64,6 +64,11 @@ impl<P: Planner> Slot<P> {
         self.active.runner.running().map_or(&[], |instance| &instance.tables)
     }
 
+    /// Returns the tables that the running plugin fills, and those that its replacement will fill.
+    pub(super) fn claimed_tables(&self) -> impl Iterator<Item = &TableOf<P>> {
+        self.active.instances().flat_map(|instance| &instance.tables)
+    }
+
     /// Returns the resources that the running plugin and its replacement watch.
     pub(super) fn watches(&self) -> impl Iterator<Item = &String> {
         self.active.watches()
@@ -155,9 +160,12 @@ impl<P: Planner> Planning<P> {
         }
     }
 
+    fn instances(&self) -> impl Iterator<Item = &SlotInstance<P>> {
+        self.runner.running().into_iter().chain(self.runner.successor())
+    }
+
     fn watches(&self) -> impl Iterator<Item = &String> {
-        let both = self.runner.running().into_iter().chain(self.runner.successor());
-        both.flat_map(|instance| &instance.watches)
+        self.instances().flat_map(|instance| &instance.watches)
     }
 
     fn has_deltas(&self) -> bool {

@@ -95,14 +95,14 @@ impl<P: Planner> Slots<P> {
         self.by_name.get(name)
     }
 
-    /// Returns the tables that the plugins of other slots fill. A slot keeps those with its entries while no plugin runs in it,
-    /// so that after a restart the plugin that is loaded first cannot take them.
+    /// Returns the tables that the plugins of other slots fill or are about to. A slot keeps those with its entries while no
+    /// plugin runs in it, so that after a restart the plugin that is loaded first cannot take them.
     pub fn taken(&self, name: &str) -> Vec<TableOf<P>> {
         let others = self.by_name.iter().filter(|(other, _)| *other != name);
         let is_own = |table: &TableOf<P>| self.get(name).is_some_and(|own| own.sum().count(*table) > 0);
         let mut taken = Vec::new();
         for (_, slot) in others {
-            taken.extend_from_slice(slot.tables());
+            taken.extend(slot.claimed_tables().copied());
             taken.extend(slot.sum().filled().filter(|table| !is_own(table)));
         }
         taken
