@@ -1,5 +1,5 @@
 //! The plugins of all slots at one moment.
-use crate::Plugin;
+use crate::{Plugin, plugin::PluginState};
 use sampan_api::plugin::{Mode, World};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -27,6 +27,16 @@ impl Assignment {
 
     pub fn shadow(&self) -> Option<&Arc<Plugin>> {
         self.shadow.as_ref().filter(|plugin| !plugin.is_given_up())
+    }
+
+    /// Forgets the failures of the plugins that could not start because another slot had one of their tables.
+    pub(crate) fn forget_conflicts(&self) {
+        for plugin in self.active.iter().chain(&self.last_good).chain(&self.shadow) {
+            let mut state = plugin.state.lock();
+            if state.lacks_table {
+                *state = PluginState::default();
+            }
+        }
     }
 }
 

@@ -42,6 +42,8 @@ pub struct PluginState {
     breaker: CircuitBreaker,
     pub decides: bool,
     pub is_given_up: bool,
+    /// At its last start another slot had one of its tables.
+    pub lacks_table: bool,
     warned_at: Option<Instant>,
 }
 

@@ -45,7 +45,11 @@ impl<I> Runner<I> {
     }
 
     /// Starts a plugin as the successor, unless it has started already or it is too early after a failure.
-    pub fn prepare(&mut self, wanted: Option<&Arc<Plugin>>, start: impl FnOnce(&Loaded) -> Result<I, CallError>) {
+    pub fn prepare(
+        &mut self,
+        wanted: Option<&Arc<Plugin>>,
+        start: impl FnOnce(&Plugin, &Loaded) -> Result<I, CallError>,
+    ) {
         let last = self.successor.as_ref().or(self.running.as_ref());
         let wanted = wanted.filter(|wanted| last.is_none_or(|(last, _)| !Arc::ptr_eq(last, wanted)));
         if wanted.is_some() && self.backoff.is_early(Instant::now()) {
@@ -55,14 +59,14 @@ impl<I> Runner<I> {
         if let Some(plugin) = wanted
             && let Some(loaded) = plugin.code::<Loaded>()
         {
-            let started = self.checked(plugin, start(&loaded));
+            let started = self.checked(plugin, start(plugin, &loaded));
             self.successor = started.map(|instance| (plugin.clone(), instance));
         }
     }
 
     /// As [`Runner::prepare`], and the successor takes over at once.
     pub fn switch(&mut self, wanted: Option<&Arc<Plugin>>, start: impl FnOnce(&Loaded) -> Result<I, CallError>) {
-        self.prepare(wanted, start);
+        self.prepare(wanted, |_, loaded| start(loaded));
         self.running = self.successor.take().or(self.running.take());
     }
 

@@ -91,7 +91,7 @@ impl<P: Planner> Slot<P> {
 
     /// Starts the assigned plugins. `taken` are the tables that plugins of other slots fill.
     pub(super) fn assign(&mut self, assignment: &Assignment, me: &Identity, taken: &[TableOf<P>]) {
-        let start = |loaded: &Loaded| instantiate(loaded, me, taken);
+        let start = |plugin: &Plugin, loaded: &Loaded| instantiate(plugin, loaded, me, taken);
         // At a start the last good plugin may be loaded first, and may allow more than the stored plan of the active one.
         let wanted = assignment.wanted().filter(|_| !assignment.is_loading);
         self.active.runner.prepare(wanted, start);
@@ -203,14 +203,20 @@ impl<P: Planner> Planning<P> {
     }
 }
 
-fn instantiate<P: Planner>(loaded: &Loaded, me: &Identity, taken: &[TableOf<P>]) -> Result<SlotInstance<P>, CallError> {
-    let mut plugin = P::new(loaded)?;
-    let watches = plugin.watches()?.into_iter().collect();
-    let tables = start(&mut plugin, me, taken)?;
+fn instantiate<P: Planner>(
+    plugin: &Plugin,
+    loaded: &Loaded,
+    me: &Identity,
+    taken: &[TableOf<P>],
+) -> Result<SlotInstance<P>, CallError> {
+    let mut planner = P::new(loaded)?;
+    let watches = planner.watches()?.into_iter().collect();
+    let tables = check_free::<P>(planner.start(me)?, taken);
+    plugin.state.lock().lacks_table = tables.is_err();
     Ok(SlotInstance {
-        plugin,
+        plugin: planner,
         watches,
-        tables,
+        tables: tables?,
         pending_deltas: Vec::new(),
     })
 }
@@ -220,7 +226,10 @@ fn instantiate<P: Planner>(loaded: &Loaded, me: &Identity, taken: &[TableOf<P>])
 /// # Errors
 /// If the plugin fails, or fills a table that another slot's plugin fills.
 pub fn start<P: Planner>(plugin: &mut P, me: &Identity, taken: &[TableOf<P>]) -> Result<Vec<TableOf<P>>, CallError> {
-    let tables = plugin.start(me)?;
+    check_free::<P>(plugin.start(me)?, taken)
+}
+
+fn check_free<P: Planner>(tables: &[TableOf<P>], taken: &[TableOf<P>]) -> Result<Vec<TableOf<P>>, CallError> {
     match tables.iter().find(|table| taken.contains(table)) {
         Some(table) => {
             let what = format!("it fills the table {table}, like the plugin of another slot");

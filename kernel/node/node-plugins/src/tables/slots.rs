@@ -71,7 +71,7 @@ impl<P: Planner> Slots<P> {
 
     /// Starts the plugins that the Plugin objects assign, and removes slots without a plugin.
     pub fn assign(&mut self, assignments: &Assignments, me: &Identity) -> Vec<OpOf<P>> {
-        let mut ops = Vec::new();
+        let (mut ops, before) = (Vec::new(), self.by_name.len());
         self.by_name.retain(|name, slot| {
             let stays = assignments.get(P::WORLD, name).is_some();
             if !stays {
@@ -79,7 +79,12 @@ impl<P: Planner> Slots<P> {
             }
             stays
         });
+        let has_removed = self.by_name.len() < before;
         for (name, assignment) in assignments.slots(P::WORLD) {
+            // Not whenever a table is free: an empty one is also free while its plugin restarts after a failure.
+            if has_removed {
+                assignment.forget_conflicts();
+            }
             let taken = self.taken(name);
             let slot = self
                 .by_name

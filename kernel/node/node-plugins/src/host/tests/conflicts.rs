@@ -10,6 +10,7 @@ use sampan_api::{
     dual_stack::DualStackRange,
     plugin::{Mode, World},
     ranges,
+    rpc::Activation,
 };
 use sampan_client::WatchEvent;
 use serde_json::Value;
@@ -56,4 +57,21 @@ async fn of_two_slots_that_start_together_only_one_gets_a_table() {
         events.len() == 1 && events[0].contains("it fills the table routes"),
         "{events:?}"
     );
+}
+
+#[tokio::test]
+async fn a_plugin_that_lacked_a_table_is_tried_again_when_a_slot_is_removed() {
+    let (test, mut slots) = (TestHost::start(), Slots::<NetworkPlugin>::default());
+    set(&test, "first", "routes", Mode::Active);
+    set(&test, "second", "routes", Mode::Active);
+    let broken = set(&test, "broken", "service", Mode::Active);
+    for _ in 0..3 {
+        round(&test, &mut slots).await;
+    }
+    assert_eq!(test.host.activation("second", 0), Activation::Failed);
+    test.host.plugin_of(&broken).unwrap().1.give_up("it trapped");
+    set(&test, "first", "routes", Mode::Standby);
+    round(&test, &mut slots).await;
+    assert_eq!(test.host.activation("second", 0), Activation::Active);
+    assert_eq!(test.host.activation("broken", 0), Activation::Failed);
 }
