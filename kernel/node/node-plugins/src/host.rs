@@ -87,8 +87,8 @@ impl PluginHost {
         self.engine.close();
     }
 
-    /// Loads the plugins of these worlds from now on, except those on standby. Their callers must [`Plugin::confirm`] the
-    /// ones that decide. Must be called within a tokio runtime.
+    /// Loads the plugins of these worlds from now on, except those on standby and last good filters. Their callers must
+    /// [`Plugin::confirm`] the ones that decide. Must be called within a tokio runtime.
     pub fn follow(self: &Arc<Self>, worlds: &[World]) -> watch::Receiver<Arc<Assignments>> {
         self.state.lock().followed.extend(worlds);
         self.publish();
@@ -229,7 +229,9 @@ impl PluginHost {
             plugin, mode, loading, ..
         } in state.objects.values_mut()
         {
-            let is_wanted = *mode != Mode::Standby && state.followed.contains(&plugin.spec.world);
+            // No node falls back to a last good filter.
+            let is_unused = *mode == Mode::Standby || (*mode == Mode::LastGood && plugin.spec.world == World::Filter);
+            let is_wanted = !is_unused && state.followed.contains(&plugin.spec.world);
             if !is_wanted || plugin.code.initialized() || plugin.is_given_up() {
                 *loading = None;
             } else if loading.is_none() {

@@ -161,6 +161,19 @@ async fn a_plugin_that_refuses_its_configuration_is_given_up() {
 }
 
 #[tokio::test]
+async fn a_last_good_filter_is_compiled_only_after_a_rollback() {
+    let test = TestHost::start();
+    test.host.compile_with(World::Filter, |_, _| Ok(()));
+    for (mode, is_compiled) in [(Mode::LastGood, false), (Mode::Active, true)] {
+        // This compiler accepts any component.
+        let object = test.set("gate", World::Filter, "ipam", mode, Value::Null);
+        test.assignments(World::Filter).await;
+        let (_, plugin) = test.host.plugin_of(&object).unwrap();
+        assert_eq!(plugin.code.initialized(), is_compiled, "{mode:?}");
+    }
+}
+
+#[tokio::test]
 async fn an_ipam_shadow_is_compared_and_assigns_nothing() {
     let (test, mut slot) = (TestHost::start(), ipam_slot());
     test.set("active", World::Ipam, "ipam", Mode::Active, Value::Null);
