@@ -18,8 +18,6 @@ pub enum Fsync {
     Nothing,
     /// `fdatasync` before the rename: the old or the new content remains.
     Data,
-    /// As `Data`, with `fsync`.
-    File,
     /// The new content remains, if the caller has synced it.
     Directory,
     /// The new content remains.
@@ -85,7 +83,7 @@ fn with_syncs(
     match fsync {
         Fsync::Nothing | Fsync::Directory => {}
         Fsync::Data => file.as_file().sync_data()?,
-        Fsync::File | Fsync::FileAndDirectory => file.as_file().sync_all()?,
+        Fsync::FileAndDirectory => file.as_file().sync_all()?,
     }
     let file = rename(file)?;
     if matches!(fsync, Fsync::Directory | Fsync::FileAndDirectory) {
@@ -111,6 +109,11 @@ fn sync_name(path: &Path) -> io::Result<()> {
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     let is_current = dir.as_os_str().is_empty();
     File::open(if is_current { Path::new(".") } else { dir })?.sync_all()
+}
+
+/// Turns an error of one kind into a success, so that a step that a killed process has done can be repeated.
+pub fn ignoring(harmless: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == harmless { Ok(()) } else { Err(error) })
 }
 
 #[cfg(test)]

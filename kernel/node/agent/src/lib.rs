@@ -21,7 +21,6 @@ mod control;
 mod eviction;
 mod host;
 mod images;
-mod io_error;
 mod logs;
 mod metrics;
 mod node;

@@ -11,6 +11,7 @@ use super::{
 use crate::disk_usage::disk_usage;
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use sampan_api::{ApiError, Key, Object, Reason, rpc, storage};
+use sampan_atomic_file::ignoring;
 use sampan_container::volume_archive::{self as archive, Dialect};
 use sampan_node_plugins::storage::Backing;
 use std::{
@@ -165,10 +166,7 @@ fn store(data: impl Read, incoming: &Path, dir: &Path) -> io::Result<()> {
 }
 
 fn remove(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+    ignoring(io::ErrorKind::NotFound, fs::remove_dir_all(dir))
 }
 
 /// Returns an error after which the leader tries again.

@@ -7,6 +7,7 @@ use crate::up::{self, Settings, config_file::ConfigFile};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use sampan_agent::AgentConfig;
+use sampan_atomic_file::ignoring;
 use sampan_manifests::manifest;
 use sampan_output::{progress, terminal};
 use sampan_replica::Lock;
@@ -168,12 +169,8 @@ fn remove_context(settings: &Settings, path: &Path) -> Result<()> {
 }
 
 fn remove_file(path: &Path) -> Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("cannot remove {}", path.display()))
-        }
-        _ => Ok(()),
-    }
+    let removed = ignoring(io::ErrorKind::NotFound, fs::remove_file(path));
+    removed.with_context(|| format!("cannot remove {}", path.display()))
 }
 
 #[cfg(test)]

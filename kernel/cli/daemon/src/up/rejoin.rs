@@ -6,6 +6,7 @@ use super::{Settings, data_dir, print_line, servers};
 use anyhow::{Context, Result, bail};
 use sampan_agent::{AgentConfig, StoppedNode};
 use sampan_api::Key;
+use sampan_atomic_file::ignoring;
 use sampan_auth::pki::Authority;
 use sampan_output::terminal;
 use sampan_replica::{Lock, peers};
@@ -172,10 +173,8 @@ fn set_aside(data: &Path, has_state: bool) -> io::Result<PathBuf> {
     let prefix = format!("before-rejoin-{}-", jiff::Timestamp::now().strftime("%Y%m%d"));
     let aside = tempfile::Builder::new().prefix(&prefix).tempdir_in(data)?.keep();
     for name in enroll::IDENTITY_FILES {
-        match fs::hard_link(data.join(name), aside.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        let linked = fs::hard_link(data.join(name), aside.join(name));
+        ignoring(io::ErrorKind::NotFound, linked)?;
     }
     if has_state {
         fs::rename(data.join("server"), aside.join("server"))?;

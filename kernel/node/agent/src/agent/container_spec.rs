@@ -4,7 +4,6 @@ use super::{
     wasm::{Runner, WasmImage},
 };
 use crate::{
-    io_error::ignoring,
     logs::layout,
     node::Node,
     pod::{
@@ -16,6 +15,7 @@ use crate::{
     reconcile::{Desired, Role},
 };
 use k8s_openapi::api::core::v1::Container;
+use sampan_atomic_file::ignoring;
 use sampan_container::{ImageConfig, Prepared, resolve_user};
 use sampan_network::dns;
 use sampan_shim::{

@@ -3,7 +3,6 @@
 //! Keeps the invariant N3 of `docs/internals/node.md`.
 use super::tokens;
 use crate::{
-    io_error::ignoring,
     node::{Node, event::AgentEvent, record::PodRecord},
     pod::{ConfigError, runtime_class, volumes},
     pressure::UnderPressure,
@@ -12,6 +11,7 @@ use crate::{
 };
 use futures::FutureExt;
 use k8s_openapi::api::core::v1 as core;
+use sampan_atomic_file::ignoring;
 use sampan_container::Kind;
 use sampan_network::{ClaimError, NetworkError, dns, interfaces};
 use sampan_shim::{PodSpec, Request};

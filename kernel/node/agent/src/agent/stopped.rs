@@ -3,11 +3,11 @@
 use super::{StartError, directory, removal::stop_pod};
 use crate::{
     config::{AgentConfig, sweep_network},
-    io_error::ignoring,
     node::record::PodRecord,
     reconcile::Desired,
 };
 use futures::future::join_all;
+use sampan_atomic_file::ignoring;
 use sampan_container::Store;
 use std::{
     fs, io,

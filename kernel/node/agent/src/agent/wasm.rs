@@ -5,7 +5,6 @@ use super::{
 };
 use crate::{
     compiled_images::digest_of,
-    io_error::ignoring,
     node::Node,
     pod::{
         self, ConfigError, command, env,
@@ -16,7 +15,7 @@ use crate::{
     },
 };
 use k8s_openapi::api::core::v1::Container;
-use sampan_atomic_file::Fsync;
+use sampan_atomic_file::{Fsync, ignoring};
 use sampan_container::{ImageConfig, Reference};
 use sampan_network::dns;
 use sampan_shim::{ContainerSpec, Rootfs, User};

@@ -2,10 +2,8 @@
 //!
 //! WASI has directories but no mounts, so single files of volumes and that of the termination message are placed in it.
 use super::container_spec::{DEFAULT_MESSAGE_PATH, not_created};
-use crate::{
-    io_error::ignoring,
-    pod::{ConfigError, volumes::sub_path, wasm::refused},
-};
+use crate::pod::{ConfigError, volumes::sub_path, wasm::refused};
+use sampan_atomic_file::ignoring;
 use sampan_wasm::Mount;
 use std::{
     fs, io,

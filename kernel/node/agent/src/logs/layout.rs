@@ -4,8 +4,9 @@
 //! `logs` in a pod's own directory is a link to its directory there. It is created first and removed last, and nothing
 //! is removed that it does not lead to: other agents may use the same log directory. In pods of earlier versions `logs`
 //! is itself the directory.
-use crate::{io_error::ignoring, reconcile::Desired, runtime::container_hash};
+use crate::{reconcile::Desired, runtime::container_hash};
 use rustix::fs::{CWD, Mode, OFlags, open, renameat};
+use sampan_atomic_file::ignoring;
 use std::{
     fs::{self, DirBuilder, DirEntry, OpenOptions},
     io::{self, ErrorKind},

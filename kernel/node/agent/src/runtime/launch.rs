@@ -1,7 +1,7 @@
 //! Starts a pod's shim so that it outlives the agent.
 use super::template::{ForkedShim, Template};
-use crate::io_error::ignoring;
 use rustix::process::{Signal, kill_process};
+use sampan_atomic_file::ignoring;
 use sampan_shim::{PodSpec, ShimInfo, client};
 use std::{
     fs,

@@ -7,6 +7,7 @@ use rustix::{
     io::Errno,
     mount::{MoveMountFlags, OpenTreeFlags},
 };
+use sampan_atomic_file::ignoring;
 use sampan_node_plugins::storage::{Backing, Layout, Removal};
 use std::{
     fs::{self, File},
@@ -85,10 +86,7 @@ impl Entry<'_> {
     /// As with an `emptyDir`, every user of a pod can write to a new volume.
     pub fn create_remote(&self, layout: &Layout, staging: &Staging) -> io::Result<()> {
         self.with_share(staging, |share| {
-            match fs::create_dir(share.join(&self.name)) {
-                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-                _ => {}
-            }
+            ignoring(io::ErrorKind::AlreadyExists, fs::create_dir(share.join(&self.name)))?;
             Ok(rustix::fs::fchmod(self.open_in(share)?, Mode::from_raw_mode(0o777))?)
         })?;
         self.adopt(layout)

@@ -13,8 +13,9 @@
 //! A container that mounts some of the files by `subPath` keeps them as they are: `..for-CONTAINER` links to their
 //! directory, which then stays beside the current one.
 use super::files::{File, Files};
-use crate::{host, io_error::ignoring};
+use crate::host;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
+use sampan_atomic_file::ignoring;
 use sampan_container::Digest;
 use std::{
     collections::BTreeSet,
