@@ -29,7 +29,7 @@ use crate::{
     images::Images,
     metrics,
     node::{Node, counters::Counters, event::AgentEvent, objects, record::RecordWriter, turns::Turns, view},
-    reconcile::StopCause,
+    reconcile::{Endpoint, StopCause},
     runtime::Template,
     serve,
 };
@@ -172,9 +172,11 @@ impl Agent {
         let writer = BatchWriter::start(plane.clone(), &config.name, sampan_client::unix_millis());
         let dns = cluster_dns(network.as_ref());
         let addresses = Arc::new(Mutex::new(AddressPool::new(own)));
+        let records = records(&config)?;
         let plugins = plugin_host(&config, &plane, &writer)?;
         let network = network
             .map(|network| network.start(&config.network(), &plane, &plugins, &writer, &node_address, &addresses));
+        let network = network.transpose().inspect_err(|_| plugins.close());
         let node = Arc::new(Node {
             images: Images::new(store, &config),
             devices: devices::of_node(&config, &identity),
@@ -182,7 +184,7 @@ impl Agent {
             plugins,
             addresses,
             writer,
-            records: records(&config)?,
+            records,
             views: view::PodViews::default(),
             counters: Counters::default(),
             clock: identity.clock.clone(),
@@ -195,7 +197,7 @@ impl Agent {
             apparmor: AppArmor::default(),
             gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
             dns,
-            network: network.transpose().map_err(StartError::config)?,
+            network: network.map_err(StartError::config)?,
             object_cache: objects::ObjectCache::for_pods(config.max_pods),
             plane: plane.clone(),
             credentials: credentials.clone(),
@@ -210,19 +212,22 @@ impl Agent {
         let replaced = OptionFuture::from(node.network.as_ref().map(Network::adopted));
         tokio::spawn(collect(node.clone()));
         let pod_controller = spawn_loop(PodController::new(node.clone(), receiver, pods).run());
-        let (mut tasks, registered) = spawn_control_plane_tasks(&node, asks);
-        let serving = serve::serve(node.clone(), listener, for_pods)?;
-        tasks.push(spawn_loop(serving.follow(node.node_address.changes())));
-        tasks.extend(metrics.map(|(listener, _)| spawn_loop(metrics::serve(node.clone(), listener))));
-        replaced.await;
-        Ok(Agent {
+        let (tasks, registered) = spawn_control_plane_tasks(&node, asks);
+        // If the rest fails, dropping the agent stops what has started.
+        let mut agent = Agent {
             node,
             serves,
             registered,
             tasks,
             pod_controller,
             _lock: lock,
-        })
+        };
+        let (node, tasks) = (&agent.node, &mut agent.tasks);
+        let serving = serve::serve(node.clone(), listener, for_pods)?;
+        tasks.push(spawn_loop(serving.follow(node.node_address.changes())));
+        tasks.extend(metrics.map(|(listener, _)| spawn_loop(metrics::serve(node.clone(), listener))));
+        replaced.await;
+        Ok(agent)
     }
 
     /// Waits until the control plane has the `Node` object, forever if it cannot be reached.
@@ -245,6 +250,13 @@ impl Agent {
     /// Returns the node's image store.
     pub fn images(&self) -> &Store {
         &self.node.images.store
+    }
+
+    /// Returns whether the agent knows the pod with this uid as a ready endpoint, whose stop waits for the EndpointSlices.
+    pub async fn is_ready_endpoint(&self, uid: &str) -> bool {
+        let pods = self.node.pods().await.unwrap_or_default();
+        pods.iter()
+            .any(|(desired, actual)| desired.uid == uid && actual.endpoint == Endpoint::Ready)
     }
 
     /// Returns the longest time that stopping the current pods can take.

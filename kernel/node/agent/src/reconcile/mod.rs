@@ -19,7 +19,7 @@ mod stop;
 mod tests;
 mod wall_time;
 
-pub use actual::{Actual, Container, Image, Pull, Sandbox, State, StopCause, Terminated, Waiting};
+pub use actual::{Actual, Container, Endpoint, Image, Pull, Sandbox, State, StopCause, Terminated, Waiting};
 pub use apply_report::apply_report;
 pub use backoff::Backoff;
 pub use desired::{ContainerSpec, Deletion, Desired, Hook, Probe, ProbeKind, Restart, Role, port_number, pull_policy};

@@ -19,7 +19,10 @@ async fn an_endpoint_is_stopped_after_it_has_left_its_slices() {
             "targetRef": target});
         let slice = json!({"addressType": "IPv4", "endpoints": [endpoint], "ports": []});
         bench.plane.create(&manifest("EndpointSlice", name, slice));
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        // Slices and pods have separate watches, so the deletion could overtake the slice.
+        let (agent, uid) = (bench.agent.as_ref().unwrap(), pod["metadata"]["uid"].as_str().unwrap());
+        waits::until_async!(agent.is_ready_endpoint(uid).await == listed,
+            within Duration::from_secs(60), every 10 ms, "the agent does not follow the slice of {name}");
         let begun = Instant::now();
         bench.plane.delete("pods", name, 30);
         tokio::time::sleep(Duration::from_millis(300)).await;
