@@ -59,8 +59,8 @@ async fn after_a_reboot_pods_start_again() {
     let boot_id = bench.plane.get("nodes", "n1").unwrap()["status"]["nodeInfo"]["bootID"].clone();
     assert_eq!(boot_id, boot.trim());
 
-    drop(bench.agent.take());
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    // The agent must have ended before its shims do, or it would record their end.
+    bench.agent.take().unwrap().shutdown(false).await;
     let uid = |pod: &Value| pod["metadata"]["uid"].as_str().unwrap().to_owned();
     for pod in [&always, &torn, &never] {
         lose_power(&bench, &uid(pod));
