@@ -11,9 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time until the endpoints of a dead node are removed. The node counts as lost after its grace period of three
-/// seconds.
+/// Limit of the time until the endpoints of a dead node are removed. The node counts as lost after its grace period of
+/// three seconds.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Successes in a row which show that no dead endpoint is left. With one among four, their probability is below 1e-12.
+const SUCCESSES_IN_A_ROW: usize = 100;
 
 #[test]
 fn connections_within_a_node_continue_while_its_agent_is_dead() {
@@ -96,7 +99,15 @@ fn endpoints_of_a_dead_node_are_removed() {
         requests.answered();
         group.network.cut(dies);
         let cut = Instant::now();
-        tokio::time::sleep(DETECTION_TIMEOUT).await;
+        let (mut failures, mut done_before) = (0, 0);
+        until(group, "requests fail, and then avoid the dead node", || {
+            let tally = requests.tally();
+            if tally.failed.len() > failures {
+                (failures, done_before) = (tally.failed.len(), tally.done);
+            }
+            failures > 0 && tally.done >= done_before + SUCCESSES_IN_A_ROW
+        })
+        .await;
         let meanwhile = requests.tally();
         let last = meanwhile.last_failure(cut);
         let (failed, done) = (meanwhile.failed.len(), meanwhile.done);
@@ -106,7 +117,7 @@ fn endpoints_of_a_dead_node_are_removed() {
         );
         let after = |(at, why): &(Instant, String)| format!("{:?} {why}", at.saturating_duration_since(cut));
         println!("{}", meanwhile.failed.iter().map(after).collect::<Vec<_>>().join(", "));
-        assert!(failed > 0, "the dead node had endpoints");
+        assert!(last < DETECTION_TIMEOUT, "{last:?}");
         requests.anew();
         tokio::time::sleep(Duration::from_secs(3)).await;
         requests.end_well(50);
