@@ -167,7 +167,9 @@ fn an_installed_cluster_keeps_its_pods_until_it_is_uninstalled() {
         }
         second.sampan(0, "uninstall --purge");
         let config = fs::read_to_string(first.path("config.yaml")).unwrap();
-        fs::write(first.path("config.yaml"), config.replace("data-dir:", "data-dir: [")).unwrap();
+        // Only the unit still names the directory of the pods.
+        let invalid = config.replace("data-dir:", "data-dir: moved\nunknown:");
+        fs::write(first.path("config.yaml"), invalid).unwrap();
         assert!(first.sampan(1, "uninstall --purge").contains("config.yaml"));
         assert!(first.sampan(0, "uninstall").contains("config.yaml"));
         fs::write(first.path("config.yaml"), config).unwrap();
@@ -222,6 +224,10 @@ fn a_refused_installation_changes_nothing() {
             "{output}"
         );
         assert_eq!(fs::read_to_string(host.path("sampan.service.old")).unwrap(), foreign);
+
+        let output = host.sampan(0, "uninstall --data-dir mistyped");
+        assert!(output.contains("mistyped does not exist"), "{output}");
+        assert!(host.path("sampan.service").exists());
 
         // `--purge` removes only what a data directory has.
         fs::write(host.path("data/mine"), "").unwrap();

@@ -48,12 +48,14 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     require_root("uninstall")?;
     let unit = Unit::read()?;
     let path = unit.config_file(args.config_file.as_deref());
+    let mut of_unit = None;
     let (mut of_file, mut settings) = match (ConfigFile::read_or(&path, "").and_then(settings_of), &unit) {
         // The package must be removable. `--purge` deletes nothing on a guess.
         (Err(error), Unit::Installed { data: Some(data), .. }) if !args.purge => {
             terminal::warn(&format!(
                 "{error:#}; the unit and the valid lines say where the pods are"
             ));
+            of_unit = Some(data.clone());
             settings_of(valid_part(&path, data)?)?
         }
         (read, _) => read?,
@@ -68,9 +70,14 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
         }
     } else {
         stop_service(&unit).await?;
+        // The service cannot have started with an invalid file, so its `data-dir` may never have been used.
+        if let Some(data) = of_unit.filter(|data| *data != settings.data) {
+            let mut installed = settings.clone();
+            installed.data = data;
+            remove_pods(&installed).await?;
+        }
     }
     let _server = remove_pods(&settings).await?;
-    println!("no pod of {} runs", settings.data.display());
     if args.purge {
         let contexts = contexts::path(global.config.as_deref().or(of_file.config.as_deref()))?;
         remove_context(&settings, &contexts)?;
@@ -154,6 +161,7 @@ async fn remove_pods(settings: &Settings) -> Result<Option<Lock>> {
     let removed = sampan_agent::remove_node(config).await;
     spinner.finish_and_clear();
     removed?;
+    println!("no pod of {} runs", settings.data.display());
     Ok(server)
 }
 
