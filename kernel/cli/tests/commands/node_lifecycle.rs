@@ -157,7 +157,8 @@ fn a_deleted_node_stays_away_until_it_is_restarted() {
     assert!(output.contains("restart it (`sampan up`)"), "{output}");
     assert_eq!(cluster.ok("get nodes -o name"), "");
 
-    node.start("up");
+    let output = node.start("up --name mistyped");
+    assert!(output.contains("keeps its name \"n1\""), "{output}");
     assert_eq!(cluster.ok("get nodes -o name"), "node/n1\n");
 
     // The agent misses the deletion, and another machine has its name.
@@ -186,7 +187,8 @@ fn a_server_outlives_the_deletion_of_its_node() {
     server.until("registers the node again, unless it has --no-agent");
     assert_eq!(run("get nodes -o name"), "");
     server.refuses("up --server 127.0.0.1:1", "--listen or --advertise");
-    server.start("up");
+    let output = server.start("up --name mistyped");
+    assert!(output.contains("keeps its name \"s1\""), "{output}");
     assert_eq!(run("get nodes -o name"), "node/s1\n");
 }
 
