@@ -15,6 +15,9 @@ const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(2);
 /// Minimum time between two warnings about connections whose other end is not a peer.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Nodes learn of a join at different times, so a node is refused for this long without a warning.
+const WARNING_DELAY: Duration = Duration::from_secs(10);
+
 impl Mesh {
     /// Handles a peer's new address. Dials it there beside the old connection, unless that has already moved.
     pub(super) fn moved(&mut self, at: usize, now: Instant) {
@@ -109,12 +112,8 @@ impl Mesh {
         let meant = link.dialled;
         let Some(at) = at.filter(|at| meant.is_none_or(|meant| meant == *at)) else {
             let from = link.connection.remote_address();
-            if self.warned.is_none_or(|warned| now >= warned + WARNING_INTERVAL) {
-                self.warned = Some(now);
-                let name = name.as_deref().unwrap_or("no node");
-                tracing::warn!(%from, name, "closing a connection: the other end is not a peer, or not yet");
-            }
             link.close(now, CloseReason::NotAPeer);
+            self.log_refusal(name.as_deref(), from, now);
             if let Some(Some(known)) = meant.map(|meant| &mut self.neighbours[meant]) {
                 known.dial = known.dial.filter(|dial| *dial != number);
             }
@@ -133,6 +132,20 @@ impl Mesh {
                 self.retire(before, late, now);
             }
             None => self.use_link(at, number, now),
+        }
+    }
+
+    /// Logs a connection whose other end is not a peer. `name` is `None` if it is not even a node.
+    fn log_refusal(&mut self, name: Option<&str>, from: SocketAddr, now: Instant) {
+        self.refused.retain(|_, since| now < *since + WARNING_INTERVAL);
+        let since = name.map(|name| *self.refused.entry(name.to_owned()).or_insert(now));
+        let may_be_joining = since.is_some_and(|since| now < since + WARNING_DELAY);
+        let name = name.unwrap_or("no node");
+        if may_be_joining {
+            tracing::debug!(%from, name, "closing a connection: the other end is not a peer yet");
+        } else if self.warned.is_none_or(|warned| now >= warned + WARNING_INTERVAL) {
+            self.warned = Some(now);
+            tracing::warn!(%from, name, "closing a connection: the other end is not a peer");
         }
     }
 

@@ -68,6 +68,8 @@ pub(crate) struct Mesh {
     drops: Drops,
     /// Time of the last warning about a connection whose other end is not a peer.
     warned: Option<Instant>,
+    /// Nodes that were refused lately because they are not peers, and since when.
+    refused: HashMap<String, Instant>,
     random: StdRng,
 }
 
@@ -110,6 +112,7 @@ impl Mesh {
             arena: BytesMut::new(),
             drops: Drops::default(),
             warned: None,
+            refused: HashMap::new(),
             random,
         }
     }

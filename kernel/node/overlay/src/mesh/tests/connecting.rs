@@ -64,7 +64,8 @@ fn a_node_that_is_no_peer_is_logged_once_a_minute() {
     let mut net = Net::of(2);
     let now = net.now;
     net.hosts[1].mesh.set_peers(Vec::new(), now);
-    net.until("the first warning", |net| net.hosts[1].mesh.warned.is_some());
+    let took = net.until("the first warning", |net| net.hosts[1].mesh.warned.is_some());
+    assert!(took >= Duration::from_secs(10), "it may be joining: {took:?}");
     let first = net.hosts[1].mesh.warned;
     net.seconds(55);
     assert_eq!(net.hosts[1].mesh.warned, first);
