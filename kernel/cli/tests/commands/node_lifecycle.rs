@@ -190,6 +190,13 @@ fn a_server_outlives_the_deletion_of_its_node() {
     let output = server.start("up --name mistyped");
     assert!(output.contains("keeps its name \"s1\""), "{output}");
     assert_eq!(run("get nodes -o name"), "node/s1\n");
+
+    let output = server.until("sets up kubectl");
+    let (_, rest) = output.split_once("the Kubernetes API is on https://").unwrap();
+    let (kube_api, _) = rest.split_once(": ").unwrap();
+    let mut node = Machine::new();
+    node.spawn(&format!("join {kube_api} --name n1 --token {}", run("token create")));
+    node.until("Kubernetes API: join at that of the server's --listen");
 }
 
 #[test]

@@ -105,6 +105,11 @@ pub enum EnrollError {
         address: String,
         refused: Box<CertificateRejected>,
     },
+    #[error(
+        "{address} is the address of the cluster's Kubernetes API: join at that of the server's --listen, by default \
+         port 7443"
+    )]
+    KubernetesApi { address: String },
     #[error(transparent)]
     Tls(#[from] CredentialsError),
     #[error("the cluster at {address} refused the join: {error}")]
@@ -303,12 +308,17 @@ async fn call(ask: &Enroll, ca_pem: &str, csr_pem: String) -> Result<JoinRespons
         max_pods: ask.max_pods,
     };
     let answer = MembershipClient::new(channel).join(request).await;
-    answer
-        .map(tonic::Response::into_inner)
-        .map_err(|status| EnrollError::Refused {
-            address: ask.address.clone(),
+    match answer {
+        Ok(welcome) => Ok(welcome.into_inner()),
+        // The Kubernetes API has the same certificate, and tonic reads its JSON as a gRPC message.
+        Err(status) if status.message().contains("invalid compression flag") => {
+            Err(EnrollError::KubernetesApi { address: address() })
+        }
+        Err(status) => Err(EnrollError::Refused {
+            address: address(),
             error: status.into(),
-        })
+        }),
+    }
 }
 
 /// Returns the authority's certificate from the server's chain if its digest is the one in the token. Nothing secret is sent
