@@ -212,22 +212,32 @@ impl Agent {
         let replaced = OptionFuture::from(node.network.as_ref().map(Network::adopted));
         tokio::spawn(collect(node.clone()));
         let pod_controller = spawn_loop(PodController::new(node.clone(), receiver, pods).run());
-        let (tasks, registered) = spawn_control_plane_tasks(&node, asks);
         // If the rest fails, dropping the agent stops what has started.
-        let mut agent = Agent {
-            node,
-            serves,
-            registered,
-            tasks,
-            pod_controller,
-            _lock: lock,
-        };
+        let mut agent = Agent::new(node, serves, asks, pod_controller, lock);
         let (node, tasks) = (&agent.node, &mut agent.tasks);
         let serving = serve::serve(node.clone(), listener, for_pods)?;
         tasks.push(spawn_loop(serving.follow(node.node_address.changes())));
         tasks.extend(metrics.map(|(listener, _)| spawn_loop(metrics::serve(node.clone(), listener))));
         replaced.await;
         Ok(agent)
+    }
+
+    fn new(
+        node: Arc<Node>,
+        serves: SocketAddr,
+        asks: RenewalRequests,
+        pod_controller: JoinHandle<()>,
+        lock: fs::File,
+    ) -> Self {
+        let (tasks, registered) = spawn_control_plane_tasks(&node, asks);
+        Agent {
+            node,
+            serves,
+            registered,
+            tasks,
+            pod_controller,
+            _lock: lock,
+        }
     }
 
     /// Waits until the control plane has the `Node` object, forever if it cannot be reached.
