@@ -40,6 +40,7 @@ async fn term(group: &Group, hosts: &[usize]) -> u64 {
 fn bad_tokens(group: &Group) {
     let create = |more: &str| group.ok(0, &format!("token create --role server {more}"));
     let expired = create("--ttl 1s");
+    let created = Instant::now();
     let good = create("");
     let mut parts: Vec<&str> = good.split('.').collect();
     let secret = "0".repeat(32);
@@ -55,7 +56,7 @@ fn bad_tokens(group: &Group) {
     let node = group.ok(0, "token create --role node");
     let output = refusal(group, &node, "as-server");
     assert!(output.contains("is for joining as node, not as server"), "{output}");
-    std::thread::sleep(Duration::from_millis(100));
+    std::thread::sleep(Duration::from_millis(1100).saturating_sub(created.elapsed()));
     let output = refusal(group, &expired, "expired");
     assert!(output.contains("has expired"), "{output}");
     // The token list names the servers that joined with the single-use tokens.
