@@ -7,10 +7,16 @@ mod networks;
 
 use sampan_node_plugins::WORLDS;
 use sampan_sandbox::{Compiler, PluginEngine};
-use std::sync::{Arc, LazyLock};
+use std::{
+    path::Path,
+    sync::{Arc, LazyLock},
+};
 
-static ENGINE: LazyLock<Arc<PluginEngine>> =
-    LazyLock::new(|| PluginEngine::compiled_by(Compiler::default(), None, WORLDS).unwrap());
+/// Without a cache, each load of a plugin would compile it again.
+static ENGINE: LazyLock<Arc<PluginEngine>> = LazyLock::new(|| {
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("plugin-cache");
+    PluginEngine::compiled_by(Compiler::default(), Some(cache), WORLDS).unwrap()
+});
 
 /// Returns a plugin of `plugins/testing`.
 fn component(name: &str) -> Vec<u8> {
