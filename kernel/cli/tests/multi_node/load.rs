@@ -3,6 +3,7 @@
 use crate::multi_node::{
     group::{Group, SERVERS, TIMEOUT},
     linearizability::{self, History},
+    steady_clients::interval_after,
 };
 use sampan_api::{Reason, rpc};
 use sampan_session::{Session, failure};
@@ -19,8 +20,8 @@ use tokio::task::JoinHandle;
 
 /// Clients that create objects. Another one counts, and two use cells.
 const CREATORS: usize = 2;
-/// Time between two writes of a client; more writes would only take processor time from the servers.
-const WRITE_INTERVAL: Duration = Duration::from_millis(10);
+/// Time from a failed request to its repetition at the next server.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 const COUNTER: &str = "counter";
 
@@ -134,7 +135,7 @@ impl Noted {
                     let late = began.elapsed() > TIMEOUT;
                     assert!(!late, "{key} was not answered: {error:#}");
                     *at = (*at + 1) % self.sessions.len();
-                    tokio::time::sleep(WRITE_INTERVAL * 2).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -148,12 +149,12 @@ async fn creates(noted: Arc<Noted>, client: usize) -> u64 {
         if noted.is_over() {
             return count;
         }
-        let name = format!("{client}-{count}");
+        let (name, begun) = (format!("{client}-{count}"), Instant::now());
         let write = create("", &json!({"load": "created"}), &json!({"value": name}));
         if let Err(reason) = noted.insist(&mut at, &write, &name).await {
             noted.twice.lock().unwrap().push(format!("{name}: {reason:?}"));
         }
-        tokio::time::sleep(WRITE_INTERVAL).await;
+        tokio::time::sleep(interval_after(begun)).await;
     }
     unreachable!()
 }
@@ -166,9 +167,10 @@ async fn counts(noted: Arc<Noted>) -> u64 {
         if noted.is_over() {
             break;
         }
+        let begun = Instant::now();
         let Ok(Some((value, revision))) = read(&noted.sessions[at], COUNTER).await else {
             at = (at + 1) % noted.sessions.len();
-            tokio::time::sleep(WRITE_INTERVAL * 2).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             continue;
         };
         let write = change(COUNTER, &json!({"value": (value + 1).to_string()}), revision);
@@ -178,7 +180,7 @@ async fn counts(noted: Arc<Noted>) -> u64 {
             // stale.
             Err(reason) => noted.twice.lock().unwrap().push(format!("count {count}: {reason:?}")),
         }
-        tokio::time::sleep(WRITE_INTERVAL).await;
+        tokio::time::sleep(interval_after(begun)).await;
     }
     done
 }
