@@ -12,6 +12,8 @@ fn none(rule: &str, found: Vec<String>) {
 fn cargo(arguments: &[&str], rustflags: &str) -> String {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(tidy::root()).env("RUSTFLAGS", rustflags);
+    // For `--unit-graph`.
+    cargo.env("RUSTC_BOOTSTRAP", "1");
     let output = cargo.args(arguments).arg("--offline").output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("cargo prints text")
@@ -77,6 +79,22 @@ fn the_tests_of_one_crate_get_the_features_of_the_workspace() {
         "tests/workspace-hack must depend on what asks for these features",
         tidy::other_features(&tree("--workspace"), &tree("--package=workspace-hack")),
     );
+}
+
+#[test]
+fn a_release_compiles_each_crate_once_and_has_no_symbols() {
+    let graph = cargo(&["build", "--release", "--unit-graph", "-Zunstable-options"], "");
+    let graph: serde_json::Value = serde_json::from_str(&graph).expect("cargo prints JSON");
+    let units = graph["units"].as_array().expect("a graph has units");
+    let of_kind = |kind| units.iter().filter(move |unit| unit["target"]["kind"][0] == kind);
+    let mut seen = std::collections::HashSet::new();
+    let libraries = of_kind("lib").map(|unit| unit["pkg_id"].to_string());
+    none(
+        "build scripts and the binary must have the same profile for these",
+        libraries.filter(|id| !seen.insert(id.clone())).collect(),
+    );
+    let strips = Vec::from_iter(of_kind("bin").map(|unit| &unit["profile"]["strip"]["resolved"]["Named"]));
+    assert_eq!(strips, ["symbols"]);
 }
 
 #[test]
