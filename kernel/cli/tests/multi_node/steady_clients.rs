@@ -84,6 +84,20 @@ pub struct Steady {
 impl Steady {
     /// Starts to send requests from a network namespace. Failures count only after the first success.
     pub fn begin(network: &File, what: &str, ask: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
+        Self::paced(network, what, interval_after, ask)
+    }
+
+    /// Like [`Steady::begin`], for a test that lasts for a number of requests, which longer intervals would only prolong.
+    pub fn at_full_rate(network: &File, what: &str, ask: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
+        Self::paced(network, what, |_| REQUEST_INTERVAL, ask)
+    }
+
+    fn paced(
+        network: &File,
+        what: &str,
+        interval: fn(Instant) -> Duration,
+        ask: impl Fn() -> io::Result<()> + Send + 'static,
+    ) -> Self {
         let (over, tally) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Tally::default())));
         let (ends, notes) = (over.clone(), tally.clone());
         let thread = on(network, move || {
@@ -103,7 +117,7 @@ impl Steady {
                     Err(error) => tally.failed.push((Instant::now(), error.to_string())),
                 }
                 drop(tally);
-                std::thread::sleep(interval_after(begun));
+                std::thread::sleep(interval(begun));
             }
         });
         Steady {
