@@ -246,7 +246,7 @@ fn reset_inherited_attributes() {
 }
 
 /// Sets up logging. `RUST_LOG` takes precedence over `-v`.
-fn log(verbose: u8, server: bool) {
+pub(crate) fn log(verbose: u8, server: bool) {
     let level = match (verbose, server) {
         (0, false) => "error",
         (0, true) => "warn",

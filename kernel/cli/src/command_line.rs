@@ -9,6 +9,7 @@ use clap::{
     error::{ContextKind, ErrorKind},
 };
 use sampan_daemon::{compile, up::config_file::ConfigFile};
+use sampan_data_plane::supervisor;
 use sampan_output::terminal;
 use sampan_session::failure;
 use sampan_shim::template;
@@ -22,6 +23,11 @@ pub fn main() -> ExitCode {
     }
     if words.get(1).is_some_and(|word| word == template::COMMAND) {
         return template::serve(wasm::run_forked);
+    }
+    if let [_, command, data] = &words[..]
+        && command == supervisor::COMMAND
+    {
+        return supervisor::run(data.as_ref(), || cli::log(0, true));
     }
     let cli = match parse(words) {
         Ok(cli) => cli,

@@ -59,7 +59,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("csi",         "api client"),
     ("wasm",        "api tls sandbox"),
     ("node-plugins", "api sandbox client"),
-    ("network",     "api tls sandbox wasm overlay client node-plugins"),
+    ("data-plane",  "tls sandbox wasm overlay node-plugins"),
+    ("network",     "api tls sandbox overlay client node-plugins data-plane"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
     ("agent",       "api tls sandbox wasm shim container devices client network node-plugins storage"),
     // cli
@@ -79,7 +80,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("formats",     "api printers kinds go-template output manifests"),
     ("authoring",   "api sandbox replay printers node-plugins builtin output manifests formats"),
     ("demo",        "api container network builtin session daemon"),
-    ("sampan",      "api tls replay printers kinds patch shim container wasm builtin output manifests session \
+    ("sampan",      "api tls replay printers kinds patch shim container wasm data-plane builtin output manifests session \
                      describe dashboard federation kustomize dockerfile daemon formats authoring demo"),
 ];
 

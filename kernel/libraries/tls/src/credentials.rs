@@ -15,6 +15,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
 use std::{fmt, sync::Arc};
+use tokio::sync::watch;
 
 /// AES-128 comes first: it has ten rounds per block where AES-256, rustls' default, has fourteen, and no practical
 /// attack on either is known.
@@ -70,8 +71,11 @@ struct CurrentCertificate {
 /// The certificate that a process uses, and the authority that it trusts.
 pub struct Credentials {
     authority: Arc<Certificate>,
+    authority_pem: String,
     roots: Arc<RootCertStore>,
     shown: RwLock<Arc<CurrentCertificate>>,
+    /// The same certificate in PEM.
+    pair: watch::Sender<KeyPair>,
 }
 
 impl fmt::Debug for Credentials {
@@ -103,8 +107,10 @@ impl Credentials {
         let shown = RwLock::new(Arc::new(CurrentCertificate::new(own, &authority, 0)?));
         Ok(Arc::new(Credentials {
             authority,
+            authority_pem: ca_pem.to_owned(),
             roots,
             shown,
+            pair: watch::Sender::new(own.clone()),
         }))
     }
 
@@ -115,7 +121,13 @@ impl Credentials {
     pub fn replace(&self, own: &KeyPair) -> Result<(), CredentialsError> {
         let mut shown = self.shown.write();
         *shown = Arc::new(CurrentCertificate::new(own, &self.authority, shown.generation + 1)?);
+        self.pair.send_replace(own.clone());
         Ok(())
+    }
+
+    /// Returns the certificate in use with its key, and its successors, for another process.
+    pub fn pairs(&self) -> watch::Receiver<KeyPair> {
+        self.pair.subscribe()
     }
 
     /// Checks whether this certificate could replace the current one: it must be valid, and for the same user.
@@ -136,6 +148,10 @@ impl Credentials {
 
     pub fn authority(&self) -> &Certificate {
         &self.authority
+    }
+
+    pub fn authority_pem(&self) -> &str {
+        &self.authority_pem
     }
 
     /// Returns a number that increases with each new certificate. A connection that was made at a lower generation uses

@@ -5,13 +5,14 @@ use crate::{
     reconcile::{Desired, Millis},
 };
 use sampan_api::dual_stack::{ClusterRanges, RangeError};
-use sampan_network::{IngressAddresses, NetworkConfig, dns::IpNet, interfaces::PodCidr};
+use sampan_network::{DataPlaneProgram, IngressAddresses, NetworkConfig, dns::IpNet, interfaces::PodCidr};
 use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
 use sampan_storage::StorageConfig;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
@@ -45,6 +46,8 @@ pub struct AgentConfig {
     pub sampan: PathBuf,
     /// The binary that has the `__template` subcommand. `None`: all shims and runners are executed.
     pub template: Option<PathBuf>,
+    /// The binary that has the `__data-plane` subcommand. `None`: the data plane is part of this process.
+    pub data_plane: Option<PathBuf>,
     /// The components that the binary carries, by the repository of their images.
     pub builtin_images: &'static [(&'static str, &'static [u8])],
     /// Compiler for Wasm.
@@ -110,6 +113,7 @@ impl AgentConfig {
             identity_file: None,
             sampan: PathBuf::from("/proc/self/exe"),
             template: None,
+            data_plane: None,
             builtin_images: &[],
             compiler: Compiler::default(),
             pod_cidr: "10.42.0.0/24".to_owned(),
@@ -153,6 +157,21 @@ impl AgentConfig {
         RuntimeCgroup::below(&self.cgroup)
     }
 
+    /// Returns the cgroup of the data plane, which must outlive the agent's.
+    pub(crate) fn data_plane_cgroup(&self) -> RuntimeCgroup {
+        self.runtime_cgroup().beside("_data-plane")
+    }
+
+    fn data_plane_program(&self, binary: PathBuf) -> DataPlaneProgram {
+        let cgroup = self.data_plane_cgroup();
+        let on_start = Arc::new(move |pid: u32| match cgroup.add(pid.cast_signed()) {
+            // All traffic between nodes waits while the data plane waits for a processor.
+            Ok(()) => cgroup.prefer(),
+            Err(error) => tracing::warn!(%error, "the data plane stays in the agent's cgroup, and may end with its unit"),
+        });
+        DataPlaneProgram { binary, on_start }
+    }
+
     /// Returns the configuration of the network of pods.
     pub(crate) fn network(&self) -> NetworkConfig {
         NetworkConfig {
@@ -160,6 +179,7 @@ impl AgentConfig {
             data: self.data.clone(),
             cache: self.cache.clone(),
             compiler: self.compiler.clone(),
+            data_plane: self.data_plane.clone().map(|binary| self.data_plane_program(binary)),
             ranges: self.ranges,
             overlay: self.overlay,
             ingress: self.ingress.clone(),
@@ -195,11 +215,12 @@ impl AgentConfig {
     }
 }
 
-/// Removes what a killed agent left of its network, for when no agent will start again.
+/// Removes what an agent left of its network, the data plane too, for when no agent will start again.
 pub fn sweep_network(config: &AgentConfig) {
     if let Ok(range) = config.cidr()
         && !config.rootless
     {
         sampan_network::sweep(&config.network(), range);
+        config.data_plane_cgroup().remove();
     }
 }

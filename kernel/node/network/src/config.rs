@@ -1,6 +1,7 @@
 //! Configuration of a node's network.
 use ipnet::IpNet;
 use sampan_api::dual_stack::ClusterRanges;
+use sampan_data_plane::Program;
 use sampan_sandbox::Compiler;
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -13,6 +14,8 @@ pub struct NetworkConfig {
     /// Cache of compiled Wasm.
     pub cache: PathBuf,
     pub compiler: Compiler,
+    /// None: the data plane is part of this process, and ends with it.
+    pub data_plane: Option<Program>,
     /// Address ranges of the cluster's pods and Services.
     pub ranges: ClusterRanges,
     /// UDP address of the overlay. Port 0: any free port.
@@ -31,6 +34,10 @@ pub struct IngressAddresses {
 }
 
 impl IngressAddresses {
+    pub(crate) fn has(&self, address: SocketAddr) -> bool {
+        self.http.contains(&address) || self.https.contains(&address)
+    }
+
     pub(crate) fn ports(&self) -> impl Iterator<Item = u16> {
         self.http.iter().chain(&self.https).map(SocketAddr::port)
     }

@@ -5,13 +5,16 @@ use tokio::sync::watch;
 /// Limit of the problems in one message.
 const MAX_SHOWN: usize = 8;
 
-/// A part that can fail. Pods need the first three.
+/// A part that can fail. Pods need those before `Ingress`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     Overlay,
     Datapath,
     Dns,
+    DataPlane,
     Ingress,
+    /// The data plane of an earlier version still serves.
+    Upgrade,
     Plugins,
     Peers,
     IngressPaths,
@@ -54,6 +57,7 @@ impl NetworkHealth {
             Part::PolicyRules => "TooManyRules",
             Part::Waking => "WakingUnavailable",
             Part::Peers => "PeerUnreachable",
+            Part::Upgrade => "DataPlaneOutdated",
             Part::Plugins => "PluginFailed",
             _ => "PortUnavailable",
         };

@@ -1,22 +1,22 @@
-//! The node's network on this machine: the overlay with its device and peers, and the datapath in the kernel.
+//! The node's network on this machine: the overlay's interface, the sockets of DNS, and the datapath in the kernel.
 //!
 //! Keeps the invariants N6 and N8 of `docs/internals/networking.md`.
 use crate::{
     NetworkConfig,
-    datapath::{DatapathError, KernelDatapath, Listener, PodLink, Settings},
+    datapath::{KernelDatapath, Listener, PodLink, Settings},
+    dns,
     firewall::{Firewall, HostFirewall},
     health::{HealthReporter, Part},
-    interfaces::{self, Gateway, InterfaceError, PodCidr, netlink::Netlink},
+    interfaces::{self, Gateway, PodCidr},
     local_pod::LocalPod,
+    overlay::{OverlaySetup, interface_name},
 };
-use sampan_api::dual_stack::{ClusterRanges, DualStackRange};
+use sampan_api::dual_stack::ClusterRanges;
+use sampan_data_plane::DataPlane;
 use sampan_node_plugins::network::{Datapath, Entry, FrontendKey, Op, PodKey, PodRules, ranges_of};
-use sampan_overlay::{Drops, Overlay, OverlayError, Peer, PeerStatus, Reason};
-use sampan_tls::Credentials;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -26,20 +26,10 @@ const START_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Time for which the kernel may refuse changes before the node is not ready.
 const REFUSAL_GRACE: Duration = Duration::from_secs(5);
 
-/// An error in the setup of the network.
-#[derive(Debug, thiserror::Error)]
-pub enum HostNetworkError {
-    #[error(transparent)]
-    Overlay(#[from] OverlayError),
-    #[error(transparent)]
-    Gateway(#[from] InterfaceError),
-    #[error(transparent)]
-    Datapath(#[from] DatapathError),
-}
-
 /// The network's resources on this machine. Parts that could not be set up are missing, reported, and tried again.
 pub struct HostNetwork {
-    overlay_instance: OverlayInstance,
+    pub overlay: OverlaySetup,
+    data_plane: DataPlane,
     kernel: Option<KernelDatapath>,
     firewall: HostFirewall,
     pods: BTreeMap<String, LocalPod>,
@@ -55,63 +45,20 @@ pub struct HostNetwork {
     refused_since: Option<Instant>,
 }
 
-/// The overlay and its configuration.
-struct OverlayInstance {
-    config: sampan_overlay::Config,
-    range: PodCidr,
-    services: DualStackRange,
-    overlay: Option<Overlay>,
-    peers: Vec<Peer>,
-}
-
-impl OverlayInstance {
-    fn gateway(&self, overlay: &Overlay) -> Gateway {
-        Gateway {
-            interface: self.config.tun.clone(),
-            mtu: overlay.mtu().into(),
-            range: self.range,
-            services: self.services,
-        }
-    }
-
-    fn start(&mut self) -> Result<(), HostNetworkError> {
-        let overlay = Overlay::start(self.config.clone())?;
-        self.gateway(&overlay).raise()?;
-        // Keep a port that the system has chosen.
-        self.config.bind = overlay.local_addr();
-        overlay.set_peers(self.peers.clone());
-        self.overlay = Some(overlay);
-        Ok(())
-    }
+/// Returns the addresses of the node's DNS server.
+pub fn dns_addresses(range: PodCidr) -> Vec<SocketAddr> {
+    let at = |address| SocketAddr::new(address, dns::PORT);
+    range.gateway().iter().map(at).collect()
 }
 
 impl HostNetwork {
-    /// Sets up the overlay and the datapath. Never fails: `health` gets the problems.
-    pub fn start(
-        config: &NetworkConfig,
-        range: PodCidr,
-        credentials: Arc<Credentials>,
-        health: HealthReporter,
-    ) -> Self {
+    /// Sets up all parts. Never fails: `health` gets the problems.
+    pub fn start(config: &NetworkConfig, range: PodCidr, data_plane: &DataPlane, health: HealthReporter) -> Self {
         let owner = config.data.to_string_lossy();
-        let tun = overlay_name(&owner);
-        let overlay_instance = OverlayInstance {
-            config: sampan_overlay::Config {
-                name: config.name.clone(),
-                bind: config.overlay,
-                credentials,
-                tun,
-                ranges: range.ranges().iter().collect(),
-                mtu: u16::try_from(interfaces::mtu()).unwrap_or(u16::MAX),
-            },
-            range,
-            services: config.ranges.services,
-            overlay: None,
-            peers: Vec::new(),
-        };
         let mut network = HostNetwork {
             firewall: firewall(&owner, range),
-            overlay_instance,
+            overlay: OverlaySetup::new(config, range, data_plane),
+            data_plane: data_plane.clone(),
             kernel: None,
             pods: BTreeMap::new(),
             stale: true,
@@ -133,14 +80,15 @@ impl HostNetwork {
         if self.retry.take_if(|at| *at <= Instant::now()).is_none() {
             return false;
         }
-        let instance = &mut self.overlay_instance;
-        if instance.overlay.is_none() {
-            self.health
-                .set(Part::Overlay, instance.start().err().map(|error| error.to_string()));
-            // The routes were removed together with the interface.
-            self.stale |= instance.overlay.is_some();
+        if !self.overlay.is_up() {
+            let started = self.overlay.start();
+            self.health.set(Part::Overlay, started.err().map(|error| error.to_string()));
+            // The routes may have been removed together with the interface.
+            self.stale |= self.overlay.is_up();
         }
-        let interface = instance.overlay.as_ref().map(|_| instance.config.tun.clone());
+        let dns = dns::listen(&self.data_plane, &dns_addresses(self.overlay.range));
+        self.health.set(Part::Dns, dns.as_ref().err().map(ToString::to_string));
+        let interface = self.overlay.is_up().then(|| self.overlay.interface.clone());
         if self.kernel.is_none() || interface != self.settings.overlay_interface {
             self.settings.overlay_interface = interface;
             let kernel = KernelDatapath::open(self.settings.clone());
@@ -148,12 +96,9 @@ impl HostNetwork {
                 .set(Part::Datapath, kernel.as_ref().err().map(ToString::to_string));
             (self.kernel, self.stale) = (kernel.ok(), true);
         }
-        self.retry = (self.kernel.is_none() || instance.overlay.is_none()).then(|| Instant::now() + START_RETRY_DELAY);
+        let is_incomplete = self.kernel.is_none() || !self.overlay.is_up() || dns.is_err();
+        self.retry = is_incomplete.then(|| Instant::now() + START_RETRY_DELAY);
         true
-    }
-
-    fn restart_overlay(&mut self) {
-        (self.overlay_instance.overlay, self.retry) = (None, Some(Instant::now()));
     }
 
     pub fn has_datapath(&self) -> bool {
@@ -167,7 +112,7 @@ impl HostNetwork {
 
     /// Returns the UDP address of the overlay, also while it waits to listen there.
     pub fn listens(&self) -> Option<SocketAddr> {
-        Some(self.overlay_instance.config.bind).filter(|bind| bind.port() != 0)
+        Some(self.overlay.address).filter(|bind| bind.port() != 0)
     }
 
     /// Returns whether changes still have to be applied to the kernel.
@@ -177,7 +122,7 @@ impl HostNetwork {
 
     /// This node's addresses towards its pods.
     pub fn gateways(&self) -> Vec<IpAddr> {
-        self.overlay_instance.range.gateway().iter().collect()
+        self.overlay.range.gateway().iter().collect()
     }
 
     /// Returns the pods of this node that have an interface.
@@ -261,44 +206,6 @@ impl HostNetwork {
         self.kernel.as_ref().is_some_and(|kernel| kernel.is_served(key))
     }
 
-    pub fn set_peers(&mut self, peers: Vec<Peer>) {
-        self.overlay_instance.peers = peers;
-        if let Some(overlay) = &self.overlay_instance.overlay {
-            overlay.set_peers(self.overlay_instance.peers.clone());
-        }
-    }
-
-    /// Returns the peers and their state.
-    pub fn peers(&self) -> Vec<PeerStatus> {
-        let peers = self.overlay_instance.overlay.as_ref().map(Overlay::peers);
-        peers.and_then(Result::ok).unwrap_or_default()
-    }
-
-    /// Returns the number of dropped packets that belong to no peer.
-    pub fn drops(&self) -> Drops {
-        let drops = self.overlay_instance.overlay.as_ref().map(Overlay::drops);
-        let mut drops = drops.and_then(Result::ok).unwrap_or_default();
-        drops.add(Reason::QueueFull, self.dropped_by_device());
-        drops
-    }
-
-    /// Returns the peers for users. Linux does not know for which peer the device has dropped a packet, so each peer
-    /// has the device's number.
-    pub fn peers_with_device_drops(&self) -> Vec<PeerStatus> {
-        let (mut peers, dropped) = (self.peers(), self.dropped_by_device());
-        for peer in &mut peers {
-            peer.drops.add(Reason::QueueFull, dropped);
-        }
-        peers
-    }
-
-    fn dropped_by_device(&self) -> u64 {
-        let device = &self.overlay_instance.config.tun;
-        Netlink::open()
-            .and_then(|mut node| node.dropped_by(device))
-            .unwrap_or(0)
-    }
-
     /// Returns the number of connections from each frontend to backends. Empty if the kernel does not report them.
     pub fn connections(&mut self) -> BTreeMap<FrontendKey, u64> {
         let counted = self.kernel.as_mut().map(KernelDatapath::connections);
@@ -310,13 +217,9 @@ impl HostNetwork {
 
     /// Moves the overlay to another address of this machine.
     pub fn moved(&mut self, address: IpAddr) {
-        let OverlayInstance { config, overlay, .. } = &mut self.overlay_instance;
-        if !config.bind.ip().is_unspecified() {
-            config.bind.set_ip(address);
-        }
-        if let Some(Err(error)) = overlay.as_mut().map(|overlay| overlay.rebind(config.bind)) {
-            tracing::error!(%error, "the overlay cannot listen on the machine's new address");
-            self.restart_overlay();
+        self.overlay.moved(address);
+        if !self.overlay.is_up() {
+            self.retry = Some(Instant::now());
         }
     }
 
@@ -341,20 +244,16 @@ impl HostNetwork {
         }
     }
 
-    fn verify_overlay(&mut self) {
-        let instance = &self.overlay_instance;
-        let Some(overlay) = &instance.overlay else { return };
-        if matches!(overlay.drops(), Err(OverlayError::Ended)) {
-            tracing::warn!("the overlay has stopped: restarting it");
-            return self.restart_overlay();
+    pub fn verify_overlay(&mut self) {
+        let repaired = self.overlay.repair();
+        if self.overlay.is_up() {
+            self.health.set(Part::Overlay, repaired.err().map(|error| error.to_string()));
+        } else {
+            self.retry.get_or_insert_with(Instant::now);
         }
-        // The host's network service may take the interface down, or remove its routes, or the address at which DNS answers.
-        let raised = instance.gateway(overlay).repair();
-        self.health
-            .set(Part::Overlay, raised.err().map(|error| error.to_string()));
     }
 
-    /// Removes everything from this machine.
+    /// Removes everything but the data plane from this machine.
     pub fn clear(&mut self) {
         self.firewall.clear();
         if let Some(kernel) = self.kernel.take()
@@ -362,8 +261,8 @@ impl HostNetwork {
         {
             tracing::warn!(%error, "cannot remove the datapath");
         }
-        if self.overlay_instance.overlay.take().is_some() {
-            Gateway::clear(self.overlay_instance.range);
+        if self.overlay.is_up() {
+            Gateway::clear(self.overlay.range);
         }
     }
 }
@@ -376,14 +275,10 @@ fn deny_all(pod: &PodKey) -> Entry {
     })
 }
 
-fn overlay_name(owner: &str) -> String {
-    interfaces::owned_name("so", owner, "overlay")
-}
-
 fn firewall(owner: &str, range: PodCidr) -> HostFirewall {
     HostFirewall::new(
         &interfaces::pod_prefix(owner),
-        &overlay_name(owner),
+        &interface_name(owner),
         range.ranges().is_dual(),
     )
 }
@@ -402,8 +297,9 @@ fn settings(owner: &str, range: PodCidr, cluster: ClusterRanges) -> Settings {
     }
 }
 
-/// Removes the network resources of an agent that was killed, if no agent will use them again.
+/// Removes the network resources of a node without an agent, if none will use them again.
 pub fn sweep(config: &NetworkConfig, range: PodCidr) {
+    sampan_data_plane::stop(&config.data);
     let owner = config.data.to_string_lossy();
     if let Ok(kernel) = KernelDatapath::open(settings(&owner, range, config.ranges)) {
         let _ = kernel.clear();

@@ -3,8 +3,9 @@
 //!
 //! [`PreparedNetwork`] is the network before any server is contacted, [`Network`] the running one. [`interfaces`]
 //! connects pods, the `controller` passes `objects` to the `plugins`, `host_network` applies their plans
-//! to the overlay and the [`datapath`], [`dns`] resolves names, [`ingress`] serves requests from outside, `waking` holds
-//! connections to workloads without replicas, [`trace`] explains the path of a packet.
+//! to the [`datapath`], `waking` holds connections to workloads without replicas, [`trace`] explains the path of a packet.
+//! `overlay`, [`dns`], [`ingress`] and `node_ports` write the rows that the data plane serves from.
+mod avoidance;
 mod compare;
 mod config;
 mod controller;
@@ -24,6 +25,7 @@ mod network;
 mod node_address;
 mod node_ports;
 mod objects;
+mod overlay;
 mod plugins;
 #[cfg(test)]
 mod testing;
@@ -35,8 +37,8 @@ pub use health::NetworkHealth;
 pub use host_network::sweep;
 pub use host_ports::of as host_ports;
 pub use local_pod::{HostPort, LocalPod};
-pub use network::{Network, NetworkError, PreparedNetwork};
+pub use network::{Network, NetworkError, Teardown, PreparedNetwork};
 pub use node_address::NodeAddress;
 pub use plugins::ipam::ClaimError;
+pub use sampan_data_plane::Program as DataPlaneProgram;
 pub use sampan_overlay::PeerStatus;
-pub use waking::HeldServices;

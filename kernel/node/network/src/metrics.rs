@@ -1,6 +1,6 @@
 //! Metrics of this node's network in Prometheus' text format: peers, Services, DNS, Ingresses, and failures of plugins.
 use sampan_metrics::{
-    Exposition, Labels,
+    Exposition,
     Value::{Counter, FloatGauge, Gauge},
     labels,
 };
@@ -19,8 +19,8 @@ pub struct NetworkMetrics {
     pub connections: BTreeMap<(String, String), u64>,
     /// By plugin.
     pub failures: BTreeMap<String, u64>,
-    /// The ingress' own counters, by name.
-    pub ingress: Vec<(&'static str, u64)>,
+    /// The metrics of the DNS server and the ingress, as text.
+    pub data_plane: String,
 }
 
 /// Numbers about a port of a Service.
@@ -65,8 +65,8 @@ fn endpoints(frontend: &Frontend) -> (u64, u64) {
 }
 
 impl NetworkMetrics {
-    /// Returns all metrics. `dns` are the counters of the DNS server, by name.
-    pub fn text(&self, dns: &[(&'static str, u64)]) -> String {
+    /// Returns all metrics.
+    pub fn text(&self) -> String {
         let mut exposition = Exposition::default();
         add_drops(&mut exposition, "", &self.drops);
         for peer in &self.peers {
@@ -88,40 +88,7 @@ impl NetworkMetrics {
             );
             exposition.add("sampan_network_plugin_failures_total", help, labels, Counter(*count));
         }
-        for &(series, count) in dns.iter().chain(&self.ingress) {
-            let (name, labels) = parse_series(series);
-            let value = if name.ends_with("_total") { Counter } else { Gauge };
-            exposition.add(name, help_of(name), labels, value(count));
-        }
-        exposition.text()
-    }
-}
-
-/// Returns the help text of a metric of the DNS server or the ingress.
-fn help_of(name: &str) -> &'static str {
-    match name {
-        "sampan_dns_answers_total" => "Answers of the DNS server, by kind.",
-        "sampan_dns_cache_hits_total" => "Forwarded queries that the cache answered.",
-        "sampan_dns_joined_total" => "Forwarded queries that joined an identical one in flight.",
-        "sampan_dns_unanswered_total" => "Queries that no upstream server answered.",
-        "sampan_dns_upstream_failures_total" => "Failed attempts at an upstream server.",
-        "sampan_dns_unbelieved_total" => "Packets of upstream servers that did not match the query.",
-        "sampan_dns_malformed_total" => "Packets that were not valid requests.",
-        "sampan_dns_truncated_total" => "UDP answers that were truncated for their size.",
-        "sampan_dns_overload_total" => "Requests and connections that were refused at a limit.",
-        "sampan_ingress_requests_total" => "Responses, by the class of their status.",
-        "sampan_ingress_requests_in_flight" => "Requests that have no response yet.",
-        "sampan_ingress_no_route_total" => "Requests that matched no rule.",
-        "sampan_ingress_refused_total" => "Invalid requests.",
-        "sampan_ingress_no_backend_total" => "Requests whose Service had no endpoint.",
-        "sampan_ingress_no_filter_total" => "Requests whose filter was not loaded.",
-        "sampan_ingress_upstream_errors_total" => "Failures of backends, by kind.",
-        "sampan_ingress_retries_total" => "Requests that were sent again.",
-        "sampan_ingress_upgrades_total" => "Connections that changed their protocol, as to WebSocket.",
-        "sampan_ingress_connections_total" => "Connections of clients.",
-        "sampan_ingress_handshake_failures_total" => "TLS handshakes that failed.",
-        "sampan_ingress_malformed_total" => "Connections whose request could not be parsed.",
-        _ => "",
+        exposition.text() + &self.data_plane
     }
 }
 
@@ -169,13 +136,6 @@ fn add_service(exposition: &mut Exposition, port: &str, service: &Service) {
     add("sampan_service_endpoints", service.endpoints, help);
     let help = "Terminating endpoints of a Service's port.";
     add("sampan_service_terminating_endpoints", service.terminating, help);
-}
-
-/// Splits `name` or `name{label="value"}`, as the DNS server and the ingress name their counters.
-fn parse_series(series: &'static str) -> (&'static str, Labels) {
-    let (name, label) = series.split_once('{').unwrap_or((series, ""));
-    let label = label.trim_end_matches("\"}").split_once("=\"");
-    (name, labels(label.as_slice()))
 }
 
 #[cfg(test)]

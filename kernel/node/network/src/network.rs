@@ -2,15 +2,21 @@
 use crate::{
     NetworkConfig, NodeAddress,
     compare::PluginComparer,
+    avoidance::Avoidance,
     controller::{self, ControllerEvent, NetworkController, ReachedLimits, host_port_conflicts::HostPortConflicts},
-    dns::{Dns, DnsConfig, PORT as DNS_PORT},
+    dns::{CLUSTER_DOMAIN, DnsNames},
     health::{HealthReporter, NetworkHealth, Part},
-    host_network::HostNetwork,
-    ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer},
+    host_network::{HostNetwork, dns_addresses},
+    ingress::{
+        options::IngressOptions,
+        ports::IngressPorts,
+        server::{IngressListeners, IngressRoutes},
+    },
     interfaces::{AddressPool, Addresses, PodCidr},
     listening::{ListenerOwner, Listening},
     local_pod::LocalPod,
-    node_ports::{HealthChecks, LoopbackPorts},
+    node_ports::{HealthChecks, LoopbackPorts, NodePorts},
+    overlay,
     objects::services::ServiceIndex,
     plugins::{
         events::{EventSink, PluginEvent},
@@ -28,11 +34,11 @@ use crate::{
 use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
 use sampan_api::{
-    dual_stack::DualStackRange,
-    plugin::{PluginSpec, World},
+        plugin::{PluginSpec, World},
     rpc::NodeDiff,
 };
 use sampan_client::{BatchWriter, ControlPlane};
+use sampan_data_plane::{Changes, DataPlane, tables::Settings};
 use sampan_node_plugins::{
     ClusterBounds, ObjectIndex, PluginHost,
     ipam::Pod,
@@ -51,7 +57,8 @@ use std::{
     thread::JoinHandle,
     time::Duration,
 };
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{broadcast::error::RecvError, oneshot, watch};
+use tokio_util::task::AbortOnDropHandle;
 
 /// Maximum time that a pod waits for the plugins.
 const PLUGIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -74,10 +81,22 @@ pub enum NetworkError {
     PoliciesMissing,
 }
 
+/// What ends with the agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Teardown {
+    Nothing,
+    /// The node has no pods. Its data plane ends unless it has peers or Ingresses, and leaves its ports to other clusters.
+    IdleDataPlane,
+    DataPlane,
+    /// Nothing of the network stays on the machine.
+    Everything,
+}
+
 /// The network before any server is contacted.
 pub struct PreparedNetwork {
     host_network: HostNetwork,
-    dns: Option<Arc<Dns>>,
+    data_plane: DataPlane,
+    identity: AbortOnDropHandle<()>,
     range: PodCidr,
     health: HealthReporter,
 }
@@ -91,27 +110,22 @@ pub struct Network {
     isolation: Isolation,
     services: Arc<ServiceIndex>,
     ready_pods: watch::Receiver<Arc<BTreeSet<String>>>,
-    dns: Option<Arc<Dns>>,
+    data_plane: DataPlane,
+    _identity: AbortOnDropHandle<()>,
     synced: watch::Receiver<bool>,
     health: HealthReporter,
 }
 
 impl PreparedNetwork {
-    /// Sets up the overlay, the datapath and the DNS server, as far as possible. Blocks for some milliseconds. Must be
-    /// called within a tokio runtime.
-    pub fn make(config: &NetworkConfig, range: PodCidr, credentials: Arc<Credentials>) -> Self {
+    /// Finds the data plane of an earlier agent, and sets up the overlay, the datapath and the sockets of DNS, as far as
+    /// possible. Blocks for some milliseconds. Must be called within a tokio runtime.
+    pub fn make(config: &NetworkConfig, range: PodCidr, credentials: &Credentials) -> Self {
         let health = HealthReporter::default();
-        let host_network = HostNetwork::start(config, range, credentials, health.clone());
-        let listens = range.gateway().iter().map(|address| SocketAddr::new(address, DNS_PORT));
-        let mut wanted = DnsConfig::new(listens.collect());
-        let all = [range.ranges(), config.ranges.pods, config.ranges.services];
-        wanted.ranges = all.into_iter().flat_map(DualStackRange::iter).collect();
-        wanted.keep = Some(config.data.join("dns.json"));
-        let dns = Dns::start_retrying(wanted, health.clone());
-        let dns = dns.map_err(|error| health.set(Part::Dns, Some(error.to_string())));
+        let data_plane = DataPlane::attach(&config.data, config.data_plane.clone(), settings(config, range));
         PreparedNetwork {
-            host_network,
-            dns: dns.ok().map(Arc::new),
+            identity: overlay::share_identity(&data_plane, credentials),
+            host_network: HostNetwork::start(config, range, &data_plane, health.clone()),
+            data_plane,
             range,
             health,
         }
@@ -128,8 +142,8 @@ impl PreparedNetwork {
     }
 
     /// Returns the address of the DNS server for pods.
-    pub fn dns(&self) -> Option<IpAddr> {
-        self.dns.as_ref().map(|_| self.range.gateway().v4.into())
+    pub fn dns(&self) -> IpAddr {
+        self.range.gateway().v4.into()
     }
 
     /// Adds the sockets of the overlay and of the DNS server.
@@ -138,14 +152,14 @@ impl PreparedNetwork {
             ListenerOwner::Overlay,
             self.host_network.listens().map(|at| (at, Protocol::Udp)),
         );
-        let at_dns = |address| [Protocol::Tcp, Protocol::Udp].map(|by| (SocketAddr::new(address, DNS_PORT), by));
-        listening.set(ListenerOwner::Dns, self.range.gateway().iter().flat_map(at_dns));
+        let at_dns = |address| [Protocol::Tcp, Protocol::Udp].map(|by| (address, by));
+        listening.set(ListenerOwner::Dns, dns_addresses(self.range).into_iter().flat_map(at_dns));
     }
 
     /// Starts to follow the control plane. The kernel does not change before [`Network::adopted`].
     ///
     /// # Errors
-    /// If the controller's thread cannot be started.
+    /// If a thread cannot be started.
     pub fn start(
         self,
         config: &NetworkConfig,
@@ -160,7 +174,11 @@ impl PreparedNetwork {
         let events = EventSink(Arc::new(move |event| drop(events.send(ControllerEvent::Plugin(event)))));
         let ipam = Arc::new(Ipam::new(&config.name, self.range, pool.clone(), events.clone()));
         let comparer = PluginComparer::new(plugin_host.clone(), plane.clone(), ipam.clone(), inputs.clone());
-        let subscribers = WatchSubscribers::new(&config.name, events, self.dns.clone());
+        let data_plane = &self.data_plane;
+        let names = DnsNames::start(data_plane, config.data.join("dns.json"));
+        forward_reports(data_plane, self.health.clone(), inputs.clone());
+        data_plane.start()?;
+        let subscribers = WatchSubscribers::new(&config.name, events, names);
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
         let ready_pods = subscribers.ready_pods.subscribe();
         let informers = Informers::start(plane.clone(), subscribers);
@@ -170,10 +188,11 @@ impl PreparedNetwork {
         }
         self.add_sockets(&node_address.listening);
         let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
-        let filter_plugins = FilterPlugins::new(plugin_host, writer.clone(), compiler, cache);
+        let filter_plugins = FilterPlugins::new(plugin_host, data_plane, writer.clone(), compiler, cache);
         forward_assignments(plugin_host, inputs.clone());
         let stored = restored.slots.sums().flat_map(|(_, datapath)| datapath.entries());
-        let waking = waking(plane, inputs.clone());
+        let loopback = LoopbackPorts::new(self.range.gateway(), &config.ingress, stored);
+        let checks = HealthChecks::new(&config.name, config.ranges.is_dual());
         let controller = NetworkController {
             me: identity(config, self.range),
             cluster: ranges_of(config.ranges.pods),
@@ -182,16 +201,20 @@ impl PreparedNetwork {
             cluster_bounds: ClusterBounds::new(&config.name, config.ranges.services),
             plugin_host: plugin_host.clone(),
             assignments: Arc::default(),
-            loopback_ports: LoopbackPorts::new(self.range.gateway(), &config.ingress, stored, &self.health),
-            health_checks: HealthChecks::new(&config.name, config.ranges.is_dual(), &self.health),
+            data_plane: data_plane.clone(),
+            changes: Changes::default(),
+            avoidance: Avoidance::default(),
+            node_ports: NodePorts::new(loopback, checks, data_plane, &self.health),
             host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
             ingress_options: IngressOptions::resuming(restored.options),
             ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
             slots: restored.slots,
             ingresses: restored.ingresses,
             ipam: ipam.clone(),
-            ingress_server: IngressServer::new(config, node_address, plane, filter_plugins.filters(), &waking),
-            waking,
+            ingress_routes: IngressRoutes::new(config, plane, data_plane),
+            ingress_listeners: IngressListeners::new(&config.ingress, data_plane),
+            node_address: node_address.clone(),
+            waking: waking(plane, inputs.clone()),
             filter_plugins,
             resuming: true,
             host_ports: Datapath::default(),
@@ -219,7 +242,8 @@ impl PreparedNetwork {
             ipam,
             services,
             ready_pods,
-            dns: self.dns,
+            data_plane: self.data_plane,
+            _identity: self.identity,
             synced,
             health: self.health,
         })
@@ -230,6 +254,45 @@ fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {
     Waking::new(plane, move |key, backend| {
         drop(inputs.send(ControllerEvent::Listens(key, backend)))
     })
+}
+
+fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
+    let cluster = config.ranges;
+    Settings {
+        node: config.name.clone(),
+        own_ranges: range.ranges().iter().collect(),
+        cluster_ranges: cluster.pods.iter().chain(cluster.services.iter()).collect(),
+        mtu: overlay::underlay_mtu(),
+        domain: CLUSTER_DOMAIN.to_owned(),
+        dns_addresses: dns_addresses(range),
+        https_port: config.ingress.https.first().map(SocketAddr::port),
+        trusted_proxies: config.trusted_proxies.clone(),
+    }
+}
+
+/// Forwards the state of the data plane to the node's health, and its events to the network controller.
+fn forward_reports(data_plane: &DataPlane, health: HealthReporter, inputs: Sender<ControllerEvent>) {
+    let (mut status, mut events) = (data_plane.status(), data_plane.events());
+    spawn_loop(async move {
+        loop {
+            let event = tokio::select! {
+                Ok(()) = status.changed() => {
+                    let status = status.borrow_and_update().clone();
+                    health.set(Part::DataPlane, status.problem);
+                    health.set(Part::Upgrade, status.failed_upgrade);
+                    ControllerEvent::Silent(status.silent)
+                }
+                event = events.recv() => match event {
+                    Ok(event) => ControllerEvent::DataPlane(event),
+                    Err(RecvError::Lagged(_)) => continue,
+                    Err(RecvError::Closed) => return,
+                },
+            };
+            if inputs.send(event).is_err() {
+                return;
+            }
+        }
+    });
 }
 
 /// Returns the node as plugins see it.
@@ -342,9 +405,7 @@ impl Network {
 
     /// Returns all metrics in Prometheus' text format.
     pub async fn metrics(&self) -> String {
-        let metrics = self.ask(ControllerEvent::Metrics).await;
-        let dns = self.dns.as_ref().map(|dns| dns.metrics()).unwrap_or_default();
-        metrics.text(&dns)
+        self.ask(ControllerEvent::Metrics).await.text()
     }
 
     /// Returns what a plugin would change if it took over its slot now, in at most `most` rows. Nothing is changed.
@@ -373,6 +434,8 @@ impl Network {
     /// Stops serving Ingresses. Returns when the current requests are complete, or after a timeout.
     pub async fn close_ingress(&self) {
         self.ask(ControllerEvent::CloseIngress).await;
+        let data_plane = self.data_plane.clone();
+        let _ = tokio::task::spawn_blocking(move || data_plane.wait_for_ingress()).await;
     }
 
     /// Returns the controller's answer to an event, or the default if the controller has stopped.
@@ -382,12 +445,13 @@ impl Network {
         wait.await.unwrap_or_default()
     }
 
-    /// Stops the network. `clear` removes everything of it from this machine. Blocks for some milliseconds.
-    pub fn shutdown(&self, clear: bool) {
-        let _ = self.inputs.send(ControllerEvent::Stop { clear });
+    /// Stops following the control plane. Blocks for some milliseconds.
+    pub fn shutdown(&self, teardown: Teardown) {
+        let _ = self.inputs.send(ControllerEvent::Stop(teardown));
         let thread = self.thread.lock().take();
         if thread.is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the network controller has panicked");
         }
+        self.data_plane.detach();
     }
 }

@@ -12,7 +12,7 @@ use super::{
     engine::WorkloadEngine,
     error::WorkloadError,
     host::{Host, Settings, Stdio},
-    program::Pre,
+    program::{Pre, Program},
 };
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -21,6 +21,7 @@ use sampan_sandbox::workload::FILTER_MEMORY;
 use serde_json::Value;
 use std::{pin::Pin, sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::Semaphore};
+use wasmtime::component::Component;
 use wasmtime_wasi_http::p2::bindings::ProxyPre;
 
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -113,7 +114,41 @@ impl Filter {
         limits: FilterLimits,
         runtime: Handle,
     ) -> Result<Filter, WorkloadError> {
-        let program = engine.load_bytes(bytes)?;
+        Filter::of(engine.load_bytes(bytes)?, config, limits, runtime)
+    }
+
+    /// As [`Filter::load`], from the result of [`Filter::code`].
+    ///
+    /// # Errors
+    /// If another version or configuration of Wasmtime has compiled it.
+    ///
+    /// # Safety
+    /// `code` must be an unchanged result of [`Filter::code`].
+    #[allow(unsafe_code)] // Wasmtime cannot check machine code.
+    pub unsafe fn of_code(
+        engine: &Arc<WorkloadEngine>,
+        code: &[u8],
+        config: &Value,
+        limits: FilterLimits,
+        runtime: Handle,
+    ) -> Result<Filter, WorkloadError> {
+        // SAFETY: the caller guarantees that Wasmtime has returned the code.
+        let component = unsafe { Component::deserialize(engine.engine(), code) };
+        let component = component.map_err(|error| WorkloadError::Engine(format!("{error:#}")))?;
+        Filter::of(Program::new(engine, &component)?, config, limits, runtime)
+    }
+
+    /// Returns the machine code, for another process.
+    ///
+    /// # Errors
+    /// If Wasmtime cannot serialize it.
+    pub fn code(&self) -> Result<Vec<u8>, WorkloadError> {
+        let code = self.pre.instance_pre().component().serialize();
+        code.map_err(|error| WorkloadError::Engine(format!("{error:#}")))
+    }
+
+    fn of(program: Program, config: &Value, limits: FilterLimits, runtime: Handle) -> Result<Filter, WorkloadError> {
+        let engine = &program.engine;
         let Pre::Proxy(pre) = program.pre else {
             return Err(WorkloadError::Kind {
                 exports: "wasi:cli/run: it is a command".to_owned(),

@@ -1,5 +1,5 @@
 //! Wasm workloads: components for WASI 0.2 and 0.3, and programs for WASI preview 1. A pod's shim starts each in its own
-//! process. Ingress filters run on the same code, in the node's process.
+//! process. Ingress filters run on the same code, in the node's data plane.
 //!
 //! A component that exports `wasi:cli/run` is a command: it runs once, and its exit code is the process's. One that
 //! exports a handler of `wasi:http` is a server.

@@ -105,7 +105,7 @@ RestartSec=2
 # The shims of earlier versions are in this unit's cgroup, and must outlive a restart.
 KillMode=process
 TasksMax=infinity
-# All traffic between nodes passes this process.
+# Heartbeats and Raft must not wait for other services.
 CPUWeight=1000
 OOMScoreAdjust=-999
 OOMPolicy=continue

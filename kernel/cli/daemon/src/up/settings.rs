@@ -234,6 +234,7 @@ impl Settings {
         config.builtin_images = sampan_builtin::IMAGES;
         // Unlike its path, this link names the running build also after an upgrade.
         config.template = Some("/proc/self/exe".into());
+        config.data_plane.clone_from(&config.template);
         config.sampan = std::env::current_exe().context("the path of this binary is not known")?;
         config.pod_cidr.clone_from(&self.pod_cidr);
         config.max_pods = self.max_pods.unwrap_or(config.max_pods);

@@ -40,7 +40,7 @@ use sampan_api::rpc;
 use sampan_client::{BatchWriter, ControlPlane, WatchEvent, list_and_watch};
 use sampan_container::{ImageError, Store};
 use sampan_network::{
-    Network, NodeAddress, PreparedNetwork, dns,
+    Network, NodeAddress, PreparedNetwork, Teardown, dns,
     interfaces::{self, AddressPool, PodCidr},
     listening::{ListenerOwner, bind_early},
 };
@@ -163,7 +163,7 @@ impl Agent {
         let (renewer, asks) = renewer();
         // Without root, pods use loopback addresses.
         let own = (!config.rootless).then_some(cidr);
-        let network = own.map(|cidr| PreparedNetwork::make(&config.network(), cidr, credentials.clone()));
+        let network = own.map(|cidr| PreparedNetwork::make(&config.network(), cidr, &credentials));
         let (for_pods, second) = listen_for_pods(&config, cidr, serves).unzip();
         let node_address = node_address(&config, serves, second, metrics.as_ref().map(|(_, at)| *at));
         let mut identity = NodeInfo::detect(&config, serves, network.as_ref());
@@ -292,7 +292,7 @@ impl Agent {
     async fn stop(mut self, cause: Option<StopCause>) {
         let removes = cause == Some(StopCause::NodeShutdown);
         // The ingress closes first, since its current requests need the pods and the network.
-        if let Some(network) = &self.node.network {
+        if let Some(network) = self.node.network.as_ref().filter(|_| cause.is_some()) {
             network.close_ingress().await;
         }
         for task in &self.tasks {
@@ -319,7 +319,13 @@ impl Agent {
             template.stop().await;
         }
         if let Some(network) = &self.node.network {
-            network.shutdown(removes);
+            network.shutdown(match cause {
+                _ if removes => Teardown::Everything,
+                Some(_) => Teardown::DataPlane,
+                None if directory::pod_dirs(&self.node.config).is_empty() => Teardown::IdleDataPlane,
+                None => Teardown::Nothing,
+            });
+            self.node.config.data_plane_cgroup().remove();
         }
         if removes {
             directory::clear(&self.node.config);
@@ -337,7 +343,7 @@ impl Drop for Agent {
         self.node.plugins.close();
         self.pod_controller.abort();
         if let Some(network) = &self.node.network {
-            network.shutdown(false);
+            network.shutdown(Teardown::Nothing);
         }
     }
 }
@@ -361,7 +367,7 @@ fn pod_range(config: &AgentConfig) -> Result<PodCidr, StartError> {
 
 fn cluster_dns(network: Option<&PreparedNetwork>) -> dns::ClusterDns {
     dns::ClusterDns {
-        server: network.and_then(PreparedNetwork::dns),
+        server: network.map(PreparedNetwork::dns),
         ..dns::ClusterDns::default()
     }
 }

@@ -17,7 +17,7 @@ use std::{
 use tracing::Instrument;
 
 /// The files in which an agent stores the state of its cluster, for a start without servers.
-const CLUSTER_FILES: [&str; 4] = ["servers", "network.json", "network.journal", "dns.json"];
+const CLUSTER_FILES: [&str; 5] = ["servers", "network.json", "network.journal", "dns.json", "certificates.json"];
 
 /// A node's directory. No agent can start in it while this exists.
 pub struct StoppedNode {

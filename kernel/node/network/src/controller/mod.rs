@@ -4,17 +4,20 @@ mod away_peers;
 pub mod host_port_conflicts;
 mod limits;
 mod pacing;
+mod serving;
 mod storing;
 
 use crate::{
+    NodeAddress, Teardown,
+    avoidance::Avoidance,
     health::{HealthReporter, Part},
     host_network::HostNetwork,
     host_ports,
-    ingress::{options::IngressOptions, ports::IngressPorts, server::IngressServer, table::ChangedEntries},
+    ingress::{options::IngressOptions, ports::IngressPorts, server::{IngressListeners, IngressRoutes}},
     listening::ListenerOwner,
     local_pod::LocalPod,
     metrics::{self, NetworkMetrics},
-    node_ports::{HealthChecks, LoopbackPorts},
+    node_ports::NodePorts,
     plugins::{
         events::PluginEvent, filters::FilterPlugins, informers::Informers, ipam::Ipam, isolation::Isolation,
         listeners::Listeners, machine_ports::MachinePorts, peers::Peers, persist::NetworkPersister,
@@ -27,11 +30,12 @@ pub use limits::ReachedLimits;
 use pacing::Pacing;
 use sampan_api::plugin::World;
 use sampan_client::BatchWriter;
+use sampan_data_plane::{Changes, DataPlane, Event, OverlayStatus, SilentNodes};
 use sampan_node_plugins::{
     Assignments, ClusterBounds, ObjectIndex, PluginHost,
-    ingress::{Entry as RoutingEntry, EntryKey, HostName, IngressPlugin, Op as RoutingOp, Routing},
+    ingress::IngressPlugin,
     network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range, Table},
-    tables::{Slots, TableEntry},
+    tables::Slots,
 };
 use sampan_overlay::PeerStatus;
 use std::{
@@ -84,12 +88,13 @@ pub enum ControllerEvent {
     Moved(IpAddr),
     /// All existing pods are known. The sender is notified when the first datapath is applied.
     Adopted(oneshot::Sender<()>),
-    /// The ingress must close for good. The sender is notified when its current requests are complete.
+    /// The ingress must close for good. The sender is notified when the data plane knows that.
     CloseIngress(oneshot::Sender<()>),
-    /// The controller must stop. `clear` removes everything from the kernel.
-    Stop {
-        clear: bool,
-    },
+    /// The overlay does not hear these nodes.
+    Silent(SilentNodes),
+    DataPlane(Event),
+    /// The controller must stop.
+    Stop(Teardown),
 }
 
 /// A function that reads the controller's state.
@@ -107,7 +112,13 @@ pub struct NetworkController {
     pub slots: Slots<NetworkPlugin>,
     pub ingresses: Slots<IngressPlugin>,
     pub ipam: Arc<Ipam>,
-    pub ingress_server: IngressServer,
+    pub data_plane: DataPlane,
+    /// The rows of this round.
+    pub changes: Changes,
+    pub avoidance: Avoidance,
+    pub node_address: NodeAddress,
+    pub ingress_routes: IngressRoutes,
+    pub ingress_listeners: IngressListeners,
     pub ingress_options: IngressOptions,
     pub ingress_ports: IngressPorts,
     pub filter_plugins: FilterPlugins,
@@ -116,8 +127,7 @@ pub struct NetworkController {
     /// The frontends of host ports, which no plugin decides about.
     pub host_ports: Datapath,
     pub host_port_conflicts: HostPortConflicts,
-    pub loopback_ports: LoopbackPorts,
-    pub health_checks: HealthChecks,
+    pub node_ports: NodePorts,
     pub waking: Waking,
     pub informers: Informers,
     pub host_network: HostNetwork,
@@ -143,6 +153,7 @@ impl NetworkController {
     pub fn spawn(mut self) -> io::Result<JoinHandle<()>> {
         // The node's first report must list the stored ports of the ingress, or a waiting load balancer would get them.
         self.serve_ingresses(&[]);
+        self.publish();
         // Later plans name only what differs from the stored ones.
         let entries = self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
         entries.for_each(|entry| self.limits.set(entry));
@@ -156,8 +167,7 @@ impl NetworkController {
         let mut pace = Pacing::new(Instant::now());
         let mut away_peers = away_peers::AwayPeers::default();
         loop {
-            let retries = self.host_network.has_pending_work() || self.ingress_server.failure().is_some();
-            let wake = if retries && !self.adopting {
+            let wake = if self.host_network.has_pending_work() && !self.adopting {
                 look.min(Instant::now() + RETRY_DELAY)
             } else {
                 look
@@ -167,6 +177,8 @@ impl NetworkController {
                 self.slots.due(),
                 self.ingresses.due(),
                 self.ipam.slot.lock().due(),
+                self.ingress_listeners.due(),
+                self.node_ports.due(),
                 self.host_network.due(),
             ];
             let wake = deadlines.into_iter().flatten().fold(wake, Instant::min);
@@ -181,26 +193,32 @@ impl NetworkController {
                 pace.gather(&self.inputs, &mut queued);
             }
             let began = (is_paced && queued.iter().all(pacing::may_wait)).then(pacing::thread_time);
+            let mut silent = None;
             for input in queued {
-                if let ControllerEvent::Stop { clear } = input {
-                    return self.end(clear);
+                match input {
+                    ControllerEvent::Stop(teardown) => return self.end(teardown),
+                    ControllerEvent::Silent(nodes) => silent = Some(nodes),
+                    input => self.take(input),
                 }
-                self.take(input);
             }
-            let ops = self.reconcile();
+            let mut ops = self.reconcile();
             if Instant::now() >= look {
                 self.host_network.verify();
-                away_peers.report(self.host_network.peers(), &self.objects, &self.health);
+                away_peers.report(self.host_network.overlay.peers(), &self.objects, &self.health);
                 self.listeners.repeat();
                 look = Instant::now() + VERIFY_INTERVAL;
             }
             if self.host_network.start_missing() {
                 self.listeners.repeat();
             }
-            let entries = self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
-            self.waking.hold(&ops, entries);
+            let entries = || self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
+            self.waking.hold(&ops, entries());
+            ops.extend(silent.into_iter().flat_map(|nodes| self.avoidance.set(nodes, entries())));
+            self.publish();
             self.settle(&ops);
             self.waking.release();
+            self.publish();
+            self.upgrade();
             self.health.set(Part::Waking, self.waking.failure().cloned());
             if let Some(began) = began {
                 pace.charge(pacing::thread_time().saturating_sub(began), Instant::now());
@@ -227,7 +245,7 @@ impl NetworkController {
                     self.slots.update(&change);
                     self.ingresses.update(&change);
                     self.filter_plugins.update(&change);
-                    self.health_checks.update(&change);
+                    self.node_ports.checks.update(&change);
                     self.waking.update(&change);
                     self.isolation.update(&change);
                     self.ingress_options.update(&change);
@@ -245,41 +263,47 @@ impl NetworkController {
             ControllerEvent::Trace { packet, at, answer } => drop(answer.send(self.trace(packet, &at))),
             ControllerEvent::Inspection(look) => self.looks.push(look),
             ControllerEvent::Metrics(asks) => drop(asks.send(self.metrics())),
-            ControllerEvent::Peers(asks) => drop(asks.send(self.host_network.peers_with_device_drops())),
+            ControllerEvent::Peers(asks) => drop(asks.send(self.host_network.overlay.peers_with_device_drops())),
             ControllerEvent::Listens(key, backend) => self.waking.listens(&key, backend),
             ControllerEvent::Moved(address) => {
                 self.host_network.moved(address);
-                self.ingress_server.moved(address);
+                self.ingress_listeners.moved(address);
                 self.resuming = true;
             }
             ControllerEvent::Adopted(done) => {
                 self.adopting = false;
                 self.adopted = Some(done);
             }
-            ControllerEvent::CloseIngress(done) => self.ingress_server.shutdown(done),
-            ControllerEvent::Plugin(PluginEvent::Failed) | ControllerEvent::Stop { .. } => {}
+            ControllerEvent::CloseIngress(done) => {
+                self.ingress_listeners.close(&mut self.changes);
+                self.publish();
+                let _ = done.send(());
+            }
+            ControllerEvent::DataPlane(event) => self.take_report(event),
+            ControllerEvent::Plugin(PluginEvent::Failed) | ControllerEvent::Silent(_) | ControllerEvent::Stop(_) => {}
         }
     }
 
     fn metrics(&mut self) -> NetworkMetrics {
         let datapath = sum(&self.host_ports, &self.slots);
+        let OverlayStatus { peers, drops } = self.host_network.overlay.status();
         NetworkMetrics {
-            peers: self.host_network.peers(),
-            drops: self.host_network.drops(),
+            peers,
+            drops,
             services: metrics::services(&datapath, |key| self.host_network.is_served(key)),
             connections: metrics::connections(&datapath, &self.host_network.connections()),
             failures: self.plugin_host.failures(&WORLDS),
-            ingress: self.ingress_server.metrics(),
+            data_plane: self.data_plane.metrics(),
         }
     }
 
     fn trace(&mut self, packet: Packet, at: &PacketLocation) -> Vec<TraceStep> {
         let here = TraceContext {
             firewalls: &self.host_network.firewalls(),
-            datapath: &sum(&self.host_ports, &self.slots),
+            datapath: &self.avoidance.of_datapath(sum(&self.host_ports, &self.slots)),
             objects: &self.objects,
             pods: self.host_network.pods().collect(),
-            peers: self.host_network.peers(),
+            peers: self.host_network.overlay.peers(),
             me: &self.me.node,
             gateways: self.host_network.gateways(),
             is_reserved: &|key| self.host_network.is_reserved(key),
@@ -298,7 +322,7 @@ impl NetworkController {
             ops = self.slots.assign(&self.assignments, &self.me);
             onward = self.ingresses.assign(&self.assignments, &self.me);
             self.ipam.assign(&self.assignments);
-            self.filter_plugins.reconcile(&self.assignments, &self.objects);
+            self.filter_plugins.reconcile(&self.assignments, &self.objects, &mut self.changes);
         }
         for resource in self.slots.all_watches().chain(self.ingresses.all_watches()) {
             self.informers.want(resource);
@@ -308,9 +332,9 @@ impl NetworkController {
         self.store_plans(&ops, &onward);
         self.limits.apply(&ops, &onward);
         self.limits.report(&self.health);
-        self.health_checks.reconcile(&self.objects);
-        self.loopback_ports.apply(&ops);
-        self.loopback_ports.set_host_ports(self.host_network.pods());
+        self.node_ports.checks.reconcile(&self.objects);
+        self.node_ports.loopback.apply(&ops);
+        self.node_ports.loopback.set_host_ports(self.host_network.pods());
         let host_ports = host_ports::datapath(self.host_network.pods());
         ops.extend(self.host_ports.changes_to(&host_ports));
         self.host_ports = host_ports;
@@ -318,58 +342,6 @@ impl NetworkController {
         let (bounds, pods) = (self.cluster_bounds.bounds(), self.host_network.pods());
         self.host_port_conflicts.report(pods, bounds, &self.slots);
         ops
-    }
-
-    /// Brings the ingress' table up to date with these operations. If it has changed, returns the sockets that it needs.
-    fn update_routes(&mut self, ops: &[RoutingOp]) -> Option<Vec<SocketAddr>> {
-        let routings = || self.ingresses.sums().map(|(_, routing)| routing);
-        let hosts = self.ingress_options.take_changed_hosts();
-        if !std::mem::take(&mut self.resuming) && self.ingress_server.failure().is_none() {
-            let keys = ops.iter().map(RoutingEntry::key_of);
-            let current = |key: EntryKey| (key.clone(), routings().filter_map(|routing| routing.get(&key)).last());
-            let changed: ChangedEntries<'_> = keys.chain(hosts.into_iter().map(EntryKey::Host)).map(current).collect();
-            if changed.is_empty() {
-                return None;
-            }
-            if let Some(sockets) = self.ingress_server.change(&changed, &self.ingress_options) {
-                return Some(sockets);
-            }
-        }
-        self.ingress_server
-            .set(&Routing::sum(routings()), &self.ingress_options)
-    }
-
-    /// Gives the ingress its routes, and the ports that nobody else holds.
-    fn serve_ingresses(&mut self, ops: &[RoutingOp]) {
-        let sockets = self.update_routes(ops);
-        self.health.set(Part::Ingress, self.ingress_server.failure().cloned());
-        self.health.set(Part::IngressPaths, self.ingress_options.excess());
-        let partial = "the ingress cannot listen at the node's second address: free its ports, and restart the node";
-        self.health.set(
-            Part::IngressFamily,
-            self.ingress_server.lacks_family.then(|| partial.to_owned()),
-        );
-        let routings = || self.ingresses.sums().map(|(_, routing)| routing);
-        let before = self.ingress_ports.held().cloned();
-        if let Some(sockets) = sockets {
-            self.ingress_ports.want(sockets);
-        }
-        if self.ingress_ports.are_wanted() {
-            self.informers.want("pods");
-        }
-        let held = self.ingress_ports.settle(&self.objects);
-        self.listeners.set(ListenerOwner::Ingress, held);
-        if before.is_some() && before.as_ref() != self.ingress_ports.held() {
-            self.persister.decided();
-        }
-        let is_served =
-            |host: &HostName| routings().any(|routing| routing.get(&EntryKey::Host(host.clone())).is_some());
-        for event in self
-            .ingress_ports
-            .events(&self.objects, &self.ingress_options, is_served)
-        {
-            self.writer.event(event);
-        }
     }
 
     /// Applies operations to the kernel and the overlay, and notifies those who wait for them.
@@ -386,9 +358,10 @@ impl NetworkController {
         if let Some(listeners) = self.listeners.changed(peers.as_deref()) {
             self.host_network.set_listeners(listeners);
         }
-        self.host_network.settle(ops, || sum(&self.host_ports, &self.slots));
+        let whole = || self.avoidance.of_datapath(sum(&self.host_ports, &self.slots));
+        self.host_network.settle(&self.avoidance.of_ops(ops), whole);
         if let Some(peers) = peers {
-            self.host_network.set_peers(peers);
+            self.host_network.overlay.set_peers(&peers);
         }
         if let Some(waits) = self.adopted.take() {
             let _ = waits.send(());
@@ -440,13 +413,16 @@ impl NetworkController {
         }
     }
 
-    fn end(&mut self, clear: bool) {
+    fn end(&mut self, teardown: Teardown) {
         if self.persister.due().is_some() {
             self.persister.decided();
         }
         self.persist();
-        if clear {
+        if teardown == Teardown::Everything {
             self.host_network.clear();
+        }
+        if teardown != Teardown::Nothing && (teardown != Teardown::IdleDataPlane || self.serves_only_pods()) {
+            self.data_plane.stop();
         }
     }
 }

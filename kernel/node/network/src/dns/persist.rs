@@ -1,12 +1,14 @@
-//! Stores the zone in a file, which is replaced atomically. So an agent that starts while no server is reachable
-//! answers like the previous one.
+//! Stores the names in a file, which is replaced atomically. So a machine that starts while no server is reachable answers as
+//! before.
 //!
 //! Keeps the invariant D5 of `docs/internals/networking.md`.
-use super::{
-    responder::Responder,
-    zone::{Zone, ZoneSnapshot},
-};
+use super::CLUSTER_DOMAIN;
 use crate::json_file;
+use sampan_data_plane::{
+    Changes, DataPlane, Table,
+    dns::zone::{ServiceFacts, SliceFacts},
+    tables::{Services, Slices},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     io,
@@ -29,11 +31,18 @@ struct PersistedZone {
     version: u32,
     /// The cluster's domain. A file with another one is ignored.
     domain: String,
-    fed: ZoneSnapshot,
+    fed: Names,
 }
 
-/// Adds the names in the file to the zone. A missing or invalid file is ignored.
-pub fn restore(path: &Path, domain: &str, zone: &mut Zone) {
+/// Each after its namespace and name.
+#[derive(Serialize, Deserialize)]
+struct Names {
+    services: Vec<(String, String, ServiceFacts)>,
+    slices: Vec<(String, String, SliceFacts)>,
+}
+
+/// Gives the data plane the names in the file. A missing or invalid file is ignored.
+pub fn restore(path: &Path, data_plane: &DataPlane) {
     let persisted: PersistedZone = match json_file::read(path) {
         Ok(persisted) => persisted,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return,
@@ -42,54 +51,51 @@ pub fn restore(path: &Path, domain: &str, zone: &mut Zone) {
             return;
         }
     };
-    if persisted.version == VERSION && persisted.domain == domain {
-        zone.feed(persisted.fed);
+    if persisted.version != VERSION || persisted.domain != CLUSTER_DOMAIN {
+        return;
     }
+    let mut changes = Changes::default();
+    for (namespace, name, facts) in persisted.fed.services {
+        changes.set::<Services>(&(namespace, name), Some(&facts));
+    }
+    for (namespace, name, facts) in persisted.fed.slices {
+        changes.set::<Slices>(&(namespace, name), Some(&facts));
+    }
+    data_plane.commit(changes);
 }
 
-/// Writes the file.
-///
-/// # Errors
-/// If the disk refuses, or the data is too large. The previous file then remains.
-pub fn write(path: &Path, domain: &str, fed: ZoneSnapshot) -> io::Result<()> {
+fn rows<T: Table<Key = (String, String)>>(data_plane: &DataPlane) -> Vec<(String, String, T::Value)> {
+    let rows = data_plane.rows::<T>().into_iter();
+    rows.map(|((namespace, name), entry)| (namespace, name, entry.value))
+        .collect()
+}
+
+/// Writes the names of the data plane. After an error the previous file remains.
+pub fn write(path: &Path, data_plane: &DataPlane) -> io::Result<()> {
     let persisted = PersistedZone {
         version: VERSION,
-        domain: domain.to_owned(),
-        fed,
+        domain: CLUSTER_DOMAIN.to_owned(),
+        fed: Names {
+            services: rows::<Services>(data_plane),
+            slices: rows::<Slices>(data_plane),
+        },
     };
+    // An agent that stops has given up its rows.
+    if data_plane.is_closed() {
+        return Ok(());
+    }
     json_file::write(path, &persisted)
 }
 
 /// Writes the file some time after each change, for as long as the future is polled.
-pub fn keep(
-    path: PathBuf,
-    domain: String,
-    responder: Arc<Responder>,
-    changes: Arc<Notify>,
-) -> impl Future<Output = ()> + Send {
-    // Read now, since the zone may have changed by the first poll.
-    let mut written = responder.zone.read().serial();
-    async move {
-        loop {
-            changes.notified().await;
-            sleep(WRITE_DELAY).await;
-            let serial = responder.zone.read().serial();
-            if serial == written {
-                continue;
-            }
-            let (to, of, from) = (path.clone(), domain.clone(), responder.clone());
-            let write = move || {
-                let fed = from.zone.read().fed();
-                write(&to, &of, fed)
-            };
-            match spawn_blocking(write).await {
-                Ok(Ok(())) => written = serial,
-                Ok(Err(error)) => {
-                    tracing::warn!(path = %path.display(), %error, "cannot store the DNS names");
-                }
-                Err(_) => return,
-            }
-            sleep(MIN_WRITE_INTERVAL).await;
+pub async fn keep(path: PathBuf, data_plane: DataPlane, changed: Arc<Notify>) {
+    loop {
+        changed.notified().await;
+        sleep(WRITE_DELAY).await;
+        let (to, from) = (path.clone(), data_plane.clone());
+        if let Ok(Err(error)) = spawn_blocking(move || write(&to, &from)).await {
+            tracing::warn!(path = %path.display(), %error, "cannot store the DNS names");
         }
+        sleep(MIN_WRITE_INTERVAL).await;
     }
 }

@@ -1,11 +1,12 @@
 //! Reads the routes of one Ingress, and the annotations that the proxy itself acts on.
-use super::options::{Access, RouteKey, RouteOptions, route_key};
+use super::options::{RouteKey, route_key};
 use network_annotations::{Meaning, ingress};
 use sampan_api::{
     Key, Object,
     ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
     json::FieldValue,
 };
+use sampan_data_plane::ingress::{Access, ClosedPrefix, Exception, RouteOptions};
 use sampan_node_plugins::{
     ObjectIndex,
     ingress::{HostName, Path},
@@ -28,56 +29,28 @@ pub struct Annotated {
     pub closed: Vec<(HostName, ClosedPrefix)>,
 }
 
-/// Paths beyond its routes that a restriction covers with its own controller. Other rules must not serve them.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ClosedPrefix {
-    /// Compared as text, in any case.
-    text: String,
-    /// Longer routes are closed, too.
-    covers_routes: bool,
-    pub unless: Option<Exception>,
-}
+const WHOLE_HOST: ClosedPrefix = ClosedPrefix {
+    text: String::new(),
+    covers_routes: true,
+    unless: None,
+};
 
-/// The requests that a closed prefix lets pass.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Exception {
-    /// Their route has this filter.
-    Filtered(String),
-    /// They use HTTPS. The others are redirected.
-    Encrypted,
-}
-
-impl ClosedPrefix {
-    const WHOLE_HOST: Self = ClosedPrefix {
-        text: String::new(),
-        covers_routes: true,
-        unless: None,
-    };
-
-    fn of(path: &Value) -> Option<Self> {
-        let mut text = path["path"].text().to_owned();
-        let covers_routes = text.contains(|letter| ingress::OPERATORS.contains(letter));
-        if let Some(end) = text.find(|letter| covers_routes && (letter == '.' || ingress::OPERATORS.contains(letter))) {
-            let rest = text.split_off(end);
-            if rest.split('(').next().is_some_and(|outer| outer.contains('|')) {
-                text.clear();
-            } else if rest.starts_with(['*', '?', '{']) {
-                text.pop();
-            }
+fn prefix_of(path: &Value) -> Option<ClosedPrefix> {
+    let mut text = path["path"].text().to_owned();
+    let covers_routes = text.contains(|letter| ingress::OPERATORS.contains(letter));
+    if let Some(end) = text.find(|letter| covers_routes && (letter == '.' || ingress::OPERATORS.contains(letter))) {
+        let rest = text.split_off(end);
+        if rest.split('(').next().is_some_and(|outer| outer.contains('|')) {
+            text.clear();
+        } else if rest.starts_with(['*', '?', '{']) {
+            text.pop();
         }
-        (covers_routes || path["pathType"] == "ImplementationSpecific").then_some(ClosedPrefix {
-            text,
-            covers_routes,
-            unless: None,
-        })
     }
-
-    /// Returns whether a path is closed, of which a route has matched so many bytes.
-    pub fn covers(&self, path: &str, matched: usize) -> bool {
-        let start = path.get(..self.text.len());
-        (self.covers_routes || matched < self.text.len())
-            && start.is_some_and(|start| start.eq_ignore_ascii_case(&self.text))
-    }
+    (covers_routes || path["pathType"] == "ImplementationSpecific").then_some(ClosedPrefix {
+        text,
+        covers_routes,
+        unless: None,
+    })
 }
 
 /// Returns the annotations of an Ingress or a Service whose restrictions the proxy cannot enforce.
@@ -178,10 +151,10 @@ fn routes(spec: &Value) -> Vec<RouteKey> {
 
 fn closed_prefixes(spec: &Value, restrictions: &[&str], is_master: bool) -> Vec<(HostName, ClosedPrefix)> {
     let covers_hosts = is_master || restrictions.iter().any(|key| ingress::covers_hosts(key));
-    let all = covers_hosts.then_some(ClosedPrefix::WHOLE_HOST);
+    let all = covers_hosts.then_some(WHOLE_HOST);
     let rules = spec["rules"].items().iter().filter(|_| !restrictions.is_empty());
     let closed = rules.flat_map(|rule| {
-        let prefixes = rule["http"]["paths"].items().iter().filter_map(ClosedPrefix::of);
+        let prefixes = rule["http"]["paths"].items().iter().filter_map(prefix_of);
         prefixes.chain(all.clone()).map(|prefix| (host_name(rule), prefix))
     });
     closed.collect()
@@ -197,8 +170,8 @@ fn patterns(spec: &Value, exception: &Exception, is_master: bool) -> Vec<(HostNa
             .iter()
             .filter(|path| ingress::is_pattern(path));
         for mut prefix in paths
-            .filter_map(ClosedPrefix::of)
-            .chain(is_master.then_some(ClosedPrefix::WHOLE_HOST))
+            .filter_map(prefix_of)
+            .chain(is_master.then_some(WHOLE_HOST))
         {
             prefix.unless = Some(exception.clone());
             found.push((host_name(rule), prefix));

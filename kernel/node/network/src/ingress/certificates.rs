@@ -1,96 +1,149 @@
-//! TLS certificates, by the Secrets that contain them. Each handshake uses the current certificate.
+//! Reads the certificates of Ingresses from their Secrets, and gives them to the data plane. It keeps them over restarts of
+//! the agent, and with `--store-secrets` a file keeps them over those of the machine.
 //!
 //! Keeps the invariant I3 of `docs/internals/networking.md`.
-use super::proxy::Proxy;
-use rustls::{
-    ServerConfig,
-    server::{ClientHello, ResolvesServerCert},
-    sign::CertifiedKey,
+use crate::{NetworkConfig, json_file};
+use sampan_api::{Key, Object, Reason};
+use sampan_client::ControlPlane;
+use sampan_data_plane::{
+    Changes, DataPlane,
+    tables::{Certificates, Pem},
 };
 use sampan_node_plugins::ingress::Secret;
 use sampan_tls::KeyPair;
 use std::{
-    collections::{BTreeMap, HashMap},
-    fmt,
-    sync::{Arc, Weak},
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+    time::Duration,
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
 };
 
-/// An error in a Secret's certificate.
-#[derive(Debug, thiserror::Error)]
-#[error("the certificate in the Secret {}/{} cannot be used: {why}", .secret.namespace, .secret.name)]
-pub struct CertificateError {
-    pub secret: Secret,
-    pub why: String,
+/// Interval at which Secrets are fetched again.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Delay before a Secret that is still unknown is fetched again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The Secrets that were read. None: it has no usable certificate.
+type Known = BTreeMap<Secret, Option<Pem>>;
+
+pub struct IngressCertificates {
+    data_plane: DataPlane,
+    known: Known,
+    /// None: Secrets are not stored.
+    file: Option<PathBuf>,
+    /// The content of the file.
+    stored: Known,
+    /// The unknown Secrets that the log has named.
+    reported: BTreeSet<Secret>,
 }
 
-/// The usable certificates.
-pub type CertifiedKeys = HashMap<Secret, Arc<CertifiedKey>>;
+impl IngressCertificates {
+    /// Starts with the certificates of the data plane, and the stored ones. Blocks.
+    pub fn restore(config: &NetworkConfig, data_plane: &DataPlane) -> Self {
+        let path = config.data.join("certificates.json");
+        if !config.stores_secrets && fs::remove_file(&path).is_ok() {
+            tracing::info!("removed the stored certificates of Ingresses");
+        }
+        let stored = Known::from_iter(json_file::read::<Vec<_>>(&path).unwrap_or_default());
+        let current = data_plane.rows::<Certificates>().into_iter();
+        let current = current.map(|(secret, entry)| (secret, entry.value));
+        let certificates = IngressCertificates {
+            data_plane: data_plane.clone(),
+            known: stored.clone().into_iter().chain(current).collect(),
+            file: config.stores_secrets.then_some(path),
+            stored,
+            reported: BTreeSet::new(),
+        };
+        certificates.publish();
+        certificates
+    }
 
-/// Parses the contents of Secrets. An invalid certificate does not replace the previous one.
-pub fn read(pairs: &BTreeMap<Secret, KeyPair>, before: &CertifiedKeys) -> (CertifiedKeys, Vec<CertificateError>) {
-    let (mut keys, mut errors) = (CertifiedKeys::new(), Vec::new());
-    for (secret, pair) in pairs {
-        match pair.certified() {
-            Ok(key) => drop(keys.insert(secret.clone(), Arc::new(key))),
-            Err(error) => {
-                if let Some(key) = before.get(secret) {
-                    keys.insert(secret.clone(), key.clone());
+    /// Fetches all wanted Secrets periodically, and the unknown ones at once. While no server answers, the last certificates
+    /// remain. `wanted` is None until the routes are known.
+    pub async fn follow(mut self, plane: ControlPlane, mut wanted: watch::Receiver<Option<BTreeSet<Secret>>>) {
+        let mut refresh = Instant::now();
+        while let Ok(Some(secrets)) = wanted.wait_for(Option::is_some).await.map(|secrets| secrets.clone()) {
+            let is_due = refresh <= Instant::now();
+            self.known.retain(|secret, _| secrets.contains(secret));
+            self.reported.retain(|secret| secrets.contains(secret));
+            for secret in &secrets {
+                if is_due || !self.known.contains_key(secret) {
+                    self.fetch(&plane, secret).await;
                 }
-                let field = if error.is_of_key() { "tls.key" } else { "tls.crt" };
-                let (secret, why) = (secret.clone(), format!("{field}: {error}"));
-                errors.push(CertificateError { secret, why });
+            }
+            self.publish();
+            self.store().await;
+            if is_due {
+                refresh = Instant::now() + REFRESH_INTERVAL;
+            }
+            let retry = (self.known.len() < secrets.len()).then(|| Instant::now() + RETRY_DELAY);
+            if let Ok(Err(_)) = timeout_at(retry.unwrap_or(refresh), wanted.changed()).await {
+                return;
             }
         }
     }
-    (keys, errors)
-}
 
-/// Selects the current certificate for the requested host name.
-struct Resolver {
-    proxy: Weak<Proxy>,
-    /// For names without a certificate. Clients then report an untrusted certificate, not a failed handshake.
-    fallback: Arc<CertifiedKey>,
-}
+    async fn fetch(&mut self, plane: &ControlPlane, secret: &Secret) {
+        let Secret { namespace, name } = secret;
+        let pair = match plane.get(&Key::new("secrets", namespace, name)).await {
+            Ok(found) => found.as_ref().and_then(pair_of),
+            Err(error) if error.reason == Reason::Forbidden => {
+                self.known.entry(secret.clone()).or_default();
+                return tracing::debug!(namespace, name, %error, "may not read a certificate");
+            }
+            Err(error) => {
+                if !self.known.contains_key(secret) && self.reported.insert(secret.clone()) {
+                    tracing::warn!(
+                        %error,
+                        "HTTPS for the hosts of the Secret {namespace}/{name} waits for a server; with --store-secrets the \
+                         node keeps certificates over a reboot"
+                    );
+                }
+                return;
+            }
+        };
+        let known = self.known.entry(secret.clone()).or_default();
+        match pair.as_ref().map(KeyPair::certified) {
+            Some(Err(error)) => {
+                let field = if error.is_of_key() { "tls.key" } else { "tls.crt" };
+                tracing::warn!("the certificate in the Secret {namespace}/{name} cannot be used: {field}: {error}");
+            }
+            _ => *known = pair.map(Pem::from),
+        }
+    }
 
-/// Returns a self-signed certificate that is valid for no real host.
-fn fallback() -> Result<CertifiedKey, Box<dyn std::error::Error>> {
-    let key = rcgen::KeyPair::generate()?;
-    let mut params = rcgen::CertificateParams::new(["ingress.invalid".to_owned()])?;
-    params
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "Sampan ingress fallback certificate");
-    let pair = KeyPair {
-        cert_pem: params.self_signed(&key)?.pem(),
-        key_pem: key.serialize_pem(),
-    };
-    Ok(pair.certified()?)
-}
+    fn publish(&self) {
+        let mut changes = Changes::default();
+        changes.clear::<Certificates>();
+        for (secret, pair) in &self.known {
+            changes.set::<Certificates>(secret, Some(pair));
+        }
+        self.data_plane.commit(changes);
+    }
 
-impl fmt::Debug for Resolver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Resolver")
+    async fn store(&mut self) {
+        let Some(path) = self.file.clone().filter(|_| self.stored != self.known) else {
+            return;
+        };
+        let rows = Vec::from_iter(self.known.clone());
+        let written = tokio::task::spawn_blocking(move || json_file::write(&path, &rows)).await;
+        match written.unwrap_or_else(|error| Err(error.into())) {
+            Ok(()) => self.stored.clone_from(&self.known),
+            Err(error) => tracing::warn!(%error, "cannot store the certificates of Ingresses"),
+        }
     }
 }
 
-impl ResolvesServerCert for Resolver {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let name = hello.server_name().unwrap_or_default().to_ascii_lowercase();
-        let own = self.proxy.upgrade()?.certificate(name.trim_end_matches('.'));
-        Some(own.unwrap_or_else(|| self.fallback.clone()))
-    }
-}
-
-/// Returns the TLS configuration of the listeners.
-pub fn server_config(proxy: &Arc<Proxy>) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let fallback = fallback().map_err(|error| rustls::Error::General(error.to_string()))?;
-    let resolver = Resolver {
-        proxy: Arc::downgrade(proxy),
-        fallback: Arc::new(fallback),
-    };
-    let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
+fn pair_of(secret: &Object) -> Option<KeyPair> {
+    let data: BTreeMap<String, Option<k8s_openapi::ByteString>> = secret.field("data").ok()?;
+    let text = |name: &str| String::from_utf8(data.get(name)?.as_ref()?.0.clone()).ok();
+    Some(KeyPair {
+        cert_pem: text("tls.crt")?,
+        key_pem: text("tls.key")?,
+    })
 }

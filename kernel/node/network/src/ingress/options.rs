@@ -2,41 +2,16 @@
 //! have no such fields, so a route has the options of the oldest Ingress with its host and path.
 //!
 //! Keeps the invariant I8 of `docs/internals/networking.md`.
-use super::annotated::{Annotated, CLASSES, ClosedPrefix, restrictions};
+use super::annotated::{Annotated, CLASSES, restrictions};
 use sampan_api::{Key, Object};
+use sampan_data_plane::ingress::{Access, ClosedPrefix, DefaultBackend, Host, RouteOptions};
 use sampan_node_plugins::{
     ObjectChange, ObjectIndex,
-    ingress::{HostName, MAX_ROUTES, Path},
+    ingress::{HostName, MAX_ROUTES, Path, Route, VirtualHost},
 };
-use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 const RESOURCE: &str = "ingresses.networking.k8s.io";
-
-/// The proxy's verdict about the requests of a route.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Access {
-    #[default]
-    Open,
-    /// An Ingress asks for a restriction that the proxy cannot enforce.
-    Closed,
-    /// A backend may read the path as that of a route which is closed or has another filter.
-    Ambiguous,
-    /// The route was stored without its options.
-    Unknown,
-}
-
-/// The options of a route.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RouteOptions {
-    pub access: Access,
-    pub redirects: bool,
-    /// The time for which a backend may be silent. None: the proxy's default.
-    pub timeout: Option<Duration>,
-}
 
 /// The host and the path of a route. A default backend has no path.
 pub type RouteKey = (HostName, Option<Path>);
@@ -246,7 +221,7 @@ impl IngressOptions {
     }
 
     /// Returns the options of a route. A path is also closed by an Ingress that is not its oldest.
-    pub(super) fn of(&self, route: &RouteKey) -> RouteOptions {
+    fn of(&self, route: &RouteKey) -> RouteOptions {
         let mut ingresses = self.with_route(route);
         let mut options = ingresses.next().map(|first| first.options).unwrap_or_default();
         if self.are_unknown {
@@ -259,15 +234,31 @@ impl IngressOptions {
         options
     }
 
-    pub(super) fn filter_of(&self, route: &RouteKey) -> Option<String> {
-        self.with_route(route).next()?.filter.clone()
+    /// Returns the row of a host. One without routes has a row for its closed prefixes, so that the rules for wider hosts do
+    /// not serve them.
+    pub(super) fn host(&self, name: &HostName, planned: Option<&VirtualHost>) -> Option<Host> {
+        let closed = self.closed_prefixes(name);
+        let Some(VirtualHost { routes, otherwise, .. }) = planned else {
+            return (!closed.is_empty()).then(|| Host { closed, ..Host::default() });
+        };
+        let with_options = |route: &Route| (route.clone(), self.of(&route_key(name, &route.path)));
+        let key = (name.clone(), None);
+        Some(Host {
+            routes: routes.iter().map(with_options).collect(),
+            otherwise: otherwise.clone().map(|pool| DefaultBackend {
+                pool,
+                filter: self.with_route(&key).next().and_then(|first| first.filter.clone()),
+                options: self.of(&key),
+            }),
+            closed,
+        })
     }
 
     pub(super) fn hosts_with_closed_prefixes(&self) -> impl Iterator<Item = &HostName> {
         self.closing.keys()
     }
 
-    pub(super) fn closed_prefixes(&self, host: &HostName) -> Vec<ClosedPrefix> {
+    fn closed_prefixes(&self, host: &HostName) -> Vec<ClosedPrefix> {
         let keys = self.closing.get(host).into_iter().flatten();
         let closed = keys
             .filter_map(|key| self.ingresses.get(key))

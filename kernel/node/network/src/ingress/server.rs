@@ -1,31 +1,34 @@
-//! The ingress of this node. It opens when the first Ingress names a host, and gets its certificates from Secrets.
-use super::{Filters, Ingress, IngressConfig, IngressError, Table, options::IngressOptions, table::ChangedEntries};
+//! Gives the data plane the routes of the ingress, and its sockets while an Ingress names a host.
+use super::{
+    certificates::IngressCertificates,
+    options::IngressOptions,
+    rows::{self, ChangedEntries},
+};
 use crate::{
     NodeAddress,
     config::{IngressAddresses, NetworkConfig},
-    waking::Waking,
 };
-use parking_lot::Mutex;
-use sampan_api::{ApiError, Key, Object};
 use sampan_client::ControlPlane;
-use sampan_node_plugins::ingress::{EntryKey, Routing, Secret, Table as InTable};
+use sampan_data_plane::{
+    Changes, DataPlane,
+    ingress::TableChange,
+    sockets,
+    tables::{HostSecrets, Hosts, IngressSockets, Pools},
+};
+use sampan_node_plugins::ingress::{HostName, Routing, Secret};
 use sampan_supervision::spawn_loop;
-use sampan_tls::KeyPair;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
-use tokio::{
-    runtime::Handle,
-    sync::{oneshot, watch},
-    time::{Instant, timeout_at},
-};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 
-/// Interval at which Secrets are fetched again.
-const CERTIFICATE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// Delay before an address that could not be bound is tried again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl IngressAddresses {
     /// Adds the same ports at the node's addresses of the other family. Loopback and wildcard addresses remain as they
@@ -46,240 +49,177 @@ impl IngressAddresses {
     }
 }
 
-/// Opens and configures the ingress of this node.
-pub struct IngressServer {
+/// The sockets of the ingress.
+#[derive(Default)]
+pub struct IngressListeners {
+    /// At the node's first address.
     places: IngressAddresses,
-    node_address: NodeAddress,
-    /// The configuration without addresses.
-    config: IngressConfig,
-    runtime: Handle,
-    ingress: Arc<Mutex<Option<Ingress>>>,
-    /// The Secrets that the table names.
-    secrets: watch::Sender<BTreeSet<Secret>>,
-    /// The reason why it cannot be opened.
-    open_error: Option<String>,
-    /// It is open in only one of the two IP families.
-    pub lacks_family: bool,
-    /// Cancelled when the node stops.
-    end: CancellationToken,
+    /// The sockets that the data plane has, each with whether it serves HTTPS.
+    open: BTreeMap<SocketAddr, bool>,
+    failed: BTreeMap<SocketAddr, io::Error>,
+    retry: Option<Instant>,
+    /// The node stops.
+    is_closed: bool,
 }
 
-impl IngressServer {
-    /// Creates a closed ingress. Must be called within a tokio runtime.
-    pub fn new(
-        config: &NetworkConfig,
-        node_address: &NodeAddress,
-        plane: &ControlPlane,
-        filters: Arc<dyn Filters>,
-        waking: &Waking,
-    ) -> Self {
-        let (secrets, wanted) = watch::channel(BTreeSet::new());
-        let ingress_server = IngressServer {
-            places: config.ingress.clone(),
-            node_address: node_address.clone(),
-            config: IngressConfig {
-                filters,
-                held: Some(waking.services()),
-                trusted_proxies: config.trusted_proxies.clone(),
-                ..IngressConfig::new(Vec::new(), Vec::new())
-            },
-            runtime: Handle::current(),
-            ingress: Arc::default(),
-            secrets,
-            open_error: None,
-            lacks_family: false,
-            end: CancellationToken::new(),
-        };
-        let keep = keep_certificates(ingress_server.ingress.clone(), plane.clone(), wanted);
-        spawn_loop(ingress_server.end.clone().run_until_cancelled_owned(keep));
-        ingress_server
-    }
-
-    /// Sets the routing table, and opens the ingress if needed. Returns the sockets that it needs: none while no Ingress
-    /// names a host. None: it cannot be opened, and the next call tries again.
-    pub fn set(&mut self, routing: &Routing, options: &IngressOptions) -> Option<Vec<SocketAddr>> {
-        let is_wanted = routing.count(InTable::Hosts) > 0;
-        let open = self.ingress.lock().is_some();
-        if !open && !is_wanted {
-            self.open_error = None;
-            return Some(Vec::new());
+impl IngressListeners {
+    pub fn new(places: &IngressAddresses, data_plane: &DataPlane) -> Self {
+        let open = data_plane.rows::<IngressSockets>().into_iter();
+        IngressListeners {
+            places: places.clone(),
+            open: open.map(|(address, entry)| (address, entry.value)).collect(),
+            ..Self::default()
         }
-        if !open && !self.end.is_cancelled() {
-            self.open();
+    }
+
+    /// Returns the addresses that the ingress needs, in both IP families.
+    pub fn addresses(&self, node: &NodeAddress) -> Vec<SocketAddr> {
+        let all = self.places.with_both_families(&node.all());
+        [all.http, all.https].concat()
+    }
+
+    /// Opens these addresses, and closes all others. Returns the ports that another socket has at the node's first address.
+    pub fn listen(&mut self, wanted: &[SocketAddr], changes: &mut Changes) -> Vec<u16> {
+        let wanted = if self.is_closed { &[] } else { wanted };
+        let is_https = |address: &SocketAddr| self.places.https.iter().any(|at| at.port() == address.port());
+        let is_kept = |address: &SocketAddr, was_https: &bool| wanted.contains(address) && *was_https == is_https(address);
+        let mut closed = Vec::new();
+        for (address, _) in self.open.extract_if(.., |address, was_https| !is_kept(address, was_https)) {
+            changes.set::<IngressSockets>(&address, None);
+            closed.push(address.port());
         }
-        let ingress = self.ingress.lock();
-        let ingress = ingress.as_ref()?;
-        let table = Arc::new(Table::with_options(routing, options));
-        ingress.set_table(table.clone());
-        self.want_secrets(&table);
-        Some(sockets(ingress, &table))
-    }
-
-    /// Changes entries of the routing table, and returns the sockets as [`IngressServer::set`] does. None: the ingress is not
-    /// open, and needs the whole table.
-    pub fn change(&self, changed: &ChangedEntries<'_>, options: &IngressOptions) -> Option<Vec<SocketAddr>> {
-        let ingress = self.ingress.lock();
-        let ingress = ingress.as_ref()?;
-        let table = ingress.change_table(changed, options);
-        if changed.keys().any(|key| matches!(key, EntryKey::Certificate(_))) {
-            self.want_secrets(&table);
+        self.failed.retain(|address, _| wanted.contains(address));
+        let is_due = self.retry.take_if(|at| *at <= Instant::now()).is_some();
+        let mut taken = Vec::new();
+        for &address in wanted {
+            if self.open.contains_key(&address) || (self.failed.contains_key(&address) && !is_due) {
+                continue;
+            }
+            match sockets::listen(address) {
+                Ok(socket) => {
+                    tracing::info!(%address, "the ingress is open");
+                    changes.set_with::<IngressSockets>(&address, &is_https(&address), Arc::new(socket));
+                    self.open.insert(address, is_https(&address));
+                    self.failed.remove(&address);
+                }
+                Err(error) => {
+                    // The data plane may still have a socket that was just closed.
+                    let is_taken = error.kind() == io::ErrorKind::AddrInUse && !closed.contains(&address.port());
+                    taken.extend((is_taken && self.places.has(address)).then(|| address.port()));
+                    self.failed.insert(address, error);
+                    self.retry.get_or_insert_with(|| Instant::now() + RETRY_DELAY);
+                }
+            }
         }
-        Some(sockets(ingress, &table))
+        taken
     }
 
-    fn want_secrets(&self, table: &Table) {
-        let secrets: BTreeSet<Secret> = table.secrets().cloned().collect();
-        self.secrets.send_if_modified(|known| {
-            let other = *known != secrets;
-            *known = secrets;
-            other
-        });
+    /// Returns the time at which [`IngressListeners::listen`] tries a failed address again.
+    pub fn due(&self) -> Option<Instant> {
+        self.retry
     }
 
-    /// Returns the counters with their names in Prometheus; none while the ingress is closed.
-    pub fn metrics(&self) -> Vec<(&'static str, u64)> {
-        self.ingress
-            .lock()
-            .as_ref()
-            .map(|ingress| ingress.metrics())
-            .unwrap_or_default()
+    /// Returns why the ingress does not listen at the node's first address. `withheld` are the ports that others use.
+    pub fn failure(&self, withheld: &BTreeSet<u16>) -> Option<String> {
+        let mut places = self.places.http.iter().chain(&self.places.https);
+        places.find_map(|address| {
+            let in_use = withheld.contains(&address.port()).then(|| io::ErrorKind::AddrInUse.to_string());
+            let why = self.failed.get(address).map(io::Error::to_string).or(in_use)?;
+            Some(format!(
+                "the ingress cannot listen on {address}: {why}: if another server has that port, stop it or give the ingress \
+                 another"
+            ))
+        })
     }
 
-    /// Returns why the ingress cannot be opened, while it should be open.
-    pub fn failure(&self) -> Option<&String> {
-        self.open_error.as_ref()
+    /// Returns why it does not listen at the node's address of the other IP family.
+    pub fn second_failure(&self) -> Option<String> {
+        let (address, why) = self.failed.iter().find(|(address, _)| !self.places.has(**address))?;
+        Some(format!(
+            "the ingress cannot listen at the node's second address, on {address}: {why}: free the port"
+        ))
     }
 
-    /// Closes the ingress. The next [`IngressServer::set`] opens it at the machine's new address.
+    /// Makes the next [`IngressListeners::addresses`] use the machine's new address.
     pub fn moved(&mut self, address: IpAddr) {
         for place in self.places.http.iter_mut().chain(&mut self.places.https) {
             if !place.ip().is_unspecified() && !place.ip().is_loopback() {
                 place.set_ip(address);
             }
         }
-        self.runtime.spawn(self.close());
     }
 
-    /// Closes the ingress for good. The sender is notified once the current requests are complete, or after a timeout.
-    pub fn shutdown(&mut self, done: oneshot::Sender<()>) {
-        self.end.cancel();
-        let closed = self.close();
-        self.runtime.spawn(async move {
-            closed.await;
-            let _ = done.send(());
-        });
+    /// Closes all sockets for good.
+    pub fn close(&mut self, changes: &mut Changes) {
+        self.is_closed = true;
+        self.listen(&[], changes);
+    }
+}
+
+/// The routes of the ingress.
+pub struct IngressRoutes {
+    hosts: BTreeSet<HostName>,
+    secrets: BTreeMap<HostName, Secret>,
+    wanted_secrets: watch::Sender<Option<BTreeSet<Secret>>>,
+    _certificates: AbortOnDropHandle<()>,
+}
+
+impl IngressRoutes {
+    /// Must be called within a tokio runtime.
+    pub fn new(config: &NetworkConfig, plane: &ControlPlane, data_plane: &DataPlane) -> Self {
+        let (wanted_secrets, wanted) = watch::channel(None);
+        let certificates = IngressCertificates::restore(config, data_plane);
+        IngressRoutes {
+            hosts: BTreeSet::new(),
+            secrets: BTreeMap::new(),
+            wanted_secrets,
+            _certificates: AbortOnDropHandle::new(spawn_loop(certificates.follow(plane.clone(), wanted))),
+        }
     }
 
-    /// Takes the ingress; the future shuts it down.
-    fn close(&self) -> impl Future<Output = ()> + Send + use<> {
-        let ingress = self.ingress.lock().take();
-        async move {
-            if let Some(ingress) = ingress {
-                ingress.shutdown().await;
+    pub fn has_hosts(&self) -> bool {
+        !self.hosts.is_empty()
+    }
+
+    /// Replaces the whole routing table.
+    pub fn set(&mut self, routing: &Routing, options: &IngressOptions, changes: &mut Changes) {
+        changes.clear::<Pools>();
+        changes.clear::<Hosts>();
+        changes.clear::<HostSecrets>();
+        (self.hosts, self.secrets) = Default::default();
+        self.change(rows::all_entries(routing, options), options, changes);
+        self.want_secrets();
+    }
+
+    /// Changes entries of the routing table.
+    pub fn change(&mut self, changed: ChangedEntries<'_>, options: &IngressOptions, changes: &mut Changes) {
+        let mut has_other_secrets = false;
+        for row in rows::of(changed, options) {
+            match row {
+                TableChange::Pool(name, pool) => changes.set::<Pools>(&name, pool.as_ref()),
+                TableChange::Host(name, host) => {
+                    changes.set::<Hosts>(&name, host.as_ref());
+                    self.hosts.remove(&name);
+                    self.hosts.extend(host.map(|_| name));
+                }
+                TableChange::Secret(host, secret) => {
+                    changes.set::<HostSecrets>(&host, secret.as_ref());
+                    self.secrets.remove(&host);
+                    self.secrets.extend(secret.map(|secret| (host, secret)));
+                    has_other_secrets = true;
+                }
             }
         }
-    }
-
-    fn open(&mut self) {
-        let _runtime = self.runtime.enter();
-        let all = self.places.with_both_families(&self.node_address.all());
-        match start(&self.places, &all, &self.config) {
-            Ok(ingress) => {
-                tracing::info!(http = ?ingress.http_addresses(), https = ?ingress.https_addresses(), "the ingress is open");
-                self.open_error = None;
-                self.lacks_family =
-                    ingress.http_addresses().len() + ingress.https_addresses().len() < all.ports().count();
-                *self.ingress.lock() = Some(ingress);
-                // Sets the certificates that were fetched for a previous ingress.
-                self.secrets.send_modify(|_| ());
-            }
-            Err(error) => self.open_error = Some(error.to_string()),
+        if has_other_secrets {
+            self.want_secrets();
         }
     }
-}
 
-fn sockets(ingress: &Ingress, table: &Table) -> Vec<SocketAddr> {
-    let sockets = ingress.http_addresses().iter().chain(ingress.https_addresses());
-    sockets.filter(|_| table.has_hosts()).copied().collect()
-}
-
-/// Listens on all addresses, or on `few` of them if that fails, so that a problem with one family does not affect the
-/// other.
-fn start(few: &IngressAddresses, all: &IngressAddresses, config: &IngressConfig) -> Result<Ingress, IngressError> {
-    let at = |places: &IngressAddresses| {
-        Ingress::start(IngressConfig {
-            http: places.http.clone(),
-            https: places.https.clone(),
-            ..config.clone()
-        })
-    };
-    at(all).or_else(|error| {
-        if all == few {
-            return Err(error);
-        }
-        let ingress = at(few)?;
-        tracing::warn!(%error, "Ingresses are served in one address family only, until the node is restarted");
-        Ok(ingress)
-    })
-}
-
-/// Closes all connections. [`IngressServer::shutdown`] completes the current requests.
-impl Drop for IngressServer {
-    fn drop(&mut self) {
-        self.end.cancel();
-        drop(self.ingress.lock().take());
+    fn want_secrets(&self) {
+        let secrets = Some(self.secrets.values().cloned().collect());
+        self.wanted_secrets
+            .send_if_modified(|known| std::mem::replace(known, secrets) != *known);
     }
-}
-
-/// Fetches all Secrets periodically, and the missing ones when the table names others. While the control plane is unreachable,
-/// the last certificates remain.
-async fn keep_certificates(
-    ingress: Arc<Mutex<Option<Ingress>>>,
-    plane: ControlPlane,
-    mut wanted: watch::Receiver<BTreeSet<Secret>>,
-) {
-    let mut pairs: BTreeMap<Secret, KeyPair> = BTreeMap::new();
-    let mut refresh = Instant::now();
-    loop {
-        let is_due = refresh <= Instant::now();
-        let secrets = wanted.borrow_and_update().clone();
-        pairs.retain(|secret, _| secrets.contains(secret));
-        for secret in &secrets {
-            if !is_due && pairs.contains_key(secret) {
-                continue;
-            }
-            match fetch(&plane, secret).await {
-                Ok(Some(pair)) => drop(pairs.insert(secret.clone(), pair)),
-                Ok(None) => drop(pairs.remove(secret)),
-                Err(error) => tracing::debug!(name = secret.name, %error, "cannot fetch a certificate now"),
-            }
-        }
-        if let Some(open) = &*ingress.lock() {
-            for error in open.set_certificates(&pairs) {
-                tracing::warn!(%error, "invalid certificate");
-            }
-        }
-        if is_due {
-            refresh = Instant::now() + CERTIFICATE_REFRESH_INTERVAL;
-        }
-        // An error means that the ingress was dropped. This task ends with it.
-        let _ = timeout_at(refresh, wanted.changed()).await;
-    }
-}
-
-/// Returns the certificate and key in a Secret, if there are any.
-async fn fetch(plane: &ControlPlane, secret: &Secret) -> Result<Option<KeyPair>, ApiError> {
-    let key = Key::new("secrets", &secret.namespace, &secret.name);
-    Ok(plane.get(&key).await?.as_ref().and_then(pair_of))
-}
-
-fn pair_of(secret: &Object) -> Option<KeyPair> {
-    let data: BTreeMap<String, Option<k8s_openapi::ByteString>> = secret.field("data").ok()?;
-    let text = |name: &str| String::from_utf8(data.get(name)?.as_ref()?.0.clone()).ok();
-    Some(KeyPair {
-        cert_pem: text("tls.crt")?,
-        key_pem: text("tls.key")?,
-    })
 }
 
 #[cfg(test)]

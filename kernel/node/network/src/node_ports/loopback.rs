@@ -1,45 +1,47 @@
-//! Node ports and host ports at 127.0.0.1 and ::1: the agent passes TCP connections on to the same port at the node's address
+//! Node ports and host ports at 127.0.0.1 and ::1: the data plane passes TCP connections on to the same port at the node's address
 //! towards its pods, or to the host port's pod. Translating them in the kernel would need `route_localnet`, with
 //! which pods could reach every socket on the node's loopback whenever another program has flushed the firewall.
-use super::{Port, listen};
-use crate::{IngressAddresses, LocalPod, health::HealthReporter, interfaces::Addresses};
+use crate::{IngressAddresses, LocalPod, interfaces::Addresses};
+use sampan_data_plane::tables::PortTarget;
 use sampan_node_plugins::network::{Destination, Entry, EntryKey, Family, FrontendKey, Op, Protocol};
 use std::{
     collections::BTreeMap,
-    io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
-use tokio::{io::copy_bidirectional, net::TcpStream, runtime::Handle};
 
 pub struct LoopbackPorts {
-    runtime: Handle,
-    health: HealthReporter,
     gateway: Addresses,
     /// The ports of the ingress, which opens them only with the first Ingress.
     reserved: Vec<u16>,
-    open: BTreeMap<FrontendKey, Port>,
+    /// Each with its address, and the one that connections are passed on to.
+    node_ports: BTreeMap<FrontendKey, (SocketAddr, SocketAddr)>,
     /// The host ports by their addresses, each with the address in its pod.
-    host_ports: BTreeMap<SocketAddr, (SocketAddr, Port)>,
+    host_ports: BTreeMap<SocketAddr, SocketAddr>,
+    has_changed: bool,
 }
 
 impl LoopbackPorts {
-    /// Opens the node ports among these entries. Must be called within a tokio runtime.
-    pub fn new<'a>(
-        gateway: Addresses,
-        ingress: &IngressAddresses,
-        entries: impl Iterator<Item = &'a Entry>,
-        health: &HealthReporter,
-    ) -> Self {
+    /// Starts with the node ports among these entries.
+    pub fn new<'a>(gateway: Addresses, ingress: &IngressAddresses, entries: impl Iterator<Item = &'a Entry>) -> Self {
         let mut ports = LoopbackPorts {
-            runtime: Handle::current(),
-            health: health.clone(),
             gateway,
             reserved: ingress.ports().collect(),
-            open: BTreeMap::new(),
+            node_ports: BTreeMap::new(),
             host_ports: BTreeMap::new(),
+            has_changed: true,
         };
         entries.for_each(|entry| ports.add(entry));
         ports
+    }
+
+    pub(super) fn take_changed(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    pub(super) fn wanted(&self) -> impl Iterator<Item = (SocketAddr, PortTarget)> {
+        let of_pods = self.host_ports.iter().map(|(at, to)| (*at, *to));
+        let all = self.node_ports.values().copied().chain(of_pods);
+        all.map(|(at, to)| (at, PortTarget::Forward(to)))
     }
 
     /// Follows the operations of the plugins.
@@ -47,13 +49,13 @@ impl LoopbackPorts {
         for op in ops {
             match op {
                 Op::Set(entry) => self.add(entry),
-                Op::Remove(EntryKey::Frontend(key)) => drop(self.open.remove(key)),
+                Op::Remove(EntryKey::Frontend(key)) => self.has_changed |= self.node_ports.remove(key).is_some(),
                 Op::Remove(_) => {}
             }
         }
     }
 
-    /// Opens the host ports of these pods, and closes all others. If two pods request a port, the first gets it.
+    /// Sets the pods whose host ports are open. If two pods request a port, the first gets it.
     pub fn set_host_ports<'a>(&mut self, pods: impl Iterator<Item = &'a LocalPod>) {
         let mut wanted = BTreeMap::new();
         for (pod, port) in pods.flat_map(|pod| pod.host_ports.iter().map(move |port| (pod, port))) {
@@ -71,16 +73,8 @@ impl LoopbackPorts {
                 }
             }
         }
-        self.host_ports.retain(|at, (to, _)| wanted.get(at) == Some(&*to));
-        for (at, to) in wanted {
-            let open = || {
-                (
-                    to,
-                    listen(&self.runtime, &self.health, at, move |client| pass_on(client, to)),
-                )
-            };
-            self.host_ports.entry(at).or_insert_with(open);
-        }
+        self.has_changed |= self.host_ports != wanted;
+        self.host_ports = wanted;
     }
 
     fn add(&mut self, entry: &Entry) {
@@ -93,15 +87,7 @@ impl LoopbackPorts {
         };
         if key.protocol == Protocol::Tcp && !self.reserved.contains(&key.port) {
             let [at, to] = [loopback, gateway].map(|address| SocketAddr::new(address, key.port));
-            let open = || listen(&self.runtime, &self.health, at, move |client| pass_on(client, to));
-            self.open.entry(key).or_insert_with(open);
+            self.has_changed |= self.node_ports.insert(key, (at, to)).is_none();
         }
     }
-}
-
-async fn pass_on(mut client: TcpStream, to: SocketAddr) -> io::Result<()> {
-    let mut backend = TcpStream::connect(to).await?;
-    client.set_nodelay(true)?;
-    backend.set_nodelay(true)?;
-    copy_bidirectional(&mut client, &mut backend).await.map(drop)
 }

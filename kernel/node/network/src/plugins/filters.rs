@@ -1,33 +1,30 @@
-//! Passes requests to the filters that Ingresses name: plugins of the world `filter`, which are replaced between two requests.
+//! Gives the data plane the filters that Ingresses name: plugins of the world `filter`, which are replaced between two
+//! requests.
 //!
 //! The active plugin of a slot handles the requests. While its successor is fetched and compiled, the old one
-//! continues. A trap only fails the request that caused it: otherwise any client that can make a filter trap could have
-//! it removed. Failures are reported as events, at a limited rate.
+//! continues. Failures are reported as events, at a limited rate.
 //!
 //! Keeps the invariant I6 of `docs/internals/networking.md`.
-mod runtime;
-
-use crate::ingress::{Body, Filters, Onward, failed_filter};
-use futures::future::BoxFuture;
-use http::{Request, Response};
-use parking_lot::{Mutex, RwLock};
-use runtime::FilterRuntime;
 use sampan_api::{Key, Object, plugin::World};
 use sampan_client::{BatchWriter, NodeEvent, ObjectReference};
-use sampan_node_plugins::{Assignments, ObjectChange, ObjectIndex, Plugin, PluginHost};
+use sampan_data_plane::{
+    Changes, DataPlane,
+    ingress::filter_runtime,
+    tables::{FilterSettings, Filters},
+};
+use sampan_node_plugins::{Assignments, LoadError, ObjectChange, ObjectIndex, PluginHost};
 use sampan_sandbox::Compiler;
-use sampan_wasm::{Filter, RequestOrigin};
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashSet},
+    os::fd::OwnedFd,
     path::PathBuf,
-    sync::Arc,
 };
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 
-/// The controller's side of the filters.
 pub struct FilterPlugins {
-    filters: Arc<ActiveFilters>,
+    /// The slots whose filters the data plane has.
+    published: BTreeSet<String>,
     /// The plugins or the Ingresses have changed.
     pub stale: bool,
     /// Ingresses whose missing filter was reported: the Ingress' uid, and the name of the filter.
@@ -35,31 +32,38 @@ pub struct FilterPlugins {
     writer: BatchWriter,
 }
 
-/// The proxy's side: the filters in use, by slot.
-#[derive(Default)]
-struct ActiveFilters(RwLock<HashMap<String, Arc<Plugin>>>);
+/// Reports a failure of the filter in a slot.
+pub fn report_failure(assignments: &Assignments, slot: &str, why: &str) {
+    let active = assignments.get(World::Filter, slot).and_then(|one| one.active.as_ref());
+    if let Some(plugin) = active.filter(|plugin| plugin.may_report()) {
+        plugin.warn(why);
+    }
+}
 
 impl FilterPlugins {
-    /// Starts without filters, and gives the host their compiler.
-    pub fn new(host: &PluginHost, writer: BatchWriter, compiler: Compiler, cache: PathBuf) -> Self {
-        let runtime = Mutex::new(None);
-        host.compile_with(World::Filter, move |bytes, config| match &mut *runtime.lock() {
-            Some(runtime) => FilterRuntime::load(runtime, bytes, config),
-            none => none
-                .insert(FilterRuntime::new(compiler.clone(), cache.clone())?)
-                .load(bytes, config),
+    /// Starts with the filters of the data plane, and gives the host their compiler.
+    pub fn new(host: &PluginHost, data_plane: &DataPlane, writer: BatchWriter, compiler: Compiler, cache: PathBuf) -> Self {
+        host.compile_with(World::Filter, move |bytes, config| {
+            filter_runtime::compile(compiler.clone(), cache.clone(), bytes, config).map_err(|error| {
+                if error.passes() {
+                    return LoadError::Transient(error.to_string());
+                }
+                LoadError::Invalid(format!(
+                    "cannot run the filter, so the previous one remains active, or else its Ingresses answer 503: {error}"
+                ))
+            })
         });
         FilterPlugins {
-            filters: Arc::default(),
+            published: data_plane.rows::<Filters>().into_iter().map(|(slot, _)| slot).collect(),
             stale: false,
             missed: HashSet::new(),
             writer,
         }
     }
 
-    /// Returns the filters for the proxy.
-    pub fn filters(&self) -> Arc<dyn Filters> {
-        self.filters.clone()
+    /// Returns whether this build has compiled the filters that the data plane has. Its data plane could load no others.
+    pub fn are_compiled(&self, assignments: &Assignments) -> bool {
+        self.published.is_empty() || (assignments.is_synced && !assignments.is_loading(World::Filter))
     }
 
     /// Applies a change of an object of any resource.
@@ -68,21 +72,24 @@ impl FilterPlugins {
     }
 
     /// Switches to the active filters that are loaded, and reports the Ingresses whose filter is missing.
-    pub fn reconcile(&mut self, assignments: &Assignments, objects: &ObjectIndex) {
+    pub fn reconcile(&mut self, assignments: &Assignments, objects: &ObjectIndex, changes: &mut Changes) {
         if !std::mem::take(&mut self.stale) {
             return;
         }
         let is_filled = |slot: &str| assignments.get(World::Filter, slot).is_some_and(|one| one.has_active);
-        let mut by_slot = self.filters.0.write();
-        by_slot.retain(|slot, _| is_filled(slot));
-        for plugin in assignments
-            .slots(World::Filter)
-            .filter_map(|(_, one)| one.active.as_ref())
-        {
-            by_slot.insert(plugin.spec.slot.clone(), plugin.clone());
+        for slot in self.published.extract_if(.., |slot| !is_filled(slot)) {
+            changes.set::<Filters>(&slot, None);
+        }
+        for (slot, one) in assignments.slots(World::Filter) {
+            let Some((plugin, code)) = one.active.as_ref().and_then(|plugin| Some((plugin, plugin.code::<OwnedFd>()?)))
+            else {
+                continue;
+            };
+            let (digest, config) = (plugin.spec.digest.clone(), plugin.spec.config.clone());
+            changes.set_with::<Filters>(slot, &FilterSettings { digest, config }, code);
+            self.published.insert(slot.clone());
             plugin.confirm();
         }
-        drop(by_slot);
         for (key, ingress) in objects.of(INGRESSES) {
             let Some(name) = ingress.metadata.annotations.get(network_annotations::ingress::FILTER) else {
                 continue;
@@ -108,32 +115,5 @@ impl FilterPlugins {
              plugin load FILE --name {name} --activate`"
         );
         self.writer.event(NodeEvent::warning(about, "FilterMissing", message));
-    }
-}
-
-impl Filters for ActiveFilters {
-    fn answer(
-        &self,
-        name: &str,
-        request_target: RequestOrigin,
-        request: Request<Body>,
-        onward: Onward,
-    ) -> Option<BoxFuture<'static, Response<Body>>> {
-        let plugin = self.0.read().get(name)?.clone();
-        let filter = plugin.code::<Filter>()?;
-        Some(Box::pin(async move {
-            match filter
-                .answer(request_target, request.map(Body::for_filter), onward)
-                .await
-            {
-                Ok(response) => response.map(Body::filtered),
-                Err(failed) => {
-                    if plugin.may_report() {
-                        plugin.warn(&failed.to_string());
-                    }
-                    failed_filter(&failed)
-                }
-            }
-        }))
     }
 }

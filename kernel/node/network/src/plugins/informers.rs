@@ -2,7 +2,7 @@
 //! the environment variables of containers, and the agent, which stops endpoints later than other pods.
 use super::events::{EventSink, PluginEvent};
 use crate::{
-    dns::Dns,
+    dns::DnsNames,
     objects::{
         NETWORK_POLICIES,
         endpoints::{self, ReadyPods},
@@ -39,7 +39,7 @@ impl Drop for Informers {
 /// The receivers of changes.
 pub struct WatchSubscribers {
     pub sink: EventSink,
-    pub dns: Option<Arc<Dns>>,
+    pub dns: DnsNames,
     pub services: Arc<ServiceIndex>,
     pub ready_pods: ReadyPods,
     /// True once the first list of Services is complete.
@@ -48,7 +48,7 @@ pub struct WatchSubscribers {
 
 impl WatchSubscribers {
     /// `node` is this node's name.
-    pub fn new(node: &str, sink: EventSink, dns: Option<Arc<Dns>>) -> Self {
+    pub fn new(node: &str, sink: EventSink, dns: DnsNames) -> Self {
         WatchSubscribers {
             sink,
             dns,
@@ -64,23 +64,13 @@ impl WatchSubscribers {
                 drop_records_of_apply(&mut object.metadata);
             }
         }
+        self.dns.take(resource, &events);
         events.iter().for_each(|change| self.index(resource, change));
         let resource = resource.to_owned();
         self.sink.send(PluginEvent::Revision { resource, events });
     }
 
     fn index(&self, resource: &str, change: &WatchEvent) {
-        if let Some(dns) = &self.dns {
-            match change {
-                WatchEvent::Applied(object) => dns.changed(object),
-                WatchEvent::Deleted(object) => {
-                    if let Ok(key) = object.key() {
-                        dns.gone(&key);
-                    }
-                }
-                WatchEvent::Synced(uids) => dns.synced(resource, uids),
-            }
-        }
         if resource == "services" {
             self.services.take(change);
             if matches!(change, WatchEvent::Synced(_)) {

@@ -115,7 +115,8 @@ fn read(path: &Path) -> io::Result<Restored> {
 enum Urgency {
     #[default]
     Later,
-    /// Peers change with each pod of the cluster, too often for a sync. They are out of date after a power cut anyway.
+    /// Endpoints and peers change with each pod of the cluster, too often for a sync. They are out of date after a power cut
+    /// anyway. After a kill the next agent needs them, or it would send traffic to pods that are gone.
     Written,
     Synced,
 }
@@ -196,9 +197,8 @@ impl NetworkPersister {
     pub fn planned(&mut self, datapath: &[Op], routing: &[ingress::Op]) {
         for op in datapath {
             self.raise(match op {
-                Op::Set(Entry::Frontend(frontend)) if frontend.sources.is_empty() => Urgency::Later,
-                Op::Set(Entry::Route(_)) => Urgency::Later,
-                Op::Set(Entry::Peers(_)) => Urgency::Written,
+                Op::Set(Entry::Frontend(frontend)) if frontend.sources.is_empty() => Urgency::Written,
+                Op::Set(Entry::Route(_) | Entry::Peers(_)) => Urgency::Written,
                 _ => Urgency::Synced,
             });
             self.unsaved.datapath.insert(Entry::key_of(op));
@@ -208,7 +208,7 @@ impl NetworkPersister {
             self.raise(if matches!(key, ingress::EntryKey::Host(_)) {
                 Urgency::Synced
             } else {
-                Urgency::Later
+                Urgency::Written
             });
             self.unsaved.routing.insert(key);
         }

@@ -2,16 +2,17 @@
 //!
 //! The autoscaler marks such a Service with an EndpointSlice that has no endpoints. While a frontend of the Service has
 //! no backend, the first packet of each connection waits in the kernel (`packets`), and requests of the ingress wait in
-//! the proxy (`held`). Nothing is proxied: a released connection keeps its source, and policies apply to it.
-mod held;
+//! the data plane. Nothing is proxied: a released connection keeps its source, and policies apply to it.
 mod packets;
 
-pub use held::HeldServices;
-
 use crate::{datapath::HoldingTable, objects::endpoints};
-use held::{Hold, Holds};
-use sampan_api::Key;
+use sampan_api::{ApiError, Key, rpc};
 use sampan_client::ControlPlane;
+use sampan_data_plane::{
+    Changes,
+    held::{self, HOLD_TIMEOUT, HeldServices, Hold, Holds},
+    tables,
+};
 use sampan_node_plugins::{
     ObjectChange,
     network::{Entry, EntryKey, Frontend, FrontendKey, Op, Protocol},
@@ -45,6 +46,8 @@ pub struct Waking {
     marks: BTreeMap<Key, (String, String)>,
     have_marks_changed: bool,
     holds: Holds,
+    /// The holds that the data plane has. None: it has those of the previous agent.
+    published: Option<Holds>,
     /// True while the kernel or the waiting connections lack a change of `holds`.
     is_stale: bool,
     /// The probes of the frontends whose first backend may not listen yet.
@@ -58,13 +61,17 @@ impl Waking {
     /// `on_listen` is called when the first backend of a held frontend accepts connections. Must be called within a tokio
     /// runtime.
     pub fn new(plane: &ControlPlane, on_listen: impl Fn(FrontendKey, SocketAddr) + Send + Sync + 'static) -> Self {
+        let (plane, runtime) = (plane.clone(), Handle::current());
         Waking {
-            runtime: Handle::current(),
+            runtime: runtime.clone(),
             on_listen: Arc::new(on_listen),
-            services: Arc::new(HeldServices::new(plane.clone())),
+            services: HeldServices::new(move |namespace, autoscaler| {
+ drop(runtime.spawn(wake(plane.clone(), namespace, autoscaler)));
+ }),
             marks: BTreeMap::new(),
             have_marks_changed: false,
             holds: Holds::default(),
+            published: None,
             is_stale: false,
             probes: BTreeMap::new(),
             kernel: None,
@@ -72,8 +79,20 @@ impl Waking {
         }
     }
 
-    pub fn services(&self) -> Arc<HeldServices> {
-        self.services.clone()
+    /// Wakes a workload for which a request waits in the data plane.
+    pub fn wake(&self, namespace: String, autoscaler: String) {
+        self.services.wake(namespace, autoscaler);
+    }
+
+    /// Adds the changes of the holds for the data plane. Call it only once the EndpointSlices are known.
+    pub fn publish(&mut self, changes: &mut Changes) {
+        let before = self.published.replace(self.holds.clone()).unwrap_or_else(|| {
+            changes.clear::<tables::HeldServices>();
+            Holds::default()
+        });
+        for (name, service) in self.holds.changes_since(&before) {
+            changes.set::<tables::HeldServices>(&name, service.as_ref());
+        }
     }
 
     pub fn failure(&self) -> Option<&String> {
@@ -189,6 +208,20 @@ impl Waking {
         let packets = packets::HeldPackets::open(self.services.clone())?;
         let table = HoldingTable::create(packets.queue_number())?;
         Ok((table, AbortOnDropHandle::new(spawn_loop(packets.run()))))
+    }
+}
+
+/// Asks the servers for the first pod of an autoscaler's workload.
+async fn wake(plane: ControlPlane, namespace: String, autoscaler: String) {
+    let request = rpc::WakeRequest {
+        namespace,
+        autoscaler: autoscaler.clone(),
+    };
+    let connection = plane.connection();
+    if let Ok(Err(status)) = timeout(HOLD_TIMEOUT, plane.nodes().wake(request)).await {
+        let error = ApiError::from(status);
+        tracing::warn!(autoscaler, %error, "cannot wake a workload for which connections wait");
+        plane.failed(connection, &error);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Keeps the first packets of connections in the kernel's queue while their frontends are held.
-use super::held::{HOLD_TIMEOUT, HeldServices, Holds, MAX_WAITING, Permit, WAKE_INTERVAL};
 use crate::datapath::PacketQueue;
+use sampan_data_plane::held::{HOLD_TIMEOUT, HeldServices, Holds, MAX_WAITING, Permit, WAKE_INTERVAL};
 use sampan_node_plugins::network::{Address, Destination, FrontendKey, Protocol};
 use std::{io, net::IpAddr, sync::Arc};
 use tokio::{

@@ -53,6 +53,22 @@ impl RuntimeCgroup {
         Self::detect(parent, Path::new("/proc"))
     }
 
+    /// Returns another cgroup of the same parent. Its name must have an underscore.
+    #[must_use]
+    pub fn beside(mut self, name: &str) -> Self {
+        self.name.set_file_name(name);
+        self
+    }
+
+    /// Gives the cgroup the highest weight for processor time, where its hierarchy has that controller.
+    pub fn prefer(&self) {
+        for hierarchy in &self.hierarchies {
+            let weight = hierarchy.mount.join(&self.name).join("cpu.weight");
+            let file = File::options().write(true).open(weight);
+            let _ = file.and_then(|mut file| file.write_all(b"10000"));
+        }
+    }
+
     fn detect(parent: &str, proc: &Path) -> Self {
         let table = fs::read_to_string(proc.join("self/mountinfo")).unwrap_or_default();
         let mut hierarchies: Vec<Tracking> = Vec::new();

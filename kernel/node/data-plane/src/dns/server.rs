@@ -7,7 +7,6 @@ use super::{
     responder::{Responder, ResponseAction},
 };
 use parking_lot::Mutex;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
 use std::{
     collections::HashMap,
     io,
@@ -18,9 +17,9 @@ use std::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
-    task::JoinSet,
     time::{sleep, timeout},
 };
+use tokio_util::task::TaskTracker;
 
 /// Maximum number of UDP requests that wait for upstream servers.
 const MAX_PENDING_REQUESTS: ConcurrencyLimit = ConcurrencyLimit { all: 1024, one: 128 };
@@ -31,86 +30,9 @@ const MAX_CONNECTIONS: ConcurrencyLimit = ConcurrencyLimit { all: 128, one: 16 }
 /// Timeout of a connection on which nothing is sent or received.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Attempts to find a port that is free for both UDP and TCP, if the system chooses it.
-const MAX_BIND_ATTEMPTS: usize = 16;
-
-/// The sockets of one address.
-pub struct Sockets {
-    pub address: SocketAddr,
-    udp: UdpSocket,
-    tcp: TcpListener,
-}
-
-impl Sockets {
-    /// Binds both sockets. The address need not exist yet: the node's address towards its pods may be created later.
-    pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        let mut tries = 0..MAX_BIND_ATTEMPTS;
-        loop {
-            let udp = bound(address, SocketType::DGRAM)?;
-            let own = sockaddr(&udp)?;
-            let tcp = match bound(own, SocketType::STREAM) {
-                Err(error)
-                    if address.port() == 0 && error.kind() == io::ErrorKind::AddrInUse && tries.next().is_some() =>
-                {
-                    continue;
-                }
-                result => result?,
-            };
-            rustix::net::listen(&tcp, 128)?;
-            return Ok(Sockets {
-                address: own,
-                udp: UdpSocket::from_std(udp.into())?,
-                tcp: TcpListener::from_std(tcp.into())?,
-            });
-        }
-    }
-
-    /// Serves for as long as the future is polled.
-    pub async fn serve(self, responder: Arc<Responder>) {
-        tokio::join!(serve_udp(self.udp, responder.clone()), serve_tcp(self.tcp, responder));
-    }
-}
-
-/// Checks that no program has the port on all addresses. It binds an address for documentation (RFC 5737), so the server of
-/// a running node is no conflict.
-///
-/// # Errors
-/// `AddrInUse` if a program has the port.
-pub fn check_port() -> io::Result<()> {
-    let address = SocketAddr::from(([203, 0, 113, 253], super::PORT));
-    [SocketType::DGRAM, SocketType::STREAM]
-        .into_iter()
-        .try_for_each(|kind| bound(address, kind).map(drop))
-}
-
-fn bound(address: SocketAddr, kind: SocketType) -> io::Result<rustix::fd::OwnedFd> {
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let family = match address {
-        SocketAddr::V4(_) => AddressFamily::INET,
-        SocketAddr::V6(_) => AddressFamily::INET6,
-    };
-    let socket = socket_with(family, kind, flags, None)?;
-    match address {
-        SocketAddr::V4(_) => sockopt::set_ip_freebind(&socket, true)?,
-        SocketAddr::V6(_) => sockopt::set_ipv6_freebind(&socket, true)?,
-    }
-    if kind == SocketType::STREAM {
-        // Connections of the previous agent may still be closing.
-        sockopt::set_socket_reuseaddr(&socket, true)?;
-    }
-    rustix::net::bind(&socket, &address)?;
-    Ok(socket)
-}
-
-fn sockaddr(socket: &rustix::fd::OwnedFd) -> io::Result<SocketAddr> {
-    let address = rustix::net::getsockname(socket)?;
-    SocketAddr::try_from(address).map_err(io::Error::from)
-}
-
-async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>) {
+pub async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>, tasks: TaskTracker) {
     let socket = Arc::new(socket);
     let counts = Counts::default();
-    let mut waiting = JoinSet::new();
     // One byte more, to detect packets that are too large.
     let mut buffer = vec![0; MAX_REQUEST + 1];
     loop {
@@ -123,7 +45,6 @@ async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>) {
                 continue;
             }
         };
-        while waiting.try_join_next().is_some() {}
         // A pod's request must not end the process.
         let action = sampan_supervision::catch(|| responder.respond_now(&buffer[..length], DnsTransport::Udp));
         match action.unwrap_or(ResponseAction::Nothing) {
@@ -135,7 +56,7 @@ async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>) {
                     continue;
                 };
                 let (socket, responder) = (socket.clone(), responder.clone());
-                waiting.spawn(async move {
+                tasks.spawn(async move {
                     let answer = responder.respond_forwarded(request, onward).await;
                     send(&socket, &answer, from).await;
                     drop(counted);
@@ -192,18 +113,16 @@ impl Drop for CountGuard {
     }
 }
 
-async fn serve_tcp(listener: TcpListener, responder: Arc<Responder>) {
+pub async fn serve_tcp(listener: TcpListener, responder: Arc<Responder>, tasks: TaskTracker) {
     let counts = Counts::default();
-    let mut connections = JoinSet::new();
     loop {
         let (stream, from) = sampan_http::listen::accept(&listener).await;
-        while connections.try_join_next().is_some() {}
         let Some(counted) = CountGuard::new(&counts, from.ip(), MAX_CONNECTIONS) else {
             responder.metrics.count(DnsCounter::Overload);
             continue;
         };
         let responder = responder.clone();
-        connections.spawn(async move {
+        tasks.spawn(async move {
             // Errors only end the connection.
             let _ = serve_connection(stream, &responder).await;
             drop(counted);

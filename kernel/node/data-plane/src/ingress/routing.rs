@@ -5,6 +5,7 @@ use super::{
     table::{BackendPool, Table},
     upstream::Upstream,
 };
+use crate::SilentNodes;
 use imbl::{HashMap, OrdMap};
 use sampan_node_plugins::ingress::Protocol;
 use std::{
@@ -19,6 +20,7 @@ use std::{
 #[derive(Default)]
 pub struct RoutingState {
     pub table: Arc<Table>,
+    pub silent: Arc<SilentNodes>,
     pools: OrdMap<usize, Arc<Pool>>,
     /// Each with the number of its uses in pools.
     upstreams: HashMap<(SocketAddr, Protocol), (usize, Arc<Upstream>)>,
@@ -34,19 +36,11 @@ struct Pool {
 const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl RoutingState {
-    pub fn new(table: Arc<Table>, before: &RoutingState) -> Self {
-        let removed = before
-            .pools
-            .keys()
-            .filter(|number| !table.pools().contains_key(*number));
-        let all: Vec<usize> = table.pools().keys().chain(removed).copied().collect();
-        before.with_changes(table, &all)
-    }
-
     /// Returns the state for a table in which only the pools with these distinct numbers differ.
     pub fn with_changes(&self, table: Arc<Table>, changed: &[usize]) -> Self {
         let mut next = RoutingState {
             table: table.clone(),
+            silent: self.silent.clone(),
             pools: self.pools.clone(),
             upstreams: self.upstreams.clone(),
         };
@@ -81,7 +75,7 @@ impl RoutingState {
     }
 
     /// Returns the backends of a pool in the order in which to try them. Each comes first as often as its weight
-    /// specifies; those that were unreachable recently come last.
+    /// specifies; those that were unreachable recently come later, and those on silent nodes last.
     pub fn backends(&self, pool: usize) -> Vec<Arc<Upstream>> {
         let Some(pool) = self.pools.get(&pool) else {
             return Vec::new();
@@ -94,9 +88,12 @@ impl RoutingState {
         let first = pool.backends.partition_point(|(up_to, _)| *up_to <= place);
         let (before, from) = pool.backends.split_at(first);
         let order = || from.iter().chain(before).map(|(_, upstream)| upstream);
-        let good = order().filter(|upstream| !upstream.is_unreachable());
-        let avoided = order().filter(|upstream| upstream.is_unreachable());
-        good.chain(avoided).take(MAX_ATTEMPTS).cloned().collect()
+        let rank = |upstream: &Upstream| {
+            let is_silent = self.silent.contains(upstream.address.ip());
+            if is_silent { 2 } else { u8::from(upstream.is_unreachable()) }
+        };
+        let ranked = (0..3).flat_map(|wanted| order().filter(move |upstream| rank(upstream) == wanted));
+        ranked.take(MAX_ATTEMPTS).cloned().collect()
     }
 
     /// Closes unused connections.

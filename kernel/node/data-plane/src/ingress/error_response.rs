@@ -1,5 +1,5 @@
 //! Responses of the proxy itself: a status and a short explanation.
-use super::{body::Body, options::Access};
+use super::{Access, body::Body};
 use http::{HeaderValue, Response, StatusCode, Uri, header};
 use sampan_wasm::Failed;
 

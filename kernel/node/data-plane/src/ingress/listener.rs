@@ -2,7 +2,6 @@
 //!
 //! Keeps the invariant I5 of `docs/internals/networking.md`.
 use super::{
-    IngressLimits,
     activity::{ActivityTimer, TrackedStream},
     metrics::IngressCounter,
     proxy::{ClientInfo, Proxy},
@@ -10,17 +9,14 @@ use super::{
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use sampan_http::{listen::accept, server};
-use std::{convert::Infallible, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpSocket, TcpStream},
-    sync::Semaphore,
+    net::{TcpListener, TcpStream},
     time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
-
-/// Maximum number of connections that wait in the system's queue.
-const LISTEN_BACKLOG: u32 = 1024;
+use tokio_util::sync::CancellationToken;
 
 /// Time in which an idle connection may close properly.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,39 +27,18 @@ const READ_BUFFER: usize = 64 << 10;
 /// Maximum number of concurrent requests of an HTTP/2 connection.
 const MAX_CONCURRENT_STREAMS: u32 = 128;
 
-/// Listens on an address. Must be called within a tokio runtime.
-pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    // Connections of the previous agent may still be closing.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(LISTEN_BACKLOG)
-}
-
-/// Accepts connections until the proxy closes. With an acceptor they use TLS.
-pub async fn listen(
-    proxy: Arc<Proxy>,
-    listener: TcpListener,
-    acceptor: Option<TlsAcceptor>,
-    limits: IngressLimits,
-    places: Arc<Semaphore>,
-) {
+/// Accepts connections for as long as the future is polled. With an acceptor they use TLS. After `closing` they take no new
+/// requests.
+pub async fn listen(proxy: Arc<Proxy>, listener: TcpListener, acceptor: Option<TlsAcceptor>, closing: CancellationToken) {
     loop {
         // Above the limit, connections wait in the system's queue.
-        let next = async { (places.clone().acquire_owned().await, accept(&listener).await) };
-        let (place, (stream, from)) = tokio::select! {
-            () = proxy.closing.cancelled() => return,
-            next = next => next,
-        };
+        let (place, (stream, from)) = (proxy.places.clone().acquire_owned().await, accept(&listener).await);
         proxy.metrics.count(IngressCounter::Connections);
-        let (own, acceptor, stopping) = (proxy.clone(), acceptor.clone(), proxy.stopping.clone());
+        let (own, acceptor, closing) = (proxy.clone(), acceptor.clone(), closing.clone());
         proxy.tasks.spawn(async move {
             tokio::select! {
-                () = stopping.cancelled() => {}
-                () = connection(own, stream, from, acceptor, limits) => {}
+                () = own.stopping.cancelled() => {}
+                () = connection(own.clone(), stream, from, acceptor, closing) => {}
             }
             drop(place);
         });
@@ -75,7 +50,7 @@ async fn connection(
     stream: TcpStream,
     from: SocketAddr,
     acceptor: Option<TlsAcceptor>,
-    limits: IngressLimits,
+    closing: CancellationToken,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "a client closed its connection immediately");
@@ -88,24 +63,24 @@ async fn connection(
     };
     let Some(acceptor) = acceptor else {
         let is_h2 = tokio::select! {
-            () = proxy.closing.cancelled() => return,
+            () = closing.cancelled() => return,
             is_h2 = timeout(proxy.timeouts.header, server::has_http2_preface(&stream)) => is_h2,
         };
         let Ok(is_h2) = is_h2 else {
             return proxy.metrics.count(IngressCounter::Malformed);
         };
         let stream = TrackedStream::new(stream, client.activity.clone());
-        return serve(proxy, stream, client, limits, is_h2).await;
+        return serve(proxy, stream, client, closing, is_h2).await;
     };
     let stream = TrackedStream::new(stream, client.activity.clone());
     let accepted = tokio::select! {
-        () = proxy.closing.cancelled() => return,
+        () = closing.cancelled() => return,
         accepted = timeout(proxy.timeouts.header, acceptor.accept(stream)) => accepted,
     };
     match accepted {
         Ok(Ok(stream)) => {
             let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-            serve(proxy, stream, client, limits, is_h2).await;
+            serve(proxy, stream, client, closing, is_h2).await;
         }
         Ok(Err(error)) => {
             proxy.metrics.count(IngressCounter::Handshakes);
@@ -115,13 +90,13 @@ async fn connection(
     }
 }
 
-/// Serves a connection until it ends. When the proxy closes or the connection is idle, current requests are completed as long as
+/// Serves a connection until it ends. After `closing`, or when the connection is idle, current requests are completed as long as
 /// they progress, and no new ones accepted.
-async fn serve<I>(proxy: Arc<Proxy>, stream: I, client: ClientInfo, limits: IngressLimits, is_h2: bool)
+async fn serve<I>(proxy: Arc<Proxy>, stream: I, client: ClientInfo, closing: CancellationToken, is_h2: bool)
 where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let activity = client.activity.clone();
+    let (activity, limits) = (client.activity.clone(), proxy.limits);
     let own = proxy.clone();
     let service = service_fn(move |request| {
         let (proxy, client) = (own.clone(), client.clone());
@@ -129,7 +104,7 @@ where
     });
     let closing = async {
         tokio::select! {
-            () = proxy.closing.cancelled() => {}
+            () = closing.cancelled() => {}
             () = activity.idle_for(proxy.timeouts.idle) => {}
         }
     };

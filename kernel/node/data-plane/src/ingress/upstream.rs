@@ -1,6 +1,4 @@
 //! The connections to one backend, which are reused, and whether it was reachable recently.
-//!
-//! Keeps the invariant I1 of `docs/internals/networking.md`.
 use super::{IngressTimeouts, body::Body, h2c};
 use http::{Request, Response};
 use hyper::{
@@ -42,11 +40,17 @@ pub struct Upstream {
 }
 
 /// A request without a response.
+#[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
     /// Nothing was sent: another backend may be tried.
+    #[error("{1}")]
     Unsent(Box<Request<Body>>, String),
     /// The backend may have received the request.
+    #[error("{0}")]
     Sent(hyper::Error),
+    /// The backend may have received it, too.
+    #[error("its node has become silent")]
+    Silent,
 }
 
 impl From<TrySendError<Request<Body>>> for UpstreamError {
@@ -74,7 +78,7 @@ impl Upstream {
         self.failed.lock().is_some_and(|at| at.elapsed() < UNREACHABLE_TIMEOUT)
     }
 
-    /// Sends a request, over an unused connection or a new one.
+    /// Sends a request, over a new connection, or with `may_reuse` over an unused one.
     ///
     /// # Errors
     /// Why there is no response, with the request if nothing of it was sent.
@@ -82,9 +86,10 @@ impl Upstream {
         self: &Arc<Self>,
         request: Request<Body>,
         timeouts: &IngressTimeouts,
+        may_reuse: bool,
     ) -> Result<Response<Incoming>, UpstreamError> {
         match self.protocol {
-            Protocol::Http1 => self.send_http1(request, timeouts).await,
+            Protocol::Http1 => self.send_http1(request, timeouts, may_reuse).await,
             Protocol::H2c => self.send_h2c(request, timeouts).await,
         }
     }
@@ -93,9 +98,10 @@ impl Upstream {
         self: &Arc<Self>,
         mut request: Request<Body>,
         timeouts: &IngressTimeouts,
+        may_reuse: bool,
     ) -> Result<Response<Incoming>, UpstreamError> {
         // The backend may have closed the connection meanwhile. Then nothing was sent, and the next one is tried.
-        while let Some(sender) = self.take_idle() {
+        while may_reuse && let Some(sender) = self.take_idle() {
             match self.send_over(sender, request).await {
                 Err(UpstreamError::Unsent(unsent, _)) => request = *unsent,
                 result => return result,

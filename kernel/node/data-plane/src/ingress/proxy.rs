@@ -1,6 +1,6 @@
 //! Handles a request: validates it, finds its route, rewrites it, sends it to a backend, and streams the response.
 use super::{
-    IngressTimeouts,
+    IngressLimits, IngressTimeouts,
     activity::ActivityTimer,
     body::Body,
     certificates::CertifiedKeys,
@@ -12,34 +12,35 @@ use super::{
     routing::RoutingState,
     table::RouteMatch,
     tunnel,
-    upstream::{Upstream, UpstreamError},
 };
-use crate::HeldServices;
+use crate::held::HeldServices;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::PathAndQuery};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 use ipnet::IpNet;
 use parking_lot::RwLock;
-use rustls::sign::CertifiedKey;
 use sampan_node_plugins::ingress::Protocol;
 use std::{net::IpAddr, sync::Arc, time::Duration};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// State shared by all connections.
 pub struct Proxy {
     pub routing: RwLock<Arc<RoutingState>>,
-    pub keys: RwLock<Arc<CertifiedKeys>>,
+    pub keys: RwLock<CertifiedKeys>,
     pub metrics: IngressMetrics,
     pub timeouts: IngressTimeouts,
+    pub limits: IngressLimits,
+    /// A permit for each connection.
+    pub places: Arc<Semaphore>,
     pub filters: Arc<dyn Filters>,
     pub held: Option<Arc<HeldServices>>,
     pub trusted_proxies: Vec<IpNet>,
     pub https_port: Option<u16>,
-    /// Tasks of connections.
+    /// Tasks of listeners and connections.
     pub tasks: TaskTracker,
     /// Tasks of upgraded connections.
     pub tunnels: TaskTracker,
-    /// No new connections and requests are accepted.
+    /// No new requests are accepted.
     pub closing: CancellationToken,
     /// Remaining connections are closed.
     pub stopping: CancellationToken,
@@ -60,20 +61,13 @@ pub struct RequestContext {
     pub client: ClientInfo,
     pub forwarded: Forwarded,
     /// Limit of the wait for the response.
-    timeout: Duration,
-    upgrade: Option<HeaderValue>,
+    pub timeout: Duration,
+    pub upgrade: Option<HeaderValue>,
     /// Progress of the request's body.
-    activity: Arc<ActivityTimer>,
+    pub activity: Arc<ActivityTimer>,
 }
 
 impl Proxy {
-    /// Returns the current certificate for a host name.
-    pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
-        let routing = self.routing.read().clone();
-        let secret = routing.table.certificate(host)?;
-        self.keys.read().get(secret).cloned()
-    }
-
     /// Answers a request.
     pub async fn answer(self: &Arc<Self>, request: Request<Incoming>, client: ClientInfo) -> Response<Body> {
         let _begun = self.metrics.begun();
@@ -161,63 +155,6 @@ impl Proxy {
         response
     }
 
-    /// Sends a request to the backends of a pool, one after the other, as long as none has received anything.
-    pub async fn forward(
-        &self,
-        routing: &RoutingState,
-        pool: usize,
-        mut request: Request<Body>,
-        context: &RequestContext,
-    ) -> Result<Response<Incoming>, Response<Body>> {
-        let name = routing.table.pools().get(&pool).map_or("", |pool| &pool.name);
-        let backends = match self.held.as_ref().filter(|held| held.holds(name)) {
-            // Boxed, since few requests wait.
-            Some(held) => Box::pin(self.woken_backends(held, name)).await,
-            None => routing.backends(pool),
-        };
-        if backends.is_empty() {
-            self.metrics.count(IngressCounter::NoBackend);
-            return Err(error_response::no_backend());
-        }
-        for (tried, backend) in backends.iter().enumerate() {
-            if tried > 0 {
-                self.metrics.count(IngressCounter::Retried);
-            }
-            context.address(&mut request, backend.protocol, backend.address);
-            let answered = backend.send(request, &self.timeouts);
-            let Some(result) = context.activity.within(context.timeout, answered).await else {
-                self.metrics.count(IngressCounter::Late);
-                tracing::debug!(pool = name, backend = %backend.address, "a backend did not answer in time");
-                return Err(error_response::late());
-            };
-            match result {
-                Ok(response) => return Ok(response),
-                Err(UpstreamError::Unsent(unsent, why)) => {
-                    self.metrics.count(IngressCounter::Unreached);
-                    tracing::debug!(pool = name, backend = %backend.address, why, "cannot connect to a backend");
-                    request = *unsent;
-                }
-                Err(UpstreamError::Sent(error)) => {
-                    self.metrics.count(IngressCounter::Broken);
-                    tracing::debug!(pool = name, backend = %backend.address, %error, "a backend closed the connection early");
-                    return Err(error_response::broken());
-                }
-            }
-        }
-        Err(error_response::unreached())
-    }
-
-    /// Waits for the first pod of a pool's Service, and returns the backends that the pool has then.
-    async fn woken_backends(&self, held: &Arc<HeldServices>, pool: &str) -> Vec<Arc<Upstream>> {
-        let backends = || {
-            let routing = self.routing.read().clone();
-            let number = routing.table.number_of(pool);
-            number.map(|number| routing.backends(number)).unwrap_or_default()
-        };
-        held.wait(pool, || Some(backends().first()?.address)).await;
-        backends()
-    }
-
     /// Converts a backend's response to one for the client.
     pub fn finish_response(
         self: &Arc<Self>,
@@ -283,7 +220,7 @@ impl RequestContext {
     }
 
     /// Prepares a request for a certain backend.
-    fn address(&self, request: &mut Request<Body>, protocol: Protocol, backend: std::net::SocketAddr) {
+    pub fn address(&self, request: &mut Request<Body>, protocol: Protocol, backend: std::net::SocketAddr) {
         let host = headers::host_value(&self.request_target);
         let host = host.or_else(|| HeaderValue::try_from(backend.to_string()).ok());
         let path = request.uri().path_and_query().cloned();

@@ -1,8 +1,9 @@
-//! The held frontends as waiting connections see them, the limits of waiting, and the call that wakes a workload.
+//! The held frontends as waiting connections see them, and the limits of waiting. The agent holds packets with it, and the
+//! ingress requests.
+use imbl::ordmap::DiffItem;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, rpc};
-use sampan_client::ControlPlane;
 use sampan_node_plugins::network::FrontendKey;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     net::SocketAddr,
@@ -25,7 +26,7 @@ pub const MAX_WAITING: usize = 8192;
 pub const WAKE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a frontend is held.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hold {
     /// It has no backend.
     Asleep,
@@ -40,10 +41,17 @@ pub struct Holds {
     by_frontend: imbl::OrdMap<FrontendKey, Arc<str>>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 struct Service {
     autoscalers: BTreeSet<String>,
     frontends: BTreeMap<FrontendKey, Hold>,
+}
+
+/// A Service that can be woken, as a row.
+#[derive(Serialize, Deserialize)]
+pub struct HeldService {
+    autoscalers: BTreeSet<String>,
+    frontends: Vec<(FrontendKey, Hold)>,
 }
 
 /// Returns the Service in the name of a frontend or a pool, such as `default/web:http`.
@@ -111,6 +119,33 @@ impl Holds {
         })
     }
 
+    /// Returns the Services that differ from those of `before`.
+    pub fn changes_since(&self, before: &Holds) -> Vec<(String, Option<HeldService>)> {
+        let row = |service: &Service| HeldService {
+            autoscalers: service.autoscalers.clone(),
+            frontends: service.frontends.iter().map(|(key, hold)| (*key, *hold)).collect(),
+        };
+        let changes = before.services.diff(&self.services).map(|item| match item {
+            DiffItem::Add(name, now) | DiffItem::Update { new: (name, now), .. } => (name.to_string(), Some(row(now))),
+            DiffItem::Remove(name, _) => (name.to_string(), None),
+        });
+        changes.collect()
+    }
+
+    /// Applies one of [`Holds::changes_since`].
+    pub(crate) fn put(&mut self, name: &str, row: Option<HeldService>) {
+        for key in self.services.remove(name).unwrap_or_default().frontends.keys() {
+            self.by_frontend.remove(key);
+        }
+        let Some(HeldService { autoscalers, frontends }) = row else {
+            return;
+        };
+        self.services.entry(name.into()).or_default().autoscalers = autoscalers;
+        for (key, hold) in frontends {
+            self.set(name, key, hold);
+        }
+    }
+
     fn has(&self, service: &str, hold: Hold) -> bool {
         let service = self.services.get(service);
         service.is_some_and(|service| service.frontends.values().any(|known| *known == hold))
@@ -119,7 +154,7 @@ impl Holds {
 
 /// The Services whose connections this node holds.
 pub struct HeldServices {
-    plane: ControlPlane,
+    on_wake: Box<dyn Fn(String, String) + Send + Sync>,
     holds: watch::Sender<Holds>,
     waiting: Mutex<Waiting>,
 }
@@ -139,24 +174,29 @@ pub struct Permit {
 }
 
 impl HeldServices {
-    pub(super) fn new(plane: ControlPlane) -> Self {
-        HeldServices {
-            plane,
+    /// `on_wake` gets the namespace and the name of an autoscaler whose workload is needed.
+    pub fn new(on_wake: impl Fn(String, String) + Send + Sync + 'static) -> Arc<Self> {
+        Arc::new(HeldServices {
+            on_wake: Box::new(on_wake),
             holds: watch::Sender::default(),
             waiting: Mutex::default(),
-        }
+        })
     }
 
-    pub(super) fn publish(&self, holds: &Holds) {
+    pub fn wake(&self, namespace: String, autoscaler: String) {
+        (self.on_wake)(namespace, autoscaler);
+    }
+
+    pub fn publish(&self, holds: &Holds) {
         self.holds.send_replace(holds.clone());
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<Holds> {
+    pub fn subscribe(&self) -> watch::Receiver<Holds> {
         self.holds.subscribe()
     }
 
     /// Returns a permit to wait for a Service, unless too many wait.
-    pub(super) fn permit(self: &Arc<Self>, service: Arc<str>) -> Option<Permit> {
+    pub fn permit(self: &Arc<Self>, service: Arc<str>) -> Option<Permit> {
         let Waiting { total, by_service } = &mut *self.waiting.lock();
         if *total >= MAX_WAITING
             || by_service
@@ -200,7 +240,7 @@ impl HeldServices {
 }
 
 impl Permit {
-    /// Asks the servers for a pod, if the Service has no backend and they were not asked just now.
+    /// Asks for a pod, if the Service has no backend and none was asked for just now.
     pub fn wake(&self) {
         let holds = self.services.holds.borrow().clone();
         let (Some(service), Some((namespace, _))) = (holds.services.get(&self.service), self.service.split_once('/'))
@@ -215,12 +255,9 @@ impl Permit {
             return;
         }
         *asked = Some(Instant::now());
+        drop(waiting);
         for autoscaler in &service.autoscalers {
-            let request = rpc::WakeRequest {
-                namespace: namespace.to_owned(),
-                autoscaler: autoscaler.clone(),
-            };
-            tokio::spawn(call(self.services.plane.clone(), request));
+            self.services.wake(namespace.to_owned(), autoscaler.clone());
         }
     }
 }
@@ -233,14 +270,5 @@ impl Drop for Permit {
             Some((count @ 2.., _)) => *count -= 1,
             _ => drop(by_service.remove(&self.service)),
         }
-    }
-}
-
-async fn call(plane: ControlPlane, request: rpc::WakeRequest) {
-    let (connection, autoscaler) = (plane.connection(), request.autoscaler.clone());
-    if let Ok(Err(status)) = timeout(HOLD_TIMEOUT, plane.nodes().wake(request)).await {
-        let error = ApiError::from(status);
-        tracing::warn!(autoscaler, %error, "cannot wake a workload for which connections wait");
-        plane.failed(connection, &error);
     }
 }

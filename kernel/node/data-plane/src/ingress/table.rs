@@ -1,20 +1,14 @@
 //! The routing table, converted for fast matching of requests. It is equivalent to the plugins' entries.
-use super::{
-    annotated::{ClosedPrefix, Exception},
-    options::{Access, IngressOptions, RouteOptions, route_key},
-    request_target,
-};
-use sampan_node_plugins::ingress::{
-    Backend, Certificate, Entry, EntryKey, HostName, Path, Pool, Protocol, Routing, Secret, VirtualHost,
-};
-use std::{
-    collections::{BTreeMap, HashMap},
-    net::SocketAddr,
-    sync::Arc,
-};
+use super::{Access, ClosedPrefix, Exception, Host, RouteOptions, request_target};
+use sampan_node_plugins::ingress::{Backend, HostName, Path, Pool, Protocol, Secret};
+use std::{collections::HashMap, net::SocketAddr, sync::Arc};
 
-/// New values of entries; None: removed. Pools sort before the hosts that name them.
-pub type ChangedEntries<'a> = BTreeMap<EntryKey, Option<&'a Entry>>;
+/// A new value of a row; None: removed.
+pub enum TableChange {
+    Pool(String, Option<Pool>),
+    Host(HostName, Option<Host>),
+    Secret(HostName, Option<Secret>),
+}
 
 /// A routing table; cloning it is cheap.
 #[derive(Clone, Debug, Default)]
@@ -72,49 +66,26 @@ pub struct RouteMatch<'a> {
 }
 
 impl Table {
-    /// Converts the entries of plugins.
-    pub fn of(routing: &Routing) -> Self {
-        Table::with_options(routing, &IngressOptions::default())
-    }
-
-    /// Like [`Table::of`], with the options of Ingresses.
-    pub fn with_options(routing: &Routing, options: &IngressOptions) -> Self {
-        let mut table = Table::default();
-        let closed = options.hosts_with_closed_prefixes();
-        let mut entries: ChangedEntries<'_> = closed.map(|host| (EntryKey::Host(host.clone()), None)).collect();
-        entries.extend(routing.entries().map(|entry| (entry.key(), Some(entry))));
-        table.change(&entries, options);
-        table
-    }
-
-    /// Applies changed entries, and returns the numbers of the pools among them.
-    pub fn change(&mut self, changed: &ChangedEntries<'_>, options: &IngressOptions) -> Vec<usize> {
+    /// Applies changes, and returns the numbers of the pools among them. Pools must come before the hosts that name them.
+    pub fn change(&mut self, changes: impl IntoIterator<Item = TableChange>) -> Vec<usize> {
         let mut pools = Vec::new();
-        for (key, entry) in changed {
-            match (key, entry) {
-                (_, Some(Entry::Pool(pool))) => {
-                    let number = *self.numbers.entry(pool.name.clone()).or_insert(self.next_number);
+        for change in changes {
+            match change {
+                TableChange::Pool(name, Some(pool)) => {
+                    let number = *self.numbers.entry(name).or_insert(self.next_number);
                     self.next_number += 1;
-                    self.pools.insert(number, Arc::new(place(pool)));
+                    self.pools.insert(number, Arc::new(place(&pool)));
                     pools.push(number);
                 }
-                (EntryKey::Pool(name), None) => {
-                    let Some(number) = self.numbers.remove(name) else {
-                        continue;
-                    };
-                    self.pools.remove(&number);
-                    pools.push(number);
+                TableChange::Pool(name, None) => {
+                    let removed = self.numbers.remove(&name);
+                    pools.extend(removed.inspect(|number| drop(self.pools.remove(number))));
                 }
-                (_, Some(Entry::Host(host))) => {
-                    self.set_host(&host.host, Some(Arc::new(HostRoutes::of(host, &self.numbers, options))));
+                TableChange::Host(name, host) => {
+                    self.set_host(&name, host.map(|host| Arc::new(HostRoutes::of(host, &self.numbers))));
                 }
-                (EntryKey::Host(host), None) => {
-                    self.set_host(host, HostRoutes::without_routes(host, options).map(Arc::new))
-                }
-                (_, Some(Entry::Certificate(Certificate { host, secret }))) => {
-                    self.certificates.insert(host.clone(), secret.clone());
-                }
-                (EntryKey::Certificate(host), None) => drop(self.certificates.remove(host)),
+                TableChange::Secret(host, Some(secret)) => drop(self.certificates.insert(host, secret)),
+                TableChange::Secret(host, None) => drop(self.certificates.remove(&host)),
             }
         }
         pools
@@ -128,10 +99,6 @@ impl Table {
             (HostName::Wildcard(name), None) => drop(self.wildcard.remove(name)),
             (HostName::Any, site) => self.any = site,
         }
-    }
-
-    pub fn has_hosts(&self) -> bool {
-        !self.exact.is_empty() || !self.wildcard.is_empty() || self.any.is_some()
     }
 
     /// Returns the pools by their numbers.
@@ -186,11 +153,6 @@ impl Table {
             .or_else(wildcard)
             .or_else(|| self.certificates.get(&HostName::Any))
     }
-
-    /// Returns the Secrets that contain the certificates.
-    pub fn secrets(&self) -> impl Iterator<Item = &Secret> {
-        self.certificates.values()
-    }
 }
 
 fn place(pool: &Pool) -> BackendPool {
@@ -205,9 +167,9 @@ fn place(pool: &Pool) -> BackendPool {
 }
 
 impl HostRoutes {
-    fn of(host: &VirtualHost, pools: &imbl::HashMap<String, usize>, options: &IngressOptions) -> Self {
+    fn of(host: Host, pools: &imbl::HashMap<String, usize>) -> Self {
         let mut site = HostRoutes::default();
-        for route in &host.routes {
+        for (route, options) in host.routes {
             // The check of plans ensures that the pool exists.
             let Some(pool) = pools.get(route.pool.as_str()) else {
                 continue;
@@ -225,32 +187,21 @@ impl HostRoutes {
             }
             site.routes.push(RouteTarget {
                 pool: *pool,
-                rewrite: route.rewrite.clone(),
-                filter: route.filter.clone(),
-                options: options.of(&route_key(&host.host, &route.path)),
+                rewrite: route.rewrite,
+                filter: route.filter,
+                options,
             });
         }
-        let (pool, key) = (
-            host.otherwise.as_ref().and_then(|pool| pools.get(pool)),
-            (host.host.clone(), None),
-        );
-        site.otherwise = pool.map(|pool| RouteTarget {
-            pool: *pool,
-            rewrite: None,
-            filter: options.filter_of(&key),
-            options: options.of(&key),
+        site.otherwise = host.otherwise.and_then(|backend| {
+            Some(RouteTarget {
+                pool: *pools.get(&backend.pool)?,
+                rewrite: None,
+                filter: backend.filter,
+                options: backend.options,
+            })
         });
-        site.closed = options.closed_prefixes(&host.host);
+        site.closed = host.closed;
         site
-    }
-
-    /// Returns the closed prefixes of a host that has no entry, so that the rules for wider hosts do not serve them.
-    fn without_routes(host: &HostName, options: &IngressOptions) -> Option<Self> {
-        let closed = options.closed_prefixes(host);
-        (!closed.is_empty()).then(|| HostRoutes {
-            closed,
-            ..Self::default()
-        })
     }
 
     fn find(&self, path: &str) -> Option<RouteMatch<'_>> {

@@ -1,8 +1,7 @@
 //! The DNS names of the cluster: Services, their endpoints, and pods by address, according to Kubernetes' *DNS-Based
 //! Service Discovery*, schema 1.1.0 (<https://github.com/kubernetes/dns/blob/master/docs/specification.md>).
 //!
-//! A zone does no I/O: callers pass it objects and questions. It keeps only the parts of an object that names are made
-//! of ([`facts`]).
+//! A zone does no I/O: callers pass it questions, and the parts of objects that names are made of.
 //!
 //! Where the specification leaves a choice: a namespace has a name while it contains a Service; an SRV question for a
 //! Service itself returns all its ports; endpoints have names below every Service, and reverse names if it is headless.
@@ -11,19 +10,17 @@
 mod facts;
 mod reverse;
 mod services;
-#[cfg(test)]
-mod tests;
 
-use facts::{ServiceAddressing, ServiceFacts, SliceFacts, undashed};
+pub use facts::{Endpoint, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
+
+use facts::undashed;
 use hickory_proto::rr::{
     Name, RData, Record, RecordType,
     rdata::{A, AAAA, NS, SOA, TXT},
 };
 use ipnet::IpNet;
-use sampan_api::{ApiError, Key, Object};
-use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     net::IpAddr,
 };
 
@@ -32,10 +29,6 @@ pub const TTL: u32 = 5;
 
 /// Supported version of the specification.
 const SCHEMA: &str = "1.1.0";
-
-/// Resources that a zone is built from.
-pub const SERVICES: &str = "services";
-pub const ENDPOINT_SLICES: &str = "endpointslices.discovery.k8s.io";
 
 /// Settings of a zone.
 #[derive(Clone, Debug)]
@@ -100,13 +93,6 @@ struct AddressOwner {
     label: Option<String>,
 }
 
-/// All data of a zone, to create another from.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct ZoneSnapshot {
-    services: Vec<(String, String, ServiceFacts)>,
-    slices: Vec<(String, String, SliceFacts)>,
-}
-
 /// The DNS names of a cluster.
 ///
 /// `owners` is the reverse index of the addresses in `entries`; `edit` updates both.
@@ -146,49 +132,13 @@ impl Zone {
         })
     }
 
-    /// Applies a new or changed Service or EndpointSlice. Other objects are ignored.
-    ///
-    /// # Errors
-    /// If the object is invalid. The zone then remains as it was.
-    pub fn changed(&mut self, object: &Object) -> Result<(), ApiError> {
-        let (namespace, name) = (&object.metadata.namespace, &object.metadata.name);
-        match &*object.key()?.resource {
-            SERVICES => self.put_service(namespace, name, Some(ServiceFacts::of(object)?)),
-            ENDPOINT_SLICES => self.put_slice(namespace, name, SliceFacts::of(object)?),
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// Applies the deletion of an object.
-    pub fn gone(&mut self, key: &Key) {
-        match &*key.resource {
-            SERVICES => self.put_service(&key.namespace, &key.name, None),
-            ENDPOINT_SLICES => self.put_slice(&key.namespace, &key.name, None),
-            _ => {}
-        }
-    }
-
-    /// Removes all objects of a resource whose uid is not in `uids`.
-    pub fn retain(&mut self, resource: &str, uids: &HashSet<String>) {
-        let fed = self.fed();
-        let services = fed.services.iter().map(|(at, name, facts)| (at, name, &facts.uid));
-        let slices = fed.slices.iter().map(|(at, name, facts)| (at, name, &facts.uid));
-        let of_resource: Vec<_> = match resource {
-            SERVICES => services.collect(),
-            ENDPOINT_SLICES => slices.collect(),
-            _ => Vec::new(),
-        };
-        for (namespace, name, _) in of_resource.into_iter().filter(|(_, _, uid)| !uids.contains(*uid)) {
-            self.gone(&Key::new(resource, namespace, name));
-        }
-    }
-
-    fn put_service(&mut self, namespace: &str, name: &str, facts: Option<ServiceFacts>) {
+    /// Sets or removes a Service.
+    pub fn put_service(&mut self, namespace: &str, name: &str, facts: Option<ServiceFacts>) {
         self.edit(namespace, name, |entry| entry.service = facts);
     }
 
-    fn put_slice(&mut self, namespace: &str, name: &str, facts: Option<SliceFacts>) {
+    /// Sets or removes an EndpointSlice. It may come before its Service.
+    pub fn put_slice(&mut self, namespace: &str, name: &str, facts: Option<SliceFacts>) {
         let key = (namespace.to_owned(), name.to_owned());
         let before = self.slices.remove(&key);
         if let Some(service) = before.filter(|before| facts.as_ref().is_none_or(|facts| facts.service != *before)) {
@@ -228,37 +178,6 @@ impl Zone {
             self.owners.entry(*address).or_default().insert(owner.clone());
         }
         self.serial = self.serial.wrapping_add(1);
-    }
-
-    /// Returns the number of changes.
-    pub fn serial(&self) -> u32 {
-        self.serial
-    }
-
-    /// Returns a snapshot of all Services and slices.
-    pub fn fed(&self) -> ZoneSnapshot {
-        let mut fed = ZoneSnapshot::default();
-        for (namespace, entries) in &self.entries {
-            for (name, entry) in entries {
-                let service = entry.service.iter().cloned();
-                let slices = entry.slices.iter();
-                fed.services
-                    .extend(service.map(|facts| (namespace.clone(), name.clone(), facts)));
-                fed.slices
-                    .extend(slices.map(|(slice, facts)| (namespace.clone(), slice.clone(), facts.clone())));
-            }
-        }
-        fed
-    }
-
-    /// Adds the Services and slices of a snapshot.
-    pub fn feed(&mut self, fed: ZoneSnapshot) {
-        for (namespace, name, facts) in fed.services {
-            self.put_service(&namespace, &name, Some(facts));
-        }
-        for (namespace, name, facts) in fed.slices {
-            self.put_slice(&namespace, &name, Some(facts));
-        }
     }
 
     /// Answers a question of class IN. The name may be in upper or lower case.

@@ -1,0 +1,95 @@
+//! The cluster's DNS server, on every node: answers queries for Services, endpoints and pods from memory, and forwards
+//! all others to the node's own name servers.
+//!
+//! [`zone`] holds the data and answers without I/O; `message` encodes and decodes packets; `responder` combines both;
+//! `forward` queries upstream servers; `server` reads the sockets.
+mod forward;
+mod message;
+mod metrics;
+mod resolv;
+mod responder;
+mod server;
+#[cfg(test)]
+mod tests;
+pub mod zone;
+
+pub use forward::Upstream;
+pub use resolv::ResolvConf;
+
+use crate::sockets;
+use forward::Forwarder;
+use ipnet::IpNet;
+use metrics::DnsMetrics;
+use parking_lot::{RwLock, RwLockWriteGuard};
+use responder::Responder;
+use sampan_metrics::Exposition;
+use sampan_node_plugins::network::Protocol;
+use sampan_supervision::supervised;
+use std::{io, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use zone::{InvalidDomain, Zone, ZoneSettings};
+
+/// Configuration of the DNS server.
+#[derive(Clone, Debug)]
+pub struct DnsConfig {
+    /// The cluster's domain.
+    pub domain: String,
+    /// The addresses of its sockets. Wildcards are not suitable, since answers would come from another address than was asked.
+    pub addresses: Vec<SocketAddr>,
+    /// Name servers for all other names.
+    pub upstream: Upstream,
+    /// The ranges of pods' and Services' addresses in the whole cluster. Reverse lookups in them are never forwarded.
+    pub ranges: Vec<IpNet>,
+}
+
+/// The DNS server.
+pub struct Dns {
+    responder: Arc<Responder>,
+    tasks: TaskTracker,
+}
+
+impl Dns {
+    /// Creates a server without names and sockets. `tasks` gets its listeners, connections and forwarded queries.
+    ///
+    /// # Errors
+    /// If the domain is invalid.
+    pub fn new(config: DnsConfig, tasks: TaskTracker) -> Result<Dns, InvalidDomain> {
+        let zone = Zone::new(ZoneSettings {
+            domain: config.domain,
+            ranges: config.ranges,
+            servers: config.addresses.iter().map(SocketAddr::ip).collect(),
+        })?;
+        let metrics = Arc::new(DnsMetrics::default());
+        let responder = Arc::new(Responder {
+            zone: RwLock::new(zone),
+            forwarder: Arc::new(Forwarder::new(config.upstream, config.addresses, metrics.clone())),
+            metrics,
+        });
+        Ok(Dns { responder, tasks })
+    }
+
+    /// Reads the queries of a socket until the handle is dropped. Must be called within a tokio runtime.
+    ///
+    /// # Errors
+    /// If the runtime cannot watch the socket.
+    pub fn listen(&self, socket: &OwnedFd, protocol: Protocol) -> io::Result<AbortOnDropHandle<()>> {
+        let (responder, tasks) = (self.responder.clone(), self.tasks.clone());
+        Ok(AbortOnDropHandle::new(if protocol == Protocol::Udp {
+            let serving = server::serve_udp(sockets::udp(socket)?, responder, tasks);
+            self.tasks.spawn(supervised(serving))
+        } else {
+            let serving = server::serve_tcp(sockets::tcp(socket)?, responder, tasks);
+            self.tasks.spawn(supervised(serving))
+        }))
+    }
+
+    /// Locks the names for changes.
+    pub fn zone(&self) -> RwLockWriteGuard<'_, Zone> {
+        self.responder.zone.write()
+    }
+
+    /// Adds all counters since the start.
+    pub fn add_metrics(&self, exposition: &mut Exposition) {
+        self.responder.metrics.add_to(exposition);
+    }
+}

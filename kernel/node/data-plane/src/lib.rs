@@ -1,0 +1,30 @@
+//! The data plane of a node: the overlay, the DNS server and the ingress, in processes that outlive the agent. It holds
+//! tables and sockets, and decides nothing.
+//!
+//! ```text
+//! agent ──rows──▶ supervisor (root; keeps the rows) ──rows──▶ worker (no privileges; serves)
+//! ```
+//!
+//! The agent opens the sockets, and writes them and all else as rows of [`tables`] through a [`DataPlane`]. The
+//! [`supervisor`] keeps the rows without reading them, and forks a `worker` that has them, again whenever one ends.
+//! `frame` is the protocol between the three.
+mod client;
+mod counters;
+pub mod dns;
+mod frame;
+pub mod held;
+pub mod ingress;
+mod ports;
+mod process;
+mod report;
+mod rows;
+mod silent;
+pub mod sockets;
+pub mod supervisor;
+pub mod tables;
+mod worker;
+
+pub use client::{DataPlane, Program, Status, stop};
+pub use report::{Event, OverlayStatus};
+pub use rows::{Changes, Entry, Table};
+pub use silent::SilentNodes;

@@ -1,0 +1,105 @@
+//! The system calls that start, confine and end the processes of the data plane.
+#![allow(unsafe_code)] // fork(2), close_range(2), and SO_PEERCRED with a pid that may be 0, have no safe wrappers.
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    process::{DumpableBehavior, Gid, Pid, PidfdFlags, Signal, Uid},
+    thread::{self, CapabilitySet, CapabilitySets},
+};
+use std::{
+    io,
+    os::{
+        fd::{AsRawFd, OwnedFd},
+        unix::net::UnixStream,
+    },
+    time::Duration,
+};
+
+/// The user and group of the worker. systemd leaves 65520 to 65533 unused, and images use the last of them.
+pub const WORKER_ID: u32 = 65521;
+
+/// The nice value of the worker's first thread. The overlay's thread inherits it, and could not set it itself.
+const NICE: i32 = -15;
+
+/// Time in which a killed process ends.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Leaves the session of the agent, and closes the descriptors that the agent has inherited. Call it before any is opened.
+pub fn detach() {
+    let _ = rustix::process::setsid();
+    // SAFETY: it takes numbers only, and nothing in this process owns a descriptor above 2 yet.
+    unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, 0) };
+    let _ = thread::set_name(c"sampan-network");
+}
+
+/// Forks, and returns the child's pid in the parent.
+///
+/// # Safety
+/// The process must have one thread.
+pub unsafe fn fork() -> io::Result<Option<Pid>> {
+    // SAFETY: no other thread can hold a lock.
+    match unsafe { libc::fork() } {
+        -1 => Err(io::Error::last_os_error()),
+        pid => Ok(Pid::from_raw(pid)),
+    }
+}
+
+/// Becomes a user without capabilities, for good. Files of the node, such as the authority's key, are then unreadable. The
+/// calls apply to one thread, so no other may exist yet.
+pub fn drop_privileges() -> io::Result<()> {
+    // Without the capability the overlay runs at the usual priority.
+    let _ = rustix::process::setpriority_process(None, NICE);
+    rustix::process::chdir("/")?;
+    thread::set_no_new_privs(true)?;
+    let (user, group) = (Uid::from_raw(WORKER_ID), Gid::from_raw(WORKER_ID));
+    thread::set_thread_groups(&[])?;
+    thread::set_thread_res_gid(group, group, group)?;
+    thread::set_thread_res_uid(user, user, user)?;
+    // Inherited securebits can keep capabilities over the change of the user.
+    let none = CapabilitySets {
+        effective: CapabilitySet::empty(),
+        permitted: CapabilitySet::empty(),
+        inheritable: CapabilitySet::empty(),
+    };
+    thread::set_capabilities(None, none)?;
+    Ok(rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
+}
+
+/// Gives the calling thread the usual priority, if it has inherited a higher one.
+pub fn reset_priority() {
+    let own = Some(thread::gettid());
+    if rustix::process::getpriority_process(own).is_ok_and(|nice| nice < 0) {
+        let _ = rustix::process::setpriority_process(own, 0);
+    }
+}
+
+/// A process, whose pid may be reused meanwhile.
+pub struct Process(OwnedFd);
+
+impl Process {
+    pub fn open(pid: Pid) -> io::Result<Self> {
+        Ok(Process(rustix::process::pidfd_open(pid, PidfdFlags::empty())?))
+    }
+
+    /// Returns the process that listens at the other end. None: it is in another pid namespace, or has ended.
+    pub fn of_peer(socket: &UnixStream) -> Option<Self> {
+        let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
+        let mut length = size_of::<libc::ucred>() as libc::socklen_t;
+        let (fd, value) = (socket.as_raw_fd(), (&raw mut peer).cast());
+        // SAFETY: the kernel writes at most `length` bytes to `peer`. After an error the pid stays 0.
+        unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, value, &raw mut length) };
+        Process::open(Pid::from_raw(peer.pid)?).ok()
+    }
+
+    /// Waits for its end, and kills it after `patience`.
+    pub fn end(&self, patience: Duration) {
+        if !self.ends_within(patience) {
+            let _ = rustix::process::pidfd_send_signal(&self.0, Signal::KILL);
+            self.ends_within(KILL_TIMEOUT);
+        }
+    }
+
+    fn ends_within(&self, time: Duration) -> bool {
+        let wait = || poll(&mut [PollFd::new(&self.0, PollFlags::IN)], time.try_into().ok().as_ref());
+        rustix::io::retry_on_intr(wait) == Ok(1)
+    }
+}

@@ -1,0 +1,62 @@
+//! The addresses behind the peers that the overlay does not hear. New connections avoid them.
+use ipnet::IpNet;
+use sampan_overlay::Peer;
+use std::net::IpAddr;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SilentNodes {
+    /// Sorted, and without overlaps.
+    ranges: Vec<IpNet>,
+    /// The route through a hub may cover this node's own pods.
+    own: Vec<IpNet>,
+}
+
+impl SilentNodes {
+    /// Covers the peers' pods, and the peers' own addresses, which their pods in the host's network have.
+    pub fn new(peers: &[Peer], own: &[IpNet]) -> Self {
+        if peers.is_empty() {
+            return Self::default();
+        }
+        let of_peer = |peer: &Peer| [&peer.ranges[..], &[peer.address.ip().into()]].concat();
+        let mut ranges = IpNet::aggregate(&peers.iter().flat_map(of_peer).collect());
+        ranges.sort_by_key(IpNet::network);
+        let own = own.to_vec();
+        SilentNodes { ranges, own }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.ranges.is_empty()
+    }
+
+    pub fn contains(&self, address: IpAddr) -> bool {
+        let up_to = self.ranges.partition_point(|range| range.network() <= address);
+        let has = |range: &IpNet| range.contains(&address);
+        self.ranges[..up_to].last().is_some_and(has) && !self.own.iter().any(has)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_covers_the_peers_and_their_pods_but_never_this_node() {
+        let peer = |address: &str, ranges: &[&str]| Peer {
+            name: address.to_owned(),
+            address: address.parse().unwrap(),
+            ranges: ranges.iter().map(|range| range.parse().unwrap()).collect(),
+        };
+        let peers = [
+            peer("192.0.2.7:7444", &["fd42:0:0:7::/64", "10.42.7.0/24"]),
+            peer("192.0.2.1:7444", &["10.42.0.0/22"]),
+        ];
+        let silent = SilentNodes::new(&peers, &["10.42.1.0/24".parse().unwrap()]);
+        let contains = |address: &str| silent.contains(address.parse().unwrap());
+        for address in ["10.42.0.2", "10.42.7.255", "192.0.2.7", "fd42:0:0:7::2"] {
+            assert!(contains(address), "{address}");
+        }
+        for address in ["10.42.1.2", "10.42.4.0", "9.0.0.1", "192.0.2.2", "fd42::2"] {
+            assert!(!contains(address), "{address}");
+        }
+    }
+}

@@ -1,0 +1,379 @@
+//! The first process of the data plane. It keeps the rows with their sockets, passes frames between agent and worker, and
+//! forks a new worker when one ends. It stays root, and reads nothing from the network.
+//!
+//! The agent starts it with their connection as standard input. Later agents connect to its socket in the node's directory.
+//! If another supervisor listens there, this one takes over:
+//!
+//! 1. Its worker starts with the same sockets, and accepts connections beside the old one.
+//! 2. It renames its own socket over the other's, and tells that one to retire.
+//! 3. The old worker stops the overlay, and the new one starts it. Packets wait in the device and the socket meanwhile.
+//! 4. The old worker serves its connections to their end, and gets all changes of the rows for them.
+//!
+//! Keeps the invariants P1 to P3 of `docs/internals/networking.md`.
+#![allow(unsafe_code)] // The call of `fork`.
+mod child;
+mod connection;
+
+use crate::{
+    Changes,
+    frame::{Frame, FrameReader},
+    process::{self, Process},
+    rows::Rows,
+    worker,
+};
+use child::{Child, Forked};
+use connection::Connection;
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    fs::Mode,
+};
+use std::{
+    collections::VecDeque,
+    fs, io,
+    os::{
+        fd::{AsFd, AsRawFd},
+        unix::net::{UnixListener, UnixStream},
+    },
+    path::Path,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+/// The subcommand of the binary. Its argument is the node's directory.
+pub const COMMAND: &str = "__data-plane";
+
+/// The socket in the node's directory, and its name before it replaces another.
+pub(crate) const SOCKET: &str = "data-plane.sock";
+const NEW_SOCKET: &str = "data-plane.new";
+
+/// Time in which a predecessor stops its overlay. After that it is killed.
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time in which a predecessor ends.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A worker starts at most once in this time.
+const RESTART_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Workers that end in a row before they are ready, until the agent is told that the data plane is down.
+const MAX_FAILED_STARTS: u32 = 2;
+
+/// Interval of the check that the socket still exists, while no agent is connected.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Pieces of the log that are kept for the next agent.
+const MAX_KEPT_LOGS: usize = 32;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// It waits for the first rows.
+    Loading,
+    /// It waits for its first worker.
+    Starting,
+    /// It waits for the predecessor's overlay to stop, at most until this time.
+    TakingOver(Instant),
+    Serving,
+    Retired,
+    Stopped,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Unknown,
+    Agent,
+    Successor,
+}
+
+#[derive(Default)]
+struct Supervisor {
+    rows: Rows,
+    listener: Option<UnixListener>,
+    clients: Vec<(Role, Connection)>,
+    predecessor: Option<Connection>,
+    child: Option<Child>,
+    /// The time at which a worker must be started.
+    restart: Option<Instant>,
+    failed_starts: u32,
+    /// The last `State` or `Failed`.
+    state: Option<Frame>,
+    kept_logs: VecDeque<Frame>,
+}
+
+/// Runs the supervisor of a node's directory, or a worker that it has forked. The process must have one thread.
+/// `start_log` makes a worker log to its standard error.
+pub fn run(data: &Path, start_log: fn()) -> ExitCode {
+    process::detach();
+    let forked = Supervisor::new(data).map(Supervisor::supervise);
+    let Ok(Some((socket, rows))) = forked else {
+        return ExitCode::from(u8::from(forked.is_err()));
+    };
+    start_log();
+    let _supervision = sampan_supervision::Supervision::begin();
+    let confined = process::drop_privileges().map_err(|error| {
+        let user = process::WORKER_ID;
+        io::Error::other(format!("cannot become the user {user}: {error}"))
+    });
+    match confined.and_then(|()| worker::run(socket, Some(Changes::replacing_all(rows)))) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            tracing::error!(%error, "the data plane cannot serve");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+impl Supervisor {
+    fn new(data: &Path) -> io::Result<Self> {
+        let agent = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+        rustix::stdio::dup2_stdin(fs::File::open("/dev/null")?)?;
+        // The directory's path may be longer than the address of a socket.
+        std::env::set_current_dir(data)?;
+        rustix::process::umask(Mode::from_raw_mode(0o177));
+        let connect = |socket| Connection::new(socket, FrameReader::default());
+        Ok(Supervisor {
+            clients: vec![(Role::Agent, connect(agent)?)],
+            predecessor: UnixStream::connect(SOCKET).and_then(connect).ok(),
+            ..Self::default()
+        })
+    }
+
+    /// Returns None at the end. In a forked worker it returns the connection and the rows, and closes all else.
+    fn supervise(mut self) -> Option<(UnixStream, Rows)> {
+        let mut phase = Phase::Loading;
+        while self.is_needed(phase) {
+            if self.restart.take_if(|at| *at <= Instant::now()).is_some() {
+                // SAFETY: the supervisor starts no thread.
+                match unsafe { Child::fork() } {
+                    Ok(Forked::Child(socket)) => return Some((socket, self.rows)),
+                    Ok(Forked::Parent(child)) => self.child = Some(child),
+                    Err(error) => self.lost_worker(&mut phase, Instant::now(), &error.to_string()),
+                }
+            }
+            self.sleep(phase);
+            self.serve_clients(&mut phase);
+            self.serve_worker(&mut phase);
+            self.serve_predecessor(&mut phase);
+        }
+        self.stop(phase);
+        None
+    }
+
+    fn has(&self, wanted: Role) -> bool {
+        self.clients.iter().any(|(role, _)| *role == wanted)
+    }
+
+    /// A data plane that no later agent could find ends with its agent, as when the node's directory was deleted.
+    fn is_needed(&self, phase: Phase) -> bool {
+        match phase {
+            Phase::Stopped => false,
+            Phase::Retired => self.has(Role::Successor) && (self.child.is_some() || self.predecessor.is_some()),
+            _ => self.has(Role::Agent) || (self.listener.is_some() && Path::new(SOCKET).try_exists().unwrap_or(true)),
+        }
+    }
+
+    fn connections(&mut self) -> impl Iterator<Item = &mut Connection> {
+        let clients = self.clients.iter_mut().map(|(_, connection)| connection);
+        let worker = self.child.as_mut().map(|child| &mut child.connection);
+        clients.chain(worker).chain(&mut self.predecessor)
+    }
+
+    /// Writes the pending frames, and waits until there is something to do.
+    fn sleep(&mut self, phase: Phase) {
+        self.connections().for_each(|connection| connection.flush(false));
+        let deadline = match phase {
+            Phase::TakingOver(deadline) => Some(deadline),
+            Phase::Serving if !self.has(Role::Agent) => Some(Instant::now() + CHECK_INTERVAL),
+            _ => None,
+        };
+        let clients = self.clients.iter().map(|(_, connection)| connection);
+        let worker = self.child.as_ref().map(|child| &child.connection);
+        let connections = Vec::from_iter(clients.chain(worker).chain(&self.predecessor));
+        let stalls = connections.iter().filter_map(|connection| connection.due());
+        let due = stalls.chain(deadline).chain(self.restart).min();
+        let timeout = due.and_then(|due| due.saturating_duration_since(Instant::now()).try_into().ok());
+        let mut polled = Vec::from_iter(connections.iter().map(|connection| connection.interest()));
+        polled.extend(self.listener.iter().map(|one| PollFd::new(one, PollFlags::IN)));
+        polled.extend(self.child.iter().map(|child| PollFd::new(&child.log, PollFlags::IN)));
+        // After an error every connection is tried.
+        let _ = poll(&mut polled, timeout.as_ref());
+        let writable = polled.iter().filter(|one| one.revents().contains(PollFlags::OUT));
+        let writable = Vec::from_iter(writable.map(|one| one.as_fd().as_raw_fd()));
+        for connection in self.connections() {
+            connection.flush(writable.contains(&connection.socket().as_raw_fd()));
+        }
+    }
+
+    fn serve_clients(&mut self, phase: &mut Phase) {
+        while let Some(Ok((socket, _))) = self.listener.as_ref().map(UnixListener::accept) {
+            let connection = Connection::new(socket, FrameReader::default());
+            self.clients.extend(connection.map(|one| (Role::Unknown, one)));
+        }
+        for client in 0..self.clients.len() {
+            while let Some(frame) = self.clients[client].1.receive() {
+                match frame {
+                    Frame::Changes(changes) => self.change(phase, changes),
+                    Frame::Attach => self.attach(client),
+                    Frame::Question(_) => self.tell_worker(&frame),
+                    Frame::Retire => self.retire(phase, client),
+                    Frame::Stop => *phase = Phase::Stopped,
+                    _ => {}
+                }
+            }
+        }
+        self.clients.retain(|(_, connection)| !connection.is_closed);
+    }
+
+    fn change(&mut self, phase: &mut Phase, changes: Changes) {
+        let frame = Frame::Changes(match phase {
+            Phase::Retired => changes,
+            _ => changes.apply(&mut self.rows),
+        });
+        if *phase == Phase::Loading {
+            // The predecessor has these rows.
+            (*phase, self.restart) = (Phase::Starting, Some(Instant::now()));
+            return;
+        }
+        self.tell_worker(&frame);
+        self.predecessor.iter_mut().for_each(|older| older.send(&frame));
+    }
+
+    fn attach(&mut self, client: usize) {
+        let (role, connection) = &mut self.clients[client];
+        *role = Role::Agent;
+        connection.send(&Frame::Changes(Changes::replacing_all(self.rows.clone())));
+        self.kept_logs.drain(..).for_each(|log| connection.send(&log));
+        self.state.iter().for_each(|state| connection.send(state));
+    }
+
+    fn retire(&mut self, phase: &mut Phase, client: usize) {
+        self.clients[client].0 = Role::Successor;
+        (*phase, self.rows, self.listener, self.restart) = (Phase::Retired, Rows::new(), None, None);
+        match &mut self.child {
+            Some(child) => child.connection.send(&Frame::Retire),
+            None => self.tell_clients(Frame::Retired),
+        }
+    }
+
+    fn tell_worker(&mut self, frame: &Frame) {
+        self.child.iter_mut().for_each(|child| child.connection.send(frame));
+    }
+
+    fn tell_clients(&mut self, frame: Frame) {
+        let mut is_sent = false;
+        for (_, connection) in self.clients.iter_mut().filter(|(role, _)| *role != Role::Unknown) {
+            connection.send(&frame);
+            is_sent = true;
+        }
+        match frame {
+            Frame::State(_) | Frame::Failed(_) => self.state = Some(frame),
+            Frame::Log(_) if !is_sent => {
+                self.kept_logs.push_back(frame);
+                self.kept_logs.drain(..self.kept_logs.len().saturating_sub(MAX_KEPT_LOGS));
+            }
+            _ => {}
+        }
+    }
+
+    fn serve_worker(&mut self, phase: &mut Phase) {
+        while let Some(frame) = self.child.as_mut().and_then(|child| child.connection.receive()) {
+            match (frame, *phase) {
+                (Frame::Ready, Phase::Starting) => self.take_over(phase),
+                (Frame::Ready, Phase::Serving) => {
+                    self.failed_starts = 0;
+                    self.tell_worker(&Frame::Proceed);
+                }
+                (frame @ (Frame::Report(_) | Frame::State(_) | Frame::Retired), _) => self.tell_clients(frame),
+                _ => {}
+            }
+        }
+        let mut ended = self.child.take_if(|child| child.connection.is_closed);
+        let status = ended.as_ref().map(|child| (child.started, child.end()));
+        if let Some(lines) = self.child.as_mut().or(ended.as_mut()).and_then(Child::read_log) {
+            self.tell_clients(Frame::Log(lines));
+        }
+        if let Some((started, status)) = status {
+            self.lost_worker(phase, started, &status);
+        }
+    }
+
+    fn lost_worker(&mut self, phase: &mut Phase, started: Instant, status: &str) {
+        let failure = format!("the data plane's worker has ended with {status}");
+        match phase {
+            Phase::Retired => self.tell_clients(Frame::Retired),
+            Phase::Starting => {
+                self.tell_clients(Frame::Failed(failure));
+                *phase = Phase::Stopped;
+            }
+            _ => {
+                self.tell_clients(Frame::Log(format!("ERROR {failure}: starting another\n")));
+                self.restart = Some(started + RESTART_INTERVAL);
+                self.failed_starts += 1;
+                if self.failed_starts > MAX_FAILED_STARTS {
+                    self.tell_clients(Frame::Failed(failure));
+                }
+            }
+        }
+    }
+
+    fn take_over(&mut self, phase: &mut Phase) {
+        match (listen(), &mut self.predecessor) {
+            (Ok(listener), predecessor) => {
+                self.listener = Some(listener);
+                predecessor.iter_mut().for_each(|older| older.send(&Frame::Retire));
+            }
+            (Err(error), Some(_)) => {
+                self.predecessor = None;
+                self.tell_clients(Frame::Failed(format!("cannot create {SOCKET}: {error}")));
+                return *phase = Phase::Stopped;
+            }
+            // A node starts on a full disk, too.
+            (Err(error), None) => self.tell_clients(Frame::Log(format!(
+                "WARN cannot create {SOCKET}: {error}: the next restart of the agent interrupts the node's traffic\n"
+            ))),
+        }
+        *phase = Phase::TakingOver(Instant::now() + RETIRE_TIMEOUT);
+    }
+
+    fn serve_predecessor(&mut self, phase: &mut Phase) {
+        let mut has_retired = false;
+        while let Some(frame) = self.predecessor.as_mut().and_then(Connection::receive) {
+            match frame {
+                Frame::Retired => has_retired = true,
+                Frame::Report(_) | Frame::Log(_) => self.tell_clients(frame),
+                _ => {}
+            }
+        }
+        let is_late = !has_retired && matches!(*phase, Phase::TakingOver(deadline) if deadline <= Instant::now());
+        if let Some(older) = self.predecessor.take_if(|older| older.is_closed || is_late)
+            && let Some(process) = Process::of_peer(older.socket()).filter(|_| is_late)
+        {
+            process.end(Duration::ZERO);
+        }
+        if matches!(phase, Phase::TakingOver(_)) && (has_retired || self.predecessor.is_none()) {
+            *phase = Phase::Serving;
+            self.tell_worker(&Frame::Proceed);
+        }
+    }
+
+    /// Ends the worker, and the predecessor if that has retired. The agents' connections close last, with the process.
+    fn stop(mut self, phase: Phase) {
+        self.connections().for_each(|connection| connection.flush(false));
+        let has_taken_over = self.listener.is_some() || phase == Phase::Retired;
+        let older = self.predecessor.take().filter(|_| has_taken_over);
+        let older = older.and_then(|older| Process::of_peer(older.socket()));
+        if self.listener.is_some() {
+            let _ = fs::remove_file(SOCKET);
+        }
+        self.child.as_ref().map(Child::end);
+        older.inspect(|process| process.end(STOP_TIMEOUT));
+    }
+}
+
+/// Listens at the socket's path, in place of any other process.
+fn listen() -> io::Result<UnixListener> {
+    let _ = fs::remove_file(NEW_SOCKET);
+    let listener = UnixListener::bind(NEW_SOCKET)?;
+    listener.set_nonblocking(true)?;
+    fs::rename(NEW_SOCKET, SOCKET)?;
+    Ok(listener)
+}

@@ -1,0 +1,165 @@
+//! The tables that the agent writes and the worker serves from.
+//!
+//! An agent may write to the data plane of another version, and a worker that has retired gets its successor's rows. So a
+//! type may only gain fields that have a default, and that an older worker can ignore. Any other change needs a table with
+//! a new name.
+use crate::{
+    Table,
+    dns::zone::{ServiceFacts, SliceFacts},
+    held::HeldService,
+    ingress::Host,
+};
+use ipnet::IpNet;
+use sampan_node_plugins::{
+    ingress::{HostName, Pool, Secret},
+    network::Protocol,
+};
+use sampan_overlay::Peer;
+use sampan_tls::KeyPair;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::net::{IpAddr, SocketAddr};
+
+macro_rules! tables {
+    ($($(#[$doc:meta])* $table:ident $name:literal: $key:ty => $value:ty;)*) => {$(
+        $(#[$doc])*
+        pub struct $table;
+
+        impl Table for $table {
+            const NAME: &str = $name;
+            type Key = $key;
+            type Value = $value;
+        }
+    )*};
+}
+
+tables! {
+    /// The one row that never changes: other settings need another process.
+    Process "process": () => ProcessSettings;
+    /// The certificate of the cluster's authority, and the node's own with its key.
+    Identity "identity": () => (String, Pem);
+    /// With the UDP socket.
+    OverlaySocket "overlay-socket": () => OverlayAddress;
+    /// With the TUN device. The value is the index of its interface.
+    OverlayDevice "overlay-device": () => u32;
+    /// By name.
+    Peers "peers": String => Peer;
+    /// With a socket of the DNS server.
+    DnsSockets "dns-sockets": (SocketAddr, Protocol) => ();
+    /// By namespace and name.
+    Services "services": (String, String) => ServiceFacts;
+    /// By namespace and name.
+    Slices "slices": (String, String) => SliceFacts;
+    /// With a listener of the ingress. The value is true for HTTPS.
+    IngressSockets "ingress-sockets": SocketAddr => bool;
+    /// By name.
+    Pools "pools": String => Pool;
+    /// The routes of each host.
+    Hosts "hosts": HostName => Host;
+    /// The Secret with the certificate of each host.
+    HostSecrets "host-secrets": HostName => Secret;
+    /// None: the Secret has no usable certificate. One without a row was not read yet.
+    Certificates "certificates": Secret => Option<Pem>;
+    /// By slot, with a file of the filter's machine code.
+    Filters "filters": String => FilterSettings;
+    /// The Services that a request can wake, as `default/web`.
+    HeldServices "held-services": String => HeldService;
+    /// With a listener.
+    Ports "ports": SocketAddr => PortTarget;
+}
+
+/// The settings of a node's data plane.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// The node's name.
+    pub node: String,
+    /// The ranges of this node's pods.
+    #[serde(with = "ranges")]
+    pub own_ranges: Vec<IpNet>,
+    /// The ranges of the cluster's pods and Services.
+    #[serde(with = "ranges")]
+    pub cluster_ranges: Vec<IpNet>,
+    /// MTU of the network between nodes.
+    pub mtu: u16,
+    /// The cluster's domain.
+    pub domain: String,
+    pub dns_addresses: Vec<SocketAddr>,
+    /// The port that redirects to HTTPS lead to.
+    pub https_port: Option<u16>,
+    /// Proxies in front of the ingress, which may name the client of a request.
+    #[serde(with = "ranges")]
+    pub trusted_proxies: Vec<IpNet>,
+}
+
+/// All that a data plane was started with.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProcessSettings {
+    pub settings: Settings,
+    /// Identifies the binary.
+    pub build: String,
+    /// The value of `RUST_LOG`.
+    pub log_filter: String,
+    /// The inode of its network namespace.
+    pub namespace: u64,
+}
+
+/// A certificate and its key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pem(String, String);
+
+impl From<KeyPair> for Pem {
+    fn from(pair: KeyPair) -> Self {
+        Pem(pair.cert_pem, pair.key_pem)
+    }
+}
+
+impl From<Pem> for KeyPair {
+    fn from(Pem(cert_pem, key_pem): Pem) -> Self {
+        KeyPair { cert_pem, key_pem }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct OverlayAddress {
+    pub bound: SocketAddr,
+    /// The machine's address after its last change. A socket for all addresses stays the same then, but the peers must
+    /// learn of it.
+    pub moved_to: Option<IpAddr>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FilterSettings {
+    /// The digest of the component.
+    pub digest: String,
+    pub config: Value,
+}
+
+/// The use of a port that the kernel's datapath cannot serve.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PortTarget {
+    /// Connections are passed on to this address.
+    Forward(SocketAddr),
+    /// A `healthCheckNodePort`, with the number of the Service's ready endpoints on this node.
+    HealthCheck {
+        namespace: String,
+        name: String,
+        endpoints: usize,
+    },
+}
+
+/// Ranges as text.
+mod ranges {
+    use ipnet::IpNet;
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub fn serialize<S: Serializer>(ranges: &[IpNet], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(ranges.iter().map(IpNet::to_string))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
+        let texts = Vec::<String>::deserialize(deserializer)?;
+        texts.iter().map(|text| text.parse().map_err(Error::custom)).collect()
+    }
+}

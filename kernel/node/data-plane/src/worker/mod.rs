@@ -1,0 +1,233 @@
+//! The process that serves: it applies the rows to the overlay, the DNS server, the ingress and the node's ports. It has no
+//! privileges, and ends with its connection to the supervisor.
+mod dns;
+mod ingress;
+mod overlay;
+
+use crate::{
+    Changes, Event, SilentNodes,
+    frame::{self, Frame, FrameReader},
+    ports::Ports,
+    process,
+    report::{Question, Report, State},
+    rows::json,
+    tables::{Process, Settings},
+};
+use dns::DnsService;
+use ingress::IngressService;
+use overlay::OverlayService;
+use parking_lot::Mutex;
+use sampan_metrics::Exposition;
+use sampan_overlay::OverlayEvent;
+use serde::Serialize;
+use std::{
+    io,
+    net::Shutdown,
+    os::unix::net::UnixStream,
+    sync::{
+        Arc,
+        mpsc::{self, Receiver, RecvTimeoutError, Sender},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+use tokio_util::task::TaskTracker;
+
+/// Time after which a worker that has retired closes connections between two requests, so that old code does not serve
+/// forever.
+const RETIRED_KEEP_ALIVE: Duration = Duration::from_secs(60 * 60);
+
+/// Time in which the tasks end and close their sockets.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
+
+enum Input {
+    Frame(Frame),
+    Overlay(OverlayEvent),
+    /// The supervisor has gone, or the last connection after the retirement.
+    End,
+}
+
+/// Sends frames to the supervisor; copies share the connection.
+#[derive(Clone)]
+pub(crate) struct Reporter(Arc<Mutex<UnixStream>>);
+
+impl Reporter {
+    fn send(&self, frame: &Frame) {
+        // After an error the reader ends the worker.
+        let _ = frame::write(&self.0.lock(), frame);
+    }
+
+    pub(crate) fn event(&self, event: Event) {
+        self.send(&Frame::Report(json(&Report::Event(event))));
+    }
+
+    fn answer(&self, number: u64, answer: impl Serialize) {
+        let answer = serde_json::to_value(answer).unwrap_or_default();
+        self.send(&Frame::Report(json(&Report::Answer(number, answer))));
+    }
+}
+
+struct Worker {
+    settings: Settings,
+    reporter: Reporter,
+    inputs: Sender<Input>,
+    overlay: OverlayService,
+    dns: DnsService,
+    ingress: IngressService,
+    ports: Ports,
+    /// The listeners and connections of the DNS server and the ports.
+    tasks: TaskTracker,
+    state: State,
+    /// The state that the supervisor has. None: the worker may not proceed yet.
+    reported: Option<State>,
+    is_retired: bool,
+}
+
+/// Serves until the connection ends. Without `rows` they are its first frame.
+pub(crate) fn run(socket: UnixStream, rows: Option<Changes>) -> io::Result<()> {
+    let mut reader = FrameReader::default();
+    let rows = match rows.map_or_else(|| reader.read(&socket), |rows| Ok(Frame::Changes(rows))) {
+        Ok(Frame::Changes(rows)) => rows,
+        _ => return Ok(()),
+    };
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .thread_name("data-plane")
+        .on_thread_start(process::reset_priority)
+        .on_thread_park(sampan_heap::trim_if_due)
+        .enable_all()
+        .build()?;
+    let (inputs, receiver) = mpsc::channel();
+    let served = {
+        let _runtime = runtime.enter();
+        Worker::new(&socket, rows, inputs.clone()).and_then(|worker| {
+            let socket = socket.try_clone()?;
+            thread::Builder::new().name("rows".to_owned()).spawn(move || {
+                while reader.read(&socket).is_ok_and(|frame| inputs.send(Input::Frame(frame)).is_ok()) {}
+                let _ = inputs.send(Input::End);
+            })?;
+            worker.serve(&receiver);
+            Ok(())
+        })
+    };
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    let _ = socket.shutdown(Shutdown::Both);
+    served
+}
+
+impl Worker {
+    fn new(socket: &UnixStream, rows: Changes, inputs: Sender<Input>) -> io::Result<Self> {
+        let process = rows.values::<Process>().find_map(|(_, process)| process);
+        let settings = process.ok_or_else(|| io::Error::other("it has no settings"))?.settings;
+        let (reporter, tasks) = (Reporter(Arc::new(Mutex::new(socket.try_clone()?))), TaskTracker::new());
+        let events = inputs.clone();
+        let mut worker = Worker {
+            overlay: OverlayService::new(&settings, move |event| drop(events.send(Input::Overlay(event)))),
+            dns: DnsService::new(&settings, tasks.clone())?,
+            ingress: IngressService::new(&settings, &reporter),
+            ports: Ports::new(tasks.clone()),
+            settings,
+            reporter,
+            inputs,
+            tasks,
+            state: State::default(),
+            reported: None,
+            is_retired: false,
+        };
+        worker.apply(&rows);
+        Ok(worker)
+    }
+
+    fn serve(mut self, inputs: &Receiver<Input>) {
+        self.reporter.send(&Frame::Ready);
+        loop {
+            let due = self.overlay.due().map(|due| due.saturating_duration_since(Instant::now()));
+            match inputs.recv_timeout(due.unwrap_or(sampan_heap::INTERVAL)) {
+                Ok(Input::Frame(frame)) => self.take(frame),
+                Ok(Input::Overlay(OverlayEvent::Silent(peers))) => {
+                    let silent = SilentNodes::new(&peers, &self.settings.own_ranges);
+                    self.ingress.proxy().set_silent(silent);
+                    self.state.silent = Some(peers);
+                }
+                Ok(Input::Overlay(OverlayEvent::Ended)) => {
+                    self.overlay.ended();
+                    self.reporter.event(Event::OverlayEnded);
+                }
+                Ok(Input::End) | Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+            self.state.problem = self.overlay.settle();
+            if self.reported.as_ref().is_some_and(|known| *known != self.state) {
+                self.report();
+            }
+            sampan_heap::trim_if_due();
+        }
+    }
+
+    fn report(&mut self) {
+        self.reporter.send(&Frame::State(json(&self.state)));
+        self.reported = Some(self.state.clone());
+    }
+
+    fn take(&mut self, frame: Frame) {
+        match frame {
+            Frame::Changes(changes) => self.apply(&changes),
+            Frame::Question(text) => self.answer(&text),
+            Frame::Proceed if !self.is_retired => {
+                self.overlay.proceed();
+                self.state.problem = self.overlay.settle();
+                self.report();
+            }
+            Frame::Retire => self.retire(),
+            _ => {}
+        }
+    }
+
+    fn apply(&mut self, changes: &Changes) {
+        self.ingress.apply_tables(changes, self.is_retired);
+        if !self.is_retired {
+            self.ingress.apply_sockets(changes);
+            self.overlay.apply(changes);
+            self.dns.apply(changes);
+            self.ports.apply(changes);
+        }
+    }
+
+    fn answer(&mut self, text: &str) {
+        // The agent gives up a question that this version does not know.
+        let Ok((number, question)) = serde_json::from_str(text) else {
+            return;
+        };
+        match question {
+            Question::Overlay => self.reporter.answer(number, self.overlay.status()),
+            Question::Metrics => {
+                let mut exposition = Exposition::default();
+                self.dns.server().add_metrics(&mut exposition);
+                self.ingress.proxy().add_metrics(&mut exposition);
+                self.reporter.answer(number, exposition.text());
+            }
+            Question::IngressClosed => {
+                let (reporter, drained) = (self.reporter.clone(), self.ingress.proxy().drained());
+                tokio::spawn(async move {
+                    drained.await;
+                    reporter.answer(number, ());
+                });
+            }
+        }
+    }
+
+    fn retire(&mut self) {
+        (self.is_retired, self.reported) = (true, None);
+        self.overlay.retire();
+        self.reporter.send(&Frame::Retired);
+        self.dns.retire();
+        self.ports.retire();
+        self.ingress.retire();
+        self.tasks.close();
+        let (tasks, inputs) = (self.tasks.clone(), self.inputs.clone());
+        let finished = self.ingress.proxy().finished(RETIRED_KEEP_ALIVE);
+        tokio::spawn(async move {
+            tokio::join!(tasks.wait(), finished);
+            let _ = inputs.send(Input::End);
+        });
+    }
+}

@@ -1,0 +1,114 @@
+//! Leaves the endpoints on silent nodes out of the kernel's frontends, as long as others are left. Each node decides this
+//! alone, from what its overlay hears, long before the servers call a node not ready.
+//!
+//! Keeps the invariant N15 of `docs/internals/networking.md`.
+use sampan_data_plane::SilentNodes;
+use sampan_node_plugins::network::{Backend, Datapath, Entry, Frontend, Op, Pool};
+use std::borrow::Cow;
+
+#[derive(Default)]
+pub struct Avoidance(SilentNodes);
+
+impl Avoidance {
+    /// Sets the silent nodes, and returns those of the plugins' entries that this changes.
+    pub fn set<'a>(&mut self, silent: SilentNodes, entries: impl Iterator<Item = &'a Entry>) -> Vec<Op> {
+        if silent == self.0 {
+            return Vec::new();
+        }
+        let before = std::mem::replace(self, Avoidance(silent));
+        let changed = entries.filter(|entry| before.of(entry) != self.of(entry));
+        changed.cloned().map(Op::Set).collect()
+    }
+
+    /// Returns the operations for the kernel.
+    pub fn of_ops<'a>(&self, ops: &'a [Op]) -> Cow<'a, [Op]> {
+        if self.0.is_empty() {
+            return Cow::Borrowed(ops);
+        }
+        let one = |op: &Op| match op {
+            Op::Set(entry) => Op::Set(self.of(entry).into_owned()),
+            Op::Remove(_) => op.clone(),
+        };
+        ops.iter().map(one).collect()
+    }
+
+    /// Returns the datapath for the kernel.
+    pub fn of_datapath(&self, datapath: Datapath) -> Datapath {
+        if self.0.is_empty() {
+            return datapath;
+        }
+        Datapath::with(datapath.entries().map(|entry| self.of(entry).into_owned()))
+    }
+
+    fn of<'a>(&self, entry: &'a Entry) -> Cow<'a, Entry> {
+        let Entry::Frontend(frontend) = entry else {
+            return Cow::Borrowed(entry);
+        };
+        let mut pools = frontend.outside.iter().chain([&frontend.inside]);
+        if !pools.any(|pool| pool.backends.iter().any(|backend| self.is_silent(backend))) {
+            return Cow::Borrowed(entry);
+        }
+        Cow::Owned(Entry::Frontend(Frontend {
+            inside: self.of_pool(&frontend.inside),
+            outside: frontend.outside.as_ref().map(|pool| self.of_pool(pool)),
+            ..frontend.clone()
+        }))
+    }
+
+    fn of_pool(&self, pool: &Pool) -> Pool {
+        let heard = pool.backends.iter().filter(|backend| !self.is_silent(backend));
+        let backends = Vec::from_iter(heard.copied());
+        if backends.iter().all(|backend| backend.weight == 0) {
+            return pool.clone();
+        }
+        let otherwise = pool.otherwise;
+        Pool { backends, otherwise }
+    }
+
+    fn is_silent(&self, backend: &Backend) -> bool {
+        self.0.contains(backend.address.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_overlay::Peer;
+    use std::net::IpAddr;
+
+    /// Returns a frontend with a backend of some weight on each of these nodes.
+    fn frontend(nodes: &[(u8, u16)]) -> Entry {
+        let Entry::Frontend(mut frontend) = crate::testing::frontend(nodes.len()) else {
+            unreachable!()
+        };
+        for (backend, (node, weight)) in frontend.inside.backends.iter_mut().zip(nodes) {
+            (backend.address, backend.weight) = (IpAddr::from([10, 42, *node, 2]).into(), *weight);
+        }
+        Entry::Frontend(frontend)
+    }
+
+    fn second_node() -> SilentNodes {
+        let peer = Peer {
+            name: "second".to_owned(),
+            address: "192.0.2.2:7444".parse().unwrap(),
+            ranges: vec!["10.42.2.0/24".parse().unwrap()],
+        };
+        SilentNodes::new(&[peer], &[])
+    }
+
+    #[test]
+    fn a_silent_node_gets_no_connections_until_it_is_heard() {
+        let (both, mut avoidance) = (frontend(&[(1, 1), (2, 1)]), Avoidance::default());
+        let entries = [both.clone(), frontend(&[(1, 1)])];
+        let ops = avoidance.set(second_node(), entries.iter());
+        assert_eq!(*avoidance.of_ops(&ops), [Op::Set(frontend(&[(1, 1)]))]);
+        let ops = avoidance.set(SilentNodes::default(), entries.iter());
+        assert_eq!(*avoidance.of_ops(&ops), [Op::Set(both)]);
+    }
+
+    #[test]
+    fn the_last_usable_endpoints_stay() {
+        let entries = [frontend(&[(2, 1)]), frontend(&[(1, 0), (2, 1)])];
+        assert_eq!(Avoidance::default().set(second_node(), entries.iter()), []);
+    }
+}

@@ -1,0 +1,85 @@
+//! Reads the parts of Services and EndpointSlices that DNS names are made of.
+use crate::objects::endpoints;
+use k8s_openapi::api::{core::v1::ServiceSpec, discovery::v1::EndpointPort};
+use sampan_api::{ApiError, Object};
+use sampan_data_plane::dns::zone::{Endpoint, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
+use std::net::IpAddr;
+
+/// Label of an EndpointSlice that names its Service.
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+/// Reads only the spec, since the API accepts any conditions in the status.
+pub fn of_service(service: &Object) -> Result<ServiceFacts, ApiError> {
+    let spec: ServiceSpec = service.field("spec")?;
+    let ports = spec.ports.iter().flatten().map(|port| {
+        let (name, protocol) = (port.name.as_deref(), port.protocol.as_deref());
+        port_of(name, protocol, port.port)
+    });
+    Ok(ServiceFacts {
+        uid: service.metadata.uid.clone(),
+        ports: ports.collect(),
+        all_ready: spec.publish_not_ready_addresses == Some(true),
+        face: face(&spec),
+    })
+}
+
+fn face(spec: &ServiceSpec) -> ServiceAddressing {
+    if spec.type_.as_deref() == Some("ExternalName") {
+        return ServiceAddressing::Alias(spec.external_name.clone().unwrap_or_default());
+    }
+    let texts = || spec.cluster_ip.iter().chain(spec.cluster_ips.iter().flatten());
+    if texts().any(|text| text == "None") {
+        return ServiceAddressing::Headless;
+    }
+    let mut addresses: Vec<IpAddr> = texts().filter_map(|text| text.parse().ok()).collect();
+    addresses.sort();
+    addresses.dedup();
+    ServiceAddressing::Addresses(addresses)
+}
+
+fn port_of(name: Option<&str>, protocol: Option<&str>, number: i32) -> Port {
+    Port {
+        name: name.unwrap_or_default().to_ascii_lowercase(),
+        protocol: protocol.unwrap_or("TCP").to_ascii_lowercase(),
+        number: u16::try_from(number).unwrap_or_default(),
+    }
+}
+
+/// None for a slice without a Service, or with host names instead of addresses.
+pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
+    let service = slice.metadata.labels.get(SERVICE_NAME).cloned();
+    let Some(service) = service.filter(|_| slice.field_value("addressType") != "FQDN") else {
+        return Ok(None);
+    };
+    let ports = slice
+        .field::<Vec<EndpointPort>>("ports")?
+        .into_iter()
+        .filter_map(|port| {
+            let (name, protocol) = (port.name.as_deref(), port.protocol.as_deref());
+            Some(port_of(name, protocol, port.port?))
+        });
+    let endpoints = endpoints::of(slice)?.into_iter().filter_map(|endpoint| {
+        let addresses: Vec<IpAddr> = endpoint
+            .addresses
+            .iter()
+            .flatten()
+            .filter_map(|text| text.parse().ok())
+            .collect();
+        let hostname = endpoint.hostname.as_deref().filter(|name| !name.is_empty());
+        let label = hostname.map_or_else(|| addresses.first().map(dashed), |name| Some(name.to_ascii_lowercase()));
+        // An endpoint without the condition is ready.
+        let ready = endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false);
+        Some(Endpoint {
+            label: label?,
+            addresses,
+            ready,
+        })
+    });
+    Ok(Some(SliceFacts {
+        uid: slice.metadata.uid.clone(),
+        service,
+        ports: ports.collect(),
+        endpoints: endpoints.collect(),
+    }))
+}
+

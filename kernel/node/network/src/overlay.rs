@@ -1,0 +1,187 @@
+//! The agent's part of the overlay: it creates the socket and the device, configures the interface, and gives the data plane
+//! the peers and the node's certificate.
+use crate::{
+    NetworkConfig,
+    interfaces::{self, Gateway, InterfaceError, PodCidr, netlink::Netlink},
+};
+use sampan_api::dual_stack::DualStackRange;
+use sampan_data_plane::{
+    Changes, DataPlane, OverlayStatus, sockets,
+    tables::{Identity, OverlayAddress, OverlayDevice, OverlaySocket, Peers},
+};
+use sampan_overlay::{OverlayError, Peer, PeerStatus, Reason};
+use sampan_supervision::spawn_loop;
+use sampan_tls::Credentials;
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+use tokio_util::task::AbortOnDropHandle;
+
+/// An error in the setup of the overlay.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    #[error(transparent)]
+    Overlay(#[from] OverlayError),
+    #[error(transparent)]
+    Gateway(#[from] InterfaceError),
+}
+
+pub struct OverlaySetup {
+    data_plane: DataPlane,
+    pub interface: String,
+    /// The socket's address. Port 0: the system has not chosen one yet.
+    pub address: SocketAddr,
+    pub range: PodCidr,
+    services: DualStackRange,
+    /// None until the socket and the interface are set up.
+    gateway: Option<Gateway>,
+}
+
+/// Returns the MTU of the network between nodes.
+pub fn underlay_mtu() -> u16 {
+    u16::try_from(interfaces::mtu()).unwrap_or(u16::MAX)
+}
+
+/// Returns the name of the interface of the node whose directory is `owner`.
+pub fn interface_name(owner: &str) -> String {
+    interfaces::owned_name("so", owner, "overlay")
+}
+
+/// Gives the data plane the node's certificate, and each renewed one until the handle is dropped. Must be called within a
+/// tokio runtime.
+pub fn share_identity(data_plane: &DataPlane, credentials: &Credentials) -> AbortOnDropHandle<()> {
+    let (data_plane, mut pairs) = (data_plane.clone(), credentials.pairs());
+    let authority = credentials.authority_pem().to_owned();
+    let share = move |own: sampan_tls::KeyPair| {
+        let mut changes = Changes::default();
+        changes.set::<Identity>(&(), Some(&(authority.clone(), own.into())));
+        data_plane.commit(changes);
+    };
+    share(pairs.borrow_and_update().clone());
+    AbortOnDropHandle::new(spawn_loop(async move {
+        while pairs.changed().await.is_ok() {
+            share(pairs.borrow_and_update().clone());
+        }
+    }))
+}
+
+impl OverlaySetup {
+    pub fn new(config: &NetworkConfig, range: PodCidr, data_plane: &DataPlane) -> Self {
+        OverlaySetup {
+            data_plane: data_plane.clone(),
+            interface: interface_name(&config.data.to_string_lossy()),
+            address: config.overlay,
+            range,
+            services: config.ranges.services,
+            gateway: None,
+        }
+    }
+
+    pub fn is_up(&self) -> bool {
+        self.gateway.is_some()
+    }
+
+    /// Creates the socket and the device unless the data plane has them, and configures the interface.
+    pub fn start(&mut self) -> Result<(), SetupError> {
+        let gateway = Gateway {
+            interface: self.interface.clone(),
+            mtu: sampan_overlay::device_mtu(underlay_mtu(), self.address.is_ipv6())?.into(),
+            range: self.range,
+            services: self.services,
+        };
+        self.bind(None)?;
+        if !self.has_device() {
+            let device = Arc::new(sampan_overlay::create_device(&self.interface)?);
+            let mut changes = Changes::default();
+            changes.set_with::<OverlayDevice>(&(), &self.index().unwrap_or_default(), device);
+            self.data_plane.commit(changes);
+        }
+        gateway.raise()?;
+        self.gateway = Some(gateway);
+        Ok(())
+    }
+
+    fn index(&self) -> Option<u32> {
+        Netlink::open().and_then(|mut node| node.index_of(&self.interface)).ok()
+    }
+
+    fn has_device(&self) -> bool {
+        let device = self.data_plane.get::<OverlayDevice>(&());
+        device.is_some_and(|device| Some(device.value) == self.index())
+    }
+
+    fn bind(&mut self, moved_to: Option<IpAddr>) -> Result<(), OverlayError> {
+        let wanted = self.address;
+        let fits = |bound: SocketAddr| bound.ip() == wanted.ip() && [0, bound.port()].contains(&wanted.port());
+        let known = self.data_plane.get::<OverlaySocket>(&());
+        let moved_to = moved_to.or(known.as_ref().and_then(|known| known.value.moved_to));
+        let socket = known.and_then(|known| known.descriptor.filter(|_| fits(known.value.bound)));
+        let socket = socket.map_or_else(|| sampan_overlay::bind_socket(wanted).map(Arc::new), Ok);
+        // Without a new socket the old one goes too, since it may be what has the port.
+        let mut changes = Changes::default();
+        changes.set::<OverlaySocket>(&(), None);
+        if let Ok(socket) = &socket {
+            self.address = sockets::local_address(socket).unwrap_or(wanted);
+            let bound = self.address;
+            changes.set_with::<OverlaySocket>(&(), &OverlayAddress { bound, moved_to }, socket.clone());
+        }
+        self.data_plane.commit(changes);
+        socket.map(drop)
+    }
+
+    /// Moves the overlay to another address of this machine. After a failure it must be started again.
+    pub fn moved(&mut self, address: IpAddr) {
+        if !self.address.ip().is_unspecified() {
+            self.address.set_ip(address);
+        }
+        if let Err(error) = self.bind(Some(address)) {
+            tracing::error!(%error, "the overlay cannot listen on the machine's new address");
+            self.gateway = None;
+        }
+    }
+
+    /// Restores the interface's state, address and routes, which the host's network service may remove. If the interface
+    /// itself is gone, the overlay must be started again.
+    pub fn repair(&mut self) -> Result<(), InterfaceError> {
+        if self.is_up() && !self.has_device() {
+            tracing::warn!("the overlay's interface was removed: creating it again");
+            self.gateway = None;
+        }
+        self.gateway.as_ref().map_or(Ok(()), Gateway::repair)
+    }
+
+    pub fn set_peers(&self, peers: &[Peer]) {
+        let mut changes = Changes::default();
+        changes.clear::<Peers>();
+        peers.iter().for_each(|peer| changes.set::<Peers>(&peer.name, Some(peer)));
+        self.data_plane.commit(changes);
+    }
+
+    /// Returns the peers and their state.
+    pub fn peers(&self) -> Vec<PeerStatus> {
+        self.data_plane.overlay().peers
+    }
+
+    /// Returns the peers, and the dropped packets that belong to none of them.
+    pub fn status(&self) -> OverlayStatus {
+        let mut status = self.data_plane.overlay();
+        status.drops.add(Reason::QueueFull, self.dropped_by_device());
+        status
+    }
+
+    /// Returns the peers for users. Linux does not know for which peer the device has dropped a packet, so each peer
+    /// has the device's number.
+    pub fn peers_with_device_drops(&self) -> Vec<PeerStatus> {
+        let (mut peers, dropped) = (self.peers(), self.dropped_by_device());
+        for peer in &mut peers {
+            peer.drops.add(Reason::QueueFull, dropped);
+        }
+        peers
+    }
+
+    fn dropped_by_device(&self) -> u64 {
+        let dropped = Netlink::open().and_then(|mut node| node.dropped_by(&self.interface));
+        dropped.unwrap_or(0)
+    }
+}
