@@ -3,7 +3,6 @@
 use crate::multi_node::{
     group::{Group, SERVERS, TIMEOUT},
     linearizability::{self, History},
-    steady_clients::interval_after,
 };
 use sampan_api::{Reason, rpc};
 use sampan_session::{Session, failure};
@@ -20,8 +19,8 @@ use tokio::task::JoinHandle;
 
 /// Clients that create objects. Another one counts, and two use cells.
 const CREATORS: usize = 2;
-/// Time from a failed request to its repetition at the next server.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Time between two writes of a client; more writes would only take processor time from the servers.
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 
 const COUNTER: &str = "counter";
 
@@ -135,7 +134,7 @@ impl Noted {
                     let late = began.elapsed() > TIMEOUT;
                     assert!(!late, "{key} was not answered: {error:#}");
                     *at = (*at + 1) % self.sessions.len();
-                    tokio::time::sleep(RETRY_DELAY).await;
+                    tokio::time::sleep(WRITE_INTERVAL * 2).await;
                 }
             }
         }
@@ -149,12 +148,12 @@ async fn creates(noted: Arc<Noted>, client: usize) -> u64 {
         if noted.is_over() {
             return count;
         }
-        let (name, begun) = (format!("{client}-{count}"), Instant::now());
+        let name = format!("{client}-{count}");
         let write = create("", &json!({"load": "created"}), &json!({"value": name}));
         if let Err(reason) = noted.insist(&mut at, &write, &name).await {
             noted.twice.lock().unwrap().push(format!("{name}: {reason:?}"));
         }
-        tokio::time::sleep(interval_after(begun)).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
     }
     unreachable!()
 }
@@ -167,10 +166,9 @@ async fn counts(noted: Arc<Noted>) -> u64 {
         if noted.is_over() {
             break;
         }
-        let begun = Instant::now();
         let Ok(Some((value, revision))) = read(&noted.sessions[at], COUNTER).await else {
             at = (at + 1) % noted.sessions.len();
-            tokio::time::sleep(RETRY_DELAY).await;
+            tokio::time::sleep(WRITE_INTERVAL * 2).await;
             continue;
         };
         let write = change(COUNTER, &json!({"value": (value + 1).to_string()}), revision);
@@ -180,7 +178,7 @@ async fn counts(noted: Arc<Noted>) -> u64 {
             // stale.
             Err(reason) => noted.twice.lock().unwrap().push(format!("count {count}: {reason:?}")),
         }
-        tokio::time::sleep(interval_after(begun)).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
     }
     done
 }

@@ -87,8 +87,7 @@ fn streams(group: &Group) -> Vec<Steady> {
             for (way, port) in [("node port", port), ("ingress", "80")] {
                 let address = format!("{}:{port}", ip(host)).parse().unwrap();
                 let ask = move || page_of(name, address, REQUEST_LIMIT).map(drop);
-                let what = format!("{name} by the {way} of n{host}");
-                streams.push(Steady::at_full_rate(&outside, &what, ask));
+                streams.push(Steady::begin(&outside, &format!("{name} by the {way} of n{host}"), ask));
             }
         }
     }

@@ -19,17 +19,10 @@ use std::{
 
 /// Limit of one request. TCP sends a lost packet again after one second, and then after two more.
 pub const REQUEST_LIMIT: Duration = Duration::from_secs(5);
-/// Limits of the time between two requests of a client.
+/// Time between two requests of a client.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(5);
-const MAX_INTERVAL: Duration = Duration::from_millis(50);
 /// Limit of the time that the long-lived connection may be without an answer.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(45);
-
-/// Returns the time from the answer to a request to the next request. It grows on a busy machine, where clients at their
-/// full rate would leave the clusters of all tests hardly any processor time for their other work.
-pub fn interval_after(begun: Instant) -> Duration {
-    (begun.elapsed() * 4).clamp(REQUEST_INTERVAL, MAX_INTERVAL)
-}
 
 /// Returns the network namespace of a pod.
 pub fn of_pod(group: &Group, pod: &Value) -> File {
@@ -84,20 +77,6 @@ pub struct Steady {
 impl Steady {
     /// Starts to send requests from a network namespace. Failures count only after the first success.
     pub fn begin(network: &File, what: &str, ask: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
-        Self::paced(network, what, interval_after, ask)
-    }
-
-    /// Like [`Steady::begin`], for a test that lasts for a number of requests, which longer intervals would only prolong.
-    pub fn at_full_rate(network: &File, what: &str, ask: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
-        Self::paced(network, what, |_| REQUEST_INTERVAL, ask)
-    }
-
-    fn paced(
-        network: &File,
-        what: &str,
-        interval: fn(Instant) -> Duration,
-        ask: impl Fn() -> io::Result<()> + Send + 'static,
-    ) -> Self {
         let (over, tally) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Tally::default())));
         let (ends, notes) = (over.clone(), tally.clone());
         let thread = on(network, move || {
@@ -117,7 +96,7 @@ impl Steady {
                     Err(error) => tally.failed.push((Instant::now(), error.to_string())),
                 }
                 drop(tally);
-                std::thread::sleep(interval(begun));
+                std::thread::sleep(REQUEST_INTERVAL);
             }
         });
         Steady {
@@ -264,7 +243,6 @@ impl Flow {
             stream.set_read_timeout(Some(CONNECTION_TIMEOUT))?;
             stream.set_nodelay(true)?;
             while !ends.load(Ordering::Relaxed) {
-                let begun = Instant::now();
                 let sent = format!("{words} {:08}", counts.load(Ordering::Relaxed));
                 stream.write_all(sent.as_bytes())?;
                 let mut echoed = vec![0; sent.len()];
@@ -273,7 +251,7 @@ impl Flow {
                     return Err(io::Error::other("the answer differs from the request"));
                 }
                 counts.fetch_add(1, Ordering::Relaxed);
-                std::thread::sleep(interval_after(begun));
+                std::thread::sleep(REQUEST_INTERVAL);
             }
             Ok(())
         });
