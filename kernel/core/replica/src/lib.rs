@@ -208,14 +208,11 @@ impl ReplicaHandle {
     /// # Errors
     /// If another process has locked the directory, or its files are damaged.
     pub fn open_in_group(config: &ReplicaConfig, send_message: SendMessage) -> Result<Self, OpenError> {
-        let (requests, receiver) = mpsc::sync_channel(QUEUE_CAPACITY);
         let driver = Driver::open(config, send_message)?;
         // Otherwise the threads that start next would spread their first allocations over the buffers of the recovery, and keep
         // all of their pages in memory.
         sampan_heap::trim();
-        let publisher = Publisher::new(driver.snapshot(), driver.status(), driver.leads());
-        let (published, clock) = (publisher.published.clone(), driver.timing.clone());
-        let (deliveries, slow_disk) = (driver.deliveries.clone(), Arc::downgrade(&driver.slow_disk));
+        let (handle, receiver, publisher) = Self::of(&driver);
         std::thread::Builder::new()
             .name("replica".to_owned())
             .spawn(move || {
@@ -227,14 +224,22 @@ impl ReplicaHandle {
                 }
             })
             .map_err(io_error(&config.dir))?;
-        Ok(ReplicaHandle {
+        Ok(handle)
+    }
+
+    /// Returns a driver's handle, and the driver's ends of it.
+    fn of(driver: &Driver) -> (Self, mpsc::Receiver<Request>, Publisher) {
+        let (requests, receiver) = mpsc::sync_channel(QUEUE_CAPACITY);
+        let publisher = Publisher::new(driver.snapshot(), driver.status(), driver.leads());
+        let handle = ReplicaHandle {
             requests,
-            published,
-            deliveries,
-            clock,
-            slow_disk,
-            snapshots: config.dir.join(CHECKPOINTS).into(),
-        })
+            published: publisher.published.clone(),
+            deliveries: driver.deliveries.clone(),
+            clock: driver.timing.clone(),
+            slow_disk: Arc::downgrade(&driver.slow_disk),
+            snapshots: driver.snapshots.as_path().into(),
+        };
+        (handle, receiver, publisher)
     }
 
     fn send(&self, request: Request) -> Result<(), ApiError> {

@@ -3,7 +3,7 @@ use crate::leader::LEADER_TIMEOUT;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// After this time in one write the disk counts as stalled.
+/// A server's limit of one write.
 pub const MAX_WRITE_DURATION: Duration = LEADER_TIMEOUT;
 
 /// Limit of a whole round of the replica's thread. It is generous, since a busy machine may take seconds for a large entry.
@@ -20,46 +20,54 @@ struct Times {
 }
 
 impl Times {
-    fn is_stalled(&self) -> bool {
+    fn is_stalled(&self, max_write: Duration) -> bool {
         let exceeds = |began: Option<Instant>, limit| began.is_some_and(|began| began.elapsed() > limit);
-        exceeds(self.write_began, MAX_WRITE_DURATION) || exceeds(self.round_began, MAX_ROUND_DURATION)
+        exceeds(self.write_began, max_write) || exceeds(self.round_began, MAX_ROUND_DURATION)
     }
 }
 
 /// The times of the work under way on the replica's thread.
-#[derive(Default)]
-pub struct StallDetector(Mutex<Times>);
+pub struct StallDetector {
+    times: Mutex<Times>,
+    /// After this time in one write the disk counts as stalled.
+    pub max_write: Duration,
+}
 
 impl StallDetector {
+    pub fn new(max_write: Duration) -> Self {
+        let times = Mutex::default();
+        StallDetector { times, max_write }
+    }
+
     /// Runs the wait for input, between two rounds.
     pub fn waiting<T>(&self, wait: impl FnOnce() -> T) -> T {
-        self.0.lock().round_began = None;
+        self.times.lock().round_began = None;
         let input = wait();
-        self.0.lock().round_began = Some(Instant::now());
+        self.times.lock().round_began = Some(Instant::now());
         input
     }
 
     /// Runs a write.
     pub fn writing<T>(&self, write: impl FnOnce() -> T) -> T {
         let began = Instant::now();
-        self.0.lock().write_began = Some(began);
+        self.times.lock().write_began = Some(began);
         let written = write();
         let took = began.elapsed();
-        if took > MAX_WRITE_DURATION {
-            self.0.lock().stall_ended = Some(Instant::now());
+        if took > self.max_write {
+            self.times.lock().stall_ended = Some(Instant::now());
             tracing::warn!(?took, "the disk is too slow for a server");
         }
-        self.0.lock().write_began = None;
+        self.times.lock().write_began = None;
         written
     }
 
     pub fn is_stalled(&self) -> bool {
-        self.0.lock().is_stalled()
+        self.times.lock().is_stalled(self.max_write)
     }
 
     /// Returns whether the thread is stalled, or was a moment ago.
     pub fn was_stalled_lately(&self) -> bool {
-        let times = self.0.lock();
-        times.is_stalled() || times.stall_ended.is_some_and(|at| at.elapsed() < RECOVERY_TIME)
+        let times = self.times.lock();
+        times.is_stalled(self.max_write) || times.stall_ended.is_some_and(|at| at.elapsed() < RECOVERY_TIME)
     }
 }

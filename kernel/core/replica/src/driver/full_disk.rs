@@ -69,14 +69,14 @@ impl Driver {
     }
 
     /// Checks whether a full disk has free space again. Called at each tick.
-    pub(crate) fn poll_free_space(&mut self) {
+    pub(crate) fn poll_free_space(&mut self, now: Instant) {
         let Some(missing) = self.no_room.as_mut().or(self.only_reserve.as_mut()) else {
             return;
         };
-        if missing.checked.elapsed() < CHECK_INTERVAL {
+        if now < missing.checked + CHECK_INTERVAL {
             return;
         }
-        missing.checked = Instant::now();
+        missing.checked = now;
         let bytes = missing.bytes;
         if !may_have_room(&self.config.dir, bytes) {
             return;

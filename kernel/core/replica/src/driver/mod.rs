@@ -25,6 +25,7 @@ use crate::{
     leader::LastHeard,
     lock::Lock,
     published::Publisher,
+    stall::MAX_WRITE_DURATION,
     timing::StateClock,
     watermark::{Watermark, WatermarkFile},
     write_ahead_log::Segments,
@@ -141,7 +142,7 @@ impl Driver {
         let send_message = Arc::new(send_message);
         let mut driver = Driver {
             config: config.clone(),
-            slow_disk: Arc::new(SlowDisk::new(send_message.clone())),
+            slow_disk: Arc::new(SlowDisk::new(send_message.clone(), MAX_WRITE_DURATION)),
             send_message,
             outbox: Outbox::default(),
             heartbeat_thread: HeartbeatThread::default(),
@@ -263,36 +264,7 @@ impl Driver {
                 self.tick();
                 next_tick = Instant::now() + TICK;
             }
-            // Not only at ticks: a new leader's first write may be slow.
-            let has_peers = !self.is_alone();
-            self.heartbeat_thread
-                .keep(&self.slow_disk, has_peers, &publisher.has_leader);
-            // The only voter serves reads even while it cannot write.
-            let serves = self.blocked().is_none() || self.replica.members().voters.len() <= 1;
-            if self.replica.role() == Role::Leader && serves {
-                self.leader.record_contact();
-            }
-            // Checked before anything is written: while a slow disk blocks this thread, the leader's messages queue up.
-            let has_leader = self.leader.is_recent();
-            let mut answers = self.drain();
-            if ended.is_some() {
-                self.replica.record_commit_now();
-                answers.extend(self.drain());
-            }
-            if self
-                .outbox
-                .due()
-                .is_some_and(|due| ended.is_some() || due <= Instant::now())
-            {
-                self.outbox.flush().for_each(&**self.send_message);
-            }
-            self.timing.follow(&self.replica);
-            let woken = publisher.publish(self.snapshot(), self.status(), self.leads(), has_leader);
-            // The new snapshot is published before callers are answered, so they see their own writes. Watchers are woken
-            // last.
-            answers.into_iter().for_each(|answer| answer());
-            woken.into_iter().for_each(|listener| listener.wake());
-            self.raise_watermark();
+            self.finish_round(&publisher, ended.is_some());
             if let Some(reply) = ended {
                 drop((self, publisher));
                 let _ = reply.send(());
@@ -303,10 +275,40 @@ impl Driver {
         }
     }
 
+    /// Writes, sends and publishes the effects of the input since the last call. `is_last` holds nothing back for a later one.
+    pub(super) fn finish_round(&mut self, publisher: &Publisher, is_last: bool) {
+        // Not only at ticks: a new leader's first write may be slow.
+        let has_peers = !self.is_alone();
+        self.heartbeat_thread
+            .keep(&self.slow_disk, has_peers, &publisher.has_leader);
+        // The only voter serves reads even while it cannot write.
+        let serves = self.blocked().is_none() || self.replica.members().voters.len() <= 1;
+        if self.replica.role() == Role::Leader && serves {
+            self.leader.record_contact();
+        }
+        // Checked before anything is written: while a slow disk blocks this thread, the leader's messages queue up.
+        let has_leader = self.leader.is_recent();
+        let mut answers = self.drain();
+        if is_last {
+            self.replica.record_commit_now();
+            answers.extend(self.drain());
+        }
+        if self.outbox.due().is_some_and(|due| is_last || due <= Instant::now()) {
+            self.outbox.flush().for_each(&**self.send_message);
+        }
+        self.timing.follow(&self.replica);
+        let woken = publisher.publish(self.snapshot(), self.status(), self.leads(), has_leader);
+        // The new snapshot is published before callers are answered, so they see their own writes. Watchers are woken
+        // last.
+        answers.into_iter().for_each(|answer| answer());
+        woken.into_iter().for_each(|listener| listener.wake());
+        self.raise_watermark();
+    }
+
     pub(super) fn tick(&mut self) {
         self.waiters.prune();
         self.reads.prune();
-        self.poll_free_space();
+        self.poll_free_space(Instant::now());
         if self.blocked().is_some() {
             return;
         }
@@ -327,7 +329,7 @@ impl Driver {
     }
 
     /// Turns requests into proposals. Returns the reply channel of a shutdown request.
-    fn take_in(&mut self, requests: impl Iterator<Item = Request>) -> Option<oneshot::Sender<()>> {
+    pub(super) fn take_in(&mut self, requests: impl Iterator<Item = Request>) -> Option<oneshot::Sender<()>> {
         let mut gathered = Command::default();
         let mut waiters = Vec::new();
         let mut heavy = 0;

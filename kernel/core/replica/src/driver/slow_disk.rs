@@ -8,7 +8,7 @@
 //! While the replica's thread is idle, those tasks also answer the heartbeats that confirm reads, which saves each read two
 //! switches between threads.
 use super::SendMessage;
-use crate::stall::{MAX_WRITE_DURATION, StallDetector};
+use crate::stall::StallDetector;
 use parking_lot::Mutex;
 use sampan_state::{Heartbeats, eraftpb::Message};
 use std::{
@@ -44,14 +44,14 @@ pub struct SlowDisk {
 }
 
 impl SlowDisk {
-    pub fn new(send_message: Arc<SendMessage>) -> Self {
+    pub fn new(send_message: Arc<SendMessage>, max_write: Duration) -> Self {
         SlowDisk {
             send_message,
             write: Mutex::new(None),
             idle: Mutex::new(None),
             passed_on: Mutex::new(Instant::now()),
             has_peers: AtomicBool::new(false),
-            stalls: StallDetector::default(),
+            stalls: StallDetector::new(max_write),
         }
     }
 
@@ -106,7 +106,7 @@ impl SlowDisk {
     fn send(&self, messages: impl FnOnce(&Heartbeats) -> Vec<Message>) {
         let write = self.write.lock();
         if let Some((began, heartbeats)) = &*write
-            && (SLOW..MAX_WRITE_DURATION).contains(&began.elapsed())
+            && (SLOW..self.stalls.max_write).contains(&began.elapsed())
         {
             messages(heartbeats).into_iter().for_each(&**self.send_message);
         }

@@ -1,5 +1,8 @@
 //! Tests of a full disk, a damaged one, and checkpoints.
-use super::{close, config, create, has, key, open, put, relabel};
+use super::{
+    close, config, create, has, key, open, put, relabel,
+    stepped::{Stepped, propose},
+};
 use crate::{
     Damage, OpenError, ReplicaConfig, ReplicaHandle, ReplicaStatus,
     driver::{Driver, waiters::PendingReply},
@@ -133,23 +136,28 @@ fn a_disk_that_has_room_again_is_noticed_without_a_write() {
 #[test]
 fn a_failed_write_stays_the_reason_until_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let replica = open(dir.path());
+    let (replica, mut stepped) = Stepped::open(&config(dir.path()), Box::new(drop));
+    let mut commit = |plan: Plan| {
+        let mut answer = propose(&replica, plan);
+        stepped.round();
+        answer.try_recv().unwrap()
+    };
     let log = dir.path().join("log");
     std::fs::write(log.join(faults::FULL), "").unwrap();
-    let refused = (0..10).find_map(|at| replica.commit_blocking(vec![create(&format!("n{at}"), 500_000)]).err());
+    let refused = (0..10).find_map(|at| commit(create(&format!("n{at}"), 500_000)).err());
     assert!(refused.unwrap().message.contains("free space there"));
     std::fs::write(log.join(faults::BROKEN_SYNC), "").unwrap();
     // A small record still fits into the reserved space.
-    let error = replica.commit_blocking(vec![create("small", 1)]).unwrap_err();
+    let error = commit(create("small", 1)).unwrap_err();
     let is_reason = |why: &str| why.contains("a test has broken this disk");
     assert!(is_reason(&error.message), "{error}");
     let is_shown = |status: &ReplicaStatus| status.stuck.as_deref().is_some_and(is_reason);
-    wait_for(&replica, "the reason", is_shown);
+    assert!(is_shown(&replica.status()), "{:?}", replica.status());
     assert!(replica.status().has_log_failed);
     // A full disk is looked at every second.
-    std::thread::sleep(Duration::from_millis(1500));
+    stepped.driver.poll_free_space(Instant::now() + Duration::from_secs(2));
+    stepped.round();
     assert!(is_shown(&replica.status()), "{:?}", replica.status());
-    close(&replica);
 }
 
 /// A follower without room for entries cannot answer reads, and their callers ask another server.

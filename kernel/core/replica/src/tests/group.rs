@@ -1,4 +1,4 @@
-//! Tests of three replicas in one process: slow disks do not end the leader's term, and full ones allow deletions.
+//! Tests of three replicas in one process: stalled disks send clients away, and full ones allow deletions.
 use super::{config, create, has, key};
 use crate::{ReplicaConfig, ReplicaHandle, write_ahead_log::faults};
 use bytes::Bytes;
@@ -10,16 +10,13 @@ use sampan_state::{
 };
 use std::{
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::{sync::mpsc, time::sleep};
 
 const MEMBERS: [u64; 3] = [1, 2, 3];
-
-/// Milliseconds that a slow sync takes: longer than any election timeout.
-const SLOW: &str = "1200";
 
 /// Sends the state to a member, as the connections between servers do.
 async fn send_state(from: ReplicaHandle, to: ReplicaHandle, message: Message) {
@@ -96,42 +93,6 @@ async fn leader(replicas: &[ReplicaHandle]) -> (u64, u64) {
     (known[0].leader, known[0].term)
 }
 
-/// Returns whether the leader stays the same through a write that is slow there, or on its followers.
-async fn stays(dir: &Path, replicas: &[ReplicaHandle], on_leader: bool, name: &str) -> bool {
-    let before = leader(replicas).await;
-    let slow = MEMBERS.iter().filter(|member| (**member == before.0) == on_leader);
-    let slow = slow.map(|member| dir.join(member.to_string()).join("log").join(faults::SLOW_SYNC));
-    let slow: Vec<PathBuf> = slow.collect();
-    slow.iter().for_each(|fault| fs::write(fault, SLOW).unwrap());
-    let only_one_sync = async {
-        sleep(Duration::from_millis(200)).await;
-        slow.iter().for_each(|fault| fs::remove_file(fault).unwrap());
-    };
-    let leads = &replicas[usize::try_from(before.0).unwrap() - 1];
-    let (written, ()) = tokio::join!(leads.commit_one(create(name, 1)), only_one_sync);
-    written.is_ok() && replicas.iter().all(|one| one.failure().is_none()) && leader(replicas).await == before
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_slow_disk_ends_no_term() {
-    let dir = tempfile::tempdir().unwrap();
-    let replicas = start(dir.path()).await;
-    for (what, on_leader) in [("leader", true), ("followers", false)] {
-        let mut kept = false;
-        // Other tests may take the processors for longer than an election timeout.
-        for attempt in 0..4 {
-            kept = kept || stays(dir.path(), &replicas, on_leader, &format!("{what}-{attempt}")).await;
-        }
-        assert!(
-            kept,
-            "while the disk of the {what} was slow, another member was elected"
-        );
-    }
-    for replica in &replicas {
-        replica.shutdown().await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn members_whose_disks_stall_send_their_clients_away_until_they_recover() {
     let dir = tempfile::tempdir().unwrap();
@@ -178,44 +139,6 @@ async fn reads_that_share_rounds_see_all_earlier_writes() {
         assert!(has(reads, &name), "{name}");
     }
     readers.shutdown().await;
-    for replica in &replicas {
-        replica.shutdown().await;
-    }
-}
-
-/// Hands leadership to a member with a slow disk. Returns whether it still leads once its first entry is written.
-async fn keeps_leadership(dir: &Path, replicas: &[ReplicaHandle]) -> bool {
-    let (old, _) = leader(replicas).await;
-    let new = old % 3 + 1;
-    let slow = dir.join(new.to_string()).join("log").join(faults::SLOW_SYNC);
-    fs::write(&slow, SLOW).unwrap();
-    let old = &replicas[usize::try_from(old).unwrap() - 1];
-    old.transfer_leadership(new);
-    let begun = Instant::now();
-    // The old leader hears from the new one while that one writes.
-    let elected = loop {
-        let status = old.status();
-        if status.leader == new || begun.elapsed() > Duration::from_secs(10) {
-            break (new, status.term);
-        }
-        sleep(Duration::from_millis(1)).await;
-    };
-    fs::remove_file(&slow).unwrap();
-    leader(replicas).await == elected
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_first_write_of_a_new_leader_may_be_slow() {
-    let dir = tempfile::tempdir().unwrap();
-    let replicas = start(dir.path()).await;
-    let mut kept = false;
-    for _ in 0..4 {
-        kept = kept || keeps_leadership(dir.path(), &replicas).await;
-    }
-    assert!(
-        kept,
-        "while a new leader wrote its first entry, another member was elected"
-    );
     for replica in &replicas {
         replica.shutdown().await;
     }

@@ -7,6 +7,8 @@ mod group;
 mod killing;
 mod quota;
 mod repairing;
+mod slow_writes;
+mod stepped;
 mod trimming;
 
 use crate::{ReplicaConfig, ReplicaHandle};

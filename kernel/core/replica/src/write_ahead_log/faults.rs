@@ -1,9 +1,6 @@
 //! Faults of the disk, which tests cause with files in the log's directory.
 use std::{fs, io, path::Path, thread::sleep, time::Duration};
 
-/// Name of a file with the milliseconds that each sync takes.
-pub const SLOW_SYNC: &str = "slow-sync";
-
 /// Name of a file until whose removal a sync hangs.
 pub const STALLED: &str = "stalled";
 
@@ -19,9 +16,6 @@ pub const NO_ROOM: &str = "no-room";
 
 /// Causes the faults of a sync after a record of this size was written.
 pub fn sync(dir: &Path, bytes: usize) -> io::Result<()> {
-    if let Ok(millis) = fs::read_to_string(dir.join(SLOW_SYNC)) {
-        sleep(Duration::from_millis(millis.parse().unwrap_or(0)));
-    }
     while dir.join(STALLED).exists() {
         sleep(Duration::from_millis(10));
     }
