@@ -148,8 +148,8 @@ mod tests {
 
     #[test]
     fn the_error_of_a_rejected_certificate_has_the_cause() {
-        let expired = issue(Duration::ZERO);
-        std::thread::sleep(Duration::from_millis(1100));
+        let mut expired = issue(Duration::ZERO);
+        expired.certificate.not_after -= 1.second();
         assert!(!expired.is_valid());
         let text = expired.client_rejected("https://s", Some(AlertDescription::CertificateExpired));
         assert!(
