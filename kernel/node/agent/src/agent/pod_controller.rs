@@ -308,6 +308,8 @@ impl PodController {
         let _span = entry.span.clone().entered();
         entry.actual.wall = self.offsets.wall;
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
+        let accepted = || runtime::accepted_connections(&self.node.shim_dir(uid));
+        entry.actual.count_connections(&entry.desired, now, accepted);
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
         let wake_at = step.wake_at.filter(|_| !entry.actual.forgotten);
         if let Some(at) = std::mem::replace(&mut entry.wake_at, wake_at) {

@@ -20,6 +20,8 @@ pub struct Actual {
     pub initialized: bool,
     /// The pod's place among the endpoints of Services, from which new connections may come.
     pub endpoint: Endpoint,
+    /// Known only for an endpoint that is being stopped, and that has a network of its own.
+    pub accepted: Option<Accepted>,
     /// Set while the pod is being stopped.
     pub stop: Option<Stop>,
     /// The final result. Phase, reason and message no longer change.
@@ -47,6 +49,13 @@ pub enum Endpoint {
     Ready,
     /// No EndpointSlice lists it as ready any more, since this time.
     Removed { at: Millis },
+}
+
+/// The number of TCP connections that a pod has accepted, and when that number was first seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Accepted {
+    pub total: u64,
+    pub at: Millis,
 }
 
 /// Schedule of work that is repeated while the pod's sandbox exists.
@@ -80,7 +89,9 @@ pub struct Stop {
     pub cause: StopCause,
     /// Time at which containers that still run are killed.
     pub deadline: Millis,
-    /// Time at which containers get their stop signal even if EndpointSlices still list the pod.
+    /// Time until which the stop signals wait for the EndpointSlices.
+    pub slices_by: Millis,
+    /// Time at which containers get their stop signal even if new connections still come.
     pub signal_by: Millis,
 }
 

@@ -1,10 +1,10 @@
 //! Stops pods and containers: `preStop` hooks, stop signal, grace period, kill, and removal.
 //!
 //! A pod that takes connections through Services gets its stop signals only after the EndpointSlices have ceased to
-//! list it, so that no new connection meets a closed port.
+//! list it and new connections have ceased to come, so that none meets a closed port.
 use super::{
     Action, Actual, Deletion, Desired, Hook, Index, Millis, ReconcileOutcome, Role, Sandbox, StopCause,
-    actual::{Endpoint, Stop, Stopping, Terminal},
+    actual::{Accepted, Endpoint, Stop, Stopping, Terminal},
 };
 
 /// Time after the kill until the sandbox is removed even if processes remain.
@@ -14,7 +14,11 @@ const KILL_TIMEOUT: Millis = 5_000;
 /// period, so that the containers have time to end.
 const MAX_ENDPOINT_WAIT: Millis = 2_000;
 
-/// Time in which the datapaths of all nodes follow a change of the EndpointSlices.
+/// The same limit for a pod that still accepts new connections. They show that the servers or another node are late.
+const MAX_CONNECTION_WAIT: Millis = 5_000;
+
+/// Time in which the datapaths of all nodes usually follow a change of the EndpointSlices, and for which a pod must have
+/// accepted no connection.
 const DATAPATH_DELAY: Millis = 500;
 
 /// Time between signal and kill of a container that got its signal only at the end of the grace period.
@@ -23,15 +27,16 @@ const MIN_GRACE: Millis = 2_000;
 impl Stop {
     /// Returns a stop that begins at `now`, with a grace period in milliseconds.
     pub fn new(cause: StopCause, now: Millis, grace: Millis) -> Self {
-        let wait = match cause {
-            StopCause::Deleted | StopCause::DeadlineExceeded | StopCause::Evicted => MAX_ENDPOINT_WAIT.min(grace / 2),
+        let longest = match cause {
+            StopCause::Deleted | StopCause::DeadlineExceeded | StopCause::Evicted => grace / 2,
             // No wait for the EndpointSlices: the containers that take connections have ended, or the node shuts down.
             StopCause::Finished | StopCause::NodeShutdown | StopCause::HostShutdown => 0,
         };
         Stop {
             cause,
             deadline: now.saturating_add(grace),
-            signal_by: now.saturating_add(wait),
+            slices_by: now.saturating_add(longest.min(MAX_ENDPOINT_WAIT)),
+            signal_by: now.saturating_add(longest.min(MAX_CONNECTION_WAIT)),
         }
     }
 
@@ -41,6 +46,7 @@ impl Stop {
             Some(earlier) => Stop {
                 cause: self.cause,
                 deadline: self.deadline.min(earlier.deadline),
+                slices_by: self.slices_by.min(earlier.slices_by),
                 signal_by: self.signal_by.min(earlier.signal_by),
             },
             None => self,
@@ -146,11 +152,14 @@ pub(super) fn stop_one(
 
 /// Returns when the containers of a pod may get their stop signals.
 fn signal_time(actual: &Actual) -> Millis {
-    match (&actual.stop, actual.endpoint) {
-        (None, _) | (_, Endpoint::Absent) => 0,
-        (Some(stop), Endpoint::Ready) => stop.signal_by,
-        (Some(stop), Endpoint::Removed { at }) => stop.signal_by.min(at + DATAPATH_DELAY),
-    }
+    let Some(stop) = &actual.stop else { return 0 };
+    let unlisted = match actual.endpoint {
+        Endpoint::Absent => return 0,
+        Endpoint::Ready => stop.slices_by,
+        Endpoint::Removed { at } => stop.slices_by.min(at + DATAPATH_DELAY),
+    };
+    let quiet = actual.accepted.map_or(0, |accepted| accepted.at + DATAPATH_DELAY);
+    unlisted.max(quiet).min(stop.signal_by)
 }
 
 /// Sends the stop signals that are due. The sidecars of a pod that stops get theirs last, in reverse order.
@@ -232,6 +241,21 @@ impl Actual {
     pub fn shut_down(&mut self, cause: StopCause, grace: Millis, now: Millis) {
         self.stop = Some(Stop::new(cause, now, grace).after(self.stop.as_ref()));
         self.containers.iter_mut().for_each(|container| container.ready = false);
+    }
+
+    /// Records how many connections the pod has accepted. Calls `count` only while the stop signals may depend on that.
+    pub fn count_connections(&mut self, desired: &Desired, now: Millis, count: impl FnOnce() -> Option<u64>) {
+        let may_wait = match &self.stop {
+            Some(stop) => now < stop.signal_by,
+            None => desired.deletion != Deletion::No,
+        };
+        if may_wait
+            && self.endpoint != Endpoint::Absent
+            && let Some(total) = count()
+            && self.accepted.is_none_or(|before| before.total != total)
+        {
+            self.accepted = Some(Accepted { total, at: now });
+        }
     }
 
     pub(super) fn is_shutting_down(&self) -> bool {

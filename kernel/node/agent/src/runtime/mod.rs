@@ -3,11 +3,13 @@
 //! A shim is a separate process that holds a pod's namespaces and waits for its containers. It does not know the
 //! cluster, and outlives the agent: see `sampan-shim`.
 mod launch;
+mod proc_net;
 mod session;
 mod shim_client;
 mod template;
 
 pub use launch::{LaunchError, alive, launch};
+pub use proc_net::{accepted_connections, read_proc_net};
 pub use session::{Session, SessionControl, SessionEvents};
 pub use shim_client::{CallError, ShimClient, ShimEvent};
 pub use template::Template;

@@ -43,6 +43,68 @@ fn the_wait_is_short_even_if_the_slices_do_not_change() {
     assert_eq!(fixture.delete(0), [Action::Kill { index: 0 }]);
 }
 
+/// Reconciles after this time, in which the pod's accepted connections have reached this total.
+fn accept(fixture: &mut Fixture, millis: Millis, total: u64) -> Vec<Action> {
+    fixture.now += millis;
+    fixture
+        .actual
+        .count_connections(&fixture.desired, fixture.now, || Some(total));
+    fixture.turn()
+}
+
+#[test]
+fn the_signal_waits_for_a_node_that_still_sends_connections() {
+    let mut fixture = endpoint();
+    fixture.delete(30);
+    leave(&mut fixture);
+    for (millis, total) in [(0, 10), (500, 20), (500, 21)] {
+        assert!(accept(&mut fixture, millis, total).is_empty());
+        assert_eq!(fixture.wake_at, Some(fixture.now + 500));
+    }
+    assert!(accept(&mut fixture, 499, 21).is_empty());
+    assert_eq!(accept(&mut fixture, 1, 21), [Action::Stop { index: 0 }]);
+}
+
+#[test]
+fn the_signal_waits_for_late_slices_only_while_connections_come() {
+    let mut fixture = endpoint();
+    fixture.delete(30);
+    for (millis, total) in [(0, 10), (2000, 20), (500, 30)] {
+        assert!(accept(&mut fixture, millis, total).is_empty());
+    }
+    leave(&mut fixture);
+    assert_eq!(accept(&mut fixture, 500, 30), [Action::Stop { index: 0 }]);
+
+    let mut fixture = endpoint();
+    fixture.delete(30);
+    assert!(accept(&mut fixture, 0, 10).is_empty());
+    assert!(accept(&mut fixture, 1999, 10).is_empty());
+    assert_eq!(accept(&mut fixture, 1, 10), [Action::Stop { index: 0 }]);
+}
+
+#[test]
+fn connections_that_never_cease_delay_the_signal_only_up_to_a_limit() {
+    for (grace, wait) in [(30, 5000), (6, 3000), (1, 500)] {
+        let mut fixture = endpoint();
+        fixture.delete(grace);
+        leave(&mut fixture);
+        assert!(accept(&mut fixture, wait - 1, 10).is_empty());
+        assert_eq!(fixture.wake_at, Some(fixture.now + 1));
+        assert_eq!(accept(&mut fixture, 1, 20), [Action::Stop { index: 0 }]);
+    }
+}
+
+#[test]
+fn connections_are_counted_only_for_an_endpoint_that_stops() {
+    let mut no_endpoint = Fixture::new(simple("Always"));
+    no_endpoint.settle();
+    no_endpoint.delete(30);
+    for mut fixture in [endpoint(), no_endpoint] {
+        accept(&mut fixture, 0, 10);
+        assert_eq!(fixture.actual.accepted, None);
+    }
+}
+
 #[test]
 fn slices_may_change_before_the_node_hears_of_the_deletion() {
     let mut fixture = endpoint();

@@ -34,12 +34,7 @@ fn details(traffic: Option<(u64, u64)>, disk_bytes: Option<u64>, [cpu, memory, i
 
 /// Returns `None` for a pod in the node's network.
 fn traffic_of_pod(node: &Node, uid: &str) -> Option<(u64, u64)> {
-    let pid = runtime::alive(&node.shim_dir(uid))?.pid;
-    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
-    if namespace(&pid.to_string())? == namespace("thread-self")? {
-        return None;
-    }
-    traffic(&read(&format!("/proc/{pid}/net/dev")), POD_INTERFACE)
+    traffic(&runtime::read_proc_net(&node.shim_dir(uid), "dev")?, POD_INTERFACE)
 }
 
 pub fn read(path: &str) -> String {
