@@ -122,3 +122,10 @@ impl Service<Uri> for Tcp {
         })
     }
 }
+
+/// Returns whether a call has failed because its response is JSON. The Kubernetes API has the certificate of its server, so a
+/// channel connects to it as well.
+pub fn is_json_response(status: &tonic::Status) -> bool {
+    // tonic reads the `{` as the first byte of a message.
+    status.code() == tonic::Code::Internal && status.message().contains("invalid compression flag: 123")
+}

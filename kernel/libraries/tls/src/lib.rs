@@ -27,7 +27,7 @@ pub use anonymous::AnonymousConnections;
 pub use certificate::{Certificate, InvalidCertificate, Validity};
 pub use certified_key::KeyPairError;
 pub use credentials::{Credentials, CredentialsError, KeyPair};
-pub use dial::{DialError, Dialer, Tcp};
+pub use dial::{DialError, Dialer, Tcp, is_json_response};
 pub use lifetimes::Lifetimes;
 pub use listen::{ClientCertificate, Clients, TlsIncoming};
 pub use proxies::{ByteStream, Proxies, Proxy};

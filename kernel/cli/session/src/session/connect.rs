@@ -10,7 +10,7 @@ use sampan_api::{ApiError, rpc};
 use sampan_client::Servers;
 use sampan_tls::{Credentials, KeyPair, Proxies};
 use std::{error::Error, io, sync::Arc};
-use tonic::{Code, ConnectError, Status, transport::Channel};
+use tonic::{ConnectError, Status, transport::Channel};
 
 /// Flow control windows, for large lists and images. Bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -79,8 +79,7 @@ fn host_of(servers: &str) -> Result<String> {
 
 /// Converts the error of a call: to the server's error, or to the reason why the server cannot be reached.
 pub fn explain(status: Status, server: &str, certificate: &ContextCertificate) -> anyhow::Error {
-    // tonic reads the `{` of a response in JSON as the first byte of a message.
-    if status.code() == Code::Internal && status.message().contains("invalid compression flag: 123") {
+    if sampan_tls::is_json_response(&status) {
         return UnusableServer(format!(
             "{server} is the address of a Kubernetes API, but `sampan` needs that of --listen, by default port 7443: {OWN_FILE}"
         ))

@@ -310,10 +310,7 @@ async fn call(ask: &Enroll, ca_pem: &str, csr_pem: String) -> Result<JoinRespons
     let answer = MembershipClient::new(channel).join(request).await;
     match answer {
         Ok(welcome) => Ok(welcome.into_inner()),
-        // The Kubernetes API has the same certificate, and tonic reads its JSON as a gRPC message.
-        Err(status) if status.message().contains("invalid compression flag") => {
-            Err(EnrollError::KubernetesApi { address: address() })
-        }
+        Err(status) if sampan_tls::is_json_response(&status) => Err(EnrollError::KubernetesApi { address: address() }),
         Err(status) => Err(EnrollError::Refused {
             address: address(),
             error: status.into(),
