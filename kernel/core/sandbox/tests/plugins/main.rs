@@ -12,14 +12,11 @@ mod schedulers;
 use sampan_api::plugin::World;
 use sampan_sandbox::{Limits, Loaded, PluginEngine, scheduler};
 use serde_json::Value;
-use std::{
-    path::Path,
-    sync::{Arc, LazyLock},
-};
+use std::sync::{Arc, LazyLock};
 
 /// Without a cache, each load of a plugin would compile it again.
 static ENGINE: LazyLock<Arc<PluginEngine>> =
-    LazyLock::new(|| PluginEngine::new(Some(Path::new(env!("CARGO_TARGET_TMPDIR")).join("plugin-cache"))).unwrap());
+    LazyLock::new(|| PluginEngine::new(Some(harness::paths::cache().join("wasm"))).unwrap());
 static SCHEDULER: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-scheduler-01"));
 static CONTROLLER: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-controller-01"));
 

@@ -7,14 +7,11 @@ mod networks;
 
 use sampan_node_plugins::WORLDS;
 use sampan_sandbox::{Compiler, PluginEngine};
-use std::{
-    path::Path,
-    sync::{Arc, LazyLock},
-};
+use std::sync::{Arc, LazyLock};
 
 /// Without a cache, each load of a plugin would compile it again.
 static ENGINE: LazyLock<Arc<PluginEngine>> = LazyLock::new(|| {
-    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("plugin-cache");
+    let cache = harness::paths::cache().join("wasm");
     PluginEngine::compiled_by(Compiler::default(), Some(cache), WORLDS).unwrap()
 });
 
