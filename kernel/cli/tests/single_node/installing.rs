@@ -117,6 +117,20 @@ fn starts_no_cluster_without_its_data(host: &Host<'_>) {
     fs::rename(host.path("unmounted"), host.path("data")).unwrap();
 }
 
+/// Only the unit still names the directory whose interfaces and rules must go.
+fn is_purged_after_an_edit_of_its_data_dir(host: &Host<'_>, network_before: &str) {
+    let config = fs::read_to_string(host.path("config.yaml")).unwrap();
+    let edited = config.replace("data-dir:", "data-dir: edited\n#");
+    fs::write(host.path("config.yaml"), edited).unwrap();
+    assert!(host.sampan(1, "uninstall --purge").contains("--purge --data-dir"));
+    assert_ne!(host.network_state(), network_before);
+    host.sampan(0, "uninstall");
+    assert_eq!(host.network_state(), network_before);
+    assert!(host.path("data/node").exists());
+    fs::write(host.path("config.yaml"), config).unwrap();
+    host.sampan(0, "uninstall --purge --config-file config.yaml");
+}
+
 const OWN_FILES: &str =
     "--config-file config.yaml --data-dir data --log-dir data/node/log --kubelet-dir data/node/kubelet";
 
@@ -165,7 +179,7 @@ fn an_installed_cluster_keeps_its_pods_until_it_is_uninstalled() {
         for host in [first, second] {
             starts_no_cluster_without_its_data(host);
         }
-        second.sampan(0, "uninstall --purge");
+        is_purged_after_an_edit_of_its_data_dir(second, &before[1]);
         let config = fs::read_to_string(first.path("config.yaml")).unwrap();
         // Only the unit still names the directory of the pods.
         let invalid = config.replace("data-dir:", "data-dir: moved\nunknown:");

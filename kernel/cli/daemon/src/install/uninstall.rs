@@ -43,23 +43,23 @@ pub struct UninstallArgs {
 /// Removes the service and its pods.
 ///
 /// # Errors
-/// If the unit is not ours, a server or node still runs in the foreground, or something cannot be removed.
+/// If the unit is not ours, a server or node still runs in the foreground, `--purge` could mean two directories, or something
+/// cannot be removed.
 pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     require_root("uninstall")?;
     let unit = Unit::read()?;
     let path = unit.config_file(args.config_file.as_deref());
-    let mut of_unit = None;
     let (mut of_file, mut settings) = match (ConfigFile::read_or(&path, "").and_then(settings_of), &unit) {
         // The package must be removable. `--purge` deletes nothing on a guess.
         (Err(error), Unit::Installed { data: Some(data), .. }) if !args.purge => {
             terminal::warn(&format!(
                 "{error:#}; the unit and the valid lines say where the pods are"
             ));
-            of_unit = Some(data.clone());
             settings_of(valid_part(&path, data)?)?
         }
         (read, _) => read?,
     };
+    let purges_unnamed = args.purge && args.data_dir.is_none();
     let other = args.data_dir.map(std::path::absolute).transpose()?;
     let other = other.filter(|dir| *dir != settings.data);
     if let Some(dir) = &other {
@@ -69,9 +69,9 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
             terminal::warn(&format!("{} does not exist, so no pod is stopped", dir.display()));
         }
     } else {
+        let former = former_data_dir(&unit, &settings.data, purges_unnamed)?;
         stop_service(&unit).await?;
-        // The service cannot have started with an invalid file, so its `data-dir` may never have been used.
-        if let Some(data) = of_unit.filter(|data| *data != settings.data) {
+        if let Some(data) = former {
             let mut installed = settings.clone();
             installed.data = data;
             remove_pods(&installed).await?;
@@ -102,6 +102,28 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the unit's data directory if it exists and the file names another. The service may not have started since that edit, so
+/// either can have its pods and its data.
+///
+/// # Errors
+/// If `purges` is set, and it is thus unknown which to delete.
+fn former_data_dir(unit: &Unit, of_file: &Path, purges: bool) -> Result<Option<PathBuf>> {
+    match unit {
+        Unit::Installed { data: Some(data), .. } if data != of_file && data.exists() => {
+            if purges {
+                bail!(
+                    "the service was installed with the data directory {}, but the configuration file names {}: run `sampan \
+                     uninstall` without --purge, and then with `--purge --data-dir DIR` for each one to delete",
+                    data.display(),
+                    of_file.display()
+                );
+            }
+            Ok(Some(data.clone()))
+        }
+        _ => Ok(None),
+    }
 }
 
 fn settings_of(file: ConfigFile) -> Result<(Global, Settings)> {
@@ -184,6 +206,23 @@ fn remove_file(path: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_edited_data_dir_leaves_two_directories_to_stop_and_none_to_purge() {
+        let dir = tempfile::tempdir().unwrap();
+        let (installed, edited) = (dir.path(), Path::new("/edited"));
+        let unit = |data: &Path| Unit::Installed {
+            config_file: "config.yaml".into(),
+            data: Some(data.to_owned()),
+        };
+        let former = former_data_dir(&unit(installed), edited, false).unwrap();
+        assert_eq!(former.as_deref(), Some(installed));
+        let error = former_data_dir(&unit(installed), edited, true).unwrap_err();
+        assert!(error.to_string().contains("names /edited"), "{error}");
+        assert_eq!(former_data_dir(&unit(installed), installed, true).unwrap(), None);
+        let moved = unit(&installed.join("moved away"));
+        assert_eq!(former_data_dir(&moved, edited, true).unwrap(), None);
+    }
 
     #[test]
     fn an_invalid_file_still_says_where_the_pods_are() {
