@@ -20,9 +20,9 @@ use std::{
 };
 use tokio::{runtime::Runtime, sync::oneshot};
 
-/// Ticks that are fewer than any election timeout, and more than any.
-const SHORT: usize = 8;
-const LONG: usize = 40;
+/// Ticks that are fewer than any election timeout, even with the two until the next heartbeat; and more than any.
+const SHORT: usize = 6;
+const LONG: usize = 30;
 
 /// Three members, of which the first leads at the start.
 struct Group {
