@@ -162,7 +162,8 @@ impl HostNetwork {
 
     /// Denies all new connections of pods, or ends that.
     pub fn set_closed(&mut self, is_closed: bool) {
-        self.stale |= std::mem::replace(&mut self.is_closed, is_closed) != is_closed;
+        // Without pods both tables are the same, and a replacement costs a scan of all connections.
+        self.stale |= std::mem::replace(&mut self.is_closed, is_closed) != is_closed && !self.pods.is_empty();
     }
 
     /// Returns the UDP address of the overlay, also while it waits to listen there.
@@ -192,6 +193,8 @@ impl HostNetwork {
 
     pub fn pod_down(&mut self, uid: &str) {
         self.pods_stale |= self.pods.remove(uid).is_some();
+        // Only a replacement removes the rules that have closed the pod.
+        self.stale |= self.is_closed;
     }
 
     /// Returns the time at which [`HostNetwork::settle`] has work to do, even if nothing changes.
@@ -212,7 +215,7 @@ impl HostNetwork {
             return;
         }
         let links = || links(self.pods.values());
-        let done = if self.is_closed {
+        let done = if self.is_closed && !self.pods.is_empty() {
             let links = links();
             let closed = Vec::from_iter(links.keys().map(deny_all));
             kernel.replace_with(sum().entries().chain(&closed), &links).map(drop)

@@ -1,4 +1,4 @@
-//! Tests that the node repairs its interface.
+//! Tests that the node repairs its interface, and when it replaces its table.
 use super::*;
 use crate::testing::{credentials, in_namespace};
 use sampan_api::ranges;
@@ -57,5 +57,50 @@ fn the_overlays_interface_gets_its_address_and_routes_back() {
             assert_eq!(ip("-4 route show table all"), before, "{damage}");
         }
         assert_eq!(health.subscribe().borrow().lacking(), None);
+    });
+}
+
+/// Applies operations, and returns whether that has replaced the whole table.
+fn replaces(network: &mut HostNetwork, ops: &[Op]) -> bool {
+    let mut has_replaced = false;
+    network.settle(ops, || {
+        has_replaced = true;
+        Datapath::default()
+    });
+    assert!(!network.has_pending_work());
+    has_replaced
+}
+
+#[test]
+fn unknown_rules_replace_the_table_only_if_there_are_pods() {
+    with_network(|mut network, _| {
+        let pod = LocalPod {
+            uid: "a".into(),
+            namespace: "default".into(),
+            name: "a".into(),
+            interface: "sp-a".into(),
+            addresses: interfaces::Addresses {
+                v4: [10, 42, 1, 2].into(),
+                v6: None,
+            },
+            host_ports: Vec::new(),
+        };
+        let other = PodKey {
+            namespace: "default".into(),
+            name: "b".into(),
+        };
+        network.set_closed(true);
+        assert!(!replaces(&mut network, &[Op::Set(deny_all(&other))]));
+        network.pod_up(pod.clone());
+        assert!(replaces(&mut network, &[]), "the first pod is closed");
+        network.pod_down(&pod.uid);
+        assert!(replaces(&mut network, &[]), "the rules of the last pod go");
+        network.set_closed(false);
+        assert!(!replaces(&mut network, &[]));
+        network.pod_up(pod);
+        for is_closed in [true, false] {
+            network.set_closed(is_closed);
+            assert!(replaces(&mut network, &[]));
+        }
     });
 }
