@@ -27,7 +27,10 @@ impl NetworkController {
             self.persister.isolation_changed();
         }
         self.host_network.set_closed(!self.persister.knows_rules());
-        self.persist();
+        // A restart without a file allows nothing. So an empty node gets ready first, and writes at the end of the round.
+        if self.persister.has_file() || self.host_network.pods().next().is_some() {
+            self.persist();
+        }
     }
 
     /// Stores the changes that are urgent or due.

@@ -165,6 +165,10 @@ impl NetworkPersister {
         self.knows_rules
     }
 
+    pub fn has_file(&self) -> bool {
+        self.has_file
+    }
+
     /// Records that the plugins have planned the rules of all pods.
     pub fn rules_planned(&mut self) {
         if !std::mem::replace(&mut self.knows_rules, true) {
