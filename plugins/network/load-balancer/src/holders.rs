@@ -2,7 +2,7 @@
 //! since the addresses there are gone while no node is ready or has an endpoint. The ingress of each node reads these
 //! conditions, too.
 use crate::{
-    addresses, age, ingresses,
+    addresses, age, cordons, ingresses,
     nodes::{INSTEAD, Port, ports},
 };
 use sampan_sdk::{
@@ -144,7 +144,7 @@ pub fn check_external(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot
         return;
     }
     let taken = other_services(service, snapshot).into_iter().find_map(|other| {
-        let mut theirs = addresses(&other);
+        let mut theirs = &addresses(&other) | &cordons::recorded(&other);
         if age(&other) < age(service) {
             theirs.extend(external_addresses(&other));
         }

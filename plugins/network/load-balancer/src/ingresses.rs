@@ -1,13 +1,12 @@
 //! Sets the addresses of Ingresses. Every ready node serves all Ingresses, so they all have the same addresses. The
 //! plugin `ingress` selects Ingresses by the same rules.
-use crate::{address_of, takes_traffic};
+use crate::{address_of, cordons::NodeAddresses, takes_traffic};
 use network_annotations::ingress::{CLASS, Class, is_served};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Query, Snapshot},
     serde_json::json,
 };
-use std::{collections::BTreeSet, net::IpAddr};
 
 pub const RESOURCE: &str = "ingresses.networking.k8s.io";
 pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
@@ -24,19 +23,18 @@ pub fn ingress(plan: &mut Plan, ingress: &Object, snapshot: &dyn Snapshot) {
     if !is_ours(ingress, snapshot) {
         return;
     }
-    let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "status"]));
+    let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.unschedulable", "status"]));
     let is_closed = |node: &Object| {
         node.condition("NetworkDegraded")
             .is_some_and(|found| found["reason"] == "IngressUnavailable")
     };
-    let nodes = nodes.iter().filter(|node| takes_traffic(node) && !is_closed(node));
-    let of_both = |node| {
-        [false, true]
-            .into_iter()
-            .filter_map(move |is_v6| address_of(node, is_v6))
-    };
-    let addresses: BTreeSet<IpAddr> = nodes.flat_map(of_both).collect();
+    let mut addresses = NodeAddresses::default();
+    for node in nodes.iter().filter(|node| takes_traffic(node) && !is_closed(node)) {
+        let own = [false, true].into_iter().filter_map(|is_v6| address_of(node, is_v6));
+        own.for_each(|address| addresses.insert(node, address));
+    }
     let wanted: Vec<Value> = addresses
+        .listed()
         .iter()
         .map(|address| json!({"ip": address.to_string()}))
         .collect();

@@ -5,8 +5,9 @@
 //! the pool. The network must route the pool to the nodes, since no node announces these addresses by ARP or neighbour
 //! discovery. A Service gets an address for each of its address families that the pool has.
 //!
-//! Ingresses get the nodes' addresses in either case.
+//! Ingresses get the nodes' addresses in either case. A cordoned node is listed only if no other is left.
 mod allocation;
+mod cordons;
 mod holders;
 mod ingresses;
 mod nodes;
@@ -101,11 +102,12 @@ impl LoadBalancer {
         let known = addresses(service);
         nodes::check_asked(plan, service, snapshot);
         holders::check_external(plan, service, snapshot);
-        let (recorded, mut held) = (holders::recorded(service), BTreeSet::new());
+        let (recorded, mut held, mut cordoned) = (holders::recorded(service), BTreeSet::new(), BTreeSet::new());
         if service.spec()["type"] != "LoadBalancer" {
             // The Service had the type LoadBalancer before.
             if !known.is_empty() || !recorded.is_empty() {
                 let mut status = holders::record(service, &held, now_ms);
+                cordons::record(&mut status, service, &cordoned, now_ms);
                 status["loadBalancer"] = json!({"ingress": null});
                 plan.patch_status(service, status);
                 self.wake_waiting(plan, &service.key, snapshot);
@@ -123,8 +125,11 @@ impl LoadBalancer {
         let wanted = if let Some(why) = refusal {
             Err(why)
         } else if self.pool.is_empty() {
-            let given = nodes::addresses(plan, service, &mut held, snapshot);
-            given.inspect(|given| requests::check_without_pool(plan, service, given))
+            nodes::addresses(plan, service, &mut held, snapshot).map(|given| {
+                requests::check_without_pool(plan, service, &given.all);
+                cordoned = &given.all - &given.listed();
+                given.listed()
+            })
         } else {
             self.of_pool(plan, service, &known, snapshot)
         };
@@ -141,19 +146,14 @@ impl LoadBalancer {
             self.wake_waiting(plan, &service.key, snapshot);
         }
         let mut status = holders::record(service, &held, now_ms);
+        cordons::record(&mut status, service, &cordoned, now_ms);
         match wanted {
             Ok(wanted) if wanted == known => {}
             Ok(wanted) => {
                 let one = |address: &IpAddr| json!({"ip": address.to_string(), "ipMode": "VIP"});
                 let ingress: Vec<Value> = wanted.iter().map(one).collect();
                 status["loadBalancer"] = json!({"ingress": ingress});
-                let said: Vec<String> = wanted.iter().map(ToString::to_string).collect();
-                let message = if said.is_empty() {
-                    "No node serves the Service".to_owned()
-                } else {
-                    format!("Is served on {}", said.join(", "))
-                };
-                plan.normal(service, "UpdatedLoadBalancer", message);
+                plan.normal(service, "UpdatedLoadBalancer", update_message(&wanted));
             }
             Err(why) => {
                 plan.warning(service, "AllocationFailed", why);
@@ -213,6 +213,14 @@ impl LoadBalancer {
         };
         known.is_empty() || requests::addresses(service).any(is_missing) || families(service).iter().any(lacks)
     }
+}
+
+fn update_message(addresses: &BTreeSet<IpAddr>) -> String {
+    if addresses.is_empty() {
+        return "No node serves the Service".to_owned();
+    }
+    let said: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    format!("Is served on {}", said.join(", "))
 }
 
 /// Returns the address families of a Service; true stands for IPv6.

@@ -1,6 +1,6 @@
 //! Assigns the nodes' own addresses. A port of the nodes belongs to one Service, or to the node itself if it listens on
 //! it.
-use crate::{SLICES, address_of, families, holders, takes_traffic};
+use crate::{SLICES, address_of, cordons::NodeAddresses, families, holders, takes_traffic};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Query, Snapshot},
@@ -23,9 +23,9 @@ pub fn addresses(
     service: &Object,
     held: &mut BTreeSet<Port>,
     snapshot: &dyn Snapshot,
-) -> Result<BTreeSet<IpAddr>, String> {
+) -> Result<NodeAddresses, String> {
     let wanted = ports(service, "port");
-    let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.podCIDR", "status"]));
+    let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.podCIDR", "spec.unschedulable", "status"]));
     let (kept, conflict) = holders::check(plan, service, &nodes, snapshot);
     *held = kept;
     conflict.map_or(Ok(()), Err)?;
@@ -37,7 +37,7 @@ pub fn addresses(
     };
     let serves = |node: &Object| takes_traffic(node) && (!local || with_endpoints.contains(node.name()));
     let families = families(service);
-    let (mut given, mut taken, mut unreachable) = (BTreeSet::new(), None, None);
+    let (mut given, mut taken, mut unreachable) = (NodeAddresses::default(), None, None);
     for node in nodes.into_iter().filter(serves) {
         let mut own = families.iter().filter_map(|is_v6| address_of(&node, *is_v6)).peekable();
         if own.peek().is_none() {
@@ -46,15 +46,15 @@ pub fn addresses(
         }
         match listens(&node, &wanted) {
             Some(why) => drop(taken.get_or_insert(why)),
-            None => given.extend(own),
+            None => own.for_each(|address| given.insert(&node, address)),
         }
     }
     match taken.map(|why| format!("{why}: {INSTEAD}")).or(unreachable) {
-        Some(why) if given.is_empty() => return Err(why),
+        Some(why) if given.all.is_empty() => return Err(why),
         Some(why) => plan.warning(service, "AllocationFailed", why),
         None => {}
     }
-    if !given.is_empty() {
+    if !given.all.is_empty() {
         *held = wanted;
     }
     Ok(given)

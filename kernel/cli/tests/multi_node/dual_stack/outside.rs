@@ -80,9 +80,22 @@ pub async fn balanced(group: &Group, pods: &Pods) {
         addresses(group, "service outside") == of_nodes()
     })
     .await;
+    // A cordoned node leaves the status, and still serves the clients that remember its addresses.
+    let cordoned = NODES[0];
+    group.ok(0, &format!("cordon n{cordoned}"));
+    let others = &of_nodes() - &BTreeSet::from([ip(cordoned), ip_v6(cordoned)]);
+    until(group, "the cordoned node has left", || {
+        addresses(group, "service outside") == others
+    })
+    .await;
     for address in of_nodes() {
         answers(group, pods, &address).await;
     }
+    group.ok(0, &format!("uncordon n{cordoned}"));
+    until(group, "the node is back", || {
+        addresses(group, "service outside") == of_nodes()
+    })
+    .await;
     pooled(group, pods).await;
     group.ok(0, "delete service outside");
 }

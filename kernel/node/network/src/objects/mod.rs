@@ -1,4 +1,5 @@
 //! Indexes of the control plane's objects, for the parts of the node that need no plugin.
+pub mod cordoned;
 pub mod endpoints;
 pub mod services;
 

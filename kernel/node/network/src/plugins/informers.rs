@@ -4,7 +4,7 @@ use super::events::{EventSink, PluginEvent};
 use crate::{
     dns::Dns,
     objects::{
-        NETWORK_POLICIES,
+        NETWORK_POLICIES, cordoned,
         endpoints::{self, ReadyPods},
         services::ServiceIndex,
     },
@@ -62,6 +62,9 @@ impl WatchSubscribers {
         for event in &mut events {
             if let WatchEvent::Applied(object) = event {
                 drop_records_of_apply(&mut object.metadata);
+                if resource == "services" {
+                    cordoned::add_addresses(object);
+                }
             }
         }
         events.iter().for_each(|change| self.index(resource, change));
