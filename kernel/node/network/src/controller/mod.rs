@@ -168,6 +168,7 @@ impl NetworkController {
                 self.ingresses.due(),
                 self.ipam.slot.lock().due(),
                 self.host_network.due(),
+                self.ingress_ports.due(),
             ];
             let wake = deadlines.into_iter().flatten().fold(wake, Instant::min);
             let first = self.inputs.recv_timeout(wake.saturating_duration_since(Instant::now()));

@@ -1,14 +1,17 @@
-//! Decides which of its ports the ingress holds. It leaves a port to a Service or a pod that has it already: the datapath
-//! then redirects connections before they reach the ingress' socket.
+//! Decides which of its ports the ingress holds. It leaves a port to a Service or a pod that has it already, and to the
+//! pod that replaces this one. `occupied` has the ports that others use without declaring them.
 //!
 //! For load balancers the plugin `load-balancer` decides once for all nodes, and records the port in the Service's status.
 //! That record also wins against an ingress that took the port at the same time.
 //!
 //! Keeps the invariant N13 of `docs/internals/networking.md`.
+mod occupied;
+
 use super::options::IngressOptions;
 use crate::{config::IngressAddresses, datapath::Listener, host_ports, local_pod::HostPort};
 use k8s_openapi::api::core::v1::Pod;
-use sampan_api::{Key, Object};
+use occupied::OccupiedPorts;
+use sampan_api::{Key, Object, json::FieldValue, pod_model};
 use sampan_client::{NodeEvent, ObjectReference};
 use sampan_node_plugins::{
     ObjectChange, ObjectIndex,
@@ -19,17 +22,48 @@ use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
 };
 
 /// The type of a Service's condition for a TCP port of the nodes, without the number.
 const RECORDED_PORT: &str = "ports.sampan.dev/TCP-";
 
+/// Time for which the ports of a pod that has ended wait for the next pod of its controller.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(30);
+
 /// The request of a Service or a pod for a TCP port.
+#[derive(Default)]
 struct Claim {
     port: u16,
     /// None: all addresses of the node.
     address: Option<IpAddr>,
     is_recorded: bool,
+    /// The pod has `hostNetwork`, so it binds the port itself.
+    is_bound: bool,
+    /// The pod has a controller, which may replace it.
+    is_controlled: bool,
+}
+
+impl Claim {
+    fn conflicts_with(&self, socket: SocketAddr) -> bool {
+        let at = socket.ip();
+        let is_there = self.address.is_none_or(|address| address == at);
+        let overlaps = if self.is_bound {
+            is_there || at.is_unspecified()
+        } else {
+            // No connection to a loopback address is redirected.
+            is_there && !at.is_loopback()
+        };
+        self.port == socket.port() && overlaps
+    }
+}
+
+/// The claim of a pod that has ended, and may be replaced.
+struct FormerClaim {
+    pod: Key,
+    claim: Claim,
+    /// None until the next [`IngressPorts::settle`].
+    expires: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -41,6 +75,12 @@ pub struct IngressPorts {
     held: Option<BTreeSet<u16>>,
     /// The claims for configured ports.
     claims: BTreeMap<Key, Vec<Claim>>,
+    former_claims: Vec<FormerClaim>,
+    occupied: OccupiedPorts,
+    /// `held` is still as the previous agent stored it.
+    is_resuming: bool,
+    /// The time of a failed bind that [`IngressPorts::settle`] has not handled yet.
+    failed_at: Option<Instant>,
     /// The wanted ports that others have.
     holders: BTreeMap<u16, Key>,
     /// The Ingresses or the holders have changed since the last events.
@@ -52,8 +92,11 @@ pub struct IngressPorts {
 impl IngressPorts {
     /// `held` are the ports that the previous agent stored.
     pub fn new(addresses: &IngressAddresses, held: Option<BTreeSet<u16>>) -> Self {
+        let configured: BTreeSet<u16> = addresses.ports().collect();
         IngressPorts {
-            configured: addresses.ports().collect(),
+            // After a change of the configured ports, a missing one says nothing about its holder.
+            is_resuming: held.as_ref().is_some_and(|held| held.is_subset(&configured)),
+            configured,
             held,
             ..Self::default()
         }
@@ -65,14 +108,25 @@ impl IngressPorts {
             let (namespace, name) = (key.namespace.to_string(), key.name.to_string());
             bounds.pods.contains(&PodKey { namespace, name })
         };
-        let mut claims = match (&*key.resource, object) {
+        let mut claims = match (&*key.resource, object.as_deref()) {
             ("services", Some(service)) => of_service(service),
-            ("pods", Some(pod)) if is_here() => of_pod(pod),
+            ("pods", pod) => {
+                let on_host = pod.is_some_and(|pod| is_on_host(pod, &bounds.node));
+                let pod = pod.filter(|pod| (on_host || is_here()) && !has_ended(pod));
+                self.occupied.set_pod(key, pod.filter(|_| on_host));
+                pod.map(|pod| of_pod(pod, on_host)).unwrap_or_default()
+            }
             _ => Vec::new(),
         };
         claims.retain(|claim| self.configured.contains(&claim.port));
         if claims.is_empty() {
-            self.claims.remove(key);
+            let before = self.claims.remove(key).into_iter().flatten();
+            let former = before.filter(|claim| claim.is_controlled).map(|claim| FormerClaim {
+                pod: key.clone(),
+                claim,
+                expires: None,
+            });
+            self.former_claims.extend(former);
         } else {
             self.claims.insert(key.clone(), claims);
         }
@@ -82,6 +136,7 @@ impl IngressPorts {
     pub fn want(&mut self, sockets: Vec<SocketAddr>) {
         let ports: BTreeSet<u16> = sockets.iter().map(SocketAddr::port).collect();
         self.held = Some(self.held.as_ref().map_or_else(|| ports.clone(), |held| held & &ports));
+        self.occupied.retain(|port| ports.contains(&port));
         (self.wanted, self.stale) = (sockets, true);
     }
 
@@ -94,21 +149,64 @@ impl IngressPorts {
         self.held.as_ref()
     }
 
+    /// Records that another socket has a held port. If that may be a pod's, the next [`IngressPorts::settle`] releases the
+    /// port. Otherwise it stays held, and the caller tries again.
+    pub fn bind_failed(&mut self, port: u16) {
+        let is_held = self.held.as_ref().is_some_and(|held| held.contains(&port));
+        if is_held && self.occupied.has_pods() {
+            self.occupied.insert(port, true);
+            self.failed_at = Some(Instant::now());
+        }
+    }
+
+    /// Returns the wanted ports that are not held because a program uses them, or did lately, that no object names.
+    pub fn withheld(&self) -> BTreeSet<u16> {
+        self.occupied.in_use()
+    }
+
+    /// Returns the time at which [`IngressPorts::settle`] must run again.
+    pub fn due(&self) -> Option<Instant> {
+        let expiries = self.former_claims.iter().filter_map(|former| former.expires);
+        expiries.chain(self.failed_at).chain(self.occupied.due()).min()
+    }
+
     /// Takes the wanted ports that are free, once Services and pods are known. Returns the sockets at the held ports.
     pub fn settle(&mut self, objects: &ObjectIndex) -> Vec<Listener> {
+        self.settle_at(objects, Instant::now(), occupied::is_in_use)
+    }
+
+    fn settle_at(
+        &mut self,
+        objects: &ObjectIndex,
+        now: Instant,
+        is_in_use: impl Fn(SocketAddr) -> bool,
+    ) -> Vec<Listener> {
+        self.failed_at = None;
+        self.former_claims
+            .retain_mut(|former| now < *former.expires.get_or_insert(now + REPLACEMENT_TIME));
         let Some(held) = &mut self.held else { return Vec::new() };
-        let mut holders = BTreeMap::new();
-        // No connection to a loopback address is redirected.
-        for socket in self.wanted.iter().filter(|socket| !socket.ip().is_loopback()) {
-            let wins = |claim: &Claim| {
-                let is_there = claim.address.is_none_or(|address| address == socket.ip());
-                claim.port == socket.port() && is_there && (claim.is_recorded || !held.contains(&claim.port))
-            };
-            let holder = self.claims.iter().find(|(_, claims)| claims.iter().any(wins));
-            holders.extend(holder.map(|(key, _)| (socket.port(), key.clone())));
+        let wanted = self.wanted.iter().map(SocketAddr::port);
+        if std::mem::take(&mut self.is_resuming) {
+            // The previous agent left these ports to others, whose pods may be restarting now.
+            for port in wanted.clone().filter(|port| !held.contains(port)) {
+                self.occupied.insert(port, false);
+            }
         }
+        held.retain(|port| !self.occupied.contains(*port));
+        let mut holders = BTreeMap::new();
+        for socket in &self.wanted {
+            let wins =
+                |claim: &Claim| claim.conflicts_with(*socket) && (claim.is_recorded || !held.contains(&claim.port));
+            let present = self.claims.iter().find(|(_, claims)| claims.iter().any(wins));
+            let former = self.former_claims.iter().find(|former| wins(&former.claim));
+            let holder = present.map(|(key, _)| key).or(former.map(|former| &former.pod));
+            holders.extend(holder.map(|key| (socket.port(), key.clone())));
+        }
+        self.occupied.retain(|port| !holders.contains_key(&port));
         if objects.is_synced("services") && objects.is_synced("pods") {
-            held.extend(self.wanted.iter().map(SocketAddr::port));
+            let is_taken = |port: u16| self.wanted.iter().any(|at| at.port() == port && is_in_use(*at));
+            self.occupied.release(now, is_taken);
+            held.extend(wanted.filter(|port| !self.occupied.contains(*port)));
         }
         held.retain(|port| !holders.contains_key(port));
         self.stale |= holders != self.holders;
@@ -171,6 +269,7 @@ fn of_service(service: &Object) -> Vec<Claim> {
                 port,
                 address,
                 is_recorded,
+                ..Claim::default()
             }));
         };
         let record = format!("{RECORDED_PORT}{}", port["port"]);
@@ -185,22 +284,33 @@ fn of_service(service: &Object) -> Vec<Claim> {
     claims
 }
 
-fn of_pod(pod: &Object) -> Vec<Claim> {
-    let has_ended = matches!(
-        pod.field_value("status")["phase"].as_str(),
-        Some("Succeeded" | "Failed")
-    );
+/// Returns whether a pod has `hostNetwork` and is on this node.
+fn is_on_host(pod: &Object, node: &str) -> bool {
+    // All pods of the cluster pass here.
+    if !pod.may_mention("spec", "hostNetwork") {
+        return false;
+    }
+    let spec = pod.field_value("spec");
+    spec["hostNetwork"] == true && spec["nodeName"] == node
+}
+
+fn has_ended(pod: &Object) -> bool {
+    pod_model::is_finished(pod.field_value("status")["phase"].text())
+}
+
+/// With `hostNetwork`, the server makes each `containerPort` a `hostPort`.
+fn of_pod(pod: &Object, on_host: bool) -> Vec<Claim> {
     let ports = host_ports::of(&Pod {
         spec: pod.field("spec").ok(),
         ..Pod::default()
     });
-    let ports = ports
-        .into_iter()
-        .filter(|port| port.protocol == Protocol::Tcp && !has_ended);
+    let ports = ports.into_iter().filter(|port| port.protocol == Protocol::Tcp);
     let claim = |port: HostPort| Claim {
         port: port.number,
         address: port.address,
         is_recorded: false,
+        is_bound: on_host,
+        is_controlled: pod.metadata.controller().is_some(),
     };
     ports.map(claim).collect()
 }
