@@ -180,6 +180,7 @@ impl NetworkController {
                 self.ingress_listeners.due(),
                 self.node_ports.due(),
                 self.host_network.due(),
+                self.ingress_ports.due(),
             ];
             let wake = deadlines.into_iter().flatten().fold(wake, Instant::min);
             let first = self.inputs.recv_timeout(wake.saturating_duration_since(Instant::now()));
