@@ -168,6 +168,12 @@ impl Network {
         run(&format!("-n {from} route add blackhole {}/32", ip(to)));
     }
 
+    /// Lets the connections of other hosts to a TCP port time out, as those to a host behind NAT do.
+    pub fn hide_port(&self, host: usize, port: u16) {
+        let name = self.name(&host.to_string());
+        run(&format!("-n {name} rule add ipproto tcp sport {port} blackhole"));
+    }
+
     /// Drops packets between two hosts silently: each sends them to a MAC address that nothing has.
     pub fn drop_packets(&self, one: usize, other: usize) {
         for (from, to) in [(one, other), (other, one)] {

@@ -29,6 +29,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("yaml",        ""),
     ("http",        "tls"),
     ("api",         ""),
+    ("tunnel",      "api tls"),
     // core
     ("state",       "api"),
     ("engine-config", ""),
@@ -48,7 +49,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("replay",      "api state sandbox replica scheduling"),
     ("flow-control", "api state replica kinds auth custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
-                     flow-control"),
+                     flow-control tunnel"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
@@ -61,7 +62,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("node-plugins", "api sandbox client"),
     ("network",     "api tls sandbox wasm overlay client node-plugins"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
-    ("agent",       "api tls sandbox wasm shim container devices client network node-plugins storage"),
+    ("agent",       "api tls sandbox wasm shim container devices client network node-plugins storage tunnel"),
     // cli
     ("nested-build", ""),
     ("builtin",     "api"),

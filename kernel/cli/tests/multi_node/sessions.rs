@@ -1,4 +1,5 @@
-//! Test of `exec` through each server, and of what is left when the server or the agent of a session ends.
+//! Test of `exec` through each server, and of what is left when the server or the agent of a session ends. The last
+//! agent cannot be dialled.
 use crate::multi_node::{
     group::{Group, NODES, SERVERS, with_group},
     nodes::{join_all, pods, until},
@@ -52,11 +53,20 @@ fn a_session_works_through_any_server_and_ends_with_it() {
         for client in clients {
             assert!(!client.wait_with_output().unwrap().status.success());
         }
+        let port = group.ok(
+            0,
+            &format!("get node n{node} -o jsonpath={{.status.daemonEndpoints.kubeletEndpoint.Port}}"),
+        );
+        group.network.hide_port(node, port.parse().unwrap());
         group.start_node(node).await;
-        until(group, "the next agent runs commands", || {
-            group.run(0, "exec web -- true").code == Some(0)
-        })
-        .await;
+        // The node is connected to one of the two, so the other's request for a tunnel is relayed.
+        for server in [0, 2] {
+            let exec = format!("exec -s {} web -- true", group.addresses[server]);
+            until(group, "the next agent runs commands", || {
+                group.run(0, &exec).code == Some(0)
+            })
+            .await;
+        }
         until(group, "the shim has its former descriptors", || held() == before).await;
     });
 }

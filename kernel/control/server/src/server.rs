@@ -154,7 +154,7 @@ impl Server {
         let controllers = Arc::new(ControllerApi::new(config.event_ttl, config.pod_gc));
         let defaults = builtins::defaults(&config.builtin_plugins);
         let policies = Policies::start(&replica, &engine, defaults, &events, controllers.clone());
-        let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone()));
+        let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone(), &peers));
         let parts = Parts {
             config: &config,
             admission: Arc::new(admission(&replica, &policies, &authority, &nodes, &closing)),

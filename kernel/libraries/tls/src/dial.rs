@@ -18,7 +18,10 @@ use std::{
     sync::Arc,
     task::{Context, Poll},
 };
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tower::Service;
 
@@ -55,6 +58,18 @@ impl<C> Dialer<C> {
         let (authority, roots) = trust(ca_pem)?;
         let config = Arc::new(client_config(&authority, &roots)?);
         Ok(Dialer::new(inner, config, host_name(host)?))
+    }
+
+    /// Adds TLS to a connection that the caller has made.
+    ///
+    /// # Errors
+    /// If the connection fails, or the peer's certificate is rejected.
+    pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> Result<TlsStream<S>, DialError> {
+        let connector = TlsConnector::from(self.config.clone());
+        connector
+            .connect(self.host.clone(), stream)
+            .await
+            .map_err(DialError::of)
     }
 }
 

@@ -30,7 +30,7 @@ pub struct Socket {
 }
 
 impl Socket {
-    pub(crate) fn new(stream: TcpStream) -> Self {
+    pub fn new(stream: TcpStream) -> Self {
         Socket {
             stream,
             ahead: Vec::new(),

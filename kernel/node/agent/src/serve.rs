@@ -10,8 +10,11 @@ mod kubelet;
 mod logs;
 mod peers;
 mod trace;
+mod tunnels;
 mod usage;
 mod volumes;
+
+pub use tunnels::offer_tunnels;
 
 use crate::node::Node;
 use futures::{FutureExt, StreamExt, future::BoxFuture};

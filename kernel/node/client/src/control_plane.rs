@@ -5,11 +5,11 @@ use sampan_api::{
     ApiError, Key, Object, Plan, Reason, Revision, SERVERS_HOST,
     rpc::{
         self, certificates_client::CertificatesClient, nodes_client::NodesClient, objects_client::ObjectsClient,
-        plugins_client::PluginsClient,
+        plugins_client::PluginsClient, tunnels_client::TunnelsClient,
     },
     service_account,
 };
-use sampan_tls::{Credentials, CredentialsError, Dialer};
+use sampan_tls::{Credentials, CredentialsError, Dialer, Tcp};
 use serde_json::json;
 use std::{
     sync::Arc,
@@ -30,6 +30,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval and timeout of keep-alive pings, which detect a server whose packets are silently dropped.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The same for a tunnel, whose pings also keep its mapping in a NAT router. They may wait behind data on a slow link.
+const TUNNEL_KEEP_ALIVE: Duration = Duration::from_secs(20);
 
 /// Timeout of reading an object.
 const GET_TIMEOUT: Duration = Duration::from_secs(5);
@@ -165,6 +168,24 @@ impl ControlPlane {
 
     pub fn nodes(&self) -> NodesClient<Channel> {
         NodesClient::new(self.channel())
+    }
+
+    pub fn tunnels(&self) -> TunnelsClient<Channel> {
+        TunnelsClient::new(self.channel())
+    }
+
+    /// Returns a channel for a tunnel to one server, `HOST:PORT`. It has a connection of its own, so that the tunnel's data
+    /// delays no heartbeat.
+    ///
+    /// # Errors
+    /// If the authority's certificate cannot be used.
+    pub fn tunnel_channel(&self, server: &str) -> Result<Channel, CredentialsError> {
+        let dialer = self.credentials.dialer(Tcp(server.to_owned()), SERVERS_HOST)?;
+        let endpoint = endpoint()
+            .max_frame_size(rpc::MAX_FRAME_SIZE)
+            .http2_keep_alive_interval(TUNNEL_KEEP_ALIVE)
+            .keep_alive_timeout(TUNNEL_KEEP_ALIVE);
+        Ok(endpoint.connect_with_connector_lazy(dialer))
     }
 
     /// Returns an object, or `None` if it does not exist.

@@ -47,7 +47,12 @@ pub(super) const ANONYMOUS: &str = "system:anonymous";
 const HEARTBEAT_PATHS: &str = "/sampan.v1.Peers/";
 
 /// Prefixes of the calls for the holder of a certificate alone. A renewal would turn a short token into a year's certificate.
-const CERTIFICATE_PATHS: [&str; 3] = [HEARTBEAT_PATHS, "/sampan.v1.Nodes/", "/sampan.v1.Certificates/Renew"];
+const CERTIFICATE_PATHS: [&str; 4] = [
+    HEARTBEAT_PATHS,
+    "/sampan.v1.Nodes/",
+    "/sampan.v1.Tunnels/",
+    "/sampan.v1.Certificates/Renew",
+];
 
 /// Timeout until a call returns a response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

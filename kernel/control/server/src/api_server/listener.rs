@@ -11,6 +11,7 @@ use super::{
     peer_service::PeersService,
     plugins::Plugins,
     runtime::Runtime,
+    tunnels::TunnelsService,
     volumes::Volumes,
 };
 use crate::transport_threads::TransportThreads;
@@ -19,7 +20,7 @@ use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,
     membership_server::MembershipServer, nodes_server::NodesServer, objects_server::ObjectsServer,
     own_certificate_server::OwnCertificateServer, peers_server::PeersServer, plugins_server::PluginsServer,
-    runtime_server::RuntimeServer, volumes_server::VolumesServer,
+    runtime_server::RuntimeServer, tunnels_server::TunnelsServer, volumes_server::VolumesServer,
 };
 use sampan_replica::peers::MAX_MESSAGE_BYTES;
 use sampan_supervision::{spawn_loop, supervised};
@@ -54,6 +55,7 @@ pub struct Services {
     pub certificates: Certificates,
     pub peers: PeersService,
     pub nodes: Nodes,
+    pub tunnels: TunnelsService,
     pub volumes: Volumes,
     pub plugins: Plugins,
 }
@@ -141,6 +143,7 @@ fn routes(services: Services) -> (Routes, Routes) {
         .add_service(OwnCertificateServer::new(own_certificate).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(PeersServer::new(services.peers).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(NodesServer::new(services.nodes).max_decoding_message_size(MAX_REQUEST_BYTES))
+        .add_service(TunnelsServer::new(services.tunnels).max_decoding_message_size(sampan_tunnel::MAX_MESSAGE_BYTES))
         .add_service(VolumesServer::new(services.volumes))
         .add_service(PluginsServer::new(services.plugins).max_decoding_message_size(MAX_CHUNK_BYTES));
     (local, all)

@@ -27,6 +27,7 @@ mod server_clocks;
 mod snapshot;
 pub(crate) mod status;
 mod trace;
+pub(crate) mod tunnels;
 pub(crate) mod volumes;
 mod wake;
 

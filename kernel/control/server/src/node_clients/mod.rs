@@ -1,5 +1,6 @@
 //! Connections to the node agents, and the errors when one is unreachable.
 mod pod_connection;
+mod relay;
 
 use crate::ResponseStream;
 use futures::StreamExt;
@@ -9,16 +10,15 @@ use sampan_api::{
     pod_model::conditions,
     rpc::{self, runtime_client::RuntimeClient},
 };
-use sampan_replica::ReplicaHandle;
-use sampan_tls::{Credentials, Tcp};
+use sampan_replica::{ReplicaHandle, peers::Peers};
+use sampan_tls::Credentials;
+use sampan_tunnel::{Connector, Tunnels};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tonic::{
     Status, Streaming,
     transport::{Channel, Endpoint},
 };
 
-/// Timeout of connecting to a node.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const MAX_CHUNK_BYTES: usize = 64 << 20;
 /// Flow control window of a connection, in bytes. Each client that stops reading holds 2 MiB of it, and must not stall the others.
@@ -28,6 +28,8 @@ const CONNECTION_WINDOW: u32 = 1 << 30;
 pub struct NodeClients {
     /// The state that has the addresses of the nodes.
     pub replica: ReplicaHandle,
+    /// The path to nodes that cannot be dialled.
+    pub tunnels: Arc<Tunnels>,
     credentials: Arc<Credentials>,
     channels: Mutex<HashMap<String, CachedChannel>>,
 }
@@ -51,9 +53,11 @@ pub struct Node {
 
 impl NodeClients {
     /// Creates an empty pool; the control plane's own certificate is the client certificate.
-    pub fn new(replica: ReplicaHandle, credentials: Arc<Credentials>) -> Self {
+    pub fn new(replica: ReplicaHandle, credentials: Arc<Credentials>, peers: &Arc<Peers>) -> Self {
+        let (address, peers) = (peers.own().address.clone(), Arc::downgrade(peers));
         NodeClients {
             replica,
+            tunnels: Tunnels::new(address, move |request| relay::to_other_servers(peers.clone(), request)),
             credentials,
             channels: Mutex::default(),
         }
@@ -149,16 +153,19 @@ impl NodeClients {
         let wrong = |error: &dyn std::fmt::Display| {
             ApiError::unavailable(format!("node \"{name}\" cannot be reached at {address}: {error}"))
         };
-        let dialer = self.credentials.dialer(Tcp(address.to_owned()), name);
-        let dialer = dialer.map_err(|error| wrong(&error))?;
+        let connector = Connector {
+            node: name.to_owned(),
+            address: address.to_owned(),
+            tls: self.credentials.dialer((), name).map_err(|error| wrong(&error))?,
+            tunnels: self.tunnels.clone(),
+        };
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| wrong(&error))?;
         let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .max_frame_size(rpc::MAX_FRAME_SIZE)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE);
-        Ok(endpoint.connect_with_connector_lazy(dialer))
+        Ok(endpoint.connect_with_connector_lazy(connector))
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{
         plugins::{Plugins, follow_plugins},
         runtime::Runtime,
         status::ServerStatus,
+        tunnels::TunnelsService,
         volumes::{Volumes, move_volumes},
     },
     loops::{flow_control, retention},
@@ -106,6 +107,11 @@ impl Parts<'_> {
                 liveness: self.liveness.clone(),
                 events: self.events.clone(),
                 serving: self.lifecycle.serving.clone(),
+            },
+            tunnels: TunnelsService {
+                tunnels: self.nodes.tunnels.clone(),
+                serving: self.lifecycle.serving.clone(),
+                closing: self.lifecycle.closing.clone(),
             },
             volumes: Volumes {
                 replica: self.replica.clone(),

@@ -38,6 +38,7 @@ mod system_objects;
 mod test_server;
 mod token_watches;
 mod tokens;
+mod tunnels;
 mod volumes;
 mod waking;
 mod watching;

@@ -6,7 +6,10 @@ use sampan_api::{
 };
 use sampan_server::ServerConfig;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 use tokio::sync::watch;
 use tokio_stream::StreamExt;
 use tonic::{
@@ -276,6 +279,11 @@ impl rpc::runtime_server::Runtime for Echo {
 
 /// Serves as a node, with the certificate of the node `certified`.
 pub async fn serve_node(bench: &TestServer, name: &'static str, certified: &str) {
+    register_at(bench, name, listen_as(bench, name, certified).port()).await;
+}
+
+/// Like [`serve_node`], without a Node object. Returns the address.
+pub fn listen_as(bench: &TestServer, name: &'static str, certified: &str) -> SocketAddr {
     let pair = bench
         .server()
         .authority()
@@ -285,12 +293,13 @@ pub async fn serve_node(bench: &TestServer, name: &'static str, certified: &str)
         .identity(Identity::from_pem(pair.cert_pem, pair.key_pem))
         .client_ca_root(Certificate::from_pem(bench.server().authority().ca_pem()));
     let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    register_at(bench, name, incoming.local_addr().unwrap().port()).await;
+    let address = incoming.local_addr().unwrap();
     let router = tonic::transport::Server::builder()
         .tls_config(tls)
         .unwrap()
         .add_service(RuntimeServer::new(Echo(name)));
     tokio::spawn(router.serve_with_incoming(incoming));
+    address
 }
 
 #[tokio::test]

@@ -397,14 +397,14 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
     (tasks, registered)
 }
 
-/// Keeps the node registered, and follows its pods and volumes. Once the node is deleted its name may be given to another
-/// machine, so the agent stops all pods and follows nothing by that name.
+/// Keeps the node registered, and follows its pods, its volumes and the requests for tunnels. Once the node is deleted its name
+/// may be given to another machine, so the agent stops all pods and follows nothing by that name.
 async fn follow_until_deleted(node: Arc<Node>, ready: watch::Sender<bool>) {
     let plane = &node.plane;
     let pods = list_and_watch_pods(plane.clone(), node.config.name.clone(), node.inputs.clone());
     tokio::select! {
         () = keep_registered(plane.clone(), node.identity.clone(), node.node_address.clone(), ready) => {}
-        _ = futures::future::join(pods, node.storage.clone().follow()) => return,
+        _ = futures::future::join3(pods, node.storage.clone().follow(), serve::offer_tunnels(&node)) => return,
     }
     // The control plane deletes the pods without a grace period, and their replacements may start at once.
     let _ = node.inputs.send(AgentEvent::Change(WatchEvent::Synced(HashSet::new())));
