@@ -6,6 +6,7 @@ use sampan_tls::Proxies;
 use std::{
     future::Future,
     io,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -31,6 +32,8 @@ struct ServerList {
     addresses: Vec<String>,
     /// The server tried last, by address, since a new list may have another order.
     last: Option<String>,
+    /// The remote address of the last direct connection.
+    reached: Option<SocketAddr>,
 }
 
 impl Servers {
@@ -43,6 +46,7 @@ impl Servers {
         let list = ServerList {
             addresses: addresses.map(str::to_owned).collect(),
             last: None,
+            reached: None,
         };
         Servers {
             list: Arc::new(Mutex::new(list)),
@@ -59,6 +63,11 @@ impl Servers {
 
     pub fn all(&self) -> Vec<String> {
         self.list.lock().addresses.clone()
+    }
+
+    /// Returns the address at which a server was last reached directly. It is known without a lookup of the server's name.
+    pub fn last_reached(&self) -> Option<SocketAddr> {
+        self.list.lock().reached
     }
 
     /// Replaces the list, unless `servers` is empty. Returns whether it changed.
@@ -88,6 +97,7 @@ impl Servers {
             let error = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&server)).await {
                 Ok(Ok(stream)) => {
                     stream.set_nodelay(true)?;
+                    self.list.lock().reached = stream.peer_addr().ok();
                     return Ok(TokioIo::new(stream));
                 }
                 Ok(Err(error)) => error,
@@ -133,7 +143,6 @@ impl tower::Service<Uri> for Servers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::SocketAddr;
     use tokio::net::TcpListener;
     use tower::Service as _;
 
@@ -165,6 +174,7 @@ mod tests {
         let error = connect(&mut servers).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
         assert!(error.to_string().contains(&closed.to_string()), "{error}");
+        assert_eq!(servers.last_reached(), Some(open));
     }
 
     #[tokio::test]

@@ -5,17 +5,20 @@ use crate::{
     listening::{ListenerOwner, Listening},
 };
 use parking_lot::Mutex;
-use sampan_client::ControlPlane;
+use sampan_client::{ControlPlane, Servers};
 use sampan_node_plugins::network::Protocol;
 use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     sync::Arc,
     time::Duration,
 };
-use tokio::sync::watch;
+use tokio::{net::lookup_host, sync::watch, task::JoinSet};
 
 /// Interval at which the machine's address is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Timeout of the lookup of the servers' names. The next check tries again.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The node's address; copies share it.
 #[derive(Clone, Debug)]
@@ -85,12 +88,9 @@ impl NodeAddress {
             if is_local(before) {
                 continue;
             }
-            let Some(address) = plane
-                .servers()
-                .all()
-                .iter()
-                .find_map(|server| local_address_toward(server))
-            else {
+            let found = address_toward_servers(plane.servers(), before).await;
+            // The address may have come back during a lookup.
+            let Some(address) = found.filter(|_| !is_local(before)) else {
                 continue;
             };
             tracing::warn!(%before, %address, "the machine's address has changed: the node uses the new one");
@@ -107,11 +107,94 @@ fn is_local(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }
 
-/// Returns this machine's address on the route to a server, which must be given by IP address. Sends nothing.
-fn local_address_toward(server: &str) -> Option<IpAddr> {
-    let server: SocketAddr = server.parse().ok()?;
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+/// Returns this machine's address toward the servers, of the family of `before`. Names come last, since the name server may
+/// be unreachable after a change of the network.
+async fn address_toward_servers(servers: &Servers, before: IpAddr) -> Option<IpAddr> {
+    let (mut known, mut names) = (Vec::new(), Vec::new());
+    for server in servers.all() {
+        match server.parse::<SocketAddr>() {
+            Ok(address) => known.push(address),
+            Err(_) => names.push(server),
+        }
+    }
+    known.extend(servers.last_reached());
+    if let Some(address) = address_toward_any(&known, before) {
+        return Some(address);
+    }
+    let mut lookups = JoinSet::new();
+    for name in names {
+        lookups.spawn(resolve(name));
+    }
+    while let Some(resolved) = lookups.join_next().await {
+        if let Some(address) = address_toward_any(&resolved.unwrap_or_default(), before) {
+            return Some(address);
+        }
+    }
+    None
+}
+
+/// Returns the addresses of `HOST:PORT`, or none if the lookup fails. It runs on a thread for blocking work.
+async fn resolve(server: String) -> Vec<SocketAddr> {
+    match tokio::time::timeout(LOOKUP_TIMEOUT, lookup_host(server)).await {
+        Ok(Ok(found)) => found.collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns an address of the family of `before`, which the node's sockets have. If the routes to the servers are all of the
+/// other family, it is the address of their interface.
+fn address_toward_any(servers: &[SocketAddr], before: IpAddr) -> Option<IpAddr> {
+    let sources: Vec<IpAddr> = servers.iter().copied().filter_map(local_address_toward).collect();
+    let same = sources.iter().find(|source| source.is_ipv4() == before.is_ipv4());
+    same.copied()
+        .or_else(|| sources.iter().copied().find_map(interfaces::beside))
+}
+
+/// Returns this machine's address on the route to a server. Sends nothing.
+fn local_address_toward(server: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr = match server {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
     socket.connect(server).ok()?;
-    let address = socket.local_addr().ok()?.ip();
+    let address = socket.local_addr().ok()?.ip().to_canonical();
     (!address.is_loopback() && !address.is_unspecified()).then_some(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::in_namespace;
+
+    fn ip(line: &str) {
+        let status = skips::programs::command("ip").args(line.split(' ')).status();
+        assert!(status.unwrap().success(), "ip {line}");
+    }
+
+    #[test]
+    fn the_new_address_is_found_however_the_servers_are_known() {
+        if !skips::programs::have(&["ip"]) {
+            return;
+        }
+        in_namespace(|| {
+            ip("link add eth0 type veth peer name other");
+            for interface in ["lo", "eth0", "other"] {
+                ip(&format!("link set {interface} up"));
+            }
+            ip("addr add 192.0.2.12/24 dev eth0");
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_all().build().unwrap();
+            let (before, now) = (IpAddr::from([192, 0, 2, 2]), IpAddr::from([192, 0, 2, 12]));
+            let found = |servers: &str| runtime.block_on(address_toward_servers(&Servers::parse(servers), before));
+            assert_eq!(found("192.0.2.1:7443"), Some(now));
+            // Only the resolver reads this as 192.0.2.1, and it needs no name server for that.
+            assert_eq!(found("198.51.100.1:7443,no-port,192.0.513:7443"), Some(now));
+            assert_eq!(found("198.51.100.1:7443,no-port,127.1:7443"), None);
+            if interfaces::has_ipv6().is_ok() {
+                ip("addr add 2001:db8::12/64 dev eth0 nodad");
+                assert_eq!(found("[2001:db8::1]:7443"), Some(now));
+            }
+        });
+    }
 }

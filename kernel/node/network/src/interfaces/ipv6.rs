@@ -65,8 +65,8 @@ const TEMPORARY_FLAGS: AddressHeaderFlags = AddressHeaderFlags::Deprecated
     .union(AddressHeaderFlags::Dadfailed)
     .union(AddressHeaderFlags::Secondary);
 
-/// Returns the IPv6 address at which others can reach this machine: the first permanent one on the interface with the
-/// given IPv4 address. Blocks for microseconds.
+/// Returns the address of the other family at which others can reach this machine: the first permanent one on the interface
+/// with the given address. Blocks for microseconds.
 pub fn beside(address: IpAddr) -> Option<IpAddr> {
     let mut netlink = Netlink::open().ok()?;
     let mut all = |family| {
@@ -81,18 +81,31 @@ pub fn beside(address: IpAddr) -> Option<IpAddr> {
                 _ => None,
             })
     };
-    let has = |found: &AddressMessage, own: &IpAddr| found.attributes.contains(&AddressAttribute::Local(*own));
-    let on = all(AddressFamily::Inet)
-        .find(|found| has(found, &address))?
+    let (given, other) = match address {
+        IpAddr::V4(_) => (AddressFamily::Inet, AddressFamily::Inet6),
+        IpAddr::V6(_) => (AddressFamily::Inet6, AddressFamily::Inet),
+    };
+    let on = all(given)
+        .find(|found| own_address(found) == Some(address))?
         .header
         .index;
     let lasts = |found: &AddressMessage| {
         let header = &found.header;
         header.index == on && header.scope == AddressScope::Universe && !header.flags.intersects(TEMPORARY_FLAGS)
     };
-    let lasting = all(AddressFamily::Inet6).find(lasts)?;
-    lasting.attributes.iter().find_map(|attribute| match attribute {
-        AddressAttribute::Address(own @ IpAddr::V6(_)) => Some(*own),
-        _ => None,
-    })
+    let lasting = all(other).find(lasts)?;
+    own_address(&lasting)
+}
+
+/// Returns the machine's address in a message. If that has `Local`, its `Address` may be the peer's.
+fn own_address(message: &AddressMessage) -> Option<IpAddr> {
+    let mut found = None;
+    for attribute in &message.attributes {
+        match attribute {
+            AddressAttribute::Local(own) => return Some(*own),
+            AddressAttribute::Address(address) => found = Some(*address),
+            _ => {}
+        }
+    }
+    found
 }
