@@ -1,6 +1,6 @@
 //! The thread that moves packets between the TUN device, the mesh and the network.
 use crate::{
-    mesh::{Mesh, Peer},
+    mesh::{LEAVE_TIMEOUT, Mesh, Peer},
     packet::{OFFLOAD, Offload},
     socket::{Received, UdpPort},
     status::{Drops, PeerStatus, Reason},
@@ -17,7 +17,6 @@ use rustix::{
 use std::{
     collections::VecDeque,
     io,
-    net::SocketAddr,
     sync::{Arc, mpsc::Sender},
     time::{Duration, Instant},
 };
@@ -26,9 +25,8 @@ use std::{
 const MAX_RECEIVE_CALLS: usize = 8;
 const MAX_READ_BYTES: usize = 256 << 10;
 
-/// How often, and with which delay, binding an address is tried again after its old socket was closed.
-const MAX_REBIND_ATTEMPTS: u32 = 50;
-const REBIND_RETRY_DELAY: Duration = Duration::from_millis(5);
+/// How long the last packets may wait for a socket that accepts none.
+const LAST_SEND_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The thread's nice value. It does the work that Linux does in interrupts for other interfaces: while it waits for a
 /// processor, all traffic between nodes waits.
@@ -39,33 +37,41 @@ pub(crate) enum Command {
     SetPeers(Vec<Peer>),
     Peers(Sender<Vec<PeerStatus>>),
     Drops(Sender<Drops>),
-    Rebind(SocketAddr, Sender<io::Result<SocketAddr>>),
+    SetSocket(UdpPort, Sender<()>),
     Leave,
 }
 
 /// Passes commands to the thread.
 pub(crate) struct CommandQueue {
-    left: Mutex<VecDeque<Command>>,
+    /// None once the thread has ended.
+    left: Mutex<Option<VecDeque<Command>>>,
     wakeup: OwnedFd,
 }
 
 impl CommandQueue {
     pub fn new() -> io::Result<Arc<Self>> {
         Ok(Arc::new(CommandQueue {
-            left: Mutex::new(VecDeque::new()),
+            left: Mutex::new(Some(VecDeque::new())),
             wakeup: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
         }))
     }
 
     pub fn leave(&self, order: Command) {
-        self.left.lock().push_back(order);
+        if let Some(left) = self.left.lock().as_mut() {
+            left.push_back(order);
+        }
         // Fails only if the counter is at its limit, and then the thread is about to wake anyway.
         let _ = rustix::io::write(&self.wakeup, &1u64.to_ne_bytes());
     }
 
     fn take(&self) -> VecDeque<Command> {
         let _ = rustix::io::read(&self.wakeup, &mut [0; 8]);
-        std::mem::take(&mut *self.left.lock())
+        self.left.lock().as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Drops this and all later commands, so that no caller waits for an answer.
+    pub fn close(&self) {
+        *self.left.lock() = None;
     }
 }
 
@@ -102,46 +108,68 @@ impl Driver {
         }
     }
 
-    /// Runs until a command to leave.
-    pub fn run(mut self) {
+    /// Runs until a command to leave. Passes each report of silent peers to `on_silent`.
+    pub fn run(mut self, peers: Vec<Peer>, on_silent: impl Fn(Vec<Peer>)) -> io::Result<()> {
         // On Linux each thread has a nice value of its own: setpriority(2).
         if let Err(error) = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE) {
-            tracing::debug!(%error, "the overlay runs at the usual priority");
+            tracing::debug!(%error, "the overlay keeps the priority that it has inherited");
         }
+        self.mesh.resume(peers, Instant::now());
         loop {
-            let ready = match self.sleep() {
-                Ok(ready) => ready,
-                Err(error) => return tracing::error!(%error, "the overlay stops: cannot wait for packets"),
-            };
+            if let Some(silent) = self.mesh.poll_silent() {
+                on_silent(silent);
+            }
+            let ready = self.sleep(None)?;
             if ready.gone {
-                return tracing::error!("the overlay stops: its interface was removed");
+                return Err(io::Error::other("its interface was removed"));
             }
             let now = Instant::now();
             if ready.commands && !self.run_commands(now) {
-                self.mesh.leave(now);
-                self.transmit(now);
-                return;
+                self.leave(now);
+                return Ok(());
             }
-            self.mesh.expire(now);
-            let mut refused = 0;
-            if ready.network {
-                refused += self.receive(now);
-            }
-            if ready.device {
-                refused += self.read(now);
-            }
-            self.mesh.dropped(None, Reason::Refused, refused);
-            self.transmit(now);
+            self.serve(&ready, now);
         }
     }
 
-    /// Sleeps until there is something to do. Does not read from the device while the socket accepts no packets.
-    fn sleep(&self) -> io::Result<Ready> {
-        let until = self.mesh.due().map(|due| due.saturating_duration_since(Instant::now()));
+    /// Reads the socket before the timers run: after a stall it has the packets that they wait for.
+    fn serve(&mut self, ready: &Ready, now: Instant) {
+        let has_backlog = ready.network && self.receive(now);
+        self.mesh.set_backlog(has_backlog, now);
+        self.mesh.expire(now);
+        if ready.device {
+            self.read(now);
+        }
+        self.transmit(now);
+    }
+
+    /// Ends the connections. The packets in the device's queue stay there for the next overlay.
+    fn leave(&mut self, now: Instant) {
+        self.receive(now);
+        self.mesh.leave(now);
+        self.transmit(now);
+        let deadline = now + LEAVE_TIMEOUT + LAST_SEND_TIMEOUT;
+        let mut now = now;
+        while (!self.mesh.has_left() || self.held.is_some()) && now < deadline {
+            let Ok(ready) = self.sleep(Some(deadline)) else { return };
+            now = Instant::now();
+            self.serve(&ready, now);
+            if ready.gone {
+                return;
+            }
+        }
+    }
+
+    /// Sleeps until there is something to do. Does not read from the device while the socket accepts no packets, nor
+    /// while the overlay leaves, for which it has until `leave_deadline`.
+    fn sleep(&self, leave_deadline: Option<Instant>) -> io::Result<Ready> {
+        let due = self.mesh.due().into_iter().chain(leave_deadline).min();
+        let until = due.map(|due| due.saturating_duration_since(Instant::now()));
         let until = until.and_then(|until| Timespec::try_from(until).ok());
-        let (network, device) = match self.held {
-            Some(_) => (PollFlags::IN | PollFlags::OUT, PollFlags::empty()),
-            None => (PollFlags::IN, PollFlags::IN),
+        let (network, device) = match (&self.held, leave_deadline) {
+            (Some(_), _) => (PollFlags::IN | PollFlags::OUT, PollFlags::empty()),
+            (None, Some(_)) => (PollFlags::IN, PollFlags::empty()),
+            (None, None) => (PollFlags::IN, PollFlags::IN),
         };
         let mut polled = [
             PollFd::new(&self.commands.wakeup, PollFlags::IN),
@@ -160,8 +188,9 @@ impl Driver {
         })
     }
 
-    /// Receives packets from the network and writes them to the device. Returns the number that the device refused.
-    fn receive(&mut self, now: Instant) -> u64 {
+    /// Receives packets from the network and writes them to the device. Returns true if the socket may have more.
+    fn receive(&mut self, now: Instant) -> bool {
+        let mut has_more = true;
         let mut refused = 0;
         let mut sink = device_sink(&self.tun, &mut refused);
         for _ in 0..MAX_RECEIVE_CALLS {
@@ -179,22 +208,23 @@ impl Driver {
                     mesh.handle_datagram(now, from, to, ecn, packet);
                 }
             });
-            match received {
-                Ok(true) => mesh.deliver(now, &mut sink),
-                Ok(false) => break,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot receive packets");
-                    break;
-                }
+            has_more = received.unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot receive packets");
+                false
+            });
+            if !has_more {
+                break;
             }
+            mesh.deliver(now, &mut sink);
         }
         self.mesh.flush(&mut sink);
         drop(sink);
-        refused
+        self.mesh.dropped(None, Reason::Refused, refused);
+        has_more
     }
 
-    /// Reads packets from the device and sends them. Returns the number of replies that the device refused.
-    fn read(&mut self, now: Instant) -> u64 {
+    /// Reads packets from the device and sends them.
+    fn read(&mut self, now: Instant) {
         let mut refused = 0;
         let mut taken = 0;
         while taken < MAX_READ_BYTES && self.held.is_none() {
@@ -218,7 +248,7 @@ impl Driver {
             // ones.
             self.send(|mesh, most, packets| mesh.transmit_full(now, most, packets));
         }
-        refused
+        self.mesh.dropped(None, Reason::Refused, refused);
     }
 
     /// Sends all pending packets, unless the socket accepts no more.
@@ -253,33 +283,15 @@ impl Driver {
                 // The caller may no longer wait for the answer.
                 Command::Peers(answer) => drop(answer.send(self.mesh.status(now))),
                 Command::Drops(answer) => drop(answer.send(self.mesh.drops())),
-                Command::Rebind(address, answer) => drop(answer.send(self.rebind(address, now))),
+                Command::SetSocket(port, answer) => {
+                    self.port = port;
+                    self.mesh.moved_here(now);
+                    let _ = answer.send(());
+                }
                 Command::Leave => return false,
             }
         }
         true
-    }
-
-    fn rebind(&mut self, address: SocketAddr, now: Instant) -> io::Result<SocketAddr> {
-        // The same address can only be bound again once the old socket is closed.
-        let before = self.port.local_addr()?;
-        if before.port() == address.port() && address.port() != 0 {
-            let elsewhere = SocketAddr::new(address.ip(), 0);
-            self.port = UdpPort::bind(elsewhere).or_else(|_| UdpPort::bind(SocketAddr::new(before.ip(), 0)))?;
-        }
-        // A child process that is being started holds the old socket, too, until its exec.
-        let mut attempts = 0;
-        self.port = loop {
-            match UdpPort::bind(address) {
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse && attempts < MAX_REBIND_ATTEMPTS => {
-                    attempts += 1;
-                    std::thread::sleep(REBIND_RETRY_DELAY);
-                }
-                bound => break bound?,
-            }
-        };
-        self.mesh.moved_here(now);
-        self.port.local_addr()
     }
 }
 

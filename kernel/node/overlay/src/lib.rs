@@ -4,6 +4,8 @@
 //! has its destination, as a datagram of a QUIC connection with mutual TLS, and leaves that peer's device. `mesh` makes
 //! all decisions and does no I/O; `driver` is the thread that does. `packet` segments large packets and joins small
 //! ones.
+//!
+//! Only [`bind_socket`] and [`create_device`] need root. Their descriptors outlive an [`Overlay`] and its process.
 mod driver;
 mod mesh;
 mod overlay;
@@ -14,5 +16,5 @@ mod status;
 mod tun;
 
 pub use mesh::Peer;
-pub use overlay::{Config, LEAST_MTU, Overlay, OverlayError};
+pub use overlay::{Config, LEAST_MTU, Overlay, OverlayError, OverlayEvent, bind_socket, create_device, device_mtu};
 pub use status::{Connected, Drops, PeerStatus, Reason, Traffic};

@@ -2,15 +2,16 @@
 use crate::{
     driver::{Command, CommandQueue, Driver},
     mesh::{Mesh, MeshConfig, OVERHEAD, Peer, Transport, payload},
-    socket::UdpPort,
+    socket::{self, UdpPort},
     status::{Drops, PeerStatus},
-    tun::Tun,
+    tun::{self, Tun},
 };
 use ipnet::IpNet;
 use sampan_tls::{Credentials, CredentialsError};
 use std::{
     io,
     net::SocketAddr,
+    os::fd::OwnedFd,
     sync::{
         Arc,
         mpsc::{Sender, channel},
@@ -22,20 +23,33 @@ use std::{
 pub const LEAST_MTU: u16 = 1280;
 
 /// Configuration of a node's overlay.
-#[derive(Clone, Debug)]
 pub struct Config {
     /// Name of the node, as in its certificate.
     pub name: String,
-    /// UDP address for all traffic between nodes.
-    pub bind: SocketAddr,
     /// This node's certificate and the cluster's authority.
     pub credentials: Arc<Credentials>,
-    /// Name of the interface.
-    pub tun: String,
     /// Addresses of this node's pods, and of the node itself towards its peers.
     pub ranges: Vec<IpNet>,
     /// MTU of the network between nodes, at least [`LEAST_MTU`]. Smaller MTUs of paths are discovered.
     pub mtu: u16,
+    /// The first peers. All of them are dialled at once, whatever the order of names.
+    pub peers: Vec<Peer>,
+    /// A socket of [`bind_socket`].
+    pub socket: OwnedFd,
+    /// A device of [`create_device`].
+    pub device: OwnedFd,
+    /// Called on the overlay's thread: it must not block, and neither ask nor drop the [`Overlay`].
+    pub on_event: Box<dyn Fn(OverlayEvent) + Send>,
+}
+
+/// A change in a running overlay.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OverlayEvent {
+    /// All peers that are silent now, sorted by name. The first one comes once each of [`Config::peers`] has connected
+    /// or become silent, the others when this list changes.
+    Silent(Vec<Peer>),
+    /// The thread has ended by itself: it has panicked, or the device was removed.
+    Ended,
 }
 
 /// Errors of starting and using an overlay.
@@ -59,13 +73,48 @@ pub enum OverlayError {
     Ended,
 }
 
-/// A running overlay. Dropping it removes the interface with its routes.
+/// Binds the UDP socket for all traffic between nodes. With `CAP_NET_ADMIN` its buffers have 8 MiB whatever the system's
+/// limits are.
+///
+/// # Errors
+/// [`OverlayError::Bind`] if the address cannot be bound.
+pub fn bind_socket(address: SocketAddr) -> Result<OwnedFd, OverlayError> {
+    socket::bind(address).map_err(|source| OverlayError::Bind { address, source })
+}
+
+/// Creates the interface in the network namespace of the calling thread. It is down: the caller brings it up with
+/// addresses, routes and the MTU of [`device_mtu`]. Linux removes it with its last descriptor.
+///
+/// # Errors
+/// [`OverlayError::Device`] without `CAP_NET_ADMIN`, or if the name is invalid or taken.
+pub fn create_device(name: &str) -> Result<OwnedFd, OverlayError> {
+    tun::create(name).map_err(|source| OverlayError::Device {
+        name: name.to_owned(),
+        source,
+    })
+}
+
+/// Returns the MTU for the interface, or for routes through it, from the MTU and the family of the network between nodes.
+///
+/// # Errors
+/// [`OverlayError::Mtu`] below [`LEAST_MTU`].
+pub fn device_mtu(mtu: u16, is_ipv6: bool) -> Result<u16, OverlayError> {
+    Ok(longest_payload(mtu, is_ipv6)?.saturating_sub(OVERHEAD))
+}
+
+fn longest_payload(mtu: u16, is_ipv6: bool) -> Result<u16, OverlayError> {
+    if mtu < LEAST_MTU {
+        return Err(OverlayError::Mtu(mtu));
+    }
+    Ok(payload(mtu, is_ipv6))
+}
+
+/// A running overlay. Dropping it sends the packets that it has read and ends its connections, which takes a round trip,
+/// or 200 ms if a peer does not answer. Only then may the next overlay start on the same socket and device.
 #[derive(Debug)]
 pub struct Overlay {
     commands: Arc<CommandQueue>,
-    thread: Option<JoinHandle<Option<()>>>,
-    address: SocketAddr,
-    mtu: u16,
+    thread: Option<JoinHandle<()>>,
 }
 
 impl std::fmt::Debug for CommandQueue {
@@ -75,28 +124,25 @@ impl std::fmt::Debug for CommandQueue {
 }
 
 impl Overlay {
-    /// Starts an overlay in the network namespace of the calling thread. The new interface is down: the caller brings
-    /// it up with addresses, routes and the MTU of [`Overlay::mtu`].
+    /// Starts an overlay. Needs no capability; without `CAP_SYS_NICE` its thread has the nice value of the calling one.
     ///
     /// # Errors
-    /// If the interface cannot be created, or the port cannot be bound.
+    /// If the MTU is too small, or the credentials, the socket or the device cannot be used.
     pub fn start(config: Config) -> Result<Self, OverlayError> {
         let Config {
             name,
-            bind,
             credentials,
-            tun,
             ranges,
             mtu,
+            peers,
+            socket,
+            device,
+            on_event,
         } = config;
-        if mtu < LEAST_MTU {
-            return Err(OverlayError::Mtu(mtu));
-        }
-        let longest = payload(mtu, bind.is_ipv6());
-        let transport = Transport::new(&credentials, longest)?;
-        let port = UdpPort::bind(bind).map_err(|source| OverlayError::Bind { address: bind, source })?;
+        let port = UdpPort::new(socket).map_err(OverlayError::System)?;
         let address = port.local_addr().map_err(OverlayError::System)?;
-        let tun = Tun::make(&tun).map_err(|source| OverlayError::Device { name: tun, source })?;
+        let transport = Transport::new(&credentials, longest_payload(mtu, address.is_ipv6())?)?;
+        let tun = Tun::new(device).map_err(OverlayError::System)?;
         let mesh = Mesh::new(MeshConfig {
             name,
             ranges,
@@ -108,24 +154,24 @@ impl Overlay {
         let commands = CommandQueue::new().map_err(OverlayError::System)?;
         let driver = Driver::new(mesh, port, tun, commands.clone());
         let thread = std::thread::Builder::new().name("overlay".to_owned());
-        // A peer's packet must not end the process: the owner gets `Ended`, and starts another overlay.
-        let run = || sampan_supervision::catch(|| driver.run());
+        let queue = commands.clone();
+        let run = move || {
+            // A peer's packet must not end the process: the owner gets `Ended`, and starts another overlay.
+            let result =
+                sampan_supervision::catch(|| driver.run(peers, |silent| on_event(OverlayEvent::Silent(silent))));
+            queue.close();
+            match result {
+                Some(Ok(())) => return,
+                Some(Err(error)) => tracing::error!(%error, "the overlay stops"),
+                None => tracing::error!("the overlay's thread has panicked"),
+            }
+            on_event(OverlayEvent::Ended);
+        };
         let thread = thread.spawn(run).map_err(OverlayError::System)?;
         Ok(Overlay {
             commands,
             thread: Some(thread),
-            address,
-            mtu: longest.saturating_sub(OVERHEAD),
         })
-    }
-
-    pub fn local_addr(&self) -> SocketAddr {
-        self.address
-    }
-
-    /// Returns the MTU for the interface, or for routes through it.
-    pub fn mtu(&self) -> u16 {
-        self.mtu
     }
 
     /// Replaces the list of peers. Connections to remaining peers continue. A range moves between peers without loss if
@@ -152,25 +198,17 @@ impl Overlay {
         self.ask(Command::Drops)
     }
 
-    /// Binds another address, or the same one again after the machine's addresses have changed. Connections continue.
+    /// Continues on another socket, or on a duplicate of the same one after the machine's addresses have changed.
+    /// Connections continue. Needs no capability.
     ///
     /// # Errors
-    /// If the address cannot be bound. The overlay then uses any free port until the next call.
-    pub fn rebind(&mut self, address: SocketAddr) -> Result<(), OverlayError> {
-        let bound = self.ask(|answer| Command::Rebind(address, answer))?;
-        self.address = bound.map_err(|source| OverlayError::Bind { address, source })?;
-        Ok(())
-    }
-
-    /// Closes all connections and stops.
-    pub fn shutdown(self) {
-        drop(self);
+    /// If the socket cannot be used, and the old one stays; or if the overlay has ended.
+    pub fn set_socket(&self, socket: OwnedFd) -> Result<(), OverlayError> {
+        let port = UdpPort::new(socket).map_err(OverlayError::System)?;
+        self.ask(|answer| Command::SetSocket(port, answer))
     }
 
     fn ask<T>(&self, order: impl FnOnce(Sender<T>) -> Command) -> Result<T, OverlayError> {
-        if self.thread.as_ref().is_none_or(JoinHandle::is_finished) {
-            return Err(OverlayError::Ended);
-        }
         let (sender, answer) = channel();
         self.commands.leave(order(sender));
         answer.recv().map_err(|_| OverlayError::Ended)
@@ -181,7 +219,7 @@ impl Drop for Overlay {
     fn drop(&mut self) {
         self.commands.leave(Command::Leave);
         if let Some(thread) = self.thread.take()
-            && thread.join().ok().flatten().is_none()
+            && thread.join().is_err()
         {
             tracing::error!("the overlay's thread has panicked");
         }

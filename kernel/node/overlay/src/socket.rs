@@ -3,7 +3,7 @@ use bytes::BytesMut;
 use quinn_proto::{EcnCodepoint, Transmit};
 use quinn_udp::{RecvMeta, UdpSocketState};
 use rustix::{
-    fd::{AsFd, BorrowedFd},
+    fd::{AsFd, BorrowedFd, OwnedFd},
     net::sockopt,
 };
 use std::{
@@ -41,17 +41,24 @@ pub(crate) struct UdpPort {
     pinned: bool,
 }
 
+/// Binds a socket with large buffers.
+pub(crate) fn bind(address: SocketAddr) -> io::Result<OwnedFd> {
+    let socket = UdpSocket::bind(address)?;
+    // Root may exceed the system's limit.
+    if sockopt::set_socket_recv_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
+        sockopt::set_socket_recv_buffer_size(&socket, SOCKET_BUFFER)?;
+    }
+    if sockopt::set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
+        sockopt::set_socket_send_buffer_size(&socket, SOCKET_BUFFER)?;
+    }
+    Ok(socket.into())
+}
+
 impl UdpPort {
-    pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        let socket = UdpSocket::bind(address)?;
+    /// Uses a socket of [`bind`]. Needs no capability, and leaves the sizes of the buffers alone.
+    pub fn new(socket: OwnedFd) -> io::Result<Self> {
+        let socket = UdpSocket::from(socket);
         let state = UdpSocketState::new((&socket).into())?;
-        // Root may exceed the system's limit.
-        if sockopt::set_socket_recv_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
-            state.set_recv_buffer_size((&socket).into(), SOCKET_BUFFER)?;
-        }
-        if sockopt::set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
-            state.set_send_buffer_size((&socket).into(), SOCKET_BUFFER)?;
-        }
         Ok(UdpPort {
             socket,
             state,

@@ -1,4 +1,5 @@
 //! Status of peers, and counters of dropped packets.
+use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr, time::Duration};
 
 /// Why a packet was dropped.
@@ -10,7 +11,7 @@ pub enum Reason {
     NotOurs,
     /// From the device: no peer has the destination.
     NoRoute,
-    /// The peer is not connected.
+    /// The peer is silent, did not connect within a second, or too many packets wait for it.
     Away,
     /// It does not fit and must not be fragmented. The sender was informed.
     TooLarge,
@@ -45,9 +46,22 @@ impl fmt::Display for Reason {
     }
 }
 
-/// Numbers of dropped packets by reason.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// Numbers of dropped packets by reason. It is serialized as a list, to which a later version may append reasons.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Vec<u64>", into = "Vec<u64>")]
 pub struct Drops([u64; REASONS.len()]);
+
+impl From<Vec<u64>> for Drops {
+    fn from(counts: Vec<u64>) -> Self {
+        Drops(std::array::from_fn(|at| counts.get(at).copied().unwrap_or_default()))
+    }
+}
+
+impl From<Drops> for Vec<u64> {
+    fn from(drops: Drops) -> Self {
+        drops.0.to_vec()
+    }
+}
 
 impl Drops {
     pub fn of(&self, reason: Reason) -> u64 {
@@ -70,7 +84,7 @@ impl Drops {
 }
 
 /// Numbers of packets and bytes, without the overlay's overhead.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
     pub packets: u64,
     pub bytes: u64,
@@ -84,7 +98,7 @@ impl Traffic {
 }
 
 /// Status of a connection to a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Connected {
     /// Address from which the peer sends.
     pub address: SocketAddr,
@@ -99,7 +113,7 @@ pub struct Connected {
 }
 
 /// Status of a peer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerStatus {
     pub name: String,
     /// Address at which it is dialled.
@@ -125,5 +139,13 @@ mod tests {
         drops.count(Reason::Spoofed);
         drops.add(Reason::Spoofed, 2);
         assert_eq!(drops.iter().collect::<Vec<_>>(), [(Reason::Spoofed, 3)]);
+    }
+
+    #[test]
+    fn drops_of_other_versions_are_read() {
+        let read = |text: &str| serde_json::from_str::<Drops>(text).unwrap();
+        assert_eq!(read("[0,7]").iter().collect::<Vec<_>>(), [(Reason::NotOurs, 7)]);
+        let longer = read("[1,2,3,4,5,6,7,8,9,10,11,12]");
+        assert_eq!(serde_json::to_string(&longer).unwrap(), "[1,2,3,4,5,6,7,8,9,10]");
     }
 }

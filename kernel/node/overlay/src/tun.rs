@@ -1,6 +1,6 @@
 //! The TUN device. Large packets pass it in one piece.
 //!
-//! It exists for as long as this process holds it.
+//! It exists for as long as any process holds its descriptor.
 #![allow(unsafe_code)] // No crate wraps the ioctls that create a TUN device.
 use crate::packet::OFFLOAD;
 use bytes::Bytes;
@@ -27,30 +27,35 @@ pub(crate) struct Tun {
     udp: bool,
 }
 
+/// Creates a device in the network namespace of the calling thread.
+pub(crate) fn create(name: &str) -> io::Result<OwnedFd> {
+    // SAFETY: all zeros is a valid value of this C struct.
+    let mut request: libc::ifreq = unsafe { mem::zeroed() };
+    let fits = request.ifr_name.len() - 1;
+    if name.is_empty() || name.len() > fits || name.contains(['/', '%', '\0', ' ']) {
+        let error = format!(
+            "\"{name}\" is not valid as the name of an interface: expected 1 to {fits} bytes without / and white space"
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
+    }
+    for (at, byte) in name.bytes().enumerate() {
+        request.ifr_name[at] = libc::c_char::from_ne_bytes([byte]);
+    }
+    let flags = libc::IFF_TUN | libc::IFF_NO_PI | libc::IFF_VNET_HDR | libc::IFF_TUN_EXCL;
+    request.ifr_ifru.ifru_flags = flags.to_ne_bytes()[..2]
+        .try_into()
+        .map(i16::from_ne_bytes)
+        .unwrap_or_default();
+    let open = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NONBLOCK;
+    let fd = rustix::fs::open(DEVICE, open, Mode::empty())?;
+    // SAFETY: the kernel reads and writes one `ifreq`, which outlives the call.
+    checked(unsafe { libc::ioctl(fd.as_raw_fd(), libc::TUNSETIFF, &raw mut request) })?;
+    Ok(fd)
+}
+
 impl Tun {
-    /// Creates a device in the network namespace of the calling thread.
-    pub fn make(name: &str) -> io::Result<Self> {
-        // SAFETY: all zeros is a valid value of this C struct.
-        let mut request: libc::ifreq = unsafe { mem::zeroed() };
-        let fits = request.ifr_name.len() - 1;
-        if name.is_empty() || name.len() > fits || name.contains(['/', '%', '\0', ' ']) {
-            let error = format!(
-                "\"{name}\" is not valid as the name of an interface: expected 1 to {fits} bytes without / and white space"
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
-        }
-        for (at, byte) in name.bytes().enumerate() {
-            request.ifr_name[at] = libc::c_char::from_ne_bytes([byte]);
-        }
-        let flags = libc::IFF_TUN | libc::IFF_NO_PI | libc::IFF_VNET_HDR | libc::IFF_TUN_EXCL;
-        request.ifr_ifru.ifru_flags = flags.to_ne_bytes()[..2]
-            .try_into()
-            .map(i16::from_ne_bytes)
-            .unwrap_or_default();
-        let open = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NONBLOCK;
-        let fd = rustix::fs::open(DEVICE, open, Mode::empty())?;
-        // SAFETY: the kernel reads and writes one `ifreq`, which outlives the call.
-        checked(unsafe { libc::ioctl(fd.as_raw_fd(), libc::TUNSETIFF, &raw mut request) })?;
+    /// Uses a device of [`create`], and enables its offloads. TUNSETOFFLOAD needs no capability.
+    pub fn new(fd: OwnedFd) -> io::Result<Self> {
         let offers = libc::TUN_F_CSUM | libc::TUN_F_TSO4 | libc::TUN_F_TSO6 | libc::TUN_F_TSO_ECN;
         let both = offers | libc::TUN_F_USO4 | libc::TUN_F_USO6;
         // SAFETY: the argument is a number.

@@ -1,15 +1,15 @@
 //! Decides when a peer is dialled, and which of two connections remains.
 //!
 //! Keeps the invariant O1 of `docs/internals/networking.md`.
-use super::{CloseReason, Mesh, Timer, identity};
+use super::{CloseReason, Mesh, PeerConnection, Timer, identity};
 use quinn_proto::ConnectionError;
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
 };
 
-/// Two connections made within this time were dialled by both nodes at once. Otherwise the newer one was made because
-/// the older one has failed.
+/// Two connections made within this time, whose handshakes overlap, were dialled by both nodes at once. Otherwise the
+/// newer one was made because the older one has failed.
 const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(2);
 
 /// Minimum time between two warnings about connections whose other end is not a peer.
@@ -57,7 +57,7 @@ impl Mesh {
         match self.endpoint.connect(now, self.asks.clone(), address, name) {
             Ok((handle, connection)) => {
                 known.dial = Some(handle.0);
-                self.add(handle, connection, Some(at));
+                self.add(PeerConnection::new(handle, connection, Some(at), now));
             }
             Err(error) => {
                 tracing::warn!(peer = name, %address, %error, "cannot dial the peer");
@@ -66,35 +66,34 @@ impl Mesh {
         }
     }
 
-    fn cancel_dial(&mut self, link: usize, now: Instant) {
-        if let Some(Some(found)) = self.links.get_mut(link) {
-            found.dialled = None;
-            found.close(now, CloseReason::Superseded);
-            self.wait(link);
+    fn cancel_dial(&mut self, number: usize, now: Instant) {
+        let Some(link) = &mut self.links[number] else { return };
+        link.close(now, CloseReason::Superseded);
+        if let Some(known) = link.dialled.take().and_then(|at| self.neighbours[at].as_mut()) {
+            known.dial = known.dial.filter(|dial| *dial != number);
         }
-        for known in self.neighbours.iter_mut().flatten() {
-            known.dial = known.dial.filter(|dial| *dial != link);
-        }
+        self.wait(number);
     }
 
     /// Schedules the next dial of a peer.
     fn schedule_dial(&mut self, at: usize, now: Instant) {
         let Some(known) = &mut self.neighbours[at] else { return };
-        self.timers.remove(&(known.due, Timer::Peer(at)));
-        known.schedule_dial(self.name < known.peer.name, now, &mut self.random);
-        self.timers.insert((known.due, Timer::Peer(at)));
+        let first = self.name < known.peer.name;
+        let delay = known.dial_delay(first, &mut self.random);
+        self.set_dial_timer(at, Some(now + delay));
     }
 
-    /// Checks a peer at its due time.
-    pub(super) fn check_peer(&mut self, at: usize, now: Instant) {
+    pub(super) fn set_dial_timer(&mut self, at: usize, due: Option<Instant>) {
         let Some(known) = &mut self.neighbours[at] else { return };
-        let received_packets = known
-            .link
-            .and_then(|link| self.links[link].as_ref())
-            .map(super::PeerConnection::received_packets);
-        let dial = known.check_peer(received_packets.unwrap_or_default(), now);
-        self.timers.insert((known.due, Timer::Peer(at)));
-        if known.planned && (dial || (received_packets.is_none() && known.dial.is_none())) {
+        let before = std::mem::replace(&mut known.dial_due, due);
+        self.move_timer(Timer::Dial(at), before, due);
+    }
+
+    /// Dials a peer that has no connection, or a silent one. The end of a dial or a connection schedules the next call.
+    pub(super) fn dial_if_needed(&mut self, at: usize, now: Instant) {
+        self.set_dial_timer(at, None);
+        let Some(known) = &self.neighbours[at] else { return };
+        if known.needs_dial() && !self.is_leaving {
             let address = known.peer.address;
             self.dial(at, address, now);
         }
@@ -107,6 +106,9 @@ impl Mesh {
             return;
         };
         link.since = Some(now);
+        if link.connection.side().is_server() {
+            link.confirmed = Some(now);
+        }
         let name = identity::node(&link.connection);
         let at = name.as_ref().and_then(|name| self.by_name.get(name)).copied();
         let meant = link.dialled;
@@ -114,8 +116,11 @@ impl Mesh {
             let from = link.connection.remote_address();
             link.close(now, CloseReason::NotAPeer);
             self.log_refusal(name.as_deref(), from, now);
-            if let Some(Some(known)) = meant.map(|meant| &mut self.neighbours[meant]) {
+            if let Some(meant) = meant
+                && let Some(known) = &mut self.neighbours[meant]
+            {
                 known.dial = known.dial.filter(|dial| *dial != number);
+                self.schedule_dial(meant, now);
             }
             return self.wait(number);
         };
@@ -149,12 +154,18 @@ impl Mesh {
         }
     }
 
-    fn at_once(&self, one: usize, other: usize) -> bool {
-        let since = |number: usize| self.links[number].as_ref().and_then(|link| link.since);
-        match (since(one), since(other)) {
-            (Some(one), Some(other)) => one.max(other) - one.min(other) < SIMULTANEOUS_DIAL_WINDOW,
-            _ => false,
-        }
+    /// Returns true if two connections were dialled at once. A node that dials although it has accepted a connection
+    /// has lost that one, as by a crash or a new address, however young it is.
+    fn at_once(&self, new: usize, old: usize) -> bool {
+        let (Some(new), Some(old)) = (&self.links[new], &self.links[old]) else {
+            return false;
+        };
+        let overlap = old.confirmed.is_none_or(|confirmed| new.began < confirmed);
+        let apart = new
+            .since
+            .zip(old.since)
+            .map(|(new, old)| new.saturating_duration_since(old));
+        overlap && apart.is_some_and(|apart| apart < SIMULTANEOUS_DIAL_WINDOW)
     }
 
     /// Returns true if a new connection replaces the old one. Both ends must come to the same result.
@@ -175,16 +186,15 @@ impl Mesh {
         if let Some(Some(link)) = self.links.get_mut(number)
             && (late || link.connection.side().is_client())
         {
-            link.close(now, CloseReason::Superseded);
+            link.close_when_sent(now, CloseReason::Superseded);
             self.wait(number);
         }
     }
 
     fn use_link(&mut self, at: usize, number: usize, now: Instant) {
+        self.set_dial_timer(at, None);
         let Some(known) = &mut self.neighbours[at] else { return };
-        self.timers.remove(&(known.due, Timer::Peer(at)));
         known.connected(number, now);
-        self.timers.insert((known.due, Timer::Peer(at)));
         // The other node's dial has precedence.
         if let Some(dial) = known.dial
             && known.peer.name < self.name
@@ -199,13 +209,6 @@ impl Mesh {
             return;
         };
         let Some(at) = link.peer.or(link.dialled) else { return };
-        let others: Vec<usize> = (0..self.links.len())
-            .filter(|other| *other != number)
-            .filter(|other| {
-                let link = self.links[*other].as_ref();
-                link.is_some_and(|link| link.peer == Some(at) && !link.connection.is_closed())
-            })
-            .collect();
         let Some(known) = &mut self.neighbours[at] else { return };
         let was_dial = known.dial == Some(number);
         let was_link = known.link == Some(number);
@@ -213,15 +216,21 @@ impl Mesh {
         if was_link {
             tracing::info!(peer = known.peer.name, why = %reason, "disconnected");
             known.link = None;
-            match others.last() {
-                Some(other) => self.use_link(at, *other, now),
+            if self.is_leaving {
+                return;
+            }
+            let is_usable = |link: &PeerConnection| link.peer == Some(at) && link.is_open();
+            match self.links.iter().rposition(|link| link.as_ref().is_some_and(is_usable)) {
+                Some(other) => self.use_link(at, other, now),
                 None => self.schedule_dial(at, now),
             }
         } else if was_dial {
             tracing::debug!(peer = known.peer.name, why = %reason, "the peer does not respond");
-            if known.link.is_none() {
-                self.schedule_dial(at, now);
+            // The timeout has limited the rate already, and a longer delay would only delay the peer's return.
+            if matches!(reason, ConnectionError::TimedOut) {
+                known.dial_backoff.reset();
             }
+            self.schedule_dial(at, now);
         }
     }
 }

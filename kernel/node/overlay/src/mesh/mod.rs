@@ -1,10 +1,15 @@
 //! The mesh, without I/O: it takes packets and the time, and returns packets. Decides on connections, accepted sources,
 //! routes and dialling.
 mod dialling;
+mod handover;
 mod identity;
 mod link;
+mod liveness;
 mod peer;
 mod planning;
+mod silence;
+mod staging;
+mod statistics;
 mod traffic;
 mod transit;
 mod transport;
@@ -15,16 +20,18 @@ mod tests;
 use crate::{
     packet::{GroBuffer, Sink},
     prefix_table::Table,
-    status::{Connected, Drops, PeerStatus, Reason},
+    status::Drops,
 };
 use bytes::BytesMut;
+pub(crate) use handover::LEAVE_TIMEOUT;
 use ipnet::IpNet;
 use link::{CloseReason, PeerConnection};
 pub use peer::Peer;
 use peer::PeerState;
 use planning::PeerRoute;
-use quinn_proto::{ConnectionHandle, DatagramEvent, EcnCodepoint, Endpoint, Event, Incoming, Transmit};
+use quinn_proto::{DatagramEvent, EcnCodepoint, Endpoint, Event, Incoming, Transmit};
 use rand::{SeedableRng, rngs::StdRng};
+use silence::Reports;
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
     net::{IpAddr, SocketAddr},
@@ -39,9 +46,16 @@ const MAX_UNVALIDATED_HANDSHAKES: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     PeerConnection(usize),
-    Peer(usize),
+    Dial(usize),
+    Liveness(usize),
+    /// The end of the lifetime of a neighbour's oldest staged packet.
+    Staged(usize),
     /// The end of the time for which an old route remains valid.
     Grace,
+    /// The next report of silent peers.
+    Report,
+    /// The end of the time for which a node that leaves waits for its peers.
+    Leave,
 }
 
 pub(crate) struct Mesh {
@@ -70,6 +84,12 @@ pub(crate) struct Mesh {
     warned: Option<Instant>,
     /// Nodes that were refused lately because they are not peers, and since when.
     refused: HashMap<String, Instant>,
+    /// Memory of the staged packets of all neighbours.
+    staged_bytes: usize,
+    reports: Reports,
+    /// Since when the socket has not been empty.
+    backlog_since: Option<Instant>,
+    is_leaving: bool,
     random: StdRng,
 }
 
@@ -113,6 +133,10 @@ impl Mesh {
             drops: Drops::default(),
             warned: None,
             refused: HashMap::new(),
+            staged_bytes: 0,
+            reports: Reports::default(),
+            backlog_since: None,
+            is_leaving: false,
             random,
         }
     }
@@ -134,6 +158,8 @@ impl Mesh {
                     self.wait(handle.0);
                 }
             }
+            // The client sends it again, to the next process.
+            Some(DatagramEvent::NewConnection(incoming)) if self.is_leaving => self.endpoint.ignore(incoming),
             Some(DatagramEvent::NewConnection(incoming)) => self.admit_handshake(now, incoming),
             Some(DatagramEvent::Response(transmit)) => self.answers.push_back((transmit, answer)),
             None => {}
@@ -149,7 +175,7 @@ impl Mesh {
             return;
         }
         match self.endpoint.accept(incoming, now, &mut answer, None) {
-            Ok((handle, connection)) => self.add(handle, connection, None),
+            Ok((handle, connection)) => self.add(PeerConnection::new(handle, connection, None, now)),
             Err(refused) => {
                 tracing::debug!(why = %refused.cause, "refused a handshake");
                 self.answers.extend(refused.response.map(|transmit| (transmit, answer)));
@@ -157,21 +183,29 @@ impl Mesh {
         }
     }
 
-    fn add(&mut self, handle: ConnectionHandle, connection: quinn_proto::Connection, dialled: Option<usize>) {
-        if self.links.len() <= handle.0 {
-            self.links.resize_with(handle.0 + 1, || None);
+    fn add(&mut self, link: PeerConnection) {
+        let number = link.handle.0;
+        if self.links.len() <= number {
+            self.links.resize_with(number + 1, || None);
         }
         self.handshakes += 1;
-        self.links[handle.0] = Some(PeerConnection {
-            handle,
-            connection,
-            dialled,
-            peer: None,
-            since: None,
-            timer: None,
-            waiting: false,
-        });
-        self.wait(handle.0);
+        self.links[number] = Some(link);
+        self.wait(number);
+    }
+
+    /// Returns the neighbour to which packets are sent through this connection.
+    fn user_of(&self, number: usize) -> Option<usize> {
+        let at = self.links[number].as_ref()?.peer?;
+        (self.neighbours[at].as_ref()?.link == Some(number)).then_some(at)
+    }
+
+    fn move_timer(&mut self, timer: Timer, from: Option<Instant>, to: Option<Instant>) {
+        if from != to {
+            if let Some(from) = from {
+                self.timers.remove(&(from, timer));
+            }
+            self.timers.extend(to.map(|to| (to, timer)));
+        }
     }
 
     /// Queues a connection to be served before the next sleep.
@@ -189,8 +223,18 @@ impl Mesh {
     pub fn deliver(&mut self, now: Instant, sink: &mut Sink<'_>) {
         for at in 0..self.waiting.len() {
             let link = self.waiting[at];
+            let used_by = self.user_of(link);
             self.events(link, now);
             self.take(link, now, sink);
+            self.listen(link, used_by, now);
+        }
+        // Only now is it known which of a peer's connections remains.
+        for at in 0..self.waiting.len() {
+            let link = self.waiting[at];
+            self.send_staged(link, now);
+            if self.is_leaving {
+                self.leave_link(link, now);
+            }
         }
     }
 
@@ -259,7 +303,7 @@ impl Mesh {
             return;
         };
         link.waiting = false;
-        let mut again = false;
+        let mut again = link.finish_closing(now);
         let mut over = false;
         while let Some(event) = link.connection.poll_endpoint_events() {
             over |= event.is_drained();
@@ -269,14 +313,8 @@ impl Mesh {
             }
         }
         let timer = link.connection.poll_timeout().filter(|_| !over);
-        if link.timer != timer {
-            if let Some(before) = link.timer {
-                self.timers.remove(&(before, Timer::PeerConnection(at)));
-            }
-            self.timers
-                .extend(timer.map(|timer| (timer, Timer::PeerConnection(at))));
-            link.timer = timer;
-        }
+        let before = std::mem::replace(&mut link.timer, timer);
+        self.move_timer(Timer::PeerConnection(at), before, timer);
         self.events(at, now);
         if over {
             self.forget(at);
@@ -298,7 +336,7 @@ impl Mesh {
         self.timers.first().map(|(due, _)| *due)
     }
 
-    /// Handles all timers that are due.
+    /// Handles all timers that are due. Call it after the packets that have arrived: they may be the awaited ones.
     pub fn expire(&mut self, now: Instant) {
         while let Some(&(due, what)) = self.timers.first()
             && due <= now
@@ -312,71 +350,13 @@ impl Mesh {
                         self.wait(at);
                     }
                 }
-                Timer::Peer(at) => self.check_peer(at, now),
+                Timer::Dial(at) => self.dial_if_needed(at, now),
+                Timer::Liveness(at) => self.check_liveness(at, now),
+                Timer::Staged(at) => self.expire_staged(at, now),
                 Timer::Grace => self.end_grace(now),
+                Timer::Report => self.on_report_due(),
+                Timer::Leave => self.close_all(now),
             }
-        }
-    }
-
-    /// Closes all connections. The packets that are transmitted next are the last.
-    pub fn leave(&mut self, now: Instant) {
-        for at in 0..self.links.len() {
-            if let Some(Some(link)) = self.links.get_mut(at) {
-                link.close(now, CloseReason::Leaving);
-                self.wait(at);
-            }
-        }
-    }
-
-    /// Counts dropped packets, for a neighbour if they belong to one.
-    pub fn dropped(&mut self, neighbour: Option<usize>, reason: Reason, count: u64) {
-        let neighbour = neighbour.and_then(|at| self.neighbours[at].as_mut());
-        neighbour
-            .map_or(&mut self.drops, |neighbour| &mut neighbour.drops)
-            .add(reason, count);
-    }
-
-    /// Returns the dropped packets that belong to no peer.
-    pub fn drops(&self) -> Drops {
-        self.drops
-    }
-
-    /// Returns the status of all peers. Neighbours that are kept only for old routes are left out.
-    pub fn status(&self, now: Instant) -> Vec<PeerStatus> {
-        let mut all: Vec<PeerStatus> = self
-            .neighbours
-            .iter()
-            .flatten()
-            .filter(|known| known.planned)
-            .map(|known| self.status_of(known, now))
-            .collect();
-        all.sort_by(|one, other| one.name.cmp(&other.name));
-        all
-    }
-
-    fn status_of(&self, known: &PeerState, now: Instant) -> PeerStatus {
-        let link = known.link.and_then(|at| self.links[at].as_ref());
-        let connected = link.map(|link| {
-            let stats = link.connection.stats();
-            Connected {
-                address: link.connection.remote_address(),
-                lasting: link
-                    .since
-                    .map(|since| now.saturating_duration_since(since))
-                    .unwrap_or_default(),
-                rtt: stats.path.rtt,
-                sent: stats.path.sent_packets,
-                lost: stats.path.lost_packets,
-                path_mtu: stats.path.current_mtu,
-            }
-        });
-        PeerStatus {
-            name: known.peer.name.clone(),
-            address: known.peer.address,
-            connected,
-            received: known.received,
-            sent: known.sent,
-            drops: known.drops,
         }
     }
 }

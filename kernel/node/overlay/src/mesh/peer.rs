@@ -1,8 +1,10 @@
 //! State of a neighbour: its address, its ranges, and when it is dialled.
+use super::{liveness::Liveness, staging::Staged};
 use crate::status::{Drops, Traffic};
 use ipnet::IpNet;
 use rand::{Rng, rngs::StdRng};
 use sampan_backoff::Backoff;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use std::{
     collections::{HashMap, HashSet},
     net::{IpAddr, SocketAddr},
@@ -10,21 +12,26 @@ use std::{
 };
 
 /// The configuration of another node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     /// Name of the node, as in its certificate.
     pub name: String,
     /// Address at which it is dialled.
     pub address: SocketAddr,
     /// Ranges of its pods.
+    #[serde(serialize_with = "serialize_ranges", deserialize_with = "deserialize_ranges")]
     pub ranges: Vec<IpNet>,
 }
 
-/// Interval of checks that packets arrive from a peer.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+fn serialize_ranges<S: Serializer>(ranges: &[IpNet], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(ranges.iter().map(IpNet::to_string))
+}
 
-/// After this many checks of a silent connection, another one is dialled beside it.
-const MAX_SILENT_CHECKS: u32 = 3;
+fn deserialize_ranges<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
+    let texts = Vec::<String>::deserialize(deserializer)?;
+    let ranges = texts.iter().map(|text| text.parse::<IpNet>().map_err(D::Error::custom));
+    ranges.collect()
+}
 
 /// Of two nodes, the one whose name sorts first dials. The other one waits this long before it dials.
 const PASSIVE_DIAL_DELAY: Duration = Duration::from_millis(1500);
@@ -36,6 +43,8 @@ pub(super) struct PeerState {
     pub peer: Peer,
     /// True while the configuration lists this peer. The mesh keeps a removed peer only to accept its `moved_ranges`.
     pub planned: bool,
+    /// The mesh was started with this peer.
+    pub is_resumed: bool,
     /// Former ranges that other peers have now, and when they moved. For a while they remain valid sources.
     pub moved_ranges: HashMap<IpNet, Instant>,
     /// The connection in use.
@@ -44,12 +53,11 @@ pub(super) struct PeerState {
     since: Instant,
     /// A connection that is being made.
     pub dial: Option<usize>,
-    /// Time of the next check.
-    pub due: Instant,
-    dial_backoff: Backoff,
-    /// The connection's packet count at the last check, and the number of consecutive checks in which it did not change.
-    received_packets: u64,
-    silent: u32,
+    /// When it is dialled next, if it is not connected by then.
+    pub dial_due: Option<Instant>,
+    pub dial_backoff: Backoff,
+    pub liveness: Liveness,
+    pub staged: Staged,
     pub received: Traffic,
     pub sent: Traffic,
     pub drops: Drops,
@@ -61,30 +69,24 @@ impl PeerState {
         PeerState {
             peer,
             planned: true,
+            is_resumed: false,
             moved_ranges: HashMap::new(),
             link: None,
             since: now,
             dial: None,
-            due: if first { now } else { now + PASSIVE_DIAL_DELAY },
+            dial_due: Some(if first { now } else { now + PASSIVE_DIAL_DELAY }),
             dial_backoff: Backoff::new(INITIAL_DIAL_DELAY, MAX_DIAL_DELAY),
-            received_packets: 0,
-            silent: 0,
+            liveness: Liveness::new(now),
+            staged: Staged::default(),
             received: Traffic::default(),
             sent: Traffic::default(),
             drops: Drops::default(),
         }
     }
 
-    /// Checks the connection by its count of received packets. Returns true if another one should be dialled.
-    pub fn check_peer(&mut self, received_packets: u64, now: Instant) -> bool {
-        self.silent = if received_packets == self.received_packets {
-            self.silent + 1
-        } else {
-            0
-        };
-        self.received_packets = received_packets;
-        self.due = now + CHECK_INTERVAL;
-        self.silent >= MAX_SILENT_CHECKS && self.dial.is_none()
+    /// Returns true if it has no connection, or a silent one, and none is being made.
+    pub fn needs_dial(&self) -> bool {
+        self.planned && self.dial.is_none() && (self.link.is_none() || self.liveness.is_silent())
     }
 
     /// Applies a new configuration; `peer` is None if it is no longer a peer, and `all` has the ranges of all peers.
@@ -118,15 +120,12 @@ impl PeerState {
             self.since = now;
         }
         self.dial_backoff.reset();
-        self.silent = 0;
-        self.received_packets = 0;
-        self.due = now + CHECK_INTERVAL;
     }
 
-    /// Schedules a dial after a lost connection or a failed dial.
-    pub fn schedule_dial(&mut self, first: bool, now: Instant, random: &mut StdRng) {
+    /// Returns the time until the next dial after a lost connection or a failed dial.
+    pub fn dial_delay(&mut self, first: bool, random: &mut StdRng) -> Duration {
         let pause = self.dial_backoff.failed().mul_f64(random.random_range(0.5..1.5));
-        self.due = now + if first { pause } else { pause + PASSIVE_DIAL_DELAY };
+        if first { pause } else { pause + PASSIVE_DIAL_DELAY }
     }
 }
 
@@ -139,7 +138,7 @@ mod tests {
         let peer = Peer {
             name: "n2".to_owned(),
             address: "192.0.2.2:7".parse().unwrap(),
-            ranges: Vec::new(),
+            ranges: vec!["10.42.2.0/24".parse().unwrap(), "fd42:2::/64".parse().unwrap()],
         };
         PeerState::new(peer, true, now)
     }
@@ -149,24 +148,18 @@ mod tests {
         let now = Instant::now();
         let mut random = StdRng::seed_from_u64(1);
         let mut neighbour = neighbour(now);
-        let pauses: Vec<Duration> = (0..12)
-            .map(|_| {
-                neighbour.schedule_dial(true, now, &mut random);
-                neighbour.due - now
-            })
-            .collect();
+        let pauses: Vec<Duration> = (0..12).map(|_| neighbour.dial_delay(true, &mut random)).collect();
         assert!(pauses[0] < INITIAL_DIAL_DELAY * 2 && pauses[11] > MAX_DIAL_DELAY / 2);
         assert!(pauses.iter().all(|pause| *pause <= MAX_DIAL_DELAY.mul_f64(1.5)));
         assert_ne!(pauses[10], pauses[11]);
     }
 
     #[test]
-    fn silent_peers_are_dialled_again() {
-        let now = Instant::now();
-        let mut neighbour = neighbour(now);
-        neighbour.connected(0, now);
-        assert!(!neighbour.check_peer(5, now));
-        assert_eq!([0; 3].map(|_| neighbour.check_peer(5, now)), [false, false, true]);
-        assert!(!neighbour.check_peer(6, now), "it is heard again");
+    fn a_peer_is_serialized_with_its_ranges_as_text() {
+        let peer = neighbour(Instant::now()).peer;
+        let text = r#"{"name":"n2","address":"192.0.2.2:7","ranges":["10.42.2.0/24","fd42:2::/64"]}"#;
+        assert_eq!(serde_json::to_string(&peer).unwrap(), text);
+        assert_eq!(serde_json::from_str::<Peer>(text).unwrap(), peer);
+        assert!(serde_json::from_str::<Peer>(&text.replace("/24", "/33")).is_err());
     }
 }

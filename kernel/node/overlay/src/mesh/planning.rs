@@ -3,7 +3,7 @@
 //! is refused at once.
 //!
 //! Keeps the invariant O3 of `docs/internals/networking.md`.
-use super::{CloseReason, Mesh, Peer, PeerState, Timer};
+use super::{CloseReason, Mesh, Peer, PeerState, Timer, liveness::Liveness};
 use crate::prefix_table::Table;
 use ipnet::IpNet;
 use std::{
@@ -40,34 +40,45 @@ impl Mesh {
                 continue;
             };
             let peer = wanted.remove(&known.peer.name);
+            // It was not dialled while it was no peer.
+            let is_new = !known.planned && peer.is_some() && known.link.is_none();
             if known.plan(peer, &all, now) {
                 self.moved(at, now);
             }
+            if is_new {
+                self.update_liveness(at, now, |liveness| *liveness = Liveness::new(now));
+            }
         }
         self.end_grace(now);
-        for (_, peer) in wanted {
-            self.add_peer(peer, now);
+        let mut at = 0;
+        for peer in wanted.into_values() {
+            while self.neighbours.get(at).is_some_and(Option::is_some) {
+                at += 1;
+            }
+            self.add_peer(at, peer, now);
         }
         self.compute_routes(now);
+        self.schedule_report(now);
     }
 
-    fn add_peer(&mut self, peer: Peer, now: Instant) {
-        let free = self.neighbours.iter().position(Option::is_none);
-        let at = free.unwrap_or(self.neighbours.len());
+    fn add_peer(&mut self, at: usize, peer: Peer, now: Instant) {
         if at == self.neighbours.len() {
             self.neighbours.push(None);
         }
         self.by_name.insert(peer.name.clone(), at);
         let known = PeerState::new(peer.clone(), self.name < peer.name, now);
-        self.timers.insert((known.due, Timer::Peer(at)));
+        self.move_timer(Timer::Dial(at), None, known.dial_due);
+        self.move_timer(Timer::Liveness(at), None, known.liveness.due());
         self.neighbours[at] = Some(known);
     }
 
     fn remove_peer(&mut self, at: usize, now: Instant) {
+        self.take_staged(at);
         let Some(known) = self.neighbours[at].take() else {
             return;
         };
-        self.timers.remove(&(known.due, Timer::Peer(at)));
+        self.move_timer(Timer::Dial(at), known.dial_due, None);
+        self.move_timer(Timer::Liveness(at), known.liveness.due(), None);
         self.by_name.remove(&known.peer.name);
         for number in 0..self.links.len() {
             let Some(link) = &mut self.links[number] else { continue };

@@ -1,7 +1,7 @@
 //! Checks packets between the device and the peers, and selects their destinations.
 //!
 //! Keeps the invariant O2 of `docs/internals/networking.md`.
-use super::{Mesh, transit::TransitPacket};
+use super::{Mesh, handover::LEAVING, staging::Outgoing, transit::TransitPacket};
 use crate::{
     packet::{Ip, Offload, SegmentError, Segments, Sink, lower_mss, segment_packet, too_large},
     status::Reason,
@@ -31,12 +31,27 @@ impl Mesh {
         let Some(to) = self.next_hop(ip.destination, None, now) else {
             return self.drops.count(Reason::NoRoute);
         };
-        let Some(neighbour) = self.neighbours[to].as_mut() else {
-            return;
+        let outgoing = Outgoing {
+            to,
+            ip,
+            offload: *offload,
+            since: now,
         };
-        let Some(link) = neighbour.link.and_then(|at| self.links[at].as_mut()) else {
-            return neighbour.drops.count(Reason::Away);
+        if let Some(mtu) = self.send(outgoing, packet, now) {
+            sink(&Offload::default().write(), &[Bytes::from(too_large(packet, &ip, mtu))]);
+        }
+    }
+
+    /// Cuts a packet into datagrams of its peer's connection, or stages it. Returns the path's MTU if the packet is too
+    /// large and its sender should be told.
+    pub(super) fn send(&mut self, outgoing: Outgoing, packet: &mut [u8], now: Instant) -> Option<usize> {
+        let Outgoing { to, ip, offload, .. } = outgoing;
+        let neighbour = self.neighbours[to].as_mut()?;
+        let Some(at) = neighbour.link else {
+            self.stage(outgoing, packet, 0);
+            return None;
         };
+        let link = self.links[at].as_mut()?;
         let mut datagrams = link.connection.datagrams();
         let room = datagrams.max_size().unwrap_or_default();
         if self.arena.capacity() < packet.len() + 4096 {
@@ -50,60 +65,62 @@ impl Mesh {
         }
         let mut behind = 0;
         let length = packet.len();
-        let done = segment_packet(packet, &ip, offload, room, &mut self.arena, |datagram| {
+        let done = segment_packet(packet, &ip, &offload, room, &mut self.arena, |datagram| {
             behind += u64::from(datagrams.send_buffer_space() < datagram.len() + DATAGRAM_OVERHEAD);
             neighbour.sent.count(datagram.len() - 1);
             // Cannot fail: the datagram was cut to the maximum size.
             let _ = datagrams.send(datagram, true);
         });
         neighbour.drops.add(Reason::Behind, behind);
-        let at = neighbour.link;
         match done {
-            Ok(()) => {}
+            Ok(()) => self.wait(at),
             Err(SegmentError::Malformed) => neighbour.drops.count(Reason::Malformed),
-            Err(SegmentError::TooLarge) => {
+            Err(SegmentError::TooLarge) if known => {
                 neighbour.drops.count(Reason::TooLarge);
                 tracing::trace!(length, room, "a packet does not fit");
-                if known {
-                    let answer = too_large(packet, &ip, room.saturating_sub(1));
-                    sink(&Offload::default().write(), &[Bytes::from(answer)]);
-                }
+                return Some(room.saturating_sub(1));
             }
+            Err(SegmentError::TooLarge) => self.stage(outgoing, packet, room),
         }
-        if let Some(at) = at {
-            self.wait(at);
-        }
+        None
     }
 
     /// Handles the packets of a connection: writes those for this node to the device, and forwards those for other
     /// peers.
     pub(super) fn take(&mut self, at: usize, now: Instant, sink: &mut Sink<'_>) {
-        let onward = self.take_ours(at, sink);
+        let (onward, is_leaving) = self.take_ours(at, sink);
         for one in onward {
             match self.onward(one.from, &one.packet, now) {
-                Some(to) => self.pass_on(TransitPacket { to, ..one }),
+                Some(to) => self.pass_on(TransitPacket { to, ..one }, now),
                 None => self.dropped(Some(one.from), Reason::Misrouted, 1),
             }
+        }
+        if is_leaving {
+            self.on_leaving(at, now);
         }
     }
 
     /// Writes packets for this node to the device if their source belongs to the peer. Returns those for other
-    /// destinations.
-    fn take_ours(&mut self, at: usize, sink: &mut Sink<'_>) -> Vec<TransitPacket> {
-        let mut onward = Vec::new();
+    /// destinations, and whether the peer leaves.
+    fn take_ours(&mut self, at: usize, sink: &mut Sink<'_>) -> (Vec<TransitPacket>, bool) {
+        let (mut onward, mut is_leaving) = (Vec::new(), false);
         if self.joining != Some(at) {
             self.flush(sink);
             self.joining = Some(at);
         }
         let Some(Some(link)) = self.links.get_mut(at) else {
-            return onward;
+            return (onward, false);
         };
-        let Some(from) = link.peer else { return onward };
+        let Some(from) = link.peer else { return (onward, false) };
         let Some(neighbour) = self.neighbours[from].as_mut() else {
-            return onward;
+            return (onward, false);
         };
         let mut datagrams = link.connection.datagrams();
         while let Some(mut packet) = datagrams.recv() {
+            if packet[..] == *LEAVING {
+                is_leaving = true;
+                continue;
+            }
             let length = packet.len();
             if length < 2 {
                 neighbour.drops.count(Reason::Malformed);
@@ -129,6 +146,6 @@ impl Mesh {
                 Err((reason, _)) => neighbour.drops.count(reason),
             }
         }
-        onward
+        (onward, is_leaving)
     }
 }

@@ -1,8 +1,8 @@
 //! Forwards packets between peers, as the hub of a star does. The destination accepts them only if its own routes to
 //! the source lead back to this node.
-use super::Mesh;
+use super::{Mesh, staging::Outgoing};
 use crate::{
-    packet::{CHECKSUM_COMPLETE, CHECKSUM_PARTIAL, Ip, Offload, SegmentError, expire_hop, segment_packet, too_large},
+    packet::{CHECKSUM_COMPLETE, CHECKSUM_PARTIAL, Ip, Offload, expire_hop, too_large},
     status::Reason,
 };
 use bytes::{BufMut, Bytes};
@@ -25,7 +25,7 @@ impl Mesh {
         (to != from).then_some(to)
     }
 
-    pub(super) fn pass_on(&mut self, onward: TransitPacket) {
+    pub(super) fn pass_on(&mut self, onward: TransitPacket, now: Instant) {
         let TransitPacket { from, to, kind, packet } = onward;
         let mut packet = packet.to_vec();
         let Some(ip) = Ip::of(&packet) else { return };
@@ -37,28 +37,14 @@ impl Mesh {
             unfinished: kind == CHECKSUM_PARTIAL,
             ..Offload::default()
         };
-        let Some(neighbour) = self.neighbours[to].as_mut() else {
-            return;
+        let outgoing = Outgoing {
+            to,
+            ip,
+            offload,
+            since: now,
         };
-        let Some(link) = neighbour.link.and_then(|at| self.links[at].as_mut()) else {
-            return neighbour.drops.count(Reason::Away);
-        };
-        let mut datagrams = link.connection.datagrams();
-        let room = datagrams.max_size().unwrap_or_default();
-        let done = segment_packet(&mut packet, &ip, &offload, room, &mut self.arena, |datagram| {
-            neighbour.sent.count(datagram.len() - 1);
-            let _ = datagrams.send(datagram, true);
-        });
-        match done {
-            Ok(()) => {
-                let at = neighbour.link;
-                at.into_iter().for_each(|at| self.wait(at));
-            }
-            Err(SegmentError::Malformed) => neighbour.drops.count(Reason::Malformed),
-            Err(SegmentError::TooLarge) => {
-                neighbour.drops.count(Reason::TooLarge);
-                self.send_own(from, &too_large(&packet, &ip, room.saturating_sub(1)));
-            }
+        if let Some(mtu) = self.send(outgoing, &mut packet, now) {
+            self.send_own(from, &too_large(&packet, &ip, mtu));
         }
     }
 

@@ -1,9 +1,9 @@
 //! QUIC between nodes: datagrams only, without congestion control, since the TCP inside has its own.
 use quinn_proto::{
-    AckFrequencyConfig, ClientConfig, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, RandomConnectionIdGenerator,
-    ServerConfig, TransportConfig, VarInt,
+    AckFrequencyConfig, ClientConfig, Connection, EndpointConfig, IdleTimeout, MtuDiscoveryConfig,
+    RandomConnectionIdGenerator, ServerConfig, TransportConfig, VarInt,
     congestion::{Controller, ControllerFactory},
-    crypto::rustls::{QuicClientConfig, QuicServerConfig},
+    crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig},
 };
 use sampan_tls::{Credentials, CredentialsError};
 use std::{
@@ -12,8 +12,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// ALPN protocol. It stands for the format of datagrams.
-const PROTOCOL: &[u8] = b"sampan-overlay/1";
+/// ALPN protocols. They stand for the format of datagrams: the second adds the one with which a node leaves.
+pub(super) const PROTOCOL_1: &[u8] = b"sampan-overlay/1";
+const PROTOCOL_2: &[u8] = b"sampan-overlay/2";
 
 /// A peer is away after this long without a packet.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -39,6 +40,13 @@ pub(crate) fn payload(mtu: u16, v6: bool) -> u16 {
     mtu.saturating_sub(if v6 { 48 } else { 28 })
 }
 
+/// Returns true if the other end understands the datagram with which a node leaves.
+pub(super) fn knows_leaving(connection: &Connection) -> bool {
+    let data = connection.crypto_session().handshake_data();
+    let data = data.and_then(|data| data.downcast::<HandshakeData>().ok());
+    data.is_some_and(|data| data.protocol.as_deref() == Some(PROTOCOL_2))
+}
+
 /// QUIC's configuration as server and client.
 pub(crate) struct Transport {
     pub endpoint: Arc<EndpointConfig>,
@@ -49,7 +57,18 @@ pub(crate) struct Transport {
 impl Transport {
     /// Creates a transport for paths with UDP payloads of up to `longest` bytes.
     pub fn new(credentials: &Arc<Credentials>, longest: u16) -> Result<Self, CredentialsError> {
-        let (asks, answers) = credentials.quic(PROTOCOL)?;
+        Self::with_protocols(credentials, longest, &[PROTOCOL_2, PROTOCOL_1])
+    }
+
+    /// As [`Transport::new`], with these protocols, the preferred one first.
+    pub fn with_protocols(
+        credentials: &Arc<Credentials>,
+        longest: u16,
+        protocols: &[&[u8]],
+    ) -> Result<Self, CredentialsError> {
+        let (mut asks, mut answers) = credentials.quic(PROTOCOL_1)?;
+        asks.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+        answers.alpn_protocols.clone_from(&asks.alpn_protocols);
         let no_cipher = |_| rustls::Error::General("there is no cipher for QUIC's first packets".to_owned());
         let asks = QuicClientConfig::try_from(asks).map_err(no_cipher)?;
         let answers = QuicServerConfig::try_from(answers).map_err(no_cipher)?;

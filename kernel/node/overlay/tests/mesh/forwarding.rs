@@ -100,7 +100,7 @@ fn a_stopped_overlay_leaves_nothing() {
     let shows = |namespace: &str| ip(&format!("-n {namespace} link show {TUN}")).status.success();
     let namespace = lab.hosts[0].namespace.0.clone();
     assert!(shows(&namespace));
-    lab.hosts[0].overlay.take().unwrap().shutdown();
+    lab.hosts[0].stop();
     // A child process that another test is starting holds the device and the port until its exec.
     until("the device is gone", || !shows(&namespace));
     let free = || UdpSocket::bind(("0.0.0.0", PORT)).is_ok();

@@ -4,7 +4,7 @@ use crate::{
     stage::{Authority, Lab, PORT, TUN, until},
     traffic::{is_reached, ping, udp, udp_arrives},
 };
-use sampan_overlay::{Config, Overlay, OverlayError, Reason};
+use sampan_overlay::{OverlayError, OverlayEvent, Reason, bind_socket, create_device, device_mtu};
 use std::{net::UdpSocket, thread, time::Duration};
 
 #[test]
@@ -89,9 +89,8 @@ fn without_its_interface_it_ends_and_says_so() {
     or_skip!();
     let lab = Lab::running(2, 1500);
     lab.hosts[0].namespace.ip(&format!("link del {TUN}"));
-    until("it has ended", || {
-        matches!(lab.hosts[0].overlay().peers(), Err(OverlayError::Ended))
-    });
+    lab.hosts[0].reports(&OverlayEvent::Ended);
+    assert!(matches!(lab.hosts[0].overlay().peers(), Err(OverlayError::Ended)));
     until("the peer is away", || !lab.hosts[1].is_connected("n1"));
 }
 
@@ -100,23 +99,11 @@ fn errors_name_the_cause() {
     or_skip!();
     let lab = Lab::running(1, 1500);
     let host = &lab.hosts[0];
-    let start = |tun: &str, bind: &str, mtu: u16| {
-        let config = Config {
-            name: "n1".to_owned(),
-            bind: bind.parse().unwrap(),
-            credentials: host.credentials.clone(),
-            tun: tun.to_owned(),
-            ranges: Vec::new(),
-            mtu,
-        };
-        host.namespace.within(|| Overlay::start(config)).unwrap_err()
-    };
-    assert!(matches!(
-        start("other", "0.0.0.0:7473", 1500),
-        OverlayError::Bind { .. }
-    ));
-    assert!(matches!(start(TUN, "0.0.0.0:0", 1500), OverlayError::Device { .. }));
-    let long = start("a-name-that-is-too-long", "0.0.0.0:0", 1500).to_string();
+    let bound = host.namespace.within(|| bind_socket(([0, 0, 0, 0], PORT).into()));
+    assert!(matches!(bound, Err(OverlayError::Bind { .. })));
+    let create = |name: &str| host.namespace.within(|| create_device(name)).unwrap_err();
+    assert!(matches!(create(TUN), OverlayError::Device { .. }));
+    let long = create("a-name-that-is-too-long").to_string();
     assert!(long.contains("1 to 15 bytes"), "{long}");
-    assert!(matches!(start("other", "0.0.0.0:0", 1200), OverlayError::Mtu(1200)));
+    assert!(matches!(device_mtu(1200, false), Err(OverlayError::Mtu(1200))));
 }

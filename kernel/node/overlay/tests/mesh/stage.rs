@@ -1,17 +1,20 @@
 //! Hosts for tests: network namespaces on a bridge, each with an overlay and a certificate of one authority.
 #![allow(dead_code)] // The tests and the benchmark use different parts.
 #![allow(unused_macros)]
+use parking_lot::Mutex;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair as Key,
 };
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use sampan_overlay::{Config, Overlay, Peer, PeerStatus};
+use rustix::thread::{
+    CapabilitySet, CapabilitySets, LinkNameSpaceType, gettid, move_into_link_name_space, set_capabilities,
+};
+use sampan_overlay::{Config, Overlay, OverlayEvent, Peer, PeerStatus, bind_socket, create_device, device_mtu};
 use sampan_tls::{Credentials, KeyPair};
 use std::{
     fs::File,
     net::{IpAddr, SocketAddr},
-    os::fd::AsFd,
+    os::fd::{AsFd, OwnedFd},
     process::Output,
     sync::{
         Arc,
@@ -153,6 +156,10 @@ pub struct Host {
     number: u8,
     pub underlay: IpAddr,
     pub overlay: Option<Overlay>,
+    /// They outlive an overlay, as in the agent.
+    pub socket: Option<OwnedFd>,
+    device: Option<OwnedFd>,
+    events: Arc<Mutex<Vec<OverlayEvent>>>,
     pub credentials: Arc<Credentials>,
     pub ranges: Vec<String>,
     pub mtu: u16,
@@ -184,26 +191,61 @@ impl Host {
         }
     }
 
-    /// Starts the overlay and sets its addresses and routes, as the node does.
+    /// Creates socket and device, starts the overlay and sets its addresses and routes, as the node does.
     pub fn start(&mut self) {
-        let config = Config {
-            name: self.name.clone(),
-            bind: SocketAddr::new([0, 0, 0, 0].into(), PORT),
-            credentials: self.credentials.clone(),
-            tun: TUN.to_owned(),
-            ranges: self.ranges.iter().map(|range| range.parse().unwrap()).collect(),
-            mtu: self.mtu,
-        };
-        let overlay = self.namespace.within(|| Overlay::start(config)).unwrap();
+        let bind = SocketAddr::new([0, 0, 0, 0].into(), PORT);
+        self.socket = Some(self.namespace.within(|| bind_socket(bind)).unwrap());
+        self.device = Some(self.namespace.within(|| create_device(TUN)).unwrap());
+        self.restart(Vec::new());
+        let mtu = device_mtu(self.mtu, false).unwrap();
         let (address, address_v6) = (self.address(), self.address_v6());
         self.namespace.ip(&format!("addr add {address}/32 dev {TUN}"));
         self.namespace.ip(&format!("addr add {address_v6}/128 dev {TUN} nodad"));
-        self.namespace.ip(&format!("link set {TUN} up mtu {}", overlay.mtu()));
+        self.namespace.ip(&format!("link set {TUN} up mtu {mtu}"));
         self.namespace
             .ip(&format!("route add 10.42.0.0/16 dev {TUN} src {address}"));
         self.namespace
             .ip(&format!("route add fd42::/16 dev {TUN} src {address_v6}"));
-        self.overlay = Some(overlay);
+    }
+
+    /// Replaces the overlay with one on the same socket and device, which has no capabilities.
+    pub fn restart(&mut self, peers: Vec<Peer>) {
+        self.overlay = None;
+        self.events.lock().clear();
+        let events = self.events.clone();
+        let config = Config {
+            name: self.name.clone(),
+            credentials: self.credentials.clone(),
+            ranges: self.ranges.iter().map(|range| range.parse().unwrap()).collect(),
+            mtu: self.mtu,
+            peers,
+            socket: self.socket.as_ref().unwrap().try_clone().unwrap(),
+            device: self.device.as_ref().unwrap().try_clone().unwrap(),
+            on_event: Box::new(move |event| events.lock().push(event)),
+        };
+        let start = || {
+            // The overlay's thread inherits both.
+            let _ = rustix::process::setpriority_process(Some(gettid()), -15);
+            let none = CapabilitySets {
+                effective: CapabilitySet::empty(),
+                permitted: CapabilitySet::empty(),
+                inheritable: CapabilitySet::empty(),
+            };
+            set_capabilities(None, none).unwrap();
+            Overlay::start(config)
+        };
+        self.overlay = Some(self.namespace.within(start).unwrap());
+    }
+
+    /// Ends the overlay, and closes socket and device.
+    pub fn stop(&mut self) {
+        self.overlay = None;
+        (self.socket, self.device) = (None, None);
+    }
+
+    /// Waits until this is the overlay's last event.
+    pub fn reports(&self, event: &OverlayEvent) {
+        until(&format!("{event:?}"), || self.events.lock().last() == Some(event));
     }
 
     pub fn overlay(&self) -> &Overlay {
@@ -266,6 +308,9 @@ impl Lab {
                 ranges: Vec::new(),
                 underlay: IpAddr::from([192, 0, 2, number]),
                 overlay: None,
+                socket: None,
+                device: None,
+                events: Arc::default(),
                 mtu: 1500,
                 name,
                 number,

@@ -20,7 +20,7 @@ pub fn pattern(length: usize) -> Vec<u8> {
     (0..length).map(|at| (at / 3 + at * 7) as u8).collect()
 }
 
-/// Returns true if one of a few ICMP echoes is answered. They take less time than a silent peer has before it is dialled again.
+/// Returns true if one of a few ICMP echoes is answered. They take less time than a peer has before it is silent.
 pub fn is_reached(from: &Host, to: IpAddr) -> bool {
     (0..5).any(|_| ping(from, to))
 }

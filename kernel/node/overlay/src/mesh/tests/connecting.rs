@@ -7,7 +7,7 @@ fn of_two_that_dial_at_once_one_connection_remains() {
     // The second node does not wait for the first to dial.
     let at = net.hosts[1].mesh.by_name["n1"];
     let now = net.now;
-    net.hosts[1].mesh.check_peer(at, now);
+    net.hosts[1].mesh.dial_if_needed(at, now);
     assert_eq!(net.open(2), 1);
     net.seconds(5);
     assert_eq!((net.open(1), net.open(2)), (1, 1));
@@ -77,6 +77,7 @@ fn a_node_that_is_no_peer_is_logged_once_a_minute() {
 fn an_address_that_changes_is_followed() {
     let mut net = Net::of(2);
     net.until("they are connected", |net| net.joined(1, 2));
+    net.run_exactly(millis(100));
     // The node that dialled moves: QUIC migrates the connection.
     net.hosts[0].address = address(11);
     let now = net.now;
@@ -113,10 +114,10 @@ fn a_peer_that_died_is_noticed_and_comes_back() {
     let took = net.until("it is noticed", |net| net.status(2, 1).connected.is_none());
     assert!(took < Duration::from_secs(8), "{took:?}");
     net.seconds(60);
-    // A new process without any connection.
+    // Both have run on, as after a partition.
     net.dead.clear();
     let took = net.until("it is back", |net| net.joined(1, 2));
-    assert!(took < Duration::from_secs(17), "{took:?}");
+    assert!(took < Duration::from_secs(3), "{took:?}");
     assert!(net.carries());
 }
 

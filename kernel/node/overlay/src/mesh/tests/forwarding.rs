@@ -123,8 +123,6 @@ fn a_hub_segments_tcp_and_reports_too_large_packets() {
 #[test]
 fn dropped_packets_are_counted() {
     let mut net = Net::of(2);
-    net.submit(1, Offload::default(), Sample::udp(10).made());
-    assert_eq!(net.status(2, 1).drops.of(Reason::Away), 1);
     net.until("they are connected", |net| net.joined(1, 2));
     let mut foreign = Sample::udp(10).made();
     foreign[12] = 11;

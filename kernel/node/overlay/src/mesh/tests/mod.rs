@@ -1,10 +1,15 @@
 //! Tests of the mesh with a simulated network and clock.
 mod connecting;
 mod forwarding;
+mod reporting;
+mod restarting;
 mod swapping;
 
 use super::*;
-use crate::packet::{OFFLOAD, Offload, Segments, samples::Sample};
+use crate::{
+    packet::{Ip, OFFLOAD, Offload, Segments, finish, samples::Sample, set_length},
+    status::{PeerStatus, Reason},
+};
 use bytes::Bytes;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
@@ -57,6 +62,9 @@ struct Host {
     address: SocketAddr,
     /// Packets written to the device, without their offload headers.
     given: Vec<Vec<u8>>,
+    credentials: Arc<Credentials>,
+    /// The reports of silent peers, with their times.
+    reports: Vec<(Instant, Vec<Peer>)>,
 }
 
 /// Hosts `n1`, `n2`, … at 192.0.2.1, 192.0.2.2, …
@@ -70,6 +78,12 @@ struct Net {
     narrow: Option<(SocketAddr, usize)>,
     /// Disconnected hosts.
     dead: Vec<usize>,
+    /// Hosts whose process does not run. Their packets wait in their sockets.
+    stopped: Vec<usize>,
+}
+
+fn millis(count: u64) -> Duration {
+    Duration::from_millis(count)
 }
 
 fn address(number: usize) -> SocketAddr {
@@ -84,11 +98,26 @@ fn peer(number: usize) -> Peer {
     }
 }
 
+fn numbered(from: usize, to: usize, number: u32) -> Vec<u8> {
+    let mut packet = Sample::udp(8).made();
+    (packet[14], packet[18]) = (u8::try_from(from).unwrap(), u8::try_from(to).unwrap());
+    packet[28..32].copy_from_slice(&number.to_be_bytes());
+    let length = packet.len();
+    set_length(&mut packet, 20, length);
+    let ip = Ip::of(&packet).unwrap();
+    finish(&mut packet, &ip);
+    packet
+}
+
 fn mesh(number: usize, credentials: &Arc<Credentials>, ranges: &str) -> Mesh {
+    mesh_with(number, Transport::new(credentials, 1472).unwrap(), ranges)
+}
+
+fn mesh_with(number: usize, transport: Transport, ranges: &str) -> Mesh {
     Mesh::new(MeshConfig {
         name: format!("n{number}"),
         ranges: vec![ranges.parse().unwrap()],
-        transport: Transport::new(credentials, 1472).unwrap(),
+        transport,
         joins_udp: true,
         discovers_mtu: true,
         seed: [u8::try_from(number).unwrap(); 32],
@@ -104,6 +133,7 @@ impl Net {
             longest: 1472,
             narrow: None,
             dead: Vec::new(),
+            stopped: Vec::new(),
         }
     }
 
@@ -124,6 +154,8 @@ impl Net {
             mesh: mesh(number, credentials, ranges),
             address: address(number),
             given: Vec::new(),
+            credentials: credentials.clone(),
+            reports: Vec::new(),
         });
     }
 
@@ -134,12 +166,25 @@ impl Net {
         }
     }
 
+    /// Replaces a host's process with one that has all other hosts as its first peers.
+    fn restart(&mut self, at: usize) {
+        let peers = (1..=self.hosts.len()).map(peer).collect();
+        let host = &mut self.hosts[at - 1];
+        host.mesh = mesh(at, &host.credentials, &format!("10.42.{at}.0/24"));
+        host.mesh.resume(peers, self.now);
+        self.stopped.retain(|host| *host != at - 1);
+    }
+
+    /// Returns true unless the packet is for a host whose process does not run.
+    fn is_read(&self, packet: &Packet) -> bool {
+        self.stopped.iter().all(|host| self.hosts[*host].address != packet.to)
+    }
+
     fn step(&mut self) {
-        let arriving: Vec<Packet> = {
-            let (arriving, flying) = self.flying.drain(..).partition(|packet| packet.due <= self.now);
-            self.flying = flying;
-            arriving
-        };
+        let (arriving, flying): (Vec<Packet>, Vec<Packet>) = std::mem::take(&mut self.flying)
+            .into_iter()
+            .partition(|packet| packet.due <= self.now && self.is_read(packet));
+        self.flying = flying;
         for packet in arriving {
             let to = self.hosts.iter().position(|host| host.address == packet.to);
             if let Some(to) = to.filter(|to| !self.dead.contains(to)) {
@@ -150,11 +195,16 @@ impl Net {
             }
         }
         for (number, host) in self.hosts.iter_mut().enumerate() {
-            host.mesh.expire(self.now);
+            if self.stopped.contains(&number) {
+                continue;
+            }
             let given = &mut host.given;
             let mut sink = |head: &[u8], parts: &[Bytes]| given.push([&head[OFFLOAD..], &parts.concat()].concat());
             host.mesh.deliver(self.now, &mut sink);
             host.mesh.flush(&mut sink);
+            host.mesh.expire(self.now);
+            host.reports
+                .extend(host.mesh.poll_silent().map(|silent| (self.now, silent)));
             let mut buffer = Vec::new();
             while let Some(transmit) = host.mesh.transmit(self.now, |_| 10, &mut buffer) {
                 let bytes = &buffer[..transmit.size];
@@ -174,11 +224,22 @@ impl Net {
                 }
             }
         }
-        let dues = self.hosts.iter().filter_map(|host| host.mesh.due());
-        let next = dues.chain(self.flying.iter().map(|packet| packet.due)).min();
+        let running = (0..self.hosts.len()).filter(|host| !self.stopped.contains(host));
+        let dues = running.filter_map(|host| self.hosts[host].mesh.due());
+        let read = self.flying.iter().filter(|packet| self.is_read(packet));
+        let next = dues.chain(read.map(|packet| packet.due)).min();
         self.now = next.unwrap_or(self.now).max(self.now + Duration::from_micros(100));
     }
 
+    fn run_exactly(&mut self, time: Duration) {
+        let end = self.now + time;
+        while self.now < end {
+            self.step();
+            self.now = self.now.min(end);
+        }
+    }
+
+    /// Runs until the first event after this time.
     fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {

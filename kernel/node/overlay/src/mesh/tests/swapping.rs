@@ -1,6 +1,5 @@
 //! Tests ranges that move between peers, at different times on different nodes, while all nodes send packets.
 use super::*;
-use crate::packet::{Ip, finish, set_length};
 use quinn_proto::ConnectionError;
 use std::collections::HashSet;
 
@@ -19,17 +18,6 @@ fn plan(at: usize, hub: Option<usize>, count: usize) -> Vec<Peer> {
             vec![Peer { ranges, ..peer(hub) }]
         }
     }
-}
-
-fn numbered(from: usize, to: usize, number: u32) -> Vec<u8> {
-    let mut packet = Sample::udp(8).made();
-    (packet[14], packet[18]) = (u8::try_from(from).unwrap(), u8::try_from(to).unwrap());
-    packet[28..32].copy_from_slice(&number.to_be_bytes());
-    let length = packet.len();
-    set_length(&mut packet, 20, length);
-    let ip = Ip::of(&packet).unwrap();
-    finish(&mut packet, &ip);
-    packet
 }
 
 /// Nodes that all send packets to each other.
@@ -52,22 +40,13 @@ impl AllToAll {
             silent: Vec::new(),
         };
         (1..=count).for_each(|at| talk.swap(at, hub));
-        talk.run(OVER);
+        talk.net.run_exactly(OVER);
         talk
     }
 
     fn swap(&mut self, at: usize, hub: Option<usize>) {
         let (peers, now) = (plan(at, hub, self.net.hosts.len()), self.net.now);
         self.net.hosts[at - 1].mesh.set_peers(peers, now);
-    }
-
-    /// Runs for exactly this long.
-    fn run(&mut self, time: Duration) {
-        let end = self.net.now + time;
-        while self.net.now < end {
-            self.net.step();
-            self.net.now = self.net.now.min(end);
-        }
     }
 
     /// Closes the connection between two nodes.
@@ -78,7 +57,7 @@ impl AllToAll {
         mesh.links[link].as_mut().unwrap().close(now, CloseReason::Leaving);
         mesh.wait(link);
         mesh.lost(link, &ConnectionError::LocallyClosed, now);
-        self.run(Duration::from_millis(20));
+        self.net.run_exactly(Duration::from_millis(20));
     }
 
     /// Configures the nodes one after another.
@@ -102,13 +81,14 @@ impl AllToAll {
                     self.net.submit(from, Offload::default(), packet);
                 }
             }
-            self.run(self.each.min(end - self.net.now));
+            let time = self.each.min(end - self.net.now);
+            self.net.run_exactly(time);
         }
     }
 
     /// Returns sender and receiver of each packet lost since the last call.
     fn lost(&mut self) -> Vec<(usize, usize)> {
-        self.run(Duration::from_millis(50));
+        self.net.run_exactly(Duration::from_millis(50));
         let number = |packet: &Vec<u8>| u32::from_be_bytes(packet[28..32].try_into().unwrap());
         let mut got = HashSet::new();
         for (at, host) in self.net.hosts.iter_mut().enumerate() {
@@ -260,7 +240,7 @@ fn nothing_is_kept_for_long_if_the_new_way_is_never_there() {
 fn an_old_way_that_ends_is_left_at_once() {
     let mut talk = AllToAll::of(3, MESH);
     talk.swap_all(&[1, 2, 3], Some(2), Duration::from_millis(50));
-    talk.run(Duration::from_millis(50));
+    talk.net.run_exactly(Duration::from_millis(50));
     assert_eq!(talk.net.open(1), 2, "the old one and that to the hub");
     talk.part(3, 1);
     talk.goes_on(Duration::from_secs(5));
@@ -268,7 +248,7 @@ fn an_old_way_that_ends_is_left_at_once() {
     assert_eq!(talk.net.open(1), 1, "it is not made again");
     // No new connection is made until they are peers again.
     talk.swap_all(&[1, 3], MESH, Duration::ZERO);
-    talk.run(Duration::from_millis(15));
+    talk.net.run_exactly(Duration::from_millis(15));
     assert!(talk.net.joined(1, 3));
 }
 
@@ -284,7 +264,7 @@ fn removed_peers_are_not_in_the_status() {
     assert_eq!(talk.net.open(1), 2);
     talk.net.seconds(9);
     assert_eq!((names(&talk.net).len(), talk.net.open(1)), (1, 2));
-    talk.run(Duration::from_millis(1100));
+    talk.net.run_exactly(Duration::from_millis(1100));
     assert_eq!(talk.net.open(1), 1);
 }
 

@@ -1,0 +1,114 @@
+//! Probes peers from which nothing arrives, and reports the silent ones.
+//!
+//! Keeps the invariant O4 of `docs/internals/networking.md`.
+use super::{
+    Mesh, Peer, Timer,
+    liveness::{Check, Liveness, STALL},
+};
+use std::time::{Duration, Instant};
+
+/// Changes within this time make one report.
+const REPORT_DELAY: Duration = Duration::from_millis(50);
+
+/// The state of the reports of silent peers.
+#[derive(Default)]
+pub(super) struct Reports {
+    last: Option<Vec<Peer>>,
+    /// The last one was not polled yet.
+    is_unread: bool,
+    is_scheduled: bool,
+}
+
+impl Mesh {
+    /// Returns all silent peers, sorted by name, if they have changed since the last call.
+    pub fn poll_silent(&mut self) -> Option<Vec<Peer>> {
+        std::mem::take(&mut self.reports.is_unread).then(|| self.reports.last.clone())?
+    }
+
+    /// Notes whether packets were left unread in the socket.
+    pub fn set_backlog(&mut self, has_backlog: bool, now: Instant) {
+        self.backlog_since = has_backlog.then_some(self.backlog_since.unwrap_or(now));
+    }
+
+    /// Notes the packets of a connection, after its events. Only the one in use counts, since this node's packets take
+    /// no other. `used_by` is the neighbour that used it before those events.
+    pub(super) fn listen(&mut self, number: usize, used_by: Option<usize>, now: Instant) {
+        let is_heard = self.links[number].as_mut().is_some_and(|link| link.poll_heard(now));
+        let user = self.user_of(number);
+        if is_heard && let Some(at) = user.or(used_by) {
+            self.update_liveness(at, now, |liveness| liveness.hear(user.is_some(), now));
+        }
+    }
+
+    /// Checks a peer at its due time.
+    pub(super) fn check_liveness(&mut self, at: usize, now: Instant) {
+        let is_behind = self.backlog_since.is_some_and(|since| now >= since + STALL);
+        match self.update_liveness(at, now, |liveness| liveness.check(is_behind, now)) {
+            Some(Check::Probe) => self.probe(at, now),
+            Some(Check::Silent) => {
+                self.drop_staged(at, now);
+                self.dial_if_needed(at, now);
+            }
+            Some(Check::Heard) | None => {}
+        }
+    }
+
+    fn probe(&mut self, at: usize, now: Instant) {
+        let number = self.neighbours[at].as_ref().and_then(|known| known.link);
+        if let Some(number) = number
+            && let Some(link) = &mut self.links[number]
+        {
+            link.connection.ping();
+            self.wait(number);
+        } else {
+            self.dial_if_needed(at, now);
+        }
+    }
+
+    /// Changes the liveness of a neighbour, and with it its timer and the next report.
+    pub(super) fn update_liveness<T>(
+        &mut self,
+        at: usize,
+        now: Instant,
+        change: impl FnOnce(&mut Liveness) -> T,
+    ) -> Option<T> {
+        let known = self.neighbours[at].as_mut()?;
+        let (due, verdict) = (known.liveness.due(), known.liveness.verdict());
+        let result = change(&mut known.liveness);
+        let (new_due, new_verdict) = (known.liveness.due(), known.liveness.verdict());
+        if known.planned && new_verdict != verdict {
+            tracing::debug!(peer = known.peer.name, is_silent = ?new_verdict, "the peer's liveness has changed");
+            self.schedule_report(now);
+        }
+        self.move_timer(Timer::Liveness(at), due, new_due);
+        Some(result)
+    }
+
+    pub(super) fn schedule_report(&mut self, now: Instant) {
+        if !std::mem::replace(&mut self.reports.is_scheduled, true) {
+            self.timers.insert((now + REPORT_DELAY, Timer::Report));
+        }
+    }
+
+    pub(super) fn on_report_due(&mut self) {
+        self.reports.is_scheduled = false;
+        self.report();
+    }
+
+    /// Makes a report if it differs from the last. The first one waits for a verdict on each resumed peer: it would
+    /// otherwise report as back the peers that the previous process found silent.
+    pub(super) fn report(&mut self) {
+        let planned = self.neighbours.iter().flatten().filter(|known| known.planned);
+        let mut resumed = planned.clone().filter(|known| known.is_resumed);
+        if self.reports.last.is_none() && resumed.any(|known| known.liveness.verdict().is_none()) {
+            return;
+        }
+        let silent = planned.filter(|known| known.liveness.verdict() == Some(true));
+        let mut silent: Vec<Peer> = silent.map(|known| known.peer.clone()).collect();
+        silent.sort_by(|one, other| one.name.cmp(&other.name));
+        if self.reports.last.as_ref() != Some(&silent) {
+            self.reports.last = Some(silent);
+            self.reports.is_unread = true;
+        }
+    }
+}
