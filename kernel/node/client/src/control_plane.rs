@@ -53,6 +53,12 @@ pub fn endpoint() -> Endpoint {
         .keep_alive_while_idle(true)
 }
 
+/// Returns whether a call has failed without a server's decision, so that a node may use what it has stored. A connection
+/// that breaks during a call ends it with `Internal`.
+pub fn is_unanswered(error: &ApiError) -> bool {
+    matches!(error.reason, Reason::Unavailable | Reason::Timeout | Reason::Internal)
+}
+
 /// Client of the control plane. Clones share the connection.
 ///
 /// After the node's certificate is replaced, new calls use a new connection; open streams keep the old one.

@@ -12,7 +12,7 @@ mod watch;
 mod writer;
 
 pub use backoff::Backoff;
-pub use control_plane::{ControlPlane, endpoint};
+pub use control_plane::{ControlPlane, endpoint, is_unanswered};
 pub use events::{NodeEvent, ObjectReference};
 pub use pod_status::{NODE_CONDITIONS, TERMINATED_BY_NODE};
 pub use servers::Servers;

@@ -2,8 +2,10 @@
 //! its removal cannot reach the data.
 //!
 //! Keeps the invariant V5 of `docs/internals/storage.md`.
+use crate::remount::LocalMount;
 use k8s_openapi::api::core::v1 as core;
 use sampan_api::key::is_uid;
+use sampan_atomic_file::Fsync;
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,
@@ -21,13 +23,25 @@ pub struct ClaimedVolume {
     pub claim: String,
     pub path: PathBuf,
     pub read_only: bool,
+    /// How to mount the volume again without a server. `None`: its data is elsewhere, or an older agent wrote the record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) local: Option<LocalMount>,
 }
 
 impl ClaimedVolume {
-    /// Stores the record for the volume `name` in a pod's directory of volumes.
+    /// Stores the record for the volume `name` in a pod's directory of volumes. That of a local volume outlasts a power cut.
     pub(crate) fn write(&self, dir: &Path, name: &str) -> io::Result<()> {
+        let (path, text) = (file(dir, name)?, serde_json::to_vec(self)?);
+        if fs::read(&path).is_ok_and(|stored| stored == text) {
+            return Ok(());
+        }
         fs::create_dir_all(dir)?;
-        fs::write(file(dir, name)?, serde_json::to_vec(self)?)
+        let fsync = if self.local.is_some() {
+            Fsync::FileAndDirectory
+        } else {
+            Fsync::Nothing
+        };
+        sampan_atomic_file::write(&path, &path.with_extension("claim-new"), &text, fsync)
     }
 
     /// Returns the record for the volume `name` in a pod's directory of volumes.

@@ -58,6 +58,7 @@ impl Storage {
             claim,
             path: published.path,
             read_only: read_only || published.read_only,
+            local: None,
         };
         record.write(dir, name)?;
         match FsGroup::of(pod).filter(|_| published.needs_group) {

@@ -3,6 +3,7 @@
 //! `follow` watches the objects whose data is on this node, and `provision` creates and expands that data. `publish` mounts
 //! it for pods, after `attach` if it is on a file server. They ask `drivers` what to do, and do it in the `store`. `capacity`
 //! and `health` report what the drivers say about the node and its volumes. Every step can be repeated after a crash.
+//! While no server answers, `remount` repeats a pod's last mount of a local volume.
 //! `csi` passes the volumes of CSI drivers on to the crate `sampan-csi`.
 mod access;
 mod attach;
@@ -26,6 +27,7 @@ mod nfs_options;
 mod ownership;
 mod provision;
 mod publish;
+mod remount;
 mod share;
 mod store;
 mod stream;

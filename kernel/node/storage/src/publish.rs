@@ -4,6 +4,7 @@ use crate::{
     MountError,
     claimed::{ClaimedVolume, is_claim},
     host_path::host_path,
+    remount::LocalMount,
 };
 use futures::{FutureExt, future::join_all};
 use k8s_openapi::api::core::v1::{self as core, Pod};
@@ -12,6 +13,7 @@ use sampan_api::{
     json::FieldValue,
     storage::{self, PodClaim, Topology},
 };
+use sampan_client::is_unanswered;
 use sampan_csi::Source;
 use sampan_node_plugins::storage::{Backing, PublishPlan};
 use serde_json::json;
@@ -50,7 +52,7 @@ impl Storage {
             mounts.push((name, self.publish_nfs(pod, name, source, Vec::new()).boxed()));
         }
         for claim in &claims {
-            mounts.push((&claim.volume, self.publish_one(pod, claim, dir).boxed()));
+            mounts.push((&claim.volume, self.publish_or_remount(pod, claim, dir).boxed()));
         }
         let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());
         for volume in volumes.unwrap_or_default() {
@@ -72,6 +74,21 @@ impl Storage {
             self.unpublished.notify_one();
         }
         self.csi.release(pod.metadata.uid.as_deref().unwrap_or_default()).await;
+    }
+
+    async fn publish_or_remount(self: &Arc<Self>, pod: &Pod, named: &PodClaim, dir: &Path) -> Result<(), StorageError> {
+        let cause = match self.publish_one(pod, named, dir).await {
+            Err(StorageError::Api(error)) if is_unanswered(&error) => error,
+            published => return published,
+        };
+        let (uid, name) = (pod.metadata.uid.clone().unwrap_or_default(), named.volume.clone());
+        let (dir, group) = (dir.to_owned(), FsGroup::of(pod).filter(|_| !self.rootless));
+        let remounted = self.blocking(move |storage| storage.store.remount(&dir, &name, &uid, group));
+        if !remounted.await? {
+            return Err(cause.into());
+        }
+        self.published.notify_one();
+        Ok(())
     }
 
     async fn publish_one(self: &Arc<Self>, pod: &Pod, named: &PodClaim, dir: &Path) -> Result<(), StorageError> {
@@ -176,16 +193,17 @@ impl Storage {
             || usage.access_modes == ["ReadOnlyMany"]
             || spec.nfs.as_ref().is_some_and(|nfs| nfs.read_only == Some(true))
             || spec.csi.is_some_and(|csi| csi.read_only == Some(true));
-        let path = match driver {
+        let (path, local) = match driver {
             Some(driver) => self.stage(&entry, driver, usage, &mut read_only)?,
-            None if spec.nfs.is_some() => std::fs::read_link(usage.dir.join(&usage.claim.volume))?,
+            None if spec.nfs.is_some() => (std::fs::read_link(usage.dir.join(&usage.claim.volume))?, None),
             None => {
                 let local = spec.local.map(|local| core::HostPathVolumeSource {
                     path: local.path,
                     type_: Some(if is_block { "BlockDevice" } else { "Directory" }.to_owned()),
                 });
                 let source = local.or(spec.host_path.clone()).unwrap_or_default();
-                host_path(name, &source).map_err(|error| StorageError::Refused(error.to_string()))?
+                let path = host_path(name, &source).map_err(|error| StorageError::Refused(error.to_string()))?;
+                (path, Some(LocalMount::Path { kind: source.type_ }))
             }
         };
         let record = ClaimedVolume {
@@ -194,6 +212,7 @@ impl Storage {
             claim: usage.claim.key.name.to_string(),
             path,
             read_only,
+            local,
         };
         record.write(&usage.dir, &usage.claim.volume)?;
         drop(entry);
@@ -208,14 +227,15 @@ impl Storage {
         Ok(())
     }
 
-    /// Carries out the driver's plans. Returns the directory that the pod gets, and sets `read_only` if the plan says so.
+    /// Carries out the driver's plans. Returns the directory that the pod gets, with the mount of a local volume, and sets
+    /// `read_only` if the plan says so.
     fn stage(
         &self,
         entry: &Entry<'_>,
         driver: &Driver,
         usage: &Use,
         read_only: &mut bool,
-    ) -> Result<PathBuf, StorageError> {
+    ) -> Result<(PathBuf, Option<LocalMount>), StorageError> {
         let name = &driver.volume.name;
         let layout = self.store.layout(name)?;
         let mut layout = layout.ok_or_else(|| StorageError::Missing(name.clone()))?;
@@ -230,10 +250,12 @@ impl Storage {
             _ => entry.mount(&layout, &staging.plan.mount_flags)?,
         };
         *read_only |= plan == PublishPlan::BindReadOnly;
-        if plan == PublishPlan::Overlay && !*read_only {
-            return Ok(entry.overlay(&files, &usage.pod_uid, &staging.plan.mount_flags)?);
+        let (flags, has_overlay) = (&staging.plan.mount_flags, plan == PublishPlan::Overlay && !*read_only);
+        let local = (layout.backing != Backing::Remote).then(|| LocalMount::of_driver(flags, has_overlay));
+        if has_overlay {
+            return Ok((entry.overlay(&files, &usage.pod_uid, flags)?, local));
         }
-        Ok(files)
+        Ok((files, local))
     }
 }
 

@@ -144,6 +144,12 @@ impl Store {
         Ok(Some(Layout { backing, bytes }))
     }
 
+    /// Returns the files of a volume that is a directory, and so needs no mount.
+    pub fn directory(&self, name: &str) -> Option<PathBuf> {
+        let layout = self.layout(name).ok()??;
+        is_directory(&layout).then(|| self.root.join(name).join(FILES))
+    }
+
     pub fn free_bytes(&self) -> io::Result<u64> {
         create_private(&self.root)?;
         let disk = rustix::fs::statvfs(&self.root)?;
