@@ -83,6 +83,9 @@ pub struct AgentConfig {
     pub max_pods: u32,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Whether the Secrets of pods and the certificates of Ingresses are stored on disk, for a start without servers. If
+    /// not, the agent removes those that an earlier one has stored.
+    pub stores_secrets: bool,
     /// When pods are evicted and images are collected.
     pub pressure: PressureConfig,
     /// Parent cgroup of the pods' cgroups, without a leading slash: `sampan`.
@@ -129,6 +132,7 @@ impl AgentConfig {
             api: Vec::new(),
             max_pods: sampan_api::dual_stack::DEFAULT_MAX_PODS,
             allowed_unsafe_sysctls: Vec::new(),
+            stores_secrets: false,
             pressure: PressureConfig::default(),
             cgroup: "sampan".to_owned(),
             shutdown_grace: Duration::MAX,
@@ -164,6 +168,7 @@ impl AgentConfig {
             overlay: self.overlay,
             ingress: self.ingress.clone(),
             trusted_proxies: self.trusted_proxies.clone(),
+            stores_secrets: self.stores_secrets,
         }
     }
 

@@ -21,6 +21,8 @@ pub struct NetworkConfig {
     pub ingress: IngressAddresses,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
+    /// Whether the certificates of Ingresses, with their keys, may be stored on disk for a start without servers.
+    pub stores_secrets: bool,
 }
 
 /// Addresses that the ingress listens on. If there are none, it does not open.

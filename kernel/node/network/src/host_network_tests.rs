@@ -23,6 +23,7 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter) + Send + 'sta
             overlay: "127.0.0.1:0".parse().unwrap(),
             ingress: Default::default(),
             trusted_proxies: Vec::new(),
+            stores_secrets: false,
         };
         let health = HealthReporter::default();
         let mut network = HostNetwork::start(&config, "10.42.1.0/24".parse().unwrap(), credentials(), health.clone());

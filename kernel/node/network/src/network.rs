@@ -43,7 +43,7 @@ use sampan_supervision::spawn_loop;
 use sampan_tls::Credentials;
 use std::{
     collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
         Arc,
         mpsc::{Sender, channel},
@@ -275,6 +275,11 @@ impl Network {
         self.ipam.clone().claim(pod, self.plugin_timeout()).await
     }
 
+    /// Gives a pod the address that it had in an earlier sandbox, if that is free. Blocks.
+    pub fn reserve(&self, pod: Pod, address: Ipv4Addr) {
+        self.ipam.reserve(pod, address);
+    }
+
     /// Releases the addresses of a pod.
     pub async fn release(&self, uid: &str) {
         self.ipam.clone().release(uid.to_owned()).await;
@@ -358,11 +363,12 @@ impl Network {
     }
 
     /// Returns the Services for the environment variables of a pod: that of the API, and those of a namespace if one is
-    /// given. After a start, waits a limited time for the control plane.
-    pub async fn services(&self, namespace: Option<&str>) -> Vec<Service> {
+    /// given. After a start, waits a limited time for the control plane, and returns `None` if that has not listed them.
+    pub async fn services(&self, namespace: Option<&str>) -> Option<Vec<Service>> {
         let mut synced = self.synced.clone();
         let _ = tokio::time::timeout(PLUGIN_TIMEOUT, synced.wait_for(|synced| *synced)).await;
-        self.services.of(namespace)
+        let is_synced = *synced.borrow();
+        is_synced.then(|| self.services.of(namespace))
     }
 
     /// Returns the uids of this node's pods that EndpointSlices list as ready, and their changes.

@@ -5,6 +5,7 @@ use super::{
 };
 use crate::{
     compiled_images::Compilation,
+    images::PresentImage,
     logs::layout,
     node::Node,
     pod::sources::SourceNames,
@@ -140,10 +141,13 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
         return;
     };
     let image = container.image.clone().unwrap_or_default();
-    let auths = pull_secrets(&node, &desired).await;
+    let PullSecrets { auths, is_unanswered } = pull_secrets(&node, &desired).await;
     let pulling = || node.report(&desired.uid, Report::Pulling { index });
     let begun = Instant::now();
-    let ensured = node.images.ensure(&image, pull_policy(container), auths, pulling).await;
+    let mut ensured = node.images.ensure(&image, pull_policy(container), auths, pulling).await;
+    if is_unanswered && ensured.is_err() {
+        ensured = earlier_image(&node, &desired, &image).await.map_or(ensured, Ok);
+    }
     node.counters.operation("pull_image", begun, ensured.is_ok());
     match ensured {
         Ok(ensured) => {
@@ -173,6 +177,18 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
     }
 }
 
+/// Returns an image that is present, if the pod has had it before. Other pods must show the registry their credentials.
+async fn earlier_image(node: &Node, desired: &Desired, name: &str) -> Option<PresentImage> {
+    let mut present = node.images.ensure(name, "Never", Vec::new(), || {}).await.ok()?;
+    let status = desired.pod.status.as_ref()?;
+    let (init, main) = (&status.init_container_statuses, &status.container_statuses);
+    let mut containers = init.iter().chain(main).flatten();
+    let warning = "no server answers for the pull secrets; using the image that the pod had before";
+    present.warning = Some(warning.to_owned());
+    let is_earlier = containers.any(|container| container.image_id == present.image.id);
+    is_earlier.then_some(present)
+}
+
 fn compilation_note(index: Index, image: &str, step: Compilation) -> Report {
     let (reason, message) = match step {
         Compilation::Running => ("Compiling", format!("Compiling image \"{image}\"")),
@@ -181,30 +197,33 @@ fn compilation_note(index: Index, image: &str, step: Compilation) -> Report {
     Report::Note(PodEvent::normal(Some(index), reason, message))
 }
 
+/// The credentials for the pulls of a pod.
+#[derive(Default)]
+pub struct PullSecrets {
+    pub auths: Vec<Auth>,
+    /// True if they are missing because no server answers.
+    is_unanswered: bool,
+}
+
 /// Returns the credentials of the pod's `imagePullSecrets`. Secrets that are missing or cannot be fetched are skipped with
 /// an event, as in Kubernetes.
-pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
-    let spec = desired.pod.spec.as_ref();
-    let names = spec
-        .iter()
-        .flat_map(|spec| spec.image_pull_secrets.iter().flatten())
-        .map(|secret| secret.name.clone());
-    let wanted = SourceNames {
-        secrets: names.collect(),
-        ..SourceNames::default()
-    };
+pub async fn pull_secrets(node: &Node, desired: &Desired) -> PullSecrets {
+    let wanted = SourceNames::of_pulls(&desired.pod);
     if wanted.is_empty() {
-        return Vec::new();
+        return PullSecrets::default();
     }
     let warn = |message: String| node.warn(&desired.uid, None, "FailedToRetrieveImagePullSecret", message);
-    let sources = match node.sources(&desired.namespace, &wanted).await {
+    let sources = match node.pull_sources(&desired.namespace, &wanted).await {
         Ok(sources) => sources,
         Err(error) => {
             tracing::warn!(%error, "cannot fetch the pull secrets");
             warn(format!(
                 "the pull secrets cannot be fetched, so a pull may be refused: {error}"
             ));
-            return Vec::new();
+            return PullSecrets {
+                auths: Vec::new(),
+                is_unanswered: error.is_unanswered(),
+            };
         }
     };
     let missing = wanted
@@ -222,7 +241,10 @@ pub async fn pull_secrets(node: &Node, desired: &Desired) -> Vec<Auth> {
         let config = data.get(".dockerconfigjson").or_else(|| data.get(".dockercfg"))?;
         Some(Auth::Config(config.0.clone()))
     });
-    configs.collect()
+    PullSecrets {
+        auths: configs.collect(),
+        is_unanswered: false,
+    }
 }
 
 /// Sends a container its stop signal.

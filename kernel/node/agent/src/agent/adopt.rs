@@ -1,7 +1,7 @@
 //! Adopts the pods of an earlier agent when the agent starts.
 //!
 //! Keeps the invariant N1 of `docs/internals/node.md`.
-use super::{actions, directory, pod_controller::PodEntry, sandbox};
+use super::{actions, addresses, directory, pod_controller::PodEntry, sandbox};
 use crate::{
     node::{Node, ipam_pod, record::PodRecord},
     reconcile::{Desired, RestoredContainer, restore},
@@ -32,8 +32,15 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
             _ => clear(node, &uid).await,
         }
     }
-    // Also remove interfaces of incomplete pods and of pods whose shim does not answer: their addresses are unknown,
-    // and may be given to other pods.
+    // The pods that still run have their addresses by now, and take precedence.
+    for pod in pods
+        .values()
+        .filter(|pod| pod.link.is_none() && pod.actual.stop.is_none())
+    {
+        addresses::reserve(node, &pod.desired);
+    }
+    // Also remove interfaces of incomplete pods and of pods whose shim does not answer: their addresses may be unknown,
+    // and be given to other pods.
     let is_known = |uid: &str| pods.get(uid).is_some_and(|pod| pod.link.is_some());
     if !node.config.rootless
         && let Err(error) = interfaces::sweep(&node.interface_owner(), is_known)

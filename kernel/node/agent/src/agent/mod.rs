@@ -1,5 +1,6 @@
 //! Starts and stops the agent with all its parts.
 mod actions;
+mod addresses;
 mod admission;
 mod adopt;
 mod container_spec;
@@ -28,7 +29,10 @@ use crate::{
     eviction, host,
     images::Images,
     metrics,
-    node::{Node, counters::Counters, event::AgentEvent, objects, record::RecordWriter, turns::Turns, view},
+    node::{
+        Node, counters::Counters, event::AgentEvent, objects, record::RecordWriter, stored_objects::StoredObjects,
+        turns::Turns, view,
+    },
     reconcile::{Endpoint, StopCause},
     runtime::Template,
     serve,
@@ -172,7 +176,7 @@ impl Agent {
         let writer = BatchWriter::start(plane.clone(), &config.name, sampan_client::unix_millis());
         let dns = cluster_dns(network.as_ref());
         let addresses = Arc::new(Mutex::new(AddressPool::new(own)));
-        let records = records(&config)?;
+        let (records, stored_objects) = disk_writers(&config)?;
         let plugins = plugin_host(&config, &plane, &writer)?;
         let network = network
             .map(|network| network.start(&config.network(), &plane, &plugins, &writer, &node_address, &addresses));
@@ -185,6 +189,7 @@ impl Agent {
             addresses,
             writer,
             records,
+            stored_objects,
             views: view::PodViews::default(),
             counters: Counters::default(),
             clock: identity.clock.clone(),
@@ -312,7 +317,7 @@ impl Agent {
         }
         let reported = tokio::time::timeout(2 * FLUSH_TIMEOUT, reporting.join_next());
         let _ = tokio::join!(reported, self.node.writer.flush(FLUSH_TIMEOUT));
-        self.node.records.barrier().await;
+        tokio::join!(self.node.records.barrier(), self.node.stored_objects.barrier());
         self.pod_controller.abort();
         let _ = (&mut self.pod_controller).await;
         if let Some(template) = &self.node.template {
@@ -431,11 +436,13 @@ async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartE
     Ok((listener, serves))
 }
 
-fn records(config: &AgentConfig) -> Result<RecordWriter, StartError> {
-    RecordWriter::start().map_err(|source| StartError::Io {
+fn disk_writers(config: &AgentConfig) -> Result<(RecordWriter, StoredObjects), StartError> {
+    let failed = |source| StartError::Io {
         path: config.data.clone(),
         source,
-    })
+    };
+    let objects = StoredObjects::open(&config.data, config.stores_secrets);
+    Ok((RecordWriter::start().map_err(failed)?, objects.map_err(failed)?))
 }
 
 /// Returns the certificate that the agent starts with.

@@ -1,10 +1,10 @@
 //! The agent's main loop: takes desired state and reports, and emits actions and statuses, one pod at a time.
-use super::{actions, admission, source_watches::SourceWatches};
+use super::{actions, addresses, admission, source_watches::SourceWatches};
 use crate::{
     clock::{self, Offsets},
     node::{Node, event::AgentEvent, record::PodRecord, view::PodView},
     pod::limits,
-    reconcile::{self, Action, Actual, Deletion, Desired, Millis, PodEvent, Report, Role, State},
+    reconcile::{self, Action, Actual, Deletion, Desired, Millis, PodEvent, Report, Role, Sandbox, State, StopCause},
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
@@ -91,6 +91,7 @@ impl PodController {
     pub async fn run(mut self) {
         let all: Vec<String> = self.pods.keys().cloned().collect();
         all.iter().for_each(|uid| self.sync_pod(uid));
+        self.node.stored_objects.remove_unused();
         loop {
             let now = self.node.clock.now();
             let wake = self.timers.first().map(|(at, _)| *at);
@@ -264,7 +265,7 @@ impl PodController {
             runtime::ShimEvent::Closed => {
                 entry.link = None;
                 match entry.actual.sandbox {
-                    reconcile::Sandbox::Ready => Report::SandboxLost,
+                    Sandbox::Ready => Report::SandboxLost,
                     _ => return,
                 }
             }
@@ -308,16 +309,27 @@ impl PodController {
         let _span = entry.span.clone().entered();
         entry.actual.wall = self.offsets.wall;
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
+        let was_absent = matches!(entry.actual.sandbox, Sandbox::Absent { .. });
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
+        if was_absent && entry.actual.sandbox == Sandbox::Removed {
+            // A sandbox that has failed leaves the pod its addresses.
+            tokio::spawn(addresses::release(self.node.clone(), uid.to_owned()));
+        }
         let wake_at = step.wake_at.filter(|_| !entry.actual.forgotten);
         if let Some(at) = std::mem::replace(&mut entry.wake_at, wake_at) {
             self.timers.remove(&(at, uid.to_owned()));
         }
         self.timers.extend(wake_at.map(|at| (at, uid.to_owned())));
         entry.update_weight(&self.node);
-        match entry.actual.stop {
+        match &entry.actual.stop {
             None => self.sources.add(&self.node, &entry.desired),
-            Some(_) => self.sources.remove(&self.node, uid),
+            Some(stop) => {
+                self.sources.remove(&self.node, uid);
+                // The next boot starts the pod again, maybe without servers.
+                if stop.cause != StopCause::HostShutdown {
+                    self.node.stored_objects.remove_pod(uid);
+                }
+            }
         }
         self.show(uid, now);
         self.perform(uid, step.actions);

@@ -6,7 +6,7 @@ use crate::{
     clock::Clock,
     config::{AgentConfig, sweep_network},
     logs::layout,
-    node::record::PodRecord,
+    node::{record::PodRecord, stored_objects},
     reconcile::{self, Action, Desired, Report, Sandbox, StopCause},
     runtime::{self, ShimClient, ShimEvent},
 };
@@ -117,6 +117,12 @@ fn remove_remains(config: &AgentConfig, pods: &[PathBuf]) -> Vec<String> {
         let removed = remove_pod(config, dir);
         failures.extend(removed.err().map(|error| format!("{}: {error}", dir.display())));
     }
+    let removed = stored_objects::remove_all(&config.data);
+    failures.extend(
+        removed
+            .err()
+            .map(|error| format!("the stored objects of pods: {error}")),
+    );
     if !config.rootless {
         let swept = interfaces::sweep(&config.data.to_string_lossy(), |_| false);
         failures.extend(swept.err().map(|error| format!("the interfaces of pods: {error}")));

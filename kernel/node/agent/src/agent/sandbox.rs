@@ -1,7 +1,7 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
 //!
 //! Keeps the invariant N3 of `docs/internals/node.md`.
-use super::tokens;
+use super::{addresses, tokens};
 use crate::{
     node::{Node, event::AgentEvent, record::PodRecord},
     pod::{ConfigError, runtime_class, volumes},
@@ -63,7 +63,7 @@ pub async fn create(node: Arc<Node>, desired: Desired) {
     let report = match created {
         Ok(ips) => Report::SandboxReady { ips },
         Err(error) => {
-            // Remove what was created before the next attempt.
+            // Remove what was created before the next attempt, which uses the same addresses.
             tear_down(&node, &desired, None).await;
             Report::SandboxFailed {
                 message: error.to_string(),
@@ -94,7 +94,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     let addresses = if host_network {
         node_addresses(node)
     } else {
-        node.claim(desired).await?
+        addresses::claim(node, desired).await?
     };
     // A frozen disk must not block the threads that report it and carry the traffic of pods.
     let prepare = {
@@ -142,12 +142,19 @@ async fn start_with_network(
     let for_shim = namespace.try_clone()?;
     let shim = start_shim(node, desired, Some(for_shim));
     let pod = node.local_pod(desired, veth.addresses);
-    let network = async {
+    let recorded = addresses::record(node, &desired.uid, veth.addresses);
+    let connected = async {
         veth.connect(namespace).await?;
         if let Some(network) = &node.network {
             network.pod_up(pod).await?;
         }
         Ok::<_, SandboxError>(())
+    };
+    // The disk works meanwhile. No container and no status has the addresses before both have ended.
+    let network = async {
+        let (recorded, connected) = futures::join!(recorded, connected);
+        recorded.map_err(|error| SandboxError::Directory(node.pod_dir(&desired.uid), error))?;
+        connected
     };
     if !crate::pod::sysctls::of(&desired.pod).is_empty() {
         // An interface takes the defaults that are set when it is created.
@@ -262,6 +269,7 @@ pub async fn remove(node: Arc<Node>, desired: Desired, link: Option<ShimClient>)
     node.records.barrier().await;
     let begun = std::time::Instant::now();
     node.removals.run(tear_down(&node, &desired, link)).await;
+    addresses::release(node.clone(), desired.uid.clone()).await;
     node.counters.operation("remove_podsandbox", begun, true);
     let dir = node.volumes_dir(&desired.uid);
     if let Ok(Err(error)) = spawn_blocking(move || volumes::remove(&dir)).await {
@@ -282,7 +290,6 @@ async fn tear_down(node: &Arc<Node>, desired: &Desired, link: Option<ShimClient>
     if let Some(network) = &node.network {
         network.pod_down(uid);
     }
-    node.release(uid).await;
     node.images.release(uid);
 }
 

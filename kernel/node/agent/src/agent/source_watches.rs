@@ -1,6 +1,7 @@
 //! Watches the ConfigMaps and Secrets of the node's pods, each by its name: the servers show a node no other Secrets.
+//! It also tells the node which objects to store on its disk.
 use crate::{
-    node::{Node, event::AgentEvent},
+    node::{Node, event::AgentEvent, objects::services_key},
     pod::sources::SourceNames,
     reconcile::Desired,
 };
@@ -47,11 +48,11 @@ impl SourceWatches {
             return;
         }
         let names = SourceNames::of(&desired.pod);
-        let config_maps = names.config_maps.iter().map(|name| ("configmaps", name));
-        let all = config_maps.chain(names.secrets.iter().map(|name| ("secrets", name)));
-        let keys: Vec<Key> = all
-            .map(|(resource, name)| Key::new(resource, &desired.namespace, name))
-            .collect();
+        let keys = names.keys(&desired.namespace);
+        let mut unwatched = SourceNames::of_pulls(&desired.pod).keys(&desired.namespace);
+        unwatched.push(services_key(&desired.namespace, &names));
+        let stored = keys.iter().cloned().chain(unwatched);
+        node.stored_objects.set_pod(&desired.uid, stored);
         for key in &keys {
             if self.watches.len() < MAX_WATCHES || self.watches.contains_key(key) {
                 let watch = self.watches.entry(key.clone()).or_insert_with(|| Watch {
@@ -101,7 +102,7 @@ async fn watch(node: Arc<Node>, key: Key) {
                 WatchEvent::Synced(uids) if !uids.is_empty() => continue,
                 WatchEvent::Synced(_) | WatchEvent::Deleted(_) => None,
             };
-            node.object_cache.set(key.clone(), object.as_ref(), node.clock.now());
+            node.remember(&key, object.as_ref());
             // Labels and annotations do not change the generation.
             let version = object.map(|object| (object.metadata.uid, object.metadata.generation));
             if known.as_ref() != Some(&version) {

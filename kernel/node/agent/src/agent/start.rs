@@ -4,7 +4,7 @@ use super::{
     devices, tokens,
 };
 use crate::{
-    node::Node,
+    node::{Node, objects::SourceError},
     pod::{ConfigError, ephemeral, sources::SourceNames},
     reconcile::{Desired, Index, Report},
     runtime::{CallError, ShimClient},
@@ -78,7 +78,7 @@ async fn try_start(
     let sources = async {
         let wanted = SourceNames::of(&desired.pod);
         let sources = node.sources(&desired.namespace, &wanted).await;
-        sources.map_err(|error| ConfigError::config(format!("cannot fetch ConfigMaps and Secrets: {error}")))
+        sources.map_err(|error| missing_sources(node, &desired, &error))
     };
     let prepared = async {
         check_rootless(node, &image)?;
@@ -106,6 +106,15 @@ async fn try_start(
         wasm_kind,
     };
     create(&link, builder, prepared, edits, index).await
+}
+
+/// Returns the error of a container that lacks an object. While no server answers its status reaches nobody, so the log
+/// has the cause, too.
+fn missing_sources(node: &Node, desired: &Desired, error: &SourceError) -> ConfigError {
+    if error.is_unanswered() && node.stored_objects.is_first_warning(&desired.uid) {
+        tracing::warn!("the pod {}/{} waits: {error}", desired.namespace, desired.name);
+    }
+    ConfigError::config(format!("cannot fetch ConfigMaps and Secrets: {error}"))
 }
 
 /// Builds the container's spec, and sends it to the shim.

@@ -3,7 +3,7 @@
 use super::{StartError, directory, removal::stop_pod};
 use crate::{
     config::{AgentConfig, sweep_network},
-    node::record::PodRecord,
+    node::{record::PodRecord, stored_objects},
     reconcile::Desired,
 };
 use futures::future::join_all;
@@ -49,6 +49,10 @@ impl StoppedNode {
         for name in CLUSTER_FILES {
             remove(&self.data, name)?;
         }
+        stored_objects::remove_all(&self.data).map_err(|source| StartError::Io {
+            path: self.data.clone(),
+            source,
+        })?;
         for entry in fs::read_dir(self.data.join("pods")).into_iter().flatten().flatten() {
             let dir = entry.path();
             if let Some(record) = PodRecord::read(&dir) {

@@ -1,5 +1,5 @@
-//! Fetches the tokens of ServiceAccounts for a pod's volumes. The file in the volume is the only copy on the node, and says
-//! itself when it must be replaced.
+//! Fetches the tokens of ServiceAccounts for a pod's volumes. The file in the volume says itself when it must be replaced.
+//! It is the only copy on the node, unless the volume is in memory and would lose it at a reboot.
 use crate::{
     node::Node,
     pod::{
@@ -10,10 +10,17 @@ use crate::{
     reconcile::Desired,
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, ServiceAccountTokenProjection};
-use sampan_api::{ApiError, Reason, service_account};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, ServiceAccountTokenProjection, Volume};
+use sampan_api::{ApiError, Reason, key::is_uid, service_account};
+use sampan_atomic_file::Fsync;
 use serde_json::Value;
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io::Write,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 /// Timeout of a token request. After it, a container starts without the token of the automatic volume.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -72,12 +79,18 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
         is_complete: true,
     };
     for volume in volumes::volumes_of(&pod) {
-        for wanted in volumes::projections(volume).filter_map(|part| part.service_account_token.as_ref()) {
+        let all = volumes::projections(volume).filter_map(|part| part.service_account_token.as_ref());
+        for (number, wanted) in all.enumerate() {
+            let copy = copy_of(&dir, volume, number);
             let kept = volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path, node));
+            let kept = kept.or_else(|| read(copy.as_deref()?, node));
             let fetched = match &kept {
                 Some((token, Age::Fresh)) => Ok(token.clone()),
                 _ => request_in_time(node, desired, wanted).await,
             };
+            if let (Ok(token), Some(copy)) = (&fetched, copy) {
+                write_copy(copy, token.clone()).await;
+            }
             let token = match (fetched, kept) {
                 (Ok(token), _) => Some(token),
                 (Err(error), None) if !api_access::is_automatic(volume) => {
@@ -103,6 +116,27 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
         }
     }
     Ok(tokens)
+}
+
+/// Returns the file for the copy of a token, if its volume is in memory. Names of volumes have no dots.
+fn copy_of(dir: &Path, volume: &Volume, number: usize) -> Option<PathBuf> {
+    let name = &volume.name;
+    (volumes::has_secret(volume) && is_uid(name)).then(|| dir.join(format!("{name}.token-{number}")))
+}
+
+/// Only a start without servers needs the copy, so a failure is only logged.
+async fn write_copy(path: PathBuf, token: String) {
+    let work = move || {
+        if std::fs::read_to_string(&path).is_ok_and(|copy| copy == token) {
+            return Ok(());
+        }
+        let mut file = sampan_atomic_file::create_in(path.parent().unwrap_or(&path), ".token-")?;
+        file.write_all(token.as_bytes())?;
+        sampan_atomic_file::commit(file, &path, Fsync::FileAndDirectory).map(drop)
+    };
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(work).await {
+        tracing::debug!(%error, "cannot store the copy of a token");
+    }
 }
 
 /// Writes the automatic volume ahead of a pod's first container, whose start then finds the token there. That start reports

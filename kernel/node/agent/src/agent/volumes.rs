@@ -34,7 +34,7 @@ pub async fn mount_images(node: &Node, desired: &Desired) -> Result<(), ConfigEr
             .unwrap_or_else(|| default_pull_policy(image));
         let present = node
             .images
-            .ensure(image, policy, pull_secrets(node, desired).await, || {})
+            .ensure(image, policy, pull_secrets(node, desired).await.auths, || {})
             .await;
         present.map_err(|error| failed(format!("{}: {}", error.reason, error.message)))?;
         let prepared = node.images.prepare(image, &desired.uid).await;
@@ -52,7 +52,7 @@ pub async fn mount_images(node: &Node, desired: &Desired) -> Result<(), ConfigEr
 /// Brings the files of ConfigMaps, Secrets, tokens and the downward API up to date, and reports the result.
 pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
     let uid = desired.uid.clone();
-    let sources = async { node.volume_sources(&desired).await.map_err(|error| error.message) };
+    let sources = async { node.volume_sources(&desired).await.map_err(|error| error.to_string()) };
     let tokens = async {
         tokens::fetch(&node, &desired, false)
             .await

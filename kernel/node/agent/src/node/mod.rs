@@ -3,11 +3,13 @@ pub mod counters;
 pub mod event;
 pub mod objects;
 pub mod record;
+pub mod stored_objects;
 pub mod turns;
 pub mod view;
 
 use self::{
-    counters::Counters, event::AgentEvent, objects::ObjectCache, record::RecordWriter, turns::Turns, view::PodViews,
+    counters::Counters, event::AgentEvent, objects::ObjectCache, record::RecordWriter, stored_objects::StoredObjects,
+    turns::Turns, view::PodViews,
 };
 use crate::{
     apparmor::AppArmor,
@@ -24,7 +26,7 @@ use parking_lot::Mutex;
 use sampan_client::{BatchWriter, ControlPlane};
 use sampan_devices::Devices;
 use sampan_network::{
-    ClaimError, LocalPod, Network, NodeAddress,
+    LocalPod, Network, NodeAddress,
     dns::ClusterDns,
     host_ports,
     interfaces::{AddressPool, Addresses, Bandwidth, VethPair},
@@ -73,6 +75,7 @@ pub struct Node {
     pub inputs: mpsc::UnboundedSender<AgentEvent>,
     /// The ConfigMaps and Secrets that pods use.
     pub object_cache: ObjectCache,
+    pub stored_objects: StoredObjects,
 }
 
 impl Node {
@@ -171,25 +174,6 @@ impl Node {
             interface: self.veth(&desired.uid, addresses).name(),
             addresses,
             host_ports: host_ports(&desired.pod),
-        }
-    }
-
-    /// Assigns addresses to a pod with its own network.
-    ///
-    /// # Errors
-    /// If there are none for it.
-    pub async fn claim(&self, desired: &Desired) -> Result<Addresses, ClaimError> {
-        match &self.network {
-            Some(network) => network.claim(ipam_pod(desired)).await,
-            None => Ok(self.addresses.lock().claim(&desired.uid)?),
-        }
-    }
-
-    /// Releases a pod's addresses.
-    pub async fn release(&self, uid: &str) {
-        match &self.network {
-            Some(network) => network.release(uid).await,
-            None => self.addresses.lock().release(uid),
         }
     }
 

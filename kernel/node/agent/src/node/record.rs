@@ -3,17 +3,25 @@ use k8s_openapi::api::core::v1::Pod;
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeSet,
     fs,
     io::{self, Read, Write},
     path::{Path, PathBuf},
     sync::{
         atomic::{AtomicU64, Ordering},
-        mpsc,
+        mpsc::{self, RecvTimeoutError},
     },
+    time::Duration,
 };
 
 /// Size limit of a record, in bytes.
 const MAX: u64 = 8 << 20;
+
+/// Records are synced once none was written for this long. On a busier node the kernel's writeback does it.
+const SYNC_DELAY: Duration = Duration::from_secs(1);
+
+/// Most records that wait for a sync.
+const MAX_UNSYNCED: usize = 16_384;
 
 /// Record of one pod.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -26,8 +34,8 @@ pub struct PodRecord {
 }
 
 impl PodRecord {
-    /// Writes the record into a pod's directory atomically. It is not synced: after a power failure nothing of the pod
-    /// runs, and the control plane has the rest.
+    /// Writes the record into a pod's directory atomically. It is not synced, since a pod's start writes several. A pod
+    /// whose record a power failure has torn waits for the control plane.
     ///
     /// # Errors
     /// If writing fails, or the directory does not exist.
@@ -78,19 +86,8 @@ impl RecordWriter {
     /// If the thread cannot be started.
     pub fn start() -> io::Result<Self> {
         let (jobs, receiver) = mpsc::channel();
-        std::thread::Builder::new().name("records".to_owned()).spawn(move || {
-            for job in receiver {
-                match job {
-                    WriteJob::Write(dir, record) => match record.write(&dir) {
-                        // The pod has no directory yet, or was removed meanwhile.
-                        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                        Err(error) => tracing::warn!(dir = %dir.display(), %error, "cannot write a pod's record"),
-                        Ok(()) => {}
-                    },
-                    WriteJob::Barrier(done) => drop(done.send(())),
-                }
-            }
-        })?;
+        let thread = std::thread::Builder::new().name("records".to_owned());
+        thread.spawn(move || write_and_sync(&receiver))?;
         Ok(RecordWriter { jobs })
     }
 
@@ -104,6 +101,50 @@ impl RecordWriter {
         let _ = self.jobs.send(WriteJob::Barrier(done));
         let _ = wait.await;
     }
+}
+
+/// Does the jobs, and syncs the written records while there are none: a node that starts without servers has only these.
+fn write_and_sync(jobs: &mpsc::Receiver<WriteJob>) {
+    let (mut unsynced, mut delay) = (BTreeSet::<PathBuf>::new(), SYNC_DELAY);
+    loop {
+        let job = if unsynced.is_empty() {
+            jobs.recv().map_err(RecvTimeoutError::from)
+        } else {
+            jobs.recv_timeout(delay)
+        };
+        delay = if job.is_ok() { SYNC_DELAY } else { Duration::ZERO };
+        match job {
+            Ok(WriteJob::Write(dir, record)) => {
+                if succeeded(&dir, record.write(&dir)) && unsynced.len() < MAX_UNSYNCED {
+                    unsynced.insert(dir);
+                }
+            }
+            Ok(WriteJob::Barrier(done)) => drop(done.send(())),
+            Err(RecvTimeoutError::Timeout) => {
+                if let Some(dir) = unsynced.pop_first() {
+                    succeeded(&dir, sync(&dir));
+                }
+            }
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+fn sync(dir: &Path) -> io::Result<()> {
+    fs::File::open(dir.join("record.json"))?.sync_data()?;
+    dir.ancestors().take(2).try_for_each(sampan_atomic_file::sync_dir)
+}
+
+/// Logs the failure of a write, unless the pod has no directory yet or was removed meanwhile.
+fn succeeded(dir: &Path, result: io::Result<()>) -> bool {
+    if let Some(error) = result
+        .as_ref()
+        .err()
+        .filter(|error| error.kind() != io::ErrorKind::NotFound)
+    {
+        tracing::warn!(dir = %dir.display(), %error, "cannot write a pod's record");
+    }
+    result.is_ok()
 }
 
 #[cfg(test)]

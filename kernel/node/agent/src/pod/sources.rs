@@ -4,7 +4,7 @@ use k8s_openapi::{
     ByteString,
     api::core::v1::{self as core, Pod},
 };
-use sampan_api::{service_account::AUTHORITY_CONFIG_MAP, wasm_annotations};
+use sampan_api::{Key, service_account::AUTHORITY_CONFIG_MAP, wasm_annotations};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The objects that a pod refers to. Missing objects are left out.
@@ -43,6 +43,26 @@ impl SourceNames {
             wanted.environment(container);
         }
         wanted
+    }
+
+    /// Returns the names of the pod's `imagePullSecrets`.
+    pub fn of_pulls(pod: &Pod) -> Self {
+        let secrets = pod
+            .spec
+            .iter()
+            .flat_map(|spec| spec.image_pull_secrets.iter().flatten());
+        SourceNames {
+            secrets: secrets.map(|secret| secret.name.clone()).collect(),
+            ..SourceNames::default()
+        }
+    }
+
+    /// Returns the keys of the objects, for a pod in this namespace.
+    pub fn keys(&self, namespace: &str) -> Vec<Key> {
+        let config_maps = self.config_maps.iter().map(|name| ("configmaps", name));
+        let all = config_maps.chain(self.secrets.iter().map(|name| ("secrets", name)));
+        all.map(|(resource, name)| Key::new(resource, namespace, name))
+            .collect()
     }
 
     /// Returns the names in the pod's volumes.

@@ -133,7 +133,8 @@ pub fn set_up_memory(pod: &Pod, dir: &Path) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn has_secret(volume: &core::Volume) -> bool {
+/// Returns whether a volume has files of a Secret. It is then in memory, if the node has root.
+pub fn has_secret(volume: &core::Volume) -> bool {
     volume.secret.is_some() || projections(volume).any(|part| part.secret.is_some())
 }
 

@@ -1,10 +1,15 @@
 //! Tests of reboots: the agent finds files of an earlier boot, whose processes are gone.
-use crate::support::{SLEEP, TestNode, container};
+use crate::{
+    control_plane::manifest,
+    support::{SLEEP, TestNode, container},
+};
+use sampan_agent::Agent;
 use serde_json::{Value, json};
 use std::{
     fs,
     path::Path,
     process::{Child, Command},
+    time::Duration,
 };
 
 /// Simulates a reboot: shim, cgroups and mounts are gone, and files remain, except for those that were not synced.
@@ -13,7 +18,7 @@ fn lose_power(bench: &TestNode, uid: &str) {
     let info: sampan_shim::ShimInfo = serde_json::from_slice(&fs::read(dir.join("shim/shim.json")).unwrap()).unwrap();
     let pid = rustix::process::Pid::from_raw(info.pid).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
-    waits::until!(!info.is_alive(), within std::time::Duration::from_secs(120), every 5 ms, "the shim does not end");
+    waits::until!(!info.is_alive(), within Duration::from_secs(120), every 5 ms, "the shim does not end");
     sampan_shim::sweep_cgroups(&format!("{}/{uid}", bench.config.cgroup)).unwrap();
     for volume in fs::read_dir(dir.join("volumes")).into_iter().flatten().flatten() {
         let _ = rustix::mount::unmount(volume.path(), rustix::mount::UnmountFlags::DETACH);
@@ -86,7 +91,7 @@ async fn after_a_reboot_pods_start_again() {
     );
     assert_eq!(done["status"]["containerStatuses"][0]["restartCount"], 0);
     waits::until_async!(!bench.log(&always, 1).is_empty(),
-        within std::time::Duration::from_secs(15), every 25 ms, "the restarted container logs nothing");
+        within Duration::from_secs(15), every 25 ms, "the restarted container logs nothing");
     assert_eq!(bench.log(&always, 1), "boot\n", "its volume in memory is new");
     assert!(
         other.try_wait().unwrap().is_none(),
@@ -94,5 +99,94 @@ async fn after_a_reboot_pods_start_again() {
     );
     other.kill().unwrap();
     other.wait().unwrap();
+    bench.finish().await;
+}
+
+/// Creates a pod that prints its variables and its addresses. It needs the ConfigMap `site`, and maybe a Secret.
+fn create_configured(bench: &TestNode, name: &str, secret: Option<&str>) -> Value {
+    let script = "echo $A $(cat /site/A) $WEB_SERVICE_HOST $PASSWORD; ip addr show dev eth0; echo end";
+    let mut main = container("main", &format!("{script}; {SLEEP}"));
+    let mut from = vec![
+        json!({"configMapRef": {"name": "site"}}),
+        json!({"configMapRef": {"name": "absent", "optional": true}}),
+    ];
+    from.extend(secret.map(|name| json!({"secretRef": {"name": name}})));
+    main["envFrom"] = from.into();
+    main["volumeMounts"] = json!([{"name": "site", "mountPath": "/site"}]);
+    let volumes = json!([{"name": "site", "configMap": {"name": "site"}}]);
+    bench.create_pod(name, json!({"containers": [main], "volumes": volumes}))
+}
+
+/// Waits for a run of such a pod, and returns its line of variables and its address.
+async fn printed(bench: &TestNode, pod: &Value, attempt: u32) -> [String; 2] {
+    let log = waits::until_async!(let log = bench.log(pod, attempt); log.ends_with("end\n"),
+        within Duration::from_secs(60), every 25 ms, "run {attempt} does not start: {log:?}");
+    let address = log.split_whitespace().skip_while(|word| *word != "inet").nth(1);
+    [log.lines().next().unwrap().to_owned(), address.unwrap().to_owned()]
+}
+
+/// Cuts the power of a node, and starts it again without waiting for a server.
+async fn reboot(bench: &mut TestNode, pods: &[&Value]) {
+    bench.agent.take().unwrap().shutdown(false).await;
+    for pod in pods {
+        lose_power(bench, pod["metadata"]["uid"].as_str().unwrap());
+    }
+    // This cluster has no plugins, and a node without stored plans would wait half a minute for them.
+    let plans = json!({"version": 1, "datapaths": {"service": []}, "ports": {}});
+    fs::write(bench.config.data.join("network.json"), plans.to_string()).unwrap();
+    bench.agent = Some(Agent::start(bench.config.clone()).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_servers_pods_start_with_their_addresses_and_objects() {
+    if !crate::support::can_run_containers() {
+        return;
+    }
+    let mut bench = TestNode::prepare(false).await;
+    bench.config.stores_secrets = true;
+    bench.load_busybox().await;
+    let service = json!({"spec": {"clusterIP": "10.96.0.9", "ports": [{"port": 80}]}});
+    for (kind, name, fields) in [
+        ("ConfigMap", "site", json!({"data": {"A": "one"}})),
+        ("Secret", "login", json!({"data": {"PASSWORD": "Y2FsbQ=="}})),
+        ("Service", "web", service),
+    ] {
+        bench.plane.create(&manifest(kind, name, fields));
+    }
+    bench.start_agent().await;
+    // The first address is free again, so a new assignment would differ.
+    bench.create_script("job", "Never", "true");
+    bench.plane.until_phase("job", "Succeeded").await;
+    let plain = create_configured(&bench, "plain", None);
+    let secret = create_configured(&bench, "secret", Some("login"));
+    let before = [printed(&bench, &plain, 0).await, printed(&bench, &secret, 0).await];
+    assert_eq!(before[1][0], "one one 10.96.0.9 calm");
+    for pod in ["plain", "secret"] {
+        bench.plane.until_phase(pod, "Running").await;
+    }
+
+    bench.plane.pause();
+    reboot(&mut bench, &[&plain, &secret]).await;
+    let after = [printed(&bench, &plain, 1).await, printed(&bench, &secret, 1).await];
+    assert_eq!(after, before);
+
+    let record = |bench: &TestNode, pod: &Value| {
+        let dir = bench.pod_dir(pod["metadata"]["uid"].as_str().unwrap());
+        fs::read_to_string(dir.join("record.json")).unwrap()
+    };
+    waits::until_async!([&plain, &secret].iter().all(|pod| record(&bench, pod).contains("\"running\":")),
+        within Duration::from_secs(30), every 25 ms, "the agent does not record the starts");
+    bench.config.stores_secrets = false;
+    reboot(&mut bench, &[&plain, &secret]).await;
+    assert_eq!(printed(&bench, &plain, 2).await, before[0]);
+    let cause = "Secret default/login on its disk only with --store-secrets";
+    waits::until_async!(let text = record(&bench, &secret); text.contains(cause),
+        within Duration::from_secs(60), every 25 ms, "the status names no cause: {text}");
+    bench.plane.resume().await;
+    assert_eq!(printed(&bench, &secret, 2).await, before[1]);
+
+    let objects = bench.config.data.join("objects");
+    bench.agent.take().unwrap().shutdown(true).await;
+    assert_eq!(fs::read_dir(objects).unwrap().count(), 0);
     bench.finish().await;
 }

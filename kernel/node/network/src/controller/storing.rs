@@ -1,6 +1,7 @@
 //! Stores the plans of a round before they take effect, and keeps pods closed while their rules are unknown.
 use super::NetworkController;
 use crate::plugins::persist::{Current, ReservedPorts};
+use sampan_api::plugin::World;
 use sampan_node_plugins::{ingress, network};
 
 impl NetworkController {
@@ -26,8 +27,20 @@ impl NetworkController {
         {
             self.persister.isolation_changed();
         }
+        if self.has_planned_services() {
+            self.ipam.set_planned();
+        }
+        if self.ipam.has_recent_reuse() {
+            self.persister.expedite();
+        }
         self.host_network.set_closed(!self.persister.knows_rules());
         self.persist();
+    }
+
+    /// Returns whether a plugin has planned the Services, or none will. A plugin that fails must not keep pods from starting.
+    fn has_planned_services(&self) -> bool {
+        let is_loaded = self.assignments.is_synced && !self.assignments.is_loading(World::Network);
+        self.slots.is_current(network::Table::Frontends) || (is_loaded && !self.slots.have_pending_work())
     }
 
     /// Stores the changes that are urgent or due.

@@ -1,4 +1,5 @@
-//! Addresses of pods. A pod's addresses are stored with the pod, and the pool is filled from there at each start.
+//! Addresses of pods. A pod's addresses are stored with the pod, and the pool is filled from there at each start, also
+//! for pods whose sandbox is gone.
 //!
 //! Keeps the invariant N10 of `docs/internals/networking.md`.
 use sampan_api::dual_stack::{self, DualStackRange, RangeError};
@@ -102,7 +103,7 @@ impl std::fmt::Display for PodCidr {
 #[error("no address is free in {0}: remove pods, or give the node a larger pod CIDR")]
 pub struct AddressPoolExhausted(String);
 
-/// Why an address that a plugin has chosen cannot be assigned.
+/// Why an address that a plugin has chosen, or that a pod had before, cannot be assigned.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnusableAddress {
     #[error("{0} cannot be assigned: pods use addresses of the loopback")]
@@ -179,7 +180,7 @@ impl AddressPool {
         }
     }
 
-    /// Checks whether an address that a plugin has chosen can be assigned.
+    /// Checks whether an address that a plugin has chosen, or that a pod had before, can be assigned.
     pub fn check(&self, address: Ipv4Addr) -> Result<(), UnusableAddress> {
         let cidr = self.cidr.ok_or(UnusableAddress::NoRange(address))?;
         if !cidr.0.v4.contains(&address) {

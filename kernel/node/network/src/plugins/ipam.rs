@@ -3,6 +3,11 @@
 //!
 //! A pod's address is chosen once. The task that sets up the pod calls the plugin, not the network controller's thread,
 //! so no pod waits for the datapath of others. The controller only starts the plugin.
+//!
+//! The stored tables may name the address of a pod that is gone. So after a start no pod gets a new address before the
+//! plugins have planned, and the tables are stored at once while an address changes its pod.
+//!
+//! Keeps the invariant N15 of `docs/internals/networking.md`.
 use super::events::{EventSink, PluginEvent};
 use crate::interfaces::{AddressPool, AddressPoolExhausted, Addresses, PodCidr};
 use parking_lot::Mutex;
@@ -11,12 +16,24 @@ use sampan_node_plugins::{
     Assignments,
     ipam::{Identity, IpamSlot, Pod, Refusal},
 };
-use std::{net::Ipv4Addr, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    net::Ipv4Addr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::{
     sync::watch,
     task::{JoinError, spawn_blocking},
     time::timeout,
 };
+
+/// Time that a pod without an address waits for the first plans, before its sandbox fails.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Time after its release for which the stored tables may name an address: the EndpointSlices must follow, and the file
+/// is written with a delay.
+const NAMED_AFTER_RELEASE: Duration = Duration::from_secs(30);
 
 /// Assigns addresses on this node.
 pub struct Ipam {
@@ -25,7 +42,31 @@ pub struct Ipam {
     pub slot: Mutex<IpamSlot>,
     /// True if it is clear which plugin to call: one is running, or none is being loaded.
     known: watch::Sender<bool>,
+    /// True once the tables are those of the plugins, and no longer the stored ones.
+    planned: watch::Sender<bool>,
+    reuse: Mutex<Reuse>,
     sink: EventSink,
+}
+
+/// Notices when a pod gets an address that another has just had.
+#[derive(Default)]
+struct Reuse {
+    /// The time of release of each free address that was used.
+    released: HashMap<Ipv4Addr, Instant>,
+    last: Option<Instant>,
+}
+
+impl Reuse {
+    fn assigned(&mut self, address: Ipv4Addr, now: Instant) {
+        let released = self.released.remove(&address);
+        if released.is_some_and(|at| now < at + NAMED_AFTER_RELEASE) {
+            self.last = Some(now);
+        }
+    }
+
+    fn is_recent(&self, now: Instant) -> bool {
+        self.last.is_some_and(|at| now < at + NAMED_AFTER_RELEASE)
+    }
 }
 
 impl Ipam {
@@ -41,6 +82,8 @@ impl Ipam {
             pool,
             slot: Mutex::new(IpamSlot::new(me)),
             known: watch::channel(false).0,
+            planned: watch::channel(false).0,
+            reuse: Mutex::default(),
             sink,
         }
     }
@@ -54,6 +97,40 @@ impl Ipam {
             .send_if_modified(|before| std::mem::replace(before, known) != known);
     }
 
+    /// Notes that the plugins have replaced the stored tables, so that pods may get new addresses.
+    pub fn set_planned(&self) {
+        if self
+            .planned
+            .send_if_modified(|planned| !std::mem::replace(planned, true))
+        {
+            // The earlier agent may have released any address.
+            self.reuse.lock().last = Some(Instant::now());
+        }
+    }
+
+    /// Returns whether the stored tables may name the address of a pod for an earlier pod, unless they are stored at once.
+    pub fn has_recent_reuse(&self) -> bool {
+        self.reuse.lock().is_recent(Instant::now())
+    }
+
+    /// Gives a pod the address that it had in an earlier sandbox, unless it has one, or that one is taken or out of range.
+    /// Plugins are told, and not asked. Blocks.
+    pub fn reserve(&self, pod: Pod, address: Ipv4Addr) {
+        self.with_slot(|slot| {
+            let mut pool = self.pool.lock();
+            if pool.of(&pod.uid).is_some() {
+                return;
+            }
+            if let Err(error) = pool.check(address) {
+                return tracing::warn!(pod = pod.name, %error, "a pod cannot have its earlier address");
+            }
+            pool.keep(&pod.uid, address);
+            drop(pool);
+            self.reuse.lock().assigned(address, Instant::now());
+            slot.keep(pod, address);
+        });
+    }
+
     /// Adds a pod that existed before the agent started, with its address.
     pub fn found(&self, pod: Pod, address: Ipv4Addr) {
         self.with_slot(|slot| slot.keep(pod, address));
@@ -63,9 +140,19 @@ impl Ipam {
     /// being loaded.
     ///
     /// # Errors
-    /// If no address is free, or the plugin refuses.
+    /// If no address is free, the plugin refuses, or the tables are still the stored ones.
     pub async fn claim(self: Arc<Self>, pod: Pod, load_timeout: Duration) -> Result<Addresses, ClaimError> {
-        let mut known = self.known.subscribe();
+        let has = self.pool.lock().of(&pod.uid);
+        if let Some(has) = has {
+            return Ok(has);
+        }
+        let (mut planned, mut known) = (self.planned.subscribe(), self.known.subscribe());
+        if timeout(PLAN_TIMEOUT, planned.wait_for(|planned| *planned))
+            .await
+            .is_err()
+        {
+            return Err(ClaimError::NotPlanned);
+        }
         if timeout(load_timeout, known.wait_for(|known| *known)).await.is_err() {
             tracing::warn!(
                 pod = pod.name,
@@ -88,6 +175,7 @@ impl Ipam {
             self.pool.lock().keep(&pod.uid, address);
         }
         let addresses = self.pool.lock().claim(&pod.uid)?;
+        self.reuse.lock().assigned(addresses.v4, Instant::now());
         if chosen.is_none() {
             slot.keep(pod, addresses.v4);
         }
@@ -98,6 +186,10 @@ impl Ipam {
     pub async fn release(self: Arc<Self>, uid: String) {
         let released = spawn_blocking(move || {
             self.with_slot(|slot| {
+                let had = self.pool.lock().of(&uid);
+                if let Some(had) = had {
+                    self.reuse.lock().released.insert(had.v4, Instant::now());
+                }
                 self.pool.lock().release(&uid);
                 slot.release(&uid);
             });
@@ -127,4 +219,64 @@ pub enum ClaimError {
     Exhausted(#[from] AddressPoolExhausted),
     #[error(transparent)]
     Task(#[from] JoinError),
+    #[error(
+        "the node assigns no new address before it has reached a server and loaded the network's plugins: its stored \
+         Services may still name any free one"
+    )]
+    NotPlanned,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    fn ipam() -> Arc<Ipam> {
+        let range: PodCidr = "10.42.0.0/24,fd42::/64".parse().unwrap();
+        let pool = Arc::new(Mutex::new(AddressPool::new(Some(range))));
+        Arc::new(Ipam::new("n1", range, pool, EventSink(Arc::new(|_| {}))))
+    }
+
+    fn pod(uid: &str) -> Pod {
+        Pod {
+            namespace: "default".to_owned(),
+            name: uid.to_owned(),
+            uid: uid.to_owned(),
+            labels: Vec::new(),
+            annotations: Vec::new(),
+        }
+    }
+
+    #[tokio::test]
+    async fn before_the_first_plans_a_pod_gets_only_its_earlier_addresses() {
+        let ipam = ipam();
+        let earlier = Ipv4Addr::new(10, 42, 0, 9);
+        ipam.reserve(pod("old"), earlier);
+        ipam.reserve(pod("second"), earlier);
+        ipam.reserve(pod("outside"), Ipv4Addr::new(10, 43, 0, 9));
+        let claim = |uid: &str| ipam.clone().claim(pod(uid), Duration::ZERO);
+        let old = claim("old").now_or_never().unwrap().unwrap();
+        assert_eq!(old.texts(), ["10.42.0.9", "fd42::9"]);
+        for uid in ["second", "outside"] {
+            assert!(timeout(Duration::from_millis(20), claim(uid)).await.is_err(), "{uid}");
+        }
+        ipam.set_planned();
+        assert_ne!(claim("second").await.unwrap(), old);
+    }
+
+    #[tokio::test]
+    async fn an_address_that_changes_its_pod_at_once_is_noticed() {
+        let (ipam, address) = (ipam(), Ipv4Addr::new(10, 42, 0, 9));
+        ipam.reserve(pod("first"), address);
+        ipam.clone().release("first".to_owned()).await;
+        assert!(!ipam.has_recent_reuse());
+        ipam.reserve(pod("second"), address);
+        assert!(ipam.has_recent_reuse());
+
+        let (mut reuse, now) = (ipam.reuse.lock(), Instant::now());
+        let later = now + NAMED_AFTER_RELEASE;
+        reuse.released.insert(address, now);
+        reuse.assigned(address, later);
+        assert!(!reuse.is_recent(later));
+    }
 }

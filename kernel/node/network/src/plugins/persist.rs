@@ -214,6 +214,13 @@ impl NetworkPersister {
         }
     }
 
+    /// Makes all recorded operations urgent.
+    pub fn expedite(&mut self) {
+        if !self.unsaved.datapath.is_empty() || !self.unsaved.routing.is_empty() {
+            self.raise(Urgency::Synced);
+        }
+    }
+
     pub fn options_changed(&mut self, ingress: Key) {
         self.unsaved.options.insert(ingress);
         self.raise(Urgency::Synced);

@@ -74,6 +74,9 @@ fn restrictions_are_stored_at_once_without_a_new_file() {
     }
     node.apply([frontend(0), rules()]);
     assert_ne!(node.restored().unwrap(), node.applied, "other changes wait");
+    node.persister.expedite();
+    node.apply([frontend(0), rules()]);
+    assert_eq!(node.restored().unwrap(), node.applied, "unless an address is reused");
     assert_eq!(fs::read(&path).unwrap(), file);
     let restored = read(&path).unwrap();
     assert_eq!((restored.reserved, restored.peers.ports()["b"]), (reserved(), 7000));
