@@ -96,6 +96,10 @@ pub struct UpArgs {
     /// Sysctls that pods on this node may set besides the safe ones, as in 'net.core.somaxconn,kernel.msg*'
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Keep the Secrets of the node's pods and the certificates of Ingresses on its disk, unencrypted, for a start while no
+    /// server answers; --store-secrets=false removes them [default: as at the last start, else false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    store_secrets: Option<bool>,
     /// Image registry to access without TLS, as HOST:PORT
     #[arg(long, value_name = "REGISTRY", value_delimiter = ',')]
     insecure_registry: Vec<String>,
@@ -242,6 +246,7 @@ impl UpArgs {
             kube_api: self.kube_api,
             agent_port: self.agent_port,
             max_pods: self.max_pods,
+            store_secrets: self.store_secrets,
             log_dir: self.log_dir.map(std::path::absolute).transpose()?,
             kubelet_dir: self.kubelet_dir.map(std::path::absolute).transpose()?,
             advertise: self.advertise,
@@ -265,6 +270,7 @@ impl UpArgs {
             kube_api: flags.kube_api.unwrap_or_default(),
             agent_port: flags.agent_port,
             max_pods: flags.max_pods,
+            stores_secrets: flags.store_secrets == Some(true),
             advertise: flags.advertise.clone(),
             flags: Some(flags),
             name: data_dir::node_name(&name)?,

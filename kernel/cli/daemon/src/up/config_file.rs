@@ -169,6 +169,7 @@ pub fn keys_of(given: &ArgMatches) -> Result<Map<String, Value>> {
         let value = match flag.get_action() {
             ArgAction::SetTrue => Value::Bool(true),
             ArgAction::Append => Value::Array(values),
+            _ if takes_bool(flag) => Value::Bool(values.pop().is_some_and(|value| value == "true")),
             _ => values.pop().unwrap_or_default(),
         };
         keys.insert(key.to_owned(), value);
@@ -183,6 +184,10 @@ pub fn is_given(matches: &ArgMatches, id: &str) -> bool {
 
 fn takes_path(flag: &Arg) -> bool {
     flag.get_value_parser().type_id() == TypeId::of::<PathBuf>()
+}
+
+fn takes_bool(flag: &Arg) -> bool {
+    flag.get_value_parser().type_id() == TypeId::of::<bool>()
 }
 
 fn flags_with_keys(command: &clap::Command) -> impl Iterator<Item = (&str, &Arg)> {
@@ -214,6 +219,7 @@ fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -
         }
         Value::String(text) => Ok(format!("--{key}={text}")),
         Value::Number(number) if !number.is_f64() && !takes_path(flag) => Ok(format!("--{key}={number}")),
+        Value::Bool(is_set) if takes_bool(flag) => Ok(format!("--{key}={is_set}")),
         // YAML reads the word `off` as false.
         Value::Bool(false) if key == "kube-api" => Ok("--kube-api=off".to_owned()),
         Value::Number(_) | Value::Bool(_) => bail!("{key}: YAML reads this value as {value}: put it in quotes"),

@@ -27,6 +27,8 @@ pub struct SavedFlags {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_pods: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub store_secrets: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub log_dir: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kubelet_dir: Option<PathBuf>,
@@ -49,7 +51,7 @@ impl SavedFlags {
         text.map(read).transpose().with_context(|| {
             format!(
                 "{} is damaged: remove it, and specify --listen, --kube-api, --agent-port, --advertise, \
-                 --max-pods, --log-dir, --kubelet-dir and --cluster-name again",
+                 --max-pods, --store-secrets, --log-dir, --kubelet-dir and --cluster-name again",
                 path.display()
             )
         })
@@ -83,6 +85,7 @@ impl SavedFlags {
             kube_api: self.kube_api.or(saved.kube_api),
             agent_port: self.agent_port.or(saved.agent_port),
             max_pods: self.max_pods.or(saved.max_pods),
+            store_secrets: self.store_secrets.or(saved.store_secrets),
             log_dir: self.log_dir.or(saved.log_dir),
             kubelet_dir: self.kubelet_dir.or(saved.kubelet_dir),
             advertise,

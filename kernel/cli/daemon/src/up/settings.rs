@@ -47,6 +47,8 @@ pub struct Settings {
     pub max_pods: Option<u32>,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Whether the node keeps Secrets on its disk, for a start without servers.
+    pub stores_secrets: bool,
     /// Parent cgroup of the pods.
     pub cgroup: String,
     pub insecure_registries: Vec<String>,
@@ -110,6 +112,7 @@ impl Settings {
             pod_cidr: String::new(),
             max_pods: None,
             allowed_unsafe_sysctls: Vec::new(),
+            stores_secrets: false,
             cgroup: "sampan".to_owned(),
             insecure_registries: Vec::new(),
             registry_mirrors: Vec::new(),
@@ -245,6 +248,7 @@ impl Settings {
         config.compiler = self.compiler.clone();
         config.pressure = self.pressure.clone();
         config.metrics = self.metrics;
+        config.stores_secrets = self.stores_secrets;
         config.allowed_unsafe_sysctls.clone_from(&self.allowed_unsafe_sysctls);
         config.insecure_registries.clone_from(&self.insecure_registries);
         config.registry_ca.clone_from(&self.registry_ca);

@@ -107,3 +107,19 @@ fn the_comment_behind_a_replaced_key_stays() {
     let keys = Map::from_iter([("name".to_owned(), Value::from("b"))]);
     assert_eq!(file.with(keys).unwrap().text(), "# ask Anna\nname: b\n");
 }
+
+#[test]
+fn secrets_are_stored_until_that_is_turned_off() {
+    let data = tempfile::tempdir().unwrap();
+    let start = |flag: &str| {
+        let line = format!("up --name n1 --data-dir {} {flag}", data.path().display());
+        let written = file("").unwrap().with(keys_of(&matches(&line)).unwrap()).unwrap();
+        assert_means(&written, &line);
+        let settings = written.flags().unwrap().up.settings().unwrap();
+        settings.save_flags();
+        settings.stores_secrets
+    };
+    let flags = ["", "--store-secrets", "", "--store-secrets=false", ""];
+    assert_eq!(flags.map(start), [false, true, true, false, false]);
+    assert_means(&file("store-secrets: true").unwrap(), "up --store-secrets");
+}
