@@ -86,6 +86,9 @@ pub struct AgentConfig {
     pub max_pods: u32,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Whether the Secrets of pods and the certificates of Ingresses are stored on disk, for a start without servers. If
+    /// not, the agent removes those that an earlier one has stored.
+    pub stores_secrets: bool,
     /// When pods are evicted and images are collected.
     pub pressure: PressureConfig,
     /// Parent cgroup of the pods' cgroups, without a leading slash: `sampan`.
@@ -133,6 +136,7 @@ impl AgentConfig {
             api: Vec::new(),
             max_pods: sampan_api::dual_stack::DEFAULT_MAX_PODS,
             allowed_unsafe_sysctls: Vec::new(),
+            stores_secrets: false,
             pressure: PressureConfig::default(),
             cgroup: "sampan".to_owned(),
             shutdown_grace: Duration::MAX,
@@ -167,7 +171,9 @@ impl AgentConfig {
         let on_start = Arc::new(move |pid: u32| match cgroup.add(pid.cast_signed()) {
             // All traffic between nodes waits while the data plane waits for a processor.
             Ok(()) => cgroup.prefer(),
-            Err(error) => tracing::warn!(%error, "the data plane stays in the agent's cgroup, and may end with its unit"),
+            Err(error) => {
+                tracing::warn!(%error, "the data plane stays in the agent's cgroup, and may end with its unit")
+            }
         });
         DataPlaneProgram { binary, on_start }
     }
@@ -184,6 +190,7 @@ impl AgentConfig {
             overlay: self.overlay,
             ingress: self.ingress.clone(),
             trusted_proxies: self.trusted_proxies.clone(),
+            stores_secrets: self.stores_secrets,
         }
     }
 

@@ -82,7 +82,8 @@ impl HostNetwork {
         }
         if !self.overlay.is_up() {
             let started = self.overlay.start();
-            self.health.set(Part::Overlay, started.err().map(|error| error.to_string()));
+            self.health
+                .set(Part::Overlay, started.err().map(|error| error.to_string()));
             // The routes may have been removed together with the interface.
             self.stale |= self.overlay.is_up();
         }
@@ -250,7 +251,8 @@ impl HostNetwork {
     pub fn verify_overlay(&mut self) {
         let repaired = self.overlay.repair();
         if self.overlay.is_up() {
-            self.health.set(Part::Overlay, repaired.err().map(|error| error.to_string()));
+            self.health
+                .set(Part::Overlay, repaired.err().map(|error| error.to_string()));
         } else {
             self.retry.get_or_insert_with(Instant::now);
         }

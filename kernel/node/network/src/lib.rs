@@ -37,7 +37,7 @@ pub use health::NetworkHealth;
 pub use host_network::sweep;
 pub use host_ports::of as host_ports;
 pub use local_pod::{HostPort, LocalPod};
-pub use network::{Network, NetworkError, Teardown, PreparedNetwork};
+pub use network::{Network, NetworkError, PreparedNetwork, Teardown};
 pub use node_address::NodeAddress;
 pub use plugins::ipam::ClaimError;
 pub use sampan_data_plane::Program as DataPlaneProgram;

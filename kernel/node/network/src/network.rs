@@ -1,8 +1,8 @@
 //! The running network of this node: passes events and requests to the network controller's thread.
 use crate::{
     NetworkConfig, NodeAddress,
-    compare::PluginComparer,
     avoidance::Avoidance,
+    compare::PluginComparer,
     controller::{self, ControllerEvent, NetworkController, ReachedLimits, host_port_conflicts::HostPortConflicts},
     dns::{CLUSTER_DOMAIN, DnsNames},
     health::{HealthReporter, NetworkHealth, Part},
@@ -16,8 +16,8 @@ use crate::{
     listening::{ListenerOwner, Listening},
     local_pod::LocalPod,
     node_ports::{HealthChecks, LoopbackPorts, NodePorts},
-    overlay,
     objects::services::ServiceIndex,
+    overlay,
     plugins::{
         events::{EventSink, PluginEvent},
         filters::FilterPlugins,
@@ -34,7 +34,7 @@ use crate::{
 use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
 use sampan_api::{
-        plugin::{PluginSpec, World},
+    plugin::{PluginSpec, World},
     rpc::NodeDiff,
 };
 use sampan_client::{BatchWriter, ControlPlane};
@@ -49,7 +49,7 @@ use sampan_supervision::spawn_loop;
 use sampan_tls::Credentials;
 use std::{
     collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
         Arc,
         mpsc::{Sender, channel},
@@ -153,7 +153,10 @@ impl PreparedNetwork {
             self.host_network.listens().map(|at| (at, Protocol::Udp)),
         );
         let at_dns = |address| [Protocol::Tcp, Protocol::Udp].map(|by| (address, by));
-        listening.set(ListenerOwner::Dns, dns_addresses(self.range).into_iter().flat_map(at_dns));
+        listening.set(
+            ListenerOwner::Dns,
+            dns_addresses(self.range).into_iter().flat_map(at_dns),
+        );
     }
 
     /// Starts to follow the control plane. The kernel does not change before [`Network::adopted`].
@@ -338,6 +341,11 @@ impl Network {
         self.ipam.clone().claim(pod, self.plugin_timeout()).await
     }
 
+    /// Gives a pod the address that it had in an earlier sandbox, if that is free. Blocks.
+    pub fn reserve(&self, pod: Pod, address: Ipv4Addr) {
+        self.ipam.reserve(pod, address);
+    }
+
     /// Releases the addresses of a pod.
     pub async fn release(&self, uid: &str) {
         self.ipam.clone().release(uid.to_owned()).await;
@@ -419,11 +427,12 @@ impl Network {
     }
 
     /// Returns the Services for the environment variables of a pod: that of the API, and those of a namespace if one is
-    /// given. After a start, waits a limited time for the control plane.
-    pub async fn services(&self, namespace: Option<&str>) -> Vec<Service> {
+    /// given. After a start, waits a limited time for the control plane, and returns `None` if that has not listed them.
+    pub async fn services(&self, namespace: Option<&str>) -> Option<Vec<Service>> {
         let mut synced = self.synced.clone();
         let _ = tokio::time::timeout(PLUGIN_TIMEOUT, synced.wait_for(|synced| *synced)).await;
-        self.services.of(namespace)
+        let is_synced = *synced.borrow();
+        is_synced.then(|| self.services.of(namespace))
     }
 
     /// Returns the uids of this node's pods that EndpointSlices list as ready, and their changes.

@@ -154,7 +154,9 @@ impl OverlaySetup {
     pub fn set_peers(&self, peers: &[Peer]) {
         let mut changes = Changes::default();
         changes.clear::<Peers>();
-        peers.iter().for_each(|peer| changes.set::<Peers>(&peer.name, Some(peer)));
+        peers
+            .iter()
+            .for_each(|peer| changes.set::<Peers>(&peer.name, Some(peer)));
         self.data_plane.commit(changes);
     }
 

@@ -3,7 +3,7 @@
 use super::{StartError, directory, removal::stop_pod};
 use crate::{
     config::{AgentConfig, sweep_network},
-    node::record::PodRecord,
+    node::{record::PodRecord, stored_objects},
     reconcile::Desired,
 };
 use futures::future::join_all;
@@ -17,7 +17,13 @@ use std::{
 use tracing::Instrument;
 
 /// The files in which an agent stores the state of its cluster, for a start without servers.
-const CLUSTER_FILES: [&str; 5] = ["servers", "network.json", "network.journal", "dns.json", "certificates.json"];
+const CLUSTER_FILES: [&str; 5] = [
+    "servers",
+    "network.json",
+    "network.journal",
+    "dns.json",
+    "certificates.json",
+];
 
 /// A node's directory. No agent can start in it while this exists.
 pub struct StoppedNode {
@@ -49,6 +55,10 @@ impl StoppedNode {
         for name in CLUSTER_FILES {
             remove(&self.data, name)?;
         }
+        stored_objects::remove_all(&self.data).map_err(|source| StartError::Io {
+            path: self.data.clone(),
+            source,
+        })?;
         for entry in fs::read_dir(self.data.join("pods")).into_iter().flatten().flatten() {
             let dir = entry.path();
             if let Some(record) = PodRecord::read(&dir) {

@@ -13,7 +13,11 @@ use crate::{
     health::{HealthReporter, Part},
     host_network::HostNetwork,
     host_ports,
-    ingress::{options::IngressOptions, ports::IngressPorts, server::{IngressListeners, IngressRoutes}},
+    ingress::{
+        options::IngressOptions,
+        ports::IngressPorts,
+        server::{IngressListeners, IngressRoutes},
+    },
     listening::ListenerOwner,
     local_pod::LocalPod,
     metrics::{self, NetworkMetrics},
@@ -214,7 +218,11 @@ impl NetworkController {
             }
             let entries = || self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
             self.waking.hold(&ops, entries());
-            ops.extend(silent.into_iter().flat_map(|nodes| self.avoidance.set(nodes, entries())));
+            ops.extend(
+                silent
+                    .into_iter()
+                    .flat_map(|nodes| self.avoidance.set(nodes, entries())),
+            );
             self.publish();
             self.settle(&ops);
             self.waking.release();
@@ -323,7 +331,8 @@ impl NetworkController {
             ops = self.slots.assign(&self.assignments, &self.me);
             onward = self.ingresses.assign(&self.assignments, &self.me);
             self.ipam.assign(&self.assignments);
-            self.filter_plugins.reconcile(&self.assignments, &self.objects, &mut self.changes);
+            self.filter_plugins
+                .reconcile(&self.assignments, &self.objects, &mut self.changes);
         }
         for resource in self.slots.all_watches().chain(self.ingresses.all_watches()) {
             self.informers.want(resource);

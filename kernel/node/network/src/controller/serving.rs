@@ -1,6 +1,8 @@
 //! Turns the plans of a round into rows of the data plane.
 use super::NetworkController;
-use crate::{health::Part, ingress::rows::ChangedEntries, listening::ListenerOwner, objects::endpoints, plugins::filters};
+use crate::{
+    health::Part, ingress::rows::ChangedEntries, listening::ListenerOwner, objects::endpoints, plugins::filters,
+};
 use sampan_data_plane::{
     Event,
     tables::{IngressSockets, Peers},
@@ -20,7 +22,10 @@ impl NetworkController {
             self.ingress_routes.set(&Routing::sum(routings()), options, changes);
             return true;
         }
-        let keys = ops.iter().map(Entry::key_of).chain(hosts.into_iter().map(EntryKey::Host));
+        let keys = ops
+            .iter()
+            .map(Entry::key_of)
+            .chain(hosts.into_iter().map(EntryKey::Host));
         let current = |key: EntryKey| (key.clone(), routings().filter_map(|routing| routing.get(&key)).last());
         let changed: ChangedEntries<'_> = keys.map(current).collect();
         let has_changed = !changed.is_empty();
@@ -48,13 +53,18 @@ impl NetworkController {
         let failure = self.ingress_listeners.failure(&self.ingress_ports.withheld());
         self.health.set(Part::Ingress, failure);
         self.health.set(Part::IngressPaths, self.ingress_options.excess());
-        self.health.set(Part::IngressFamily, self.ingress_listeners.second_failure());
+        self.health
+            .set(Part::IngressFamily, self.ingress_listeners.second_failure());
         if before.is_some() && before.as_ref() != self.ingress_ports.held() {
             self.persister.decided();
         }
         let routings = || self.ingresses.sums().map(|(_, routing)| routing);
-        let is_served = |host: &HostName| routings().any(|routing| routing.get(&EntryKey::Host(host.clone())).is_some());
-        for event in self.ingress_ports.events(&self.objects, &self.ingress_options, is_served) {
+        let is_served =
+            |host: &HostName| routings().any(|routing| routing.get(&EntryKey::Host(host.clone())).is_some());
+        for event in self
+            .ingress_ports
+            .events(&self.objects, &self.ingress_options, is_served)
+        {
             self.writer.event(event);
         }
     }

@@ -82,4 +82,3 @@ pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
         endpoints: endpoints.collect(),
     }))
 }
-

@@ -169,10 +169,7 @@ fn patterns(spec: &Value, exception: &Exception, is_master: bool) -> Vec<(HostNa
             .items()
             .iter()
             .filter(|path| ingress::is_pattern(path));
-        for mut prefix in paths
-            .filter_map(prefix_of)
-            .chain(is_master.then_some(WHOLE_HOST))
-        {
+        for mut prefix in paths.filter_map(prefix_of).chain(is_master.then_some(WHOLE_HOST)) {
             prefix.unless = Some(exception.clone());
             found.push((host_name(rule), prefix));
         }

@@ -239,7 +239,10 @@ impl IngressOptions {
     pub(super) fn host(&self, name: &HostName, planned: Option<&VirtualHost>) -> Option<Host> {
         let closed = self.closed_prefixes(name);
         let Some(VirtualHost { routes, otherwise, .. }) = planned else {
-            return (!closed.is_empty()).then(|| Host { closed, ..Host::default() });
+            return (!closed.is_empty()).then(|| Host {
+                closed,
+                ..Host::default()
+            });
         };
         let with_options = |route: &Route| (route.clone(), self.of(&route_key(name, &route.path)));
         let key = (name.clone(), None);

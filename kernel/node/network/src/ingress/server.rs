@@ -82,9 +82,13 @@ impl IngressListeners {
     pub fn listen(&mut self, wanted: &[SocketAddr], changes: &mut Changes) -> Vec<u16> {
         let wanted = if self.is_closed { &[] } else { wanted };
         let is_https = |address: &SocketAddr| self.places.https.iter().any(|at| at.port() == address.port());
-        let is_kept = |address: &SocketAddr, was_https: &bool| wanted.contains(address) && *was_https == is_https(address);
+        let is_kept =
+            |address: &SocketAddr, was_https: &bool| wanted.contains(address) && *was_https == is_https(address);
         let mut closed = Vec::new();
-        for (address, _) in self.open.extract_if(.., |address, was_https| !is_kept(address, was_https)) {
+        for (address, _) in self
+            .open
+            .extract_if(.., |address, was_https| !is_kept(address, was_https))
+        {
             changes.set::<IngressSockets>(&address, None);
             closed.push(address.port());
         }

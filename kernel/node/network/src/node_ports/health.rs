@@ -83,20 +83,20 @@ impl HealthChecks {
     }
 }
 
-    /// Returns the number of a Service's ready endpoints on a node, in the family that has most.
-    fn count(node: &str, service: &Key, objects: &ObjectIndex) -> usize {
-        let slices = objects.of(endpoints::RESOURCE).filter(|(key, slice)| {
-            let owner = || slice.metadata.labels.get("kubernetes.io/service-name");
-            key.namespace == service.namespace && owner().is_some_and(|owner| **owner == *service.name)
-        });
-        let mut by_family: BTreeMap<String, BTreeSet<Vec<String>>> = BTreeMap::new();
-        for (_, slice) in slices {
-            let all = endpoints::of(slice).into_iter().flatten();
-            let here = all.filter(|endpoint| endpoint.node_name.as_deref() == Some(node) && is_ready(endpoint));
-            by_family
-                .entry(slice.field("addressType").unwrap_or_default())
-                .or_default()
-                .extend(here.filter_map(|endpoint| endpoint.addresses));
-        }
-        by_family.values().map(BTreeSet::len).max().unwrap_or(0)
+/// Returns the number of a Service's ready endpoints on a node, in the family that has most.
+fn count(node: &str, service: &Key, objects: &ObjectIndex) -> usize {
+    let slices = objects.of(endpoints::RESOURCE).filter(|(key, slice)| {
+        let owner = || slice.metadata.labels.get("kubernetes.io/service-name");
+        key.namespace == service.namespace && owner().is_some_and(|owner| **owner == *service.name)
+    });
+    let mut by_family: BTreeMap<String, BTreeSet<Vec<String>>> = BTreeMap::new();
+    for (_, slice) in slices {
+        let all = endpoints::of(slice).into_iter().flatten();
+        let here = all.filter(|endpoint| endpoint.node_name.as_deref() == Some(node) && is_ready(endpoint));
+        by_family
+            .entry(slice.field("addressType").unwrap_or_default())
+            .or_default()
+            .extend(here.filter_map(|endpoint| endpoint.addresses));
     }
+    by_family.values().map(BTreeSet::len).max().unwrap_or(0)
+}

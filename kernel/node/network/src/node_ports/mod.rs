@@ -64,7 +64,10 @@ impl NodePorts {
         }
         let mut wanted = BTreeMap::from_iter(self.loopback.wanted());
         if self.keeps_checks {
-            let open = self.open.iter().map(|(address, (target, _))| (*address, target.clone()));
+            let open = self
+                .open
+                .iter()
+                .map(|(address, (target, _))| (*address, target.clone()));
             wanted.extend(open.filter(|(_, target)| matches!(target, PortTarget::HealthCheck { .. })));
         } else {
             wanted.extend(self.checks.wanted());

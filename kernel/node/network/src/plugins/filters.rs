@@ -42,7 +42,13 @@ pub fn report_failure(assignments: &Assignments, slot: &str, why: &str) {
 
 impl FilterPlugins {
     /// Starts with the filters of the data plane, and gives the host their compiler.
-    pub fn new(host: &PluginHost, data_plane: &DataPlane, writer: BatchWriter, compiler: Compiler, cache: PathBuf) -> Self {
+    pub fn new(
+        host: &PluginHost,
+        data_plane: &DataPlane,
+        writer: BatchWriter,
+        compiler: Compiler,
+        cache: PathBuf,
+    ) -> Self {
         host.compile_with(World::Filter, move |bytes, config| {
             filter_runtime::compile(compiler.clone(), cache.clone(), bytes, config).map_err(|error| {
                 if error.passes() {
@@ -81,7 +87,10 @@ impl FilterPlugins {
             changes.set::<Filters>(&slot, None);
         }
         for (slot, one) in assignments.slots(World::Filter) {
-            let Some((plugin, code)) = one.active.as_ref().and_then(|plugin| Some((plugin, plugin.code::<OwnedFd>()?)))
+            let Some((plugin, code)) = one
+                .active
+                .as_ref()
+                .and_then(|plugin| Some((plugin, plugin.code::<OwnedFd>()?)))
             else {
                 continue;
             };

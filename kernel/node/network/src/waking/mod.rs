@@ -66,8 +66,8 @@ impl Waking {
             runtime: runtime.clone(),
             on_listen: Arc::new(on_listen),
             services: HeldServices::new(move |namespace, autoscaler| {
- drop(runtime.spawn(wake(plane.clone(), namespace, autoscaler)));
- }),
+                drop(runtime.spawn(wake(plane.clone(), namespace, autoscaler)));
+            }),
             marks: BTreeMap::new(),
             have_marks_changed: false,
             holds: Holds::default(),
