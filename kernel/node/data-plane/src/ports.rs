@@ -48,7 +48,9 @@ impl Ports {
             };
             match sockets::tcp(&socket) {
                 Ok(listener) => {
-                    let accepting = self.tasks.spawn(supervised(serve(listener, target, self.tasks.clone())));
+                    let accepting = self
+                        .tasks
+                        .spawn(supervised(serve(listener, target, self.tasks.clone())));
                     self.open.insert(address, AbortOnDropHandle::new(accepting));
                 }
                 Err(error) => sampan_supervision::fail(format!("cannot serve the port {address}: {error}")),

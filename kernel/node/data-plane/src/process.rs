@@ -99,7 +99,12 @@ impl Process {
     }
 
     fn ends_within(&self, time: Duration) -> bool {
-        let wait = || poll(&mut [PollFd::new(&self.0, PollFlags::IN)], time.try_into().ok().as_ref());
+        let wait = || {
+            poll(
+                &mut [PollFd::new(&self.0, PollFlags::IN)],
+                time.try_into().ok().as_ref(),
+            )
+        };
         rustix::io::retry_on_intr(wait) == Ok(1)
     }
 }

@@ -23,8 +23,14 @@ pub(crate) enum Report {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
     /// A request waits for the first pod of this autoscaler's workload.
-    Wake { namespace: String, autoscaler: String },
-    FilterFailed { slot: String, why: String },
+    Wake {
+        namespace: String,
+        autoscaler: String,
+    },
+    FilterFailed {
+        slot: String,
+        why: String,
+    },
     /// The overlay's thread has ended, perhaps because its interface was removed.
     OverlayEnded,
 }

@@ -106,6 +106,10 @@ pub fn stop(data: &Path) {
     let _ = frame::write(&socket, &Frame::Stop);
     match process {
         Some(process) => process.end(TIMEOUT),
-        None => drop(socket.set_read_timeout(Some(TIMEOUT)).and_then(|()| socket.read(&mut [0]))),
+        None => drop(
+            socket
+                .set_read_timeout(Some(TIMEOUT))
+                .and_then(|()| socket.read(&mut [0])),
+        ),
     }
 }

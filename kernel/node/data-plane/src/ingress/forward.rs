@@ -93,7 +93,8 @@ impl Proxy {
         loop {
             tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
             let silent = self.routing.read().silent.clone();
-            if silent.contains(backend.address.ip()) && others.iter().any(|other| !silent.contains(other.address.ip())) {
+            if silent.contains(backend.address.ip()) && others.iter().any(|other| !silent.contains(other.address.ip()))
+            {
                 return;
             }
         }

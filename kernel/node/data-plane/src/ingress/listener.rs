@@ -29,7 +29,12 @@ const MAX_CONCURRENT_STREAMS: u32 = 128;
 
 /// Accepts connections for as long as the future is polled. With an acceptor they use TLS. After `closing` they take no new
 /// requests.
-pub async fn listen(proxy: Arc<Proxy>, listener: TcpListener, acceptor: Option<TlsAcceptor>, closing: CancellationToken) {
+pub async fn listen(
+    proxy: Arc<Proxy>,
+    listener: TcpListener,
+    acceptor: Option<TlsAcceptor>,
+    closing: CancellationToken,
+) {
     loop {
         // Above the limit, connections wait in the system's queue.
         let (place, (stream, from)) = (proxy.places.clone().acquire_owned().await, accept(&listener).await);

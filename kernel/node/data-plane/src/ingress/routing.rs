@@ -90,7 +90,11 @@ impl RoutingState {
         let order = || from.iter().chain(before).map(|(_, upstream)| upstream);
         let rank = |upstream: &Upstream| {
             let is_silent = self.silent.contains(upstream.address.ip());
-            if is_silent { 2 } else { u8::from(upstream.is_unreachable()) }
+            if is_silent {
+                2
+            } else {
+                u8::from(upstream.is_unreachable())
+            }
         };
         let ranked = (0..3).flat_map(|wanted| order().filter(move |upstream| rank(upstream) == wanted));
         ranked.take(MAX_ATTEMPTS).cloned().collect()

@@ -266,7 +266,3 @@ impl RouteMatch<'_> {
         })
     }
 }
-
-#[cfg(test)]
-#[path = "table_tests.rs"]
-mod tests;

@@ -59,7 +59,9 @@ impl Child {
 
     /// Returns the new lines of its log.
     pub fn read_log(&mut self) -> Option<String> {
-        let length = rustix::io::ioctl_fionread(&self.log).ok().filter(|length| *length > 0)?;
+        let length = rustix::io::ioctl_fionread(&self.log)
+            .ok()
+            .filter(|length| *length > 0)?;
         let mut bytes = vec![0; LOG_BUFFER.min(length.try_into().ok()?)];
         let length = self.log.read(&mut bytes).ok()?;
         Some(String::from_utf8_lossy(&bytes[..length]).into_owned())

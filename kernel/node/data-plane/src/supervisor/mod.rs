@@ -268,7 +268,8 @@ impl Supervisor {
             Frame::State(_) | Frame::Failed(_) => self.state = Some(frame),
             Frame::Log(_) if !is_sent => {
                 self.kept_logs.push_back(frame);
-                self.kept_logs.drain(..self.kept_logs.len().saturating_sub(MAX_KEPT_LOGS));
+                self.kept_logs
+                    .drain(..self.kept_logs.len().saturating_sub(MAX_KEPT_LOGS));
             }
             _ => {}
         }

@@ -102,7 +102,10 @@ pub(crate) fn run(socket: UnixStream, rows: Option<Changes>) -> io::Result<()> {
         Worker::new(&socket, rows, inputs.clone()).and_then(|worker| {
             let socket = socket.try_clone()?;
             thread::Builder::new().name("rows".to_owned()).spawn(move || {
-                while reader.read(&socket).is_ok_and(|frame| inputs.send(Input::Frame(frame)).is_ok()) {}
+                while reader
+                    .read(&socket)
+                    .is_ok_and(|frame| inputs.send(Input::Frame(frame)).is_ok())
+                {}
                 let _ = inputs.send(Input::End);
             })?;
             worker.serve(&receiver);
@@ -140,7 +143,10 @@ impl Worker {
     fn serve(mut self, inputs: &Receiver<Input>) {
         self.reporter.send(&Frame::Ready);
         loop {
-            let due = self.overlay.due().map(|due| due.saturating_duration_since(Instant::now()));
+            let due = self
+                .overlay
+                .due()
+                .map(|due| due.saturating_duration_since(Instant::now()));
             match inputs.recv_timeout(due.unwrap_or(sampan_heap::INTERVAL)) {
                 Ok(Input::Frame(frame)) => self.take(frame),
                 Ok(Input::Overlay(OverlayEvent::Silent(peers))) => {

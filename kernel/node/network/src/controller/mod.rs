@@ -218,11 +218,8 @@ impl NetworkController {
             }
             let entries = || self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
             self.waking.hold(&ops, entries());
-            ops.extend(
-                silent
-                    .into_iter()
-                    .flat_map(|nodes| self.avoidance.set(nodes, entries())),
-            );
+            let avoided = silent.map(|nodes| self.avoidance.set(nodes, entries()));
+            ops.extend(avoided.into_iter().flatten());
             self.publish();
             self.settle(&ops);
             self.waking.release();
