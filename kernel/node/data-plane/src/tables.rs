@@ -5,7 +5,10 @@
 //! a new name.
 use crate::{
     Table,
-    dns::zone::{ServiceFacts, SliceFacts},
+    dns::{
+        Forwarding,
+        zone::{NodeFacts, RecordFacts, ServiceFacts, SliceFacts},
+    },
     held::HeldService,
     ingress::Host,
 };
@@ -50,6 +53,14 @@ tables! {
     Services "services": (String, String) => ServiceFacts;
     /// By namespace and name.
     Slices "slices": (String, String) => SliceFacts;
+    /// By the empty namespace and name.
+    DnsNodes "dns-nodes": (String, String) => NodeFacts;
+    /// The administrator's records.
+    DnsRecords "dns-records": () => RecordFacts;
+    /// The cluster's upstream servers.
+    DnsForwarding "dns-forwarding": () => Forwarding;
+    /// The addresses of the Service `kube-dns`, while it leads to the DNS server.
+    DnsServiceAddresses "dns-service-addresses": () => Vec<SocketAddr>;
     /// With a listener of the ingress. The value is true for HTTPS.
     IngressSockets "ingress-sockets": SocketAddr => bool;
     /// By name.

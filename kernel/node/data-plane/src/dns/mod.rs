@@ -1,8 +1,9 @@
-//! The cluster's DNS server, on every node: answers queries for Services, endpoints and pods from memory, and forwards
-//! all others to the node's own name servers.
+//! The cluster's DNS server, on every node: answers queries for Services, endpoints, pods, nodes and the administrator's
+//! records from memory, and forwards all others.
 //!
 //! [`zone`] holds the data and answers without I/O; `message` encodes and decodes packets; `responder` combines both;
 //! `forward` queries upstream servers; `server` reads the sockets.
+mod domains;
 mod forward;
 mod message;
 mod metrics;
@@ -13,7 +14,7 @@ mod server;
 mod tests;
 pub mod zone;
 
-pub use forward::Upstream;
+pub use forward::{Forwarding, NameServer, Upstream};
 pub use resolv::ResolvConf;
 
 use crate::sockets;
@@ -86,6 +87,12 @@ impl Dns {
     /// Locks the names for changes.
     pub fn zone(&self) -> RwLockWriteGuard<'_, Zone> {
         self.responder.zone.write()
+    }
+
+    /// Sets the cluster's upstream servers. `service` are the addresses of the Service that leads to this server: queries
+    /// are never forwarded to them.
+    pub fn set_forwarding(&self, forwarding: &Forwarding, service: &[SocketAddr]) {
+        self.responder.forwarder.configure(forwarding, service);
     }
 
     /// Adds all counters since the start.

@@ -1,8 +1,8 @@
-//! Applies the rows of names and sockets to the DNS server.
+//! Applies the rows of names, upstream servers and sockets to the DNS server.
 use crate::{
     Changes,
-    dns::{Dns, DnsConfig, Upstream},
-    tables::{DnsSockets, Services, Settings, Slices},
+    dns::{Dns, DnsConfig, Forwarding, Upstream, zone::Records},
+    tables::{DnsForwarding, DnsNodes, DnsRecords, DnsServiceAddresses, DnsSockets, Services, Settings, Slices},
 };
 use sampan_node_plugins::network::Protocol;
 use std::{collections::BTreeMap, io, net::SocketAddr};
@@ -10,6 +10,8 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 pub struct DnsService {
     server: Dns,
+    forwarding: Forwarding,
+    service_addresses: Vec<SocketAddr>,
     listeners: BTreeMap<(SocketAddr, Protocol), AbortOnDropHandle<()>>,
 }
 
@@ -23,6 +25,8 @@ impl DnsService {
         };
         Ok(DnsService {
             server: Dns::new(config, tasks).map_err(io::Error::other)?,
+            forwarding: Forwarding::default(),
+            service_addresses: Vec::new(),
             listeners: BTreeMap::new(),
         })
     }
@@ -31,11 +35,12 @@ impl DnsService {
         &self.server
     }
 
-    pub fn apply(&mut self, changes: &Changes) {
+    fn apply_names(&self, changes: &Changes) {
         // Decoded first, since queries wait while the zone is locked.
         let services = Vec::from_iter(changes.values::<Services>());
         let slices = Vec::from_iter(changes.values::<Slices>());
-        if !services.is_empty() || !slices.is_empty() {
+        let nodes = Vec::from_iter(changes.values::<DnsNodes>());
+        if !services.is_empty() || !slices.is_empty() || !nodes.is_empty() {
             let mut zone = self.server.zone();
             for ((namespace, name), facts) in services {
                 zone.put_service(&namespace, &name, facts);
@@ -43,7 +48,32 @@ impl DnsService {
             for ((namespace, name), facts) in slices {
                 zone.put_slice(&namespace, &name, facts);
             }
+            for ((_, name), facts) in nodes {
+                zone.put_node(&name, facts);
+            }
         }
+        for ((), facts) in changes.values::<DnsRecords>() {
+            let records = Records::new(&facts.unwrap_or_default());
+            self.server.zone().set_records(records);
+        }
+    }
+
+    fn apply_forwarding(&mut self, changes: &Changes) {
+        let mut has_changed = false;
+        for ((), forwarding) in changes.values::<DnsForwarding>() {
+            (self.forwarding, has_changed) = (forwarding.unwrap_or_default(), true);
+        }
+        for ((), addresses) in changes.values::<DnsServiceAddresses>() {
+            (self.service_addresses, has_changed) = (addresses.unwrap_or_default(), true);
+        }
+        if has_changed {
+            self.server.set_forwarding(&self.forwarding, &self.service_addresses);
+        }
+    }
+
+    pub fn apply(&mut self, changes: &Changes) {
+        self.apply_names(changes);
+        self.apply_forwarding(changes);
         for (key @ (address, protocol), entry) in changes.of::<DnsSockets>() {
             self.listeners.remove(&key);
             let Some(socket) = entry.and_then(|entry| entry.descriptor) else {

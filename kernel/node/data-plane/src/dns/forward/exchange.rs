@@ -1,5 +1,6 @@
 //! A query to one upstream server: by UDP from a random port, and by TCP if the answer is truncated.
-use super::super::{
+use super::NameServer;
+use crate::dns::{
     message::{Question, ask, parse_response},
     metrics::{DnsCounter, DnsMetrics},
 };
@@ -25,8 +26,9 @@ const MAX_PACKET: usize = 4096;
 /// are ignored: the real answer may still arrive.
 ///
 /// # Errors
-/// If there is no answer in time.
-pub async fn exchange(server: SocketAddr, question: &Question, metrics: &DnsMetrics) -> io::Result<(Message, usize)> {
+/// If there is no answer in time, or the server's interface is missing.
+pub async fn exchange(server: &NameServer, question: &Question, metrics: &DnsMetrics) -> io::Result<(Message, usize)> {
+    let server = server.scoped()?;
     let by_udp = timeout(EXCHANGE_TIMEOUT, udp(server, question, metrics)).await??;
     if !by_udp.0.metadata.truncation {
         return Ok(by_udp);

@@ -1,12 +1,14 @@
-//! Forwards queries for names outside the cluster to the node's own name servers.
+//! Forwards queries for names outside the cluster to the upstream servers.
 //!
 //! Identical queries in flight are sent once, answers are cached, and only the parts of an answer that belong to the
 //! query are used.
 mod cache;
 mod exchange;
+mod name_server;
 mod upstreams;
 
-pub use upstreams::Upstream;
+pub use name_server::NameServer;
+pub use upstreams::{Forwarding, Upstream};
 
 use super::{
     message::Question,
@@ -114,8 +116,8 @@ type InFlightQuery = Shared<BoxFuture<'static, Option<Arc<UpstreamAnswer>>>>;
 /// Forwards queries to the upstream servers.
 pub struct Forwarder {
     upstreams: Upstreams,
-    /// Index of the server that answered last. It is asked first.
-    first: AtomicUsize,
+    /// Number of changes of the cluster's servers. It changes while `cache` is locked.
+    generation: AtomicUsize,
     cache: Mutex<Cache>,
     in_flight: Mutex<HashMap<Question, InFlightQuery>>,
     metrics: Arc<DnsMetrics>,
@@ -126,11 +128,19 @@ impl Forwarder {
     pub fn new(upstream: Upstream, own: Vec<SocketAddr>, metrics: Arc<DnsMetrics>) -> Self {
         Forwarder {
             upstreams: Upstreams::new(upstream, own),
-            first: AtomicUsize::new(0),
+            generation: AtomicUsize::new(0),
             cache: Mutex::default(),
             in_flight: Mutex::default(),
             metrics,
         }
+    }
+
+    /// Sets the cluster's servers, and forgets the answers of the earlier ones.
+    pub fn configure(&self, forwarding: &Forwarding, service: &[SocketAddr]) {
+        self.upstreams.configure(forwarding, service);
+        let mut cache = self.cache.lock();
+        self.generation.fetch_add(1, Ordering::SeqCst);
+        *cache = Cache::default();
     }
 
     /// Returns a cached answer.
@@ -177,15 +187,16 @@ impl Forwarder {
 
     /// Asks the servers in turn until one has an answer. An error response is returned only if no server has an answer.
     async fn ask_all(&self, question: &Question) -> Option<Arc<UpstreamAnswer>> {
-        let servers = self.upstreams.servers();
-        let first = self.first.load(Ordering::Relaxed);
+        let generation = self.generation.load(Ordering::SeqCst);
+        let servers = self.upstreams.servers(&question.name);
+        let first = servers.first.load(Ordering::Relaxed);
         let mut last = None;
-        for number in 0..servers.len() * ATTEMPTS_PER_SERVER {
-            let at = (first + number) % servers.len();
-            let (message, bytes) = match exchange(servers[at], question, &self.metrics).await {
+        for number in 0..servers.all.len() * ATTEMPTS_PER_SERVER {
+            let at = (first + number) % servers.all.len();
+            let (message, bytes) = match exchange(&servers.all[at], question, &self.metrics).await {
                 Ok(exchanged) => exchanged,
                 Err(error) => {
-                    tracing::debug!(server = %servers[at], %error, "a name server does not answer");
+                    tracing::debug!(server = %servers.all[at].address, %error, "a name server does not answer");
                     self.metrics.count(DnsCounter::UpstreamFailures);
                     continue;
                 }
@@ -196,12 +207,64 @@ impl Forwarder {
                 last = Some(answer);
                 continue;
             }
-            self.first.store(at, Ordering::Relaxed);
-            self.cache
-                .lock()
-                .put(question.clone(), answer.clone(), bytes, Instant::now());
+            servers.first.store(at, Ordering::Relaxed);
+            let mut cache = self.cache.lock();
+            if self.generation.load(Ordering::SeqCst) == generation {
+                cache.put(question.clone(), answer.clone(), bytes, Instant::now());
+            }
             return Some(answer);
         }
         last
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hickory_proto::{
+        op::OpCode,
+        rr::{Name, rdata::A},
+    };
+    use std::net::Ipv4Addr;
+    use tokio::net::UdpSocket;
+
+    /// Starts a name server that gives this address to the first name that it is asked for.
+    async fn name_server(address: Ipv4Addr) -> SocketAddr {
+        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let bound = socket.local_addr().unwrap();
+        tokio::spawn(async move {
+            let mut packet = [0; 512];
+            let (length, from) = socket.recv_from(&mut packet).await.unwrap();
+            let query = Message::from_vec(&packet[..length]).unwrap();
+            let mut answer = Message::response(query.metadata.id, OpCode::Query);
+            let name = query.queries[0].name.clone();
+            answer
+                .answers
+                .push(Record::from_rdata(name, 3600, RData::A(A(address))));
+            answer.queries = query.queries;
+            socket.send_to(&answer.to_vec().unwrap(), from).await.unwrap();
+        });
+        bound
+    }
+
+    #[tokio::test]
+    async fn a_new_stub_domain_applies_to_names_that_were_cached() {
+        let public = Upstream::These(vec![name_server(Ipv4Addr::new(192, 0, 2, 1)).await]);
+        let forwarder = Arc::new(Forwarder::new(public, Vec::new(), Arc::default()));
+        let question = Question {
+            name: Name::from_ascii("db.corp.example.").unwrap(),
+            kind: RecordType::A,
+        };
+        let first = forwarder.resolve(question.clone()).await.unwrap();
+        assert_eq!(first.answers[0].data.to_string(), "192.0.2.1");
+        assert!(forwarder.cached(&question).is_some());
+        let private = name_server(Ipv4Addr::new(192, 0, 2, 2)).await;
+        let forwarding = Forwarding {
+            stub_domains: [("corp.example".to_owned(), vec![private.to_string()])].into(),
+            upstream: Vec::new(),
+        };
+        forwarder.configure(&forwarding, &[]);
+        let second = forwarder.resolve(question).await.unwrap();
+        assert_eq!(second.answers[0].data.to_string(), "192.0.2.2");
     }
 }

@@ -1,19 +1,25 @@
-//! The upstream servers: those in the node's `resolv.conf`, which may change while the node runs.
-use crate::dns::ResolvConf;
+//! Chooses the upstream servers for a name: those of its stub domain, those of the cluster, or those in the node's
+//! `resolv.conf`, which may change while the node runs.
+use super::NameServer;
+use crate::dns::{
+    ResolvConf,
+    domains::{Domains, absolute},
+};
+use hickory_proto::rr::Name;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::{
-    net::{IpAddr, SocketAddr},
+    collections::BTreeMap,
+    net::SocketAddr,
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicUsize},
     time::{Duration, Instant},
 };
 
 /// Interval at which the file is read again.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
-const PORT: u16 = 53;
-
-/// Source of the upstream servers.
+/// Source of the node's own upstream servers.
 #[derive(Clone, Debug)]
 pub enum Upstream {
     /// A file such as `/etc/resolv.conf`.
@@ -21,11 +27,44 @@ pub enum Upstream {
     These(Vec<SocketAddr>),
 }
 
+/// The upstream servers that are set for the whole cluster, as [`NameServer::parse`] reads them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Forwarding {
+    /// The names of a domain without servers get no answer.
+    pub stub_domains: BTreeMap<String, Vec<String>>,
+    /// For all other names. Empty: the node's own.
+    pub upstream: Vec<String>,
+}
+
+/// Servers that know the same names.
+#[derive(Debug, Default)]
+pub struct Servers {
+    pub all: Vec<NameServer>,
+    /// Index of the server that answered last. It is asked first.
+    pub first: AtomicUsize,
+}
+
 #[derive(Debug)]
 pub struct Upstreams {
     upstream: Upstream,
     own: Vec<SocketAddr>,
-    read: Mutex<Option<(Instant, Arc<Vec<SocketAddr>>)>>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Further addresses that lead to this DNS server.
+    service: Vec<SocketAddr>,
+    stub_domains: Domains<Arc<Servers>>,
+    of_cluster: Arc<Servers>,
+    of_node: Arc<Servers>,
+    /// The time at which `of_node` was read.
+    read: Option<Instant>,
+}
+
+fn parse(texts: &[String]) -> Vec<NameServer> {
+    texts.iter().filter_map(|text| NameServer::parse(text)).collect()
 }
 
 impl Upstreams {
@@ -33,30 +72,52 @@ impl Upstreams {
         Upstreams {
             upstream,
             own,
-            read: Mutex::new(None),
+            state: Mutex::default(),
         }
     }
 
-    /// Returns the current servers, without this DNS server itself.
-    pub fn servers(&self) -> Arc<Vec<SocketAddr>> {
-        let mut read = self.read.lock();
-        if let Some((at, servers)) = &*read
-            && at.elapsed() < RELOAD_INTERVAL
-        {
+    /// Sets the cluster's servers, and the addresses of the Service that leads to this DNS server.
+    pub fn configure(&self, forwarding: &Forwarding, service: &[SocketAddr]) {
+        let mut state = State {
+            service: service.to_vec(),
+            of_cluster: self.others(parse(&forwarding.upstream), service),
+            ..State::default()
+        };
+        for (domain, servers) in &forwarding.stub_domains {
+            if let Some(domain) = absolute(domain) {
+                state.stub_domains.insert(domain, self.others(parse(servers), service));
+            }
+        }
+        *self.state.lock() = state;
+    }
+
+    /// Returns the current servers for a name, without this DNS server itself.
+    pub fn servers(&self, name: &Name) -> Arc<Servers> {
+        let mut state = self.state.lock();
+        if let Some(servers) = state.stub_domains.at_or_above(name) {
             return servers.clone();
         }
-        let mut servers = match &self.upstream {
-            Upstream::These(servers) => servers.clone(),
-            Upstream::ResolvConf(path) => {
-                let named = ResolvConf::read(path).servers;
-                let parsed = named.iter().filter_map(|server| server.parse::<IpAddr>().ok());
-                parsed.map(|address| SocketAddr::new(address, PORT)).collect()
+        if !state.of_cluster.all.is_empty() {
+            return state.of_cluster.clone();
+        }
+        if state.read.is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL) {
+            let named: Vec<NameServer> = match &self.upstream {
+                Upstream::These(servers) => servers.iter().copied().map(NameServer::from).collect(),
+                Upstream::ResolvConf(path) => parse(&ResolvConf::read(path).servers),
+            };
+            let servers = self.others(named, &state.service);
+            if servers.all != state.of_node.all {
+                state.of_node = servers;
             }
-        };
-        servers.retain(|server| !self.own.contains(server));
-        let servers = Arc::new(servers);
-        *read = Some((Instant::now(), servers.clone()));
-        servers
+            state.read = Some(Instant::now());
+        }
+        state.of_node.clone()
+    }
+
+    fn others(&self, mut all: Vec<NameServer>, service: &[SocketAddr]) -> Arc<Servers> {
+        all.retain(|server| !self.own.contains(&server.address) && !service.contains(&server.address));
+        let first = AtomicUsize::new(0);
+        Arc::new(Servers { all, first })
     }
 }
 
@@ -64,19 +125,47 @@ impl Upstreams {
 mod tests {
     use super::*;
 
+    fn asked(upstreams: &Upstreams, name: &str) -> String {
+        let servers = upstreams.servers(&absolute(name).unwrap());
+        Vec::from_iter(servers.all.iter().map(|server| server.scoped().unwrap().to_string())).join(" ")
+    }
+
     #[test]
-    fn never_itself() {
+    fn all_servers_of_the_file_are_asked_but_this_one() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("resolv.conf");
-        std::fs::write(
-            &file,
-            "nameserver 10.42.0.1\nnameserver 192.0.2.53\nnameserver fe80::1%eth0\n",
-        )
-        .unwrap();
-        let own = "10.42.0.1:53".parse().unwrap();
+        let text = "nameserver 10.42.0.1\nnameserver 10.96.0.10\nnameserver fe80::1%lo\n";
+        std::fs::write(&file, text).unwrap();
+        let own: SocketAddr = "10.42.0.1:53".parse().unwrap();
         let upstreams = Upstreams::new(Upstream::ResolvConf(file), vec![own]);
-        assert_eq!(*upstreams.servers(), ["192.0.2.53:53".parse().unwrap()]);
+        assert_eq!(asked(&upstreams, "example"), "10.96.0.10:53 [fe80::1%1]:53");
+        upstreams.configure(&Forwarding::default(), &["10.96.0.10:53".parse().unwrap()]);
+        assert_eq!(asked(&upstreams, "example"), "[fe80::1%1]:53");
         let missing = Upstream::ResolvConf(dir.path().join("none"));
-        assert!(Upstreams::new(missing, vec![own]).servers().is_empty());
+        assert_eq!(asked(&Upstreams::new(missing, vec![own]), "example"), "");
+    }
+
+    #[test]
+    fn the_longest_stub_domain_has_a_name() {
+        let upstreams = Upstreams::new(Upstream::These(vec!["192.0.2.1:53".parse().unwrap()]), Vec::new());
+        let stubs = serde_json::json!({"corp": ["192.0.2.2"], "lab.corp": ["192.0.2.3:5353"], "closed": []});
+        let mut forwarding = Forwarding {
+            stub_domains: serde_json::from_value(stubs).unwrap(),
+            upstream: Vec::new(),
+        };
+        upstreams.configure(&forwarding, &[]);
+        for (name, expected) in [
+            ("corp", "192.0.2.2:53"),
+            ("a.b.c.CORP", "192.0.2.2:53"),
+            ("a.lab.corp", "192.0.2.3:5353"),
+            ("a.closed", ""),
+            ("a.notcorp", "192.0.2.1:53"),
+        ] {
+            assert_eq!(asked(&upstreams, name), expected, "{name}");
+        }
+        forwarding.upstream.push("192.0.2.4".to_owned());
+        upstreams.configure(&forwarding, &[]);
+        assert_eq!(asked(&upstreams, "a.notcorp"), "192.0.2.4:53");
+        assert_eq!(asked(&upstreams, "corp"), "192.0.2.2:53");
     }
 }

@@ -1,6 +1,6 @@
-//! The parts of Services and EndpointSlices that DNS names are made of.
+//! The parts of Services, EndpointSlices, nodes and the administrator's records that DNS names are made of.
 use serde::{Deserialize, Serialize};
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 /// The target of a Service's name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,12 +40,28 @@ pub struct SliceFacts {
     pub endpoints: Vec<Endpoint>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Endpoint {
     /// The label below the Service's name: the host name, or the address with dashes.
     pub label: String,
     pub addresses: Vec<IpAddr>,
     pub ready: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeFacts {
+    pub uid: String,
+    pub addresses: Vec<IpAddr>,
+}
+
+/// The administrator's records. Names are in lower case. `*.example.com` stands for all names below that domain.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RecordFacts {
+    /// The first name of an address is its reverse name.
+    pub hosts: Vec<(String, IpAddr)>,
+    /// The target of each alias.
+    pub aliases: BTreeMap<String, String>,
 }
 
 /// Returns an address as one label: `10-42-0-7`, `2001-db8--1`.

@@ -8,10 +8,12 @@
 //!
 //! Keeps the invariant D1 of `docs/internals/networking.md`.
 mod facts;
+mod records;
 mod reverse;
 mod services;
 
-pub use facts::{Endpoint, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
+pub use facts::{Endpoint, NodeFacts, Port, RecordFacts, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
+pub use records::Records;
 
 use facts::undashed;
 use hickory_proto::rr::{
@@ -19,6 +21,7 @@ use hickory_proto::rr::{
     rdata::{A, AAAA, NS, SOA, TXT},
 };
 use ipnet::IpNet;
+use records::OtherNames;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     net::IpAddr,
@@ -44,7 +47,7 @@ pub struct ZoneSettings {
 /// A zone's answer to a question.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DnsAnswer {
-    /// The name is not in a zone of the cluster.
+    /// The upstream servers have the answer.
     NotOurs,
     Found {
         answers: Vec<Record>,
@@ -105,6 +108,7 @@ pub struct Zone {
     /// The Service of each slice, by the slice's namespace and name.
     slices: HashMap<(String, String), String>,
     owners: HashMap<IpAddr, BTreeSet<AddressOwner>>,
+    others: OtherNames,
     /// Number of changes.
     serial: u32,
 }
@@ -128,6 +132,7 @@ impl Zone {
             entries: BTreeMap::new(),
             slices: HashMap::new(),
             owners: HashMap::new(),
+            others: OtherNames::default(),
             serial: 1,
         })
     }
@@ -151,6 +156,16 @@ impl Zone {
                 drop(entry.slices.insert(name.to_owned(), facts));
             });
         }
+    }
+
+    /// Sets or removes a node.
+    pub fn put_node(&mut self, name: &str, facts: Option<NodeFacts>) {
+        self.others.put_node(name, facts);
+    }
+
+    /// Replaces the administrator's records.
+    pub fn set_records(&mut self, records: Records) {
+        self.others.records = records;
     }
 
     /// Changes an entry, and updates the data derived from it.
@@ -186,7 +201,8 @@ impl Zone {
             return answer;
         }
         if !self.origin.zone_of(name) {
-            return DnsAnswer::NotOurs;
+            let found = self.others.find(name, kind);
+            return found.map_or(DnsAnswer::NotOurs, |found| self.concluded(name, name.clone(), found));
         }
         // `num_labels` would not count an asterisk.
         let depth = name.iter().len().saturating_sub(self.origin.iter().len());

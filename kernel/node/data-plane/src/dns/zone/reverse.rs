@@ -1,4 +1,4 @@
-//! Reverse lookups: the names of Services' addresses, and of endpoints of headless Services.
+//! Reverse lookups: the names of the addresses of Services, endpoints of headless Services, records and nodes.
 use super::{AddressOwner, DnsAnswer, LookupResult, TTL, Zone};
 use hickory_proto::rr::{Name, RData, Record, RecordType, rdata::PTR};
 use ipnet::IpNet;
@@ -22,19 +22,18 @@ impl Zone {
         let of_address = tail(name, given.min(labels) + 2)?;
         let network = of_address.parse_arpa_name().ok()?;
         let whole = network.prefix_len() == network.max_prefix_len();
-        let owners = self.owners.get(&network.addr()).filter(|_| whole);
+        let names = if whole { self.names_of(network.addr()) } else { None };
         let range = self.settings.ranges.iter().find(|range| range.contains(&network));
         let zone = match range {
             Some(range) => tail(&of_address, range_labels(range) + 2)?,
-            None if owners.is_some() => of_address,
+            None if names.is_some() => of_address,
             None => return None,
         };
-        let found = match owners {
+        let found = match names {
             _ if beyond => LookupResult::NoName,
-            Some(owners) if matches!(kind, RecordType::PTR | RecordType::ANY) => {
-                let names = owners.iter().filter_map(|owner| self.name_of(owner));
-                let records = names.map(|target| Record::from_rdata(name.clone(), TTL, RData::PTR(PTR(target))));
-                LookupResult::some(records.collect())
+            Some(names) if matches!(kind, RecordType::PTR | RecordType::ANY) => {
+                let record = |target| Record::from_rdata(name.clone(), TTL, RData::PTR(PTR(target)));
+                LookupResult::some(names.into_iter().map(record).collect())
             }
             Some(_) => LookupResult::NoData,
             None if whole => LookupResult::NoName,
@@ -49,6 +48,14 @@ impl Zone {
             LookupResult::NoData
         } else {
             LookupResult::NoName
+        }
+    }
+
+    /// The names in the cluster's domain go before those of records and nodes.
+    fn names_of(&self, address: IpAddr) -> Option<Vec<Name>> {
+        match self.owners.get(&address) {
+            Some(owners) => Some(owners.iter().filter_map(|owner| self.name_of(owner)).collect()),
+            None => self.others.name_of(address).map(|name| vec![name.clone()]),
         }
     }
 
