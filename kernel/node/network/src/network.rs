@@ -181,10 +181,10 @@ impl PreparedNetwork {
         let names = DnsNames::start(data_plane, config.data.join("dns.json"));
         forward_reports(data_plane, self.health.clone(), inputs.clone());
         data_plane.start()?;
-        let subscribers = WatchSubscribers::new(&config.name, events, names);
+        let subscribers = WatchSubscribers::new(&config.name, events, names, self.host_network.gateways());
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
-        let ready_pods = subscribers.ready_pods.subscribe();
-        let informers = Informers::start(plane.clone(), subscribers);
+        let (ready_pods, dns_names) = (subscribers.ready_pods.subscribe(), subscribers.dns.clone());
+        let informers = Informers::start(plane.clone(), subscribers, writer);
         let (persister, restored) = NetworkPersister::open(config.data.join("network.json"));
         if restored.slots.sums().next().is_some() {
             self.health.establish();
@@ -222,6 +222,7 @@ impl PreparedNetwork {
             resuming: true,
             host_ports: Datapath::default(),
             informers,
+            dns_names,
             host_network: self.host_network,
             peers: restored.peers,
             persister,

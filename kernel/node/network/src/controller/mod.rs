@@ -10,6 +10,7 @@ mod storing;
 use crate::{
     NodeAddress, Teardown,
     avoidance::Avoidance,
+    dns::DnsNames,
     health::{HealthReporter, Part},
     host_network::HostNetwork,
     host_ports,
@@ -134,6 +135,7 @@ pub struct NetworkController {
     pub node_ports: NodePorts,
     pub waking: Waking,
     pub informers: Informers,
+    pub dns_names: Arc<DnsNames>,
     pub host_network: HostNetwork,
     pub peers: Peers,
     pub persister: NetworkPersister,

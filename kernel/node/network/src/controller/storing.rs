@@ -32,6 +32,8 @@ impl NetworkController {
         }
         if self.ipam.has_recent_reuse() {
             self.persister.expedite();
+            let addresses = self.host_network.pods().flat_map(|pod| pod.addresses.iter());
+            self.dns_names.store_if_outdated(addresses);
         }
         self.host_network.set_closed(!self.persister.knows_rules());
         // A restart without a file allows nothing. So an empty node gets ready first, and writes at the end of the round.

@@ -1,8 +1,8 @@
-//! Reads the parts of Services and EndpointSlices that DNS names are made of.
+//! Reads the parts of Services, EndpointSlices and nodes that DNS names are made of.
 use crate::objects::endpoints;
 use k8s_openapi::api::{core::v1::ServiceSpec, discovery::v1::EndpointPort};
-use sampan_api::{ApiError, Object};
-use sampan_data_plane::dns::zone::{Endpoint, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
+use sampan_api::{ApiError, Object, json::FieldValue};
+use sampan_data_plane::dns::zone::{Endpoint, NodeFacts, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
 use std::net::IpAddr;
 
 /// Label of an EndpointSlice that names its Service.
@@ -42,6 +42,20 @@ fn port_of(name: Option<&str>, protocol: Option<&str>, number: i32) -> Port {
         name: name.unwrap_or_default().to_ascii_lowercase(),
         protocol: protocol.unwrap_or("TCP").to_ascii_lowercase(),
         number: u16::try_from(number).unwrap_or_default(),
+    }
+}
+
+/// A node's name has its internal addresses. In a pod a loopback address would be the pod itself.
+pub fn of_node(node: &Object) -> NodeFacts {
+    let status = node.field_value("status");
+    let internal = status["addresses"]
+        .items()
+        .iter()
+        .filter(|one| one["type"] == "InternalIP");
+    let addresses = internal.filter_map(|one| one["address"].text().parse::<IpAddr>().ok());
+    NodeFacts {
+        uid: node.metadata.uid.clone(),
+        addresses: addresses.filter(|address| !address.is_loopback()).collect(),
     }
 }
 

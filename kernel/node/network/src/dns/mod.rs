@@ -1,8 +1,12 @@
-//! The agent's part of the cluster's DNS: the names and sockets for the server in the data plane, and the files of pods.
+//! The agent's part of the cluster's DNS: the names, settings and sockets for the server in the data plane, and the files
+//! of pods.
+pub(crate) mod config_map;
 pub mod facts;
+mod name_file;
 mod names;
 mod persist;
 mod pod_files;
+mod settings;
 mod sockets;
 #[cfg(test)]
 mod zone_tests;

@@ -1,81 +1,161 @@
-//! Gives the data plane the names of Services and their endpoints.
-use super::{facts, persist};
-use crate::objects::endpoints;
+//! Gives the data plane the names of Services, endpoints and nodes, and the cluster's settings of DNS.
+use super::{facts, name_file::NameFile, settings::Settings};
+use crate::objects::{endpoints, kube_dns};
 use sampan_api::{ApiError, Object};
 use sampan_client::WatchEvent;
 use sampan_data_plane::{
     Changes, DataPlane, Table,
-    tables::{Services, Slices},
+    dns::zone::{Endpoint, ServiceAddressing, SliceFacts, dashed},
+    tables::{DnsForwarding, DnsNodes, DnsRecords, DnsServiceAddresses, Services, Slices},
 };
 use sampan_supervision::spawn_loop;
-use std::{path::PathBuf, sync::Arc};
-use tokio::sync::Notify;
+use std::{collections::HashSet, net::IpAddr, path::PathBuf, sync::Arc};
 use tokio_util::task::AbortOnDropHandle;
+
+/// The namespace and the name of an object.
+type RowKey = (String, String);
 
 pub struct DnsNames {
     data_plane: DataPlane,
-    changed: Arc<Notify>,
+    file: Arc<NameFile>,
     _storing: AbortOnDropHandle<()>,
 }
 
 impl DnsNames {
     /// Starts with the names of the file, unless the data plane has some. Must be called within a tokio runtime. Blocks.
     pub fn start(data_plane: &DataPlane, file: PathBuf) -> Self {
-        let changed = Arc::new(Notify::new());
-        if data_plane.is_empty::<Services>() {
-            persist::restore(&file, data_plane);
-        } else {
-            // The previous agent may have ended before it stored its last changes.
-            changed.notify_one();
-        }
-        let storing = spawn_loop(persist::keep(file, data_plane.clone(), changed.clone()));
+        let file = Arc::new(NameFile::open(file, data_plane));
         DnsNames {
             data_plane: data_plane.clone(),
-            changed,
-            _storing: AbortOnDropHandle::new(storing),
+            _storing: AbortOnDropHandle::new(spawn_loop(file.clone().keep())),
+            file,
         }
     }
 
     /// Applies the events of any resource.
     pub fn take(&self, resource: &str, events: &[WatchEvent]) {
         match resource {
-            "services" => self.apply::<Services>(events, |one| facts::of_service(one).map(Some), |facts| &facts.uid),
-            endpoints::RESOURCE => self.apply::<Slices>(events, facts::of_slice, |facts| &facts.uid),
+            "services" => {
+                if let Some(addresses) = kube_dns::addresses(events) {
+                    let mut changes = Changes::default();
+                    changes.set::<DnsServiceAddresses>(&(), unless_default(&addresses));
+                    self.commit(changes);
+                }
+                self.apply::<Services>(
+                    events,
+                    |one| facts::of_service(one).map(Some),
+                    |facts| &facts.uid,
+                    |_, _| {},
+                );
+            }
+            "nodes" => self.apply::<DnsNodes>(
+                events,
+                |one| Ok(Some(facts::of_node(one))),
+                |facts| &facts.uid,
+                |_, _| {},
+            ),
+            endpoints::RESOURCE => {
+                let mut outdated = Vec::new();
+                let compare = |key: &RowKey, next: Option<&SliceFacts>| outdated.extend(self.losing_names(key, next));
+                self.apply::<Slices>(events, facts::of_slice, |facts| &facts.uid, compare);
+                self.file.outdate(outdated);
+            }
             _ => {}
         }
     }
 
-    fn apply<T: Table<Key = (String, String)>>(
+    /// Applies the ConfigMap with the settings, or its absence. Returns a warning about its mistakes.
+    pub fn configure(&self, map: Option<&Object>) -> Option<String> {
+        let (before, own) = (self.row::<DnsForwarding>(), self.row::<DnsServiceAddresses>());
+        let settings = map.map(|map| Settings::read(map, &before, &own)).unwrap_or_default();
+        let mut changes = Changes::default();
+        changes.set::<DnsRecords>(&(), unless_default(&settings.records));
+        changes.set::<DnsForwarding>(&(), unless_default(&settings.forwarding));
+        self.commit(changes);
+        settings.warning()
+    }
+
+    /// Writes the file now, if it may name one of these addresses for an earlier pod. Blocks.
+    pub fn store_if_outdated(&self, addresses: impl Iterator<Item = IpAddr>) {
+        self.file.store_if_outdated(addresses);
+    }
+
+    /// Returns the value of a table with one row.
+    fn row<T: Table<Key = (), Value: Default>>(&self) -> T::Value {
+        let entry = self.data_plane.get::<T>(&());
+        entry.map(|entry| entry.value).unwrap_or_default()
+    }
+
+    /// `before_change` is called with each new value, while the row still has the old one.
+    fn apply<T: Table<Key = RowKey>>(
         &self,
         events: &[WatchEvent],
         facts_of: fn(&Object) -> Result<Option<T::Value>, ApiError>,
         uid_of: fn(&T::Value) -> &String,
+        mut before_change: impl FnMut(&RowKey, Option<&T::Value>),
     ) {
         let key = |object: &Object| (object.metadata.namespace.clone(), object.metadata.name.clone());
+        let mut set = |changes: &mut Changes, key: RowKey, value: Option<T::Value>| {
+            before_change(&key, value.as_ref());
+            changes.set::<T>(&key, value.as_ref());
+        };
         let mut changes = Changes::default();
         for event in events {
             match event {
                 WatchEvent::Applied(object) => match facts_of(object) {
-                    Ok(facts) => changes.set::<T>(&key(object), facts.as_ref()),
+                    Ok(facts) => set(&mut changes, key(object), facts),
                     Err(error) => {
                         tracing::warn!(object = object.metadata.name, %error, "the DNS server ignores an invalid object");
                     }
                 },
-                WatchEvent::Deleted(object) => changes.set::<T>(&key(object), None),
+                WatchEvent::Deleted(object) => set(&mut changes, key(object), None),
                 WatchEvent::Synced(uids) => {
                     self.commit(std::mem::take(&mut changes));
                     let rows = self.data_plane.rows::<T>().into_iter();
                     let gone = rows.filter(|(_, entry)| !uids.contains(uid_of(&entry.value)));
-                    gone.for_each(|(key, _)| changes.set::<T>(&key, None));
+                    gone.for_each(|(key, _)| set(&mut changes, key, None));
                 }
             }
         }
         self.commit(changes);
     }
 
+    /// Returns the addresses that lose a name when a slice changes. A name that spells its address leads to no wrong pod.
+    fn losing_names(&self, key: &RowKey, next: Option<&SliceFacts>) -> Vec<IpAddr> {
+        let Some(before) = self.data_plane.get::<Slices>(key).map(|entry| entry.value) else {
+            return Vec::new();
+        };
+        let next = next.filter(|next| next.service == before.service);
+        let staying: HashSet<&Endpoint> = next.into_iter().flat_map(|next| &next.endpoints).collect();
+        let service = self
+            .data_plane
+            .get::<Services>(&(key.0.clone(), before.service.clone()));
+        // The file may still have a Service that is gone.
+        let (is_headless, all_ready) = service.map_or((true, true), |entry| {
+            (entry.value.face == ServiceAddressing::Headless, entry.value.all_ready)
+        });
+        let mut addresses = Vec::new();
+        for endpoint in &before.endpoints {
+            if (endpoint.ready || all_ready) && !staying.contains(endpoint) {
+                let named = endpoint.addresses.iter().copied();
+                addresses.extend(named.filter(|address| is_headless || dashed(address) != endpoint.label));
+            }
+        }
+        addresses
+    }
+
     fn commit(&self, changes: Changes) {
         if self.data_plane.commit(changes) {
-            self.changed.notify_one();
+            self.file.changed();
         }
     }
 }
+
+/// A table with one row has none for the default.
+fn unless_default<T: Default + PartialEq>(value: &T) -> Option<&T> {
+    (*value != T::default()).then_some(value)
+}
+
+#[cfg(test)]
+#[path = "names_tests.rs"]
+mod tests;

@@ -6,25 +6,17 @@ use super::CLUSTER_DOMAIN;
 use crate::json_file;
 use sampan_data_plane::{
     Changes, DataPlane, Table,
-    dns::zone::{ServiceFacts, SliceFacts},
-    tables::{Services, Slices},
+    dns::{
+        Forwarding,
+        zone::{NodeFacts, RecordFacts, ServiceFacts, SliceFacts},
+    },
+    tables::{DnsForwarding, DnsNodes, DnsRecords, DnsServiceAddresses, Services, Slices},
 };
 use serde::{Deserialize, Serialize};
-use std::{
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
-use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
+use std::{io, net::SocketAddr, path::Path};
 
 /// Version of the file format. Files of other versions are ignored.
 const VERSION: u32 = 1;
-
-/// Changes within this time are written together. If the agent is killed before, the control plane sends them again.
-const WRITE_DELAY: Duration = Duration::from_secs(1);
-/// Minimum time between two writes: the file of a large cluster has megabytes, and there is always some change.
-const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Serialize, Deserialize)]
 struct PersistedZone {
@@ -32,6 +24,10 @@ struct PersistedZone {
     /// The cluster's domain. A file with another one is ignored.
     domain: String,
     fed: Names,
+    /// An older agent writes none of these three.
+    records: Option<RecordFacts>,
+    forwarding: Option<Forwarding>,
+    service_addresses: Option<Vec<SocketAddr>>,
 }
 
 /// Each after its namespace and name.
@@ -39,6 +35,8 @@ struct PersistedZone {
 struct Names {
     services: Vec<(String, String, ServiceFacts)>,
     slices: Vec<(String, String, SliceFacts)>,
+    #[serde(default)]
+    nodes: Vec<(String, String, NodeFacts)>,
 }
 
 /// Gives the data plane the names in the file. A missing or invalid file is ignored.
@@ -61,6 +59,12 @@ pub fn restore(path: &Path, data_plane: &DataPlane) {
     for (namespace, name, facts) in persisted.fed.slices {
         changes.set::<Slices>(&(namespace, name), Some(&facts));
     }
+    for (namespace, name, facts) in persisted.fed.nodes {
+        changes.set::<DnsNodes>(&(namespace, name), Some(&facts));
+    }
+    changes.set::<DnsRecords>(&(), persisted.records.as_ref());
+    changes.set::<DnsForwarding>(&(), persisted.forwarding.as_ref());
+    changes.set::<DnsServiceAddresses>(&(), persisted.service_addresses.as_ref());
     data_plane.commit(changes);
 }
 
@@ -78,24 +82,15 @@ pub fn write(path: &Path, data_plane: &DataPlane) -> io::Result<()> {
         fed: Names {
             services: rows::<Services>(data_plane),
             slices: rows::<Slices>(data_plane),
+            nodes: rows::<DnsNodes>(data_plane),
         },
+        records: data_plane.get::<DnsRecords>(&()).map(|entry| entry.value),
+        forwarding: data_plane.get::<DnsForwarding>(&()).map(|entry| entry.value),
+        service_addresses: data_plane.get::<DnsServiceAddresses>(&()).map(|entry| entry.value),
     };
     // An agent that stops has given up its rows.
     if data_plane.is_closed() {
         return Ok(());
     }
     json_file::write(path, &persisted)
-}
-
-/// Writes the file some time after each change, for as long as the future is polled.
-pub async fn keep(path: PathBuf, data_plane: DataPlane, changed: Arc<Notify>) {
-    loop {
-        changed.notified().await;
-        sleep(WRITE_DELAY).await;
-        let (to, from) = (path.clone(), data_plane.clone());
-        if let Ok(Err(error)) = spawn_blocking(move || write(&to, &from)).await {
-            tracing::warn!(path = %path.display(), %error, "cannot store the DNS names");
-        }
-        sleep(MIN_WRITE_INTERVAL).await;
-    }
 }

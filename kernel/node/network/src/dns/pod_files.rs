@@ -165,12 +165,15 @@ fn resolv_conf(pod: &Pod, dns: &ClusterDns, of_node: &NodeFiles) -> ResolvConf {
     all
 }
 
-/// Returns the node's `resolv.conf` without name servers that the pod cannot reach: those on the loopback, unless the
-/// pod uses the host's network. If none remains, the pod uses the node's DNS server, which forwards to them.
+/// Returns the node's `resolv.conf` without name servers that the pod cannot reach: those on the loopback or at a
+/// link-local IPv6 address, unless the pod uses the host's network. If none remains, the pod uses the node's DNS server, which
+/// forwards to them.
 fn inherited(spec: &PodSpec, dns: &ClusterDns, of_node: &NodeFiles) -> ResolvConf {
     let mut all = of_node.resolv_conf.clone();
     if !on_host(spec) {
-        let is_reachable = |server: IpAddr| !server.is_loopback() && !server.is_unspecified();
+        let is_on_link = |server: IpAddr| matches!(server, IpAddr::V6(server) if server.is_unicast_link_local());
+        // An address with a zone does not parse.
+        let is_reachable = |server: IpAddr| !server.is_loopback() && !server.is_unspecified() && !is_on_link(server);
         all.servers.retain(|server| server.parse().is_ok_and(is_reachable));
         if all.servers.is_empty() {
             all.servers.extend(dns.server.map(|server| server.to_string()));
@@ -279,10 +282,11 @@ mod tests {
             of(&dns(), stub, policy("ClusterFirst", false)),
             cluster.replace(" example.org", "")
         );
-        assert_eq!(
-            of(&dns(), "nameserver 0.0.0.0\n", policy("Default", false)),
-            "nameserver 10.42.0.1\n"
-        );
+        for server in ["0.0.0.0", "fe80::53%eth0", "fe80::53"] {
+            let node = format!("nameserver {server}\n");
+            assert_eq!(of(&dns(), &node, policy("Default", false)), "nameserver 10.42.0.1\n");
+            assert_eq!(of(&dns(), &node, policy("Default", true)), node);
+        }
 
         let mut spec = policy("None", false);
         let options = json!([{"name": "ndots", "value": "2"}, {"name": "rotate"}]);

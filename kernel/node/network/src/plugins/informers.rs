@@ -2,18 +2,19 @@
 //! the environment variables of containers, and the agent, which stops endpoints later than other pods.
 use super::events::{EventSink, PluginEvent};
 use crate::{
-    dns::DnsNames,
+    dns::{DnsNames, config_map},
     objects::{
         NETWORK_POLICIES, cordoned,
         endpoints::{self, ReadyPods},
+        kube_dns::NodeEndpoint,
         services::ServiceIndex,
     },
 };
 use sampan_api::{Meta, Shared, meta::LAST_APPLIED, rpc::Selection};
-use sampan_client::{ControlPlane, WatchEvent, watch_revisions};
+use sampan_client::{BatchWriter, ControlPlane, WatchEvent, watch_revisions};
 use sampan_node_plugins::tables::DEFAULT_RESOURCES;
 use sampan_supervision::supervised;
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, net::IpAddr, sync::Arc};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},
@@ -39,7 +40,8 @@ impl Drop for Informers {
 /// The receivers of changes.
 pub struct WatchSubscribers {
     pub sink: EventSink,
-    pub dns: DnsNames,
+    pub dns: Arc<DnsNames>,
+    kube_dns: NodeEndpoint,
     pub services: Arc<ServiceIndex>,
     pub ready_pods: ReadyPods,
     /// True once the first list of Services is complete.
@@ -47,11 +49,15 @@ pub struct WatchSubscribers {
 }
 
 impl WatchSubscribers {
-    /// `node` is this node's name.
-    pub fn new(node: &str, sink: EventSink, dns: DnsNames) -> Self {
+    /// `node` is this node's name, and `dns_addresses` are those of its DNS server.
+    pub fn new(node: &str, sink: EventSink, dns: DnsNames, dns_addresses: Vec<IpAddr>) -> Self {
         WatchSubscribers {
             sink,
-            dns,
+            dns: Arc::new(dns),
+            kube_dns: NodeEndpoint {
+                node: node.to_owned(),
+                addresses: dns_addresses,
+            },
             services: Arc::default(),
             ready_pods: ReadyPods::new(node),
             synced: watch::Sender::new(false),
@@ -69,6 +75,14 @@ impl WatchSubscribers {
         }
         self.dns.take(resource, &events);
         events.iter().for_each(|change| self.index(resource, change));
+        let slices = self.kube_dns.slices(resource, &mut events);
+        if !slices.is_empty() {
+            let resource = endpoints::RESOURCE.to_owned();
+            self.sink.send(PluginEvent::Revision {
+                resource,
+                events: slices,
+            });
+        }
         let resource = resource.to_owned();
         self.sink.send(PluginEvent::Revision { resource, events });
     }
@@ -93,8 +107,9 @@ fn drop_records_of_apply(metadata: &mut Meta) {
 }
 
 impl Informers {
-    /// Starts to follow the default resources. Must be called within a tokio runtime.
-    pub fn start(plane: ControlPlane, subscribers: WatchSubscribers) -> Self {
+    /// Starts to follow the default resources, and the settings of DNS. Must be called within a tokio runtime.
+    pub fn start(plane: ControlPlane, subscribers: WatchSubscribers, writer: &BatchWriter) -> Self {
+        let settings = config_map::follow(plane.clone(), subscribers.dns.clone(), writer.clone());
         let mut informers = Informers {
             plane,
             runtime: Handle::current(),
@@ -107,6 +122,7 @@ impl Informers {
             // New pods wait for their policies even if no plugin runs that watches these.
             .chain([NETWORK_POLICIES])
             .for_each(|resource| informers.want(resource));
+        informers.spawn(settings);
         informers
     }
 
@@ -123,7 +139,13 @@ impl Informers {
                 subscribers.dispatch(&resource, events);
             }
         };
-        let watch = futures::future::join(watch_revisions(plane, selection, revisions), pass_on);
+        self.spawn(futures::future::join(
+            watch_revisions(plane, selection, revisions),
+            pass_on,
+        ));
+    }
+
+    fn spawn(&self, watch: impl Future<Output: Send + 'static> + Send + 'static) {
         self.runtime
             .spawn(supervised(self.end.clone().run_until_cancelled_owned(watch)));
     }

@@ -1,0 +1,126 @@
+//! Decides when the file with the names is written: some time after each change, and at once if it would lead a name to
+//! another pod after a power cut.
+//!
+//! Keeps the invariant D6 of `docs/internals/networking.md`.
+use super::persist;
+use crate::plugins::journal::sync_directory_of;
+use parking_lot::Mutex;
+use sampan_data_plane::{DataPlane, tables::Services};
+use std::{collections::HashMap, fs, io, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
+
+/// Changes within this time are written together. If the agent is killed before, the control plane sends them again.
+const WRITE_DELAY: Duration = Duration::from_secs(1);
+/// Minimum time between two writes: the file of a large cluster has megabytes, and there is always some change.
+const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(15);
+
+pub struct NameFile {
+    path: PathBuf,
+    data_plane: DataPlane,
+    changed: Notify,
+    /// Locked during a write, before `outdated`.
+    writing: Mutex<()>,
+    outdated: Mutex<Outdated>,
+}
+
+/// The addresses for which the file may have a name that the rows no longer have.
+#[derive(Default)]
+struct Outdated {
+    /// Number of writes that have begun.
+    writes: u64,
+    /// With the value of `writes` at their change.
+    addresses: HashMap<IpAddr, u64>,
+    /// It may be any address.
+    is_unknown: bool,
+}
+
+impl NameFile {
+    /// Gives the data plane the names of the file, unless it has some. Blocks.
+    pub fn open(path: PathBuf, data_plane: &DataPlane) -> Self {
+        let file = NameFile {
+            path,
+            data_plane: data_plane.clone(),
+            changed: Notify::new(),
+            writing: Mutex::default(),
+            outdated: Mutex::default(),
+        };
+        if data_plane.is_empty::<Services>() {
+            persist::restore(&file.path, data_plane);
+        } else {
+            // The previous agent may have ended before it stored its last changes.
+            file.outdated.lock().is_unknown = true;
+            file.changed();
+        }
+        file
+    }
+
+    /// Records that the rows differ from the file.
+    pub fn changed(&self) {
+        self.changed.notify_one();
+    }
+
+    /// Returns whether a write was asked for since the last call.
+    #[cfg(test)]
+    pub fn take_change(&self) -> bool {
+        futures::FutureExt::now_or_never(self.changed.notified()).is_some()
+    }
+
+    /// Records that these addresses have lost a name in the rows.
+    pub fn outdate(&self, addresses: Vec<IpAddr>) {
+        let mut outdated = self.outdated.lock();
+        let writes = outdated.writes;
+        outdated
+            .addresses
+            .extend(addresses.into_iter().map(|address| (address, writes)));
+    }
+
+    /// Writes the file if it may have an outdated name for one of these addresses. If that fails, removes it. Blocks.
+    pub fn store_if_outdated(&self, mut addresses: impl Iterator<Item = IpAddr>) {
+        let outdated = self.outdated.lock();
+        let is_outdated = addresses.any(|address| outdated.is_unknown || outdated.addresses.contains_key(&address));
+        drop(outdated);
+        if is_outdated {
+            self.store(true);
+        }
+    }
+
+    fn store(&self, is_urgent: bool) {
+        let _writing = self.writing.lock();
+        let number = {
+            let mut outdated = self.outdated.lock();
+            outdated.writes += 1;
+            outdated.writes
+        };
+        let written = persist::write(&self.path, &self.data_plane);
+        if let Err(error) = &written {
+            tracing::warn!(path = %self.path.display(), %error, "cannot store the DNS names");
+            self.changed();
+            if is_urgent {
+                self.remove();
+            }
+        }
+        let mut outdated = self.outdated.lock();
+        // The file may lack the changes that came during the write.
+        outdated.addresses.retain(|_, writes| *writes >= number);
+        outdated.is_unknown = written.is_err() && !is_urgent;
+    }
+
+    fn remove(&self) {
+        let removed = fs::remove_file(&self.path).and_then(|()| sync_directory_of(&self.path));
+        if let Some(error) = removed.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+            let path = self.path.display();
+            tracing::error!(%path, %error, "cannot remove the outdated DNS names: delete them before the next start");
+        }
+    }
+
+    /// Writes the file some time after each change, for as long as the future is polled.
+    pub async fn keep(self: Arc<Self>) {
+        loop {
+            self.changed.notified().await;
+            sleep(WRITE_DELAY).await;
+            let file = self.clone();
+            let _ = spawn_blocking(move || file.store(false)).await;
+            sleep(MIN_WRITE_INTERVAL).await;
+        }
+    }
+}
