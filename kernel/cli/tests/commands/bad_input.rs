@@ -43,7 +43,7 @@ fn errors_name_the_line_and_field_of_a_manifest() {
         "metadata:\n  namespace: nowhere\n  name: nginx-deployment",
     ));
     assert!(nowhere.contains("namespaces \"nowhere\" not found"), "{nowhere}");
-    assert_eq!(stage.ok("get all -A -o name"), "service/kubernetes\n");
+    assert_eq!(stage.ok("get all -A -o name"), "service/kubernetes\nservice/kube-dns\n");
 }
 
 #[test]

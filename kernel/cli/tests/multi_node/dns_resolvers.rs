@@ -6,11 +6,14 @@ use crate::multi_node::{
     nodes::{ended, join_nodes, until},
     pod_connectivity::{apply, apply_with_clients, inside, text},
 };
-use harness::tools::{busybox, find, have};
+use harness::{
+    network::ip,
+    tools::{busybox, find, have},
+};
 use serde_json::Value;
 use std::{fs, path::Path, process::Command};
 
-/// Web pods behind a Service and behind a headless one, in which they have host names.
+/// Web pods behind a Service and behind a headless one, in which they have host names, and records with one mistake.
 const MANIFEST: &str = r#"
 apiVersion: apps/v1
 kind: Deployment
@@ -44,6 +47,15 @@ spec:
   clusterIP: None
   selector: {app: web}
   ports: [{port: 80}]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: kube-dns, namespace: kube-system}
+data:
+  hosts: |
+    192.0.2.7 nas.example
+    mistake
+  aliases: shop.example web.default.svc.cluster.local
 "#;
 
 /// Denies the clients everything.
@@ -187,13 +199,26 @@ fn expected(group: &Group, web: &[Value], client: &Value) -> Vec<(String, Vec<St
             text(client, "/metadata/name").to_owned(),
             vec![text(client, "/status/podIP").to_owned()],
         ),
+        ("shop.example.".to_owned(), vec![address.clone()]),
         (address, vec![full.to_owned()]),
+        ("nas.example.".to_owned(), vec!["192.0.2.7".to_owned()]),
+        ("192.0.2.7".to_owned(), vec!["nas.example".to_owned()]),
+        (format!("n{}.", NODES[0]), vec![ip(NODES[0])]),
         ("nobody.default.svc.cluster.local.".to_owned(), Vec::new()),
         ("two.each.default.svc.cluster.local.".to_owned(), Vec::new()),
         ("10.96.255.254".to_owned(), Vec::new()),
     ]);
     all
 }
+
+/// Asks the Service `kube-dns` for its own name.
+const ASK_KUBE_DNS: [&str; 5] = [
+    "/bin/busybox",
+    "nslookup",
+    "-type=a",
+    "kube-dns.kube-system.svc.cluster.local.",
+    "10.96.0.10",
+];
 
 /// Checks that an isolated pod may look up names as soon as a policy allows it.
 async fn policies_allow_names(group: &Group, resolver: &Resolver, client: &Value) {
@@ -202,6 +227,8 @@ async fn policies_allow_names(group: &Group, resolver: &Resolver, client: &Value
     until(group, "the client gets no answers", || !answers()).await;
     apply(group, NAMES);
     until(group, "the client gets answers again", answers).await;
+    let answer = inside(group, client, &ASK_KUBE_DNS).unwrap_or_default();
+    assert!(answer.contains("Name:"), "kube-dns answers an isolated pod: {answer}");
     group.ok(0, "delete networkpolicy isolation names");
 }
 
@@ -229,12 +256,21 @@ fn glibc_and_musl_resolve_names_of_services_and_pods() {
                 }
             }
         }
+        let mut on_node = group.network.command(NODES[0], &root.join("bin/busybox"));
+        let answer = on_node.args(&ASK_KUBE_DNS[1..]).output().unwrap();
+        assert!(
+            String::from_utf8_lossy(&answer.stdout).contains("Name:"),
+            "kube-dns answers a node: {answer:?}"
+        );
+        let is_reported = || group.ok(0, "get events -n kube-system").contains("hosts, line 2");
+        until(group, "the mistake is reported", is_reported).await;
         if let Some(resolver) = resolvers.first() {
             let client = of_app(group, "client", NODES[0]).remove(0);
             policies_allow_names(group, resolver, &client).await;
         }
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web each");
+        group.ok(0, "delete configmap kube-dns -n kube-system");
         ended(group).await;
     });
 }

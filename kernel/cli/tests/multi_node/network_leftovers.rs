@@ -15,8 +15,8 @@ const OF_PODS: [&str; 7] = [
     "members",
 ];
 
-/// The Service `kubernetes`, whose endpoints are the servers.
-const API_FRONTEND: &str = " 10.96.0.1 . tcp . 443 ";
+/// The Services `kubernetes` and `kube-dns`, whose endpoints are the servers and the node itself.
+const SYSTEM_FRONTENDS: [&str; 2] = [" 10.96.0.1 . tcp . 443 ", " 10.96.0.10 . "];
 
 /// Names of namespaces as links in `/proc/PID/fd` show them.
 const NAMESPACES: [&str; 7] = ["net:[", "mnt:[", "pid:[", "ipc:[", "uts:[", "user:[", "cgroup:["];
@@ -112,7 +112,8 @@ fn in_datapath(listing: &str) -> Vec<String> {
                 left.push(format!("chain {name}"));
             }
             ["elements", ..] if OF_PODS.iter().any(|of| set.trim_end_matches(['4', '6']).ends_with(of)) => {
-                let of_pods = line.split(',').filter(|element| !element.contains(API_FRONTEND));
+                let is_of_system = |element: &str| SYSTEM_FRONTENDS.iter().any(|frontend| element.contains(frontend));
+                let of_pods = line.split(',').filter(|element| !is_of_system(element));
                 left.extend(of_pods.map(|element| format!("{set} {}", element.trim())));
             }
             _ => {}

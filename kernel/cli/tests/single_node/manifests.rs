@@ -90,7 +90,9 @@ fn manifests_with_other_line_endings_bom_or_empty_documents_are_unchanged() {
     let nodes = cluster.ok("get nodes --no-headers");
     assert_eq!(nodes.split_whitespace().nth(2), Some("control-plane"), "{nodes}");
     cluster.ok("delete namespace guestbook");
-    cluster.until("get all -A -o name", |left| left == "service/kubernetes\n");
+    cluster.until("get all -A -o name", |left| {
+        left == "service/kubernetes\nservice/kube-dns\n"
+    });
     cluster.finish();
 }
 

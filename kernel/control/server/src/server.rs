@@ -22,7 +22,7 @@ use crate::{
     },
     builtins,
     controller_api::ControllerApi,
-    loops::{flow_control, kept_objects, quota_status, storage_migration, system_objects},
+    loops::{flow_control, kept_objects, kube_dns, quota_status, storage_migration, system_objects},
     membership::{self, pod_range, removal},
     node_clients::NodeClients,
     plugin_supervisor::Policies,
@@ -420,6 +420,7 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
         aggregation::LOOP,
         flow_control::LOOP,
         system_objects::LOOP,
+        kube_dns::LOOP,
         quota_status::LOOP,
         sampan_admission::type_checking::LOOP,
     ] {

@@ -4,7 +4,7 @@ use crate::{
     ServerConfig,
     api_server::{aggregation, spec_of},
     builtins, cluster_object,
-    loops::{flow_control, kept_objects, system_objects},
+    loops::{flow_control, kept_objects, kube_dns, system_objects},
     new_object,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
@@ -90,6 +90,8 @@ pub async fn bootstrap(
     }
     // They depend on the objects above. A server at its quota must start without them; its loop tries again.
     let mut plans = system_objects::plans(&replica.snapshot(), &Changed::All)?;
+    // A cluster without a free address must start, too.
+    plans.extend(kube_dns::plans(&replica.snapshot(), &Changed::All).unwrap_or_default());
     plans.extend(crate::service_addresses::default_cidr(&replica.snapshot())?);
     plans.extend(roles::plans(&replica.snapshot())?);
     plans.extend(kept_objects::plans(tokens, &replica.snapshot(), &Changed::All)?);

@@ -29,6 +29,9 @@ async fn they_are_there_from_the_start_and_come_back() {
             Reason::Forbidden
         );
     }
+    let dns = Key::new("services", "kube-system", "kube-dns");
+    let dns = bench.server().replica().snapshot().get(&dns).unwrap();
+    assert_eq!(dns.field_value("spec")["clusterIP"], "10.96.0.10");
     let shop = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
     client.create(shop).await.unwrap();
     client.until("namespaces", "shop", |_| has_account("shop")).await;
@@ -44,6 +47,18 @@ async fn they_are_there_from_the_start_and_come_back() {
         assert_eq!(again.pointer(field).unwrap(), value);
     }
     bench.stop().await;
+}
+
+#[tokio::test]
+async fn a_config_map_for_coredns_gets_a_warning() {
+    let server = TestServer::start().await;
+    let mut client = server.objects();
+    for (namespace, count) in [("kube-system", 1), ("default", 0)] {
+        let metadata = json!({"name": "coredns-custom", "namespace": namespace});
+        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
+        assert_eq!(client.create(map).await.unwrap().warnings.len(), count, "{namespace}");
+    }
+    server.stop().await;
 }
 
 #[tokio::test]

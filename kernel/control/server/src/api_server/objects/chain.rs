@@ -42,6 +42,7 @@ impl Writer {
         add_new(warnings, Vec::from_iter(warning(next)));
         add_new(warnings, annotations::warnings(next, &state));
         add_new(warnings, Vec::from_iter(limit_warning(next)));
+        add_new(warnings, Vec::from_iter(coredns_warning(key)));
         Ok(key.sibling(&next.metadata.name))
     }
 
@@ -88,6 +89,7 @@ impl Writer {
             add_new(warnings, annotations::warnings(next, state));
             add_new(warnings, annotations::update_warnings(stored, next));
             add_new(warnings, Vec::from_iter(limit_warning(next)));
+            add_new(warnings, Vec::from_iter(coredns_warning(request.key)));
         }
         add_new(warnings, Vec::from_iter(warning(next)));
         Ok(())
@@ -96,6 +98,14 @@ impl Writer {
 
 fn limit_warning(object: &Document) -> Option<String> {
     sampan_kinds::pod::spec_in(object).and_then(sampan_scheduling::limit_warning)
+}
+
+/// In other clusters these ConfigMaps have the settings of DNS.
+fn coredns_warning(key: &Key) -> Option<String> {
+    const WARNING: &str = "the cluster's DNS is not CoreDNS, and does not read this ConfigMap: set hosts, aliases, \
+        stubDomains or upstreamNameservers in the ConfigMap kube-dns";
+    let is_system_map = key.resource == "configmaps" && *key.namespace == *"kube-system";
+    (is_system_map && ["coredns", "coredns-custom"].contains(&&*key.name)).then(|| WARNING.to_owned())
 }
 
 /// Adds warnings that an earlier attempt of the write has not added.
