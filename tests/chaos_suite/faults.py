@@ -1,0 +1,260 @@
+"""The faults. Each says which requests may fail; where it says nothing, none may."""
+
+import asyncio
+import json
+import signal
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Literal
+
+from . import health, protocols, workloads
+from .clients import Route
+from .health import Health
+from .system import now, until
+from .trial import Allowance, Selector, Trial
+
+# Seconds after which new connections avoid a silent node.
+DETECTION = 3
+# Seconds in which a killed worker of the data plane is back.
+WORKER_RESTART = 1
+# Seconds in which the overlay finds a peer again.
+RECONNECTION = 10
+# Seconds in which a dead node is not Ready: its grace period, and the time that a new leader adds.
+NOT_READY = 65
+# Seconds for which an agent, a link or a disk is away.
+OUTAGE = 10
+
+SWAPPED_PLUGINS = ["service", "network-policy", "routes", "ingress", "endpoints"]
+
+
+async def nothing(trial: Trial) -> None:
+    """Shows that the clients see no failure without a fault."""
+
+
+async def restart(trial: Trial) -> None:
+    await trial.victim.stop(trial.cluster.timeout)
+    await trial.victim.start()
+    await trial.victim.ready(trial.cluster.timeout)
+    # The agent replaces tables and processes after it is ready, too.
+    await asyncio.sleep(2)
+
+
+async def upgrade(trial: Trial) -> None:
+    trial.victim.binary = next(build for build in trial.cluster.builds if build != trial.victim.binary)
+    await restart(trial)
+
+
+def during_download(fault: Callable[[Trial], Awaitable[None]]) -> Callable[[Trial], Awaitable[None]]:
+    async def download(trial: Trial, begun: asyncio.Event) -> None:
+        try:
+            async with (
+                asyncio.timeout(trial.cluster.timeout),
+                protocols.connection(protocols.Source(), (trial.victim.address, 80)) as stream,
+            ):
+                length = await protocols.get_head(stream, "/download")
+                begun.set()
+                if await stream[0].readexactly(length) != workloads.DOWNLOAD:
+                    raise protocols.Wrong("the content differs")
+        except (OSError, EOFError, protocols.Failed, protocols.Wrong) as error:
+            trial.violations.append(f"path {trial.victim.name}/download: {str(error) or 'timeout'}")
+        begun.set()
+
+    async def both(trial: Trial) -> None:
+        begun = asyncio.Event()
+        task = asyncio.create_task(download(trial, begun))
+        await begun.wait()
+        await fault(trial)
+        await task
+
+    return both
+
+
+async def kill(trial: Trial) -> None:
+    await trial.victim.stop(trial.cluster.timeout, signal.SIGKILL)
+    await asyncio.sleep(OUTAGE)
+    await trial.victim.start()
+    await trial.victim.ready(trial.cluster.timeout)
+    await asyncio.sleep(2)
+
+
+async def stop_servers(trial: Trial) -> None:
+    await asyncio.gather(*(server.stop(trial.cluster.timeout) for server in trial.cluster.servers))
+
+
+async def start_servers(trial: Trial) -> None:
+    trial.cluster.note("the servers start")
+    for server in trial.cluster.servers:
+        await server.start()
+    for host in trial.cluster.hosts:
+        await host.ready(trial.cluster.timeout)
+    await asyncio.sleep(2)
+
+
+async def restart_offline(trial: Trial) -> None:
+    await stop_servers(trial)
+    await trial.victim.stop(trial.cluster.timeout)
+    await trial.victim.start()
+    await asyncio.sleep(5)
+    await start_servers(trial)
+
+
+async def kill_worker(trial: Trial) -> None:
+    victim = trial.victim
+    if not (workers := victim.workers()):
+        trial.violations.append(f"{victim.name} has no data plane beside its agent")
+        return
+    # A connection between pods only pauses: the worker has no state of it.
+    trial.allow(lambda r: r.balanced or (r.needs(victim) and not r.keep_alive), WORKER_RESTART)
+    for worker in workers:
+        worker.kill(signal.SIGKILL)
+    await asyncio.sleep(WORKER_RESTART + 2)
+
+
+async def cut_power(trial: Trial) -> Allowance:
+    """Returns once the healthy nodes avoid the victim, with the allowance of the paths that need it."""
+    victim = trial.victim
+    trial.victim_away, trial.restarted = True, trial.before.pods_on(victim)
+    allowance = trial.allow(lambda route: route.needs(victim))
+    trial.allow(lambda route: route.balanced, DETECTION)
+    await victim.cut_power()
+    await avoidance(trial, lambda route: not route.needs(victim))
+    return allowance
+
+
+async def avoidance(trial: Trial, routes: Selector) -> None:
+    if trial.cluster.timed:
+        # The requests of the first two seconds after the detection end before the victim is back.
+        await asyncio.sleep(DETECTION + 4)
+    else:
+        await trial.paths_work("the nodes avoid the silent peer", routes, trial.cluster.timeout)
+
+
+async def power_on(trial: Trial) -> None:
+    trial.cluster.note(f"{trial.victim.name} boots")
+    await trial.victim.boot()
+    await trial.victim.start()
+
+
+async def node_dies(trial: Trial) -> None:
+    victim = trial.victim
+
+    def claims(state: Health) -> list[str]:
+        pods = [f"its pod {pod.name} is Ready" for pod in state.pods_on(victim) if pod.ready]
+        return ["it is Ready"] * state.is_ready(victim) + pods + state.listings(victim)
+
+    await cut_power(trial)
+    with trial.checking():
+        timeout = trial.timeout(NOT_READY - (now() - trial.begun))
+        await health.wait_for(trial.cluster, f"the API says that {victim.name} is dead", claims, timeout)
+    await power_on(trial)
+    await victim.ready(trial.cluster.timeout)
+
+
+async def reboot(trial: Trial) -> None:
+    await cut_power(trial)
+    # The victim's endpoints are still listed, and its overlay may be back before its pods.
+    trial.allow(lambda route: route.balanced)
+    await power_on(trial)
+    await trial.victim.ready(trial.cluster.timeout)
+
+
+async def reboot_offline(trial: Trial) -> None:
+    victim = trial.victim
+
+    def waits_for_secret(route: Route) -> bool:
+        return route.needs_secret and route.target is victim and "--store-secrets" not in victim.flags
+
+    async def silent_pods() -> list[str]:
+        answered = {r.pod for route in trial.clients.routes for r in route.requests if r.sent > booted}
+        pods = [pod.name for pod in trial.restarted if pod.app in ("web", "api", "client")]
+        return [f"no answer of {name}" for name in pods if name not in answered]
+
+    await stop_servers(trial)
+    allowances = [await cut_power(trial), trial.allow(lambda route: route.balanced)]
+    trial.allow(waits_for_secret)
+    booted = now()
+    await power_on(trial)
+    with trial.checking():
+        await until(f"the pods of {victim.name} serve without servers", silent_pods, trial.timeout(30))
+        what = "the clients are answered without servers"
+        await trial.paths_work(what, lambda route: not waits_for_secret(route), trial.timeout(15))
+        for allowance in allowances:
+            trial.limit(allowance, 0)
+    await start_servers(trial)
+
+
+async def cut_link(trial: Trial) -> None:
+    victim = trial.victim
+    trial.victim_away = True
+    crossing = trial.allow(lambda route: route.crosses_link_of(victim))
+    trial.allow(lambda route: route.balanced, DETECTION)
+    await victim.set_link(connected=False)
+    # The victim's own pods go on with the endpoints that it has.
+    await asyncio.gather(avoidance(trial, lambda route: not route.crosses_link_of(victim)), asyncio.sleep(OUTAGE))
+    await victim.set_link(connected=True)
+    trial.limit(crossing, RECONNECTION)
+
+
+async def freeze_disk(trial: Trial) -> None:
+    if trial.victim.name == workloads.DATABASE_NODE:
+        trial.allow(lambda route: route.name.endswith("/database"))
+    async with trial.victim.frozen_disk():
+        await asyncio.sleep(OUTAGE)
+
+
+async def drain(trial: Trial) -> None:
+    victim, cluster = trial.victim, trial.cluster
+    trial.restarted = [pod for pod in trial.before.pods_on(victim) if pod.app not in ("client", "denied")]
+    # Clients from outside follow the status of Service and Ingress, and the database has no other node.
+    trial.allow(lambda route: route.target is victim and (route.source is None or route.needs_secret))
+    await cluster.sampan("drain", victim.name, "--ignore-daemonsets")
+    with trial.checking():
+        what = "the drained node has left the addresses"
+        await health.wait_for(cluster, what, lambda state: state.listings(victim), trial.timeout(5))
+    await cluster.sampan("uncordon", victim.name)
+
+
+async def rollout(trial: Trial) -> None:
+    trial.restarted = [pod for pod in trial.before.pods if pod.app in ("web", "api")]
+    await trial.cluster.sampan("rollout", "restart", "deploy/web", "deploy/api")
+
+
+async def plugin_swap(trial: Trial) -> None:
+    """Replaces plugins with copies of themselves, or the copies with the originals. Nothing has to be compiled."""
+    cluster = trial.cluster
+    listed = json.loads(await cluster.sampan("get", "plugins", "-o", "json"))["items"]
+    plugins = {plugin["metadata"]["name"]: plugin for plugin in listed}
+    for name in trial.choices.sample(SWAPPED_PLUGINS, len(SWAPPED_PLUGINS)):
+        spec, other = plugins[name]["spec"], f"{name}-copy"
+        if other not in plugins:
+            copy = {"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": other}}
+            await cluster.sampan("apply", "-f", "-", stdin=json.dumps({**copy, "spec": {**spec, "mode": "Standby"}}))
+        inactive = other if spec["mode"] == "Active" else name
+        await cluster.sampan("plugin", "activate", inactive, f"--timeout={cluster.timeout}s")
+    await asyncio.sleep(2)
+
+
+@dataclass(frozen=True)
+class Fault:
+    run: Callable[[Trial], Awaitable[None]]
+    victims: Literal["all", "servers", "nodes"] = "all"
+
+
+FAULTS = {
+    "restart-node": Fault(restart, "nodes"),
+    "restart-server": Fault(restart, "servers"),
+    "upgrade": Fault(upgrade),
+    "restart-download": Fault(during_download(restart)),
+    "upgrade-download": Fault(during_download(upgrade)),
+    "kill": Fault(kill),
+    "restart-offline": Fault(restart_offline, "nodes"),
+    "kill-worker": Fault(kill_worker),
+    "node-dies": Fault(node_dies),
+    "cut-link": Fault(cut_link),
+    "freeze-disk": Fault(freeze_disk),
+    "reboot": Fault(reboot),
+    "reboot-offline": Fault(reboot_offline, "nodes"),
+    "drain": Fault(drain),
+    "rollout": Fault(rollout),
+    "plugin-swap": Fault(plugin_swap),
+}
