@@ -63,6 +63,55 @@ case_package_upgrade() {
     remove -f "$project/examples/web" --cascade=foreground
 }
 
+# send_requests NAME PATH [FLAGS_OF_CURL…]: up to ten requests a second to the Ingress. Each adds a line with its status and the
+# number of connections that it has opened.
+send_requests() {
+    exec curl -s -m 60 --rate 10/s -w '%{stderr}%{http_code} %{num_connects}\n' "${@:3}" "$guest_address$2?[1-20000]" \
+        >/dev/null 2>>"$dir/$1.requests"
+}
+
+request_counts() { wc -l "$dir"/{site,api,kept}.requests | awk 'NR <= 3 { print $1 }' && in_pod store 'wc -l </tmp/requests'; }
+
+# has_more_requests COUNTS_BEFORE
+has_more_requests() {
+    local counts
+    counts=$(request_counts) || return
+    paste <(echo "$1") <(echo "$counts") | awk '$2 < $1 + 20 { exit 1 }'
+}
+
+case_traffic() {
+    with_cluster
+    start_application
+    local clients=() name command before
+    for name in site api kept; do : >"$dir/$name.requests"; done
+    send_requests site / -H 'Connection: close' &
+    clients+=($!)
+    send_requests api /api -H 'Connection: close' &
+    clients+=($!)
+    send_requests kept / &
+    clients+=($!)
+    # shellcheck disable=SC2064
+    trap "kill ${clients[*]} 2>/dev/null || true" EXIT
+    in_pod store ': >/tmp/requests; rm -f /tmp/stop; for n in $(seq 5000); do
+        [ ! -e /tmp/stop ] || break
+        if wget -qO /dev/null http://site.default.svc.cluster.local; then echo 200; else echo failed; fi >>/tmp/requests
+        usleep 100000
+    done </dev/null >/dev/null 2>&1 &'
+    for command in true 'systemctl restart sampan' 'dpkg -i /root/sampan.deb'; do
+        guest "$command" >/dev/null
+        await in_pod store true
+        before=$(request_counts)
+        await has_more_requests "$before"
+    done
+    kill "${clients[@]}"
+    in_pod store 'touch /tmp/stop; cat /tmp/requests' >"$dir/pod.requests"
+    for name in site api kept pod; do
+        expect "$name: failures in $(wc -l <"$dir/$name.requests") requests" "$(grep -cv '^200' "$dir/$name.requests" || true)" 0
+    done
+    expect "connections of the client that keeps its own" "$(awk '{ sum += $2 } END { print sum }' "$dir/kept.requests")" 1
+    remove -f "$project/examples/web" --cascade=foreground
+}
+
 case_stop_pods() {
     with_cluster
     guest 'sampan install --stop-pods; systemctl stop sampan' >/dev/null
