@@ -7,9 +7,11 @@ use std::{
     fs::{File, OpenOptions},
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::Path,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{Arc, atomic::{AtomicU64, Ordering::Relaxed}},
+    thread,
     time::Duration,
 };
+use tokio::sync::oneshot;
 
 /// Upper bounds of the buckets of durations, in seconds. A last bucket has no bound.
 pub const DURATION_BOUNDS: [f64; 9] = [0.001, 0.0025, 0.01, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0];
@@ -42,7 +44,7 @@ impl Counters {
 
 /// The file of a running server.
 pub(crate) struct CountsFile {
-    file: File,
+    file: Arc<File>,
     written: Option<[u64; COUNTERS]>,
 }
 
@@ -51,23 +53,27 @@ impl CountsFile {
     pub fn create(path: &Path) -> Option<Self> {
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);
-        let mut created = CountsFile {
-            file: file.ok()?,
-            written: None,
-        };
-        created.update(&Counters::default());
-        Some(created)
+        let (file, counts) = (Arc::new(file.ok()?), [0; COUNTERS]);
+        let written = write(&file, counts).then_some(counts);
+        Some(CountsFile { file, written })
     }
 
     /// Writes the counters if they have changed. After a failure, as on a full disk, the next call tries again.
-    pub fn update(&mut self, counters: &Counters) {
+    pub async fn update(&mut self, counters: &Counters) {
         let counts = counters.0.each_ref().map(|counter| counter.load(Relaxed));
         if self.written != Some(counts) {
-            let words = counts.into_iter().chain([sum(&counts)]);
-            let bytes: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
-            self.written = self.file.write_all_at(&bytes, 0).is_ok().then_some(counts);
+            // A stalled disk must not stop the thread that serves. `spawn_blocking` would panic at the pod's limit of processes.
+            let (file, (done, is_written)) = (self.file.clone(), oneshot::channel());
+            let _ = thread::Builder::new().spawn(move || done.send(write(&file, counts)));
+            self.written = (is_written.await == Ok(true)).then_some(counts);
         }
     }
+}
+
+fn write(file: &File, counts: [u64; COUNTERS]) -> bool {
+    let words = counts.into_iter().chain([sum(&counts)]);
+    let bytes: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
+    file.write_all_at(&bytes, 0).is_ok()
 }
 
 fn sum(counts: &[u64]) -> u64 {
@@ -112,8 +118,8 @@ impl RequestCounts {
 mod tests {
     use super::*;
 
-    #[test]
-    fn counts_pass_through_the_file_unless_it_is_damaged() {
+    #[tokio::test]
+    async fn counts_pass_through_the_file_unless_it_is_damaged() {
         let dir = tempfile::tempdir().unwrap();
         let (path, counters) = (dir.path().join("requests"), Counters::default());
         let mut file = CountsFile::create(&path).unwrap();
@@ -121,7 +127,7 @@ mod tests {
         counters.answered(StatusCode::OK, Duration::from_millis(2));
         counters.answered(StatusCode::from_u16(999).unwrap(), Duration::from_secs(60));
         counters.failed();
-        file.update(&counters);
+        file.update(&counters).await;
         let counts = RequestCounts::read(&path).unwrap();
         assert_eq!((counts.responses(), counts.errors()), (&[0, 1, 0, 0, 1][..], 1));
         let buckets = [0, 1, 0, 0, 0, 0, 0, 0, 0, 1];

@@ -81,7 +81,7 @@ async fn keep_up(server: Arc<Server>, mut counts: Option<CountsFile>) {
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
         if let Some(counts) = &mut counts {
-            counts.update(&server.counters);
+            counts.update(&server.counters).await;
         }
         let may_hold_more = server.expire();
         sampan_heap::trim();
