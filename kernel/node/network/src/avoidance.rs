@@ -1,7 +1,7 @@
 //! Leaves the endpoints on silent nodes out of the kernel's frontends, as long as others are left. Each node decides this
 //! alone, from what its overlay hears, long before the servers call a node not ready.
 //!
-//! Keeps the invariant N15 of `docs/internals/networking.md`.
+//! Keeps the invariant N17 of `docs/internals/networking.md`.
 use sampan_data_plane::SilentNodes;
 use sampan_node_plugins::network::{Backend, Datapath, Entry, Frontend, Op, Pool};
 use std::borrow::Cow;

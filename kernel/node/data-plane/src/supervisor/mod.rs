@@ -9,7 +9,7 @@
 //! 3. The old worker stops the overlay, and the new one starts it. Packets wait in the device and the socket meanwhile.
 //! 4. The old worker serves its connections to their end, and gets all changes of the rows for them.
 //!
-//! Keeps the invariants P1 to P3 of `docs/internals/networking.md`.
+//! Keeps the invariants P1 and P2 of `docs/internals/networking.md`, and P3 together with `process`.
 #![allow(unsafe_code)] // The call of `fork`.
 mod child;
 mod connection;
