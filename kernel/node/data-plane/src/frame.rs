@@ -46,7 +46,7 @@ pub enum Frame {
     /// A question to the worker, and its answers and events. The supervisor does not read them.
     Question(String),
     Report(String),
-    /// The worker's state. The supervisor keeps the last one for the next agent.
+    /// The worker's state. The supervisor keeps the last one for the next agent, and passes it to retired workers.
     State(String),
     /// Lines of the log.
     Log(String),
@@ -62,6 +62,10 @@ pub enum Frame {
     Retired,
     /// The data plane must end now.
     Stop,
+    /// The supervisor checks that the worker still serves, which sends this back.
+    Ping,
+    /// No worker will answer the questions so far.
+    Unanswered,
 }
 
 fn invalid(why: &str) -> io::Error {
@@ -171,6 +175,8 @@ impl FrameReader {
             13 => Frame::Retire,
             14 => Frame::Retired,
             15 => Frame::Stop,
+            16 => Frame::Ping,
+            17 => Frame::Unanswered,
             _ => return Ok(None),
         }))
     }
@@ -181,6 +187,7 @@ impl FrameReader {
 pub struct FrameWriter {
     /// Each with the descriptor of its first frame.
     chunks: VecDeque<(BytesMut, Option<Arc<OwnedFd>>)>,
+    bytes: usize,
 }
 
 impl FrameWriter {
@@ -201,6 +208,8 @@ impl FrameWriter {
             Frame::Retire => (13, ""),
             Frame::Retired => (14, ""),
             Frame::Stop => (15, ""),
+            Frame::Ping => (16, ""),
+            Frame::Unanswered => (17, ""),
         };
         self.push_text(kind, &[text], None);
     }
@@ -226,12 +235,14 @@ impl FrameWriter {
         };
         let length: usize = parts.iter().map(|part| part.len()).sum();
         bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+        self.bytes += HEADER + length;
         bytes.put_u8(kind);
         parts.iter().for_each(|part| bytes.put_slice(part.as_bytes()));
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.chunks.is_empty()
+    /// Returns the size of the frames.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Writes all frames. After `WouldBlock` it can be called again.
@@ -246,6 +257,7 @@ impl FrameWriter {
             let send = || sendmsg(socket, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL);
             let sent = rustix::io::retry_on_intr(send)?;
             bytes.advance(sent);
+            self.bytes -= sent;
             *descriptor = None;
             if bytes.is_empty() {
                 self.chunks.pop_front();

@@ -24,7 +24,7 @@ pub mod supervisor;
 pub mod tables;
 mod worker;
 
-pub use client::{DataPlane, Program, Status, stop};
+pub use client::{DataPlane, Program, Status, is_running, stop};
 pub use report::{Event, OverlayStatus};
 pub use rows::{Changes, Entry, Table};
 pub use silent::SilentNodes;

@@ -44,8 +44,8 @@ pub unsafe fn fork() -> io::Result<Option<Pid>> {
 }
 
 /// Becomes a user without capabilities, for good. Files of the node, such as the authority's key, are then unreadable. The
-/// calls apply to one thread, so no other may exist yet.
-pub fn drop_privileges() -> io::Result<()> {
+/// process also dies with its parent from now on. The calls apply to one thread, so no other may exist yet.
+pub fn confine(parent: Pid) -> io::Result<()> {
     // Without the capability the overlay runs at the usual priority.
     let _ = rustix::process::setpriority_process(None, NICE);
     rustix::process::chdir("/")?;
@@ -61,7 +61,13 @@ pub fn drop_privileges() -> io::Result<()> {
         inheritable: CapabilitySet::empty(),
     };
     thread::set_capabilities(None, none)?;
-    Ok(rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
+    rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    // A change of the user clears this signal.
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    if rustix::process::getppid() != Some(parent) {
+        return Err(io::Error::other("the supervisor has ended"));
+    }
+    Ok(())
 }
 
 /// Gives the calling thread the usual priority, if it has inherited a higher one.

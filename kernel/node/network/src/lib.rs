@@ -40,5 +40,5 @@ pub use local_pod::{HostPort, LocalPod};
 pub use network::{Network, NetworkError, PreparedNetwork, Teardown};
 pub use node_address::NodeAddress;
 pub use plugins::ipam::ClaimError;
-pub use sampan_data_plane::Program as DataPlaneProgram;
+pub use sampan_data_plane::{Program as DataPlaneProgram, is_running as has_data_plane, stop as stop_data_plane};
 pub use sampan_overlay::PeerStatus;

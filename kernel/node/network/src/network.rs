@@ -15,6 +15,7 @@ use crate::{
     interfaces::{AddressPool, Addresses, PodCidr},
     listening::{ListenerOwner, Listening},
     local_pod::LocalPod,
+    metrics::NetworkMetrics,
     node_ports::{HealthChecks, LoopbackPorts, NodePorts},
     objects::services::ServiceIndex,
     overlay,
@@ -111,6 +112,7 @@ pub struct Network {
     services: Arc<ServiceIndex>,
     ready_pods: watch::Receiver<Arc<BTreeSet<String>>>,
     data_plane: DataPlane,
+    interface: String,
     _identity: AbortOnDropHandle<()>,
     synced: watch::Receiver<bool>,
     health: HealthReporter,
@@ -240,6 +242,7 @@ impl PreparedNetwork {
         Ok(Network {
             inputs,
             isolation: controller.isolation.clone(),
+            interface: controller.host_network.overlay.interface.clone(),
             thread: Mutex::new(Some(controller.spawn()?)),
             comparer,
             ipam,
@@ -408,12 +411,22 @@ impl Network {
 
     /// Returns the peers of the overlay.
     pub async fn peers(&self) -> Vec<PeerStatus> {
-        self.ask(ControllerEvent::Peers).await
+        self.ask_data_plane(overlay::peers).await
     }
 
     /// Returns all metrics in Prometheus' text format.
     pub async fn metrics(&self) -> String {
-        self.ask(ControllerEvent::Metrics).await.text()
+        let both =
+            |data_plane: &DataPlane, interface: &str| (overlay::status(data_plane, interface), data_plane.metrics());
+        let (metrics, (overlay, data_plane)) =
+            tokio::join!(self.ask(ControllerEvent::Metrics), self.ask_data_plane(both));
+        let metrics = NetworkMetrics {
+            peers: overlay.peers,
+            drops: overlay.drops,
+            data_plane,
+            ..metrics
+        };
+        metrics.text()
     }
 
     /// Returns what a plugin would change if it took over its slot now, in at most `most` rows. Nothing is changed.
@@ -443,8 +456,14 @@ impl Network {
     /// Stops serving Ingresses. Returns when the current requests are complete, or after a timeout.
     pub async fn close_ingress(&self) {
         self.ask(ControllerEvent::CloseIngress).await;
-        let data_plane = self.data_plane.clone();
-        let _ = tokio::task::spawn_blocking(move || data_plane.wait_for_ingress()).await;
+        self.ask_data_plane(|data_plane, _| data_plane.wait_for_ingress()).await;
+    }
+
+    /// Asks on a thread of its own, so that a slow data plane holds up no change. `ask` also gets the overlay's interface.
+    async fn ask_data_plane<T: Default + Send + 'static>(&self, ask: fn(&DataPlane, &str) -> T) -> T {
+        let (data_plane, interface) = (self.data_plane.clone(), self.interface.clone());
+        let answer = tokio::task::spawn_blocking(move || ask(&data_plane, &interface)).await;
+        answer.unwrap_or_default()
     }
 
     /// Returns the controller's answer to an event, or the default if the controller has stopped.

@@ -159,31 +159,26 @@ impl OverlaySetup {
             .for_each(|peer| changes.set::<Peers>(&peer.name, Some(peer)));
         self.data_plane.commit(changes);
     }
+}
 
-    /// Returns the peers and their state.
-    pub fn peers(&self) -> Vec<PeerStatus> {
-        self.data_plane.overlay().peers
-    }
+/// Returns the peers, and the dropped packets that belong to none of them. Blocks.
+pub fn status(data_plane: &DataPlane, interface: &str) -> OverlayStatus {
+    let mut status = data_plane.overlay();
+    status.drops.add(Reason::QueueFull, dropped_by(interface));
+    status
+}
 
-    /// Returns the peers, and the dropped packets that belong to none of them.
-    pub fn status(&self) -> OverlayStatus {
-        let mut status = self.data_plane.overlay();
-        status.drops.add(Reason::QueueFull, self.dropped_by_device());
-        status
+/// Returns the peers for users. Linux does not know for which peer the device has dropped a packet, so each peer has the
+/// device's number. Blocks.
+pub fn peers(data_plane: &DataPlane, interface: &str) -> Vec<PeerStatus> {
+    let (mut peers, dropped) = (data_plane.overlay().peers, dropped_by(interface));
+    for peer in &mut peers {
+        peer.drops.add(Reason::QueueFull, dropped);
     }
+    peers
+}
 
-    /// Returns the peers for users. Linux does not know for which peer the device has dropped a packet, so each peer
-    /// has the device's number.
-    pub fn peers_with_device_drops(&self) -> Vec<PeerStatus> {
-        let (mut peers, dropped) = (self.peers(), self.dropped_by_device());
-        for peer in &mut peers {
-            peer.drops.add(Reason::QueueFull, dropped);
-        }
-        peers
-    }
-
-    fn dropped_by_device(&self) -> u64 {
-        let dropped = Netlink::open().and_then(|mut node| node.dropped_by(&self.interface));
-        dropped.unwrap_or(0)
-    }
+fn dropped_by(interface: &str) -> u64 {
+    let dropped = Netlink::open().and_then(|mut node| node.dropped_by(interface));
+    dropped.unwrap_or(0)
 }

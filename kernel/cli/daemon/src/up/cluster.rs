@@ -119,6 +119,9 @@ impl Cluster {
                     return Err(error);
                 }
             }
+        } else {
+            // No agent will update its tables.
+            sampan_network::stop_data_plane(&settings.data.join("node"));
         }
         Ok(cluster)
     }

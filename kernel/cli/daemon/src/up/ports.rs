@@ -51,7 +51,10 @@ pub async fn start_agent(mut config: AgentConfig, settings: &Settings) -> Result
     let stored = FallbackPorts::load(&settings.data);
     let mut taken = stored;
     if config.overlay.port() == OVERLAY_PORT && !config.rootless {
-        taken.overlay = overlay_fallback(config.overlay.ip(), stored.overlay);
+        // The data plane of the previous agent still has its port.
+        if !sampan_network::has_data_plane(&config.data) {
+            taken.overlay = overlay_fallback(config.overlay.ip(), stored.overlay);
+        }
         config.overlay.set_port(taken.overlay.unwrap_or(OVERLAY_PORT));
     }
     // No firewall rule can name a server's random port, so its node needs no fixed port either.

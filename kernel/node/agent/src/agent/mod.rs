@@ -196,6 +196,7 @@ impl Agent {
             mtu: interfaces::mtu(),
             oom_floor: host::oom_floor(),
             runtime_cgroup: config.runtime_cgroup(),
+            data_plane_cgroup: config.data_plane_cgroup(),
             template: template(&config),
             creations: Turns::default(),
             removals: Turns::default(),
@@ -330,7 +331,7 @@ impl Agent {
                 None if directory::pod_dirs(&self.node.config).is_empty() => Teardown::IdleDataPlane,
                 None => Teardown::Nothing,
             });
-            self.node.config.data_plane_cgroup().remove();
+            self.node.data_plane_cgroup.remove();
         }
         if removes {
             directory::clear(&self.node.config);

@@ -141,6 +141,8 @@ async fn create(
     });
     match link.call(request(&pod, spec)).await {
         Ok(Reply::Started { warnings, .. }) => {
+            // The controller exists only once a container has needed it.
+            node.data_plane_cgroup.prefer();
             for message in warnings {
                 warn("Degraded", message);
             }

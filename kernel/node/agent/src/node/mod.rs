@@ -61,6 +61,7 @@ pub struct Node {
     /// Lowest `oom_score_adj` that this process may set.
     pub oom_floor: i32,
     pub runtime_cgroup: RuntimeCgroup,
+    pub data_plane_cgroup: RuntimeCgroup,
     pub template: Option<Template>,
     /// Removals have turns of their own, so that no new pod waits for thousands of them.
     pub creations: Turns,

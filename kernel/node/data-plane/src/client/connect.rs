@@ -62,6 +62,15 @@ fn connect(data: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd()))
 }
 
+/// Returns whether a node's directory has a running data plane, which then has the node's ports.
+pub fn is_running(data: &Path) -> bool {
+    connect(data).is_ok()
+}
+
+pub fn process(data: &Path) -> Option<Process> {
+    Process::of_peer(&connect(data).ok()?)
+}
+
 /// Connects to the running data plane, and returns its rows. One that does not answer is killed.
 pub fn attach(data: &Path) -> Option<(Connection, Rows)> {
     let mut connection = Connection::new(connect(data).ok()?, None).ok()?;

@@ -12,6 +12,7 @@ use crate::{
 };
 use std::{
     io::{self, Write},
+    thread,
     time::Duration,
 };
 
@@ -20,6 +21,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Time in which a new data plane serves, on a busy machine too.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The failure of a start for which the data plane gave no reason.
+const ENDED: &str = "it has ended";
 
 impl Shared {
     /// Runs until the link is closed. Returns the supervisor, if it is a child of this process.
@@ -34,7 +38,8 @@ impl Shared {
                 match connection.started {
                     Some(Started::Thread(thread)) => drop(thread.join()),
                     process @ Some(Started::Process(_)) if is_closed => return process,
-                    Some(Started::Process(mut child)) => drop(child.kill().and_then(|()| child.wait())),
+                    // It may still serve, and is killed only if it does not answer the next connection.
+                    Some(Started::Process(mut child)) => drop(thread::Builder::new().spawn(move || child.wait())),
                     None => {}
                 }
             } else if self.state.lock().is_closed {
@@ -69,11 +74,11 @@ impl Shared {
                 return Ok(());
             }
         }
-        self.set_status(|status| status.failed_upgrade = None);
         self.launch()
     }
 
     pub(super) fn launch(&self) -> io::Result<()> {
+        self.set_status(|status| status.failed_upgrade = None);
         let connection = connect::launch(self.program.as_ref(), &self.data, &self.process.log_filter)?;
         let mut state = self.state.lock();
         // A data plane that loses its agent before it has rows ends.
@@ -92,7 +97,7 @@ impl Shared {
         self.set_status(|status| status.failed_upgrade = Some(message));
     }
 
-    fn set_status(&self, change: impl FnOnce(&mut Status)) {
+    pub(super) fn set_status(&self, change: impl FnOnce(&mut Status)) {
         self.status.send_if_modified(|status| {
             let before = status.clone();
             change(status);
@@ -106,7 +111,7 @@ impl Shared {
     /// Why a data plane that this agent has started never served.
     fn read(&self, connection: &mut Connection) -> Result<(), String> {
         let (socket, is_new) = (&connection.socket, connection.started.is_some());
-        let mut failure = is_new.then(|| "it has ended".to_owned());
+        let mut failure = is_new.then(|| ENDED.to_owned());
         let _ = socket.set_read_timeout(is_new.then_some(START_TIMEOUT));
         loop {
             match connection.reader.read(socket) {
@@ -116,8 +121,10 @@ impl Shared {
                     }
                     self.take_state(serde_json::from_str(&text).unwrap_or_default());
                 }
-                Ok(Frame::Failed(why)) if failure.is_some() => failure = Some(why),
+                // A supervisor that gives up its start says so once, and its predecessor may still serve.
+                Ok(Frame::Failed(why)) if failure.as_deref() == Some(ENDED) => failure = Some(why),
                 Ok(Frame::Failed(why)) => self.set_status(|status| status.problem = Some(why)),
+                Ok(Frame::Unanswered) => self.questions.lock().clear(),
                 Ok(Frame::Report(text)) => self.take_report(&text),
                 Ok(Frame::Log(lines)) => drop(io::stderr().write_all(lines.as_bytes())),
                 // Only a worker without a supervisor sends this here.

@@ -3,7 +3,7 @@
 mod connect;
 mod link;
 
-pub use connect::{Program, stop};
+pub use connect::{Program, is_running, stop};
 
 use crate::{
     Changes, Entry, Event, OverlayStatus, SilentNodes, Table,
@@ -207,6 +207,14 @@ impl DataPlane {
         }
     }
 
+    /// Reports why an outdated data plane is not replaced yet.
+    pub fn postpone_upgrade(&self, why: &str) {
+        if self.0.state.lock().is_outdated {
+            let message = format!("the data plane of the earlier version or settings still serves: {why}");
+            self.0.set_status(|status| status.failed_upgrade = Some(message));
+        }
+    }
+
     pub fn status(&self) -> watch::Receiver<Status> {
         self.0.status.subscribe()
     }
@@ -245,21 +253,27 @@ impl DataPlane {
 
     /// Leaves the data plane to the next agent. One that is part of this process ends.
     pub fn detach(&self) {
-        self.close();
+        self.close(false);
     }
 
     /// Ends the data plane, and closes its sockets. Blocks for some milliseconds.
     pub fn stop(&self) {
-        let started = self.close();
+        // Found first, since it removes its socket before it has ended.
+        let process = connect::process(&self.0.data);
+        let started = self.close(true);
         stop(&self.0.data);
+        process.inspect(|process| process.end(connect::TIMEOUT));
         if let Some(Started::Process(mut child)) = started {
-            // One without a socket ends when its agent has gone.
             let _ = child.wait();
         }
     }
 
-    fn close(&self) -> Option<Started> {
+    fn close(&self, stops: bool) -> Option<Started> {
         let mut state = self.0.state.lock();
+        if stops {
+            // One that is starting has no socket in the directory yet.
+            state.send(&Frame::Stop);
+        }
         (state.is_closed, state.rows) = (true, Rows::new());
         if let Some(socket) = state.socket.take() {
             let _ = socket.shutdown(Shutdown::Both);

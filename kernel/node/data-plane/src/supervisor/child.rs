@@ -2,7 +2,7 @@
 #![allow(unsafe_code)] // The call of `fork`.
 use super::connection::Connection;
 use crate::{
-    frame::FrameReader,
+    frame::{Frame, FrameReader},
     process::{self, Process},
 };
 use rustix::{
@@ -19,6 +19,11 @@ use std::{
 /// Time in which a worker whose connection has ended closes its connections to peers, and exits.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// A worker that leaves this many pings in a row unanswered is replaced. They are counted, since time also passes while the
+/// whole machine stands still.
+const MAX_UNANSWERED: u32 = 10;
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The capacity of a pipe. Each line is one write, so a read of this size splits none.
 const LOG_BUFFER: usize = 64 << 10;
 
@@ -28,6 +33,8 @@ pub struct Child {
     /// Its standard error.
     pub log: PipeReader,
     pub started: Instant,
+    pub next_ping: Instant,
+    pub unanswered: u32,
 }
 
 pub enum Forked {
@@ -54,7 +61,18 @@ impl Child {
             connection,
             log,
             started: Instant::now(),
+            next_ping: Instant::now() + PING_INTERVAL,
+            unanswered: 0,
         }))
+    }
+
+    /// Sends a ping if one is due, and gives up a worker that does not answer.
+    pub fn ping(&mut self) {
+        if self.next_ping <= Instant::now() {
+            self.connection.is_closed |= self.unanswered >= MAX_UNANSWERED;
+            self.connection.send(&Frame::Ping);
+            (self.next_ping, self.unanswered) = (Instant::now() + PING_INTERVAL, self.unanswered + 1);
+        }
     }
 
     /// Returns the new lines of its log.
@@ -75,10 +93,14 @@ impl Child {
         }
         let status = rustix::process::waitpid(Some(self.pid), WaitOptions::empty());
         let status = status.ok().flatten().map(|(_, status)| status);
-        match status.map(|status| (status.terminating_signal(), status.exit_status())) {
+        let status = match status.map(|status| (status.terminating_signal(), status.exit_status())) {
             Some((Some(signal), _)) => format!("signal {signal}"),
             Some((_, Some(code))) => format!("exit code {code}"),
             _ => "an unknown status".to_owned(),
+        };
+        if self.unanswered > MAX_UNANSWERED {
+            return format!("{status}, since it did not answer");
         }
+        status
     }
 }

@@ -1,21 +1,18 @@
 //! A connection of the supervisor. It never blocks, so a stopped agent or worker holds up nothing else.
 use crate::frame::{Frame, FrameReader, FrameWriter};
 use rustix::event::{PollFd, PollFlags};
-use std::{
-    io,
-    os::unix::net::UnixStream,
-    time::{Duration, Instant},
-};
+use std::{io, os::unix::net::UnixStream};
 
-/// A connection whose other end leaves frames unread for this long is closed, which bounds their memory.
-const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// With this many bytes unread by the other end, logs and reports for it are dropped.
+const MAX_BYTES_FOR_REPORTS: usize = 1 << 20;
+
+/// With this many, the connection is closed.
+const MAX_BYTES: usize = 512 << 20;
 
 pub struct Connection {
     socket: UnixStream,
     reader: FrameReader,
     writer: FrameWriter,
-    /// Since when the socket accepts nothing.
-    stalled_since: Option<Instant>,
     pub is_closed: bool,
 }
 
@@ -26,7 +23,6 @@ impl Connection {
             socket,
             reader,
             writer: FrameWriter::default(),
-            stalled_since: None,
             is_closed: false,
         })
     }
@@ -36,7 +32,10 @@ impl Connection {
     }
 
     pub fn send(&mut self, frame: &Frame) {
-        self.writer.push(frame);
+        if self.writer.bytes() < MAX_BYTES_FOR_REPORTS || !matches!(frame, Frame::Log(_) | Frame::Report(_)) {
+            self.writer.push(frame);
+        }
+        self.is_closed |= self.writer.bytes() > MAX_BYTES;
     }
 
     /// Returns the next frame that has arrived.
@@ -46,28 +45,18 @@ impl Connection {
             .ok()
     }
 
-    /// Writes what the socket accepts. `is_writable` says that it has made room.
-    pub fn flush(&mut self, is_writable: bool) {
-        if is_writable {
-            self.stalled_since = None;
+    /// Writes what the socket accepts.
+    pub fn flush(&mut self) {
+        let flushed = self.writer.flush(&self.socket);
+        if flushed.is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock) {
+            // The connection ends once its remaining frames were read.
+            self.writer = FrameWriter::default();
         }
-        match self.writer.flush(&self.socket) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                self.is_closed |= self.stalled_since.get_or_insert_with(Instant::now).elapsed() >= STALL_TIMEOUT;
-            }
-            // After an error the connection ends once its remaining frames were read.
-            _ => (self.writer, self.stalled_since) = (FrameWriter::default(), None),
-        }
-    }
-
-    /// Returns the time at which a stalled connection is closed.
-    pub fn due(&self) -> Option<Instant> {
-        self.stalled_since.map(|since| since + STALL_TIMEOUT)
     }
 
     pub fn interest(&self) -> PollFd<'_> {
         let mut flags = PollFlags::IN;
-        flags.set(PollFlags::OUT, !self.writer.is_empty());
+        flags.set(PollFlags::OUT, self.writer.bytes() > 0);
         PollFd::new(&self.socket, flags)
     }
 }

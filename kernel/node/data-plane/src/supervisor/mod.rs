@@ -9,10 +9,13 @@
 //! 3. The old worker stops the overlay, and the new one starts it. Packets wait in the device and the socket meanwhile.
 //! 4. The old worker serves its connections to their end, and gets all changes of the rows for them.
 //!
-//! Keeps the invariants P1 and P2 of `docs/internals/networking.md`, and P3 together with `process`.
+//! Keeps the invariants W1 and W2 of `docs/internals/networking.md`, and W3 together with `process`.
 #![allow(unsafe_code)] // The call of `fork`.
 mod child;
 mod connection;
+mod listener;
+
+pub(crate) use listener::SOCKET;
 
 use crate::{
     Changes,
@@ -23,6 +26,7 @@ use crate::{
 };
 use child::{Child, Forked};
 use connection::Connection;
+use listener::Listener;
 use rustix::{
     event::{PollFd, PollFlags, poll},
     fs::Mode,
@@ -30,10 +34,7 @@ use rustix::{
 use std::{
     collections::VecDeque,
     fs, io,
-    os::{
-        fd::{AsFd, AsRawFd},
-        unix::net::{UnixListener, UnixStream},
-    },
+    os::{fd::AsFd, unix::net::UnixStream},
     path::Path,
     process::ExitCode,
     time::{Duration, Instant},
@@ -41,10 +42,6 @@ use std::{
 
 /// The subcommand of the binary. Its argument is the node's directory.
 pub const COMMAND: &str = "__data-plane";
-
-/// The socket in the node's directory, and its name before it replaces another.
-pub(crate) const SOCKET: &str = "data-plane.sock";
-const NEW_SOCKET: &str = "data-plane.new";
 
 /// Time in which a predecessor stops its overlay. After that it is killed.
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,8 +52,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A worker starts at most once in this time.
 const RESTART_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Workers that end in a row before they are ready, until the agent is told that the data plane is down.
-const MAX_FAILED_STARTS: u32 = 2;
+/// After this many workers in a row have ended within a short life, the agent is told that the data plane is down.
+const MAX_SHORT_LIVES: u32 = 3;
+const SHORT_LIFE: Duration = Duration::from_secs(2);
 
 /// Interval of the check that the socket still exists, while no agent is connected.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -87,13 +85,13 @@ enum Role {
 #[derive(Default)]
 struct Supervisor {
     rows: Rows,
-    listener: Option<UnixListener>,
+    listener: Option<Listener>,
     clients: Vec<(Role, Connection)>,
     predecessor: Option<Connection>,
     child: Option<Child>,
     /// The time at which a worker must be started.
     restart: Option<Instant>,
-    failed_starts: u32,
+    short_lives: u32,
     /// The last `State` or `Failed`.
     state: Option<Frame>,
     kept_logs: VecDeque<Frame>,
@@ -103,13 +101,14 @@ struct Supervisor {
 /// `start_log` makes a worker log to its standard error.
 pub fn run(data: &Path, start_log: fn()) -> ExitCode {
     process::detach();
+    let supervisor = rustix::process::getpid();
     let forked = Supervisor::new(data).map(Supervisor::supervise);
     let Ok(Some((socket, rows))) = forked else {
         return ExitCode::from(u8::from(forked.is_err()));
     };
     start_log();
     let _supervision = sampan_supervision::Supervision::begin();
-    let confined = process::drop_privileges().map_err(|error| {
+    let confined = process::confine(supervisor).map_err(|error| {
         let user = process::WORKER_ID;
         io::Error::other(format!("cannot become the user {user}: {error}"))
     });
@@ -167,7 +166,8 @@ impl Supervisor {
         match phase {
             Phase::Stopped => false,
             Phase::Retired => self.has(Role::Successor) && (self.child.is_some() || self.predecessor.is_some()),
-            _ => self.has(Role::Agent) || (self.listener.is_some() && Path::new(SOCKET).try_exists().unwrap_or(true)),
+            // A client without a role may be a successor that has taken the path, and is about to say so.
+            _ => !self.clients.is_empty() || self.listener.as_ref().is_some_and(Listener::is_reachable),
         }
     }
 
@@ -179,32 +179,26 @@ impl Supervisor {
 
     /// Writes the pending frames, and waits until there is something to do.
     fn sleep(&mut self, phase: Phase) {
-        self.connections().for_each(|connection| connection.flush(false));
+        self.connections().for_each(Connection::flush);
         let deadline = match phase {
             Phase::TakingOver(deadline) => Some(deadline),
             Phase::Serving if !self.has(Role::Agent) => Some(Instant::now() + CHECK_INTERVAL),
             _ => None,
         };
+        let deadlines = [deadline, self.restart, self.child.as_ref().map(|child| child.next_ping)];
+        let due = deadlines.into_iter().flatten().min();
+        let timeout = due.and_then(|due| due.saturating_duration_since(Instant::now()).try_into().ok());
         let clients = self.clients.iter().map(|(_, connection)| connection);
         let worker = self.child.as_ref().map(|child| &child.connection);
-        let connections = Vec::from_iter(clients.chain(worker).chain(&self.predecessor));
-        let stalls = connections.iter().filter_map(|connection| connection.due());
-        let due = stalls.chain(deadline).chain(self.restart).min();
-        let timeout = due.and_then(|due| due.saturating_duration_since(Instant::now()).try_into().ok());
-        let mut polled = Vec::from_iter(connections.iter().map(|connection| connection.interest()));
-        polled.extend(self.listener.iter().map(|one| PollFd::new(one, PollFlags::IN)));
+        let mut polled = Vec::from_iter(clients.chain(worker).chain(&self.predecessor).map(Connection::interest));
+        polled.extend(self.listener.iter().map(|one| PollFd::new(&one.socket, PollFlags::IN)));
         polled.extend(self.child.iter().map(|child| PollFd::new(&child.log, PollFlags::IN)));
         // After an error every connection is tried.
         let _ = poll(&mut polled, timeout.as_ref());
-        let writable = polled.iter().filter(|one| one.revents().contains(PollFlags::OUT));
-        let writable = Vec::from_iter(writable.map(|one| one.as_fd().as_raw_fd()));
-        for connection in self.connections() {
-            connection.flush(writable.contains(&connection.socket().as_raw_fd()));
-        }
     }
 
     fn serve_clients(&mut self, phase: &mut Phase) {
-        while let Some(Ok((socket, _))) = self.listener.as_ref().map(UnixListener::accept) {
+        while let Some(Ok((socket, _))) = self.listener.as_ref().map(|one| one.socket.accept()) {
             let connection = Connection::new(socket, FrameReader::default());
             self.clients.extend(connection.map(|one| (Role::Unknown, one)));
         }
@@ -213,7 +207,9 @@ impl Supervisor {
                 match frame {
                     Frame::Changes(changes) => self.change(phase, changes),
                     Frame::Attach => self.attach(client),
+                    Frame::Question(_) if self.child.is_none() => self.tell_clients(Frame::Unanswered),
                     Frame::Question(_) => self.tell_worker(&frame),
+                    Frame::State(_) => self.tell_workers(&frame),
                     Frame::Retire => self.retire(phase, client),
                     Frame::Stop => *phase = Phase::Stopped,
                     _ => {}
@@ -233,8 +229,7 @@ impl Supervisor {
             (*phase, self.restart) = (Phase::Starting, Some(Instant::now()));
             return;
         }
-        self.tell_worker(&frame);
-        self.predecessor.iter_mut().for_each(|older| older.send(&frame));
+        self.tell_workers(&frame);
     }
 
     fn attach(&mut self, client: usize) {
@@ -258,6 +253,12 @@ impl Supervisor {
         self.child.iter_mut().for_each(|child| child.connection.send(frame));
     }
 
+    /// Sends a frame to the worker, and to those that have retired.
+    fn tell_workers(&mut self, frame: &Frame) {
+        self.tell_worker(frame);
+        self.predecessor.iter_mut().for_each(|older| older.send(frame));
+    }
+
     fn tell_clients(&mut self, frame: Frame) {
         let mut is_sent = false;
         for (_, connection) in self.clients.iter_mut().filter(|(role, _)| *role != Role::Unknown) {
@@ -279,14 +280,17 @@ impl Supervisor {
         while let Some(frame) = self.child.as_mut().and_then(|child| child.connection.receive()) {
             match (frame, *phase) {
                 (Frame::Ready, Phase::Starting) => self.take_over(phase),
-                (Frame::Ready, Phase::Serving) => {
-                    self.failed_starts = 0;
-                    self.tell_worker(&Frame::Proceed);
+                (Frame::Ready, Phase::Serving) => self.tell_worker(&Frame::Proceed),
+                (Frame::Ping, _) => self.child.iter_mut().for_each(|child| child.unanswered = 0),
+                (frame @ Frame::State(_), _) => {
+                    self.predecessor.iter_mut().for_each(|older| older.send(&frame));
+                    self.tell_clients(frame);
                 }
-                (frame @ (Frame::Report(_) | Frame::State(_) | Frame::Retired), _) => self.tell_clients(frame),
+                (frame @ (Frame::Report(_) | Frame::Retired), _) => self.tell_clients(frame),
                 _ => {}
             }
         }
+        self.child.iter_mut().for_each(Child::ping);
         let mut ended = self.child.take_if(|child| child.connection.is_closed);
         let status = ended.as_ref().map(|child| (child.started, child.end()));
         if let Some(lines) = self.child.as_mut().or(ended.as_mut()).and_then(Child::read_log) {
@@ -308,8 +312,13 @@ impl Supervisor {
             _ => {
                 self.tell_clients(Frame::Log(format!("ERROR {failure}: starting another\n")));
                 self.restart = Some(started + RESTART_INTERVAL);
-                self.failed_starts += 1;
-                if self.failed_starts > MAX_FAILED_STARTS {
+                self.tell_clients(Frame::Unanswered);
+                self.short_lives = if started.elapsed() < SHORT_LIFE {
+                    self.short_lives + 1
+                } else {
+                    0
+                };
+                if self.short_lives >= MAX_SHORT_LIVES {
                     self.tell_clients(Frame::Failed(failure));
                 }
             }
@@ -317,7 +326,7 @@ impl Supervisor {
     }
 
     fn take_over(&mut self, phase: &mut Phase) {
-        match (listen(), &mut self.predecessor) {
+        match (Listener::replace(), &mut self.predecessor) {
             (Ok(listener), predecessor) => {
                 self.listener = Some(listener);
                 predecessor.iter_mut().for_each(|older| older.send(&Frame::Retire));
@@ -358,23 +367,12 @@ impl Supervisor {
 
     /// Ends the worker, and the predecessor if that has retired. The agents' connections close last, with the process.
     fn stop(mut self, phase: Phase) {
-        self.connections().for_each(|connection| connection.flush(false));
+        self.connections().for_each(Connection::flush);
         let has_taken_over = self.listener.is_some() || phase == Phase::Retired;
         let older = self.predecessor.take().filter(|_| has_taken_over);
         let older = older.and_then(|older| Process::of_peer(older.socket()));
-        if self.listener.is_some() {
-            let _ = fs::remove_file(SOCKET);
-        }
+        self.listener.iter().for_each(Listener::remove);
         self.child.as_ref().map(Child::end);
         older.inspect(|process| process.end(STOP_TIMEOUT));
     }
-}
-
-/// Listens at the socket's path, in place of any other process.
-fn listen() -> io::Result<UnixListener> {
-    let _ = fs::remove_file(NEW_SOCKET);
-    let listener = UnixListener::bind(NEW_SOCKET)?;
-    listener.set_nonblocking(true)?;
-    fs::rename(NEW_SOCKET, SOCKET)?;
-    Ok(listener)
 }

@@ -18,7 +18,7 @@ use ingress::IngressService;
 use overlay::OverlayService;
 use parking_lot::Mutex;
 use sampan_metrics::Exposition;
-use sampan_overlay::OverlayEvent;
+use sampan_overlay::{OverlayEvent, Peer};
 use serde::Serialize;
 use std::{
     io,
@@ -102,6 +102,7 @@ pub(crate) fn run(socket: UnixStream, rows: Option<Changes>) -> io::Result<()> {
         Worker::new(&socket, rows, inputs.clone()).and_then(|worker| {
             let socket = socket.try_clone()?;
             thread::Builder::new().name("rows".to_owned()).spawn(move || {
+                process::reset_priority();
                 while reader
                     .read(&socket)
                     .is_ok_and(|frame| inputs.send(Input::Frame(frame)).is_ok())
@@ -149,11 +150,7 @@ impl Worker {
                 .map(|due| due.saturating_duration_since(Instant::now()));
             match inputs.recv_timeout(due.unwrap_or(sampan_heap::INTERVAL)) {
                 Ok(Input::Frame(frame)) => self.take(frame),
-                Ok(Input::Overlay(OverlayEvent::Silent(peers))) => {
-                    let silent = SilentNodes::new(&peers, &self.settings.own_ranges);
-                    self.ingress.proxy().set_silent(silent);
-                    self.state.silent = Some(peers);
-                }
+                Ok(Input::Overlay(OverlayEvent::Silent(peers))) => self.avoid(peers),
                 Ok(Input::Overlay(OverlayEvent::Ended)) => {
                     self.overlay.ended();
                     self.reporter.event(Event::OverlayEnded);
@@ -167,6 +164,12 @@ impl Worker {
             }
             sampan_heap::trim_if_due();
         }
+    }
+
+    fn avoid(&mut self, peers: Vec<Peer>) {
+        let silent = SilentNodes::new(&peers, &self.settings.own_ranges);
+        self.ingress.proxy().set_silent(silent);
+        self.state.silent = Some(peers);
     }
 
     fn report(&mut self) {
@@ -184,6 +187,20 @@ impl Worker {
                 self.report();
             }
             Frame::Retire => self.retire(),
+            // Only the successor's overlay hears the peers now.
+            Frame::State(text) if self.is_retired => {
+                if let Ok(State {
+                    silent: Some(peers), ..
+                }) = serde_json::from_str(&text)
+                {
+                    self.avoid(peers);
+                }
+            }
+            // The answer also shows that the runtime has a thread that is not stuck.
+            Frame::Ping => {
+                let reporter = self.reporter.clone();
+                tokio::spawn(async move { reporter.send(&Frame::Ping) });
+            }
             _ => {}
         }
     }

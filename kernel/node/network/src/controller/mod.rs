@@ -34,14 +34,13 @@ pub use limits::ReachedLimits;
 use pacing::Pacing;
 use sampan_api::plugin::World;
 use sampan_client::BatchWriter;
-use sampan_data_plane::{Changes, DataPlane, Event, OverlayStatus, SilentNodes};
+use sampan_data_plane::{Changes, DataPlane, Event, SilentNodes};
 use sampan_node_plugins::{
     Assignments, ClusterBounds, ObjectIndex, PluginHost,
     ingress::IngressPlugin,
     network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range, Table},
     tables::Slots,
 };
-use sampan_overlay::PeerStatus;
 use std::{
     io,
     net::{IpAddr, SocketAddr},
@@ -84,8 +83,6 @@ pub enum ControllerEvent {
     Inspection(Inspection),
     /// Requests the metrics.
     Metrics(oneshot::Sender<NetworkMetrics>),
-    /// Requests the overlay's peers.
-    Peers(oneshot::Sender<Vec<PeerStatus>>),
     /// The first backend of a held frontend accepts connections.
     Listens(FrontendKey, SocketAddr),
     /// The machine's address has changed to this one.
@@ -209,7 +206,9 @@ impl NetworkController {
             let mut ops = self.reconcile();
             if Instant::now() >= look {
                 self.host_network.verify();
-                away_peers.report(self.host_network.overlay.peers(), &self.objects, &self.health);
+                self.data_plane
+                    .postpone_upgrade("the node needs a server to compile its filters anew");
+                away_peers.report(self.data_plane.overlay().peers, &self.objects, &self.health);
                 self.listeners.repeat();
                 look = Instant::now() + VERIFY_INTERVAL;
             }
@@ -269,7 +268,6 @@ impl NetworkController {
             ControllerEvent::Trace { packet, at, answer } => drop(answer.send(self.trace(packet, &at))),
             ControllerEvent::Inspection(look) => self.looks.push(look),
             ControllerEvent::Metrics(asks) => drop(asks.send(self.metrics())),
-            ControllerEvent::Peers(asks) => drop(asks.send(self.host_network.overlay.peers_with_device_drops())),
             ControllerEvent::Listens(key, backend) => self.waking.listens(&key, backend),
             ControllerEvent::Moved(address) => {
                 self.host_network.moved(address);
@@ -292,14 +290,11 @@ impl NetworkController {
 
     fn metrics(&mut self) -> NetworkMetrics {
         let datapath = sum(&self.host_ports, &self.slots);
-        let OverlayStatus { peers, drops } = self.host_network.overlay.status();
         NetworkMetrics {
-            peers,
-            drops,
             services: metrics::services(&datapath, |key| self.host_network.is_served(key)),
             connections: metrics::connections(&datapath, &self.host_network.connections()),
             failures: self.plugin_host.failures(&WORLDS),
-            data_plane: self.data_plane.metrics(),
+            ..NetworkMetrics::default()
         }
     }
 
@@ -309,7 +304,7 @@ impl NetworkController {
             datapath: &self.avoidance.of_datapath(sum(&self.host_ports, &self.slots)),
             objects: &self.objects,
             pods: self.host_network.pods().collect(),
-            peers: self.host_network.overlay.peers(),
+            peers: self.data_plane.overlay().peers,
             me: &self.me.node,
             gateways: self.host_network.gateways(),
             is_reserved: &|key| self.host_network.is_reserved(key),

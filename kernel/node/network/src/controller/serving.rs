@@ -5,7 +5,7 @@ use crate::{
 };
 use sampan_data_plane::{
     Event,
-    tables::{IngressSockets, Peers},
+    tables::{Hosts, IngressSockets, Peers},
 };
 use sampan_node_plugins::{
     ingress::{Entry, EntryKey, HostName, Op, Routing},
@@ -35,6 +35,10 @@ impl NetworkController {
 
     /// Gives the ingress its routes, and the ports that nobody else holds.
     pub(super) fn serve_ingresses(&mut self, ops: &[Op]) {
+        // Without a stored file, as after a full disk, the routes of the previous agent are the best that there are.
+        if self.resuming && self.ingress_options.are_unknown() && !self.data_plane.is_empty::<Hosts>() {
+            return;
+        }
         let before = self.ingress_ports.held().cloned();
         if self.update_routes(ops) {
             let addresses = self.ingress_listeners.addresses(&self.node_address);

@@ -71,10 +71,13 @@ impl IngressCertificates {
             let is_due = refresh <= Instant::now();
             self.known.retain(|secret, _| secrets.contains(secret));
             self.reported.retain(|secret| secrets.contains(secret));
-            for secret in &secrets {
-                if is_due || !self.known.contains_key(secret) {
-                    self.fetch(&plane, secret).await;
-                }
+            // Handshakes fail while their Secret is unknown, so those come first.
+            let (known, unknown): (Vec<_>, Vec<_>) = secrets.iter().partition(|one| self.known.contains_key(one));
+            for secret in unknown.into_iter().chain(known.into_iter().filter(|_| is_due)) {
+                self.fetch(&plane, secret).await;
+                let mut changes = Changes::default();
+                changes.set::<Certificates>(secret, self.known.get(secret));
+                self.data_plane.commit(changes);
             }
             self.publish();
             self.store().await;
