@@ -176,8 +176,8 @@ pub fn bare_hyper(root: &Path, files: &[(PathBuf, String)]) -> Vec<String> {
     /// The Ingress proxy keeps its own pools of connections, on unboxed sockets.
     const ALLOWED: [&str; 3] = [
         "libraries/http",
-        "node/network/src/ingress/h2c.rs",
-        "node/network/src/ingress/upstream.rs",
+        "node/data-plane/src/ingress/h2c.rs",
+        "node/data-plane/src/ingress/upstream.rs",
     ];
     let is_checked = |inner: &Path| {
         !inner.to_string_lossy().contains("tests") && !ALLOWED.iter().any(|allowed| inner.starts_with(allowed))

@@ -1,7 +1,10 @@
 //! Tests that the node repairs its interface, and when it replaces its table.
 use super::*;
-use crate::testing::{credentials, in_namespace};
-use sampan_api::ranges;
+use crate::{
+    overlay::share_identity,
+    testing::{TestDataPlane, credentials, in_namespace},
+};
+use sampan_api::{dual_stack::DualStackRange, ranges};
 use sampan_sandbox::Compiler;
 
 /// Runs a test with a started network in a namespace of its own.
@@ -16,6 +19,7 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter) + Send + 'sta
             data: data.path().to_owned(),
             cache: data.path().to_owned(),
             compiler: Compiler::Here(Default::default()),
+            data_plane: None,
             ranges: ClusterRanges {
                 pods: DualStackRange::of_v4("10.42.0.0/16".parse().unwrap()),
                 services: DualStackRange::of_v4(ranges::SERVICES),
@@ -25,8 +29,12 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter) + Send + 'sta
             trusted_proxies: Vec::new(),
             stores_secrets: false,
         };
-        let health = HealthReporter::default();
-        let mut network = HostNetwork::start(&config, "10.42.1.0/24".parse().unwrap(), credentials(), health.clone());
+        let (health, range): (_, PodCidr) = (HealthReporter::default(), "10.42.1.0/24".parse().unwrap());
+        let data_plane = TestDataPlane::with_settings(crate::network::settings(&config, range));
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let _runtime = runtime.enter();
+        let _identity = share_identity(&data_plane, &credentials());
+        let mut network = HostNetwork::start(&config, range, &data_plane, health.clone());
         network.settle(&[], Datapath::default);
         assert_eq!(health.subscribe().borrow().lacking(), None);
         test(network, health);
@@ -47,10 +55,7 @@ fn the_overlays_interface_gets_its_address_and_routes_back() {
             assert!(output.status.success(), "{arguments}: {output:?}");
             String::from_utf8(output.stdout).unwrap()
         };
-        let (interface, before) = (
-            network.overlay_instance.config.tun.clone(),
-            ip("-4 route show table all"),
-        );
+        let (interface, before) = (network.overlay.interface.clone(), ip("-4 route show table all"));
         for damage in ["link set down dev", "-4 address flush dev", "route flush dev"] {
             ip(&format!("{damage} {interface}"));
             assert_ne!(ip("-4 route show table all"), before, "{damage}");

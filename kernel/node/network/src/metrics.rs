@@ -141,6 +141,8 @@ fn add_service(exposition: &mut Exposition, port: &str, service: &Service) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::TestDataPlane;
+    use sampan_data_plane::{Changes, sockets, tables::IngressSockets};
     use sampan_node_plugins::network::{Backend, Destination, Fallback, Pool, Protocol, Scope};
     use sampan_overlay::{Connected, Traffic};
     use std::{net::IpAddr, time::Duration};
@@ -211,15 +213,20 @@ mod tests {
             endpoints: 3,
             terminating: 1,
         };
+        let (data_plane, mut changes) = (TestDataPlane::start(), Changes::default());
+        let address = ports::reserve().unwrap();
+        changes.set_with::<IngressSockets>(&address, &false, sockets::listen(address).unwrap().into());
+        data_plane.commit(changes);
+        data_plane.settle();
         let metrics = NetworkMetrics {
             peers: vec![peer("a", true), peer("b", false)],
             services: BTreeMap::from([("default/web:http".to_owned(), service)]),
             connections: BTreeMap::from([(("default/web:http".to_owned(), "10.96.0.10:80/tcp".to_owned()), 5)]),
             failures: BTreeMap::from([("mine".to_owned(), 3)]),
-            ingress: vec![("sampan_ingress_requests_total{class=\"2xx\"}", 7)],
+            data_plane: data_plane.metrics(),
             ..NetworkMetrics::default()
         };
-        let text = metrics.text(&[("sampan_dns_cache_hits_total", 9)]);
+        let text = metrics.text();
         for line in [
             "sampan_peer_connected{peer=\"a\"} 1\nsampan_peer_connected{peer=\"b\"} 0\n",
             "sampan_peer_rtt_seconds{peer=\"a\"} 0.0015\n",
@@ -229,8 +236,8 @@ mod tests {
             "sampan_service_endpoints{service=\"default/web:http\"} 3\n",
             "sampan_service_connections_total{service=\"default/web:http\",frontend=\"10.96.0.10:80/tcp\"} 5\n",
             "sampan_network_plugin_failures_total{plugin=\"mine\"} 3\n",
-            "# TYPE sampan_dns_cache_hits_total counter\nsampan_dns_cache_hits_total 9\n",
-            "sampan_ingress_requests_total{class=\"2xx\"} 7\n",
+            "# TYPE sampan_dns_cache_hits_total counter\nsampan_dns_cache_hits_total 0\n",
+            "sampan_ingress_requests_total{class=\"2xx\"} 0\n",
         ] {
             assert!(text.contains(line), "no {line:?} in {text}");
         }

@@ -259,7 +259,7 @@ fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {
     })
 }
 
-fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
+pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
     let cluster = config.ranges;
     Settings {
         node: config.name.clone(),

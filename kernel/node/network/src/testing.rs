@@ -1,9 +1,71 @@
 //! Support for the tests of several modules.
-use sampan_node_plugins::network::{
-    Address, Backend, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Protocol, Scope,
+use crate::{
+    dns::CLUSTER_DOMAIN,
+    ingress::{options::IngressOptions, rows},
+};
+use sampan_data_plane::{DataPlane, ingress::Table, tables::Settings};
+use sampan_node_plugins::{
+    ingress::Routing,
+    network::{Address, Backend, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Protocol, Scope},
 };
 use sampan_tls::{Credentials, KeyPair};
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc, time::Duration};
+use tempfile::TempDir;
+
+/// Longer than anything in these tests takes, even on a busy machine.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A data plane that is a thread of the test. It ends when this is dropped.
+pub struct TestDataPlane {
+    data_plane: DataPlane,
+    _data: TempDir,
+}
+
+impl TestDataPlane {
+    /// Starts one that has no overlay.
+    pub fn start() -> Self {
+        Self::with_settings(Settings {
+            domain: CLUSTER_DOMAIN.to_owned(),
+            ..Settings::default()
+        })
+    }
+
+    pub fn with_settings(settings: Settings) -> Self {
+        let data = tempfile::tempdir().unwrap();
+        let data_plane = DataPlane::attach(data.path(), None, settings);
+        data_plane.start().unwrap();
+        TestDataPlane {
+            data_plane,
+            _data: data,
+        }
+    }
+
+    /// Returns once the worker has applied all commits: it handles its frames in order.
+    pub fn settle(&self) {
+        waits::until!(!self.metrics().is_empty(), within TIMEOUT, every 5 ms, "the data plane does not answer");
+    }
+}
+
+impl Deref for TestDataPlane {
+    type Target = DataPlane;
+
+    fn deref(&self) -> &DataPlane {
+        &self.data_plane
+    }
+}
+
+impl Drop for TestDataPlane {
+    fn drop(&mut self) {
+        self.data_plane.stop();
+    }
+}
+
+/// Returns the table that the proxy makes of the rows of these routes.
+pub fn proxy_table(routing: &Routing, options: &IngressOptions) -> Table {
+    let mut table = Table::default();
+    table.change(rows::of(rows::all_entries(routing, options), options));
+    table
+}
 
 /// Returns the frontend of `default/web:http` with so many backends.
 pub fn frontend(backends: usize) -> Entry {

@@ -4,6 +4,7 @@ use super::{
     message::{self, DnsTransport, MAX_REQUEST, Question},
     metrics::DnsMetrics,
     responder::{Responder, ResponseAction},
+    zone::{Endpoint, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed},
     *,
 };
 use hickory_proto::{
@@ -11,7 +12,7 @@ use hickory_proto::{
     rr::{DNSClass, Name, RData, Record, RecordType, rdata},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use serde_json::json;
+use std::net::IpAddr;
 
 fn responder() -> Responder {
     let settings = ZoneSettings {
@@ -20,27 +21,23 @@ fn responder() -> Responder {
         servers: vec![],
     };
     let mut zone = Zone::new(settings).unwrap();
-    for (name, spec) in [
-        ("web", json!({"clusterIP": "10.96.0.10"})),
-        ("big", json!({"clusterIP": "None"})),
-        (
-            "a",
-            json!({"type": "ExternalName", "externalName": "b.prod.svc.cluster.local"}),
-        ),
-        (
-            "b",
-            json!({"type": "ExternalName", "externalName": "a.prod.svc.cluster.local"}),
-        ),
-        (
-            "to-web",
-            json!({"type": "ExternalName", "externalName": "web.prod.svc.cluster.local"}),
-        ),
+    let alias = |name: &str| ServiceAddressing::Alias(format!("{name}.prod.svc.cluster.local"));
+    for (name, face) in [
+        ("web", ServiceAddressing::Addresses(vec![[10, 96, 0, 10].into()])),
+        ("big", ServiceAddressing::Headless),
+        ("a", alias("b")),
+        ("b", alias("a")),
+        ("to-web", alias("web")),
     ] {
-        let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "prod"},
-            "spec": spec});
-        zone.changed(&Object::from_value(&service).unwrap()).unwrap();
+        let facts = ServiceFacts {
+            uid: name.to_owned(),
+            face,
+            ports: Vec::new(),
+            all_ready: false,
+        };
+        zone.put_service("prod", name, Some(facts));
     }
-    zone.changed(&slice_of_big(1, 200)).unwrap();
+    add_slice_of_big(&mut zone, 1, 200);
     let metrics = Arc::new(DnsMetrics::default());
     let forwarder = Forwarder::new(Upstream::These(vec![]), vec![], metrics.clone());
     Responder {
@@ -50,14 +47,28 @@ fn responder() -> Responder {
     }
 }
 
-fn slice_of_big(number: u8, many: u32) -> Object {
-    let address = |at: u32| format!("10.{}.{}.{}", 42 + number, at / 256, at % 256);
-    let endpoints: Vec<_> = (0..many).map(|at| json!({"addresses": [address(at)]})).collect();
-    let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-        "metadata": {"name": format!("big-{number}"), "namespace": "prod",
-            "labels": {"kubernetes.io/service-name": "big"}},
-        "endpoints": endpoints, "ports": [{"name": "http", "port": 80}]});
-    Object::from_value(&slice).unwrap()
+fn add_slice_of_big(zone: &mut Zone, number: u8, many: u16) {
+    let endpoint = |at: u16| {
+        let [high, low] = at.to_be_bytes();
+        let address = IpAddr::from([10, 42 + number, high, low]);
+        Endpoint {
+            label: dashed(&address),
+            addresses: vec![address],
+            ready: true,
+        }
+    };
+    let name = format!("big-{number}");
+    let facts = SliceFacts {
+        uid: name.clone(),
+        service: "big".to_owned(),
+        ports: vec![Port {
+            name: "http".to_owned(),
+            protocol: "tcp".to_owned(),
+            number: 80,
+        }],
+        endpoints: (0..many).map(endpoint).collect(),
+    };
+    zone.put_slice("prod", &name, Some(facts));
 }
 
 fn query(name: &str, kind: RecordType) -> Message {
@@ -177,7 +188,7 @@ fn answers_fit_or_say_so() {
     assert!(!whole.metadata.truncation && whole.answers.len() == 200);
     // More records than a message can contain: as many as possible are sent.
     let responder = responder();
-    responder.zone.write().changed(&slice_of_big(2, 8000)).unwrap();
+    add_slice_of_big(&mut responder.zone.write(), 2, 8000);
     for kind in [RecordType::A, RecordType::SRV] {
         let asked = with_size(query("big.prod.svc.cluster.local.", kind), 1232)
             .to_vec()

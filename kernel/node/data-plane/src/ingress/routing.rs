@@ -112,8 +112,9 @@ const MAX_ATTEMPTS: usize = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ingress::TableChange;
     use sampan_node_plugins::{
-        ingress::{Backend, Entry, Pool, Routing},
+        ingress::{Backend, Pool},
         network::Address,
     };
     use std::collections::HashMap;
@@ -124,12 +125,14 @@ mod tests {
             port: 80,
             weight: *weight,
         };
-        let pool = Entry::Pool(Pool {
+        let pool = Pool {
             name: "web".to_owned(),
             protocol: Protocol::Http1,
             backends: (1..).zip(weights).map(backend).collect(),
-        });
-        RoutingState::new(Arc::new(Table::of(&Routing::with([pool]))), before)
+        };
+        let mut table = Table::clone(&before.table);
+        let changed = table.change([TableChange::Pool(pool.name.clone(), Some(pool))]);
+        before.with_changes(Arc::new(table), &changed)
     }
 
     fn firsts(routing: &RoutingState, turns: usize) -> HashMap<SocketAddr, usize> {

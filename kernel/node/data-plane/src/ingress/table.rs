@@ -266,3 +266,23 @@ impl RouteMatch<'_> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_changed_table_shares_the_other_hosts_with_the_former_one() {
+        let host = |name: &str| {
+            [TableChange::Host(
+                HostName::Exact(name.to_owned()),
+                Some(Host::default()),
+            )]
+        };
+        let mut before = Table::default();
+        before.change(host("stays"));
+        let mut after = before.clone();
+        after.change(host("comes"));
+        assert!(Arc::ptr_eq(&before.exact["stays"], &after.exact["stays"]));
+    }
+}

@@ -32,7 +32,7 @@ impl AwayPeers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host_network::{HostNetwork, tests::with_network};
+    use crate::{host_network::tests::with_network, testing::TIMEOUT};
     use sampan_api::Object;
     use sampan_client::WatchEvent;
     use sampan_overlay::Peer;
@@ -50,22 +50,24 @@ mod tests {
 
     #[test]
     fn a_peer_that_drops_packets_degrades_the_node() {
-        with_network(|mut network, health| {
+        with_network(|network, health| {
+            let overlay = &network.overlay;
             let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
             let (name, address) = ("ready".to_owned(), silent.local_addr().unwrap());
-            network.set_peers(vec![Peer {
+            overlay.set_peers(&[Peer {
                 name,
                 address,
                 ranges: vec!["10.42.2.0/24".parse().unwrap()],
             }]);
+            waits::until!(overlay.peers().len() == 1, within TIMEOUT, every 5 ms, "the overlay does not start");
             let mut peers = AwayPeers::default();
-            let mut reason = |network: &HostNetwork| {
-                peers.report(network.peers(), &nodes(), &health);
+            let mut reason = || {
+                peers.report(overlay.peers(), &nodes(), &health);
                 health.subscribe().borrow().degraded().map(|(reason, _)| reason)
             };
-            assert_eq!([reason(&network), reason(&network)], [None, Some("PeerUnreachable")]);
-            network.set_peers(Vec::new());
-            assert_eq!(reason(&network), None);
+            assert_eq!([reason(), reason()], [None, Some("PeerUnreachable")]);
+            overlay.set_peers(&[]);
+            assert_eq!(reason(), None);
         });
     }
 

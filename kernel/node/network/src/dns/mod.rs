@@ -1,6 +1,8 @@
 //! The agent's part of the cluster's DNS: the names and sockets for the server in the data plane, and the files of pods.
 pub mod facts;
 mod names;
+#[cfg(test)]
+mod names_tests;
 mod persist;
 mod pod_files;
 mod sockets;

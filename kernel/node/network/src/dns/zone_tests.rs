@@ -1,24 +1,37 @@
 //! Tests of the specification's rules.
-use super::*;
-use hickory_proto::rr::RecordType::{self as Type};
+use super::facts;
+use hickory_proto::rr::{Name, RecordType as Type};
+use sampan_api::Object;
+use sampan_data_plane::dns::zone::{DnsAnswer, Zone, ZoneSettings};
 use serde_json::{Value, json};
+use std::net::IpAddr;
 
 fn object(value: Value) -> Object {
     Object::from_value(&value).unwrap()
 }
 
-fn service(name: &str, spec: Value) -> Object {
+pub fn service(name: &str, spec: Value) -> Object {
     object(json!({"apiVersion": "v1", "kind": "Service",
         "metadata": {"name": name, "namespace": "prod", "uid": format!("service-{name}")}, "spec": spec}))
 }
 
-fn slice(service: &str, number: u32, endpoints: Value) -> Object {
+pub fn slice(service: &str, number: u32, endpoints: Value) -> Object {
     let name = format!("{service}-{number}");
     let ports = json!([{"name": "http", "port": 8080, "protocol": "TCP"}, {"name": "", "port": 9, "protocol": "UDP"}]);
     object(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
         "metadata": {"name": name, "namespace": "prod", "uid": format!("slice-{name}"),
             "labels": {"kubernetes.io/service-name": service}},
         "addressType": "IPv4", "endpoints": endpoints, "ports": ports}))
+}
+
+/// Sets a Service or an EndpointSlice.
+fn put(zone: &mut Zone, object: &Object) {
+    let (namespace, name) = (&object.metadata.namespace, &object.metadata.name);
+    if object.key().unwrap().resource == "services" {
+        zone.put_service(namespace, name, Some(facts::of_service(object).unwrap()));
+    } else {
+        zone.put_slice(namespace, name, facts::of_slice(object).unwrap());
+    }
 }
 
 fn empty() -> Zone {
@@ -56,7 +69,7 @@ fn zone() -> Zone {
         service("pending", json!({"ports": [{"name": "http", "port": 80}]})),
         service("empty", json!({"clusterIP": "None"})),
     ] {
-        zone.changed(&object).unwrap();
+        put(&mut zone, &object);
     }
     zone
 }
@@ -188,7 +201,7 @@ fn headless_services() {
     );
     assert_eq!(ask(&zone, "db-3.db.prod.svc", Type::A), NO_NAME, "it is not ready");
     let all_ready = json!({"clusterIP": "None", "publishNotReadyAddresses": true});
-    zone.changed(&service("db", all_ready)).unwrap();
+    put(&mut zone, &service("db", all_ready));
     assert_eq!(ask(&zone, "db-3.db.prod.svc", Type::A), ["10.42.1.8"]);
     assert_eq!(ask(&zone, "db.prod.svc", Type::A).len(), 4);
 }
@@ -198,8 +211,8 @@ fn a_host_name_of_several_endpoints_and_families() {
     let mut zone = zone();
     let six = json!([{"addresses": ["fd00:42::5"], "hostname": "db-0"}, {"addresses": ["fd00:42::9"]}]);
     let twice = json!([{"addresses": ["10.42.0.5"], "hostname": "db-0"}]);
-    zone.changed(&slice("db", 1, six)).unwrap();
-    zone.changed(&slice("db", 2, twice)).unwrap();
+    put(&mut zone, &slice("db", 1, six));
+    put(&mut zone, &slice("db", 2, twice));
     assert_eq!(
         ask(&zone, "db-0.db.prod.svc", Type::A),
         ["10.42.0.5"],
@@ -310,9 +323,7 @@ fn other_names_and_pods() {
 #[test]
 fn records_follow_changes_and_deletions() {
     let mut zone = zone();
-    let key = |resource, name: &str| Key::new(resource, "prod", name);
-    zone.changed(&service("web", json!({"clusterIP": "10.96.0.12"})))
-        .unwrap();
+    put(&mut zone, &service("web", json!({"clusterIP": "10.96.0.12"})));
     assert_eq!(
         ask(&zone, "10.0.96.10.in-addr.arpa.", Type::PTR),
         ["no name in 96.10.in-addr.arpa."]
@@ -324,39 +335,23 @@ fn records_follow_changes_and_deletions() {
     // The slice is moved to another Service.
     let mut moved = slice("plain", 0, json!([{"addresses": ["10.42.0.5"]}]));
     moved.metadata.name = "db-0".into();
-    zone.changed(&moved).unwrap();
+    put(&mut zone, &moved);
     assert_eq!(ask(&zone, "db.prod.svc", Type::A), NO_NAME);
-    zone.gone(&key(ENDPOINT_SLICES, "db-0"));
-    zone.retain(SERVICES, &HashSet::from(["service-plain".to_owned()]));
+    zone.put_slice("prod", "db-0", None);
+    for name in ["web", "db", "away", "pending", "empty"] {
+        zone.put_service("prod", name, None);
+    }
     assert_eq!(ask(&zone, "web.prod.svc", Type::A), NO_NAME);
     assert_eq!(ask(&zone, "plain.prod.svc", Type::A), ["10.96.0.11"]);
-    zone.retain(ENDPOINT_SLICES, &HashSet::new());
-    zone.gone(&key(SERVICES, "plain"));
-    zone.gone(&key(SERVICES, "plain"));
-    assert!(
-        zone.entries.is_empty() && zone.slices.is_empty() && zone.owners.is_empty(),
-        "nothing is left"
-    );
+    zone.put_slice("prod", "web-0", None);
+    zone.put_service("prod", "plain", None);
+    zone.put_service("prod", "plain", None);
+    let left = format!("{zone:?}");
+    assert!(left.contains("entries: {}, slices: {}, owners: {}"), "{left}");
 }
 
 #[test]
-fn fed_with_what_another_was() {
-    let (zone, mut other) = (zone(), empty());
-    let text = serde_json::to_string(&zone.fed()).unwrap();
-    other.feed(serde_json::from_str(&text).unwrap());
-    for name in ["web.prod.svc", "db.prod.svc", "db-0.db.prod.svc", "away.prod.svc"] {
-        assert_eq!(ask(&other, name, Type::A), ask(&zone, name, Type::A));
-    }
-    assert_eq!(serde_json::to_string(&other.fed()).unwrap(), text);
-}
-
-#[test]
-fn an_invalid_object_changes_no_record() {
-    let mut zone = zone();
-    assert!(zone.changed(&service("web", json!({"ports": "many"}))).is_err());
-    assert_eq!(ask(&zone, "web.prod.svc", Type::A), ["10.96.0.10"]);
-    let pod = object(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "prod"}}));
-    zone.changed(&pod).unwrap();
+fn an_invalid_domain_is_refused() {
     let settings = |domain: &str| ZoneSettings {
         domain: domain.into(),
         ranges: vec![],
@@ -375,6 +370,6 @@ fn kube_dns_is_this_server_unless_a_service_has_the_name() {
     assert_eq!(ask(&zone, "kube-dns.prod.svc", Type::A), NO_NAME);
     let mut own = service("kube-dns", json!({"clusterIP": "10.96.0.10"}));
     own.metadata.namespace = "kube-system".to_owned();
-    zone.changed(&own).unwrap();
+    put(&mut zone, &own);
     assert_eq!(ask(&zone, "kube-dns.kube-system.svc", Type::A), ["10.96.0.10"]);
 }

@@ -1,8 +1,9 @@
 //! Tests which requests the annotations of Ingresses close.
 use super::*;
-use crate::ingress::Table;
+use crate::testing::proxy_table;
 use sampan_client::WatchEvent;
-use sampan_node_plugins::ingress::{Entry, Pool, Protocol, Route, Routing, VirtualHost};
+use sampan_data_plane::ingress::Table;
+use sampan_node_plugins::ingress::{Entry, Pool, Protocol, Routing};
 use serde_json::{Value, json};
 
 const LOGIN: &str = "nginx.ingress.kubernetes.io/auth-url";
@@ -47,7 +48,7 @@ fn table(options: &IngressOptions, prefixes: &[&str]) -> Table {
         backends: Vec::new(),
     });
     let shop = host(HostName::Exact("shop".into()), prefixes.iter().map(route).collect());
-    Table::with_options(&Routing::with([pool, shop, host(HostName::Any, Vec::new())]), options)
+    proxy_table(&Routing::with([pool, shop, host(HostName::Any, Vec::new())]), options)
 }
 
 fn is_open(table: &Table, path: &str) -> bool {
@@ -135,7 +136,7 @@ fn requested(ingress: Value, routed: &[(HostName, &str)], host: &str, path: &str
         protocol: Protocol::Http1,
         backends: Vec::new(),
     });
-    let table = Table::with_options(&Routing::with([pool].into_iter().chain(hosts)), &options(&[ingress]));
+    let table = proxy_table(&Routing::with([pool].into_iter().chain(hosts)), &options(&[ingress]));
     table.find(host, path).unwrap().options
 }
 

@@ -1,5 +1,128 @@
 //! Tests of opening and closing the sockets of the ingress.
 use super::*;
+use crate::testing::{TIMEOUT, TestDataPlane};
+use sampan_node_plugins::ingress::{Backend, Certificate, Entry, EntryKey, Pool, Protocol, VirtualHost};
+use std::{
+    io::{Read, Write},
+    net::{TcpListener, TcpStream},
+    thread,
+};
+
+fn http_at(address: SocketAddr) -> IngressAddresses {
+    IngressAddresses {
+        http: vec![address],
+        https: Vec::new(),
+    }
+}
+
+/// Commits changes, and returns once the worker has applied them.
+fn commit<T>(data_plane: &TestDataPlane, change: impl FnOnce(&mut Changes) -> T) -> T {
+    let mut changes = Changes::default();
+    let result = change(&mut changes);
+    data_plane.commit(changes);
+    data_plane.settle();
+    result
+}
+
+/// Returns routes with these entries, whose Secrets are never fetched.
+fn routes(data_plane: &TestDataPlane, entries: impl IntoIterator<Item = Entry>) -> IngressRoutes {
+    let mut routes = IngressRoutes {
+        hosts: BTreeSet::new(),
+        secrets: BTreeMap::new(),
+        wanted_secrets: watch::channel(None).0,
+        _certificates: AbortOnDropHandle::new(tokio::spawn(async {})),
+    };
+    let (routing, options) = (Routing::with(entries), IngressOptions::default());
+    commit(data_plane, |changes| routes.set(&routing, &options, changes));
+    routes
+}
+
+/// Returns the entries that lead all hosts to a backend.
+fn all_to(to: SocketAddr) -> [Entry; 2] {
+    let pool = Pool {
+        name: "web".to_owned(),
+        protocol: Protocol::Http1,
+        backends: vec![Backend {
+            address: to.ip().into(),
+            port: to.port(),
+            weight: 1,
+        }],
+    };
+    let host = VirtualHost {
+        host: HostName::Any,
+        routes: Vec::new(),
+        otherwise: Some("web".to_owned()),
+    };
+    [Entry::Pool(pool), Entry::Host(host)]
+}
+
+#[test]
+fn where_one_family_cannot_be_had_the_other_is_served() {
+    let (data_plane, first) = (TestDataPlane::start(), ports::reserve().unwrap());
+    // This machine does not have the address.
+    let wanted = [first, SocketAddr::new("2001:db8::1".parse().unwrap(), first.port())];
+    let [mut listeners, mut other] = [(); 2].map(|()| IngressListeners::new(&http_at(first), &data_plane));
+    assert!(commit(&data_plane, |changes| listeners.listen(&wanted, changes)).is_empty());
+    TcpStream::connect(first).unwrap();
+    assert_eq!(listeners.failure(&BTreeSet::new()), None);
+    let failure = listeners.second_failure().unwrap();
+    assert!(failure.contains(&wanted[1].to_string()), "{failure}");
+    assert!(listeners.due().is_some());
+
+    assert_eq!(other.listen(&wanted, &mut Changes::default()), [first.port()]);
+    let failure = other.failure(&BTreeSet::new()).unwrap();
+    assert!(failure.contains("cannot listen on 127.0.0.1"), "{failure}");
+}
+
+#[tokio::test]
+async fn shutdown_waits_for_current_requests() {
+    let (data_plane, at) = (TestDataPlane::start(), ports::reserve().unwrap());
+    let backend = TcpListener::bind("127.0.0.1:0").unwrap();
+    routes(&data_plane, all_to(backend.local_addr().unwrap()));
+    let mut listeners = IngressListeners::new(&http_at(at), &data_plane);
+    commit(&data_plane, |changes| listeners.listen(&[at], changes));
+    let mut client = TcpStream::connect(at).unwrap();
+    client.set_read_timeout(Some(TIMEOUT)).unwrap();
+    client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").unwrap();
+    let (mut request, _) = backend.accept().unwrap();
+    assert!(request.read(&mut [0; 1024]).unwrap() > 0);
+    commit(&data_plane, |changes| listeners.close(changes));
+    let asking = DataPlane::clone(&data_plane);
+    let closed = thread::spawn(move || asking.wait_for_ingress());
+    waits::until!(TcpStream::connect(at).is_err(), within TIMEOUT, every 5 ms, "connections are still accepted");
+    commit(&data_plane, |changes| listeners.listen(&[at], changes));
+    assert!(data_plane.is_empty::<IngressSockets>(), "it does not open again");
+    assert!(!closed.is_finished());
+    let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone";
+    request.write_all(answer).unwrap();
+    let mut answered = String::new();
+    client.read_to_string(&mut answered).unwrap();
+    assert!(answered.ends_with("\r\n\r\ndone"), "{answered}");
+    closed.join().unwrap();
+}
+
+#[tokio::test]
+async fn the_secrets_of_the_hosts_are_wanted() {
+    let secret = |name: &str| Secret {
+        namespace: "default".to_owned(),
+        name: name.to_owned(),
+    };
+    let host = |name: &str| HostName::Exact(name.to_owned());
+    let entries = [("a", "shop"), ("b", "shop"), ("c", "blog")].map(|(name, of)| {
+        Entry::Certificate(Certificate {
+            host: host(name),
+            secret: secret(of),
+        })
+    });
+    let mut routes = routes(&TestDataPlane::start(), entries);
+    assert_eq!(
+        *routes.wanted_secrets.borrow(),
+        Some(["blog", "shop"].map(secret).into())
+    );
+    let removed = ["a", "c"].map(|name| (EntryKey::Certificate(host(name)), None));
+    routes.change(removed.into(), &IngressOptions::default(), &mut Changes::default());
+    assert_eq!(*routes.wanted_secrets.borrow(), Some([secret("shop")].into()));
+}
 
 #[test]
 fn it_is_at_the_nodes_addresses_of_both_families() {

@@ -73,16 +73,24 @@ fn restrictions_are_stored_at_once_without_a_new_file() {
         assert_eq!(node.restored().unwrap(), node.applied);
     }
     node.apply([frontend(0), rules()]);
-    assert_ne!(node.restored().unwrap(), node.applied, "other changes wait");
-    node.persister.expedite();
-    node.apply([frontend(0), rules()]);
-    assert_eq!(node.restored().unwrap(), node.applied, "unless an address is reused");
+    assert_eq!(node.restored().unwrap(), node.applied, "so are endpoints");
     assert_eq!(fs::read(&path).unwrap(), file);
     let restored = read(&path).unwrap();
     assert_eq!((restored.reserved, restored.peers.ports()["b"]), (reserved(), 7000));
     for path in [journal_of(&path), path] {
         assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
     }
+}
+
+#[test]
+fn endpoints_are_synced_only_if_an_address_is_reused() {
+    let persister = &mut Node::new().persister;
+    persister.expedite();
+    assert!(persister.unsaved.urgency == Urgency::Later, "nothing has changed");
+    persister.planned(&[Op::Set(frontend(0))], &[]);
+    assert!(persister.unsaved.urgency == Urgency::Written);
+    persister.expedite();
+    assert!(persister.unsaved.urgency == Urgency::Synced);
 }
 
 #[test]

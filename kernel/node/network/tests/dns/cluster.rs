@@ -4,25 +4,21 @@ use hickory_proto::{
     op::ResponseCode,
     rr::RecordType::{A, AAAA, SRV},
 };
-use sampan_api::Key;
-use sampan_network::dns::{Dns, DnsConfig, DnsError};
-use std::{
-    collections::HashSet,
-    os::unix::fs::PermissionsExt,
-    time::{Duration, Instant},
-};
+use sampan_data_plane::dns::{Dns, DnsConfig};
+use std::time::{Duration, Instant};
 use tokio::{
     io::AsyncReadExt,
     net::{TcpStream, UdpSocket},
     time::{sleep, timeout},
 };
+use tokio_util::task::TaskTracker;
 
 const WEB: &str = "web.prod.svc.cluster.local.";
 
 #[tokio::test]
 async fn answered_without_any_other_server() {
     let dns = dns(&[]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     let web = by_udp(server, WEB, A).await;
     assert_eq!(data(&web), ["10.96.0.10"]);
     assert!(by_udp(server, WEB, AAAA).await.answers.is_empty());
@@ -35,12 +31,12 @@ async fn answered_without_any_other_server() {
     let other = by_udp(server, "example.org.", A).await;
     assert_eq!(other.metadata.response_code, ResponseCode::ServFail);
 
-    dns.gone(&Key::new("services", "prod", "web"));
+    dns.server.zone().put_service("prod", "web", None);
     assert_eq!(
         by_udp(server, WEB, A).await.metadata.response_code,
         ResponseCode::NXDomain
     );
-    dns.synced("services", &HashSet::new());
+    dns.server.zone().put_service("prod", "db", None);
     let db = by_udp(server, "db.prod.svc.cluster.local.", A).await;
     assert_eq!(db.metadata.response_code, ResponseCode::NXDomain);
     let counted = |kind: &str| figure(&dns, &format!("sampan_dns_answers_total{{kind=\"{kind}\"}}"));
@@ -50,7 +46,7 @@ async fn answered_without_any_other_server() {
 #[tokio::test]
 async fn a_truncated_answer_is_whole_by_tcp() {
     let dns = dns(&[]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     let of = "db.prod.svc.cluster.local.";
     assert!(by_udp(server, of, A).await.metadata.truncation);
     let mut stream = TcpStream::connect(server).await.unwrap();
@@ -65,7 +61,7 @@ async fn a_truncated_answer_is_whole_by_tcp() {
 #[tokio::test]
 async fn rubbish_is_survived() {
     let dns = dns(&[]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     let socket = UdpSocket::bind(anywhere()).await.unwrap();
     for rubbish in [&b""[..], b"x", &[0; 12], &[0xff; 3000], &[0; 6000]] {
         socket.send_to(rubbish, server).await.unwrap();
@@ -81,7 +77,7 @@ async fn rubbish_is_survived() {
 #[tokio::test]
 async fn one_client_cannot_take_all_connections() {
     let dns = dns(&[]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     let mut held = Vec::new();
     for _ in 0..16 {
         let mut stream = TcpStream::connect(server).await.unwrap();
@@ -106,63 +102,19 @@ async fn one_client_cannot_take_all_connections() {
     }
 }
 
-#[tokio::test]
-async fn names_outlive_the_agent() {
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("dns.json");
-    let config = || DnsConfig {
-        keep: Some(file.clone()),
-        ..config(&[])
-    };
-    let first = Dns::start(config()).unwrap();
-    feed(&first);
-    waits::until_async!(file.exists(), within TIMEOUT, every 50 ms, "nothing is written");
-    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    drop(first);
-    let next = Dns::start(config()).unwrap();
-    assert_eq!(data(&by_udp(next.addresses()[0], WEB, A).await), ["10.96.0.10"]);
-    drop(next);
-
-    // An invalid file, or one of another cluster, is ignored.
-    let mut other = config();
-    other.domain = "other.example".to_owned();
-    let other = Dns::start(other).unwrap();
-    let answer = by_udp(other.addresses()[0], "web.prod.svc.other.example.", A).await;
-    assert_eq!(answer.metadata.response_code, ResponseCode::NXDomain);
-    std::fs::write(&file, "{\"version\": 1, ").unwrap();
-    let none = Dns::start(config()).unwrap();
-    let answer = by_udp(none.addresses()[0], WEB, A).await;
-    assert_eq!(answer.metadata.response_code, ResponseCode::NXDomain);
-}
-
-#[tokio::test]
-async fn a_second_server_answers_from_the_zone_of_the_first() {
-    let (first, second) = (dns(&[]), Dns::start(config(&[])).unwrap());
-    second.restore(first.snapshot());
-    assert_eq!(data(&by_udp(second.addresses()[0], WEB, A).await), ["10.96.0.10"]);
-}
-
-#[tokio::test]
-async fn an_address_that_is_not_there_yet() {
-    let later = DnsConfig::new(vec!["198.51.100.53:0".parse().unwrap()]);
-    let dns = Dns::start(later).unwrap();
-    let taken = dns.addresses()[0];
-    let again = Dns::start(DnsConfig::new(vec![taken]));
-    let Err(error @ DnsError::Listen { .. }) = again else {
-        panic!("two have {taken}")
-    };
-    assert!(error.to_string().contains(&taken.to_string()), "{error}");
+#[test]
+fn a_server_needs_a_valid_domain() {
     let wrong = DnsConfig {
         domain: "a..b".into(),
         ..config(&[])
     };
-    assert!(matches!(Dns::start(wrong), Err(DnsError::Domain(_))));
+    assert!(Dns::new(wrong, TaskTracker::new()).is_err());
 }
 
 #[tokio::test]
 async fn a_name_resolves_whatever_the_status_holds() {
-    let dns = Dns::start(config(&[])).unwrap();
+    let dns = TestDns::start(anywhere(), &[]);
     let web = crate::dns::support::service("web", serde_json::json!({"clusterIP": "10.96.0.10"}));
-    dns.changed(&web.with_field("status", &serde_json::json!({"conditions": [{"type": "Seen"}, 7]})));
-    assert_eq!(data(&by_udp(dns.addresses()[0], WEB, A).await), ["10.96.0.10"]);
+    dns.put_service(&web.with_field("status", &serde_json::json!({"conditions": [{"type": "Seen"}, 7]})));
+    assert_eq!(data(&by_udp(dns.address, WEB, A).await), ["10.96.0.10"]);
 }

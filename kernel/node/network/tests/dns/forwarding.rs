@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 async fn asked_once_and_kept() {
     let upstream = Server::new(|request, _| vec![address(request, 1)]).await;
     let dns = dns(&[upstream.address]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     let first = by_udp(server, "example.org.", A).await;
     assert_eq!(
         (data(&first), first.metadata.authoritative),
@@ -47,7 +47,7 @@ async fn a_negative_answer_is_cached_if_it_has_a_ttl() {
     .await;
     let dns = dns(&[upstream.address]);
     for of in ["said.example.", "said.example.", "unsaid.example.", "unsaid.example."] {
-        let answer = by_udp(dns.addresses()[0], of, A).await;
+        let answer = by_udp(dns.address, of, A).await;
         assert_eq!(answer.metadata.response_code, ResponseCode::NXDomain);
     }
     assert_eq!(upstream.asked(), 3);
@@ -65,7 +65,7 @@ async fn equal_questions_are_one() {
     )
     .await;
     let dns = dns(&[upstream.address]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     let all = (0..20).map(|_| by_udp(server, "example.org.", A));
     for answer in futures::future::join_all(all).await {
         assert_eq!(data(&answer), ["192.0.2.1"]);
@@ -81,7 +81,7 @@ async fn another_server_helps_out() {
     let broken = Server::new(|request, _| vec![plain(request, ResponseCode::Refused)]).await;
     let good = Server::new(|request, _| vec![address(request, 1)]).await;
     let dns = dns(&[silent.address, broken.address, good.address]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     assert_eq!(data(&by_udp(server, "one.example.", A).await), ["192.0.2.1"]);
     // The server that has answered is asked first from then on.
     assert_eq!(data(&by_udp(server, "two.example.", A).await), ["192.0.2.1"]);
@@ -93,7 +93,7 @@ async fn another_server_helps_out() {
 async fn a_query_that_all_upstreams_refuse_is_refused() {
     let broken = Server::new(|request, _| vec![plain(request, ResponseCode::Refused)]).await;
     let dns = dns(&[broken.address]);
-    let answer = by_udp(dns.addresses()[0], "one.example.", A).await;
+    let answer = by_udp(dns.address, "one.example.", A).await;
     assert_eq!(answer.metadata.response_code, ResponseCode::Refused);
 }
 
@@ -110,7 +110,7 @@ async fn a_truncated_upstream_answer_is_fetched_by_tcp() {
     })
     .await;
     let dns = dns(&[upstream.address]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     assert!(by_udp(server, "example.org.", A).await.metadata.truncation);
     let mut stream = TcpStream::connect(server).await.unwrap();
     assert_eq!(by_tcp(&mut stream, "example.org.", A).await.answers.len(), 200);
@@ -141,12 +141,12 @@ async fn lies_are_not_believed() {
     })
     .await;
     let dns = dns(&[upstream.address]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     assert_eq!(data(&by_udp(server, "example.org.", A).await), ["192.0.2.1"]);
     assert_eq!((upstream.asked(), figure(&dns, "sampan_dns_unbelieved_total")), (1, 5));
     let liar = Server::new(|request, _| lies(request)).await;
     let dns = crate::dns::support::dns(&[liar.address]);
-    let answer = by_udp(dns.addresses()[0], "example.org.", A).await;
+    let answer = by_udp(dns.address, "example.org.", A).await;
     assert_eq!(answer.metadata.response_code, ResponseCode::ServFail);
     assert_eq!(figure(&dns, "sampan_dns_unanswered_total"), 1);
 }
@@ -168,7 +168,7 @@ async fn of_an_answer_only_what_was_asked_for() {
     })
     .await;
     let dns = dns(&[upstream.address]);
-    let answer = by_udp(dns.addresses()[0], "example.org.", A).await;
+    let answer = by_udp(dns.address, "example.org.", A).await;
     assert_eq!(data(&answer), ["target.example.", "192.0.2.2"]);
     assert!(answer.additionals.is_empty() && answer.authorities.is_empty());
 }
@@ -182,7 +182,7 @@ async fn services_that_are_names_of_others() {
     .await;
     let dns = dns(&[upstream.address]);
     for _ in 0..2 {
-        let answer = by_udp(dns.addresses()[0], "away.prod.svc.cluster.local.", A).await;
+        let answer = by_udp(dns.address, "away.prod.svc.cluster.local.", A).await;
         assert_eq!(data(&answer), ["far.example.org.", "192.0.2.9"]);
     }
     assert_eq!(upstream.asked(), 1);

@@ -1,10 +1,7 @@
 //! The network of a pod, and the DNS server at the node's address towards it.
 use crate::dns::support::*;
 use hickory_proto::{op::Message, rr::RecordType::A};
-use sampan_network::{
-    dns::{Dns, DnsConfig},
-    interfaces::{Bandwidth, VethPair},
-};
+use sampan_network::interfaces::{Bandwidth, VethPair};
 use std::{
     fs::File,
     io::{Read, Write},
@@ -85,11 +82,7 @@ async fn a_pod_that_comes_later_is_answered() {
     let server = SocketAddr::from((node, 53));
     let upstream = Server::new(|request, _| vec![address(request, 1)]).await;
     // The address is created together with the pod.
-    let dns = Dns::start(DnsConfig {
-        listen: vec![server],
-        ..config(&[upstream.address])
-    })
-    .unwrap();
+    let dns = TestDns::start(server, &[upstream.address]);
     feed(&dns);
     for round in 0..2 {
         let pod = Pod::new().await;

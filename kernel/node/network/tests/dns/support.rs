@@ -4,7 +4,13 @@ use hickory_proto::{
     rr::{Name, RData, Record, RecordType, rdata},
 };
 use sampan_api::Object;
-use sampan_network::dns::{Dns, DnsConfig, Upstream};
+use sampan_data_plane::{
+    dns::{Dns, DnsConfig, Upstream},
+    sockets,
+};
+use sampan_metrics::Exposition;
+use sampan_network::dns::{CLUSTER_DOMAIN, facts};
+use sampan_node_plugins::network::Protocol;
 use serde_json::{Value, json};
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -20,6 +26,7 @@ use tokio::{
     task::JoinHandle,
     time::timeout,
 };
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 /// Longer than anything should take.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,35 +37,78 @@ pub fn anywhere() -> SocketAddr {
 
 pub fn config(upstreams: &[SocketAddr]) -> DnsConfig {
     DnsConfig {
+        domain: CLUSTER_DOMAIN.to_owned(),
+        addresses: Vec::new(),
         upstream: Upstream::These(upstreams.to_vec()),
         ranges: vec!["10.42.0.0/16".parse().unwrap(), "10.96.0.0/12".parse().unwrap()],
-        ..DnsConfig::new(vec![anywhere()])
+    }
+}
+
+/// A DNS server with one port for UDP and TCP.
+pub struct TestDns {
+    pub server: Dns,
+    pub address: SocketAddr,
+    _listeners: [AbortOnDropHandle<()>; 2],
+}
+
+impl TestDns {
+    /// Starts without names.
+    pub fn start(at: SocketAddr, upstreams: &[SocketAddr]) -> Self {
+        let (address, udp, tcp) = loop {
+            let tcp = sockets::bind_early(at, Protocol::Tcp).unwrap();
+            let address = sockets::local_address(&tcp).unwrap();
+            match sockets::bind_early(address, Protocol::Udp) {
+                Ok(udp) => break (address, udp, tcp),
+                Err(error) => assert_eq!(at.port(), 0, "{error}"),
+            }
+        };
+        let config = DnsConfig {
+            addresses: vec![address],
+            ..config(upstreams)
+        };
+        let server = Dns::new(config, TaskTracker::new()).unwrap();
+        let listeners = [server.listen(&udp, Protocol::Udp), server.listen(&tcp, Protocol::Tcp)];
+        TestDns {
+            server,
+            address,
+            _listeners: listeners.map(Result::unwrap),
+        }
+    }
+
+    pub fn put_service(&self, service: &Object) {
+        let facts = facts::of_service(service).unwrap();
+        self.server
+            .zone()
+            .put_service("prod", &service.metadata.name, Some(facts));
     }
 }
 
 /// Starts a server with the Services `web` (with an address), `db` (headless, with two hundred endpoints) and `away`
 /// (another name).
-pub fn dns(upstreams: &[SocketAddr]) -> Dns {
-    let dns = Dns::start(config(upstreams)).unwrap();
+pub fn dns(upstreams: &[SocketAddr]) -> TestDns {
+    let dns = TestDns::start(anywhere(), upstreams);
     feed(&dns);
     dns
 }
 
-pub fn feed(dns: &Dns) {
+pub fn feed(dns: &TestDns) {
     let ports = json!([{"name": "http", "port": 80}]);
-    dns.changed(&service("web", json!({"clusterIP": "10.96.0.10", "ports": ports})));
-    dns.changed(&service("db", json!({"clusterIP": "None", "ports": ports})));
-    dns.changed(&service(
+    dns.put_service(&service("web", json!({"clusterIP": "10.96.0.10", "ports": ports})));
+    dns.put_service(&service("db", json!({"clusterIP": "None", "ports": ports})));
+    dns.put_service(&service(
         "away",
         json!({"type": "ExternalName", "externalName": "far.example.org"}),
     ));
     let endpoint = |number: u8| json!({"addresses": [format!("10.42.0.{number}")], "hostname": format!("db-{number}")});
     let endpoints: Vec<Value> = (0..200).map(endpoint).collect();
-    dns.changed(&object(
+    let slice = object(
         json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
         "metadata": {"name": "db-x1", "namespace": "prod", "uid": "s", "labels": {"kubernetes.io/service-name": "db"}},
         "endpoints": endpoints, "ports": [{"name": "http", "port": 8080}]}),
-    ));
+    );
+    dns.server
+        .zone()
+        .put_slice("prod", "db-x1", facts::of_slice(&slice).unwrap());
 }
 
 pub fn service(name: &str, spec: Value) -> Object {
@@ -115,9 +165,10 @@ pub fn data(message: &Message) -> Vec<String> {
     message.answers.iter().map(|record| record.data.to_string()).collect()
 }
 
-pub fn figure(dns: &Dns, name: &str) -> u64 {
-    let figures = dns.metrics();
-    figures.iter().find(|(own, _)| *own == name).unwrap().1
+pub fn figure(dns: &TestDns, name: &str) -> u64 {
+    let mut exposition = Exposition::default();
+    dns.server.add_metrics(&mut exposition);
+    crate::value_of(exposition, name)
 }
 
 /// Returns the answers to a request: any number of packets.

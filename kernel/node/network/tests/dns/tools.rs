@@ -15,7 +15,7 @@ async fn dig_understands_it() {
     }
     let upstream = Server::new(|request, _| vec![address(request, 1)]).await;
     let dns = dns(&[upstream.address]);
-    let port = dns.addresses()[0].port().to_string();
+    let port = dns.address.port().to_string();
     let dig = async |args: &str| {
         let mut command = skips::programs::command("dig");
         command.args(["@127.0.0.1", "-p", &port, "+timeout=10"]);
@@ -61,7 +61,7 @@ async fn dig_understands_it() {
 async fn questions_a_second() {
     let upstream = Server::new(|request, _| vec![address(request, 1)]).await;
     let dns = dns(&[upstream.address]);
-    let server = dns.addresses()[0];
+    let server = dns.address;
     by_udp(server, "example.org.", A).await;
     for (what, of) in [
         ("the cluster's", "web.prod.svc.cluster.local."),

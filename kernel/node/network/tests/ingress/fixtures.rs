@@ -8,14 +8,20 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use sampan_network::ingress::{Ingress, IngressConfig, IngressTimeouts, Table, options::IngressOptions};
+use sampan_data_plane::{
+    ingress::{Ingress, IngressConfig, IngressListener, TableChange},
+    sockets,
+};
+use sampan_metrics::Exposition;
+use sampan_network::ingress::{options::IngressOptions, rows};
 use sampan_node_plugins::ingress::{
-    Backend as Entry, Certificate, Entry as TableEntry, HostName, Path, Pool, Protocol, Route, Routing, Secret,
-    VirtualHost,
+    Backend as Entry, Certificate, Entry as TableEntry, EntryKey, HostName, Path, Pool, Protocol, Route, Routing,
+    Secret, VirtualHost,
 };
 use std::{
     convert::Infallible,
     net::SocketAddr,
+    os::fd::OwnedFd,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -38,26 +44,87 @@ pub fn local() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
 
-/// Short timeouts, so that tests of them are fast.
 pub fn config() -> IngressConfig {
-    let mut config = IngressConfig::new(vec![local()], vec![local()]);
-    config.timeouts = IngressTimeouts {
-        drain: Duration::from_secs(10),
-        ..IngressTimeouts::default()
-    };
-    config
+    IngressConfig::default()
 }
 
-pub fn start(config: IngressConfig, table: Table) -> Ingress {
-    let ingress = Ingress::start(config).unwrap();
-    ingress.set_table(Arc::new(table));
+/// All rows of a routing table.
+#[derive(Default)]
+pub struct Table {
+    keys: Vec<EntryKey>,
+    rows: Vec<TableChange>,
+}
+
+/// The proxy with its sockets.
+pub struct TestIngress {
+    pub proxy: Ingress,
+    /// Each with whether it serves HTTPS.
+    listeners: Vec<(IngressListener, OwnedFd, bool)>,
+    /// The keys of the current table.
+    keys: Vec<EntryKey>,
+}
+
+impl TestIngress {
+    fn without_sockets(config: IngressConfig, table: Table) -> Self {
+        let mut ingress = TestIngress {
+            proxy: Ingress::start(config),
+            listeners: Vec::new(),
+            keys: Vec::new(),
+        };
+        ingress.set_table(table);
+        ingress
+    }
+
+    /// Adds a socket for HTTP and one for HTTPS.
+    pub fn listen(&mut self, address: SocketAddr) {
+        for is_https in [false, true] {
+            self.serve(sockets::listen(address).unwrap(), is_https);
+        }
+    }
+
+    fn serve(&mut self, socket: OwnedFd, is_https: bool) {
+        let listener = self.proxy.listen(&socket, is_https).unwrap();
+        self.listeners.push((listener, socket, is_https));
+    }
+
+    fn addresses(&self, of_https: bool) -> Vec<SocketAddr> {
+        let listeners = self.listeners.iter().filter(|(.., is_https)| *is_https == of_https);
+        Vec::from_iter(listeners.map(|(_, socket, _)| sockets::local_address(socket).unwrap()))
+    }
+
+    pub fn http_addresses(&self) -> Vec<SocketAddr> {
+        self.addresses(false)
+    }
+
+    pub fn https_addresses(&self) -> Vec<SocketAddr> {
+        self.addresses(true)
+    }
+
+    /// Replaces the table in one change.
+    pub fn set_table(&mut self, table: Table) {
+        let before = std::mem::replace(&mut self.keys, table.keys);
+        let removed = before.into_iter().filter(|key| !self.keys.contains(key));
+        let removals = rows::of(removed.map(|key| (key, None)).collect(), &IngressOptions::default());
+        self.proxy.change(table.rows.into_iter().chain(removals));
+    }
+
+    /// Closes the sockets, and waits for the current requests.
+    pub async fn shutdown(mut self) {
+        self.listeners.clear();
+        self.proxy.drained().await;
+    }
+}
+
+pub fn start(config: IngressConfig, table: Table) -> TestIngress {
+    let mut ingress = TestIngress::without_sockets(config, table);
+    ingress.listen(local());
     ingress
 }
 
-pub fn figure(ingress: &Ingress, name: &str) -> u64 {
-    let figures = ingress.metrics();
-    let found = figures.iter().find(|(known, _)| *known == name);
-    found.unwrap_or_else(|| panic!("{name} of {figures:?}")).1
+pub fn figure(ingress: &TestIngress, name: &str) -> u64 {
+    let mut exposition = Exposition::default();
+    ingress.proxy.add_metrics(&mut exposition);
+    crate::value_of(exposition, name)
 }
 
 pub fn full(text: impl Into<Bytes>) -> BoxBody<Bytes, hyper::Error> {
@@ -238,11 +305,16 @@ impl TableBuilder {
     }
 
     pub fn with_options(self, options: &IngressOptions) -> Table {
-        Table::with_options(&Routing::with(self.0), options)
+        let routing = Routing::with(self.0);
+        let entries = rows::all_entries(&routing, options);
+        Table {
+            keys: entries.keys().cloned().collect(),
+            rows: rows::of(entries, options),
+        }
     }
 
     pub fn done(self) -> Table {
-        Table::of(&Routing::with(self.0))
+        self.with_options(&IngressOptions::default())
     }
 }
 
@@ -323,7 +395,7 @@ impl TestClient {
 }
 
 /// Sends one request over a new connection.
-pub async fn get(ingress: &Ingress, host: &str, path: &str) -> (u16, String) {
+pub async fn get(ingress: &TestIngress, host: &str, path: &str) -> (u16, String) {
     let mut client = TestClient::connect(ingress.http_addresses()[0]).await;
     client.get(host, path).await.unwrap()
 }

@@ -1,8 +1,8 @@
 //! Redirects to HTTPS, timeouts of routes, and trusted proxies.
-use crate::ingress::fixtures::{Backend, TableBuilder, config, full, get, raw, start};
+use crate::ingress::fixtures::{Backend, Table, TableBuilder, TestIngress, config, full, get, raw, start};
 use http::Response;
 use sampan_api::Object;
-use sampan_network::ingress::{Ingress, Table, options::IngressOptions};
+use sampan_network::ingress::options::IngressOptions;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn table(backend: &Backend, annotations: Value) -> Table {
         .with_options(&options)
 }
 
-async fn cart(ingress: &Ingress, headers: &str) -> String {
+async fn cart(ingress: &TestIngress, headers: &str) -> String {
     let request = format!("GET /cart/1?a=b HTTP/1.1\r\nconnection: close\r\n{headers}\r\n\r\n");
     raw(ingress.http_addresses()[0], &request).await
 }

@@ -61,7 +61,7 @@ async fn a_hundred_tables_under_load_fail_no_request() {
         }
         .done()
     };
-    let ingress = start(config(), table(0));
+    let mut ingress = start(config(), table(0));
     let address = ingress.http_addresses()[0];
     let mut long = TestClient::connect(address).await;
     let (words, body) = pieces();
@@ -76,7 +76,7 @@ async fn a_hundred_tables_under_load_fail_no_request() {
         .collect();
     for which in 1..=100 {
         let before = asked.load(Ordering::Relaxed);
-        ingress.set_table(Arc::new(table(which)));
+        ingress.set_table(table(which));
         // Wait until each table was used.
         while asked.load(Ordering::Relaxed) < before + 8 && load.iter().all(|task| !task.is_finished()) {
             tokio::time::sleep(Duration::from_millis(1)).await;

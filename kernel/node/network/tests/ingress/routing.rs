@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use sampan_network::ingress::{Body, Filters, Onward};
+use sampan_data_plane::ingress::{Body, Filters, Onward};
 use sampan_node_plugins::ingress::{Path, Route};
 use sampan_wasm::RequestOrigin;
 use std::sync::Arc;
@@ -104,10 +104,8 @@ async fn both_families_are_served() {
         return skips::skip!("the loopback of this machine has no IPv6");
     }
     let backend = Backend::named_at(any, "web").await;
-    let mut both = config();
-    both.http.push(any);
-    both.https.push(any);
-    let ingress = start(both, all_to(&[&backend]));
+    let mut ingress = start(config(), all_to(&[&backend]));
+    ingress.listen(any);
     assert!(ingress.https_addresses()[1].is_ipv6());
     for (address, from) in ingress.http_addresses().iter().zip(["127.0.0.1", "::1"]) {
         let mut client = TestClient::connect(*address).await;

@@ -1,15 +1,13 @@
 //! HTTP over TLS: selection of the certificate and of the protocol.
-use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, config, figure, full, secret, start};
+use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, TestIngress, config, figure, full, secret, start};
 use http::Request;
 use http_body_util::BodyExt;
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
-use sampan_network::ingress::Ingress;
-use sampan_node_plugins::ingress::Secret;
 use sampan_tls::KeyPair;
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{io, sync::Arc};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -23,7 +21,12 @@ fn issue(names: &[&str]) -> KeyPair {
 }
 
 /// Connects to a host name, and trusts a single certificate.
-async fn connect(ingress: &Ingress, name: &str, trusted: &KeyPair, alpn: &[&[u8]]) -> io::Result<TlsStream<TcpStream>> {
+async fn connect(
+    ingress: &TestIngress,
+    name: &str,
+    trusted: &KeyPair,
+    alpn: &[&[u8]],
+) -> io::Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots
         .add(CertificateDer::from_pem_slice(trusted.cert_pem.as_bytes()).unwrap())
@@ -39,7 +42,7 @@ async fn connect(ingress: &Ingress, name: &str, trusted: &KeyPair, alpn: &[&[u8]
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }
 
-async fn get(ingress: &Ingress, name: &str, trusted: &KeyPair) -> Result<(u16, String), String> {
+async fn get(ingress: &TestIngress, name: &str, trusted: &KeyPair) -> Result<(u16, String), String> {
     let stream = connect(ingress, name, trusted, &[])
         .await
         .map_err(|error| error.to_string())?;
@@ -47,14 +50,11 @@ async fn get(ingress: &Ingress, name: &str, trusted: &KeyPair) -> Result<(u16, S
     client.get(name, "/").await.map_err(|error| error.to_string())
 }
 
-fn shown(pairs: &[(&str, &KeyPair)]) -> BTreeMap<Secret, KeyPair> {
-    pairs
-        .iter()
-        .map(|(name, pair)| (secret(name), (*pair).clone()))
-        .collect()
+fn set_certificate(ingress: &TestIngress, name: &str, pair: &KeyPair) {
+    ingress.proxy.set_certificate(secret(name), Some(pair));
 }
 
-async fn fixtures() -> (Backend, Ingress) {
+async fn fixtures() -> (Backend, TestIngress) {
     let backend = Backend::named("web").await;
     let table = TableBuilder::default()
         .pool("web", &[(backend.address, 1)])
@@ -63,24 +63,17 @@ async fn fixtures() -> (Backend, Ingress) {
         .certificate("one.shop.example", "shop")
         .certificate("*.shop.example", "wild")
         .done();
-    let mut named: Vec<String> = table.secrets().map(|secret| secret.name.clone()).collect();
-    named.sort();
-    named.dedup();
-    assert_eq!(named, ["shop", "wild"]);
     let ingress = start(config(), table);
     (backend, ingress)
 }
 
 #[tokio::test]
 async fn the_certificate_is_that_of_the_name() {
-    let (_backend, ingress) = fixtures().await;
+    let (_backend, mut ingress) = fixtures().await;
     let (shop, wild) = (issue(&["shop.example"]), issue(&["*.shop.example"]));
     assert!(get(&ingress, "shop.example", &shop).await.is_err(), "none is there yet");
-    assert!(
-        ingress
-            .set_certificates(&shown(&[("shop", &shop), ("wild", &wild)]))
-            .is_empty()
-    );
+    set_certificate(&ingress, "shop", &shop);
+    set_certificate(&ingress, "wild", &wild);
     let (status, body) = get(&ingress, "shop.example", &shop).await.unwrap();
     assert_eq!(status, 200);
     assert!(body.contains("x-forwarded-proto: https"), "{body}");
@@ -109,7 +102,7 @@ async fn the_certificate_is_that_of_the_name() {
     );
     // A default certificate is used for all other names.
     let table = TableBuilder::default().certificate("", "shop").done();
-    ingress.set_table(Arc::new(table));
+    ingress.set_table(table);
     let error = get(&ingress, "shop.other", &shop).await.unwrap_err();
     assert!(error.contains("certificate"), "{error}");
     assert_eq!(get(&ingress, "shop.example", &shop).await.unwrap().0, 404);
@@ -120,16 +113,16 @@ async fn the_certificate_is_that_of_the_name() {
 async fn a_certificate_is_swapped_under_way() {
     let (_backend, ingress) = fixtures().await;
     let (old, new) = (issue(&["shop.example"]), issue(&["shop.example"]));
-    ingress.set_certificates(&shown(&[("shop", &old)]));
+    set_certificate(&ingress, "shop", &old);
     let stream = connect(&ingress, "shop.example", &old, &[]).await.unwrap();
     let mut before = TestClient::over(stream, false).await;
     assert_eq!(before.get("shop.example", "/").await.unwrap().0, 200);
-    ingress.set_certificates(&shown(&[("shop", &new)]));
+    set_certificate(&ingress, "shop", &new);
     assert_eq!(get(&ingress, "shop.example", &new).await.unwrap().0, 200);
     assert!(get(&ingress, "shop.example", &old).await.is_err());
     // Existing connections continue.
     assert_eq!(before.get("shop.example", "/").await.unwrap().0, 200);
-    // Invalid certificates replace nothing, and are reported.
+    // The agent holds back the certificates that `certified` refuses. Here they would give the fallback.
     for bad in [
         KeyPair {
             cert_pem: "rubbish".to_owned(),
@@ -144,17 +137,14 @@ async fn a_certificate_is_swapped_under_way() {
             ..new.clone()
         },
     ] {
-        let errors = ingress.set_certificates(&shown(&[("shop", &bad)]));
-        assert_eq!(errors.len(), 1);
-        let words = errors[0].to_string();
-        assert!(
-            words.starts_with("the certificate in the Secret default/shop cannot be used: "),
-            "{words}"
-        );
-        assert_eq!(get(&ingress, "shop.example", &new).await.unwrap().0, 200);
+        assert!(bad.certified().is_err());
+        set_certificate(&ingress, "shop", &bad);
+        let error = get(&ingress, "shop.example", &new).await.unwrap_err();
+        assert!(error.contains("UnknownIssuer"), "{error}");
     }
     // Removed certificates are not used any more.
-    ingress.set_certificates(&BTreeMap::new());
+    set_certificate(&ingress, "shop", &new);
+    ingress.proxy.forget_certificate(&secret("shop"));
     assert!(get(&ingress, "shop.example", &new).await.is_err());
     assert_eq!(before.get("shop.example", "/").await.unwrap().0, 200);
     ingress.shutdown().await;
@@ -164,7 +154,7 @@ async fn a_certificate_is_swapped_under_way() {
 async fn http2_is_negotiated_with_clients_that_offer_it() {
     let (backend, ingress) = fixtures().await;
     let shop = issue(&["shop.example"]);
-    ingress.set_certificates(&shown(&[("shop", &shop)]));
+    set_certificate(&ingress, "shop", &shop);
     let alpn = |stream: &TlsStream<TcpStream>| stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
     let old = connect(&ingress, "shop.example", &shop, &[b"http/1.1"]).await.unwrap();
     assert_eq!(alpn(&old).as_deref(), Some(&b"http/1.1"[..]));

@@ -1,5 +1,7 @@
 //! WebSockets and other upgrades.
-use crate::ingress::fixtures::{Backend, TEST_TIMEOUT, TestClient, all_to, config, figure, full, raw, read_all, start};
+use crate::ingress::fixtures::{
+    Backend, TEST_TIMEOUT, Table, TestClient, all_to, config, figure, full, raw, read_all, start,
+};
 use http::{Request, Response, StatusCode, Version};
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
@@ -65,7 +67,7 @@ async fn echoes(stream: &mut TcpStream, bytes: &[u8]) {
 #[tokio::test]
 async fn websockets_go_through() {
     let backend = echo().await;
-    let ingress = start(config(), all_to(&[&backend]));
+    let mut ingress = start(config(), all_to(&[&backend]));
     for protocol in ["websocket", "other"] {
         let (mut stream, head) = upgraded(ingress.http_addresses()[0], protocol).await;
         assert!(head.starts_with("http/1.1 101"), "{head}");
@@ -78,13 +80,13 @@ async fn websockets_go_through() {
         }
         echoes(&mut stream, &HELLO).await;
         // A changed table does not affect the connection.
-        ingress.set_table(std::sync::Arc::default());
+        ingress.set_table(Table::default());
         echoes(&mut stream, &vec![7; 1 << 20]).await;
         // After one side has ended, it still receives what the other one sends.
         stream.write_all(b"last words").await.unwrap();
         stream.shutdown().await.unwrap();
         assert_eq!(read_all(stream).await, "last words");
-        ingress.set_table(std::sync::Arc::new(all_to(&[&backend])));
+        ingress.set_table(all_to(&[&backend]));
     }
     assert_eq!(figure(&ingress, "sampan_ingress_upgrades_total"), 2);
     assert_eq!(figure(&ingress, "sampan_ingress_requests_total{class=\"1xx\"}"), 2);
