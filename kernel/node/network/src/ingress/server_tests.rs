@@ -1,7 +1,13 @@
 //! Tests of opening and closing the sockets of the ingress.
 use super::*;
-use crate::testing::{TIMEOUT, TestDataPlane};
-use sampan_node_plugins::ingress::{Backend, Certificate, Entry, EntryKey, Pool, Protocol, VirtualHost};
+use crate::{
+    ingress::ports::IngressPorts,
+    testing::{TIMEOUT, TestDataPlane},
+};
+use sampan_node_plugins::{
+    ObjectIndex,
+    ingress::{Backend, Certificate, Entry, EntryKey, Pool, Protocol, VirtualHost},
+};
 use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
@@ -99,6 +105,29 @@ async fn shutdown_waits_for_current_requests() {
     client.read_to_string(&mut answered).unwrap();
     assert!(answered.ends_with("\r\n\r\ndone"), "{answered}");
     closed.join().unwrap();
+}
+
+#[tokio::test]
+async fn the_socket_closes_with_the_last_ingress_also_after_a_restart() {
+    let (data_plane, at) = (TestDataPlane::start(), ports::reserve().unwrap());
+    let mut routes = routes(&data_plane, all_to(ports::reserve().unwrap()));
+    let (mut ports, objects) = (IngressPorts::new(&http_at(at), None), ObjectIndex::default());
+    // As a round of the network controller, in a new agent each time.
+    let mut serve = |routes: &IngressRoutes| {
+        ports.want(Vec::from_iter(routes.has_hosts().then_some(at)));
+        let held = Vec::from_iter(ports.settle(&objects).into_iter().map(|(address, _)| address));
+        let mut listeners = IngressListeners::new(&http_at(at), &data_plane);
+        commit(&data_plane, |changes| listeners.listen(&held, changes));
+        assert_eq!(listeners.failure(&BTreeSet::new()), None);
+    };
+    for _ in 0..2 {
+        serve(&routes);
+        assert_eq!(TcpListener::bind(at).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+    }
+    let removed = [(EntryKey::Host(HostName::Any), None)];
+    routes.change(removed.into(), &IngressOptions::default(), &mut Changes::default());
+    serve(&routes);
+    waits::until!(TcpListener::bind(at).is_ok(), within TIMEOUT, every 5 ms, "the port stays taken");
 }
 
 #[tokio::test]

@@ -108,6 +108,16 @@ impl TestIngress {
         self.proxy.change(table.rows.into_iter().chain(removals));
     }
 
+    /// Starts a successor on the same sockets, and leaves new connections to it.
+    pub fn hand_over(&mut self, table: Table) -> TestIngress {
+        let mut successor = TestIngress::without_sockets(config(), table);
+        for (listener, socket, is_https) in self.listeners.drain(..) {
+            successor.serve(socket, is_https);
+            listener.hand_over();
+        }
+        successor
+    }
+
     /// Closes the sockets, and waits for the current requests.
     pub async fn shutdown(mut self) {
         self.listeners.clear();
@@ -173,7 +183,7 @@ impl Backend {
         Self::answering_at(local(), is_h2, answer).await
     }
 
-    async fn answering_at<F, R>(at: SocketAddr, is_h2: bool, answer: F) -> Self
+    pub async fn answering_at<F, R>(at: SocketAddr, is_h2: bool, answer: F) -> Self
     where
         F: Fn(Request<Incoming>) -> R + Clone + Send + Sync + 'static,
         R: Future<Output = TestResponse> + Send + 'static,

@@ -4,6 +4,7 @@ mod fixtures;
 mod hostile;
 mod options;
 mod reloads;
+mod repeats;
 mod routing;
 mod secure;
 mod streams;

@@ -1,5 +1,5 @@
-//! Changes of the table, and shutdown: current requests are completed.
-use crate::ingress::fixtures::{Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_to, config, full, start};
+//! Changes of the table, the handover to a successor, and shutdown: current requests are completed.
+use crate::ingress::fixtures::{Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_to, config, full, get, start};
 use http::{Request, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
@@ -144,4 +144,41 @@ async fn the_end_does_not_wait_for_ever() {
     waits::until_async!(never.requests() > 0, within TEST_TIMEOUT, every 5 ms, "no request arrives");
     timeout(TEST_TIMEOUT, ingress.shutdown()).await.unwrap();
     assert!(timeout(TEST_TIMEOUT, waiting).await.unwrap().unwrap().is_err());
+}
+
+#[tokio::test]
+async fn a_connection_stays_after_a_handover_and_gets_later_routes() {
+    let (first, second, third) = (
+        Backend::named("first").await,
+        Backend::named("second").await,
+        Backend::named("third").await,
+    );
+    let mut old = start(config(), all_to(&[&first]));
+    let mut client = TestClient::connect(old.http_addresses()[0]).await;
+    assert!(client.get("a", "/").await.unwrap().1.starts_with("first"));
+    let new = old.hand_over(all_to(&[&second]));
+    let finished = tokio::spawn(old.proxy.finished(2 * TEST_TIMEOUT));
+    for _ in 0..10 {
+        assert!(get(&new, "a", "/").await.1.starts_with("second"));
+    }
+    assert!(client.get("a", "/").await.unwrap().1.starts_with("first"));
+    old.set_table(all_to(&[&third]));
+    assert!(client.get("a", "/").await.unwrap().1.starts_with("third"));
+    assert!(!finished.is_finished());
+    drop(client);
+    timeout(TEST_TIMEOUT, finished).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn an_unused_connection_does_not_stay_for_ever_after_a_handover() {
+    let backend = Backend::named("web").await;
+    let mut config = config();
+    config.timeouts.header = 2 * TEST_TIMEOUT;
+    let mut old = start(config, all_to(&[&backend]));
+    let mut client = TestClient::connect(old.http_addresses()[0]).await;
+    assert_eq!(client.get("a", "/").await.unwrap().0, 200);
+    let new = old.hand_over(all_to(&[&backend]));
+    timeout(TEST_TIMEOUT, old.proxy.finished(Duration::ZERO)).await.unwrap();
+    assert!(client.get("a", "/").await.is_err());
+    assert_eq!(get(&new, "a", "/").await.0, 200);
 }

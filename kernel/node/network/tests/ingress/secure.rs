@@ -110,6 +110,22 @@ async fn the_certificate_is_that_of_the_name() {
 }
 
 #[tokio::test]
+async fn a_host_whose_secret_is_unknown_shows_no_other_certificate() {
+    let (_backend, ingress) = fixtures().await;
+    let unchecked = TlsConnector::from(Arc::new(sampan_tls::unverified(&[]).unwrap()));
+    let gets_any = async |name: &'static str| {
+        let stream = TcpStream::connect(ingress.https_addresses()[0]).await.unwrap();
+        unchecked.connect(name.try_into().unwrap(), stream).await.is_ok()
+    };
+    assert!(!gets_any("shop.example").await);
+    assert!(gets_any("other.example").await, "it has no Secret");
+    ingress.proxy.set_certificate(secret("shop"), None);
+    assert!(gets_any("shop.example").await, "its Secret has no certificate");
+    ingress.proxy.forget_certificate(&secret("shop"));
+    assert!(!gets_any("shop.example").await);
+}
+
+#[tokio::test]
 async fn a_certificate_is_swapped_under_way() {
     let (_backend, ingress) = fixtures().await;
     let (old, new) = (issue(&["shop.example"]), issue(&["shop.example"]));
