@@ -49,7 +49,7 @@ fn changes(random: &mut Random) -> Changes {
 }
 
 fn frame(random: &mut Random) -> Frame {
-    match random.below(14) {
+    match random.below(17) {
         0 => Frame::Attach,
         1 => Frame::Question(text(random)),
         2 => Frame::Report(text(random)),
@@ -61,6 +61,8 @@ fn frame(random: &mut Random) -> Frame {
         8 => Frame::Retire,
         9 => Frame::Retired,
         10 => Frame::Stop,
+        11 => Frame::Ping,
+        12 => Frame::Unanswered,
         _ => Frame::Changes(changes(random)),
     }
 }
@@ -73,7 +75,7 @@ fn transfer(writer: FrameWriter, random: &mut Random) -> Vec<Content> {
     receiver.set_nonblocking(true).unwrap();
     let (mut parts, mut reader, mut received) = (FrameWriter::default(), FrameReader::default(), Vec::new());
     let mut deliver = |parts: &mut FrameWriter| {
-        while !parts.is_empty() {
+        while parts.bytes() > 0 {
             if let Err(error) = parts.flush(&sender) {
                 assert_eq!(error.kind(), ErrorKind::WouldBlock);
             }
@@ -90,6 +92,7 @@ fn transfer(writer: FrameWriter, random: &mut Random) -> Vec<Content> {
         while !bytes.is_empty() {
             let most = random.pick(&[1, HEADER, 100, 4 * CHUNK]).min(bytes.len());
             let part = bytes.split_to(1 + random.index(most));
+            parts.bytes += part.len();
             parts.chunks.push_back((part, descriptor.take()));
             if random.chance(1, 3) {
                 deliver(&mut parts);
@@ -142,7 +145,7 @@ fn no_bytes_do_harm() {
         let (mut random, mut bytes) = (Random::new(seed), Vec::new());
         for _ in 0..random.below(6) {
             let text = Vec::from_iter((0..random.below(6)).map(|_| random.pick(b"aaa/\n\n\xff")));
-            bytes.extend(encoded(random.below(18) as u8, &text));
+            bytes.extend(encoded(random.below(20) as u8, &text));
         }
         for byte in &mut bytes {
             if random.chance(1, 30) {

@@ -8,7 +8,7 @@ use sampan_api::{dual_stack::DualStackRange, ranges};
 use sampan_sandbox::Compiler;
 
 /// Runs a test with a started network in a namespace of its own.
-pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter) + Send + 'static) {
+pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter, &DataPlane) + Send + 'static) {
     in_namespace(|| {
         if crate::datapath::available().is_err() || std::fs::File::open("/dev/net/tun").is_err() {
             return skips::skip!("needs nf_tables and /dev/net/tun");
@@ -37,7 +37,7 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter) + Send + 'sta
         let mut network = HostNetwork::start(&config, range, &data_plane, health.clone());
         network.settle(&[], Datapath::default);
         assert_eq!(health.subscribe().borrow().lacking(), None);
-        test(network, health);
+        test(network, health, &data_plane);
     });
 }
 
@@ -46,7 +46,7 @@ fn the_overlays_interface_gets_its_address_and_routes_back() {
     if !skips::programs::have(&["ip"]) {
         return;
     }
-    with_network(|mut network, health| {
+    with_network(|mut network, health, _| {
         let ip = |arguments: &str| {
             let output = skips::programs::command("ip")
                 .args(arguments.split(' '))
@@ -79,7 +79,7 @@ fn replaces(network: &mut HostNetwork, ops: &[Op]) -> bool {
 
 #[test]
 fn unknown_rules_replace_the_table_only_if_there_are_pods() {
-    with_network(|mut network, _| {
+    with_network(|mut network, _, _| {
         let pod = LocalPod {
             uid: "a".into(),
             namespace: "default".into(),

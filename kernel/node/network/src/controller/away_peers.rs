@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_peer_that_drops_packets_degrades_the_node() {
-        with_network(|network, health| {
+        with_network(|network, health, data_plane| {
             let overlay = &network.overlay;
             let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
             let (name, address) = ("ready".to_owned(), silent.local_addr().unwrap());
@@ -59,10 +59,11 @@ mod tests {
                 address,
                 ranges: vec!["10.42.2.0/24".parse().unwrap()],
             }]);
-            waits::until!(overlay.peers().len() == 1, within TIMEOUT, every 5 ms, "the overlay does not start");
+            waits::until!(data_plane.overlay().peers.len() == 1,
+                within TIMEOUT, every 5 ms, "the overlay does not start");
             let mut peers = AwayPeers::default();
             let mut reason = || {
-                peers.report(overlay.peers(), &nodes(), &health);
+                peers.report(data_plane.overlay().peers, &nodes(), &health);
                 health.subscribe().borrow().degraded().map(|(reason, _)| reason)
             };
             assert_eq!([reason(), reason()], [None, Some("PeerUnreachable")]);
