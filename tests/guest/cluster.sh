@@ -75,6 +75,9 @@ remove() { sampan delete --timeout=300s "$@" >/dev/null; }
 # Lists the processes of all containers: the status of a pod could be out of date.
 containers() { guest 'pgrep -P "$(pgrep -d, -f "^[^ ]*sampan-shim")" | xargs'; }
 
+# Lists the supervisor and the worker.
+data_plane() { guest '{ pgrep -f "^sampan __data-plane" || true; } | xargs -r'; }
+
 # expect_same_containers WHAT BEFORE
 expect_same_containers() {
     await in_pod store true

@@ -35,9 +35,10 @@ case_apparmor() {
 
 case_address_space() {
     with_cluster
-    local gate=$project/target/guests/wasm32-wasip2/release/sampan_image_gate.wasm
+    local process gate=$project/target/guests/wasm32-wasip2/release/sampan_image_gate.wasm
     start_application
-    guest "prlimit --pid $(service_process) --as=$((1 << 39)):unlimited"
+    # The agent compiles a filter, and the data plane runs it.
+    for process in $(service_process) $(data_plane); do guest "prlimit --pid $process --as=$((1 << 39)):unlimited"; done
     sampan plugin load "$gate" --name gate --activate --plugin-config '{"TOKEN": "sesame"}' >/dev/null
     sampan annotate ingress site ingress.sampan.dev/filter=gate >/dev/null
     await prints 401 curl -s -m 20 -o /dev/null -w '%{http_code}' "$guest_address"

@@ -28,8 +28,9 @@ case_first_application() {
 
 case_restart() {
     with_cluster
-    local before port=.status.daemonEndpoints.kubeletEndpoint.Port
-    before=$(containers)
+    local before serving port=.status.daemonEndpoints.kubeletEndpoint.Port
+    before=$(containers) serving=$(data_plane)
+    [ -n "$serving" ] || fail "no data plane runs"
     guest 'systemctl restart sampan'
     expect_same_containers "after a restart" "$before"
     guest 'systemctl kill --signal=KILL sampan'
@@ -39,6 +40,7 @@ case_restart() {
         systemctl daemon-reload; systemctl restart sampan
         rm -r /run/systemd/system/sampan.service.d; systemctl daemon-reload'
     expect_same_containers "after a restart with systemd's default KillMode" "$before"
+    expect "processes of the data plane" "$(data_plane)" "$serving"
     expect "restarts" "$(field pod/store '.status.containerStatuses[0].restartCount')" 0
     expect_none "lines in the log" store_log
     expect "the agent's port" "$(field node/guest $port)" 10250
@@ -116,6 +118,7 @@ case_stop_pods() {
     with_cluster
     guest 'sampan install --stop-pods; systemctl stop sampan' >/dev/null
     expect "shims after the stop" "$(guest 'pgrep -c -f "^[^ ]*sampan-shim" || true')" 0
+    expect_none "processes of the data plane after the stop" data_plane
     guest 'sed -i /^stop-pods/d /etc/sampan/config.yaml; sampan install' >/dev/null
     await prints '*start' store_log
     expect "log" "$(store_log)" 'preStop TERM clean start'

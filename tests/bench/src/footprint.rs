@@ -1,10 +1,11 @@
-//! Benchmark of an idle single-node cluster: memory and CPU of `sampan up`, and the size of the binary. With `--jobs`,
-//! also the memory and the disk space that are left after that many Jobs.
+//! Benchmark of an idle single-node cluster: memory and CPU of `sampan up` with its data plane, and the size of the binary.
+//! With `--jobs`, also the memory and the disk space that are left after that many Jobs.
 use crate::{
     figure::{Figure, missing},
     testbed::output_of,
 };
 use anyhow::{Context, Result, ensure};
+use sampan_data_plane::supervisor;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -44,9 +45,11 @@ pub fn run(jobs: usize) -> Result<Vec<Figure>> {
     let up = start(&sampan, home.path())?;
     let pid = up.0.id();
     std::thread::sleep(SETTLE);
-    let (before, begun) = (cpu_ticks(pid)?, Instant::now());
+    let processes = with_data_plane(pid);
+    let ticks = || processes.iter().copied().map(cpu_ticks).sum::<Result<u64>>();
+    let (before, begun) = (ticks()?, Instant::now());
     std::thread::sleep(WATCHED);
-    let used = (cpu_ticks(pid)? - before) as f64 / rustix::param::clock_ticks_per_second() as f64;
+    let used = (ticks()? - before) as f64 / rustix::param::clock_ticks_per_second() as f64;
     let mut cpu = Figure::new(
         "footprint",
         "idle cluster of one, CPU",
@@ -54,18 +57,25 @@ pub fn run(jobs: usize) -> Result<Vec<Figure>> {
         "% of a core",
     );
     cpu.target = Some(TARGET_CPU);
-    let mut pss = Figure::new("footprint", "idle cluster of one, PSS", megabytes(pid, "Pss:")?, "MB");
+    let mut pss = Figure::new(
+        "footprint",
+        "idle cluster of one, PSS",
+        sum_of(&processes, "Pss:")?,
+        "MB",
+    );
     pss.target = Some(TARGET_MB);
     pss.peer = missing("k3s");
     let private = Figure::new(
         "footprint",
         "of which private and dirty",
-        megabytes(pid, "Private_Dirty:")?,
+        sum_of(&processes, "Private_Dirty:")?,
         "MB",
     );
+    let data_plane = sum_of(&processes[1..], "Pss:")?;
+    let data_plane = Figure::new("footprint", "PSS of the data plane", data_plane, "MB");
     let size = fs::metadata(&sampan)?.len() as f64 / 1e6;
     let binary = Figure::new("footprint", "binary", size, "MB");
-    let mut figures = vec![pss, private, cpu, binary];
+    let mut figures = vec![pss, private, data_plane, cpu, binary];
     if jobs > 0 {
         figures.extend(after_jobs(&sampan, home.path(), pid, jobs)?);
     }
@@ -89,7 +99,11 @@ fn after_jobs(sampan: &Path, home: &Path, pid: u32, jobs: usize) -> Result<Vec<F
         }
         Ok(())
     };
-    let usage = || -> Result<[f64; 2]> { Ok([megabytes(pid, "Rss:")?, bytes_below(&home.join("data"))? as f64 / 1e6]) };
+    let usage = || -> Result<[f64; 2]> {
+        // The binary's pages count once.
+        let resident = megabytes(pid, "Rss:")? + sum_of(&with_data_plane(pid)[1..], "Private_Dirty:")?;
+        Ok([resident, bytes_below(&home.join("data"))? as f64 / 1e6])
+    };
     let start = usage()?;
     let (file, items) = (home.join("jobs.json"), Vec::from_iter((0..jobs).map(job)));
     fs::write(
@@ -155,6 +169,32 @@ fn start(sampan: &Path, home: &Path) -> Result<Up> {
     // The pipe is not read any more; it has enough capacity for the few remaining lines.
     std::mem::forget(lines);
     Ok(up)
+}
+
+/// Returns a process, and after it the supervisor and the worker of the data plane that it has started, if any.
+pub fn with_data_plane(pid: u32) -> Vec<u32> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let children: String = threads
+        .filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok())
+        .collect();
+    let is_data_plane = |child: &u32| {
+        let line = fs::read_to_string(format!("/proc/{child}/cmdline")).unwrap_or_default();
+        line.split('\0').nth(1) == Some(supervisor::COMMAND)
+    };
+    let children = children
+        .split_whitespace()
+        .filter_map(|child| child.parse::<u32>().ok());
+    let mut all = vec![pid];
+    all.extend(children.filter(is_data_plane).flat_map(with_data_plane));
+    all
+}
+
+/// Adds up the [`megabytes`] of processes.
+pub fn sum_of(processes: &[u32], field: &str) -> Result<f64> {
+    processes.iter().map(|pid| megabytes(*pid, field)).sum()
 }
 
 /// User and system time, in clock ticks (proc_pid_stat(5), fields 14 and 15).

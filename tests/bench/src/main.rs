@@ -34,6 +34,8 @@ mod wasm_density;
 mod watch;
 
 use clap::{Parser, ValueEnum};
+use sampan_data_plane::supervisor;
+use std::process::ExitCode;
 
 /// The available benchmarks.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -138,8 +140,18 @@ struct Args {
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+fn main() -> anyhow::Result<ExitCode> {
+    // A node in this process starts its data plane from this binary. That forks, so it must come before the runtime.
+    if let [_, command, data] = &Vec::from_iter(std::env::args_os())[..]
+        && command == supervisor::COMMAND
+    {
+        return Ok(supervisor::run(data.as_ref(), || {}));
+    }
+    run().map(|()| ExitCode::SUCCESS)
+}
+
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn run() -> anyhow::Result<()> {
     let args = Args::parse();
     let _ = rustls::crypto::ring::default_provider().install_default();
     let figures = match args.bench {

@@ -1,10 +1,17 @@
-//! Finds processes, mounts and cgroups of a node's pods on the machine.
+//! Finds processes, mounts and cgroups of a node's pods on the machine, and the processes of its data plane.
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal},
+};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
+
+/// Time in which a killed process ends.
+const KILL_TIMEOUT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
 /// Returns each pod's shim with its child processes.
 pub fn of_pods(data: &Path, pods: &[Value]) -> Vec<(i32, Vec<i32>)> {
@@ -27,10 +34,9 @@ pub fn pods(data: &Path) -> BTreeSet<String> {
 
 /// Kills the processes of a failed test, and removes its mounts and cgroups.
 pub fn wipe(data: &Path, pods: &BTreeSet<String>) {
-    for pid in processes(data) {
-        if let Some(pid) = rustix::process::Pid::from_raw(pid) {
-            let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-        }
+    kill_data_plane(data);
+    for pid in processes(data).into_iter().filter_map(Pid::from_raw) {
+        let _ = kill_process(pid, Signal::KILL);
     }
     for mount in mounts(&data.join("node")) {
         let _ = rustix::mount::unmount(mount, rustix::mount::UnmountFlags::DETACH);
@@ -58,7 +64,7 @@ pub fn traces(data: &Path, pods: &BTreeSet<String>) -> Vec<String> {
     found
 }
 
-/// Returns the processes whose command line contains the directory: agent, shims and Wasm runners.
+/// Returns the processes whose command line contains the directory: agent, data plane, shims and Wasm runners.
 pub fn processes(data: &Path) -> Vec<i32> {
     let of = |entry: fs::DirEntry| {
         let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
@@ -68,6 +74,26 @@ pub fn processes(data: &Path) -> Vec<i32> {
             .then_some(pid)
     };
     fs::read_dir("/proc").unwrap().flatten().filter_map(of).collect()
+}
+
+/// Returns the supervisors and workers of a node's data plane.
+pub fn data_plane(data: &Path) -> Vec<i32> {
+    let command = |pid: &i32| fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let mut found = processes(data);
+    found.retain(|pid| command(pid).starts_with(b"sampan\0__data-plane\0"));
+    found
+}
+
+/// Kills a node's data plane, and waits until its sockets and its interface are gone. A running agent starts another.
+pub fn kill_data_plane(data: &Path) {
+    let open = |pid: i32| pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok();
+    let processes = Vec::from_iter(data_plane(data).into_iter().filter_map(open));
+    for process in &processes {
+        let _ = pidfd_send_signal(process, Signal::KILL);
+    }
+    for process in &processes {
+        let _ = rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(process, PollFlags::IN)], Some(&KILL_TIMEOUT)));
+    }
 }
 
 fn mounts(below: &Path) -> Vec<PathBuf> {

@@ -2,6 +2,7 @@
 mod processes;
 
 use harness::{
+    leftovers,
     network::{Network, ip, possible},
     paths::share_cache,
     permit::Permit,
@@ -229,6 +230,7 @@ impl Drop for Group {
             let _ = child.kill();
             let _ = child.wait();
         }
+        leftovers::kill_data_plane(self.dir.path());
         for path in &self.mounts {
             let _ = rustix::mount::unmount(path, UnmountFlags::DETACH);
         }

@@ -178,7 +178,7 @@ fn prometheus_scrapes_the_cluster_and_alerts_when_a_node_dies() {
 
         let firing = format!(r#"ALERTS{{alertname="SampanNodeNotReady", alertstate="firing", node="{dies}"}}"#);
         waits::until_async!(prometheus.number(group, &firing).is_none(), within TIMEOUT, every 500 ms, "{firing} too early");
-        group.kill(NODES[1]);
+        group.kill_with_data_plane(NODES[1]);
         waits::until_async!(prometheus.number(group, &firing).is_some(), within TIMEOUT, every 500 ms,
             "no {firing}: {}", prometheus.get(group, "rules"));
     });

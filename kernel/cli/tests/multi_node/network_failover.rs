@@ -1,11 +1,12 @@
 //! Tests of the pod network when an agent is killed, a node dies, or a node starts while all servers are down.
 use crate::multi_node::{
     endpoint_churn::{dns_of, of_app, service, set_up},
-    group::{NODES, SERVERS, with_group},
+    group::{Group, NODES, SERVERS, with_group},
     nodes::{ended, is_ready, until},
     steady_clients::{Flow, Steady, address, lookups, of_pod, page, pages},
 };
 use harness::tools::have;
+use serde_json::Value;
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
@@ -19,7 +20,7 @@ const DETECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const SUCCESSES_IN_A_ROW: usize = 100;
 
 #[test]
-fn connections_within_a_node_continue_while_its_agent_is_dead() {
+fn no_request_fails_while_an_agent_is_dead() {
     if !have(&["busybox", "nsenter"]) {
         return;
     }
@@ -29,10 +30,7 @@ fn connections_within_a_node_continue_while_its_agent_is_dead() {
         let (here, there) = (of_pod(group, &clients[1]), of_pod(group, &clients[0]));
         let web = SocketAddr::new(address(&of_app(group, "web", host)[0]), 8080);
         let straight = Steady::begin(&here, "to a pod of the same node", pages(web));
-        let elsewhere = Steady::begin(&there, "Service on the other node", {
-            let service = service(group);
-            move || page(service, Duration::from_secs(1))
-        });
+        let elsewhere = Steady::begin(&there, "Service on the other node", pages(service(group)));
         let names = Steady::begin(
             &here,
             "DNS of the node",
@@ -54,21 +52,13 @@ fn connections_within_a_node_continue_while_its_agent_is_dead() {
         // Shorter than the node's grace period, so that it does not count as lost.
         tokio::time::sleep(Duration::from_millis(1500)).await;
         within.goes_on("while the agent is dead");
+        across.goes_on("while the agent is dead");
         group.start_node(host).await;
         println!("the agent was away for {:?}", killed.elapsed());
-        println!(
-            "the flow across goes on after {:?}",
-            across.goes_on("once the agent is back")
-        );
-        for (what, stream) in [("DNS of the node", &names), ("Service on the other node", &elsewhere)] {
-            let tally = stream.tally();
-            println!("meanwhile, {what}: {} done, {} failed", tally.done, tally.failed.len());
-            stream.anew();
-        }
+        across.goes_on("once the agent is back");
         tokio::time::sleep(Duration::from_secs(2)).await;
         within.end();
         across.end();
-        // Only requests that need the agent may have failed meanwhile: to other nodes, and DNS.
         straight.end_well(200);
         elsewhere.end_well(50);
         names.end_well(50);
@@ -80,6 +70,14 @@ fn connections_within_a_node_continue_while_its_agent_is_dead() {
         group.ok(0, "delete service web");
         ended(group).await;
     });
+}
+
+/// Returns whether a Service has a ready endpoint on a node.
+fn has_endpoints(group: &Group, host: usize) -> bool {
+    let slices: Value = serde_json::from_str(&group.ok(0, "get endpointslices -o json")).unwrap();
+    let slices = slices["items"].as_array().unwrap().iter();
+    let mut endpoints = slices.filter_map(|slice| slice["endpoints"].as_array()).flatten();
+    endpoints.any(|endpoint| endpoint["nodeName"] == format!("n{host}") && endpoint["conditions"]["ready"] != false)
 }
 
 #[test]
@@ -97,6 +95,7 @@ fn endpoints_of_a_dead_node_are_removed() {
             move || page(service, Duration::from_millis(500)),
         );
         requests.answered();
+        assert!(has_endpoints(group, dies));
         group.network.cut(dies);
         let cut = Instant::now();
         let (mut failures, mut done_before) = (0, 0);
@@ -118,6 +117,8 @@ fn endpoints_of_a_dead_node_are_removed() {
         let after = |(at, why): &(Instant, String)| format!("{:?} {why}", at.saturating_duration_since(cut));
         println!("{}", meanwhile.failed.iter().map(after).collect::<Vec<_>>().join(", "));
         assert!(last < DETECTION_TIMEOUT, "{last:?}");
+        // The node avoids them by itself before.
+        until(group, "its endpoints are not ready", || !has_endpoints(group, dies)).await;
         requests.anew();
         tokio::time::sleep(Duration::from_secs(3)).await;
         requests.end_well(50);
@@ -150,7 +151,7 @@ fn a_node_that_starts_while_all_servers_are_down_reaches_its_peers() {
         })
         .await;
         (0..SERVERS).for_each(|server| group.kill(server));
-        group.kill(host);
+        group.kill_with_data_plane(host);
         tokio::time::sleep(Duration::from_secs(1)).await;
         group.launch_node(host);
         println!("the flow goes on after {:?}", flow.goes_on("without any server"));

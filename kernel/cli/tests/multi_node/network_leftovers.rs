@@ -132,16 +132,20 @@ fn uids(group: &Group) -> BTreeSet<String> {
     uids.filter(|uid| !uid.is_empty()).collect()
 }
 
-/// Returns mounts, cgroups, processes other than the agent, and namespaces that the agent holds open.
+/// Returns mounts, cgroups, processes other than the agent and one data plane, and namespaces that these hold open.
 fn on_machine(data: &Path, uids: &BTreeSet<String>) -> Vec<String> {
-    let all = leftovers::traces(data, uids);
-    let (processes, mut left): (Vec<String>, Vec<String>) = all.into_iter().partition(|one| one.starts_with("process"));
-    left.extend(processes.into_iter().skip(1));
-    for agent in leftovers::processes(data) {
-        let files = fs::read_dir(format!("/proc/{agent}/fd"))
-            .into_iter()
-            .flatten()
-            .flatten();
+    let mut left = leftovers::traces(data, uids);
+    left.retain(|one| !one.starts_with("process"));
+    let (processes, data_plane) = (leftovers::processes(data), leftovers::data_plane(data));
+    let others = processes.iter().filter(|pid| !data_plane.contains(pid)).skip(1);
+    // A data plane is a supervisor and a worker.
+    left.extend(
+        others
+            .chain(data_plane.iter().skip(2))
+            .map(|pid| format!("process {pid}")),
+    );
+    for pid in processes {
+        let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         let links = files.filter_map(|file| fs::read_link(file.path()).ok());
         let links = links.map(|link| link.to_string_lossy().into_owned());
         left.extend(links.filter(|link| NAMESPACES.iter().any(|kind| link.starts_with(kind))));

@@ -79,7 +79,7 @@ fn a_crash_opens_nothing_and_taken_ports_are_reported() {
 
         let denied = Steady::begin(&client, "denied", move || is_denied(web));
         denied.answered();
-        group.kill(HOST);
+        group.kill_with_data_plane(HOST);
         (0..SERVERS).for_each(|server| group.kill(server));
         group.launch_node(HOST);
         until(group, "the ingress is back", || {
@@ -89,7 +89,7 @@ fn a_crash_opens_nothing_and_taken_ports_are_reported() {
         .await;
         stays_closed(group, &denied).await;
 
-        group.kill(HOST);
+        group.kill_with_data_plane(HOST);
         fs::write(group.data(HOST).join("node/network.json"), "damaged").unwrap();
         let take = || {
             (

@@ -167,7 +167,7 @@ pub async fn ended_on(group: &Group, hosts: &[usize]) {
     }
 }
 
-/// Returns what is left of pods, except for the node agent itself.
+/// Returns what is left of pods, except for processes, which the agent and the data plane have too.
 fn traces_of(data: &std::path::Path, uids: &BTreeSet<String>) -> Vec<String> {
     let all = leftovers::traces(data, uids);
     all.into_iter().filter(|trace| !trace.starts_with("process")).collect()

@@ -1,13 +1,15 @@
 //! Test of `sampan up` as a service. The test plays systemd: it has a cgroup for the unit, a socket and a `systemctl`.
 use harness::{
     cluster::{Cluster, is_root},
+    leftovers,
+    test_server::TIMEOUT,
     tools::have,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::{
     fs,
-    os::unix::net::UnixDatagram,
+    os::unix::net::{UnixDatagram, UnixStream},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -64,6 +66,18 @@ fn start(cluster: &mut Cluster, unit: &Unit, state: &str) {
     unit.add(&cluster.pid().to_string());
 }
 
+/// Makes an agent that is in the unit start a data plane, and returns that.
+fn data_plane_leaves_the_unit(cluster: &Cluster, unit: &Unit) -> Vec<i32> {
+    leftovers::kill_data_plane(&cluster.data());
+    let processes = waits::until!(let found = leftovers::data_plane(&cluster.data()); found.len() == 2,
+        within TIMEOUT, every 20 ms, "the data plane has the processes {found:?}");
+    assert!(!unit.has_any(&(processes[0], processes.clone())));
+    // Before it listens, it would end with its agent.
+    let socket = cluster.data().join("node/data-plane.sock");
+    waits::until!(UnixStream::connect(&socket).is_ok(), within TIMEOUT, every 20 ms, "the data plane does not listen");
+    processes
+}
+
 #[test]
 fn pods_outlive_a_restart_of_the_unit_and_are_stopped_at_a_shutdown() {
     if !have(&["busybox"]) || !is_root() {
@@ -84,6 +98,7 @@ fn pods_outlive_a_restart_of_the_unit_and_are_stopped_at_a_shutdown() {
     cluster.until("logs db", |log| log == "start\n");
     cluster.ok("wait pod/db --for=condition=Ready --timeout=60s");
     let running = cluster.processes(&cluster.list("pods"));
+    let data_plane = data_plane_leaves_the_unit(&cluster, &unit);
     cluster.note();
     cluster.kill();
     assert!(!unit.has_any(&running[0]));
@@ -109,10 +124,12 @@ fn pods_outlive_a_restart_of_the_unit_and_are_stopped_at_a_shutdown() {
     assert_eq!(cluster.stop(), 0);
     assert!(!unit.has_any(&running[0]));
     assert!(notifications().contains("STOPPING=1"));
+    assert_eq!(leftovers::data_plane(&cluster.data()), data_plane);
 
     start(&mut cluster, &unit, "stopping");
     assert_eq!(cluster.processes(&cluster.list("pods")), running);
     assert_eq!(cluster.stop(), 0);
+    assert_eq!(leftovers::data_plane(&cluster.data()), [0; 0]);
     let notified = notifications();
     assert!(notified.contains("EXTEND_TIMEOUT_USEC=690000000\n"), "{notified}");
     kill_process(Pid::from_raw(shim).unwrap(), Signal::TERM).unwrap();

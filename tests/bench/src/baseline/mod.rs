@@ -4,6 +4,7 @@ pub mod etcd;
 pub mod kubernetes;
 pub mod sampan;
 
+use crate::footprint::{cpu_ticks, sum_of, with_data_plane};
 use anyhow::{Context, Result, ensure};
 use std::{
     collections::BTreeMap,
@@ -62,7 +63,7 @@ pub trait Store: Sized + Send {
     fn again(&mut self, member: usize) -> Result<()>;
 }
 
-/// A process that is killed when it is dropped.
+/// A process that is killed when it is dropped. The memory and the processor time of a node include its data plane.
 pub struct Process(Child);
 
 impl Process {
@@ -111,30 +112,13 @@ impl Process {
     }
 
     fn mapped(&self, field: &str) -> Result<f64> {
-        let text = fs::read_to_string(format!("/proc/{}/smaps_rollup", self.0.id()))?;
-        let line = text
-            .lines()
-            .find(|line| line.starts_with(field))
-            .context("smaps_rollup lacks a field")?;
-        let kilobytes: f64 = line
-            .split_whitespace()
-            .nth(1)
-            .context("smaps_rollup lacks a size")?
-            .parse()?;
-        Ok(kilobytes * 1024.0)
+        Ok(sum_of(&with_data_plane(self.id()), field)? * 1e6)
     }
 
     /// Returns the processor time of the process in seconds.
     pub fn cpu(&self) -> Result<f64> {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.0.id()))?;
-        let fields = stat.rsplit_once(')').context("no stat")?.1;
-        let ticks: u64 = fields
-            .split_whitespace()
-            .skip(11)
-            .take(2)
-            .map(|field| field.parse::<u64>().unwrap_or_default())
-            .sum();
-        Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
+        let ticks = with_data_plane(self.id()).into_iter().map(cpu_ticks);
+        Ok(ticks.sum::<Result<u64>>()? as f64 / rustix::param::clock_ticks_per_second() as f64)
     }
 }
 

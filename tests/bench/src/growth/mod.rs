@@ -8,6 +8,7 @@ mod cases;
 use crate::{
     baseline::Process,
     figure::{Figure, percentile},
+    footprint::with_data_plane,
     testbed::Testbed,
 };
 use anyhow::{Result, ensure};
@@ -226,7 +227,7 @@ async fn prepare(session: &Session) -> Result<()> {
 
 async fn measure(session: &Session, process: &Process, case: &Case, numbers: Range<usize>) -> Result<Cost> {
     let mut meter = Meter {
-        pid: process.id(),
+        processes: with_data_plane(process.id()),
         threads: HashMap::new(),
     };
     let (mut seconds, mut bytes) = (Vec::new(), 0.0_f64);
@@ -260,9 +261,9 @@ async fn write(session: &Session, case: &Case, step: Step, number: usize) -> Res
     Ok(())
 }
 
-/// Reads the processor time of a process by thread: the clock ticks of `/proc/PID/stat` are too coarse for a few objects.
+/// Reads the processor time of a node by thread: the clock ticks of `/proc/PID/stat` are too coarse for a few objects.
 struct Meter {
-    pid: u32,
+    processes: Vec<u32>,
     /// The last reading of each thread in nanoseconds, also of those that have ended.
     threads: HashMap<PathBuf, u64>,
 }
@@ -270,7 +271,11 @@ struct Meter {
 impl Meter {
     /// Returns seconds.
     fn read(&mut self) -> Result<f64> {
-        for thread in fs::read_dir(format!("/proc/{}/task", self.pid))?.flatten() {
+        let threads = self
+            .processes
+            .iter()
+            .map(|pid| fs::read_dir(format!("/proc/{pid}/task")));
+        for thread in threads.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().flatten() {
             let text = fs::read_to_string(thread.path().join("schedstat")).unwrap_or_default();
             if let Some(nanoseconds) = text.split(' ').next().and_then(|first| first.parse().ok()) {
                 self.threads.insert(thread.path(), nanoseconds);

@@ -1,6 +1,6 @@
 //! Memory and processor time of a node with the processes of its pods.
 use crate::{
-    footprint::{cpu_ticks, megabytes},
+    footprint::{cpu_ticks, megabytes, with_data_plane},
     testbed::Testbed,
 };
 use anyhow::{Context, Result};
@@ -23,7 +23,7 @@ pub struct Memory {
 impl Memory {
     pub fn of(lab: &Testbed) -> Result<Self> {
         let node = lab.process(0);
-        let all = of_pods(lab)?.into_iter().chain([node.id()]);
+        let all = of_pods(lab)?.into_iter().chain(with_data_plane(node.id()));
         let info = fs::read_to_string("/proc/meminfo")?;
         let mut kernel = 0.0;
         for field in KERNEL {
@@ -59,7 +59,7 @@ pub fn cpu_of_pods(lab: &Testbed) -> Result<f64> {
 }
 
 /// Returns the processes that name the node's directory in their arguments, their descendants, and those of the node,
-/// such as the template of Wasm pods.
+/// such as the template of Wasm pods. The data plane belongs to the node.
 fn of_pods(lab: &Testbed) -> Result<Vec<u32>> {
     let data = lab.data(0).to_string_lossy().into_owned();
     let (mut children, mut found) = (BTreeMap::<u32, Vec<u32>>::new(), vec![lab.process(0).id()]);
@@ -77,7 +77,8 @@ fn of_pods(lab: &Testbed) -> Result<Vec<u32>> {
         found.extend(children.remove(&pid).unwrap_or_default());
         all.push(pid);
     }
-    all.retain(|pid| *pid != lab.process(0).id());
+    let node = with_data_plane(lab.process(0).id());
+    all.retain(|pid| !node.contains(pid));
     Ok(all)
 }
 

@@ -1,6 +1,6 @@
 //! The `sampan` processes of a group: commands that run to their end, and the servers and nodes.
 use super::{FAKETIME, Group, METRICS, PORT, SERVERS, TIMEOUT};
-use harness::network::ip;
+use harness::{leftovers, network::ip};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::{self, OpenOptions},
@@ -237,11 +237,17 @@ impl Group {
         Pid::from_child(self.processes[host].as_ref().expect("it runs"))
     }
 
-    /// Sends SIGKILL.
+    /// Sends SIGKILL. A node's pods and its data plane keep running.
     pub fn kill(&mut self, host: usize) {
         let mut child = self.processes[host].take().expect("it runs");
         child.kill().unwrap();
         child.wait().unwrap();
+    }
+
+    /// Also kills the node's data plane, so that the next agent has only its files.
+    pub fn kill_with_data_plane(&mut self, host: usize) {
+        self.kill(host);
+        leftovers::kill_data_plane(&self.data(host));
     }
 
     /// Sends SIGSTOP.
