@@ -1,11 +1,14 @@
 //! Tests that the node repairs its interface, and when it replaces its table.
 use super::*;
-use crate::testing::{credentials, in_namespace};
-use sampan_api::ranges;
+use crate::{
+    overlay::share_identity,
+    testing::{TestDataPlane, credentials, in_namespace},
+};
+use sampan_api::{dual_stack::DualStackRange, ranges};
 use sampan_sandbox::Compiler;
 
 /// Runs a test with a started network in a namespace of its own.
-pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter) + Send + 'static) {
+pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter, &DataPlane) + Send + 'static) {
     in_namespace(|| {
         if crate::datapath::available().is_err() || std::fs::File::open("/dev/net/tun").is_err() {
             return skips::skip!("needs nf_tables and /dev/net/tun");
@@ -16,6 +19,7 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter) + Send + 'sta
             data: data.path().to_owned(),
             cache: data.path().to_owned(),
             compiler: Compiler::Here(Default::default()),
+            data_plane: None,
             ranges: ClusterRanges {
                 pods: DualStackRange::of_v4("10.42.0.0/16".parse().unwrap()),
                 services: DualStackRange::of_v4(ranges::SERVICES),
@@ -25,11 +29,15 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter) + Send + 'sta
             trusted_proxies: Vec::new(),
             stores_secrets: false,
         };
-        let health = HealthReporter::default();
-        let mut network = HostNetwork::start(&config, "10.42.1.0/24".parse().unwrap(), credentials(), health.clone());
+        let (health, range): (_, PodCidr) = (HealthReporter::default(), "10.42.1.0/24".parse().unwrap());
+        let data_plane = TestDataPlane::with_settings(crate::network::settings(&config, range));
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let _runtime = runtime.enter();
+        let _identity = share_identity(&data_plane, &credentials());
+        let mut network = HostNetwork::start(&config, range, &data_plane, health.clone());
         network.settle(&[], Datapath::default);
         assert_eq!(health.subscribe().borrow().lacking(), None);
-        test(network, health);
+        test(network, health, &data_plane);
     });
 }
 
@@ -38,7 +46,7 @@ fn the_overlays_interface_gets_its_address_and_routes_back() {
     if !skips::programs::have(&["ip"]) {
         return;
     }
-    with_network(|mut network, health| {
+    with_network(|mut network, health, _| {
         let ip = |arguments: &str| {
             let output = skips::programs::command("ip")
                 .args(arguments.split(' '))
@@ -47,10 +55,7 @@ fn the_overlays_interface_gets_its_address_and_routes_back() {
             assert!(output.status.success(), "{arguments}: {output:?}");
             String::from_utf8(output.stdout).unwrap()
         };
-        let (interface, before) = (
-            network.overlay_instance.config.tun.clone(),
-            ip("-4 route show table all"),
-        );
+        let (interface, before) = (network.overlay.interface.clone(), ip("-4 route show table all"));
         for damage in ["link set down dev", "-4 address flush dev", "route flush dev"] {
             ip(&format!("{damage} {interface}"));
             assert_ne!(ip("-4 route show table all"), before, "{damage}");
@@ -74,7 +79,7 @@ fn replaces(network: &mut HostNetwork, ops: &[Op]) -> bool {
 
 #[test]
 fn unknown_rules_replace_the_table_only_if_there_are_pods() {
-    with_network(|mut network, _| {
+    with_network(|mut network, _, _| {
         let pod = LocalPod {
             uid: "a".into(),
             namespace: "default".into(),

@@ -1,9 +1,10 @@
 //! The network controller: a single thread that receives the control plane's objects and the node's pods, runs the
 //! plugins, and applies their plans.
 mod away_peers;
-pub mod host_port_conflicts;
+mod host_port_conflicts;
 mod limits;
 mod pacing;
+mod parts;
 mod serving;
 mod storing;
 
@@ -31,7 +32,8 @@ use crate::{
     waking::Waking,
 };
 use host_port_conflicts::HostPortConflicts;
-pub use limits::ReachedLimits;
+use limits::ReachedLimits;
+pub use parts::ControllerParts;
 use pacing::Pacing;
 use sampan_api::plugin::World;
 use sampan_client::BatchWriter;

@@ -4,6 +4,8 @@ pub(crate) mod config_map;
 pub mod facts;
 mod name_file;
 mod names;
+#[cfg(test)]
+mod stored_tests;
 mod persist;
 mod pod_files;
 mod settings;
