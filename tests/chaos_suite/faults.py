@@ -205,8 +205,8 @@ async def freeze_disk(trial: Trial) -> None:
 async def drain(trial: Trial) -> None:
     victim, cluster = trial.victim, trial.cluster
     trial.restarted = [pod for pod in trial.before.pods_on(victim) if pod.app not in ("client", "denied")]
-    # Clients from outside follow the status of Service and Ingress, and the database has no other node.
-    trial.allow(lambda route: route.target is victim and (route.source is None or route.needs_secret))
+    # The database has no other node.
+    trial.allow(lambda route: route.target is victim and route.name.endswith("/database"))
     await cluster.sampan("drain", victim.name, "--ignore-daemonsets")
     with trial.checking():
         what = "the drained node has left the addresses"
@@ -238,6 +238,8 @@ async def plugin_swap(trial: Trial) -> None:
 class Fault:
     run: Callable[[Trial], Awaitable[None]]
     victims: Literal["all", "servers", "nodes"] = "all"
+    # The machines that may count as healthy. One whose agent is stopped avoids no dead node.
+    healthy: Literal["all", "nodes"] = "all"
 
 
 FAULTS = {
@@ -253,7 +255,7 @@ FAULTS = {
     "cut-link": Fault(cut_link),
     "freeze-disk": Fault(freeze_disk),
     "reboot": Fault(reboot),
-    "reboot-offline": Fault(reboot_offline, "nodes"),
+    "reboot-offline": Fault(reboot_offline, "nodes", healthy="nodes"),
     "drain": Fault(drain),
     "rollout": Fault(rollout),
     "plugin-swap": Fault(plugin_swap),

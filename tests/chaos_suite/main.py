@@ -130,7 +130,9 @@ class Run:
         for number, (name, fault, machine) in enumerate(schedule(self.options)):
             self.begin(f"{number:2} {name}:{machine}")
             victim = next(host for host in cluster.hosts if host.name == machine)
-            trial = Trial(cluster, rows, state, victim, random.Random(f"{self.options.seed} {number}"))
+            others = [host for host in cluster.hosts if host is not victim]
+            others = [host for host in others if fault.healthy == "all" or host not in cluster.servers]
+            trial = Trial(cluster, rows, state, victim, others, random.Random(f"{self.options.seed} {number}"))
             after = await trial.run(fault.run)
             self.report(trial.summary(), trial.violations)
             if trial.violations:

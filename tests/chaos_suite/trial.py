@@ -31,9 +31,11 @@ class Allowance:
 
 
 class Trial:
-    def __init__(self, cluster: Cluster, rows: Rows, before: Health, victim: Host, choices: random.Random) -> None:
+    def __init__(
+        self, cluster: Cluster, rows: Rows, before: Health, victim: Host, others: list[Host], choices: random.Random
+    ) -> None:
         self.cluster, self.rows, self.before, self.victim, self.choices = cluster, rows, before, victim, choices
-        self.healthy = choices.choice([host for host in cluster.hosts if host is not victim])
+        self.healthy = choices.choice(others)
         self.clients = Clients(cluster, rows, victim, self.healthy)
         self.allowances: list[Allowance] = []
         self.violations: list[str] = []

@@ -78,6 +78,9 @@ pub(crate) fn of_table<T: Table, V: Clone>(rows: &BTreeMap<String, V>) -> Vec<(T
     with_prefix(rows, &prefix).filter_map(one).collect()
 }
 
+/// A key with its new row. None: removed.
+type Changed<T> = (<T as Table>::Key, Option<Entry<<T as Table>::Value>>);
+
 /// Changes that take effect together.
 #[derive(Default)]
 pub struct Changes {
@@ -108,7 +111,7 @@ impl Changes {
     }
 
     /// Returns the changed rows of a table. One that cannot be decoded counts as removed.
-    pub fn of<T: Table>(&self) -> Vec<(T::Key, Option<Entry<T::Value>>)> {
+    pub fn of<T: Table>(&self) -> Vec<Changed<T>> {
         let rows = of_table::<T, _>(&self.rows).into_iter();
         rows.map(|(key, row)| (key, row.and_then(|row| row.decode::<T>())))
             .collect()

@@ -28,11 +28,7 @@ use sampan_api::{
 };
 use sampan_client::{BatchWriter, ControlPlane};
 use sampan_data_plane::{DataPlane, tables::Settings};
-use sampan_node_plugins::{
-    PluginHost,
-    ipam::Pod,
-    network::Protocol,
-};
+use sampan_node_plugins::{PluginHost, ipam::Pod, network::Protocol};
 use sampan_overlay::PeerStatus;
 use sampan_supervision::spawn_loop;
 use sampan_tls::Credentials;
@@ -208,7 +204,7 @@ impl PreparedNetwork {
     }
 }
 
-fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
+pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
     let cluster = config.ranges;
     Settings {
         node: config.name.clone(),
@@ -326,7 +322,7 @@ impl Network {
             Rules::Applied => {}
             Rules::Late => tracing::warn!(
                 pod = &*key.name,
-                "timed out waiting for the network plugins: the pod starts without their rules"
+                "timed out waiting for the network plugins: the pod starts with the rules that the node has"
             ),
             Rules::Missing => return Err(NetworkError::PoliciesMissing),
         }

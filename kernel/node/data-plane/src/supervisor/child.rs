@@ -38,7 +38,7 @@ pub struct Child {
 }
 
 pub enum Forked {
-    Parent(Child),
+    Parent(Box<Child>),
     /// With the connection to the parent.
     Child(UnixStream),
 }
@@ -56,14 +56,14 @@ impl Child {
             let _ = rustix::stdio::dup2_stderr(errors);
             return Ok(Forked::Child(theirs));
         };
-        Ok(Forked::Parent(Child {
+        Ok(Forked::Parent(Box::new(Child {
             pid,
             connection,
             log,
             started: Instant::now(),
             next_ping: Instant::now() + PING_INTERVAL,
             unanswered: 0,
-        }))
+        })))
     }
 
     /// Sends a ping if one is due, and gives up a worker that does not answer.

@@ -144,7 +144,7 @@ impl Supervisor {
                 // SAFETY: the supervisor starts no thread.
                 match unsafe { Child::fork() } {
                     Ok(Forked::Child(socket)) => return Some((socket, self.rows)),
-                    Ok(Forked::Parent(child)) => self.child = Some(child),
+                    Ok(Forked::Parent(child)) => self.child = Some(*child),
                     Err(error) => self.lost_worker(&mut phase, Instant::now(), &error.to_string()),
                 }
             }

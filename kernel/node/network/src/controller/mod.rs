@@ -33,8 +33,8 @@ use crate::{
 };
 use host_port_conflicts::HostPortConflicts;
 use limits::ReachedLimits;
-pub use parts::ControllerParts;
 use pacing::Pacing;
+pub use parts::ControllerParts;
 use sampan_api::plugin::World;
 use sampan_client::BatchWriter;
 use sampan_data_plane::{Changes, DataPlane, Event, SilentNodes};

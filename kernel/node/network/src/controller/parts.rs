@@ -51,7 +51,18 @@ impl ControllerParts<'_> {
         informers: Informers,
         (inputs, receiver): (Sender<ControllerEvent>, Receiver<ControllerEvent>),
     ) -> NetworkController {
-        let ControllerParts { config, plane, plugin_host, writer, node_address, data_plane, range, health, ipam, dns_names } = self;
+        let ControllerParts {
+            config,
+            plane,
+            plugin_host,
+            writer,
+            node_address,
+            data_plane,
+            range,
+            health,
+            ipam,
+            dns_names,
+        } = self;
         let (persister, restored) = NetworkPersister::open(config.data.join("network.json"));
         if restored.slots.sums().next().is_some() {
             health.establish();
@@ -111,7 +122,7 @@ fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {
     })
 }
 
-pub /// Returns the node as plugins see it.
+/// Returns the node as plugins see it.
 fn identity(config: &NetworkConfig, range: PodCidr) -> Identity {
     Identity {
         node: config.name.clone(),
@@ -119,4 +130,3 @@ fn identity(config: &NetworkConfig, range: PodCidr) -> Identity {
         service_ranges: ranges_of(config.ranges.services),
     }
 }
-

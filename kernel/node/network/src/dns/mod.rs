@@ -4,12 +4,12 @@ pub(crate) mod config_map;
 pub mod facts;
 mod name_file;
 mod names;
-#[cfg(test)]
-mod stored_tests;
 mod persist;
 mod pod_files;
 mod settings;
 mod sockets;
+#[cfg(test)]
+mod stored_tests;
 #[cfg(test)]
 mod zone_tests;
 

@@ -11,8 +11,10 @@ use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 
 /// Changes within this time are written together. If the agent is killed before, the control plane sends them again.
 const WRITE_DELAY: Duration = Duration::from_secs(1);
-/// Minimum time between two writes: the file of a large cluster has megabytes, and there is always some change.
-const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(15);
+/// A write is followed by a pause that is this many times as long, up to a limit: the file of a large cluster has megabytes,
+/// and there is always some change.
+const PAUSE_FACTOR: u32 = 100;
+const MAX_PAUSE: Duration = Duration::from_secs(15);
 
 pub struct NameFile {
     path: PathBuf,
@@ -118,9 +120,9 @@ impl NameFile {
         loop {
             self.changed.notified().await;
             sleep(WRITE_DELAY).await;
-            let file = self.clone();
+            let (file, began) = (self.clone(), tokio::time::Instant::now());
             let _ = spawn_blocking(move || file.store(false)).await;
-            sleep(MIN_WRITE_INTERVAL).await;
+            sleep(MAX_PAUSE.min(began.elapsed() * PAUSE_FACTOR)).await;
         }
     }
 }
