@@ -35,6 +35,6 @@ mod server_startup;
 mod sessions;
 mod shared_volumes;
 mod stalled_disk;
-mod steady_clients;
+pub mod steady_clients;
 mod volume_moves;
 mod volume_trial;

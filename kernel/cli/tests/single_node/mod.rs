@@ -6,6 +6,7 @@ mod autoscaling;
 mod crashes;
 mod csi_calls;
 mod dashboard;
+mod data_plane;
 mod database;
 mod drivers;
 mod full_disk;
