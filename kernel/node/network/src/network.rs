@@ -1,36 +1,24 @@
 //! The running network of this node: passes events and requests to the network controller's thread.
 use crate::{
     NetworkConfig, NodeAddress,
-    avoidance::Avoidance,
     compare::PluginComparer,
-    controller::{self, ControllerEvent, NetworkController, ReachedLimits, host_port_conflicts::HostPortConflicts},
+    controller::{self, ControllerEvent, ControllerParts},
     dns::{CLUSTER_DOMAIN, DnsNames},
     health::{HealthReporter, NetworkHealth, Part},
     host_network::{HostNetwork, dns_addresses},
-    ingress::{
-        options::IngressOptions,
-        ports::IngressPorts,
-        server::{IngressListeners, IngressRoutes},
-    },
     interfaces::{AddressPool, Addresses, PodCidr},
     listening::{ListenerOwner, Listening},
     local_pod::LocalPod,
     metrics::NetworkMetrics,
-    node_ports::{HealthChecks, LoopbackPorts, NodePorts},
     objects::services::ServiceIndex,
     overlay,
     plugins::{
         events::{EventSink, PluginEvent},
-        filters::FilterPlugins,
         informers::{Informers, WatchSubscribers},
         ipam::{ClaimError, Ipam},
         isolation::{Isolation, Rules},
-        listeners::Listeners,
-        machine_ports::MachinePorts,
-        persist::NetworkPersister,
     },
     trace::{Packet, PacketLocation, TraceStep},
-    waking::Waking,
 };
 use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
@@ -39,11 +27,11 @@ use sampan_api::{
     rpc::NodeDiff,
 };
 use sampan_client::{BatchWriter, ControlPlane};
-use sampan_data_plane::{Changes, DataPlane, tables::Settings};
+use sampan_data_plane::{DataPlane, tables::Settings};
 use sampan_node_plugins::{
-    ClusterBounds, ObjectIndex, PluginHost,
+    PluginHost,
     ipam::Pod,
-    network::{Datapath, Identity, Protocol, ranges_of},
+    network::Protocol,
 };
 use sampan_overlay::PeerStatus;
 use sampan_supervision::spawn_loop;
@@ -187,58 +175,21 @@ impl PreparedNetwork {
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
         let (ready_pods, dns_names) = (subscribers.ready_pods.subscribe(), subscribers.dns.clone());
         let informers = Informers::start(plane.clone(), subscribers, writer);
-        let (persister, restored) = NetworkPersister::open(config.data.join("network.json"));
-        if restored.slots.sums().next().is_some() {
-            self.health.establish();
-        }
         self.add_sockets(&node_address.listening);
-        let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
-        let filter_plugins = FilterPlugins::new(plugin_host, data_plane, writer.clone(), compiler, cache);
         forward_assignments(plugin_host, inputs.clone());
-        let stored = restored.slots.sums().flat_map(|(_, datapath)| datapath.entries());
-        let loopback = LoopbackPorts::new(self.range.gateway(), &config.ingress, stored);
-        let checks = HealthChecks::new(&config.name, config.ranges.is_dual());
-        let controller = NetworkController {
-            me: identity(config, self.range),
-            cluster: ranges_of(config.ranges.pods),
-            inputs: receiver,
-            objects: ObjectIndex::default(),
-            cluster_bounds: ClusterBounds::new(&config.name, config.ranges.services),
-            plugin_host: plugin_host.clone(),
-            assignments: Arc::default(),
-            data_plane: data_plane.clone(),
-            changes: Changes::default(),
-            avoidance: Avoidance::default(),
-            node_ports: NodePorts::new(loopback, checks, data_plane, &self.health),
-            host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
-            ingress_options: IngressOptions::resuming(restored.options),
-            ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
-            slots: restored.slots,
-            ingresses: restored.ingresses,
+        let parts = ControllerParts {
+            config,
+            plane,
+            plugin_host,
+            writer,
+            node_address,
+            data_plane,
+            range: self.range,
+            health: &self.health,
             ipam: ipam.clone(),
-            ingress_routes: IngressRoutes::new(config, plane, data_plane),
-            ingress_listeners: IngressListeners::new(&config.ingress, data_plane),
-            node_address: node_address.clone(),
-            waking: waking(plane, inputs.clone()),
-            filter_plugins,
-            resuming: true,
-            host_ports: Datapath::default(),
-            informers,
             dns_names,
-            host_network: self.host_network,
-            peers: restored.peers,
-            persister,
-            waiting: Vec::new(),
-            isolation: Isolation::resuming(restored.isolation),
-            looks: Vec::new(),
-            health: self.health.clone(),
-            limits: ReachedLimits::default(),
-            adopting: true,
-            adopted: None,
-            listeners: Listeners::new(plane, &node_address.listening),
-            machine_ports: MachinePorts::resuming(restored.reserved.machines),
-            writer: writer.clone(),
         };
+        let controller = parts.assemble(self.host_network, informers, (inputs.clone(), receiver));
         forward_address_changes(node_address.changes(), inputs.clone());
         Ok(Network {
             inputs,
@@ -257,13 +208,7 @@ impl PreparedNetwork {
     }
 }
 
-fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {
-    Waking::new(plane, move |key, backend| {
-        drop(inputs.send(ControllerEvent::Listens(key, backend)))
-    })
-}
-
-pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
+fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
     let cluster = config.ranges;
     Settings {
         node: config.name.clone(),
@@ -300,15 +245,6 @@ fn forward_reports(data_plane: &DataPlane, health: HealthReporter, inputs: Sende
             }
         }
     });
-}
-
-/// Returns the node as plugins see it.
-fn identity(config: &NetworkConfig, range: PodCidr) -> Identity {
-    Identity {
-        node: config.name.clone(),
-        pod_ranges: ranges_of(range.ranges()),
-        service_ranges: ranges_of(config.ranges.services),
-    }
 }
 
 /// Lets the host load the network's plugins, and forwards their slots to the network controller.

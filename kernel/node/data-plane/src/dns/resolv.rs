@@ -1,5 +1,10 @@
 //! Reads and writes `resolv.conf`.
-use std::{fs, io::Read, path::Path};
+use std::{
+    fs,
+    io::{self, Read},
+    path::Path,
+    sync::Once,
+};
 
 /// Maximum size of a file, in bytes.
 const MAX_FILE_SIZE: u64 = 64 << 10;
@@ -27,7 +32,14 @@ impl ResolvConf {
         let read = fs::File::open(path).and_then(|file| file.take(MAX_FILE_SIZE).read_to_end(&mut text));
         match read {
             Ok(_) => Self::parse(&String::from_utf8_lossy(&text)),
-            Err(_) => Self::default(),
+            Err(error) => {
+                static WARNING: Once = Once::new();
+                if error.kind() == io::ErrorKind::PermissionDenied {
+                    let path = path.display();
+                    WARNING.call_once(|| tracing::warn!("pods resolve no outside names: let all users read {path}"));
+                }
+                Self::default()
+            }
         }
     }
 

@@ -4,10 +4,10 @@ pub(crate) mod config_map;
 pub mod facts;
 mod name_file;
 mod names;
+#[cfg(test)]
+mod stored_tests;
 mod persist;
 mod pod_files;
-#[cfg(test)]
-mod serving_tests;
 mod settings;
 mod sockets;
 #[cfg(test)]

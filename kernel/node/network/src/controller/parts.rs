@@ -1,0 +1,122 @@
+//! Puts the network controller together from the node's parts, and the state that the previous agent has stored.
+use super::{ControllerEvent, NetworkController, host_port_conflicts::HostPortConflicts, limits::ReachedLimits};
+use crate::{
+    NetworkConfig, NodeAddress,
+    avoidance::Avoidance,
+    dns::DnsNames,
+    health::HealthReporter,
+    host_network::HostNetwork,
+    ingress::{
+        options::IngressOptions,
+        ports::IngressPorts,
+        server::{IngressListeners, IngressRoutes},
+    },
+    interfaces::PodCidr,
+    node_ports::{HealthChecks, LoopbackPorts, NodePorts},
+    plugins::{
+        filters::FilterPlugins, informers::Informers, ipam::Ipam, isolation::Isolation, listeners::Listeners,
+        machine_ports::MachinePorts, persist::NetworkPersister,
+    },
+    waking::Waking,
+};
+use sampan_client::{BatchWriter, ControlPlane};
+use sampan_data_plane::{Changes, DataPlane};
+use sampan_node_plugins::{
+    ClusterBounds, ObjectIndex, PluginHost,
+    network::{Datapath, Identity, ranges_of},
+};
+use std::sync::{
+    Arc,
+    mpsc::{Receiver, Sender},
+};
+
+pub struct ControllerParts<'a> {
+    pub config: &'a NetworkConfig,
+    pub plane: &'a ControlPlane,
+    pub plugin_host: &'a Arc<PluginHost>,
+    pub writer: &'a BatchWriter,
+    pub node_address: &'a NodeAddress,
+    pub data_plane: &'a DataPlane,
+    pub range: PodCidr,
+    pub health: &'a HealthReporter,
+    pub ipam: Arc<Ipam>,
+    pub dns_names: Arc<DnsNames>,
+}
+
+impl ControllerParts<'_> {
+    /// Must be called within a tokio runtime. Blocks while the stored state is read.
+    pub fn assemble(
+        self,
+        host_network: HostNetwork,
+        informers: Informers,
+        (inputs, receiver): (Sender<ControllerEvent>, Receiver<ControllerEvent>),
+    ) -> NetworkController {
+        let ControllerParts { config, plane, plugin_host, writer, node_address, data_plane, range, health, ipam, dns_names } = self;
+        let (persister, restored) = NetworkPersister::open(config.data.join("network.json"));
+        if restored.slots.sums().next().is_some() {
+            health.establish();
+        }
+        let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
+        let filter_plugins = FilterPlugins::new(plugin_host, data_plane, writer.clone(), compiler, cache);
+        let stored = restored.slots.sums().flat_map(|(_, datapath)| datapath.entries());
+        let loopback = LoopbackPorts::new(range.gateway(), &config.ingress, stored);
+        let checks = HealthChecks::new(&config.name, config.ranges.is_dual());
+        NetworkController {
+            me: identity(config, range),
+            cluster: ranges_of(config.ranges.pods),
+            inputs: receiver,
+            objects: ObjectIndex::default(),
+            cluster_bounds: ClusterBounds::new(&config.name, config.ranges.services),
+            plugin_host: plugin_host.clone(),
+            assignments: Arc::default(),
+            data_plane: data_plane.clone(),
+            changes: Changes::default(),
+            avoidance: Avoidance::default(),
+            node_ports: NodePorts::new(loopback, checks, data_plane, health),
+            host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
+            ingress_options: IngressOptions::resuming(restored.options),
+            ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
+            slots: restored.slots,
+            ingresses: restored.ingresses,
+            ipam,
+            ingress_routes: IngressRoutes::new(config, plane, data_plane),
+            ingress_listeners: IngressListeners::new(&config.ingress, data_plane),
+            node_address: node_address.clone(),
+            waking: waking(plane, inputs),
+            filter_plugins,
+            resuming: true,
+            host_ports: Datapath::default(),
+            informers,
+            dns_names,
+            host_network,
+            peers: restored.peers,
+            persister,
+            waiting: Vec::new(),
+            isolation: Isolation::resuming(restored.isolation),
+            looks: Vec::new(),
+            health: health.clone(),
+            limits: ReachedLimits::default(),
+            adopting: true,
+            adopted: None,
+            listeners: Listeners::new(plane, &node_address.listening),
+            machine_ports: MachinePorts::resuming(restored.reserved.machines),
+            writer: writer.clone(),
+        }
+    }
+}
+
+fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {
+    Waking::new(plane, move |key, backend| {
+        drop(inputs.send(ControllerEvent::Listens(key, backend)))
+    })
+}
+
+pub /// Returns the node as plugins see it.
+fn identity(config: &NetworkConfig, range: PodCidr) -> Identity {
+    Identity {
+        node: config.name.clone(),
+        pod_ranges: ranges_of(range.ranges()),
+        service_ranges: ranges_of(config.ranges.services),
+    }
+}
+
