@@ -208,7 +208,7 @@ impl PreparedNetwork {
     }
 }
 
-fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
+pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
     let cluster = config.ranges;
     Settings {
         node: config.name.clone(),
