@@ -17,7 +17,7 @@ use sampan_node_plugins::{
     ingress::{HostName, Pool, Secret},
     network::Protocol,
 };
-use sampan_overlay::Peer;
+use sampan_overlay::{Peer, ranges_as_text};
 use sampan_tls::KeyPair;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -86,10 +86,10 @@ pub struct Settings {
     /// The node's name.
     pub node: String,
     /// The ranges of this node's pods.
-    #[serde(with = "ranges")]
+    #[serde(with = "ranges_as_text")]
     pub own_ranges: Vec<IpNet>,
     /// The ranges of the cluster's pods and Services.
-    #[serde(with = "ranges")]
+    #[serde(with = "ranges_as_text")]
     pub cluster_ranges: Vec<IpNet>,
     /// MTU of the network between nodes.
     pub mtu: u16,
@@ -99,7 +99,7 @@ pub struct Settings {
     /// The port that redirects to HTTPS lead to.
     pub https_port: Option<u16>,
     /// Proxies in front of the ingress, which may name the client of a request.
-    #[serde(with = "ranges")]
+    #[serde(with = "ranges_as_text")]
     pub trusted_proxies: Vec<IpNet>,
 }
 
@@ -158,19 +158,4 @@ pub enum PortTarget {
         name: String,
         endpoints: usize,
     },
-}
-
-/// Ranges as text.
-mod ranges {
-    use ipnet::IpNet;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub fn serialize<S: Serializer>(ranges: &[IpNet], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(ranges.iter().map(IpNet::to_string))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
-        let texts = Vec::<String>::deserialize(deserializer)?;
-        texts.iter().map(|text| text.parse().map_err(Error::custom)).collect()
-    }
 }

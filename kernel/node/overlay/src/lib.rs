@@ -11,6 +11,7 @@ mod mesh;
 mod overlay;
 mod packet;
 mod prefix_table;
+pub mod ranges_as_text;
 mod socket;
 mod status;
 mod tun;

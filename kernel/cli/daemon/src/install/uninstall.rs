@@ -183,7 +183,10 @@ async fn remove_pods(settings: &Settings) -> Result<Option<Lock>> {
     let removed = sampan_agent::remove_node(config).await;
     spinner.finish_and_clear();
     removed?;
-    println!("no pod of {} runs", settings.data.display());
+    // Without its directory the pods of a node cannot be found.
+    if settings.data.exists() {
+        println!("no pod of {} runs", settings.data.display());
+    }
     Ok(server)
 }
 

@@ -4,7 +4,7 @@ use crate::status::{Drops, Traffic};
 use ipnet::IpNet;
 use rand::{Rng, rngs::StdRng};
 use sampan_backoff::Backoff;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{HashMap, HashSet},
     net::{IpAddr, SocketAddr},
@@ -19,18 +19,8 @@ pub struct Peer {
     /// Address at which it is dialled.
     pub address: SocketAddr,
     /// Ranges of its pods.
-    #[serde(serialize_with = "serialize_ranges", deserialize_with = "deserialize_ranges")]
+    #[serde(with = "crate::ranges_as_text")]
     pub ranges: Vec<IpNet>,
-}
-
-fn serialize_ranges<S: Serializer>(ranges: &[IpNet], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(ranges.iter().map(IpNet::to_string))
-}
-
-fn deserialize_ranges<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
-    let texts = Vec::<String>::deserialize(deserializer)?;
-    let ranges = texts.iter().map(|text| text.parse::<IpNet>().map_err(D::Error::custom));
-    ranges.collect()
 }
 
 /// Of two nodes, the one whose name sorts first dials. The other one waits this long before it dials.
