@@ -8,13 +8,15 @@ use std::{
 };
 
 /// YAML that is left out: its file, and a part of the text.
-const LEFT_OUT: [(&str, &str); 5] = [
+const LEFT_OUT: [(&str, &str); 6] = [
     // A client's file of contexts looks like an object, but no server stores it.
     ("docs/reference/cli.md", "kind: Config\n"),
     // The configuration file of the service.
     ("docs/operations/install.md", "\nlisten: "),
     // Its limits would apply to the other manifests, and some of its fields get warnings.
     ("kernel/cli/tests/fixtures/described.yaml", "kind: LimitRange"),
+    // `tests/chaos` applies it in a cluster of its own, with its placeholders replaced.
+    ("tests/chaos_suite/workloads.yaml", "kind: Service"),
     // Prometheus' own files.
     ("examples/monitoring/config/prometheus.yml", "\nscrape_configs:"),
     ("examples/monitoring/config/alerts.yml", "\ngroups:"),

@@ -226,7 +226,7 @@ async fn an_agent_that_dies_over_an_address_neither_loses_it_nor_gives_it_twice(
         "its address is unknown, so another pod may get it"
     );
 
-    // The status of a pod that starts again has its former address for a moment.
+    // The status of a pod that starts again has its former address before its new sandbox exists.
     let all = async || {
         let mut addresses = BTreeSet::new();
         for name in ["stays", "wired", "begun", "late", "later"] {
@@ -237,7 +237,8 @@ async fn an_agent_that_dies_over_an_address_neither_loses_it_nor_gives_it_twice(
     let addresses = waits::until_async!(let addresses = all().await; addresses.len() == 5,
         within std::time::Duration::from_secs(30), every 20 ms, "one for each: {addresses:?}");
     assert!(addresses.contains(&kept));
-    assert_eq!(interfaces(&bench).len(), 5);
+    waits::until_async!(let found = interfaces(&bench); found.len() == 5,
+        within std::time::Duration::from_secs(30), every 20 ms, "an interface for each: {found:?}");
     // All addresses are taken, so the next pod waits until one is free.
     bench.create_script("full", "Always", SLEEP);
     let waits = |_: &Value| {
