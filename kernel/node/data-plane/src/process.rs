@@ -48,7 +48,6 @@ pub unsafe fn fork() -> io::Result<Option<Pid>> {
 pub fn confine(parent: Pid) -> io::Result<()> {
     // Without the capability the overlay runs at the usual priority.
     let _ = rustix::process::setpriority_process(None, NICE);
-    rustix::process::chdir("/")?;
     thread::set_no_new_privs(true)?;
     let (user, group) = (Uid::from_raw(WORKER_ID), Gid::from_raw(WORKER_ID));
     thread::set_thread_groups(&[])?;

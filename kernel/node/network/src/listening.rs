@@ -9,23 +9,14 @@ use std::{
     io,
     net::{IpAddr, SocketAddr},
 };
-use tokio::{
-    net::{TcpListener, TcpSocket},
-    sync::watch,
-};
-
-const BACKLOG: u32 = 1024;
+use tokio::{net::TcpListener, sync::watch};
 
 /// Binds an IPv4 address that the machine gets only when the network of its pods is set up.
 ///
 /// # Errors
 /// If the port is taken there.
 pub fn bind_early(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_reuseaddr(true)?;
-    rustix::net::sockopt::set_ip_freebind(&socket, true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
+    TcpListener::from_std(sampan_data_plane::sockets::bind_early(address, Protocol::Tcp)?.into())
 }
 
 /// A component that listens.

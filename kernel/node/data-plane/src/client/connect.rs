@@ -3,14 +3,14 @@ use crate::{
     frame::{self, Frame, FrameReader},
     process::Process,
     rows::Rows,
-    supervisor::{COMMAND, SOCKET},
+    supervisor::{COMMAND, SOCKET, short_path},
     worker,
 };
 use std::{
     fs::File,
     io::{self, Read},
     os::{
-        fd::{AsRawFd, OwnedFd},
+        fd::OwnedFd,
         unix::{net::UnixStream, process::CommandExt},
     },
     path::{Path, PathBuf},
@@ -57,9 +57,8 @@ impl Connection {
 }
 
 fn connect(data: &Path) -> io::Result<UnixStream> {
-    // The directory's path may be longer than the address of a socket.
     let directory = File::open(data)?;
-    UnixStream::connect(format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd()))
+    UnixStream::connect(short_path(&directory, SOCKET))
 }
 
 /// Returns whether a node's directory has a running data plane, which then has the node's ports.

@@ -15,7 +15,7 @@ mod child;
 mod connection;
 mod listener;
 
-pub(crate) use listener::SOCKET;
+pub(crate) use listener::{SOCKET, short_path};
 
 use crate::{
     Changes,
@@ -35,7 +35,7 @@ use std::{
     collections::VecDeque,
     fs, io,
     os::{fd::AsFd, unix::net::UnixStream},
-    path::Path,
+    path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -84,6 +84,8 @@ enum Role {
 
 #[derive(Default)]
 struct Supervisor {
+    /// The node's directory.
+    data: PathBuf,
     rows: Rows,
     listener: Option<Listener>,
     clients: Vec<(Role, Connection)>,
@@ -125,13 +127,17 @@ impl Supervisor {
     fn new(data: &Path) -> io::Result<Self> {
         let agent = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         rustix::stdio::dup2_stdin(fs::File::open("/dev/null")?)?;
-        // The directory's path may be longer than the address of a socket.
-        std::env::set_current_dir(data)?;
+        let (directory, data) = (fs::File::open(data)?, std::path::absolute(data)?);
+        // The agent's working directory must not stay in use.
+        std::env::set_current_dir("/")?;
         rustix::process::umask(Mode::from_raw_mode(0o177));
         let connect = |socket| Connection::new(socket, FrameReader::default());
         Ok(Supervisor {
+            data,
             clients: vec![(Role::Agent, connect(agent)?)],
-            predecessor: UnixStream::connect(SOCKET).and_then(connect).ok(),
+            predecessor: UnixStream::connect(short_path(&directory, SOCKET))
+                .and_then(connect)
+                .ok(),
             ..Self::default()
         })
     }
@@ -161,7 +167,7 @@ impl Supervisor {
         self.clients.iter().any(|(role, _)| *role == wanted)
     }
 
-    /// A data plane that no later agent could find ends with its agent, as when the node's directory was deleted.
+    /// A data plane that no later agent could find ends with its agent, as when the node's directory was deleted or moved.
     fn is_needed(&self, phase: Phase) -> bool {
         match phase {
             Phase::Stopped => false,
@@ -326,7 +332,7 @@ impl Supervisor {
     }
 
     fn take_over(&mut self, phase: &mut Phase) {
-        match (Listener::replace(), &mut self.predecessor) {
+        match (Listener::replace(&self.data), &mut self.predecessor) {
             (Ok(listener), predecessor) => {
                 self.listener = Some(listener);
                 predecessor.iter_mut().for_each(|older| older.send(&Frame::Retire));

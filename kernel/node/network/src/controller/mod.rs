@@ -144,6 +144,8 @@ pub struct NetworkController {
     pub looks: Vec<Inspection>,
     pub health: HealthReporter,
     pub limits: ReachedLimits,
+    /// When a server first listed the Services.
+    pub listed_at: Option<Instant>,
     /// Existing pods are still being discovered.
     pub adopting: bool,
     /// Notified when the first datapath is applied.

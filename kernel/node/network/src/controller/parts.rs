@@ -107,6 +107,7 @@ impl ControllerParts<'_> {
             looks: Vec::new(),
             health: health.clone(),
             limits: ReachedLimits::default(),
+            listed_at: None,
             adopting: true,
             adopted: None,
             listeners: Listeners::new(plane, &node_address.listening),

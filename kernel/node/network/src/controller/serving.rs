@@ -36,7 +36,8 @@ impl NetworkController {
     /// Gives the ingress its routes, and the ports that nobody else holds.
     pub(super) fn serve_ingresses(&mut self, ops: &[Op]) {
         // Without a stored file, as after a full disk, the routes of the previous agent are the best that there are.
-        if self.resuming && self.ingress_options.are_unknown() && !self.data_plane.is_empty::<Hosts>() {
+        let has_no_routes = self.resuming && self.ingress_options.are_unknown() && !self.ingress_routes.has_hosts();
+        if has_no_routes && !self.data_plane.is_empty::<Hosts>() {
             return;
         }
         let before = self.ingress_ports.held().cloned();

@@ -3,6 +3,10 @@ use super::NetworkController;
 use crate::plugins::persist::{Current, ReservedPorts};
 use sampan_api::plugin::World;
 use sampan_node_plugins::{ingress, network};
+use std::time::{Duration, Instant};
+
+/// Time after the list of Services in which their plugin starts.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl NetworkController {
     /// Stores the restrictions among the plugins' operations, with the options and the pods that belong to them.
@@ -42,8 +46,13 @@ impl NetworkController {
         }
     }
 
-    /// Returns whether a plugin has planned the Services, or none will. A plugin that fails must not keep pods from starting.
-    fn has_planned_services(&self) -> bool {
+    /// Returns whether a plugin has planned the Services, or none will. A plugin that fails, or never starts, must not keep pods from starting.
+    fn has_planned_services(&mut self) -> bool {
+        if self.objects.is_synced("services")
+            && self.listed_at.get_or_insert_with(Instant::now).elapsed() >= PLAN_TIMEOUT
+        {
+            return true;
+        }
         let is_loaded = self.assignments.is_synced && !self.assignments.is_loading(World::Network);
         self.slots.is_current(network::Table::Frontends) || (is_loaded && !self.slots.have_pending_work())
     }

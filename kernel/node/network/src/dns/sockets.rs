@@ -8,7 +8,7 @@ const PROTOCOLS: [Protocol; 2] = [Protocol::Udp, Protocol::Tcp];
 #[derive(Debug, thiserror::Error)]
 #[error(
     "DNS cannot listen on {address}: {source}: if another name server uses that port on all addresses, restrict it to its own \
-     address"
+     address; if the data plane of another data directory has it, run `sampan uninstall --data-dir` for that"
 )]
 pub struct ListenError {
     address: SocketAddr,
