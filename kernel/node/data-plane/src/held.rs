@@ -54,6 +54,12 @@ pub struct HeldService {
     frontends: Vec<(FrontendKey, Hold)>,
 }
 
+impl HeldService {
+    pub(crate) fn is_asleep(&self) -> bool {
+        self.frontends.iter().any(|(_, hold)| *hold == Hold::Asleep)
+    }
+}
+
 /// Returns the Service in the name of a frontend or a pool, such as `default/web:http`.
 pub fn service_of(name: &str) -> &str {
     name.split_once(':').map_or(name, |(service, _)| service)

@@ -2,7 +2,7 @@
 use super::Reporter;
 use crate::{
     Changes, Event, Table,
-    held::{HeldServices, Holds},
+    held::{HeldService, HeldServices, Holds},
     ingress::{Ingress, IngressConfig, IngressListener, TableChange, filter_runtime::LoadedFilters},
     tables::{self, Certificates, Filters, HostSecrets, Hosts, IngressSockets, Pools, Settings},
 };
@@ -65,17 +65,24 @@ impl IngressService {
                 None => self.ingress.forget_certificate(&secret),
             }
         }
-        let held = Vec::from_iter(changes.values::<tables::HeldServices>());
-        if !held.is_empty() {
-            held.into_iter().for_each(|(name, one)| self.holds.put(&name, one));
-            self.held.publish(&self.holds);
-        }
+        // A request must be held before its pool is empty, and may go on only once the pool has its backend.
+        let held = changes.values::<tables::HeldServices>();
+        let (asleep, others) = held.partition(|(_, one)| one.as_ref().is_some_and(HeldService::is_asleep));
+        self.hold(asleep);
         let routes = changes_of::<Pools>(changes, TableChange::Pool)
             .chain(changes_of::<Hosts>(changes, TableChange::Host))
             .chain(changes_of::<HostSecrets>(changes, TableChange::Secret));
         let routes = Vec::from_iter(routes);
         if !routes.is_empty() {
             self.ingress.change(routes);
+        }
+        self.hold(others);
+    }
+
+    fn hold(&mut self, services: Vec<(String, Option<HeldService>)>) {
+        if !services.is_empty() {
+            services.into_iter().for_each(|(name, one)| self.holds.put(&name, one));
+            self.held.publish(&self.holds);
         }
     }
 
