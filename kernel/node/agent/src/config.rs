@@ -86,8 +86,8 @@ pub struct AgentConfig {
     pub max_pods: u32,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
-    /// Whether the Secrets of pods and the certificates of Ingresses are stored on disk, for a start without servers. If
-    /// not, the agent removes those that an earlier one has stored.
+    /// If true, the agent stores the Secrets of pods and the certificates of Ingresses on disk, and reads them when it
+    /// starts and reaches no server. If false, it removes the stored ones.
     pub stores_secrets: bool,
     /// When pods are evicted and images are collected.
     pub pressure: PressureConfig,

@@ -24,7 +24,8 @@ pub struct NetworkConfig {
     pub ingress: IngressAddresses,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
-    /// Whether the certificates of Ingresses, with their keys, may be stored on disk for a start without servers.
+    /// If true, the node stores the certificates and keys of Ingresses on disk. It reads them when it starts and reaches
+    /// no server.
     pub stores_secrets: bool,
 }
 

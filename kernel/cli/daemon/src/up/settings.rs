@@ -47,7 +47,7 @@ pub struct Settings {
     pub max_pods: Option<u32>,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
-    /// Whether the node keeps Secrets on its disk, for a start without servers.
+    /// If true, the node stores Secrets on its disk. It reads them when it starts and reaches no server.
     pub stores_secrets: bool,
     /// Parent cgroup of the pods.
     pub cgroup: String,
