@@ -190,6 +190,7 @@ pub fn is_portable(object: &Object) -> bool {
     let is_local = match (&*object.key.resource, object.name()) {
         ("configmaps", "kube-root-ca.crt") | ("serviceaccounts", "default") => true,
         ("services", "kubernetes") => object.key.namespace == "default",
+        ("services", "kube-dns") => object.key.namespace == "kube-system",
         ("secrets", _) => object.json["type"] == "kubernetes.io/service-account-token",
         _ => false,
     };
