@@ -60,7 +60,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("csi",         "api client"),
     ("wasm",        "api tls sandbox"),
     ("node-plugins", "api sandbox client"),
-    ("data-plane",  "tls sandbox wasm overlay node-plugins"),
+    ("data-plane",  "tls sandbox wasm shim overlay node-plugins"),
     ("network",     "api tls sandbox overlay client node-plugins data-plane"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
     ("agent",       "api tls sandbox wasm shim container devices client network node-plugins storage tunnel"),

@@ -191,6 +191,7 @@ fn has_no_privileges(worker: i32) {
             "CapPrm:\t0000000000000000",
             "CapEff:\t0000000000000000",
             "NoNewPrivs:\t1",
+            "Seccomp:\t2",
         ] {
             assert!(status.contains(line), "no {line} in {status}");
         }

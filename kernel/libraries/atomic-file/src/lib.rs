@@ -101,6 +101,14 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     sync_name(to)
 }
 
+/// Removes a file so that no power failure brings it back. A missing file is no error.
+pub fn remove(path: &Path) -> io::Result<()> {
+    ignoring(
+        io::ErrorKind::NotFound,
+        fs::remove_file(path).and_then(|()| sync_name(path)),
+    )
+}
+
 fn sync_name(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), sync_dir).map_err(io::Error::other)
 }

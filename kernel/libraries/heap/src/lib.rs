@@ -3,7 +3,11 @@
 //!
 //! mimalloc keeps pages for each thread, and only that thread can free them. So each long-lived thread that allocates much
 //! calls this crate itself.
-#![allow(unsafe_code)] // The allocators' functions have no safe wrappers.
+#![allow(unsafe_code)] // The allocators' functions and madvise(2) have no safe wrappers.
+mod code;
+
+pub use code::release_code;
+
 use libmimalloc_sys::{mi_collect, mi_is_in_heap_region, mi_option_get, mi_option_set, mi_option_t};
 use std::{
     cell::Cell,

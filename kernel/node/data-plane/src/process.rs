@@ -43,8 +43,9 @@ pub unsafe fn fork() -> io::Result<Option<Pid>> {
     }
 }
 
-/// Becomes a user without capabilities, for good. Files of the node, such as the authority's key, are then unreadable. The
-/// process also dies with its parent from now on. The calls apply to one thread, so no other may exist yet.
+/// Becomes a user without capabilities and with a container's seccomp filter, for good. Files of the node, such as the
+/// authority's key, are then unreadable. The process also dies with its parent from now on. The calls apply to one thread, so
+/// no other may exist yet.
 pub fn confine(parent: Pid) -> io::Result<()> {
     // Without the capability the overlay runs at the usual priority.
     let _ = rustix::process::setpriority_process(None, NICE);
@@ -66,7 +67,8 @@ pub fn confine(parent: Pid) -> io::Result<()> {
     if rustix::process::getppid() != Some(parent) {
         return Err(io::Error::other("the supervisor has ended"));
     }
-    Ok(())
+    // Above all it denies user namespaces, in which the worker would have capabilities again.
+    Ok(sampan_shim::SeccompFilter::new(0).install()?)
 }
 
 /// Gives the calling thread the usual priority, if it has inherited a higher one.

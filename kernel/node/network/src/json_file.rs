@@ -1,5 +1,6 @@
 //! JSON files in which the node stores the last state of the control plane, for times when it is unreachable. Files are
 //! replaced atomically.
+use sampan_atomic_file::Fsync;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fs,
@@ -9,6 +10,9 @@ use std::{
 
 /// Maximum size of a file, in bytes.
 const MAX: usize = 64 << 20;
+
+/// The extension of a file while it is written.
+const TEMPORARY: &str = "new";
 
 /// Reads a file.
 ///
@@ -33,7 +37,12 @@ pub fn write<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     if text.len() > MAX {
         return Err(too_large());
     }
-    sampan_tls::files::write_private(path, &text)
+    sampan_atomic_file::write(path, &path.with_extension(TEMPORARY), &text, Fsync::FileAndDirectory)
+}
+
+/// Removes a file durably, with the copy that a killed process may have left.
+pub fn remove(path: &Path) -> io::Result<()> {
+    sampan_atomic_file::remove(path).and(sampan_atomic_file::remove(&path.with_extension(TEMPORARY)))
 }
 
 fn too_large() -> io::Error {

@@ -269,8 +269,7 @@ impl Files {
             return;
         }
         let path = self.dir.join(name);
-        let removed = fs::remove_file(&path).and_then(|()| sync_dir(&self.dir));
-        if let Err(error) = ignoring(io::ErrorKind::NotFound, removed) {
+        if let Err(error) = sampan_atomic_file::remove(&path) {
             tracing::error!(path = %path.display(), %error, "cannot remove a stored object: delete the file");
         }
     }

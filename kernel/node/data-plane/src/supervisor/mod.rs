@@ -112,7 +112,7 @@ pub fn run(data: &Path, start_log: fn()) -> ExitCode {
     let _supervision = sampan_supervision::Supervision::begin();
     let confined = process::confine(supervisor).map_err(|error| {
         let user = process::WORKER_ID;
-        io::Error::other(format!("cannot become the user {user}: {error}"))
+        io::Error::other(format!("cannot become the user {user} with a seccomp filter: {error}"))
     });
     match confined.and_then(|()| worker::run(socket, Some(Changes::replacing_all(rows)))) {
         Ok(()) => ExitCode::SUCCESS,
@@ -368,6 +368,8 @@ impl Supervisor {
         if matches!(phase, Phase::TakingOver(_)) && (has_retired || self.predecessor.is_none()) {
             *phase = Phase::Serving;
             self.tell_worker(&Frame::Proceed);
+            // After a failure the process is only larger.
+            let _ = sampan_heap::release_code();
         }
     }
 

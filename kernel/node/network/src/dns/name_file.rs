@@ -3,10 +3,9 @@
 //!
 //! Keeps the invariant D6 of `docs/internals/networking.md`.
 use super::persist;
-use crate::plugins::journal::sync_directory_of;
 use parking_lot::Mutex;
 use sampan_data_plane::{DataPlane, tables::Services};
-use std::{collections::HashMap, fs, io, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::HashMap, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 
 /// Changes within this time are written together. If the agent is killed before, the control plane sends them again.
@@ -108,8 +107,7 @@ impl NameFile {
     }
 
     fn remove(&self) {
-        let removed = fs::remove_file(&self.path).and_then(|()| sync_directory_of(&self.path));
-        if let Some(error) = removed.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+        if let Err(error) = sampan_atomic_file::remove(&self.path) {
             let path = self.path.display();
             tracing::error!(%path, %error, "cannot remove the outdated DNS names: delete them before the next start");
         }

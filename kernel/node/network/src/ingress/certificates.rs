@@ -13,8 +13,8 @@ use sampan_node_plugins::ingress::Secret;
 use sampan_tls::KeyPair;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
-    path::PathBuf,
+    io,
+    path::{Path, PathBuf},
     time::Duration,
 };
 use tokio::{
@@ -46,10 +46,10 @@ impl IngressCertificates {
     /// Starts with the certificates of the data plane, and the stored ones. Blocks.
     pub fn restore(config: &NetworkConfig, data_plane: &DataPlane) -> Self {
         let path = config.data.join("certificates.json");
-        if !config.stores_secrets && fs::remove_file(&path).is_ok() {
-            tracing::info!("removed the stored certificates of Ingresses");
-        }
-        let stored = Known::from_iter(json_file::read::<Vec<_>>(&path).unwrap_or_default());
+        let stored = read_or_remove(&path, config.stores_secrets).unwrap_or_else(|problem| {
+            tracing::error!("{problem}");
+            Known::new()
+        });
         let current = data_plane.rows::<Certificates>().into_iter();
         let current = current.map(|(secret, entry)| (secret, entry.value));
         let certificates = IngressCertificates {
@@ -142,6 +142,27 @@ impl IngressCertificates {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+enum FileError {
+    #[error("cannot remove the keys of Ingresses in {}: {}: delete the file", .0.display(), .1)]
+    Remove(PathBuf, io::Error),
+    // Only the kind, since the error of a parser may quote a key.
+    #[error("cannot read the certificates of Ingresses in {}: {}: HTTPS may have to wait for a server", .0.display(), .1)]
+    Read(PathBuf, io::ErrorKind),
+}
+
+/// Returns the stored certificates, or removes them if the node must store no Secrets.
+fn read_or_remove(path: &Path, stores_secrets: bool) -> Result<Known, FileError> {
+    if !stores_secrets {
+        json_file::remove(path).map_err(|error| FileError::Remove(path.to_owned(), error))?;
+        return Ok(Known::new());
+    }
+    match json_file::read::<Vec<_>>(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(FileError::Read(path.to_owned(), error.kind())),
+        rows => Ok(Known::from_iter(rows.unwrap_or_default())),
+    }
+}
+
 fn pair_of(secret: &Object) -> Option<KeyPair> {
     let data: BTreeMap<String, Option<k8s_openapi::ByteString>> = secret.field("data").ok()?;
     let text = |name: &str| String::from_utf8(data.get(name)?.as_ref()?.0.clone()).ok();
@@ -149,4 +170,25 @@ fn pair_of(secret: &Object) -> Option<KeyPair> {
         cert_pem: text("tls.crt")?,
         key_pem: text("tls.key")?,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn a_file_that_cannot_be_read_or_removed_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("certificates.json");
+        assert!(read_or_remove(&path, true).is_ok());
+        fs::write(&path, "[").unwrap();
+        assert!(matches!(read_or_remove(&path, true), Err(FileError::Read(..))));
+        fs::write(path.with_extension("new"), "[").unwrap();
+        assert!(read_or_remove(&path, false).is_ok());
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
+        // Not even root can unlink a directory.
+        fs::create_dir(&path).unwrap();
+        assert!(matches!(read_or_remove(&path, false), Err(FileError::Remove(..))));
+    }
 }

@@ -48,7 +48,7 @@ impl Journal {
             .mode(0o600)
             .open(path)?;
         if is_new {
-            sync_directory_of(path)?;
+            path.parent().map_or(Ok(()), sampan_atomic_file::sync_dir)?;
         }
         Ok(Journal { id, file, bytes: 0 })
     }
@@ -64,11 +64,6 @@ impl Journal {
         self.file.write_all(&line)?;
         if syncs { self.file.sync_data() } else { Ok(()) }
     }
-}
-
-pub fn sync_directory_of(path: &Path) -> io::Result<()> {
-    path.parent()
-        .map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 /// Returns the records that continue the file with this id. An unfinished last line has not taken effect.

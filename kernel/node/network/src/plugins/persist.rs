@@ -22,7 +22,7 @@ use sampan_node_plugins::{
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
+    io,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -251,9 +251,7 @@ impl NetworkPersister {
         self.changed();
         let path = self.path.display();
         tracing::warn!(%path, %error, "cannot store the network state: after a restart, pods may have to wait for a server");
-        if allows_more
-            && let Err(error) = fs::remove_file(&self.path).and_then(|()| journal::sync_directory_of(&self.path))
-        {
+        if allows_more && let Err(error) = sampan_atomic_file::remove(&self.path) {
             tracing::error!(%path, %error, "cannot remove the outdated network state: delete it before the next start");
         }
         self.has_file = self.path.exists();

@@ -2,7 +2,7 @@
 use super::*;
 use sampan_node_plugins::network::{Datapath, Protocol};
 use serde_json::json;
-use std::os::unix::fs::PermissionsExt;
+use std::{fs, os::unix::fs::PermissionsExt};
 
 struct Node {
     _dir: tempfile::TempDir,
