@@ -27,7 +27,21 @@ pub fn bind_early(address: SocketAddr, protocol: Protocol) -> io::Result<OwnedFd
     open(address, kind, true)
 }
 
+/// Returns whether a TCP socket has an address. The probe does not listen, so it takes no connection, and a server with
+/// `SO_REUSEADDR` can bind at the same moment.
+pub fn is_in_use(address: SocketAddr) -> bool {
+    bind(address, SocketType::STREAM, false).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+}
+
 fn open(address: SocketAddr, kind: SocketType, is_early: bool) -> io::Result<OwnedFd> {
+    let socket = bind(address, kind, is_early)?;
+    if kind == SocketType::STREAM {
+        rustix::net::listen(&socket, BACKLOG)?;
+    }
+    Ok(socket)
+}
+
+fn bind(address: SocketAddr, kind: SocketType, is_early: bool) -> io::Result<OwnedFd> {
     let family = match address {
         SocketAddr::V4(_) => AddressFamily::INET,
         SocketAddr::V6(_) => AddressFamily::INET6,
@@ -40,9 +54,6 @@ fn open(address: SocketAddr, kind: SocketType, is_early: bool) -> io::Result<Own
     // Connections of an earlier listener may still be closing.
     sockopt::set_socket_reuseaddr(&socket, kind == SocketType::STREAM)?;
     rustix::net::bind(&socket, &address)?;
-    if kind == SocketType::STREAM {
-        rustix::net::listen(&socket, BACKLOG)?;
-    }
     Ok(socket)
 }
 

@@ -5,9 +5,6 @@ use sampan_api::{ApiError, Object, json::FieldValue};
 use sampan_data_plane::dns::zone::{Endpoint, NodeFacts, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
 use std::net::IpAddr;
 
-/// Label of an EndpointSlice that names its Service.
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
-
 /// Reads only the spec, since the API accepts any conditions in the status.
 pub fn of_service(service: &Object) -> Result<ServiceFacts, ApiError> {
     let spec: ServiceSpec = service.field("spec")?;
@@ -61,7 +58,7 @@ pub fn of_node(node: &Object) -> NodeFacts {
 
 /// None for a slice without a Service, or with host names instead of addresses.
 pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
-    let service = slice.metadata.labels.get(SERVICE_NAME).cloned();
+    let service = slice.metadata.labels.get(endpoints::SERVICE_NAME).cloned();
     let Some(service) = service.filter(|_| slice.field_value("addressType") != "FQDN") else {
         return Ok(None);
     };

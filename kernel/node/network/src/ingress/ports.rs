@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::Pod;
 use occupied::OccupiedPorts;
 use sampan_api::{Key, Object, json::FieldValue, pod_model};
 use sampan_client::{NodeEvent, ObjectReference};
+use sampan_data_plane::sockets;
 use sampan_node_plugins::{
     ObjectChange, ObjectIndex,
     ingress::HostName,
@@ -172,7 +173,7 @@ impl IngressPorts {
 
     /// Takes the wanted ports that are free, once Services and pods are known. Returns the sockets at the held ports.
     pub fn settle(&mut self, objects: &ObjectIndex) -> Vec<Listener> {
-        self.settle_at(objects, Instant::now(), occupied::is_in_use)
+        self.settle_at(objects, Instant::now(), sockets::is_in_use)
     }
 
     fn settle_at(

@@ -313,8 +313,8 @@ fn a_new_agent_waits_for_the_holder_of_a_port() {
 #[test]
 fn a_probe_finds_a_listener() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    assert!(occupied::is_in_use(listener.local_addr().unwrap()));
-    assert!(!occupied::is_in_use(SocketAddr::from(([127, 0, 0, 1], 0))));
+    assert!(sockets::is_in_use(listener.local_addr().unwrap()));
+    assert!(!sockets::is_in_use(SocketAddr::from(([127, 0, 0, 1], 0))));
 }
 
 #[test]

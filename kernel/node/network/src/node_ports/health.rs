@@ -86,7 +86,7 @@ impl HealthChecks {
 /// Returns the number of a Service's ready endpoints on a node, in the family that has most.
 fn count(node: &str, service: &Key, objects: &ObjectIndex) -> usize {
     let slices = objects.of(endpoints::RESOURCE).filter(|(key, slice)| {
-        let owner = || slice.metadata.labels.get("kubernetes.io/service-name");
+        let owner = || slice.metadata.labels.get(endpoints::SERVICE_NAME);
         key.namespace == service.namespace && owner().is_some_and(|owner| **owner == *service.name)
     });
     let mut by_family: BTreeMap<String, BTreeSet<Vec<String>>> = BTreeMap::new();

@@ -13,6 +13,9 @@ use tokio::sync::watch;
 /// The resource of EndpointSlices.
 pub const RESOURCE: &str = "endpointslices.discovery.k8s.io";
 
+/// The label of a slice that names its Service.
+pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
 /// The fields of an endpoint that nodes use. The API accepts any value in others, such as `hints`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

@@ -88,7 +88,7 @@ impl NodeEndpoint {
         let name = format!("{NAME}.{UID}.{}", family.to_ascii_lowercase());
         let slice = json!({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
-            "metadata": {"name": name, "namespace": NAMESPACE, "uid": UID, "labels": {"kubernetes.io/service-name": NAME}},
+            "metadata": {"name": name, "namespace": NAMESPACE, "uid": UID, "labels": {endpoints::SERVICE_NAME: NAME}},
             "addressType": family,
             "endpoints": [{"addresses": [address], "conditions": {"ready": true}, "nodeName": self.node}],
             "ports": Vec::from_iter(ports(&spec).map(port)),

@@ -106,7 +106,7 @@ impl Waking {
         }
         let mark = object.as_ref().and_then(|slice| {
             let autoscaler = slice.metadata.annotations.get(WAKES)?;
-            let service = slice.metadata.labels.get("kubernetes.io/service-name")?;
+            let service = slice.metadata.labels.get(endpoints::SERVICE_NAME)?;
             Some((format!("{}/{service}", key.namespace), autoscaler.clone()))
         });
         let before = match mark {

@@ -5,11 +5,8 @@
 use sampan_api::{Key, Object, json::FieldValue};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
-    net::SocketAddr,
     time::{Duration, Instant},
 };
-use tokio::net::TcpSocket;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -126,18 +123,4 @@ impl OccupiedPorts {
             now < *port.free_since.get_or_insert(now) + wait
         });
     }
-}
-
-/// Returns whether a socket has an address. The probe does not listen, so it takes no connection, and a server with
-/// `SO_REUSEADDR` can bind at the same moment.
-pub fn is_in_use(address: SocketAddr) -> bool {
-    let bind = || -> io::Result<()> {
-        let socket = match address {
-            SocketAddr::V4(_) => TcpSocket::new_v4()?,
-            SocketAddr::V6(_) => TcpSocket::new_v6()?,
-        };
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)
-    };
-    bind().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
