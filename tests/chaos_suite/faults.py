@@ -152,8 +152,6 @@ async def node_dies(trial: Trial) -> None:
 
 async def reboot(trial: Trial) -> None:
     await cut_power(trial)
-    # The victim's endpoints are still listed, and its overlay may be back before its pods.
-    trial.allow(lambda route: route.balanced)
     await power_on(trial)
     await trial.victim.ready(trial.cluster.timeout)
 
@@ -170,7 +168,7 @@ async def reboot_offline(trial: Trial) -> None:
         return [f"no answer of {name}" for name in pods if name not in answered]
 
     await stop_servers(trial)
-    allowances = [await cut_power(trial), trial.allow(lambda route: route.balanced)]
+    allowance = await cut_power(trial)
     trial.allow(waits_for_secret)
     booted = now()
     await power_on(trial)
@@ -178,8 +176,7 @@ async def reboot_offline(trial: Trial) -> None:
         await until(f"the pods of {victim.name} serve without servers", silent_pods, trial.timeout(30))
         what = "the clients are answered without servers"
         await trial.paths_work(what, lambda route: not waits_for_secret(route), trial.timeout(15))
-        for allowance in allowances:
-            trial.limit(allowance, 0)
+        trial.limit(allowance, 0)
     await start_servers(trial)
 
 

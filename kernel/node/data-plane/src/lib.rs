@@ -8,6 +8,7 @@
 //! The agent opens the sockets, and writes them and all else as rows of [`tables`] through a [`DataPlane`]. The
 //! [`supervisor`] keeps the rows without reading them, and forks a `worker` that has them, again whenever one ends.
 //! `frame` is the protocol between the three.
+mod avoided;
 mod client;
 mod counters;
 pub mod dns;
@@ -18,13 +19,12 @@ mod ports;
 mod process;
 mod report;
 mod rows;
-mod silent;
 pub mod sockets;
 pub mod supervisor;
 pub mod tables;
 mod worker;
 
+pub use avoided::AvoidedAddresses;
 pub use client::{DataPlane, Program, Status, is_running, stop};
 pub use report::{Event, OverlayStatus};
 pub use rows::{Changes, Entry, Table};
-pub use silent::SilentNodes;

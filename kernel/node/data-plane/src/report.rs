@@ -1,6 +1,9 @@
 //! The agent's questions to the worker, and what the worker reports. They are JSON within frames.
+use crate::AvoidedAddresses;
+use ipnet::IpNet;
 use sampan_overlay::{Drops, Peer, PeerStatus};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
@@ -41,8 +44,17 @@ pub enum Event {
 pub(crate) struct State {
     /// None: the overlay has not tried all its peers yet.
     pub silent: Option<Vec<Peer>>,
+    /// The starting pods of this node and its peers.
+    pub starting: Vec<IpAddr>,
     /// Why the overlay cannot start.
     pub problem: Option<String>,
+}
+
+impl State {
+    /// None: not known yet. `own` has the ranges of this node's pods.
+    pub fn avoided(&self, own: &[IpNet]) -> Option<AvoidedAddresses> {
+        Some(AvoidedAddresses::new(self.silent.as_ref()?, own).with_starting(&self.starting))
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

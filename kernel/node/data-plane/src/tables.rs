@@ -47,6 +47,8 @@ tables! {
     OverlayDevice "overlay-device": () => u32;
     /// By name.
     Peers "peers": String => Peer;
+    /// The addresses of this node's pods that have not been ready since they lost their sandbox, as by a reboot.
+    StartingPods "starting-pods": IpAddr => ();
     /// With a socket of the DNS server.
     DnsSockets "dns-sockets": (SocketAddr, Protocol) => ();
     /// By namespace and name.

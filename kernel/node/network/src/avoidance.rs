@@ -1,21 +1,21 @@
-//! Leaves the endpoints on silent nodes out of the kernel's frontends, as long as others are left. Each node decides this
-//! alone, from what its overlay hears, long before the servers call a node not ready.
+//! Leaves the endpoints on silent nodes, and those that start after a boot, out of the kernel's frontends, as long as others
+//! are left. Each node decides this alone, from what its overlay hears, long before the servers know it.
 //!
 //! Keeps the invariant N17 of `docs/internals/networking.md`.
-use sampan_data_plane::SilentNodes;
+use sampan_data_plane::AvoidedAddresses;
 use sampan_node_plugins::network::{Backend, Datapath, Entry, Frontend, Op, Pool};
 use std::borrow::Cow;
 
 #[derive(Default)]
-pub struct Avoidance(SilentNodes);
+pub struct Avoidance(AvoidedAddresses);
 
 impl Avoidance {
-    /// Sets the silent nodes, and returns those of the plugins' entries that this changes.
-    pub fn set<'a>(&mut self, silent: SilentNodes, entries: impl Iterator<Item = &'a Entry>) -> Vec<Op> {
-        if silent == self.0 {
+    /// Sets the addresses, and returns those of the plugins' entries that this changes.
+    pub fn set<'a>(&mut self, avoided: AvoidedAddresses, entries: impl Iterator<Item = &'a Entry>) -> Vec<Op> {
+        if avoided == self.0 {
             return Vec::new();
         }
-        let before = std::mem::replace(self, Avoidance(silent));
+        let before = std::mem::replace(self, Avoidance(avoided));
         let changed = entries.filter(|entry| before.of(entry) != self.of(entry));
         changed.cloned().map(Op::Set).collect()
     }
@@ -45,7 +45,7 @@ impl Avoidance {
             return Cow::Borrowed(entry);
         };
         let mut pools = frontend.outside.iter().chain([&frontend.inside]);
-        if !pools.any(|pool| pool.backends.iter().any(|backend| self.is_silent(backend))) {
+        if !pools.any(|pool| pool.backends.iter().any(|backend| self.is_avoided(backend))) {
             return Cow::Borrowed(entry);
         }
         Cow::Owned(Entry::Frontend(Frontend {
@@ -56,7 +56,7 @@ impl Avoidance {
     }
 
     fn of_pool(&self, pool: &Pool) -> Pool {
-        let heard = pool.backends.iter().filter(|backend| !self.is_silent(backend));
+        let heard = pool.backends.iter().filter(|backend| !self.is_avoided(backend));
         let backends = Vec::from_iter(heard.copied());
         if backends.iter().all(|backend| backend.weight == 0) {
             return pool.clone();
@@ -65,7 +65,7 @@ impl Avoidance {
         Pool { backends, otherwise }
     }
 
-    fn is_silent(&self, backend: &Backend) -> bool {
+    fn is_avoided(&self, backend: &Backend) -> bool {
         self.0.contains(backend.address.into())
     }
 }
@@ -87,13 +87,13 @@ mod tests {
         Entry::Frontend(frontend)
     }
 
-    fn second_node() -> SilentNodes {
+    fn second_node() -> AvoidedAddresses {
         let peer = Peer {
             name: "second".to_owned(),
             address: "192.0.2.2:7444".parse().unwrap(),
             ranges: vec!["10.42.2.0/24".parse().unwrap()],
         };
-        SilentNodes::new(&[peer], &[])
+        AvoidedAddresses::new(&[peer], &[])
     }
 
     #[test]
@@ -102,7 +102,7 @@ mod tests {
         let entries = [both.clone(), frontend(&[(1, 1)])];
         let ops = avoidance.set(second_node(), entries.iter());
         assert_eq!(*avoidance.of_ops(&ops), [Op::Set(frontend(&[(1, 1)]))]);
-        let ops = avoidance.set(SilentNodes::default(), entries.iter());
+        let ops = avoidance.set(AvoidedAddresses::default(), entries.iter());
         assert_eq!(*avoidance.of_ops(&ops), [Op::Set(both)]);
     }
 

@@ -228,7 +228,7 @@ fn forward_reports(data_plane: &DataPlane, health: HealthReporter, inputs: Sende
                     let status = status.borrow_and_update().clone();
                     health.set(Part::DataPlane, status.problem);
                     health.set(Part::Upgrade, status.failed_upgrade);
-                    ControllerEvent::Silent(status.silent)
+                    ControllerEvent::Avoided(status.avoided)
                 }
                 event = events.recv() => match event {
                     Ok(event) => ControllerEvent::DataPlane(event),
@@ -280,6 +280,11 @@ impl Network {
     /// Gives a pod the address that it had in an earlier sandbox, if that is free. Blocks.
     pub fn reserve(&self, pod: Pod, address: Ipv4Addr) {
         self.ipam.reserve(pod, address);
+    }
+
+    /// Makes new connections to Services avoid a pod that has lost its sandbox, on all nodes, or ends that.
+    pub fn set_starting(&self, addresses: Addresses, is_starting: bool) {
+        let _ = self.inputs.send(ControllerEvent::Starting(addresses, is_starting));
     }
 
     /// Releases the addresses of a pod.

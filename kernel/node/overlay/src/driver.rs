@@ -17,6 +17,7 @@ use rustix::{
 use std::{
     collections::VecDeque,
     io,
+    net::IpAddr,
     sync::{Arc, mpsc::Sender},
     time::{Duration, Instant},
 };
@@ -32,9 +33,23 @@ const LAST_SEND_TIMEOUT: Duration = Duration::from_millis(100);
 /// processor, all traffic between nodes waits.
 const NICE: i32 = -15;
 
+/// A change in a running overlay.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OverlayEvent {
+    /// All peers that are silent now, sorted by name. The first one comes once each of the first peers has connected
+    /// or become silent, the others when this list changes.
+    Silent(Vec<Peer>),
+    /// The addresses of all pods that are still starting, of this node and its peers. It comes before the `Silent` in which
+    /// their node is back, and before the first one.
+    Starting(Vec<IpAddr>),
+    /// The thread has ended by itself: it has panicked, or the device was removed.
+    Ended,
+}
+
 /// A command for the thread.
 pub(crate) enum Command {
     SetPeers(Vec<Peer>),
+    SetStarting(Vec<IpAddr>),
     Peers(Sender<Vec<PeerStatus>>),
     Drops(Sender<Drops>),
     SetSocket(UdpPort, Sender<()>),
@@ -108,17 +123,17 @@ impl Driver {
         }
     }
 
-    /// Runs until a command to leave. Passes each report of silent peers to `on_silent`.
-    pub fn run(mut self, peers: Vec<Peer>, on_silent: impl Fn(Vec<Peer>)) -> io::Result<()> {
+    /// Runs until a command to leave.
+    pub fn run(mut self, peers: Vec<Peer>, on_event: &dyn Fn(OverlayEvent)) -> io::Result<()> {
         // On Linux each thread has a nice value of its own: setpriority(2).
         if let Err(error) = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE) {
             tracing::debug!(%error, "the overlay keeps the priority that it has inherited");
         }
         self.mesh.resume(peers, Instant::now());
         loop {
-            if let Some(silent) = self.mesh.poll_silent() {
-                on_silent(silent);
-            }
+            let starting = self.mesh.poll_starting().map(OverlayEvent::Starting);
+            let silent = self.mesh.poll_silent().map(OverlayEvent::Silent);
+            starting.into_iter().chain(silent).for_each(on_event);
             let ready = self.sleep(None)?;
             if ready.gone {
                 return Err(io::Error::other("its interface was removed"));
@@ -280,6 +295,7 @@ impl Driver {
         for order in self.commands.take() {
             match order {
                 Command::SetPeers(peers) => self.mesh.set_peers(peers, now),
+                Command::SetStarting(addresses) => self.mesh.set_starting(addresses, now),
                 // The caller may no longer wait for the answer.
                 Command::Peers(answer) => drop(answer.send(self.mesh.status(now))),
                 Command::Drops(answer) => drop(answer.send(self.mesh.drops())),

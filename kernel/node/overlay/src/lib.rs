@@ -16,6 +16,7 @@ mod socket;
 mod status;
 mod tun;
 
+pub use driver::OverlayEvent;
 pub use mesh::Peer;
-pub use overlay::{Config, LEAST_MTU, Overlay, OverlayError, OverlayEvent, bind_socket, create_device, device_mtu};
+pub use overlay::{Config, LEAST_MTU, Overlay, OverlayError, bind_socket, create_device, device_mtu};
 pub use status::{Connected, Drops, PeerStatus, Reason, Traffic};

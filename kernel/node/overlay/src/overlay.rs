@@ -1,6 +1,6 @@
 //! The public interface of the overlay.
 use crate::{
-    driver::{Command, CommandQueue, Driver},
+    driver::{Command, CommandQueue, Driver, OverlayEvent},
     mesh::{Mesh, MeshConfig, OVERHEAD, Peer, Transport, payload},
     socket::{self, UdpPort},
     status::{Drops, PeerStatus},
@@ -10,13 +10,14 @@ use ipnet::IpNet;
 use sampan_tls::{Credentials, CredentialsError};
 use std::{
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     os::fd::OwnedFd,
     sync::{
         Arc,
         mpsc::{Sender, channel},
     },
     thread::JoinHandle,
+    time::Instant,
 };
 
 /// Minimum MTU of the network between nodes: QUIC's minimum and its headers.
@@ -34,22 +35,14 @@ pub struct Config {
     pub mtu: u16,
     /// The first peers. All of them are dialled at once, whatever the order of names.
     pub peers: Vec<Peer>,
+    /// The first addresses of [`Overlay::set_starting`].
+    pub starting: Vec<IpAddr>,
     /// A socket of [`bind_socket`].
     pub socket: OwnedFd,
     /// A device of [`create_device`].
     pub device: OwnedFd,
     /// Called on the overlay's thread: it must not block, and neither ask nor drop the [`Overlay`].
     pub on_event: Box<dyn Fn(OverlayEvent) + Send>,
-}
-
-/// A change in a running overlay.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OverlayEvent {
-    /// All peers that are silent now, sorted by name. The first one comes once each of [`Config::peers`] has connected
-    /// or become silent, the others when this list changes.
-    Silent(Vec<Peer>),
-    /// The thread has ended by itself: it has panicked, or the device was removed.
-    Ended,
 }
 
 /// Errors of starting and using an overlay.
@@ -135,6 +128,7 @@ impl Overlay {
             ranges,
             mtu,
             peers,
+            starting,
             socket,
             device,
             on_event,
@@ -143,7 +137,7 @@ impl Overlay {
         let address = port.local_addr().map_err(OverlayError::System)?;
         let transport = Transport::new(&credentials, longest_payload(mtu, address.is_ipv6())?)?;
         let tun = Tun::new(device).map_err(OverlayError::System)?;
-        let mesh = Mesh::new(MeshConfig {
+        let mut mesh = Mesh::new(MeshConfig {
             name,
             ranges,
             transport,
@@ -151,14 +145,14 @@ impl Overlay {
             discovers_mtu: !port.may_fragment(),
             seed: rand::random(),
         });
+        mesh.set_starting(starting, Instant::now());
         let commands = CommandQueue::new().map_err(OverlayError::System)?;
         let driver = Driver::new(mesh, port, tun, commands.clone());
         let thread = std::thread::Builder::new().name("overlay".to_owned());
         let queue = commands.clone();
         let run = move || {
             // A peer's packet must not end the process: the owner gets `Ended`, and starts another overlay.
-            let result =
-                sampan_supervision::catch(|| driver.run(peers, |silent| on_event(OverlayEvent::Silent(silent))));
+            let result = sampan_supervision::catch(|| driver.run(peers, &on_event));
             queue.close();
             match result {
                 Some(Ok(())) => return,
@@ -179,6 +173,11 @@ impl Overlay {
     /// which the range is accepted for ten seconds. The caller sets the routes to [`Peer::ranges`].
     pub fn set_peers(&self, peers: Vec<Peer>) {
         self.commands.leave(Command::SetPeers(peers));
+    }
+
+    /// Tells all peers the addresses of this node's pods that are still starting.
+    pub fn set_starting(&self, addresses: Vec<IpAddr>) {
+        self.commands.leave(Command::SetStarting(addresses));
     }
 
     /// Returns the status of all configured peers, sorted by name. Former peers that are kept for a moment because

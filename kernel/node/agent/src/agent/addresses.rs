@@ -22,10 +22,18 @@ fn read(dir: &Path) -> Option<Ipv4Addr> {
     read_small(&dir.join(FILE), MAX_FILE).ok()??.parse().ok()
 }
 
-/// Reserves the recorded address of a pod that has lost its sandbox. Blocks.
+/// Reserves the recorded address of a pod that has lost its sandbox. Services avoid it until the pod is ready. Blocks.
 pub fn reserve(node: &Node, desired: &Desired) {
     if let (Some(network), Some(address)) = (&node.network, read(&node.pod_dir(&desired.uid))) {
         network.reserve(ipam_pod(desired), address);
+        set_starting(node, &desired.uid, true);
+    }
+}
+
+/// Makes Services avoid the addresses of a pod, or ends that.
+pub fn set_starting(node: &Node, uid: &str, is_starting: bool) {
+    if let Some((network, addresses)) = node.network.as_ref().zip(node.addresses.lock().of(uid)) {
+        network.set_starting(addresses, is_starting);
     }
 }
 

@@ -367,6 +367,9 @@ impl PodController {
             let took = Duration::from_millis(now.saturating_sub(entry.actual.start_time.unwrap_or(now)));
             self.node.counters.pod_starts.lock().add(took);
         }
+        if is_ready(&status) && !entry.shown.as_ref().is_some_and(is_ready) {
+            addresses::set_starting(&self.node, uid, false);
+        }
         self.node
             .views
             .set(&desired.namespace, &desired.name, PodView::new(desired, &entry.actual));
@@ -403,17 +406,22 @@ impl PodController {
     }
 }
 
+/// Returns the status and the reason of the condition `Ready`.
+fn ready(status: &PodStatus) -> Option<(&str, Option<&str>)> {
+    let found = status.conditions.iter().flatten().find(|one| one.type_ == "Ready")?;
+    Some((found.status.as_str(), found.reason.as_deref()))
+}
+
+fn is_ready(status: &PodStatus) -> bool {
+    matches!(ready(status), Some(("True", _)))
+}
+
 /// Returns whether another writer has marked the pod as not ready, such as the control plane when it considered this node
 /// dead. The agent then sends the status again.
 fn was_marked_not_ready(desired: &Desired, shown: Option<&PodStatus>) -> bool {
-    fn ready(status: &PodStatus) -> Option<(&str, Option<&str>)> {
-        let found = status.conditions.iter().flatten().find(|one| one.type_ == "Ready")?;
-        Some((found.status.as_str(), found.reason.as_deref()))
-    }
     let Some(stored) = &desired.pod.status else {
         return false;
     };
-    let is_ready = |status: &PodStatus| matches!(ready(status), Some(("True", _)));
     // An earlier status of this agent, which the watch may still deliver, has a container that is not ready.
     let has_ready_containers = |list: &[ContainerStatus]| list.iter().all(|container| container.ready);
     let is_contradicted = |shown: &PodStatus| {

@@ -5,7 +5,6 @@ use super::{
     take_process,
 };
 use crate::{
-    SilentNodes,
     frame::Frame,
     report::{Report, State},
     rows::Rows,
@@ -140,10 +139,10 @@ impl Shared {
 
     fn take_state(&self, state: State) {
         self.set_status(|status| {
-            status.problem = state.problem;
-            if let Some(peers) = state.silent {
-                status.silent = SilentNodes::new(&peers, &self.process.settings.own_ranges);
+            if let Some(avoided) = state.avoided(&self.process.settings.own_ranges) {
+                status.avoided = avoided;
             }
+            status.problem = state.problem;
         });
     }
 

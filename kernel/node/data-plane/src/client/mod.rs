@@ -6,7 +6,7 @@ mod link;
 pub use connect::{Program, is_running, stop};
 
 use crate::{
-    Changes, Entry, Event, OverlayStatus, SilentNodes, Table,
+    AvoidedAddresses, Changes, Entry, Event, OverlayStatus, Table,
     frame::{self, Frame},
     report::Question,
     rows::{self, Row, Rows},
@@ -41,7 +41,7 @@ const MAX_EVENTS: usize = 256;
 /// The state of the data plane.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    pub silent: SilentNodes,
+    pub avoided: AvoidedAddresses,
     /// Why it does not serve, or only in part.
     pub problem: Option<String>,
     /// Why the data plane of an earlier agent still serves in place of this one's.

@@ -88,12 +88,13 @@ impl Proxy {
         Err(error_response::unreached())
     }
 
-    /// Returns once the node of a backend is silent, and that of another is not.
+    /// Returns once a backend is avoided, and another is not.
     async fn superseded(&self, backend: &Upstream, others: &VecDeque<Arc<Upstream>>) {
         loop {
             tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
-            let silent = self.routing.read().silent.clone();
-            if silent.contains(backend.address.ip()) && others.iter().any(|other| !silent.contains(other.address.ip()))
+            let avoided = self.routing.read().avoided.clone();
+            if avoided.contains(backend.address.ip())
+                && others.iter().any(|other| !avoided.contains(other.address.ip()))
             {
                 return;
             }

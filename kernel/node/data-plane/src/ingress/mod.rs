@@ -32,7 +32,7 @@ pub use filter::{Filters, NoFilters, Onward};
 pub use host::{Access, ClosedPrefix, DefaultBackend, Exception, Host, RouteOptions};
 pub use table::{RouteMatch, Table, TableChange};
 
-use crate::{SilentNodes, held::HeldServices, sockets};
+use crate::{AvoidedAddresses, held::HeldServices, sockets};
 use ipnet::IpNet;
 use metrics::IngressMetrics;
 use parking_lot::RwLock;
@@ -202,10 +202,10 @@ impl Ingress {
     }
 
     /// Sets the nodes whose backends are tried last.
-    pub fn set_silent(&mut self, silent: SilentNodes) {
+    pub fn set_avoided(&mut self, avoided: AvoidedAddresses) {
         let before = self.proxy.routing.read().clone();
         let mut next = before.with_changes(before.table.clone(), &[]);
-        next.silent = Arc::new(silent);
+        next.avoided = Arc::new(avoided);
         *self.proxy.routing.write() = Arc::new(next);
     }
 

@@ -5,7 +5,7 @@ use super::{
     table::{BackendPool, Table},
     upstream::Upstream,
 };
-use crate::SilentNodes;
+use crate::AvoidedAddresses;
 use imbl::{HashMap, OrdMap};
 use sampan_node_plugins::ingress::Protocol;
 use std::{
@@ -20,7 +20,7 @@ use std::{
 #[derive(Default)]
 pub struct RoutingState {
     pub table: Arc<Table>,
-    pub silent: Arc<SilentNodes>,
+    pub avoided: Arc<AvoidedAddresses>,
     pools: OrdMap<usize, Arc<Pool>>,
     /// Each with the number of its uses in pools.
     upstreams: HashMap<(SocketAddr, Protocol), (usize, Arc<Upstream>)>,
@@ -40,7 +40,7 @@ impl RoutingState {
     pub fn with_changes(&self, table: Arc<Table>, changed: &[usize]) -> Self {
         let mut next = RoutingState {
             table: table.clone(),
-            silent: self.silent.clone(),
+            avoided: self.avoided.clone(),
             pools: self.pools.clone(),
             upstreams: self.upstreams.clone(),
         };
@@ -75,7 +75,7 @@ impl RoutingState {
     }
 
     /// Returns the backends of a pool in the order in which to try them. Each comes first as often as its weight
-    /// specifies; those that were unreachable recently come later, and those on silent nodes last.
+    /// specifies; those that were unreachable recently come later, and the avoided ones last.
     pub fn backends(&self, pool: usize) -> Vec<Arc<Upstream>> {
         let Some(pool) = self.pools.get(&pool) else {
             return Vec::new();
@@ -89,8 +89,8 @@ impl RoutingState {
         let (before, from) = pool.backends.split_at(first);
         let order = || from.iter().chain(before).map(|(_, upstream)| upstream);
         let rank = |upstream: &Upstream| {
-            let is_silent = self.silent.contains(upstream.address.ip());
-            if is_silent {
+            let is_avoided = self.avoided.contains(upstream.address.ip());
+            if is_avoided {
                 2
             } else {
                 u8::from(upstream.is_unreachable())

@@ -5,7 +5,7 @@ mod ingress;
 mod overlay;
 
 use crate::{
-    Changes, Event, SilentNodes,
+    Changes, Event,
     frame::{self, Frame, FrameReader},
     ports::Ports,
     process,
@@ -18,7 +18,7 @@ use ingress::IngressService;
 use overlay::OverlayService;
 use parking_lot::Mutex;
 use sampan_metrics::Exposition;
-use sampan_overlay::{OverlayEvent, Peer};
+use sampan_overlay::OverlayEvent;
 use serde::Serialize;
 use std::{
     io,
@@ -36,6 +36,9 @@ use tokio_util::task::TaskTracker;
 /// Time after which a worker that has retired closes connections between two requests, so that old code does not serve
 /// forever.
 const RETIRED_KEEP_ALIVE: Duration = Duration::from_secs(60 * 60);
+
+/// Time after which the code of the start is no longer needed.
+const START_TIME: Duration = Duration::from_secs(10);
 
 /// Time in which the tasks end and close their sockets.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -96,6 +99,10 @@ pub(crate) fn run(socket: UnixStream, rows: Option<Changes>) -> io::Result<()> {
         .on_thread_park(sampan_heap::trim_if_due)
         .enable_all()
         .build()?;
+    runtime.spawn(async {
+        tokio::time::sleep(START_TIME).await;
+        sampan_heap::release_code()
+    });
     let (inputs, receiver) = mpsc::channel();
     let served = {
         let _runtime = runtime.enter();
@@ -150,7 +157,8 @@ impl Worker {
                 .map(|due| due.saturating_duration_since(Instant::now()));
             match inputs.recv_timeout(due.unwrap_or(sampan_heap::INTERVAL)) {
                 Ok(Input::Frame(frame)) => self.take(frame),
-                Ok(Input::Overlay(OverlayEvent::Silent(peers))) => self.avoid(peers),
+                Ok(Input::Overlay(OverlayEvent::Silent(peers))) => self.avoid(|state| state.silent = Some(peers)),
+                Ok(Input::Overlay(OverlayEvent::Starting(pods))) => self.avoid(|state| state.starting = pods),
                 Ok(Input::Overlay(OverlayEvent::Ended)) => {
                     self.overlay.ended();
                     self.reporter.event(Event::OverlayEnded);
@@ -166,10 +174,11 @@ impl Worker {
         }
     }
 
-    fn avoid(&mut self, peers: Vec<Peer>) {
-        let silent = SilentNodes::new(&peers, &self.settings.own_ranges);
-        self.ingress.proxy().set_silent(silent);
-        self.state.silent = Some(peers);
+    fn avoid(&mut self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state);
+        if let Some(avoided) = self.state.avoided(&self.settings.own_ranges) {
+            self.ingress.proxy().set_avoided(avoided);
+        }
     }
 
     fn report(&mut self) {
@@ -189,12 +198,7 @@ impl Worker {
             Frame::Retire => self.retire(),
             // Only the successor's overlay hears the peers now.
             Frame::State(text) if self.is_retired => {
-                if let Ok(State {
-                    silent: Some(peers), ..
-                }) = serde_json::from_str(&text)
-                {
-                    self.avoid(peers);
-                }
+                self.avoid(|state| *state = serde_json::from_str(&text).unwrap_or_default());
             }
             // The answer also shows that the runtime has a thread that is not stuck.
             Frame::Ping => {

@@ -1,12 +1,13 @@
 //! Runs the overlay while its rows are complete, and starts it again when its thread ends.
 use crate::{
     Changes, OverlayStatus,
-    tables::{Identity, OverlayDevice, OverlaySocket, Peers, Settings},
+    tables::{Identity, OverlayDevice, OverlaySocket, Peers, Settings, StartingPods},
 };
 use sampan_overlay::{Config, Overlay, OverlayError, OverlayEvent, Peer};
 use sampan_tls::{Credentials, KeyPair};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     os::fd::OwnedFd,
     sync::Arc,
     time::{Duration, Instant},
@@ -23,6 +24,7 @@ pub struct OverlayService {
     socket: Option<Arc<OwnedFd>>,
     device: Option<Arc<OwnedFd>>,
     peers: BTreeMap<String, Peer>,
+    starting: BTreeSet<IpAddr>,
     running: Option<Overlay>,
     /// The earliest time of the next start. None: another process may run the overlay.
     next_start: Option<Instant>,
@@ -38,6 +40,7 @@ impl OverlayService {
             socket: None,
             device: None,
             peers: BTreeMap::new(),
+            starting: BTreeSet::new(),
             running: None,
             next_start: None,
             problem: None,
@@ -57,6 +60,8 @@ impl OverlayService {
             self.running
                 .take_if(|overlay| socket.is_none_or(|socket| overlay.set_socket(socket).is_err()));
         }
+        // Before the peers, which must get the list with their handshake.
+        self.apply_starting(changes);
         let mut has_changed = false;
         for (name, peer) in changes.values::<Peers>() {
             has_changed = true;
@@ -67,6 +72,19 @@ impl OverlayService {
         }
         if let Some(overlay) = self.running.as_ref().filter(|_| has_changed) {
             overlay.set_peers(self.peers.values().cloned().collect());
+        }
+    }
+
+    fn apply_starting(&mut self, changes: &Changes) {
+        let mut has_changed = false;
+        for (address, row) in changes.values::<StartingPods>() {
+            has_changed |= match row {
+                Some(()) => self.starting.insert(address),
+                None => self.starting.remove(&address),
+            };
+        }
+        if let Some(overlay) = self.running.as_ref().filter(|_| has_changed) {
+            overlay.set_starting(self.starting.iter().copied().collect());
         }
     }
 
@@ -124,6 +142,7 @@ impl OverlayService {
             ranges: self.settings.own_ranges.clone(),
             mtu: self.settings.mtu,
             peers: self.peers.values().cloned().collect(),
+            starting: self.starting.iter().copied().collect(),
             socket: socket.try_clone().map_err(OverlayError::System)?,
             device: device.try_clone().map_err(OverlayError::System)?,
             on_event: Box::new(move |event| on_event(event)),

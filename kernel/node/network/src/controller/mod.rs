@@ -20,6 +20,7 @@ use crate::{
         ports::IngressPorts,
         server::{IngressListeners, IngressRoutes},
     },
+    interfaces::Addresses,
     listening::ListenerOwner,
     local_pod::LocalPod,
     metrics::{self, NetworkMetrics},
@@ -37,7 +38,7 @@ use pacing::Pacing;
 pub use parts::ControllerParts;
 use sampan_api::plugin::World;
 use sampan_client::BatchWriter;
-use sampan_data_plane::{Changes, DataPlane, Event, SilentNodes};
+use sampan_data_plane::{AvoidedAddresses, Changes, DataPlane, Event, tables::StartingPods};
 use sampan_node_plugins::{
     Assignments, ClusterBounds, ObjectIndex, PluginHost,
     ingress::IngressPlugin,
@@ -94,8 +95,9 @@ pub enum ControllerEvent {
     Adopted(oneshot::Sender<()>),
     /// The ingress must close for good. The sender is notified when the data plane knows that.
     CloseIngress(oneshot::Sender<()>),
-    /// The overlay does not hear these nodes.
-    Silent(SilentNodes),
+    /// The pod with these addresses has lost its sandbox, or (false) has become ready.
+    Starting(Addresses, bool),
+    Avoided(AvoidedAddresses),
     DataPlane(Event),
     /// The controller must stop.
     Stop(Teardown),
@@ -201,11 +203,11 @@ impl NetworkController {
                 pace.gather(&self.inputs, &mut queued);
             }
             let began = (is_paced && queued.iter().all(pacing::may_wait)).then(pacing::thread_time);
-            let mut silent = None;
+            let mut avoided = None;
             for input in queued {
                 match input {
                     ControllerEvent::Stop(teardown) => return self.end(teardown),
-                    ControllerEvent::Silent(nodes) => silent = Some(nodes),
+                    ControllerEvent::Avoided(addresses) => avoided = Some(addresses),
                     input => self.take(input),
                 }
             }
@@ -223,7 +225,7 @@ impl NetworkController {
             }
             let entries = || self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
             self.waking.hold(&ops, entries());
-            let avoided = silent.map(|nodes| self.avoidance.set(nodes, entries()));
+            let avoided = avoided.map(|addresses| self.avoidance.set(addresses, entries()));
             ops.extend(avoided.into_iter().flatten());
             self.publish();
             self.settle(&ops);
@@ -271,6 +273,11 @@ impl NetworkController {
                 self.host_network.pod_up(pod);
             }
             ControllerEvent::PodDown { uid } => self.host_network.pod_down(&uid),
+            ControllerEvent::Starting(addresses, is_starting) => {
+                for address in addresses.iter() {
+                    self.changes.set::<StartingPods>(&address, is_starting.then_some(&()));
+                }
+            }
             ControllerEvent::Trace { packet, at, answer } => drop(answer.send(self.trace(packet, &at))),
             ControllerEvent::Inspection(look) => self.looks.push(look),
             ControllerEvent::Metrics(asks) => drop(asks.send(self.metrics())),
@@ -290,7 +297,7 @@ impl NetworkController {
                 let _ = done.send(());
             }
             ControllerEvent::DataPlane(event) => self.take_report(event),
-            ControllerEvent::Plugin(PluginEvent::Failed) | ControllerEvent::Silent(_) | ControllerEvent::Stop(_) => {}
+            ControllerEvent::Plugin(PluginEvent::Failed) | ControllerEvent::Avoided(_) | ControllerEvent::Stop(_) => {}
         }
     }
 

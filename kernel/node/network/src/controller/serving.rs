@@ -5,12 +5,17 @@ use crate::{
 };
 use sampan_data_plane::{
     Event,
-    tables::{Hosts, IngressSockets, Peers},
+    tables::{Hosts, IngressSockets, Peers, StartingPods},
 };
 use sampan_node_plugins::{
     ingress::{Entry, EntryKey, HostName, Op, Routing},
     tables::TableEntry,
 };
+use std::time::Duration;
+
+/// Time after the list of Services in which the servers learn which pods are not ready, and all nodes learn it of them.
+/// From then on the EndpointSlices decide alone, since a Service may publish such pods.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl NetworkController {
     /// Gives the ingress the routes that these operations change. Returns whether there are any.
@@ -79,6 +84,9 @@ impl NetworkController {
         let are_known = self.objects.is_synced("services") && self.objects.is_synced(endpoints::RESOURCE);
         if are_known {
             self.waking.publish(&mut self.changes);
+        }
+        if self.listed_at.is_some_and(|at| at.elapsed() >= STATUS_TIMEOUT) {
+            self.changes.clear::<StartingPods>();
         }
         // The host ports are those of the pods.
         if !self.adopting {

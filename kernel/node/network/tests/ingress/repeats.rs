@@ -1,7 +1,7 @@
 //! Requests that are sent again, and backends on silent nodes.
 use crate::ingress::fixtures::{Backend, TEST_TIMEOUT, TestClient, all_to, config, figure, full, get, start};
 use http::{Request, Response};
-use sampan_data_plane::SilentNodes;
+use sampan_data_plane::AvoidedAddresses;
 use sampan_overlay::Peer;
 use std::{
     net::SocketAddr,
@@ -89,20 +89,20 @@ fn far() -> SocketAddr {
     "127.0.0.2:0".parse().unwrap()
 }
 
-fn node_of(backend: &Backend) -> SilentNodes {
+fn node_of(backend: &Backend) -> AvoidedAddresses {
     let peer = Peer {
         name: "silent".to_owned(),
         address: backend.address,
         ranges: Vec::new(),
     };
-    SilentNodes::new(&[peer], &[])
+    AvoidedAddresses::new(&[peer], &[])
 }
 
 #[tokio::test]
 async fn backends_on_a_silent_node_come_last() {
     let (near, far) = (Backend::named("near").await, Backend::named_at(far(), "far").await);
     let mut ingress = start(config(), all_to(&[&near, &far]));
-    ingress.proxy.set_silent(node_of(&far));
+    ingress.proxy.set_avoided(node_of(&far));
     // A later table keeps the silence.
     ingress.set_table(all_to(&[&far, &near]));
     for _ in 0..10 {
@@ -112,7 +112,7 @@ async fn backends_on_a_silent_node_come_last() {
     ingress.set_table(all_to(&[&far]));
     assert_eq!(get(&ingress, "a", "/").await.0, 200, "the last backend is tried");
     ingress.set_table(all_to(&[&far, &near]));
-    ingress.proxy.set_silent(SilentNodes::default());
+    ingress.proxy.set_avoided(AvoidedAddresses::default());
     for _ in 0..10 {
         assert_eq!(get(&ingress, "a", "/").await.0, 200);
     }
@@ -134,11 +134,11 @@ async fn a_waiting_get_moves_on_when_its_node_becomes_silent_and_a_post_stays() 
     let other = Backend::named("other").await;
     let mut ingress = start(config(), all_to(&[&stuck, &other]));
     // So both requests go to the backend that does not answer.
-    ingress.proxy.set_silent(node_of(&other));
+    ingress.proxy.set_avoided(node_of(&other));
     let to = ingress.http_addresses()[0];
     let [post, get] = ["POST", "GET"].map(|method| tokio::spawn(status(to, method, "")));
     waits::until_async!(stuck.requests() == 2, within TEST_TIMEOUT, every 5 ms, "the requests do not arrive");
-    ingress.proxy.set_silent(node_of(&stuck));
+    ingress.proxy.set_avoided(node_of(&stuck));
     assert_eq!(get.await.unwrap(), 200);
     assert!(!post.is_finished());
     is_back.cancel();

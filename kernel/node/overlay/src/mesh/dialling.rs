@@ -193,6 +193,8 @@ impl Mesh {
 
     fn use_link(&mut self, at: usize, number: usize, now: Instant) {
         self.set_dial_timer(at, None);
+        // The peer's starting pods are those of this connection now.
+        self.schedule_report(now);
         let Some(known) = &mut self.neighbours[at] else { return };
         known.connected(number, now);
         // The other node's dial has precedence.

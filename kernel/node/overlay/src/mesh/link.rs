@@ -1,5 +1,5 @@
 //! A connection and its state in the mesh.
-use super::transport::DATAGRAM_BUFFER;
+use super::{starting::StartingLists, transport::DATAGRAM_BUFFER};
 use quinn_proto::{Connection, ConnectionHandle, Datagram, VarInt};
 use std::time::Instant;
 
@@ -50,6 +50,7 @@ pub(super) struct PeerConnection {
     /// It is closed once its datagrams are sent.
     closing: Option<CloseReason>,
     pub has_sent_leaving: bool,
+    pub starting: StartingLists,
     /// The connection's entry in the mesh's timers.
     pub timer: Option<Instant>,
     /// It is queued to be served.
@@ -69,6 +70,7 @@ impl PeerConnection {
             frames: 0,
             closing: None,
             has_sent_leaving: false,
+            starting: StartingLists::default(),
             timer: None,
             waiting: false,
         }

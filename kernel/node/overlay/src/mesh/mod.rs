@@ -9,6 +9,7 @@ mod peer;
 mod planning;
 mod silence;
 mod staging;
+mod starting;
 mod statistics;
 mod traffic;
 mod transit;
@@ -87,6 +88,8 @@ pub(crate) struct Mesh {
     /// Memory of the staged packets of all neighbours.
     staged_bytes: usize,
     reports: Reports,
+    /// The addresses of this node's pods that are still starting.
+    starting: Vec<IpAddr>,
     /// Since when the socket has not been empty.
     backlog_since: Option<Instant>,
     is_leaving: bool,
@@ -135,6 +138,7 @@ impl Mesh {
             refused: HashMap::new(),
             staged_bytes: 0,
             reports: Reports::default(),
+            starting: Vec::new(),
             backlog_since: None,
             is_leaving: false,
             random,
@@ -250,7 +254,12 @@ impl Mesh {
             && let Some(event) = link.connection.poll()
         {
             match event {
-                Event::Connected => self.on_handshake(at, now),
+                Event::Connected => {
+                    link.starting.is_outdated = !self.starting.is_empty();
+                    self.on_handshake(at, now);
+                    self.exchange_starting(at, now);
+                }
+                Event::Stream(_) => self.exchange_starting(at, now),
                 Event::ConnectionLost { reason } => self.lost(at, &reason, now),
                 _ => {}
             }

@@ -1,28 +1,73 @@
-//! Probes peers from which nothing arrives, and reports the silent ones.
+//! Probes peers from which nothing arrives, and reports the silent ones and the pods that are still starting.
 //!
 //! Keeps the invariant O4 of `docs/internals/networking.md`.
 use super::{
     Mesh, Peer, Timer,
     liveness::{Check, Liveness, STALL},
 };
-use std::time::{Duration, Instant};
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
 /// Changes within this time make one report.
 const REPORT_DELAY: Duration = Duration::from_millis(50);
 
-/// The state of the reports of silent peers.
 #[derive(Default)]
 pub(super) struct Reports {
-    last: Option<Vec<Peer>>,
+    silent: Report<Vec<Peer>>,
+    starting: Report<Vec<IpAddr>>,
+    is_scheduled: bool,
+}
+
+#[derive(Default)]
+struct Report<T> {
+    last: Option<T>,
     /// The last one was not polled yet.
     is_unread: bool,
-    is_scheduled: bool,
+}
+
+impl<T: Clone + PartialEq> Report<T> {
+    fn set(&mut self, value: T) {
+        self.is_unread |= self.last.replace(value) != self.last;
+    }
+
+    fn poll(&mut self) -> Option<T> {
+        std::mem::take(&mut self.is_unread).then(|| self.last.clone())?
+    }
 }
 
 impl Mesh {
     /// Returns all silent peers, sorted by name, if they have changed since the last call.
     pub fn poll_silent(&mut self) -> Option<Vec<Peer>> {
-        std::mem::take(&mut self.reports.is_unread).then(|| self.reports.last.clone())?
+        self.reports.silent.poll()
+    }
+
+    /// Returns the starting pods of this node and its peers, if they have changed since the last call.
+    pub fn poll_starting(&mut self) -> Option<Vec<IpAddr>> {
+        self.reports.starting.poll()
+    }
+
+    /// Sets the addresses of this node's pods that are still starting.
+    pub fn set_starting(&mut self, addresses: Vec<IpAddr>, now: Instant) {
+        self.starting = addresses;
+        for number in 0..self.links.len() {
+            let Some(link) = &mut self.links[number] else { continue };
+            link.starting.is_outdated = true;
+            self.exchange_starting(number, now);
+        }
+        self.schedule_report(now);
+    }
+
+    pub(super) fn exchange_starting(&mut self, number: usize, now: Instant) {
+        let Some(link) = self.links[number].as_mut().filter(|link| link.peer.is_some()) else {
+            return;
+        };
+        link.starting.send(&mut link.connection, &self.starting);
+        if link.starting.receive(&mut link.connection) {
+            self.schedule_report(now);
+        }
+        self.wait(number);
     }
 
     /// Notes whether packets were left unread in the socket.
@@ -100,15 +145,19 @@ impl Mesh {
     pub(super) fn report(&mut self) {
         let planned = self.neighbours.iter().flatten().filter(|known| known.planned);
         let mut resumed = planned.clone().filter(|known| known.is_resumed);
-        if self.reports.last.is_none() && resumed.any(|known| known.liveness.verdict().is_none()) {
+        if self.reports.silent.last.is_none() && resumed.any(|known| known.liveness.verdict().is_none()) {
             return;
         }
+        let mut starting = self.starting.clone();
+        for known in planned.clone() {
+            let link = known.link.and_then(|number| self.links[number].as_ref());
+            let named = link.into_iter().flat_map(|link| &link.starting.received);
+            starting.extend(named.filter(|pod| known.allows_source(**pod) && self.own.get(**pod).is_none()));
+        }
+        self.reports.starting.set(starting);
         let silent = planned.filter(|known| known.liveness.verdict() == Some(true));
         let mut silent: Vec<Peer> = silent.map(|known| known.peer.clone()).collect();
         silent.sort_by(|one, other| one.name.cmp(&other.name));
-        if self.reports.last.as_ref() != Some(&silent) {
-            self.reports.last = Some(silent);
-            self.reports.is_unread = true;
-        }
+        self.reports.silent.set(silent);
     }
 }

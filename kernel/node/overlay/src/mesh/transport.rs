@@ -1,4 +1,5 @@
-//! QUIC between nodes: datagrams only, without congestion control, since the TCP inside has its own.
+//! QUIC between nodes: packets go as datagrams, without congestion control, since the TCP inside has its own.
+use super::starting::MAX_LIST_BYTES;
 use quinn_proto::{
     AckFrequencyConfig, ClientConfig, Connection, EndpointConfig, IdleTimeout, MtuDiscoveryConfig,
     RandomConnectionIdGenerator, ServerConfig, TransportConfig, VarInt,
@@ -105,7 +106,8 @@ fn transport(longest: u16) -> TransportConfig {
     let mut transport = TransportConfig::default();
     transport
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
-        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        .max_concurrent_uni_streams(VarInt::from_u32(1))
+        .stream_receive_window(VarInt::from_u32(MAX_LIST_BYTES))
         .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
         .keep_alive_interval(Some(KEEP_ALIVE_INTERVAL))
         .initial_rtt(INITIAL_RTT)

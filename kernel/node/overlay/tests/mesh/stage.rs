@@ -219,6 +219,7 @@ impl Host {
             ranges: self.ranges.iter().map(|range| range.parse().unwrap()).collect(),
             mtu: self.mtu,
             peers,
+            starting: Vec::new(),
             socket: self.socket.as_ref().unwrap().try_clone().unwrap(),
             device: self.device.as_ref().unwrap().try_clone().unwrap(),
             on_event: Box::new(move |event| events.lock().push(event)),

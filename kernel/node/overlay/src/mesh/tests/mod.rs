@@ -3,6 +3,7 @@ mod connecting;
 mod forwarding;
 mod reporting;
 mod restarting;
+mod starting;
 mod swapping;
 
 use super::*;
@@ -65,6 +66,8 @@ struct Host {
     credentials: Arc<Credentials>,
     /// The reports of silent peers, with their times.
     reports: Vec<(Instant, Vec<Peer>)>,
+    /// The last report of starting pods.
+    starting: Vec<IpAddr>,
 }
 
 /// Hosts `n1`, `n2`, … at 192.0.2.1, 192.0.2.2, …
@@ -156,6 +159,7 @@ impl Net {
             given: Vec::new(),
             credentials: credentials.clone(),
             reports: Vec::new(),
+            starting: Vec::new(),
         });
     }
 
@@ -205,6 +209,9 @@ impl Net {
             host.mesh.expire(self.now);
             host.reports
                 .extend(host.mesh.poll_silent().map(|silent| (self.now, silent)));
+            if let Some(starting) = host.mesh.poll_starting() {
+                host.starting = starting;
+            }
             let mut buffer = Vec::new();
             while let Some(transmit) = host.mesh.transmit(self.now, |_| 10, &mut buffer) {
                 let bytes = &buffer[..transmit.size];

@@ -1,17 +1,19 @@
-//! The addresses behind the peers that the overlay does not hear. New connections avoid them.
+//! The addresses that new connections avoid: those behind the peers that the overlay does not hear, and those of pods that
+//! are still starting after a boot.
 use ipnet::IpNet;
 use sampan_overlay::Peer;
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SilentNodes {
+pub struct AvoidedAddresses {
     /// Sorted, and without overlaps.
     ranges: Vec<IpNet>,
     /// The route through a hub may cover this node's own pods.
     own: Vec<IpNet>,
+    starting: BTreeSet<IpAddr>,
 }
 
-impl SilentNodes {
+impl AvoidedAddresses {
     /// Covers the peers' pods, and the peers' own addresses, which their pods in the host's network have.
     pub fn new(peers: &[Peer], own: &[IpNet]) -> Self {
         if peers.is_empty() {
@@ -21,17 +23,29 @@ impl SilentNodes {
         let mut ranges = IpNet::aggregate(&peers.iter().flat_map(of_peer).collect());
         ranges.sort_by_key(IpNet::network);
         let own = own.to_vec();
-        SilentNodes { ranges, own }
+        AvoidedAddresses {
+            ranges,
+            own,
+            ..Self::default()
+        }
+    }
+
+    /// Adds single pods, which may be this node's.
+    #[must_use]
+    pub fn with_starting(mut self, pods: &[IpAddr]) -> Self {
+        self.starting.extend(pods);
+        self
     }
 
     pub fn is_empty(&self) -> bool {
-        self.ranges.is_empty()
+        self.ranges.is_empty() && self.starting.is_empty()
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {
         let up_to = self.ranges.partition_point(|range| range.network() <= address);
         let has = |range: &IpNet| range.contains(&address);
-        self.ranges[..up_to].last().is_some_and(has) && !self.own.iter().any(has)
+        let is_silent = self.ranges[..up_to].last().is_some_and(has) && !self.own.iter().any(has);
+        is_silent || self.starting.contains(&address)
     }
 }
 
@@ -50,8 +64,8 @@ mod tests {
             peer("192.0.2.7:7444", &["fd42:0:0:7::/64", "10.42.7.0/24"]),
             peer("192.0.2.1:7444", &["10.42.0.0/22"]),
         ];
-        let silent = SilentNodes::new(&peers, &["10.42.1.0/24".parse().unwrap()]);
-        let contains = |address: &str| silent.contains(address.parse().unwrap());
+        let avoided = AvoidedAddresses::new(&peers, &["10.42.1.0/24".parse().unwrap()]);
+        let contains = |address: &str| avoided.contains(address.parse().unwrap());
         for address in ["10.42.0.2", "10.42.7.255", "192.0.2.7", "fd42:0:0:7::2"] {
             assert!(contains(address), "{address}");
         }
