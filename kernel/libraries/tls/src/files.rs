@@ -15,12 +15,13 @@ pub fn private_dir(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
-/// Writes a file with mode 0600 under a temporary name, syncs it, and renames it.
+/// Writes a file with mode 0600 under a temporary name, syncs it, and renames it. The next write reuses that name, so a file
+/// must have one writer at a time.
 ///
 /// # Errors
 /// I/O. The file that was there before remains then.
 pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension(format!("new-{}", std::process::id()));
+    let temporary = path.with_added_extension("tmp");
     sampan_atomic_file::write(path, &temporary, bytes, Fsync::FileAndDirectory)
 }
 
@@ -85,6 +86,7 @@ mod tests {
         assert_eq!(fs::metadata(&inner).unwrap().permissions().mode() & 0o777, 0o700);
         let path = inner.join("key");
         write_private(&path, b"one").unwrap();
+        fs::copy(&path, inner.join("key.tmp")).unwrap();
         write_private(&path, b"two").unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(read_small(&path, 10).unwrap().as_deref(), Some("two"));
