@@ -4,6 +4,14 @@ use ipnet::IpNet;
 use sampan_overlay::Peer;
 use std::{collections::BTreeSet, net::IpAddr};
 
+/// What is known of an address, the best first. A starting pod may already listen, or refuses at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reachability {
+    Reachable,
+    Starting,
+    Silent,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AvoidedAddresses {
     /// Sorted, and without overlaps.
@@ -41,11 +49,16 @@ impl AvoidedAddresses {
         self.ranges.is_empty() && self.starting.is_empty()
     }
 
-    pub fn contains(&self, address: IpAddr) -> bool {
+    pub fn of(&self, address: IpAddr) -> Reachability {
         let up_to = self.ranges.partition_point(|range| range.network() <= address);
         let has = |range: &IpNet| range.contains(&address);
-        let is_silent = self.ranges[..up_to].last().is_some_and(has) && !self.own.iter().any(has);
-        is_silent || self.starting.contains(&address)
+        if self.ranges[..up_to].last().is_some_and(has) && !self.own.iter().any(has) {
+            Reachability::Silent
+        } else if self.starting.contains(&address) {
+            Reachability::Starting
+        } else {
+            Reachability::Reachable
+        }
     }
 }
 
@@ -65,7 +78,7 @@ mod tests {
             peer("192.0.2.1:7444", &["10.42.0.0/22"]),
         ];
         let avoided = AvoidedAddresses::new(&peers, &["10.42.1.0/24".parse().unwrap()]);
-        let contains = |address: &str| avoided.contains(address.parse().unwrap());
+        let contains = |address: &str| avoided.of(address.parse().unwrap()) == Reachability::Silent;
         for address in ["10.42.0.2", "10.42.7.255", "192.0.2.7", "fd42:0:0:7::2"] {
             assert!(contains(address), "{address}");
         }

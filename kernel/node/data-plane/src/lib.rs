@@ -24,7 +24,7 @@ pub mod supervisor;
 pub mod tables;
 mod worker;
 
-pub use avoided::AvoidedAddresses;
+pub use avoided::{AvoidedAddresses, Reachability};
 pub use client::{DataPlane, Program, Status, is_running, stop};
 pub use report::{Event, OverlayStatus};
 pub use rows::{Changes, Entry, Table};

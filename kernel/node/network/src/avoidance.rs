@@ -2,7 +2,7 @@
 //! are left. Each node decides this alone, from what its overlay hears, long before the servers know it.
 //!
 //! Keeps the invariant N17 of `docs/internals/networking.md`.
-use sampan_data_plane::AvoidedAddresses;
+use sampan_data_plane::{AvoidedAddresses, Reachability};
 use sampan_node_plugins::network::{Backend, Datapath, Entry, Frontend, Op, Pool};
 use std::borrow::Cow;
 
@@ -45,7 +45,8 @@ impl Avoidance {
             return Cow::Borrowed(entry);
         };
         let mut pools = frontend.outside.iter().chain([&frontend.inside]);
-        if !pools.any(|pool| pool.backends.iter().any(|backend| self.is_avoided(backend))) {
+        let is_avoided = |backend: &Backend| self.reachability(backend) != Reachability::Reachable;
+        if !pools.any(|pool| pool.backends.iter().any(is_avoided)) {
             return Cow::Borrowed(entry);
         }
         Cow::Owned(Entry::Frontend(Frontend {
@@ -56,17 +57,21 @@ impl Avoidance {
     }
 
     fn of_pool(&self, pool: &Pool) -> Pool {
-        let heard = pool.backends.iter().filter(|backend| !self.is_avoided(backend));
-        let backends = Vec::from_iter(heard.copied());
-        if backends.iter().all(|backend| backend.weight == 0) {
+        let usable = pool.backends.iter().filter(|backend| backend.weight > 0);
+        let Some(best) = usable.map(|backend| self.reachability(backend)).min() else {
             return pool.clone();
-        }
+        };
+        let kept = pool
+            .backends
+            .iter()
+            .filter(|backend| self.reachability(backend) <= best);
+        let backends = Vec::from_iter(kept.copied());
         let otherwise = pool.otherwise;
         Pool { backends, otherwise }
     }
 
-    fn is_avoided(&self, backend: &Backend) -> bool {
-        self.0.contains(backend.address.into())
+    fn reachability(&self, backend: &Backend) -> Reachability {
+        self.0.of(backend.address.into())
     }
 }
 
@@ -104,6 +109,13 @@ mod tests {
         assert_eq!(*avoidance.of_ops(&ops), [Op::Set(frontend(&[(1, 1)]))]);
         let ops = avoidance.set(AvoidedAddresses::default(), entries.iter());
         assert_eq!(*avoidance.of_ops(&ops), [Op::Set(both)]);
+    }
+
+    #[test]
+    fn a_starting_pod_is_preferred_to_a_silent_node() {
+        let avoidance = Avoidance(second_node().with_starting(&[[10, 42, 3, 2].into()]));
+        assert_eq!(*avoidance.of(&frontend(&[(2, 1), (3, 1)])), frontend(&[(3, 1)]));
+        assert_eq!(*avoidance.of(&frontend(&[(1, 1), (3, 1)])), frontend(&[(1, 1)]));
     }
 
     #[test]

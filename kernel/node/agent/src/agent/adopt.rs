@@ -26,7 +26,8 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
             Some(record) if is_uid(&uid) => {
                 let desired = Desired::new(Arc::new(record.pod));
                 let span = desired.span();
-                let entry = adopt_one(node, &uid, desired, &record.manifests).instrument(span).await;
+                let mut entry = adopt_one(node, &uid, desired, &record.manifests).instrument(span).await;
+                entry.may_be_avoided = true;
                 pods.insert(uid, entry);
             }
             _ => clear(node, &uid).await,

@@ -24,6 +24,8 @@ pub struct PodEntry {
     pub link: Option<ShimClient>,
     /// Status that was last sent to the control plane.
     pub shown: Option<PodStatus>,
+    /// The pod was adopted and has not been ready since, so Services may avoid it.
+    pub may_be_avoided: bool,
     /// Entered for all work on the pod, and inherited by its tasks.
     span: tracing::Span,
     wake_at: Option<Millis>,
@@ -39,6 +41,7 @@ impl PodEntry {
             actual,
             link,
             shown: None,
+            may_be_avoided: false,
             wake_at: None,
             cpu_shares: None,
         }
@@ -367,7 +370,7 @@ impl PodController {
             let took = Duration::from_millis(now.saturating_sub(entry.actual.start_time.unwrap_or(now)));
             self.node.counters.pod_starts.lock().add(took);
         }
-        if is_ready(&status) && !entry.shown.as_ref().is_some_and(is_ready) {
+        if is_ready(&status) && std::mem::take(&mut entry.may_be_avoided) {
             addresses::set_starting(&self.node, uid, false);
         }
         self.node

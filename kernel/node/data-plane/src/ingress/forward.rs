@@ -88,14 +88,13 @@ impl Proxy {
         Err(error_response::unreached())
     }
 
-    /// Returns once a backend is avoided, and another is not.
+    /// Returns once another backend is more likely to answer.
     async fn superseded(&self, backend: &Upstream, others: &VecDeque<Arc<Upstream>>) {
         loop {
             tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
             let avoided = self.routing.read().avoided.clone();
-            if avoided.contains(backend.address.ip())
-                && others.iter().any(|other| !avoided.contains(other.address.ip()))
-            {
+            let own = avoided.of(backend.address.ip());
+            if others.iter().any(|other| avoided.of(other.address.ip()) < own) {
                 return;
             }
         }

@@ -201,7 +201,7 @@ impl Ingress {
         *self.proxy.routing.write() = next;
     }
 
-    /// Sets the nodes whose backends are tried last.
+    /// Sets the addresses of the backends that are tried last.
     pub fn set_avoided(&mut self, avoided: AvoidedAddresses) {
         let before = self.proxy.routing.read().clone();
         let mut next = before.with_changes(before.table.clone(), &[]);

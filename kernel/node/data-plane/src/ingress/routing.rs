@@ -5,7 +5,7 @@ use super::{
     table::{BackendPool, Table},
     upstream::Upstream,
 };
-use crate::AvoidedAddresses;
+use crate::{AvoidedAddresses, Reachability};
 use imbl::{HashMap, OrdMap};
 use sampan_node_plugins::ingress::Protocol;
 use std::{
@@ -88,15 +88,12 @@ impl RoutingState {
         let first = pool.backends.partition_point(|(up_to, _)| *up_to <= place);
         let (before, from) = pool.backends.split_at(first);
         let order = || from.iter().chain(before).map(|(_, upstream)| upstream);
-        let rank = |upstream: &Upstream| {
-            let is_avoided = self.avoided.contains(upstream.address.ip());
-            if is_avoided {
-                2
-            } else {
-                u8::from(upstream.is_unreachable())
-            }
+        let rank = |upstream: &Upstream| match self.avoided.of(upstream.address.ip()) {
+            Reachability::Reachable => u8::from(upstream.is_unreachable()),
+            Reachability::Starting => 2,
+            Reachability::Silent => 3,
         };
-        let ranked = (0..3).flat_map(|wanted| order().filter(move |upstream| rank(upstream) == wanted));
+        let ranked = (0..4).flat_map(|wanted| order().filter(move |upstream| rank(upstream) == wanted));
         ranked.take(MAX_ATTEMPTS).cloned().collect()
     }
 
