@@ -46,10 +46,12 @@ const IMPORTS: &[(&str, &str)] = &[
     ("webhooks",    "api tls state replica kinds auth"),
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
+    ("node-clients", "api tls tunnel replica webhooks"),
+    ("pod-metrics", "api state replica kinds custom node-clients"),
     ("replay",      "api state sandbox replica scheduling"),
     ("flow-control", "api state replica kinds auth custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
-                     flow-control tunnel"),
+                     flow-control node-clients pod-metrics tunnel"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),

@@ -7,14 +7,12 @@ mod tls_secrets;
 
 pub use settings::PodGcConfig;
 
-use crate::{
-    api_server::admit_controller_plan,
-    pod_metrics::{SampleStore, custom_target},
-};
+use crate::api_server::admit_controller_plan;
 use sampan_admission::{Admission, Author};
 use sampan_api::{ApiError, Object, Operation, Write, service_account};
 use sampan_auth::{authentication::groups_in, pki::Identity};
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
+use sampan_pod_metrics::{SampleStore, custom_target};
 use sampan_state::Snapshot;
 use std::{
     sync::{Arc, OnceLock, Weak},

@@ -24,9 +24,8 @@ use crate::{
     controller_api::ControllerApi,
     loops::{flow_control, kept_objects, kube_dns, quota_status, storage_migration, system_objects},
     membership::{self, pod_range, removal},
-    node_clients::NodeClients,
     plugin_supervisor::Policies,
-    pod_metrics, signing_requests,
+    signing_requests,
     snapshot_schedule::take_snapshots,
     transport_threads::TransportThreads,
 };
@@ -42,6 +41,7 @@ use sampan_auth::{
     pki::Authority,
 };
 use sampan_custom::Converters;
+use sampan_node_clients::NodeClients;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{
     ReplicaHandle,
@@ -409,7 +409,7 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
         spawn_loop(roles::keep(replica(), closing())),
         spawn_loop(kept_objects::keep(tokens, replica(), closing())),
         spawn_loop(signing_requests::run(parts.authority.clone(), replica(), closing())),
-        spawn_loop(pod_metrics::run(
+        spawn_loop(sampan_pod_metrics::run(
             parts.nodes.clone(),
             controllers.samples.clone(),
             closing(),

@@ -6,7 +6,6 @@ use super::{
     join::{addresses, check_csr},
     membership::member_named,
 };
-use crate::node_clients::NodeClients;
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError, Key, Reason, Selection,
@@ -16,6 +15,7 @@ use sampan_auth::{
     authorization,
     pki::{Authority, Identity},
 };
+use sampan_node_clients::NodeClients;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_tls::{Credentials, Renewer};
 use std::{future::Future, sync::Arc, time::Duration};

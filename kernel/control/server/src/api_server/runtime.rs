@@ -4,10 +4,7 @@ mod images;
 mod proxy;
 
 use super::{RpcResult, caller, request_span, trace};
-use crate::{
-    ResponseStream,
-    node_clients::{Node, NodeClients, no_node},
-};
+use crate::ResponseStream;
 use futures::{StreamExt, stream};
 use sampan_admission::Admission;
 use sampan_api::{ApiError, Key, rpc};
@@ -15,6 +12,7 @@ use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
+use sampan_node_clients::{Node, NodeClients, no_node};
 use sampan_replica::ReplicaHandle;
 use std::{future::Future, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;

@@ -4,10 +4,7 @@ mod mover;
 pub use mover::move_volumes;
 
 use super::{RpcResult, caller};
-use crate::{
-    ResponseStream,
-    node_clients::{Node, NodeClients, is_ready},
-};
+use crate::ResponseStream;
 use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
     ApiError, Key, Selection,
@@ -15,6 +12,7 @@ use sampan_api::{
     storage::{self, PodClaim, Topology},
 };
 use sampan_auth::authorization;
+use sampan_node_clients::{Node, NodeClients, is_ready};
 use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

@@ -19,11 +19,11 @@ use crate::{
         volumes::{Volumes, move_volumes},
     },
     loops::{flow_control, retention},
-    node_clients::NodeClients,
     plugin_supervisor::Policies,
 };
 use sampan_admission::Admission;
 use sampan_auth::{audit::AuditLog, authentication::Authenticator, pki::Authority};
+use sampan_node_clients::NodeClients;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_sandbox::PluginEngine;

@@ -31,11 +31,12 @@ pub use planned::{admit_controller_plan, check_write};
 pub use policies::PluginWrites;
 
 use super::{NodeLiveness, RpcResult, caller, offload::offload, pagination::PageSnapshots};
-use crate::{ResponseStream, node_clients::NodeClients};
+use crate::ResponseStream;
 use futures::FutureExt;
 use sampan_admission::Admission;
 use sampan_api::{ApiError, local_watch::LocalWatch, rpc};
 use sampan_auth::authentication::Authenticator;
+use sampan_node_clients::NodeClients;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;

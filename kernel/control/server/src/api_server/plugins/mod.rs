@@ -15,14 +15,13 @@ pub(super) mod transitions;
 pub use leader_tasks::run as follow_plugins;
 
 use super::{RpcResult, caller};
-use crate::{
-    PluginSource, ResponseStream, membership::leadership, node_clients::NodeClients, plugin_supervisor::Policies,
-};
+use crate::{PluginSource, ResponseStream, membership::leadership, plugin_supervisor::Policies};
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection, plugin,
     rpc::{self, plugins_client::PluginsClient},
 };
 use sampan_auth::authorization;
+use sampan_node_clients::NodeClients;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use sampan_sandbox::PluginEngine;

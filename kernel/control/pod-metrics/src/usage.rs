@@ -1,8 +1,8 @@
 //! Reads the processor time and memory of pods from their nodes, with one call of a node for all autoscalers.
 use super::{ReadError, Reading, TIMEOUT};
-use crate::node_clients::NodeClients;
 use parking_lot::Mutex;
 use sampan_api::{Object, json::FieldValue, pod_model::containers, rpc};
+use sampan_node_clients::NodeClients;
 use std::{collections::HashMap, sync::Arc};
 use tokio::sync::OnceCell;
 

@@ -2,8 +2,7 @@
 mod pod_connection;
 mod relay;
 
-use crate::ResponseStream;
-use futures::StreamExt;
+use futures::{StreamExt, stream::BoxStream};
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Selection,
@@ -67,7 +66,7 @@ impl NodeClients {
     ///
     /// # Errors
     /// If its status has no address.
-    pub(super) fn node(&self, object: &Object) -> Result<Node, ApiError> {
+    pub fn node(&self, object: &Object) -> Result<Node, ApiError> {
         let name = object.metadata.name.clone();
         let address = address(object).ok_or_else(|| {
             ApiError::unavailable(format!(
@@ -100,7 +99,7 @@ impl NodeClients {
         })
     }
 
-    pub(crate) fn node_named(&self, name: &str) -> Result<Node, ApiError> {
+    pub fn node_named(&self, name: &str) -> Result<Node, ApiError> {
         let key = Key::new("nodes", "", name);
         let object = self.replica.snapshot().require(&key)?;
         self.node(&object)
@@ -108,7 +107,7 @@ impl NodeClients {
 
     /// Returns the node with a name even if it is not ready, or all nodes if the name is empty, with the reason for those
     /// not connected.
-    pub(super) fn each_node(&self, name: &str) -> Result<Vec<NodeOrError>, ApiError> {
+    pub fn each_node(&self, name: &str) -> Result<Vec<NodeOrError>, ApiError> {
         if !name.is_empty() {
             return Ok(vec![(name.to_owned(), Ok(self.node_named(name)?))]);
         }
@@ -125,12 +124,12 @@ impl NodeClients {
         Ok(nodes.collect())
     }
 
-    pub(super) fn node_of_pod(&self, namespace: &str, pod: &str) -> Result<Node, ApiError> {
+    pub fn node_of_pod(&self, namespace: &str, pod: &str) -> Result<Node, ApiError> {
         self.place_of_pod(namespace, pod).map(|(node, _)| node)
     }
 
     /// Returns a pod's node, and whether the pod uses the host network.
-    pub(super) fn place_of_pod(&self, namespace: &str, pod: &str) -> Result<(Node, bool), ApiError> {
+    pub fn place_of_pod(&self, namespace: &str, pod: &str) -> Result<(Node, bool), ApiError> {
         let namespace = if namespace.is_empty() {
             sampan_api::DEFAULT_NAMESPACE
         } else {
@@ -183,7 +182,7 @@ fn address(node: &Object) -> Option<String> {
 
 impl Node {
     /// Converts a call's error; an unreachable node is reported as such.
-    pub(crate) fn explain(&self, status: Status) -> ApiError {
+    pub fn explain(&self, status: Status) -> ApiError {
         // Errors of the agent have details; one without comes from the connection.
         if !status.details().is_empty() || !matches!(status.code(), tonic::Code::Unavailable | tonic::Code::Unknown) {
             return status.into();
@@ -197,7 +196,7 @@ impl Node {
     }
 
     /// Waits for the response to a call, with its errors explained.
-    pub(super) async fn answer<T>(
+    pub async fn answer<T>(
         &self,
         timeout: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
@@ -216,20 +215,20 @@ impl Node {
     }
 
     /// Returns the response stream, with its errors explained.
-    pub(super) fn chunks<T: Send + 'static>(self, stream: Streaming<T>) -> ResponseStream<T> {
+    pub fn chunks<T: Send + 'static>(self, stream: Streaming<T>) -> BoxStream<'static, Result<T, Status>> {
         Box::pin(stream.map(move |chunk| chunk.map_err(|status| self.explain(status).into())))
     }
 }
 
 /// A node's name, and its connection or why there is none.
-pub(super) type NodeOrError = (String, Result<Node, ApiError>);
+pub type NodeOrError = (String, Result<Node, ApiError>);
 
-pub(super) fn no_node() -> ApiError {
+pub fn no_node() -> ApiError {
     ApiError::unavailable("the cluster has no node yet: let a machine join with `sampan join`")
 }
 
 /// Returns whether the node is ready, or has no Ready condition.
-pub(super) fn is_ready(node: &Object) -> bool {
+pub fn is_ready(node: &Object) -> bool {
     let status = node.field_value("status");
     let mut conditions = conditions::all(&status).iter();
     conditions.all(|one| one["type"] != "Ready" || one["status"] == "True")

@@ -1,9 +1,9 @@
 //! Requests the metrics of a pod through its node's port forwarding, since a server may have no route to pods.
 use super::{ReadError, TIMEOUT, exposition::SeriesSum};
-use crate::node_clients::NodeClients;
 use http_body_util::BodyExt;
 use sampan_api::{ApiError, Object};
 use sampan_http::redirect::{Get, GetError, Policy};
+use sampan_node_clients::NodeClients;
 use std::fmt::Display;
 use tokio::io::DuplexStream;
 use url::Url;

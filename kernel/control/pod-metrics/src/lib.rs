@@ -12,7 +12,6 @@ mod usage;
 
 pub use store::SampleStore;
 
-use crate::node_clients::NodeClients;
 use futures::{
     StreamExt,
     future::{AbortHandle, abortable},
@@ -20,6 +19,7 @@ use futures::{
 };
 use sampan_api::{ApiError, Key, Object, Selection, json::FieldValue, pod_model::conditions};
 use sampan_kinds::horizontal_pod_autoscaler::sample_seconds;
+use sampan_node_clients::NodeClients;
 use sampan_replica::leads;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;

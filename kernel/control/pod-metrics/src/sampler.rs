@@ -3,10 +3,10 @@ use super::{
     ReadError, Reading, SampleStore, custom_target::CustomTarget, exposition::SeriesSum, measures_only_its_target,
     scrape::scrape, usage::UsageCache,
 };
-use crate::node_clients::NodeClients;
 use futures::future::join_all;
 use sampan_api::{ApiError, Key, LabelSelector, Object, Selection, json::FieldValue, kinds};
 use sampan_kinds::horizontal_pod_autoscaler::{is_custom, metric_source, sample_seconds};
+use sampan_node_clients::NodeClients;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::{

@@ -20,7 +20,7 @@ impl NodeClients {
     ///
     /// # Errors
     /// If the pod's node is unknown. The future fails if the node or the port cannot be reached.
-    pub(crate) fn forward_to_pod(
+    pub fn forward_to_pod(
         &self,
         pod: &Object,
         port: u16,
