@@ -26,6 +26,23 @@ pub const PREVIOUS_SUFFIX: &str = ".previous";
 /// The condition of a plugin that was rolled back. Its reason is [`Mode::rollback_reason`].
 pub const ROLLED_BACK: &str = "RolledBack";
 
+/// Annotation with the digest of a plugin's built-in bytes. A plugin of the same name that a user installed has none.
+pub const BUILTIN: &str = "sampan.dev/builtin";
+
+/// The warning about a plugin for which [`widens_node_reads`] holds.
+pub const WIDER_NODE_READS: &str = "until this plugin is removed, each node may read all pods, Nodes, ConfigMaps, events, \
+    PersistentVolumes and VolumeSnapshots, since a network or ingress plugin may watch them";
+
+/// Returns whether a plugin may need more of the cluster's objects on nodes than the built-in ones do. Its mode does not
+/// count: `plugin diff` and a rollback also run one that is not active.
+pub fn widens_node_reads(plugin: &crate::Object) -> bool {
+    let worlds = [World::Network, World::Ingress];
+    worlds.iter().any(|world| plugin.may_mention("spec", world.as_str()))
+        && plugin.field::<PluginSpec>("spec").is_ok_and(|spec| {
+            worlds.contains(&spec.world) && plugin.metadata.annotations.get(BUILTIN) != Some(&spec.digest)
+        })
+}
+
 /// The desired state of a plugin.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

@@ -90,8 +90,13 @@ impl FieldSelector {
 
     /// Returns the name that all selected objects have, if the selector demands one.
     pub fn name(&self) -> Option<&str> {
+        self.demanded("metadata.name")
+    }
+
+    /// Returns the value that all selected objects have at a path, if the selector demands one.
+    pub fn demanded(&self, path: &str) -> Option<&str> {
         let mut demanded = self.requirements.iter().filter(|wanted| wanted.equal);
-        Some(&demanded.find(|wanted| wanted.path == "metadata.name")?.value)
+        Some(&demanded.find(|wanted| wanted.path == path)?.value)
     }
 
     pub fn matches(&self, object: &Object) -> bool {

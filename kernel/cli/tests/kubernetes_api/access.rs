@@ -68,6 +68,52 @@ fn kubectl_grants_roles_and_acts_as_others() {
 }
 
 #[test]
+fn a_node_is_refused_what_kubernetes_refuses_a_kubelet() {
+    let Some((_server, clients)) = control_plane() else {
+        return;
+    };
+    for node in ["own", "other"] {
+        let object = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": node}});
+        clients.ok_with("create -f -", &object.to_string());
+        clients.ok(&format!(
+            "run {node} --image=a --overrides={}",
+            json!({"spec": {"nodeName": node}})
+        ));
+    }
+    clients.ok("taint node own quarantine=yes:NoSchedule");
+    let as_node = |line: &str| format!("--as system:node:own --as-group system:nodes {line}");
+    for line in [
+        "get pods -A --field-selector spec.nodeName=own,status.phase!=Failed",
+        "label node own disk=fast",
+    ] {
+        clients.ok(&as_node(line));
+    }
+    for line in [
+        "get configmap unused",
+        "get configmaps -A",
+        "get pods -A",
+        "get pod other",
+        "get events -A",
+        "get pv",
+        "get node other",
+        "label node own node-role.kubernetes.io/control-plane=",
+        "taint node own quarantine-",
+        r#"patch node own -p {"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"Namespace","name":"a","uid":"1"}]}}"#,
+    ] {
+        let error = clients.refused(&as_node(line), "");
+        assert!(error.contains("is forbidden"), "{line}: {error}");
+    }
+    let report = as_node("replace --raw /api/v1/namespaces/default/pods/own/status -f -");
+    let stored = clients.ok(&as_node("get pod own -o json"));
+    for field in ["labels", "annotations"] {
+        let mut pod: Value = serde_json::from_str(&stored).unwrap();
+        pod["metadata"][field]["a"] = json!("b");
+        let error = clients.refused(&report, &pod.to_string());
+        assert!(error.contains(&format!("not allowed to modify {field}")), "{error}");
+    }
+}
+
+#[test]
 fn a_write_without_the_right_is_refused_before_its_body_is_parsed() {
     let Some((_server, api)) = control_plane() else { return };
     let (pods, pod) = ("/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/pods/p");

@@ -384,7 +384,7 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
     let (replica, closing) = (|| parts.replica.clone(), || parts.lifecycle.closing.clone());
     let (liveness, peers) = (|| parts.liveness.clone(), || parts.peers.clone());
     let (build, kube_api) = (config.build.clone(), parts.kube_api.clone());
-    let reporting = membership::status::keep_updated(replica(), peers(), build, kube_api, closing());
+    let reporting = membership::status::keep_updated(replica(), peers(), build, kube_api, config.runs_agent, closing());
     let tokens = parts.authenticator.accounts.clone();
     let mut tasks = vec![
         spawn_loop(liveness().mark_silent_nodes(replica(), peers(), closing())),

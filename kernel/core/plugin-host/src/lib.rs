@@ -26,7 +26,5 @@ pub use registry::{
     comparison::{DifferingDecision, MAX_DIFFERENCES, Report as ComparisonReport, Side},
     modes, pause_between_passes,
 };
+pub use sampan_api::plugin::BUILTIN;
 pub use slot_instances::{Role, SlotInstances};
-
-/// Annotation with the digest of a plugin's built-in bytes. A plugin of the same name that a user installed has none.
-pub const BUILTIN: &str = "sampan.dev/builtin";

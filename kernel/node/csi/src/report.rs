@@ -37,7 +37,9 @@ impl Csi {
         }
         let labels = Operation::Merge(json!({"metadata": {"labels": topology}}));
         match self.plane.commit(Write::new(self.node_key(), labels)).await {
-            Err(error) if error.reason == Reason::Invalid => Err(driver.fault(format!("has a bad topology: {error}"))),
+            Err(error) if matches!(error.reason, Reason::Invalid | Reason::Forbidden) => {
+                Err(driver.fault(format!("has a bad topology: {error}")))
+            }
             result => Ok(result?),
         }
     }

@@ -32,8 +32,10 @@ impl ObjectIndex {
             WatchEvent::Applied(object) => {
                 let Ok(key) = object.key() else { return Vec::new() };
                 let before = known.objects.insert(key.clone(), object.clone());
-                let same =
-                    before.is_some_and(|before| before.metadata.resource_version == object.metadata.resource_version);
+                // A revision comes again with more or fewer fields when the node's rights have changed.
+                let same = before.is_some_and(|before| {
+                    before.metadata.resource_version == object.metadata.resource_version && before == object
+                });
                 if same {
                     Vec::new()
                 } else {

@@ -45,9 +45,18 @@ pub const RESOURCES: [&str; 9] = [
 /// The lifetime that is asked for a member's token. The worker renews it after a third.
 pub const TOKEN_SECONDS: u64 = 90 * 86_400;
 
-/// Returns the name of a member's worker and of its Secret, in the hub.
+/// Servers give an account in [`NAMESPACE`] whose name begins with this the Works of the member that the rest names.
+pub const WORKER_PREFIX: &str = "worker-";
+
+/// Returns whether a member, by the spec of its ManagedCluster, is joined for a namespace.
+pub fn is_joined_for(spec: &Value, namespace: &str) -> bool {
+    let joined = items(&spec["namespaces"]);
+    joined.is_empty() || joined.iter().any(|name| name == namespace)
+}
+
+/// Returns the name of a member's worker, and of its account and its Secret, in the hub.
 pub fn worker_name(cluster: &str) -> String {
-    format!("worker-{cluster}")
+    format!("{WORKER_PREFIX}{cluster}")
 }
 
 /// Returns the name of a hub's ServiceAccount, ClusterRole and binding in a member.

@@ -173,6 +173,7 @@ impl Settings {
         config.pod_gc.threshold = self.terminated_pods;
         config.snapshots.clone_from(&self.snapshots);
         config.advertise.clone_from(&self.advertise);
+        config.runs_agent = self.agent;
         config.runs_pods = self.agent && !self.rootless;
         if config.runs_pods {
             config.pod_cidr.clone_from(&self.pod_cidr);

@@ -288,6 +288,9 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
     let loaded = session.once(client.load(chunks(header, &bytes))).await;
     spinner.finish_and_clear();
     let mut object = loaded?;
+    if sampan_api::plugin::widens_node_reads(&object.object()?) {
+        sampan_output::terminal::warn(sampan_api::plugin::WIDER_NODE_READS);
+    }
     let request = rpc::PluginRequest { name: name.clone() };
     let mut done = "loaded";
     if args.activate {

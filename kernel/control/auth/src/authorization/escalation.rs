@@ -2,10 +2,10 @@
 use super::{decide, forbidden, grants};
 use crate::pki::{Identity, MASTERS};
 use sampan_api::{
-    ApiError, Key, Object, Operation, Reason, Write,
+    ApiError, Key, Object, Reason,
     rbac::{self, ALL, Action, ResourceAction, Rule},
 };
-use sampan_state::{Snapshot, merge_patch};
+use sampan_state::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Limit of the combinations of verbs, groups, resources and names in a role that is compared with a user's rights.
@@ -18,17 +18,14 @@ const MAX_LISTED: usize = 50;
 ///
 /// # Errors
 /// `Forbidden`, with the missing rights; `NotFound` for a binding of a role that does not exist.
-pub fn check_content(
+pub fn check(
     who: &Identity,
     key: &Key,
     stored: Option<&Object>,
     next: &Object,
     state: &Snapshot,
 ) -> Result<(), ApiError> {
-    if !rbac::is_resource(&key.resource)
-        || who.is_in(MASTERS)
-        || stored.is_some_and(|stored| grants_the_same(stored, next))
-    {
+    if !applies(who, key) || stored.is_some_and(|stored| grants_the_same(stored, next)) {
         return Ok(());
     }
     let may = |verb: &str, role: &Key| {
@@ -65,37 +62,8 @@ pub fn check_content(
     check_held(who, key, &rules, state)
 }
 
-/// As [`check_content`], for a write of a plan. A change then commits only on the object that it was checked with.
-///
-/// # Errors
-/// As [`check_content`].
-pub fn check_planned(who: &Identity, write: &mut Write, state: &Snapshot) -> Result<(), ApiError> {
-    let key = &write.key;
-    if !rbac::is_resource(&key.resource) || who.is_in(MASTERS) {
-        return Ok(());
-    }
-    let stored = || state.require(key);
-    let (stored, next) = match &write.operation {
-        Operation::Create(object) => return check_content(who, key, None, object, state),
-        Operation::Replace(object) => (stored()?, object.clone()),
-        Operation::Merge(patch) => {
-            let stored = stored()?;
-            let mut merged = stored.to_value();
-            merge_patch(&mut merged, patch);
-            (stored, Object::from_value(&merged)?)
-        }
-        _ => return Ok(()),
-    };
-    let found = stored.metadata.resource_version;
-    if let Some(expect) = [write.expect, next.metadata.resource_version]
-        .into_iter()
-        .find(|at| ![0, found].contains(at))
-    {
-        return Err(ApiError::conflict(key, expect, found));
-    }
-    check_content(who, key, Some(&stored), &next, state)?;
-    write.expect = found;
-    Ok(())
+pub fn applies(who: &Identity, key: &Key) -> bool {
+    rbac::is_resource(&key.resource) && !who.is_in(MASTERS)
 }
 
 /// Returns whether an update keeps everything that determines rights. That includes the labels, by which aggregated roles

@@ -1,11 +1,20 @@
 //! Authorization. The group `system:masters` may do everything, nodes have a fixed table of rights, and everybody has the
 //! roles that bindings grant.
+mod content;
 mod escalation;
+mod node_restriction;
 mod nodes;
+mod reads;
 pub mod request_info;
 pub mod roles;
+mod views;
+mod workers;
 
-pub use escalation::{check_content, check_planned};
+pub use content::{check_content, check_planned};
+pub use node_restriction::runs_agent;
+pub use nodes::{OPENED_ON, needs_data};
+pub use reads::{check_get, check_resumption, check_selection, depends_on_plugins};
+pub use views::{View, reduced};
 
 use super::audit;
 use crate::pki::{Identity, MASTERS};
@@ -97,7 +106,7 @@ impl Verb {
 /// The answer to whether a user may do an action.
 #[derive(Clone, Copy, Debug)]
 pub enum Decision<'a> {
-    /// Allowed for the group `system:masters`, or by the table of nodes.
+    /// Allowed for the group `system:masters`, or by the fixed rights of nodes and of a federation's workers.
     Allowed,
     Granted(Grant<'a>),
     NotGranted,
@@ -164,7 +173,7 @@ pub fn decide<'a>(who: &Identity, action: &Action<'_>, state: &'a Snapshot) -> D
     if writes_own && on.full_resource() == features::RESOURCE {
         return Decision::Denied("only the servers write it");
     }
-    if who.is_in(MASTERS) {
+    if who.is_in(MASTERS) || workers::allows(who, on) {
         return Decision::Allowed;
     }
     if let (Some(node), Some(verb)) = (who.node(), Verb::of_action(on))

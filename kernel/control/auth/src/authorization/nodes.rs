@@ -1,8 +1,10 @@
-//! The fixed rights of node agents.
+//! The fixed rights of node agents: those of Kubernetes' Node authorizer, and what the network and volumes need.
 //!
 //! Keeps the invariant I2 of `docs/internals/networking.md`.
 use super::Verb;
-use sampan_api::{Key, Object, json::FieldValue, pod_model::references, storage, wasm_annotations};
+use sampan_api::{
+    Key, Object, Revision, Selection, json::FieldValue, plugin, pod_model::references, storage, wasm_annotations,
+};
 use sampan_state::Snapshot;
 use serde_json::Value;
 
@@ -10,16 +12,24 @@ use serde_json::Value;
 #[derive(Clone, Copy, Debug)]
 enum ObjectScope {
     All,
+    /// All, while the network has a plugin that is not built in.
+    ForPlugins,
+    /// The ConfigMap with the settings of DNS.
+    DnsSettings,
     /// The Node and the CSINode of its own name.
     OwnNode,
     /// Pods bound to its node.
     OwnPods,
-    /// Volumes and snapshots whose data is on its node, and volumes on file servers, which it attaches.
+    /// Volumes and snapshots whose data is on its node, and volumes on file servers that it attaches.
     OwnData,
-    /// Secrets named by pods bound to its node.
+    /// Those, and the volumes that its pods use or that move to it.
+    NeededData,
+    /// Secrets and ConfigMaps named by pods bound to its node.
     NamedByOwnPods,
     /// Claims of the unfinished pods on its node.
     OwnClaims,
+    /// Claims of the volumes that it may read. `sampan volume` mounts them without a pod.
+    ClaimsOfNeededData,
     /// Secrets that a CSI driver needs on the node for the volumes of those claims.
     NamedByOwnVolumes,
     /// VolumeAttachments to its node.
@@ -28,17 +38,28 @@ enum ObjectScope {
     NamedByIngresses,
 }
 
+/// The resources that a plugin of the network may watch beyond those that all agents read.
+pub const FOR_PLUGINS: &[&str] = &[
+    "pods",
+    "nodes",
+    "configmaps",
+    "events",
+    storage::VOLUMES,
+    storage::SNAPSHOTS,
+];
+
+/// Annotation of a volume: the node that last mounted it for `sampan volume`, if that has no other right to it.
+pub const OPENED_ON: &str = "storage.sampan.dev/opened-on";
+
+const READ: &[Verb] = &[Verb::Get, Verb::List, Verb::Watch];
+
 /// Rights of node agents.
 const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     (
-        &[Verb::Get, Verb::List, Verb::Watch],
+        READ,
         &[
-            "pods",
-            "nodes",
             "namespaces",
             "services",
-            "configmaps",
-            "events",
             "endpointslices.discovery.k8s.io",
             "networkpolicies.networking.k8s.io",
             "ingresses.networking.k8s.io",
@@ -47,31 +68,33 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
         ],
         ObjectScope::All,
     ),
-    (&[Verb::Get, Verb::Watch], &["secrets"], ObjectScope::NamedByOwnPods),
+    (READ, &["configmaps"], ObjectScope::DnsSettings),
+    (READ, &["secrets", "configmaps"], ObjectScope::NamedByOwnPods),
+    (READ, &["nodes"], ObjectScope::OwnNode),
     (&[Verb::Get], &["secrets"], ObjectScope::NamedByIngresses),
     (
         &[Verb::Create, Verb::Update, Verb::Patch, Verb::UpdateStatus],
         &["nodes"],
         ObjectScope::OwnNode,
     ),
-    (&[Verb::UpdateStatus, Verb::Finish], &["pods"], ObjectScope::OwnPods),
-    (&[Verb::Get], &[storage::CLAIMS], ObjectScope::All),
     (
-        &[Verb::Get, Verb::List, Verb::Watch],
-        &[
-            storage::VOLUMES,
-            storage::SNAPSHOTS,
-            storage::CLASSES,
-            storage::CSI_DRIVERS,
-        ],
-        ObjectScope::All,
+        &[Verb::Get, Verb::UpdateStatus, Verb::Finish],
+        &["pods"],
+        ObjectScope::OwnPods,
     ),
+    (READ, &[storage::CLASSES, storage::CSI_DRIVERS], ObjectScope::All),
+    (READ, &[storage::VOLUMES], ObjectScope::NeededData),
     (
-        &[Verb::UpdateStatus],
+        &[Verb::Get, Verb::UpdateStatus],
         &[storage::VOLUMES, storage::SNAPSHOTS],
         ObjectScope::OwnData,
     ),
-    (&[Verb::UpdateStatus], &[storage::CLAIMS], ObjectScope::OwnClaims),
+    (
+        &[Verb::Get, Verb::UpdateStatus],
+        &[storage::CLAIMS],
+        ObjectScope::OwnClaims,
+    ),
+    (&[Verb::Get], &[storage::CLAIMS], ObjectScope::ClaimsOfNeededData),
     (&[Verb::Get], &["secrets"], ObjectScope::NamedByOwnVolumes),
     (
         &[Verb::Get, Verb::Create, Verb::Patch],
@@ -88,7 +111,27 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
         ],
         ObjectScope::All,
     ),
+    (&[Verb::List, Verb::Watch], FOR_PLUGINS, ObjectScope::ForPlugins),
 ];
+
+/// Returns whether a selector matches only objects of a node.
+pub fn selects_own(node: &str, selection: &Selection) -> bool {
+    let mut labels = selection.labels.required_labels();
+    match selection.resource.as_str() {
+        "pods" => selection.fields.demanded("spec.nodeName") == Some(node),
+        storage::VOLUMES | storage::SNAPSHOTS => {
+            labels.any(|(label, value)| label == storage::NODE_LABEL && value == node)
+        }
+        _ => false,
+    }
+}
+
+/// Returns a revision since which nodes may read all of [`FOR_PLUGINS`]; `None` if they may not.
+pub fn widened_at(state: &Snapshot) -> Option<Revision> {
+    let all = Selection::of(plugin::RESOURCE);
+    let widening = state.list(&all).filter(|(_, plugin)| plugin::widens_node_reads(plugin));
+    widening.map(|(_, plugin)| plugin.metadata.resource_version).min()
+}
 
 /// Returns whether a node may access an object or, with an empty name, all objects of a resource.
 pub fn allows(node: &str, verb: Verb, key: &Key, state: &Snapshot) -> bool {
@@ -100,23 +143,30 @@ pub fn allows(node: &str, verb: Verb, key: &Key, state: &Snapshot) -> bool {
 fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool {
     // Returns whether an object in the same namespace names the key.
     let beside = |resource: &str, names: &dyn Fn(&Object) -> bool| {
-        let selection = sampan_api::Selection::within(resource, &key.namespace);
+        let selection = Selection::within(resource, &key.namespace);
         !key.name.is_empty() && !key.namespace.is_empty() && state.list(&selection).any(|(_, object)| names(&object))
     };
     match which {
         ObjectScope::All => true,
+        ObjectScope::ForPlugins => widened_at(state).is_some(),
+        ObjectScope::DnsSettings => (&*key.namespace, &*key.name) == ("kube-system", "kube-dns"),
         ObjectScope::OwnNode => *key.name == *node,
         // A pod that no longer exists is reported as not found.
         ObjectScope::OwnPods => state.get(key).is_none_or(|pod| bound_to(&pod, node)),
         ObjectScope::OwnData => state.get(key).is_none_or(|object| {
-            object
-                .metadata
-                .labels
-                .get(storage::NODE_LABEL)
-                .is_some_and(|name| name == node)
-                || storage::is_remote(&object)
+            has_data(node, &object) || (storage::is_remote(&object) && needs_data(node, &object, state))
+        }),
+        ObjectScope::NeededData => state.get(key).is_some_and(|volume| needs_data(node, &volume, state)),
+        ObjectScope::NamedByOwnPods if key.resource == "configmaps" => beside("pods", &|pod| {
+            pod.may_mention("spec", &key.name)
+                && bound_to(pod, node)
+                && references::config_maps(&pod.field_value("spec")).any(|name| *name == *key.name)
         }),
         ObjectScope::NamedByOwnPods => beside("pods", &|pod| bound_to(pod, node) && names_secret(pod, &key.name)),
+        ObjectScope::ClaimsOfNeededData => state.get(key).is_some_and(|claim| {
+            let volume = Key::new(storage::VOLUMES, "", claim.field_value("spec")["volumeName"].text());
+            is_among(ObjectScope::NeededData, node, &volume, state)
+        }),
         ObjectScope::OwnClaims => state.claims_on(node).any(|claim| claim == key),
         ObjectScope::NamedByOwnVolumes => {
             let mut claims = state.claims_on(node).filter_map(|claim| state.get(claim));
@@ -132,6 +182,33 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
                 })
         }
     }
+}
+
+fn has_data(node: &str, object: &Object) -> bool {
+    object
+        .metadata
+        .labels
+        .get(storage::NODE_LABEL)
+        .is_some_and(|name| name == node)
+}
+
+/// Returns whether a node has, gets or uses the data of a volume or a snapshot.
+pub fn needs_data(node: &str, object: &Object, state: &Snapshot) -> bool {
+    let is_claimed = || {
+        let named = object.field_value("spec")["claimRef"].take();
+        let key = Key::new(storage::CLAIMS, named["namespace"].text(), named["name"].text());
+        state.claims_on(node).any(|own| *own == key)
+            && state.get(&key).is_some_and(|claim| named["uid"] == claim.metadata.uid)
+    };
+    has_data(node, object)
+        || storage::move_target(object) == Some(node)
+        || object
+            .metadata
+            .annotations
+            .get(OPENED_ON)
+            .is_some_and(|name| name == node)
+        || is_claimed()
+        || !object.field_value("status")["attachments"]["nodes"][node].is_null()
 }
 
 /// Returns whether the driver of a claim's volume needs the Secret on a node.
@@ -152,7 +229,7 @@ fn volume_needs(claim: &Object, secret: &Key, state: &Snapshot) -> bool {
     is_named && spec["claimRef"]["uid"] == claim.metadata.uid
 }
 
-fn bound_to(pod: &Object, node: &str) -> bool {
+pub fn bound_to(pod: &Object, node: &str) -> bool {
     // The pods of most other nodes are not parsed.
     pod.may_mention("spec", node) && pod.field_value("spec")["nodeName"] == *node
 }

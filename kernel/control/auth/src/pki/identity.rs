@@ -39,6 +39,8 @@ pub struct Identity {
     pub token: Option<Arc<Validity>>,
     /// True if the user could administer the cluster when the call began.
     pub is_admin: bool,
+    /// True if the call is made for a request to the Kubernetes API.
+    pub is_rest: bool,
 }
 
 /// Why a certificate contains no valid identity.

@@ -35,6 +35,7 @@ pub const OWN: &[(&str, &str)] = &[
     ("storage.sampan.dev/last-pod", ANY),
     ("storage.sampan.dev/modify-to", ANY),
     ("storage.sampan.dev/node", ANY),
+    ("storage.sampan.dev/opened-on", ANY),
     ("storage.sampan.dev/provisioning", ANY),
     ("storage.sampan.dev/room", ANY),
     ("storage.sampan.dev/second-copy", ANY),

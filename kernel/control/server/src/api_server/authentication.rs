@@ -239,6 +239,7 @@ async fn admit(
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
     who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &steps.replica.snapshot()));
     if let Some(request) = head.extensions.get::<Arc<RestRequest>>() {
+        who.is_rest = true;
         // Boxed, since the future of every call would have its size.
         Box::pin(steps.flow_control.admit(&who, request)).await?;
     }

@@ -107,6 +107,10 @@ impl Membership {
             let used = attempt
                 .token
                 .admit(stored.as_deref(), attempt.role, name, now_millis())?;
+            // The node of a server has further rights, also while its object is deleted.
+            if attempt.role == Role::Node && sampan_auth::authorization::runs_agent(name, &state) == Some(true) {
+                return Err(explained(ApiError::already_exists(&Key::new("nodes", "", name)), name));
+            }
             let (create, welcome) = match attempt.role {
                 Role::Node => self.node(attempt, &state)?,
                 Role::Server => self.server(attempt, &state)?,

@@ -7,7 +7,7 @@ use super::{RpcResult, caller};
 use crate::ResponseStream;
 use futures::{StreamExt, future::join_all, stream};
 use sampan_api::{
-    ApiError, Key, Selection,
+    ApiError, Key, Operation, Selection, Write,
     rpc::{self, volumes_client::VolumesClient},
     storage::{self, PodClaim, Topology},
 };
@@ -149,25 +149,35 @@ impl Volumes {
         let volume = volume.ok_or_else(unbound)?;
         // A remote volume for one node can only be mounted where it is attached.
         let status = volume.field_value("status");
-        let mut attached = status["attachments"]["nodes"]
+        let attached = status["attachments"]["nodes"]
             .as_object()
             .into_iter()
-            .flat_map(serde_json::Map::keys);
-        let attached = attached.find(|name| {
-            state
-                .get(&Key::new("nodes", "", name))
-                .is_some_and(|node| is_ready(&node))
-        });
+            .flat_map(serde_json::Map::keys)
+            .find(|name| {
+                state
+                    .get(&Key::new("nodes", "", name))
+                    .is_some_and(|node| is_ready(&node))
+            });
         let chosen = Some(&named.node)
             .filter(|name| !name.is_empty())
             .or(attached)
             .or(volume.metadata.labels.get(storage::NODE_LABEL));
         let (topology, nodes) = (Topology::of_volume(&volume), Selection::of("nodes"));
-        let mut reaching = state
+        let reaching: Vec<_> = state
             .list(&nodes)
-            .filter(|(key, node)| topology.contains(node) && chosen.is_none_or(|name| *key.name == **name));
-        match (reaching.next(), reaching.next()) {
-            (Some((_, node)), None) => self.nodes.node(&node),
+            .filter(|(key, node)| topology.contains(node) && chosen.is_none_or(|name| *key.name == **name))
+            .take(2)
+            .collect();
+        match (reaching.first(), reaching.get(1)) {
+            (Some((_, node)), None) => {
+                let name = &node.metadata.name;
+                if !authorization::needs_data(name, &volume, &state) {
+                    let patch = serde_json::json!({"metadata": {"annotations": {authorization::OPENED_ON: name}}});
+                    let write = Write::new(volume.key()?, Operation::Merge(patch));
+                    self.replica.commit_one(write.into()).await?;
+                }
+                self.nodes.node(node)
+            }
             (Some(_), Some(_)) => Err(ApiError::bad_request(
                 "several nodes can reach the volume: choose one with --node",
             )),

@@ -19,12 +19,13 @@ pub async fn keep_updated(
     peers: Arc<Peers>,
     build: Build,
     kube_api: String,
+    runs_agent: bool,
     closing: CancellationToken,
 ) {
     loop {
         let state = replica.snapshot();
         let update = async {
-            match update_plan(&state, peers.own(), &build, &kube_api) {
+            match update_plan(&state, peers.own(), &build, &kube_api, runs_agent) {
                 None => changed(&replica, state).await,
                 Some(plan) => {
                     if let Err(error) = replica.commit_one(plan).await {
@@ -41,7 +42,7 @@ pub async fn keep_updated(
 }
 
 /// Returns the plan that updates the Member object, if it is outdated.
-fn update_plan(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &str) -> Option<Plan> {
+fn update_plan(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &str, runs_agent: bool) -> Option<Plan> {
     let (key, object) = member(state, own.member)?;
     let known = Peer::of(&object)?;
     let mut writes = Vec::new();
@@ -50,9 +51,11 @@ fn update_plan(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &st
         writes.push(Write::new(key.clone(), Operation::Merge(patch)));
     }
     let kube_api = json!(Some(kube_api).filter(|address| !address.is_empty()));
-    if Build::of(&object) != *build || object.field_value("status")["kubeAPI"] != kube_api {
+    let status = object.field_value("status");
+    if Build::of(&object) != *build || status["kubeAPI"] != kube_api || status["runsAgent"] != runs_agent {
         let mut patch = json!({"status": build.status()});
         patch["status"]["kubeAPI"] = kube_api;
+        patch["status"]["runsAgent"] = runs_agent.into();
         writes.push(Write::new(key, Operation::MergeStatus(patch)));
     }
     // Only the first write expects a revision: it changes the revision that the second write sees.

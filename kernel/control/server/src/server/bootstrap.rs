@@ -60,9 +60,11 @@ pub async fn bootstrap(
         };
         spec["id"] = own.member.into();
         spec["address"] = own.address.clone().into();
+        let mut status = config.build.status();
+        status["runsAgent"] = config.runs_agent.into();
         let member = new_object(peers::RESOURCE, &config.name)?
             .with_field("spec", &spec)
-            .with_field("status", &config.build.status());
+            .with_field("status", &status);
         let key = Key::new(peers::RESOURCE, "", &config.name);
         plans.push(Plan::from(Write::new(key, Operation::Create(member))));
     }

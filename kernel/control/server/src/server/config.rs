@@ -45,6 +45,8 @@ pub struct ServerConfig {
     pub alone: bool,
     /// Continue with the intact part of a damaged state that no other server has (`--repair`).
     pub repair: bool,
+    /// True if a node of the server's name runs beside it.
+    pub runs_agent: bool,
     /// True if a node beside the server runs pods that need addresses.
     pub runs_pods: bool,
     /// Range of those pods' addresses. If it is empty, the machine keeps its range in the cluster, or gets a free one.
@@ -100,6 +102,7 @@ impl ServerConfig {
             enrolled: None,
             alone: false,
             repair: false,
+            runs_agent: false,
             runs_pods: false,
             pod_cidr: String::new(),
             max_pods: 0,

@@ -121,7 +121,7 @@ async fn a_patch_is_checked_against_the_object_that_an_earlier_plan_creates() {
         let results = client.commit(plans, "").await.unwrap();
         let reasons = Vec::from_iter(results.into_iter().map(|result| result.err().map(|error| error.reason)));
         assert_eq!(reasons, [None, None, Some(Reason::Invalid), Some(Reason::NotFound)]);
-        let stored = client.get(resource, "a").await.unwrap();
+        let stored = bench.objects().get(resource, "a").await.unwrap();
         assert_eq!(stored["metadata"]["labels"], json!({"a": "good"}));
     }
     bench.stop().await;

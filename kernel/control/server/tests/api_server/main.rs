@@ -19,6 +19,7 @@ mod images;
 mod ingresses;
 mod kinds;
 mod malformed_requests;
+mod node_rights;
 mod nodes;
 mod objects;
 mod oidc;

@@ -1,7 +1,7 @@
 //! Passes the object of a call through the built-in admission and the admission chain.
 use super::{Writer, admission, hooks, subresources::Subresource};
 use sampan_admission::Request;
-use sampan_api::{ApiError, Key, Object};
+use sampan_api::{ApiError, Key, Object, plugin};
 use sampan_custom::KindVersion;
 use sampan_kinds::{
     Document,
@@ -43,6 +43,7 @@ impl Writer {
         add_new(warnings, annotations::warnings(next, &state));
         add_new(warnings, Vec::from_iter(limit_warning(next)));
         add_new(warnings, Vec::from_iter(coredns_warning(key)));
+        add_new(warnings, Vec::from_iter(plugin_warning(key, next)));
         Ok(key.sibling(&next.metadata.name))
     }
 
@@ -90,6 +91,7 @@ impl Writer {
             add_new(warnings, annotations::update_warnings(stored, next));
             add_new(warnings, Vec::from_iter(limit_warning(next)));
             add_new(warnings, Vec::from_iter(coredns_warning(request.key)));
+            add_new(warnings, Vec::from_iter(plugin_warning(request.key, next)));
         }
         add_new(warnings, Vec::from_iter(warning(next)));
         Ok(())
@@ -98,6 +100,11 @@ impl Writer {
 
 fn limit_warning(object: &Document) -> Option<String> {
     sampan_kinds::pod::spec_in(object).and_then(sampan_scheduling::limit_warning)
+}
+
+fn plugin_warning(key: &Key, object: &Document) -> Option<String> {
+    let widens = key.resource == plugin::RESOURCE && plugin::widens_node_reads(&object.to_object());
+    widens.then(|| plugin::WIDER_NODE_READS.to_owned())
 }
 
 /// In other clusters these ConfigMaps have the settings of DNS.

@@ -45,8 +45,9 @@ impl Writer {
             )));
         }
         let mut state = self.replica.snapshot();
-        // Another server may have created the object a moment ago.
-        if changes_missing_object(request, &state) {
+        // Another server may have created the object a moment ago. The rights of a new server's node depend on its Member.
+        let is_unknown = |node: &str| state.get(&Key::new("nodes", "", node)).is_none();
+        if changes_missing_object(request, &state) || who.node().is_some_and(is_unknown) {
             self.replica.barrier().await?;
             state = self.replica.snapshot();
         }

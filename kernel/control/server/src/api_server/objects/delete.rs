@@ -63,7 +63,14 @@ impl Writer {
         let listing = Listing::of(self.replica.snapshot());
         authorization::check(who, Verb::DeleteCollection, &read::whole(&selection), &listing.state)?;
         let (mut list, _) = reader
-            .page(custom.as_ref(), &listing, &selection, None, usize::MAX)
+            .page(
+                custom.as_ref(),
+                &listing,
+                &selection,
+                &authorization::View::Whole,
+                None,
+                usize::MAX,
+            )
             .await?;
         let options = rpc::DeleteRequest {
             evict: false,

@@ -16,7 +16,7 @@ use sampan_api::{
     rpc::{self, objects_client::ObjectsClient},
 };
 use sampan_auth::{
-    authorization::{self, Verb},
+    authorization::{self, Verb, View},
     pki::Identity,
 };
 use sampan_custom::KindVersion;
@@ -36,11 +36,6 @@ const ENCODING_DIVISOR: usize = 16;
 /// Returns the key for checking access to a whole selection.
 pub fn whole(selection: &Selection) -> Key {
     Key::new(&selection.resource, &selection.namespace, "")
-}
-
-/// Returns the key for checking access to a selection. The right to one name suffices if the selection demands that name.
-pub fn selected(selection: &Selection) -> Key {
-    whole(selection).sibling(selection.fields.name().unwrap_or_default())
 }
 
 impl Reader {
@@ -71,7 +66,7 @@ impl Reader {
             let object = self.kinds.view(custom, object).await?;
             return Ok(rpc::Object::new(&key, &subresource.view(&object, custom)));
         }
-        authorization::check(who, Verb::Get, &key, &state)?;
+        let view = authorization::check_get(who, &key, &state)?;
         if let Some(mut leader) = self.leader_for_leases(&key, request.stale).await? {
             return Ok(leader.get(request.clone()).await?.into_inner());
         }
@@ -79,6 +74,9 @@ impl Reader {
             return self.get_metrics(&key).await;
         }
         let object = state.require(&key)?;
+        if view.reduces(&key, &object) {
+            return Ok(rpc::Object::new(&key, &authorization::reduced(&object)));
+        }
         let object = self.kinds.view(custom, self.liveness.renewed(&key, object)).await?;
         Ok(rpc::Object::new(&key, &object))
     }
@@ -94,7 +92,7 @@ impl Reader {
             self.replica.barrier().await?;
         }
         let now = self.replica.snapshot();
-        authorization::check(who, Verb::List, &selected(&selection), &now)?;
+        let view = authorization::check_selection(who, Verb::List, &selection, &now)?;
         if let Some(mut leader) = self.leader_for_leases(&whole(&selection), request.stale).await? {
             return Ok(leader.list(request.clone()).await?.into_inner());
         }
@@ -112,7 +110,9 @@ impl Reader {
             0 => usize::MAX,
             limit => limit.min(MAX_PAGE),
         };
-        let (mut response, last) = self.page(custom.as_ref(), &listing, &selection, after, limit).await?;
+        let (mut response, last) = self
+            .page(custom.as_ref(), &listing, &selection, &view, after, limit)
+            .await?;
         let Some(last) = last else { return Ok(response) };
         let earlier = token.filter(|token| token.revision != 0);
         let has_selector = selection.labels != LabelSelector::default() || selection.fields != FieldSelector::default();
@@ -177,6 +177,7 @@ impl Reader {
         custom: Option<&KindVersion>,
         listing: &Listing,
         selection: &Selection,
+        view: &View,
         after: Option<&Key>,
         limit: usize,
     ) -> Result<(rpc::ListResponse, Option<Key>), ApiError> {
@@ -192,7 +193,9 @@ impl Reader {
         let selected: Vec<_> = {
             let stored = custom.is_none().then(|| listing.list_after(selection, after));
             let all = viewed.into_iter().chain(stored.into_iter().flatten());
-            all.take(limit.saturating_add(1)).collect()
+            let shown =
+                all.filter_map(|(key, object)| view.listed(&key, object, &listing.state).map(|object| (key, object)));
+            shown.take(limit.saturating_add(1)).collect()
         };
         let bytes: usize = selected.iter().map(|(_, object)| object.weight()).sum();
         let encode = async move { self.encode_page(listing.revision, selected, limit) };

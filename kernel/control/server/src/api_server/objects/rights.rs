@@ -61,7 +61,7 @@ pub(super) fn authorize_creation(
 ) -> Result<(), ApiError> {
     let state = replica.snapshot();
     authorization::check(who, Verb::Create, key, &state)?;
-    if rbac::is_resource(&key.resource) {
+    if rbac::is_resource(&key.resource) || who.node().is_some() {
         authorization::check_content(who, key, None, &object.to_object(), &state)?;
     }
     Ok(())

@@ -77,6 +77,10 @@ impl Writer {
         let next = |stored: &Object| {
             let given = given(stored)?;
             check_uid(&key, &given.metadata.uid, stored)?;
+            // The update ignores labels, but a node is told that it may not set them.
+            if who.node().is_some() && key.resource == "pods" {
+                authorization::check_content(who, &key, Some(stored), &given, &self.replica.snapshot())?;
+            }
             subresource.update(stored, &given, custom.as_ref())
         };
         self.change_part(who, change, next).await

@@ -9,15 +9,14 @@ use super::{
     custom::Kinds,
     hooks::{self, Origin},
     list_at_revision::Listing,
-    read::selected,
 };
 use crate::{ResponseStream, api_server::request_span};
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
 use queue::Queue;
-use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, rpc};
+use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, plugin, rpc};
 use sampan_auth::{
-    authorization::{self, Verb},
+    authorization::{self, Verb, View},
     pki::{Identity, MASTERS},
 };
 use sampan_custom::KindVersion;
@@ -45,7 +44,7 @@ impl Reader {
         request_span::record_selection(&selection);
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
-        authorize(who, &selection, &state)?;
+        let view = authorize(who, &selection, &state)?;
         if hooks::of(&selection.resource).origin == Origin::Measured {
             return Err(hooks::only_read(&selection.resource));
         }
@@ -61,15 +60,18 @@ impl Reader {
             );
             return Err(ApiError::new(Reason::Expired, message));
         }
+        authorization::check_resumption(who, &selection, from, &state)?;
         let changes = match only_object(&selection) {
             Some(key) => self.replica.watch_object(from, key)?,
-            None => self.replica.watch_only(from, vec![selection.resource.clone()])?,
+            None => self.replica.watch_only(from, followed(who, &selection))?,
         };
         let (events, receiver) = Queue::open();
-        let has_fixed_rights = who.token.is_none() && (who.node().is_some() || who.is_in(MASTERS));
+        let has_fixed_rights =
+            who.token.is_none() && ((who.node().is_some() && selection.fields.name().is_none()) || who.is_in(MASTERS));
         let mut watcher = Watcher {
             who: who.clone(),
             is_reauthorized: !has_fixed_rights || strategy_of(&selection.resource).is_confidential,
+            view,
             // A clone has no spare capacity.
             selection: selection.clone(),
             custom: custom.map(|custom| (custom, self.kinds.clone())),
@@ -103,11 +105,17 @@ fn only_object(selection: &Selection) -> Option<Key> {
     is_one.then(|| Key::new(&selection.resource, &selection.namespace, name))
 }
 
-fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<(), ApiError> {
+/// Returns the resources whose changes concern a watch.
+fn followed(who: &Identity, selection: &Selection) -> Vec<String> {
+    let plugins = authorization::depends_on_plugins(who, selection).then(|| plugin::RESOURCE.to_owned());
+    [selection.resource.clone()].into_iter().chain(plugins).collect()
+}
+
+fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<View, ApiError> {
     if let Some(token) = &who.token {
         token.remaining(state)?;
     }
-    authorization::check(who, Verb::Watch, &selected(selection), state)
+    authorization::check_selection(who, Verb::Watch, selection, state)
 }
 
 /// The end of a watch, with the error for the client unless that has disconnected.
@@ -123,6 +131,7 @@ struct Watcher {
     who: Identity,
     /// True if the right to watch can end before the watch does.
     is_reauthorized: bool,
+    view: View,
     selection: Selection,
     /// The version in which the client sees custom objects, and their conversion.
     custom: Option<(KindVersion, Arc<Kinds>)>,
@@ -186,9 +195,12 @@ impl Watcher {
         }
         let mut unread = viewed.as_deref().unwrap_or(events).iter();
         let mut next = unread.find_map(|event| seen(&self.selection, event));
+        let has_plugin = self.who.node().is_some() && events.iter().any(|event| event.key.resource == plugin::RESOURCE);
         // One check suffices, since all these changes were made before it.
-        if next.is_some() && self.is_reauthorized {
-            authorize(&self.who, &self.selection, &self.replica.snapshot())?;
+        if (has_plugin || (next.is_some() && self.is_reauthorized))
+            && authorize(&self.who, &self.selection, &self.replica.snapshot())? != self.view
+        {
+            return Err(ApiError::new(Reason::Expired, "the rights of the node have changed: list again").into());
         }
         while let Some(mut event) = next {
             next = unread.find_map(|event| seen(&self.selection, event));
@@ -198,7 +210,11 @@ impl Watcher {
         Ok(())
     }
 
-    async fn send(&self, event: Queued) -> Result<(), End> {
+    async fn send(&self, mut event: Queued) -> Result<(), End> {
+        event.is_reduced = event
+            .object
+            .as_ref()
+            .is_some_and(|(key, object)| self.view.reduces(key, object));
         let mut sending = pin!(self.events.send(event));
         // Most events find room, and need no timer.
         let mut sent = sending.as_mut().now_or_never();
@@ -221,6 +237,7 @@ impl Watcher {
             object: None,
             revision: self.synced_revision,
             is_change: false,
+            is_reduced: false,
             continues: false,
         };
         self.send(event).await
@@ -242,6 +259,7 @@ impl Watcher {
                 revision: object.metadata.resource_version,
                 object: Some((key, object)),
                 is_change: false,
+                is_reduced: false,
                 continues: false,
             };
             self.send(event).await?;
@@ -269,6 +287,7 @@ fn seen(selection: &Selection, event: &Event) -> Option<Queued> {
         object: Some((event.key.clone(), object.clone())),
         revision: event.revision,
         is_change: true,
+        is_reduced: false,
         continues: false,
     })
 }

@@ -60,6 +60,7 @@ mod tests {
             object: Some((Key::new("configmaps", "default", "a"), object.clone())),
             revision: 1,
             is_change: true,
+            is_reduced: false,
             continues: false,
         };
         let (queue, received) = Queue::open();

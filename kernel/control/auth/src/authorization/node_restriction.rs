@@ -1,0 +1,169 @@
+//! Limits what a node changes in the objects that it may write, as Kubernetes' admission plugin NodeRestriction does. Labels and
+//! taints keep pods, and with them their Secrets, off a node.
+use crate::pki::Identity;
+use sampan_api::{ApiError, Cause, Key, Object, Operation, Reason, Write, dual_stack, json::FieldValue, storage};
+use sampan_replica::peers;
+use sampan_state::Snapshot;
+use serde_json::Value;
+
+/// The resources of which a node writes only the status.
+const REPORTED: [&str; 4] = ["pods", storage::CLAIMS, storage::VOLUMES, storage::SNAPSHOTS];
+
+/// The fields of a claim's status that an expansion on the node changes.
+const OF_EXPANSION: [&str; 4] = [
+    "capacity",
+    "conditions",
+    "allocatedResources",
+    "allocatedResourceStatuses",
+];
+
+/// The labels of Kubernetes' domains that a kubelet may set.
+const KUBELET_LABELS: [&str; 10] = [
+    "kubernetes.io/hostname",
+    "kubernetes.io/os",
+    "kubernetes.io/arch",
+    "topology.kubernetes.io/zone",
+    "topology.kubernetes.io/region",
+    "beta.kubernetes.io/os",
+    "beta.kubernetes.io/arch",
+    "beta.kubernetes.io/instance-type",
+    "failure-domain.beta.kubernetes.io/zone",
+    "failure-domain.beta.kubernetes.io/region",
+];
+
+const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+
+/// Returns whether the right to a write depends on the stored object.
+pub fn applies(who: &Identity, write: &Write) -> bool {
+    who.node().is_some()
+        && match (&*write.key.resource, &write.operation) {
+            ("nodes", Operation::Merge(patch)) => !is_always_allowed(patch),
+            (resource, _) => resource == "nodes" || REPORTED.contains(&resource),
+        }
+}
+
+/// Returns whether a patch of a Node has only annotations, and labels that are not reserved.
+fn is_always_allowed(patch: &Value) -> bool {
+    fn all(map: &Value, holds: impl Fn(&str, &Value) -> bool) -> bool {
+        map.is_object() && map.entries().all(|(name, value)| holds(name, value))
+    }
+    let is_free = |field: &str, value: &Value| {
+        field == "annotations" || (field == "labels" && all(value, |label, _| !is_reserved(label)))
+    };
+    all(patch, |field, value| field == "metadata" && all(value, is_free))
+}
+
+pub fn check(
+    who: &Identity,
+    key: &Key,
+    stored: Option<&Object>,
+    next: &Object,
+    state: &Snapshot,
+) -> Result<(), ApiError> {
+    let changed = match (who.node(), &*key.resource, stored) {
+        (node, "nodes", _) => {
+            // Until a new server has reported, its agent may create the Node. That of a machine that has joined exists.
+            let is_of_server = node == Some(&*key.name) && runs_agent(&key.name, state).unwrap_or(stored.is_none());
+            // `--pod-cidr` gives the node of a server a larger range.
+            if let Some(stored) = stored.filter(|_| !is_of_server) {
+                check_range(stored, next)?;
+            }
+            node.and_then(|_| protected_in_node(stored, next, is_of_server))
+        }
+        (Some(_), resource, Some(stored)) if REPORTED.contains(&resource) => {
+            protected_in_report(resource, stored, next)
+        }
+        _ => None,
+    };
+    let Some((node, what)) = who.node().zip(changed) else {
+        return Ok(());
+    };
+    let message = format!(
+        "{} {:?} is forbidden: node {node:?} is not allowed to modify {what}",
+        key.resource, key.name
+    );
+    Err(ApiError::new(Reason::Forbidden, message))
+}
+
+/// Returns whether a server of this name runs a node of its own; `None` if it has not reported that.
+pub fn runs_agent(name: &str, state: &Snapshot) -> Option<bool> {
+    let member = state.get(&Key::new(peers::RESOURCE, "", name));
+    member.map_or(Some(false), |member| {
+        member.field_value("status")["runsAgent"].as_bool()
+    })
+}
+
+/// The pods of a node keep their addresses, so routes to another range would miss them.
+fn check_range(stored: &Object, next: &Object) -> Result<(), ApiError> {
+    let range = dual_stack::of_machine(stored);
+    if range.is_none() || range == dual_stack::of_machine(next) {
+        return Ok(());
+    }
+    let why = "may not change once it is set: delete the node, and join it again";
+    let message = format!("Node {:?} is invalid", stored.metadata.name);
+    Err(ApiError::invalid(message, vec![Cause::new("spec.podCIDR", why)]))
+}
+
+fn is_reserved(label: &str) -> bool {
+    let prefix = label.split_once('/').map_or("", |(prefix, _)| prefix);
+    let is_in = |domain: &str| {
+        prefix
+            .strip_suffix(domain)
+            .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    let is_of_kubelet =
+        KUBELET_LABELS.contains(&label) || is_in("node.kubernetes.io") || is_in("kubelet.kubernetes.io");
+    (is_in("kubernetes.io") || is_in("k8s.io")) && !is_of_kubelet
+}
+
+/// Returns a changed part of a Node that its agent may not change.
+fn protected_in_node(stored: Option<&Object>, next: &Object, is_of_server: bool) -> Option<String> {
+    let empty = Object::default();
+    let (old, new) = (&stored.unwrap_or(&empty).metadata, &next.metadata);
+    let labels = old.labels.keys().chain(new.labels.keys());
+    let mut reserved = labels.filter(|label| is_reserved(label) && !(is_of_server && *label == CONTROL_PLANE));
+    if let Some(label) = reserved.find(|label| old.labels.get(*label) != new.labels.get(*label)) {
+        return Some(format!("the label {label}"));
+    }
+    // The servers add `timeAdded` to a stored taint that lacks it.
+    let taints = |node: &Object| {
+        let parts = |taint: &Value| ["key", "value", "effect", "timeAdded"].map(|field| taint[field].text().to_owned());
+        Vec::from_iter(node.field_value("spec")["taints"].items().iter().map(parts))
+    };
+    let keeps_taints = |stored: &Object| {
+        let (old, new) = (taints(stored), taints(next));
+        let is_kept =
+            |(old, new): (&[String; 4], &[String; 4])| old == new || (old[3].is_empty() && old[..3] == new[..3]);
+        old.len() == new.len() && old.iter().zip(&new).all(is_kept)
+    };
+    first_changed([
+        ("taints", !stored.is_none_or(keeps_taints)),
+        ("ownerReferences", old.owner_references != new.owner_references),
+        // A finalizer would keep the node from being deleted.
+        ("finalizers", old.finalizers != new.finalizers),
+    ])
+}
+
+/// Returns a changed part of an object that is not the node's to report.
+fn protected_in_report(resource: &str, stored: &Object, next: &Object) -> Option<String> {
+    let others = |claim: &Object| {
+        let mut status = claim.field_value("status").as_object().cloned().unwrap_or_default();
+        status.retain(|field, _| !OF_EXPANSION.contains(&field.as_str()));
+        status
+    };
+    first_changed([
+        ("labels", stored.metadata.labels != next.metadata.labels),
+        // That of a pod can name a Secret, and that of a volume can move its data.
+        ("annotations", stored.metadata.annotations != next.metadata.annotations),
+        (
+            "the status, except for an expansion",
+            resource == storage::CLAIMS && others(stored) != others(next),
+        ),
+    ])
+}
+
+fn first_changed(parts: [(&str, bool); 3]) -> Option<String> {
+    parts
+        .into_iter()
+        .find_map(|(name, is_changed)| is_changed.then(|| name.to_owned()))
+}
