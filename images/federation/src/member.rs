@@ -38,6 +38,8 @@ pub struct Found {
 pub struct Member<H> {
     pub api: Api<H>,
     pub hub_id: String,
+    /// The only namespaces in which the hub has rights; empty for all.
+    pub namespaces: Vec<String>,
     /// The APIResourceList of each apiVersion.
     discovery: BTreeMap<String, Value>,
     /// By its path, the hash of the manifest that was last applied, and the [`summary`] of the object that resulted.
@@ -50,6 +52,7 @@ impl<H: Host> Member<H> {
         Member {
             api,
             hub_id,
+            namespaces: Vec::new(),
             discovery: BTreeMap::new(),
             applied: BTreeMap::new(),
             hasher: RandomState::new(),
@@ -160,7 +163,7 @@ impl<H: Host> Member<H> {
         ))
     }
 
-    /// Returns the resources of the nodes that take pods, and the requests of the pods on them.
+    /// Returns the resources of the nodes that take pods, and the requests of the pods on them that the hub may list.
     pub fn resource_summary(&mut self) -> Result<Value, Error> {
         let (mut allocatable, mut allocated, mut nodes) = (Resources::default(), Resources::default(), Vec::new());
         self.api.list("/api/v1/nodes", JSON, |node| {
@@ -169,11 +172,15 @@ impl<H: Host> Member<H> {
                 nodes.push(node["metadata"]["name"].clone());
             }
         })?;
-        self.api.list("/api/v1/pods", JSON, |pod| {
-            if nodes.contains(&pod["spec"]["nodeName"]) && !pod_model::is_finished(text(&pod["status"]["phase"])) {
-                allocated = allocated.plus(requests(&pod["spec"]));
-            }
-        })?;
+        let of_namespace = |name: &String| format!("/api/v1/namespaces/{}/pods", escape(name));
+        let all = self.namespaces.is_empty().then(|| "/api/v1/pods".to_owned());
+        for path in self.namespaces.iter().map(of_namespace).chain(all) {
+            self.api.list(&path, JSON, |pod| {
+                if nodes.contains(&pod["spec"]["nodeName"]) && !pod_model::is_finished(text(&pod["status"]["phase"])) {
+                    allocated = allocated.plus(requests(&pod["spec"]));
+                }
+            })?;
+        }
         let format = |sum: Resources| {
             let (cpu, memory) = (
                 quantity::format_millis(sum.milli_cpu),

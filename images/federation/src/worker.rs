@@ -7,7 +7,7 @@ use crate::{
     work::{self, Failed},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use federation_model::{API_VERSION, NAMESPACE, TOKEN_SECONDS, token_path, worker_name};
+use federation_model::{API_VERSION, NAMESPACE, TOKEN_SECONDS, items, text, token_path, worker_name};
 use pod_model::conditions;
 use sampan_image_http::Host;
 use serde_json::{Value, json};
@@ -103,7 +103,12 @@ impl<H: Host> Worker<H> {
     fn pass(&mut self) -> Result<(), Error> {
         let cluster = format!("/apis/{API_VERSION}/managedclusters/{}", self.name);
         if self.hub.host.now() >= self.probe_due {
-            self.status = self.hub.get(&cluster)?["status"].take();
+            let mut stored = self.hub.get(&cluster)?;
+            self.status = stored["status"].take();
+            self.member.namespaces = items(&stored["spec"]["namespaces"])
+                .iter()
+                .map(|name| text(name).to_owned())
+                .collect();
             self.probe_due = self.hub.host.now() + self.period;
             // A server that sheds load has answered.
             self.failure = self

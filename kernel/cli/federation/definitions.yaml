@@ -31,6 +31,7 @@ spec:
                 apiEndpoint: {type: string, description: The URL of the member's Kubernetes API.}
                 periodSeconds: {type: integer, minimum: 1, description: How often the worker asks the member.}
                 allow: {type: array, items: {type: string}, description: Further resources that the hub may write.}
+                namespaces: {type: array, items: {type: string}, description: The only namespaces whose objects it gets. Empty stands for all.}
             status: {type: object, x-kubernetes-preserve-unknown-fields: true}
 ---
 apiVersion: apiextensions.k8s.io/v1

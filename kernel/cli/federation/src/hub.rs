@@ -1,5 +1,6 @@
 //! Adds members to a hub, and removes them. Each step of a join can be repeated, so a second one completes or renews the first.
 use crate::{
+    accounts,
     kubeconfig::decode,
     objects::{self, Worker},
     proxy,
@@ -7,7 +8,7 @@ use crate::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use federation_model::{
-    API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, TOKEN_SECONDS, account_name, api_path, items,
+    API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, TOKEN_SECONDS, account_name, api_path, is_joined_for, items,
     needs_replacement, object_id, text, token_path, worker_name,
 };
 use sampan_manifests::{doc::condition, manifest};
@@ -18,6 +19,9 @@ use std::time::Duration;
 const DEFINITIONS: &str = include_str!("../definitions.yaml");
 
 const DEFAULT_PERIOD_SECONDS: u64 = 5;
+
+/// The feature level from which servers give a worker the Works of its own member.
+const SEPARATE_WORKS_LEVEL: u32 = 12;
 
 /// The time that the controller gets to act on a change that was made just before a `leave`.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
@@ -33,6 +37,8 @@ pub struct Registration {
     pub period_seconds: Option<u64>,
     /// Further resources that the hub may write, as in `widgets.example.com`.
     pub allow: Vec<String>,
+    /// The only namespaces whose objects the member gets; empty for all.
+    pub namespaces: Option<Vec<String>>,
 }
 
 /// The result of [`Hub::prepare`].
@@ -110,6 +116,10 @@ impl Hub {
         if !settings.allow.is_empty() {
             spec["allow"] = json!(settings.allow);
         }
+        if let Some(namespaces) = settings.namespaces {
+            spec["namespaces"] = json!(namespaces);
+        }
+        self.check_namespaces(&name, &spec).await?;
         let labels = settings
             .labels
             .into_iter()
@@ -127,6 +137,25 @@ impl Hub {
         }
         let cluster = json!({"apiVersion": API_VERSION, "kind": "ManagedCluster", "metadata": metadata, "spec": spec});
         Ok(Prepared { cluster, proxy })
+    }
+
+    /// Checks that a member has no objects of the hub outside of its namespaces: the hub could no longer change or delete them.
+    async fn check_namespaces(&self, member: &str, spec: &Value) -> Result<()> {
+        if items(&spec["namespaces"]).is_empty() {
+            return Ok(());
+        }
+        let works = self.client.list(&works(&format!("{CLUSTER}%3D{member}"))).await?;
+        let outside = works
+            .iter()
+            .map(parts_of_name)
+            .filter(|[_, namespace, _]| !is_joined_for(spec, namespace));
+        let policies = Vec::from_iter(outside.map(|[_, namespace, name]| format!("{namespace}/{name}"))).join(", ");
+        ensure!(
+            policies.is_empty(),
+            "{member} has objects of the policies {policies}: add their namespaces to --namespaces, or first exclude \
+             {member} in their clusterAffinity"
+        );
+        Ok(())
     }
 
     async fn secret(&self, member: &str) -> Result<Option<Value>> {
@@ -169,19 +198,21 @@ impl Hub {
     }
 
     /// Gives the hub an account in the member, stores the result of [`Hub::prepare`], and waits until a worker of `image`
-    /// reaches the member.
+    /// reaches the member. `level` is the hub's feature level.
     ///
     /// # Errors
     /// If a cluster refuses an object, or the member is not ready in time.
-    pub async fn join(&self, member: &Client, prepared: &Prepared, image: &str, timeout: Duration) -> Result<()> {
+    pub async fn join(
+        &self,
+        member: &Client,
+        prepared: &Prepared,
+        image: &str,
+        level: u32,
+        timeout: Duration,
+    ) -> Result<()> {
         let Prepared { cluster, proxy } = prepared;
-        for object in objects::of_hub() {
-            self.client.apply(&object).await?;
-        }
-        let role = objects::member_role(&self.id, &cluster["spec"]["allow"]);
-        for object in objects::member_account(&member.apply(&role).await?) {
-            member.apply(&object).await?;
-        }
+        self.client.apply(&objects::namespace(NAMESPACE)).await?;
+        accounts::grant(member, &self.id, &cluster["spec"]).await?;
         let spec = json!({"expirationSeconds": TOKEN_SECONDS});
         let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
         let issued = member.post(&token_path(&self.id), &request).await?;
@@ -191,6 +222,12 @@ impl Hub {
             Some(_) => self.client.merge(&path, cluster).await?,
             None => self.client.post(&clusters(), cluster).await?,
         };
+        if level < SEPARATE_WORKS_LEVEL {
+            terminal::warn("the worker may read and write the Works of all members: upgrade the hub, and join again");
+        }
+        for object in objects::worker_account(&stored, level >= SEPARATE_WORKS_LEVEL) {
+            self.client.apply(&object).await?;
+        }
         let worker = Worker {
             image,
             proxy,
@@ -201,6 +238,7 @@ impl Hub {
         };
         let secret = self.client.apply(&worker.secret(&stored)).await?;
         self.client.apply(&worker.deployment(&stored, &secret)).await?;
+        accounts::remove_shared(&self.client).await?;
         let is_ready = |cluster: &Value| {
             let ready = condition(cluster, "Ready");
             ready["status"] == "True" && text(&ready["message"]).is_empty()
@@ -303,7 +341,7 @@ impl Hub {
             proxy: decode(text(&secret["data"]["proxy"]))?,
             ..Endpoint::default()
         };
-        // The role owns the account and the binding.
+        // The role owns the account, the bindings and the roles in namespaces.
         let role = rest::path(&objects::member_role(&self.id, &Value::Null));
         let member = Client::new(endpoint, self.client.timeout)?;
         member.delete(&role).await

@@ -1,4 +1,5 @@
 //! The work of `sampan federation`: registers members with a hub, removes them, and shows their state.
+mod accounts;
 mod hub;
 mod kubeconfig;
 mod objects;

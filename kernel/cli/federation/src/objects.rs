@@ -5,11 +5,15 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use federation_model::{CLUSTER, NAMESPACE, RESOURCES, account_name, items, text, worker_name};
 use serde_json::{Value, json};
 
-const RBAC: &str = "rbac.authorization.k8s.io";
+pub const RBAC: &str = "rbac.authorization.k8s.io";
 const GROUP: &str = "federation.sampan";
 
 fn rule(group: &str, resources: &[&str], verbs: &[&str]) -> Value {
     json!({"apiGroups": [group], "resources": resources, "verbs": verbs})
+}
+
+fn rule_for(group: &str, resource: &str, name: &str, verb: &str) -> Value {
+    json!({"apiGroups": [group], "resources": [resource], "resourceNames": [name], "verbs": [verb]})
 }
 
 fn role(kind: &str, metadata: Value, rules: Vec<Value>) -> Value {
@@ -42,46 +46,75 @@ fn owned(mut object: Value, owner: &Value) -> Value {
     object
 }
 
-/// Returns the hub's namespace, and the account of the workers with its rights.
-pub fn of_hub() -> [Value; 6] {
-    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
-    let account = account(NAMESPACE, "worker");
-    let rules = vec![
-        rule(GROUP, &["works"], &["get", "list", "watch", "patch"]),
-        rule(GROUP, &["works/status"], &["patch"]),
-        rule("", &["secrets"], &["patch"]),
-    ];
-    let local = role("Role", account["metadata"].clone(), rules);
-    let rules = vec![
-        rule(GROUP, &["managedclusters"], &["get"]),
-        rule(GROUP, &["managedclusters/status"], &["patch"]),
-    ];
-    let global = role("ClusterRole", json!({"name": "sampan:federation-worker"}), rules);
-    let (of_local, of_global) = (binding(&local, &account), binding(&global, &account));
-    [namespace, account, local, global, of_local, of_global]
+pub fn namespace(name: &str) -> Value {
+    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
 }
 
-/// Returns the rights of a hub in a member. `allow` is a list of further resources.
-pub fn member_role(hub_id: &str, allow: &Value) -> Value {
-    let name = account_name(hub_id);
-    let own = |group: &str, resource: &str, verb: &str| {
-        let mut rule = rule(group, &[resource], &[verb]);
-        rule["resourceNames"] = json!([name]);
-        rule
-    };
-    let mut rules = vec![
-        rule("", &["namespaces"], &["create"]),
-        rule("", &["nodes", "pods"], &["list"]),
-        own("", "serviceaccounts/token", "create"),
-        // For `leave`.
-        own(RBAC, "clusterroles", "delete"),
+/// Returns an account in the hub, with its rights in its namespace and in the cluster.
+pub fn hub_account(name: &str, local: Vec<Value>, global: Vec<Value>) -> [Value; 5] {
+    let account = account(NAMESPACE, name);
+    let local = role("Role", account["metadata"].clone(), local);
+    let global = role(
+        "ClusterRole",
+        json!({"name": format!("sampan:federation-{name}")}),
+        global,
+    );
+    let (of_local, of_global) = (binding(&local, &account), binding(&global, &account));
+    [account, local, global, of_local, of_global]
+}
+
+/// Returns the account of the worker for a stored ManagedCluster. Servers that `separate_works` give it those of its member.
+pub fn worker_account(cluster: &Value, separate_works: bool) -> [Value; 5] {
+    let member = text(&cluster["metadata"]["name"]);
+    let name = worker_name(member);
+    let mut local = vec![rule_for("", "secrets", &name, "patch")];
+    if !separate_works {
+        local.push(rule(GROUP, &["works"], &["get", "list", "watch", "patch"]));
+        local.push(rule(GROUP, &["works/status"], &["patch"]));
+    }
+    let global = vec![
+        rule_for(GROUP, "managedclusters", member, "get"),
+        rule_for(GROUP, "managedclusters/status", member, "patch"),
     ];
-    let further: Vec<&str> = items(allow).iter().map(text).collect();
+    hub_account(&name, local, global).map(|object| owned(object, cluster))
+}
+
+/// Returns the rights of a hub in the whole of a member, by the spec of its ManagedCluster.
+pub fn member_role(hub_id: &str, spec: &Value) -> Value {
+    let name = account_name(hub_id);
+    let mut rules = vec![
+        rule("", &["nodes"], &["list"]),
+        rule_for("", "serviceaccounts/token", &name, "create"),
+        // For `leave`.
+        rule_for(RBAC, "clusterroles", &name, "delete"),
+    ];
+    if items(&spec["namespaces"]).is_empty() {
+        rules.push(rule("", &["namespaces"], &["create"]));
+        rules.extend(rules_for_objects(spec));
+    }
+    role("ClusterRole", json!({"name": name}), rules)
+}
+
+fn rules_for_objects(spec: &Value) -> Vec<Value> {
+    let mut rules = vec![rule("", &["pods"], &["list"])];
+    let further: Vec<&str> = items(&spec["allow"]).iter().map(text).collect();
     for resource in [&RESOURCES[..], &further[..]].concat() {
         let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
         rules.push(rule(group, &[plural], &["get", "create", "patch", "delete"]));
     }
-    role("ClusterRole", json!({"name": name}), rules)
+    rules
+}
+
+/// Returns the rights of a hub in one namespace of a member, as dependents of the stored [`member_role`].
+pub fn namespace_rights(owner: &Value, namespace: &str, spec: &Value) -> [Value; 2] {
+    let name = text(&owner["metadata"]["name"]);
+    let role = role(
+        "Role",
+        json!({"name": name, "namespace": namespace}),
+        rules_for_objects(spec),
+    );
+    let binding = binding(&role, &account("kube-system", name));
+    [role, binding].map(|object| owned(object, owner))
 }
 
 /// Returns the account and the binding for the stored [`member_role`].
@@ -148,7 +181,7 @@ impl Worker<'_> {
             "volumeMounts": [{"name": "member", "mountPath": "/etc/member", "readOnly": true}],
         });
         let pod = json!({
-            "serviceAccountName": "worker", "enableServiceLinks": false, "containers": [container],
+            "serviceAccountName": name, "enableServiceLinks": false, "containers": [container],
             "volumes": [{"name": "member", "secret": {"secretName": name}}],
         });
         let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {

@@ -80,6 +80,13 @@ fn member_row(member: &Value, workers: &[Value]) -> [String; 5] {
     } else {
         (ready["reason"].as_str().unwrap_or("Unknown"), text(&ready["message"]))
     };
+    let namespaces = Vec::from_iter(items(&member["spec"]["namespaces"]).iter().map(text)).join(",");
+    let limit = format!("only for the namespaces {namespaces}");
+    let message = if message.is_empty() && !namespaces.is_empty() {
+        limit.as_str()
+    } else {
+        message
+    };
     let labels = member["metadata"]["labels"].as_object().into_iter().flatten();
     let labels: Vec<String> = labels.map(|(key, value)| format!("{key}={}", text(value))).collect();
     let labels = labels.join(",");
@@ -99,8 +106,8 @@ fn policy_row(policy: &Value) -> [String; 6] {
     let members: Vec<String> = items(&policy["status"]["clusters"]).iter().map(share).collect();
     let conditions = ["Scheduled", "Applied", "Ready"].map(|name| condition(policy, name));
     let causes = conditions.into_iter().filter(|one| one["status"] != "True");
-    // An unknown name stops nothing, so it must not hide what does.
-    let cause = causes.min_by_key(|one| one["reason"] == "UnknownMember");
+    // An unknown name or a member of other namespaces stops nothing, so it must not hide what does.
+    let cause = causes.min_by_key(|one| matches!(text(&one["reason"]), "UnknownMember" | "NamespaceNotJoined"));
     let is_observed = policy["status"]["observedGeneration"] == policy["metadata"]["generation"];
     let cause = if is_observed {
         cause.unwrap_or(conditions[2])

@@ -29,6 +29,7 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(900);
 
 const JOIN_EXAMPLES: &str = "Examples:
   sampan federation join east --label region=eu
+  sampan federation join north --namespaces shop,blog
   sampan federation join prod --kubeconfig ~/.kube/config --name cloud
   sampan federation join west --address https://west.example:6443 --allow widgets.example.com";
 
@@ -85,6 +86,12 @@ struct JoinArgs {
     /// Further resources that the hub may write in the member [default: as at its last join]
     #[arg(long, value_name = "RESOURCE.GROUP", value_delimiter = ',')]
     allow: Vec<String>,
+    /// The only namespaces in which the hub gets rights and places objects [default: as at its last join, else all]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = namespace)]
+    namespaces: Option<Vec<String>>,
+    /// Lift the limit of an earlier --namespaces
+    #[arg(short = 'A', long, conflicts_with = "namespaces")]
+    all_namespaces: bool,
     /// How often the member is asked, and how long it may take to answer [default: as at its last join, else 5s]
     #[arg(long, value_name = "TIME", value_parser = age::parse_duration)]
     period: Option<Duration>,
@@ -99,6 +106,10 @@ fn member_name(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     Err("the name of a member has at most 63 lower-case letters, digits and '-'".to_owned())
+}
+
+fn namespace(text: &str) -> Result<String, &'static str> {
+    member_name(text).map_err(|_| "the name of a namespace has 1 to 63 lower-case letters, digits and '-'")
 }
 
 fn label(text: &str) -> Result<(String, String), String> {
@@ -153,6 +164,9 @@ async fn client(global: &Global) -> Result<Client> {
 async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     let name = args.name.map_or_else(|| member_name(&args.member), Ok);
     let name = name.map_err(|problem| anyhow::anyhow!("{problem}: choose one with --name"))?;
+    if global.namespace.is_some() {
+        terminal::warn("--namespace does not limit a member: --namespaces does");
+    }
     let member = if let Some(file) = &args.kubeconfig {
         Client::new(read_kubeconfig(file, &args.member)?, global.request_timeout)?
     } else {
@@ -167,6 +181,7 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
         proxy: args.proxy,
         period_seconds: args.period.map(|period| period.as_secs().max(1)),
         allow: args.allow,
+        namespaces: args.namespaces.or(args.all_namespaces.then(Vec::new)),
     };
     let cluster = hub.prepare(&member, settings).await?;
     let is_first = hub.add_kinds().await?;
@@ -181,7 +196,8 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     let image = sampan_container::builtin_name(sampan_builtin::WORKER_IMAGE);
     let loaded = load_component(&image, sampan_builtin::FEDERATION_WORKER, &session).await;
     loaded.context("cannot load the worker's image")?;
-    hub.join(&member, &cluster, &image, args.timeout).await?;
+    let level = session.status().await?.level;
+    hub.join(&member, &cluster, &image, level, args.timeout).await?;
     println!("managedcluster.federation.sampan/{name} joined");
     Ok(())
 }

@@ -195,6 +195,8 @@ fn a_federation_spreads_replicas_moves_them_and_names_what_is_wrong() {
         let mut clusters = Clusters::start();
         let kubeconfig = clusters.start_kubernetes();
         spread(&clusters);
+        separate_workers(&clusters);
+        limit_namespaces(&clusters);
         fail_over_and_return(&clusters);
         kill_worker(&clusters);
         replace_policy(&clusters);
@@ -209,6 +211,8 @@ fn a_federation_spreads_replicas_moves_them_and_names_what_is_wrong() {
 }
 
 fn spread(clusters: &Clusters) {
+    clusters.ok(HUB, "create namespace sampan-federation");
+    clusters.ok(HUB, "create serviceaccount worker -n sampan-federation");
     for host in MEMBERS {
         clusters.ok(host, "image load --demo");
         clusters.ok(HUB, &format!("{JOIN} {} --label region=eu", NAMES[host]));
@@ -229,6 +233,60 @@ fn spread(clusters: &Clusters) {
             greeting
         );
     }
+}
+
+fn separate_workers(clusters: &Clusters) {
+    assert!(
+        !clusters
+            .run(HUB, "get serviceaccount worker -n sampan-federation")
+            .status
+            .success()
+    );
+    let worker = "-n sampan-federation --as system:serviceaccount:sampan-federation:worker-east";
+    clusters.ok(HUB, &format!("get work east.default.greeter {worker}"));
+    for line in [
+        "get works",
+        "get works -l federation.sampan.dev/cluster=west",
+        "get work west.default.greeter",
+        "get managedcluster west",
+        "patch secret worker-west --type merge -p {}",
+        "label work east.default.greeter --overwrite federation.sampan.dev/cluster=west",
+        r#"patch work east.default.greeter --type merge -p {"spec":{"manifests":[]}}"#,
+    ] {
+        let done = clusters.run(HUB, &format!("{line} {worker}"));
+        assert!(
+            String::from_utf8_lossy(&done.stderr).contains("is forbidden"),
+            "{line}: {done:?}"
+        );
+    }
+}
+
+/// West stays limited for the rest of the test.
+fn limit_namespaces(clusters: &Clusters) {
+    let done = clusters.run(HUB, "federation join west --namespaces blog");
+    assert!(
+        String::from_utf8_lossy(&done.stderr).contains("default/greeter"),
+        "{done:?}"
+    );
+    let id = clusters.ok(HUB, "get namespace kube-system -o jsonpath={.metadata.uid}");
+    let ask = format!("auth can-i get secrets --as system:serviceaccount:kube-system:sampan-federation-{id}");
+    for (flags, expected) in [
+        ("--namespaces default,blog", [true, true, false]),
+        ("--all-namespaces", [true, true, true]),
+        ("--namespaces default", [true, false, false]),
+        ("", [true, false, false]),
+    ] {
+        clusters.ok(HUB, &format!("federation join west {flags}"));
+        let may = |namespace| clusters.run(WEST, &format!("{ask} -n {namespace}")).status.success();
+        assert_eq!(["default", "blog", "kube-system"].map(may), expected, "{flags}");
+    }
+    let mut outside = policy("outside", "v1", "ConfigMap", "west");
+    outside["metadata"]["namespace"] = json!("kube-system");
+    clusters.ok(HUB, "create configmap outside -n kube-system");
+    clusters.apply(HUB, &outside);
+    clusters.until_status(&["outside", "west: it is not joined for the namespace kube-system"]);
+    assert!(!clusters.ok(HUB, "get works -A -o name").contains("outside"));
+    clusters.ok(HUB, "delete pp outside -n kube-system");
 }
 
 fn fail_over_and_return(clusters: &Clusters) {
@@ -388,7 +446,10 @@ fn name_causes(clusters: &Clusters) {
 }
 
 fn use_kubernetes(clusters: &Clusters, kubeconfig: &Path) {
-    let join = format!("federation join kube --kubeconfig {}", kubeconfig.display());
+    let join = format!(
+        "federation join kube --namespaces default --kubeconfig {}",
+        kubeconfig.display()
+    );
     waits::until!(let done = clusters.run(HUB, &join); done.status.success(),
         within TIMEOUT, every 500 ms, "{done:?}\n{}", clusters.log("kube"));
     let mut policy = policy("greeter", "apps/v1", "Deployment", "kube");
@@ -410,7 +471,7 @@ fn leave(clusters: &Clusters) {
         clusters.ok(WEST, "get configmap taken -o jsonpath={.data.owner}"),
         "west"
     );
-    let left = "get deployments,services,configmaps,widgets,serviceaccounts,clusterroles -A -o name";
+    let left = "get deployments,services,configmaps,widgets,serviceaccounts,clusterroles,roles -A -o name";
     waits::until!(let names = clusters.ok(WEST, left); !["greeter", "widget", "federation"].iter().any(|name| names.contains(name)),
         within TIMEOUT, every 100 ms, "{names}");
 

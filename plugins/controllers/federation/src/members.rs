@@ -6,7 +6,7 @@ use crate::{
     templates::has_labels,
     works::{self, work_key},
 };
-use federation_model::{NAMESPACE, items, text, worker_name};
+use federation_model::{NAMESPACE, is_joined_for, items, text, worker_name};
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     time,
@@ -119,6 +119,31 @@ pub fn matches(affinity: &Value, cluster: &Object) -> bool {
         && has_labels(cluster, &affinity["labelSelector"])
 }
 
+fn is_wanted(policy: &Object, cluster: &Object) -> bool {
+    matches(&policy.spec()["placement"]["clusterAffinity"], cluster)
+}
+
+fn is_selected(policy: &Object, cluster: &Object) -> bool {
+    is_wanted(policy, cluster) && is_joined_for(cluster.spec(), &policy.key.namespace)
+}
+
+/// Returns a problem for each member that matches a policy, but is not joined for its namespace.
+pub fn not_joined(policy: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
+    let problem = |cluster: &Object| {
+        let (name, namespace) = (cluster.name(), &policy.key.namespace);
+        Problem::new(
+            "NamespaceNotJoined",
+            &format!("{name}: it is not joined for the namespace {namespace}"),
+        )
+    };
+    let clusters = snapshot.list(&Query::all(CLUSTERS));
+    clusters
+        .iter()
+        .filter(|one| is_wanted(policy, one) && !is_selected(policy, one))
+        .map(problem)
+        .collect()
+}
+
 pub fn any_ready(members: &[Member]) -> bool {
     members.iter().any(|member| member.state == State::Ready)
 }
@@ -163,7 +188,7 @@ pub fn awaited(policy: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
         let key = work_key(cluster.name(), &policy.key);
         !cluster.is_deleting()
             && cluster.has_condition("Ready", "True")
-            && matches(&policy.spec()["placement"]["clusterAffinity"], cluster)
+            && is_selected(policy, cluster)
             && snapshot.get(&key).is_some_and(|work| work.is_deleting())
     };
     let problem = |cluster: &Object| {
@@ -176,8 +201,7 @@ pub fn awaited(policy: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
 
 /// Returns the members of a policy with their states, and requeues it for the next change of one.
 pub fn classify(policy: &Object, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) -> Vec<Member> {
-    let affinity = &policy.spec()["placement"]["clusterAffinity"];
-    let mut members = read(&policy.key, |cluster| matches(affinity, cluster), snapshot);
+    let mut members = read(&policy.key, |cluster| is_selected(policy, cluster), snapshot);
     let since = |member: &Member| time::parse(text(&member.cluster.condition("Ready")?["lastTransitionTime"]));
     // Silence counts only while another member answers: otherwise the hub may be the one that is cut off.
     let answering = members

@@ -48,7 +48,7 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
     let mut members = members::classify(policy, snapshot, now_ms, plan);
     let mut delays = members::awaited(policy, snapshot);
     if delays.is_empty() {
-        problems.extend(why_none_fits(policy, &members));
+        problems.extend(why_none_fits(policy, &members, snapshot));
     }
     for member in members.iter_mut().filter(|member| member.state != State::Excluded) {
         find_predecessors(key, member, templates, snapshot);
@@ -74,9 +74,14 @@ pub fn place(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &mut Plan) {
     status::report(policy, templates, &members, &problems, snapshot, now_ms, plan);
 }
 
-fn why_none_fits(policy: &Object, members: &[Member]) -> Option<Problem> {
+fn why_none_fits(policy: &Object, members: &[Member], snapshot: &dyn Snapshot) -> Option<Problem> {
     if members.iter().all(|member| member.state == State::Excluded) {
-        return Some(Problem::new("NoClusterFit", "no member matches clusterAffinity"));
+        let message = if members::not_joined(policy, snapshot).is_empty() {
+            "no member matches clusterAffinity"
+        } else {
+            "no member of this namespace matches clusterAffinity"
+        };
+        return Some(Problem::new("NoClusterFit", message));
     }
     division::without_weight(policy, members)
 }

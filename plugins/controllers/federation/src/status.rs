@@ -79,7 +79,12 @@ pub fn report(
         not_ready.insert(problems.len(), Problem::new("NotReady", &message));
     }
     // The rest of the policy does its job, as after a member has left. So such a name leaves it ready.
-    let not_scheduled = [problems, &names::unknown(policy, snapshot)].concat();
+    let not_scheduled = [
+        problems,
+        &names::unknown(policy, snapshot),
+        &members::not_joined(policy, snapshot),
+    ]
+    .concat();
     let mut all = items(&policy.status()["conditions"]).to_vec();
     for (kind, problems) in [
         ("Scheduled", &not_scheduled),

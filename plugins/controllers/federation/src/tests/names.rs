@@ -1,4 +1,4 @@
-//! Tests of policies that name members which do not exist.
+//! Tests of policies that name members which do not exist, or not for their namespace.
 use super::*;
 
 #[test]
@@ -43,4 +43,17 @@ fn a_name_that_no_member_has_is_reported_with_its_field() {
             (&json!("False"), json!(ready))
         );
     }
+}
+
+#[test]
+fn a_member_of_other_namespaces_gets_nothing_and_is_reported() {
+    let mut hub = Hub::new();
+    hub.change(&cluster_key("a"), json!({"spec": {"namespaces": ["blog"]}}));
+    hub.change(&cluster_key("b"), json!({"spec": {"namespaces": ["blog", "shop"]}}));
+    hub.finish(&NAMES);
+    assert!(matches!(hub.shares(), [0, 4, 5] | [0, 5, 4]));
+    assert_eq!(
+        [hub.reason("Scheduled"), hub.reason("Ready")],
+        ["NamespaceNotJoined", "Ready"]
+    );
 }
