@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "sampan/v1/volumes.proto",
         "sampan/v1/peers.proto",
         "sampan/v1/certificates.proto",
+        "sampan/v1/keys.proto",
         "sampan/v1/tunnels.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;

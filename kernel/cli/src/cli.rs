@@ -121,7 +121,9 @@ pub enum Command {
     Plugin(commands::plugin::PluginArgs),
     /// Manage the images on the nodes, and build images
     Image(commands::image::ImageArgs),
-    /// Manage the tokens that machines join with
+    /// Encrypt the Secrets on the servers' disks, and rotate their keys
+    SecretsEncrypt(commands::secrets_encrypt::SecretsEncryptArgs),
+    /// Manage the tokens that machines join with, and the key for those of ServiceAccounts
     Token(commands::token::TokenArgs),
     /// List and renew certificates; approve and deny requests for them
     #[command(visible_alias = "cert")]
@@ -278,6 +280,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Install(args) => done(install::install(args, global).await),
         Command::Uninstall(args) => done(install::uninstall(args, global).await),
         Command::Demo(args) => sampan_demo::run(args).await,
+        Command::SecretsEncrypt(args) => done(commands::secrets_encrypt::run(args, &global.session()?).await),
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
         Command::Member(args) => {
             let command = async |session: &Session| commands::member::run(args, session).await;

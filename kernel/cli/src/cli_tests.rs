@@ -149,6 +149,8 @@ fn objects_are_made_and_changed_with_kubectls_flags() {
         "sampan auth can-i --list --as anna --as-group devs",
         "sampan create role reader --verb=get,list --resource=pods,pods/log",
         "sampan create clusterrolebinding ops --clusterrole=view --group=ops",
+        "sampan secrets-encrypt rotate-keys --timeout 10m",
+        "sampan token rotate-key --grace 1h",
         "sampan create token builder --duration=10m",
         "sampan up --audit-log audit.log --oidc-issuer-url https://id.example --oidc-client-id sampan",
         "sampan auth can-i delete pod/web -n team",

@@ -162,6 +162,7 @@ async fn within() -> Result<f64> {
         joins: false,
         alone: false,
         quota_bytes: u64::MAX,
+        keys: Default::default(),
     })?;
     let create = |kind: &str, namespace: &str, name: &str| {
         let kind = kinds::of_manifest("v1", kind)?;

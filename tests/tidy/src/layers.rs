@@ -42,7 +42,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("printers",    "api"),
     ("kinds",       "api state printers"),
     ("patch",       "api state kinds"),
-    ("auth",        "api tls state replica"),
+    ("keys",        "api tls state replica"),
+    ("auth",        "api tls state replica keys"),
     ("webhooks",    "api tls state replica kinds auth"),
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
@@ -51,7 +52,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("replay",      "api state sandbox replica scheduling"),
     ("flow-control", "api state replica kinds auth custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
-                     flow-control node-clients pod-metrics tunnel"),
+                     keys flow-control node-clients pod-metrics tunnel"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),

@@ -1,4 +1,5 @@
 //! `token`: manages join tokens.
+use super::token_key;
 use crate::targets::{self, Scope};
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -49,6 +50,15 @@ enum TokenCommand {
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
     },
+    /// Replace the key that signs the tokens of ServiceAccounts; running pods get new ones
+    #[command(
+        after_help = "Examples:\n  sampan token rotate-key\n  sampan token rotate-key --grace 0s    # the key has leaked"
+    )]
+    RotateKey {
+        /// Time for which earlier tokens are still accepted
+        #[arg(long, value_name = "TIME", default_value = token_key::DEFAULT_GRACE, value_parser = age::parse_duration)]
+        grace: Duration,
+    },
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -80,6 +90,7 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
             println!("{}", made.token);
             Ok(())
         }
+        TokenCommand::RotateKey { grace } => token_key::rotate(session, grace).await,
         TokenCommand::List => list(session).await,
         TokenCommand::Revoke { ids } => {
             for id in ids {

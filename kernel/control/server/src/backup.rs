@@ -176,7 +176,8 @@ pub fn restore(path: &Path, data: &Path, names: Names) -> Result<Restored, Backu
         }
         let checkpoints = server.join("snap");
         private_dir(&checkpoints)?;
-        write_checkpoint(&checkpoints, &header, &store)?;
+        let keys = sampan_keys::DiskKeys::open(&server, None, true).map_err(std::io::Error::other)?;
+        write_checkpoint(&checkpoints, &header, &store, keys.in_use())?;
         write_private(&server.join(NAMES), &serde_json::to_vec_pretty(&names)?)?;
         write_private(&server.join("cluster"), cluster.as_bytes())?;
         // The restore is complete; the rename publishes it atomically.

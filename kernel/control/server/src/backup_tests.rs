@@ -28,6 +28,7 @@ async fn saved_at(dir: &Path, level: u32) -> (PathBuf, Vec<u8>) {
         joins: false,
         alone: false,
         quota_bytes: sampan_replica::DEFAULT_QUOTA,
+        keys: Default::default(),
     })
     .unwrap();
     let member = object(peers::RESOURCE, "s0").with_field("spec", &json!({"id": 7, "address": "h:1"}));
@@ -82,6 +83,7 @@ async fn a_new_cluster_begins_with_the_state_and_without_the_old_identity() {
         joins: false,
         alone: false,
         quota_bytes: sampan_replica::DEFAULT_QUOTA,
+        keys: Default::default(),
     })
     .unwrap();
     let state = replica.snapshot();

@@ -86,6 +86,8 @@ pub enum StartError {
     Listen { address: SocketAddr, source: io::Error },
     #[error(transparent)]
     Pki(#[from] PkiError),
+    #[error(transparent)]
+    Keys(#[from] sampan_keys::KeyError),
     #[error("the audit log {} cannot be written ({source}): choose another --audit-log", path.display())]
     AuditLog { path: PathBuf, source: io::Error },
     #[error("this machine cannot run the plugins' engine: {0}")]

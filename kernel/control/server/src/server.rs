@@ -41,6 +41,7 @@ use sampan_auth::{
     pki::Authority,
 };
 use sampan_custom::Converters;
+use sampan_keys::{DiskKeys, Encryption, SharedKeys};
 use sampan_node_clients::NodeClients;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{
@@ -107,9 +108,9 @@ impl Server {
         sampan_state::set_static_blobs(move |digest| precompiled.wasm(digest));
         // The replica comes first: it locks the directory, and only the holder of the lock may write there.
         let post = Arc::default();
-        let (replica, cluster) = data_dir::open(&config, &post).await?;
+        let (replica, cluster, disk) = data_dir::open(&config, &post).await?;
         config.take_identity(&replica.snapshot(), replica.status().member);
-        let started = Self::start_on(config, cluster, replica.clone(), &post).await;
+        let started = Self::start_on(config, cluster, disk, replica.clone(), &post).await;
         if started.is_err() {
             replica.shutdown().await;
         }
@@ -119,14 +120,17 @@ impl Server {
     async fn start_on(
         config: ServerConfig,
         cluster: String,
+        disk: DiskKeys,
         replica: ReplicaHandle,
         post: &OnceLock<Arc<Peers>>,
     ) -> Result<Self, StartError> {
         check_build(&config, &replica)?;
         let port = listen(config.listen).await?;
         let authority = Arc::new(Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes));
+        let keys = Arc::new(SharedKeys::open(&config.data, replica.clone())?);
+        let encryption = Arc::new(Encryption::new(disk, replica.clone()));
         let (issuer, oidc) = (config.issuer.clone(), config.oidc.clone());
-        let authenticator = Authenticator::new(replica.clone(), authority.clone(), issuer, oidc);
+        let authenticator = Authenticator::new(replica.clone(), authority.clone(), keys.clone(), issuer, oidc);
         let audit = config.audit.clone().map(open_audit_log).transpose()?;
         let advertised = advertised(&config, port.address);
         let names = config.certificate_names(port.address, &advertised, &replica.snapshot());
@@ -147,7 +151,7 @@ impl Server {
         let renewer = certificate.renewer().clone();
         let tasks = [spawn_loop(members), spawn_loop(certificate.keep(closing.clone()))];
         if bootstraps(&replica, &config) {
-            create_first_objects(&replica, &config, &peers, &authenticator.accounts).await?;
+            create_first_objects(&replica, &config, &peers, &authenticator.accounts, &keys, &encryption).await?;
         }
         let engine = plugin_engine(&config)?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
@@ -163,6 +167,8 @@ impl Server {
             liveness: Arc::new(NodeLiveness::new(config.node_grace, config.node_clock.clone())),
             nodes,
             authority,
+            keys,
+            encryption,
             authenticator: Arc::new(authenticator),
             certificate: OwnCertificateService {
                 peers: peers.clone(),
@@ -337,7 +343,10 @@ async fn create_first_objects(
     config: &ServerConfig,
     peers: &Peers,
     tokens: &AccountTokens,
+    keys: &SharedKeys,
+    encryption: &Encryption,
 ) -> Result<(), StartError> {
+    let is_new = replica.snapshot().revision() == 0;
     match bootstrap(replica, config, peers.own(), tokens).await {
         // A new build on a full disk must start, so that deletions can free it. The leader updates the plugins later.
         Err(error) if error.reason == Reason::Unavailable && replica.snapshot().revision() > 0 => {
@@ -345,6 +354,11 @@ async fn create_first_objects(
         }
         result => result.map_err(StartError::Bootstrap)?,
     }
+    if let Err(error) = sampan_keys::ensure_token_key(keys, is_new).await {
+        tracing::warn!(%error, "cannot create the key of tokens: run `sampan token rotate-key`");
+    }
+    // Their loops try again, and say what fails.
+    let _ = tokio::join!(keys.report(), encryption.step());
     ranges::check_given(config.ranges, &replica.snapshot()).map_err(StartError::Ranges)
 }
 
@@ -390,6 +404,8 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
         spawn_loop(liveness().mark_silent_nodes(replica(), peers(), closing())),
         spawn_loop(liveness().forward_heartbeats(replica(), peers(), closing())),
         spawn_loop(reporting),
+        spawn_loop(parts.keys.clone().keep(peers(), closing())),
+        spawn_loop(parts.encryption.clone().keep(closing())),
         spawn_loop(membership::availability::run(replica(), closing())),
         spawn_loop(repair::record_members(replica(), own, config.data.clone(), closing())),
         spawn_loop(storage_migration::run(replica(), closing())),

@@ -80,7 +80,7 @@ async fn take(
         .join(format!("{cluster_name}-{}.{EXTENSION}", now.strftime(TIME)));
     let (schedule, name, written) = (schedule.clone(), cluster_name.to_owned(), path.clone());
     let write = move || {
-        save_checkpoint(&written, &header, &store)?;
+        save_checkpoint(&written, &header, &store, &Default::default())?;
         forget_old(&schedule.dir, &name, schedule.keep)
     };
     tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??;

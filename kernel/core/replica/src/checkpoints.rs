@@ -1,10 +1,16 @@
 //! Checkpoints on disk: files named by the log index they include, written to a temporary file and renamed.
-use crate::{Damage, OpenError, io_error};
+//!
+//! An encrypted one has the header of [`crate::encryption`], and then the plain one in frames of one size, each sealed by itself.
+use crate::{
+    Damage, EncryptionKeys, OpenError,
+    encryption::{HEADER_BYTES, OVERHEAD},
+    io_error,
+};
 use bytes::Bytes;
 use sampan_state::{CheckpointError, Decoder, Header, Store, encode_checkpoint};
 use std::{
     fs::{File, OpenOptions},
-    io::{self, BufWriter, Read, Write},
+    io::{self, Read, Seek, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
@@ -19,8 +25,11 @@ const CHECKPOINT: &str = "checkpoint";
 pub const WRITTEN: &str = "tmp";
 const RECEIVED: &str = "received";
 
-/// Size of reads and buffered writes.
-const CHUNK_BYTES: usize = 1 << 20;
+/// The magic of an encrypted checkpoint. Builds without encryption refuse it as newer.
+const ENCRYPTED: &[u8; 8] = b"SAMPCKP2";
+
+/// Plain bytes in each frame but the last. It is part of the format.
+const FRAME_BYTES: usize = 256 << 10;
 
 /// Bytes written between two syncs: one sync of the whole file would delay that of the log.
 const BYTES_PER_SYNC: usize = 8 << 20;
@@ -46,7 +55,7 @@ pub struct Written {
 ///
 /// # Errors
 /// If it cannot be read. An older one is not used instead, since the log may no longer reach back to it.
-pub fn newest(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenError> {
+pub fn newest(dir: &Path, keys: &EncryptionKeys) -> Result<Option<(Store, Header, u64)>, OpenError> {
     clean(dir).map_err(io_error(dir))?;
     // An earlier process may have ended between the rename of a checkpoint and its sync. The log goes on from here, so a power
     // failure must not undo the rename.
@@ -54,22 +63,22 @@ pub fn newest(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenError> {
     files(dir, CHECKPOINT)
         .map_err(io_error(dir))?
         .pop()
-        .map(open)
+        .map(|path| open(path, keys))
         .transpose()
 }
 
 /// Reads the newest checkpoint that is not damaged.
-pub fn newest_intact(dir: &Path) -> Result<Option<(Store, Header, u64)>, OpenError> {
+pub fn newest_intact(dir: &Path, keys: &EncryptionKeys) -> Result<Option<(Store, Header, u64)>, OpenError> {
     let mut all = files(dir, CHECKPOINT)
         .map_err(io_error(dir))?
         .into_iter()
         .rev()
-        .map(open);
+        .map(|path| open(path, keys));
     all.find(|read| !matches!(read, Err(OpenError::Damaged(_)))).transpose()
 }
 
-fn open(path: PathBuf) -> Result<(Store, Header, u64), OpenError> {
-    match read(&path) {
+fn open(path: PathBuf, keys: &EncryptionKeys) -> Result<(Store, Header, u64), OpenError> {
+    match read(&path, keys) {
         Ok(read) => Ok(read),
         Err(ReadError::Io(error)) => Err(Damage::of_read(&path, error)?.into()),
         Err(ReadError::Checkpoint(CheckpointError::Newer)) => Err(OpenError::Version {
@@ -84,39 +93,45 @@ fn open(path: PathBuf) -> Result<(Store, Header, u64), OpenError> {
 ///
 /// # Errors
 /// If it cannot be read, is incomplete, or was changed.
-pub fn read(path: &Path) -> Result<(Store, Header, u64), ReadError> {
+pub fn read(path: &Path, keys: &EncryptionKeys) -> Result<(Store, Header, u64), ReadError> {
     let mut file = File::open(path)?;
     let mut decoder = Decoder::default();
-    let mut chunk = vec![0; CHUNK_BYTES];
-    let mut bytes = 0;
-    loop {
-        match file.read(&mut chunk) {
-            Ok(0) => break,
-            Ok(length) => {
-                bytes += length as u64;
-                decoder.push(&chunk[..length])?;
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error.into()),
+    let mut frame = Vec::with_capacity(FRAME_BYTES + OVERHEAD);
+    (&file).take(HEADER_BYTES as u64).read_to_end(&mut frame)?;
+    let changed = |part: &str| CheckpointError::Damaged(format!("{part} has changed or is cut short"));
+    let cipher = if frame.starts_with(ENCRYPTED) {
+        Some(keys.open(&frame)?.ok_or_else(|| changed("its header"))?)
+    } else {
+        file.rewind()?;
+        None
+    };
+    for number in 0.. {
+        frame.clear();
+        if (&file).take((FRAME_BYTES + OVERHEAD) as u64).read_to_end(&mut frame)? == 0 {
+            break;
         }
+        decoder.push(match &cipher {
+            Some(cipher) => cipher.open(number, &mut frame).ok_or_else(|| changed("a frame"))?,
+            None => &frame,
+        })?;
     }
     let (store, header) = decoder.finish()?;
-    Ok((store, header, bytes))
+    Ok((store, header, file.stream_position()?))
 }
 
 /// Writes a checkpoint and removes those that are no longer needed.
 ///
 /// # Errors
 /// If it cannot be written; existing checkpoints stay.
-pub fn write(dir: &Path, header: &Header, store: &Store) -> io::Result<Written> {
-    let bytes = save(&path_of(dir, header.index), header, store)?;
+pub fn write(dir: &Path, header: &Header, store: &Store, keys: &EncryptionKeys) -> io::Result<Written> {
+    let bytes = save(&path_of(dir, header.index), header, store, keys)?;
     prune(dir, bytes)
 }
 
 /// Writes a checkpoint, and then removes all others.
-pub fn replace_all(dir: &Path, header: &Header, store: &Store) -> io::Result<()> {
+pub fn replace_all(dir: &Path, header: &Header, store: &Store, keys: &EncryptionKeys) -> io::Result<()> {
     let path = path_of(dir, header.index);
-    save(&path, header, store)?;
+    save(&path, header, store, keys)?;
     let mut others = files(dir, CHECKPOINT)?.into_iter().filter(|other| *other != path);
     others.try_for_each(std::fs::remove_file)?;
     sampan_atomic_file::sync_dir(dir)
@@ -126,9 +141,9 @@ pub fn replace_all(dir: &Path, header: &Header, store: &Store) -> io::Result<()>
 ///
 /// # Errors
 /// If it cannot be written; an existing file stays.
-pub fn save(path: &Path, header: &Header, store: &Store) -> io::Result<u64> {
+pub fn save(path: &Path, header: &Header, store: &Store, keys: &EncryptionKeys) -> io::Result<u64> {
     let aside = path.with_extension(WRITTEN);
-    let written = write_file(&aside, encode_checkpoint(header, store).map(Ok::<_, io::Error>));
+    let written = write_file(&aside, encode_checkpoint(header, store).map(Ok::<_, io::Error>), keys);
     let saved = written.and_then(|bytes| sampan_atomic_file::rename(&aside, path).map(|()| bytes));
     saved.inspect_err(|_| drop(std::fs::remove_file(&aside)))
 }
@@ -149,7 +164,11 @@ impl Drop for TempFile {
 ///
 /// # Errors
 /// If it is incomplete, was changed, or the disk is full; the file is removed then.
-pub fn receive(dir: &Path, chunks: impl Iterator<Item = Bytes>) -> Result<(Store, Header, TempFile), ReadError> {
+pub fn receive(
+    dir: &Path,
+    chunks: impl Iterator<Item = Bytes>,
+    keys: &EncryptionKeys,
+) -> Result<(Store, Header, TempFile), ReadError> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
     let mut aside = TempFile {
@@ -161,7 +180,7 @@ pub fn receive(dir: &Path, chunks: impl Iterator<Item = Bytes>) -> Result<(Store
         decoder.push(&chunk)?;
         Ok::<_, ReadError>(chunk)
     });
-    aside.bytes = write_file(&aside.path, chunks)?;
+    aside.bytes = write_file(&aside.path, chunks, keys)?;
     let (store, header) = decoder.finish()?;
     Ok((store, header, aside))
 }
@@ -183,27 +202,40 @@ pub fn adopt(dir: &Path, aside: &mut TempFile, index: u64) -> io::Result<Written
 fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
     path: &Path,
     chunks: impl Iterator<Item = Result<P, E>>,
+    keys: &EncryptionKeys,
 ) -> Result<u64, E> {
     let mut options = OpenOptions::new();
-    let file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    let mut writer = BufWriter::with_capacity(CHUNK_BYTES, file);
-    let (mut bytes, mut unsynced) = (0, 0);
+    // The file exists before its key is chosen, so a look at the directory shows each key that is still needed.
+    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    let (header, cipher) = keys.create(ENCRYPTED)?.unzip();
+    file.write_all(&header.unwrap_or_default())?;
+    let mut number = 0;
+    let mut flush = |frame: &mut Vec<u8>| {
+        if let Some(cipher) = &cipher {
+            cipher.seal(number, frame, 0)?;
+        }
+        file.write_all(frame)?;
+        frame.clear();
+        number += 1;
+        if number.is_multiple_of((BYTES_PER_SYNC / FRAME_BYTES) as u64) {
+            file.sync_data()?;
+        }
+        io::Result::Ok(())
+    };
+    let mut frame = Vec::with_capacity(FRAME_BYTES + OVERHEAD);
     for chunk in chunks {
         let chunk = chunk?;
-        let chunk = chunk.as_ref();
-        writer.write_all(chunk)?;
-        bytes += chunk.len() as u64;
-        unsynced += chunk.len();
-        if unsynced > BYTES_PER_SYNC {
-            writer.get_ref().sync_data()?;
-            unsynced = 0;
+        let mut rest = chunk.as_ref();
+        while let Some((part, more)) = rest.split_at_checked(FRAME_BYTES - frame.len()) {
+            frame.extend_from_slice(part);
+            flush(&mut frame)?;
+            rest = more;
         }
+        frame.extend_from_slice(rest);
     }
-    writer
-        .into_inner()
-        .map_err(io::IntoInnerError::into_error)?
-        .sync_all()?;
-    Ok(bytes)
+    flush(&mut frame)?;
+    file.sync_all()?;
+    Ok(file.stream_position()?)
 }
 
 /// Returns the path of a checkpoint by its index.
@@ -260,9 +292,9 @@ impl Background {
     }
 
     /// Starts the thread.
-    pub fn start(&mut self, dir: &Path, header: Header, store: Store) -> io::Result<()> {
-        let dir = dir.to_owned();
-        let write = move || write(&dir, &header, &store);
+    pub fn start(&mut self, dir: &Path, header: Header, store: Store, keys: &EncryptionKeys) -> io::Result<()> {
+        let (dir, keys) = (dir.to_owned(), keys.clone());
+        let write = move || write(&dir, &header, &store, &keys);
         self.running = Some(Builder::new().name("checkpoint".to_owned()).spawn(write)?);
         Ok(())
     }

@@ -9,6 +9,7 @@ mod commits;
 mod deliveries;
 mod dir_sync;
 mod driver;
+mod encryption;
 mod leader;
 pub mod leader_loop;
 mod listeners;
@@ -28,6 +29,7 @@ mod write_ahead_log;
 pub use changes::{Changes, IDLE_WAKE_UPS};
 pub use checkpoints::{WRITTEN as UNFINISHED, save as save_checkpoint, write as write_checkpoint};
 pub use driver::SendMessage;
+pub use encryption::{EncryptionKeys, KeyId};
 pub use lock::Lock;
 pub use published::Batch;
 pub use repair::{Damage, Salvage, replace_state};
@@ -58,8 +60,11 @@ pub type Results = Vec<Result<Committed, ApiError>>;
 pub const DEFAULT_QUOTA: u64 = 8 << 30;
 
 /// The directories of checkpoints and of the log in the replica's directory.
-const CHECKPOINTS: &str = "snap";
-const LOG: &str = "log";
+pub const CHECKPOINTS: &str = "snap";
+pub const LOG: &str = "log";
+
+/// Prefix of the directories with the files that a repair has replaced.
+pub const DAMAGED: &str = "damaged-";
 
 /// Requests queued for the driver; callers of a full queue wait.
 const QUEUE_CAPACITY: usize = 4096;
@@ -84,6 +89,7 @@ pub struct ReplicaConfig {
     pub alone: bool,
     /// Quota of the state.
     pub quota_bytes: u64,
+    pub keys: EncryptionKeys,
 }
 
 impl ReplicaConfig {
@@ -96,6 +102,7 @@ impl ReplicaConfig {
             joins: false,
             alone: false,
             quota_bytes: DEFAULT_QUOTA,
+            keys: EncryptionKeys::default(),
         }
     }
 }
@@ -191,6 +198,7 @@ pub struct ReplicaHandle {
     slow_disk: Weak<SlowDisk>,
     /// The directory of checkpoints.
     snapshots: Arc<Path>,
+    keys: EncryptionKeys,
 }
 
 impl ReplicaHandle {
@@ -238,6 +246,7 @@ impl ReplicaHandle {
             clock: driver.timing.clone(),
             slow_disk: Arc::downgrade(&driver.slow_disk),
             snapshots: driver.snapshots.as_path().into(),
+            keys: driver.config.keys.clone(),
         };
         (handle, receiver, publisher)
     }
@@ -301,8 +310,8 @@ impl ReplicaHandle {
         mut message: Message,
         mut chunks: mpsc_async::Receiver<Bytes>,
     ) -> Result<(), ApiError> {
-        let dir = self.snapshots.clone();
-        let read = move || checkpoints::receive(&dir, std::iter::from_fn(|| chunks.blocking_recv()));
+        let (dir, keys) = (self.snapshots.clone(), self.keys.clone());
+        let read = move || checkpoints::receive(&dir, std::iter::from_fn(|| chunks.blocking_recv()), &keys);
         let read = tokio::task::spawn_blocking(read).await.map_err(|_| closed())?;
         let (store, header, file) =
             read.map_err(|error| ApiError::unavailable(format!("the state could not be received: {error}")))?;
@@ -339,6 +348,11 @@ impl ReplicaHandle {
     /// `old`. Meant to be called every minute; a busy replica may ignore it. Never blocks.
     pub fn trim(&self, old: Revision) {
         let _ = self.requests.try_send(Request::Trim(old));
+    }
+
+    /// Starts a checkpoint unless one is being written, and appends an entry. Repeated, this replaces all files. Never blocks.
+    pub fn checkpoint(&self) {
+        let _ = self.requests.try_send(Request::Checkpoint);
     }
 
     /// Returns the latest state applied here.

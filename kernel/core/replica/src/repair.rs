@@ -2,7 +2,7 @@
 //!
 //! A replica with a replaced state has forgotten votes and entries. It must continue as the only member, or under a new id.
 use crate::{
-    CHECKPOINTS, LOG, Lock, OpenError, ReplicaConfig, checkpoints,
+    CHECKPOINTS, DAMAGED, LOG, Lock, OpenError, ReplicaConfig, checkpoints,
     driver::recovery::read_log,
     io_error,
     peers::{Peer, is_other_member},
@@ -71,13 +71,13 @@ impl Salvage {
             private_dir(&dir).map_err(io_error(&dir))?;
         }
         let reached = Watermark::read(&config.dir);
-        let (store, header) = match checkpoints::newest_intact(&config.dir.join(CHECKPOINTS))? {
+        let (store, header) = match checkpoints::newest_intact(&config.dir.join(CHECKPOINTS), &config.keys)? {
             Some((store, header, _)) => (store, header),
             // The first checkpoint is empty, unless the cluster was restored, which shows in its revision.
             None if (1..REVISION_GAP).contains(&reached.revision) => genesis(&config.cluster, Default::default()),
             None => return Ok(None),
         };
-        let (mut recovered, _) = read_log(&config.dir.join(LOG), header, reached)?;
+        let (mut recovered, _) = read_log(&config.dir.join(LOG), header, reached, &config.keys)?;
         let committed = std::mem::take(&mut recovered.hard_state.commit).max(reached.applied);
         let others = RefCell::new(Vec::new());
         let keep = |key: &Key, object: &Object| {
@@ -103,15 +103,16 @@ impl Salvage {
 ///
 /// # Errors
 /// If the directory cannot be written.
-pub fn replace_state(dir: &Path, _: &Lock, header: &Header, store: &Store) -> Result<PathBuf, OpenError> {
+pub fn replace_state(config: &ReplicaConfig, _: &Lock, header: &Header, store: &Store) -> Result<PathBuf, OpenError> {
+    let dir = &config.dir;
     // The name is the same in each attempt.
-    let aside = dir.join(format!("damaged-{}", Watermark::read(dir).revision));
+    let aside = dir.join(format!("{DAMAGED}{}", Watermark::read(dir).revision));
     let replace = || {
         for part in [LOG, CHECKPOINTS] {
             link_files(&dir.join(part), &aside.join(part))?;
         }
         sync_dir(&aside).and_then(|()| sync_dir(dir))?;
-        checkpoints::replace_all(&dir.join(CHECKPOINTS), header, store)?;
+        checkpoints::replace_all(&dir.join(CHECKPOINTS), header, store, &config.keys)?;
         fs::read_dir(dir.join(LOG))?.try_for_each(|segment| fs::remove_file(segment?.path()))?;
         sync_dir(&dir.join(LOG))?;
         write_private(&dir.join(watermark::FILE), &[])

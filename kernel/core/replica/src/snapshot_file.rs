@@ -26,7 +26,7 @@ pub fn read_snapshot_file(file: &Path) -> Result<(Store, Header, u64), SnapshotF
     match fs::metadata(file) {
         Err(source) => Err(SnapshotFileError::Io { path, source }),
         Ok(metadata) if !metadata.is_file() => Err(SnapshotFileError::NoFile(path)),
-        Ok(_) => checkpoints::read(file).map_err(|error| match error {
+        Ok(_) => checkpoints::read(file, &Default::default()).map_err(|error| match error {
             ReadError::Io(source) => SnapshotFileError::Io { path, source },
             ReadError::Checkpoint(reason) => SnapshotFileError::Unusable { path, reason },
         }),

@@ -12,7 +12,11 @@ mod tests;
 pub use file::is_full;
 pub use scan::Scan;
 
-use crate::{OpenError, io_error};
+use crate::{
+    EncryptionKeys, OpenError,
+    encryption::{Cipher, HEADER_BYTES, OVERHEAD},
+    io_error,
+};
 use prost::Message;
 use record::{FRAME, HEADER, MAGIC, aligned};
 use sampan_metrics::{Distribution, SECONDS};
@@ -80,6 +84,9 @@ impl Segment {
 pub struct Segments {
     dir: PathBuf,
     file: File,
+    keys: EncryptionKeys,
+    /// That of the current segment.
+    cipher: Option<Cipher>,
     /// End of the zeros written ahead.
     zeroed: u64,
     /// Number of the next record.
@@ -107,8 +114,10 @@ impl Segments {
         let Scan {
             damage,
             ended,
-            current,
-            content,
+            mut current,
+            mut content,
+            keys,
+            mut cipher,
             is_torn,
             next,
         } = scan;
@@ -118,12 +127,18 @@ impl Segments {
         if is_torn {
             tracing::warn!(path = %current.path.display(), offset = current.bytes, "a torn record at the end of the log was cut");
         }
+        if content == MAGIC {
+            (content, cipher) = record::begin(&keys).map_err(io_error(&current.path))?;
+            current.bytes = content.len() as u64;
+        }
         // Nothing may build on the last records before they are certainly on disk. A torn tail is cut off for good; it was
         // never acknowledged.
         let (file, zeroed) = file::rewrite(&current.path, &content, RESERVE_BYTES).map_err(io_error(&current.path))?;
         Ok(Segments {
             dir: dir.to_owned(),
             file,
+            keys,
+            cipher,
             zeroed,
             next: next.unwrap_or(1),
             failed: false,
@@ -161,7 +176,8 @@ impl Segments {
 
     /// Returns whether the next record belongs into a new segment.
     fn is_complete(&self) -> bool {
-        self.current.bytes > self.max_bytes && !self.unfinished
+        let has_old_key = self.cipher.as_ref().map(|cipher| cipher.id) != self.keys.current();
+        (self.current.bytes > self.max_bytes || has_old_key) && !self.unfinished
     }
 
     /// Lets the next record begin a new segment if the current one is larger than this, so that it can be removed.
@@ -179,11 +195,14 @@ impl Segments {
             self.zeroed = file::extend(&self.file, self.zeroed, self.current.bytes + size)?;
             return Ok(());
         }
-        let segment = Segment::empty(&self.dir, self.current.number + 1);
-        let created = file::create(&segment.path, MAGIC, size.max(RESERVE_BYTES))?;
+        let (header, cipher) = record::begin(&self.keys)?;
+        let mut segment = Segment::empty(&self.dir, self.current.number + 1);
+        segment.bytes = header.len() as u64;
+        let created = file::create(&segment.path, &header, size.max(RESERVE_BYTES))?;
         // Zeros that stay only waste space.
         let _ = self.file.set_len(self.current.bytes);
         (self.file, self.zeroed) = created;
+        self.cipher = cipher;
         self.max_bytes = MAX_SEGMENT_BYTES;
         self.ended.push(std::mem::replace(&mut self.current, segment));
         Ok(())
@@ -237,7 +256,7 @@ impl Segments {
 
     fn append_one(&mut self, record: &Persisted) -> io::Result<()> {
         self.reserve(record.encoded_len() as u64)?;
-        let bytes = record::encode(self.next, record)?;
+        let bytes = record::encode(self.next, record, self.cipher.as_ref())?;
         self.unfinished = true;
         let written = self.write(&bytes);
         self.note_failure(written)?;
@@ -263,6 +282,10 @@ impl Segments {
 
     /// Removes segments whose entries are all in a checkpoint.
     pub fn forget(&mut self, checkpoint_index: u64) {
+        // The last record has the term and the vote, which no checkpoint has.
+        if self.current.bytes <= HEADER_BYTES as u64 {
+            return;
+        }
         while self
             .ended
             .first()
@@ -292,5 +315,5 @@ impl Segments {
 
 /// Returns the space that a record with a payload of this size needs, with the zeros that end the log.
 fn size_of_record(payload: u64) -> u64 {
-    aligned(FRAME + payload) + 8
+    aligned(FRAME + payload + OVERHEAD as u64) + 8
 }

@@ -136,6 +136,8 @@ pub enum Feature {
     /// Objects without the zeros that Go leaves out. To a server of level 11 the same manifest changes such an object, which
     /// replaces its pods or is refused.
     OmittedZeros,
+    /// Keys that the servers share, and encrypted files. A server of level 11 takes no key, and refuses the tokens that it signs.
+    Keys,
 }
 
 impl Feature {
@@ -175,6 +177,7 @@ impl Feature {
             Feature::Resize => crate::RESIZE_LEVEL,
             Feature::Sidecars => crate::SIDECARS_LEVEL,
             Feature::Defaults => 7,
+            Feature::Keys => 12,
             Feature::Workloads => crate::CORDON_LEVEL,
             Feature::Retention => crate::RETENTION_LEVEL,
             Feature::DefaultPlugins | Feature::PluginImages | Feature::PluginLogging => 11,

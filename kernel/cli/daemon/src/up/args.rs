@@ -148,6 +148,10 @@ pub struct UpArgs {
     /// Size of the cluster's state at which the server rejects new objects [default: 8Gi]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     quota: Option<u64>,
+    /// File with the key of the server's log and checkpoints; created if missing [default: the systemd credential
+    /// encryption-key, or server/encryption.key in the data directory]
+    #[arg(long, value_name = "FILE")]
+    encryption_key_file: Option<PathBuf>,
     /// Interval of automatic backups, at least 1m, aligned to UTC: 6h means 00:00, 06:00, …
     #[arg(long, value_name = "TIME", value_parser = snapshot_interval)]
     snapshot_every: Option<Duration>,
@@ -297,6 +301,7 @@ impl UpArgs {
             issuer: self.access.issuer(),
             oidc: self.access.oidc()?,
             agent: !self.no_agent,
+            encryption_key_file: super::encryption_key::file(self.encryption_key_file)?,
             quota_bytes: self.quota.unwrap_or(sampan_replica::DEFAULT_QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
             terminated_pods: self.terminated_pod_gc_threshold,

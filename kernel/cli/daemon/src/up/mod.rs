@@ -7,6 +7,7 @@ mod cluster;
 pub mod config_file;
 mod context;
 mod data_dir;
+mod encryption_key;
 mod full_disk;
 mod join;
 mod kube_api;

@@ -84,6 +84,8 @@ pub struct Settings {
     pub repair: bool,
     /// The file of `--config-file`.
     pub config_file: Option<PathBuf>,
+    /// The file with the key of the log and the checkpoints. `None`: one in the data directory.
+    pub encryption_key_file: Option<PathBuf>,
     pub audit: Option<sampan_auth::audit::AuditConfig>,
     pub issuer: sampan_auth::authentication::IssuerConfig,
     pub oidc: Option<sampan_auth::authentication::OidcConfig>,
@@ -132,6 +134,7 @@ impl Settings {
             snapshots: None,
             force_new_cluster: false,
             repair: false,
+            encryption_key_file: None,
             config_file: None,
             audit: None,
             issuer: Default::default(),
@@ -167,6 +170,7 @@ impl Settings {
         config.name.clone_from(name);
         config.enrolled = enrolled;
         config.repair = self.repair;
+        config.encryption_key_file.clone_from(&self.encryption_key_file);
         config.alone = self.force_new_cluster;
         config.quota_bytes = self.quota_bytes;
         config.node_grace = self.node_grace;
@@ -209,6 +213,7 @@ impl Settings {
     pub(super) fn flags_of_servers(&self) -> Vec<&'static str> {
         let flags = [
             ("--no-agent", !self.agent),
+            ("--encryption-key-file", self.encryption_key_file.is_some()),
             ("--kube-api", self.kube_api != KubeApi::Default),
             ("--quota", self.quota_bytes != sampan_replica::DEFAULT_QUOTA),
             ("--audit-log", self.audit.is_some()),

@@ -27,8 +27,9 @@ use sampan_api::{
     Key, Reason, kinds,
     rpc::{
         self, WriteResponse, certificates_client::CertificatesClient, cluster_client::ClusterClient,
-        membership_client::MembershipClient, objects_client::ObjectsClient, plugins_client::PluginsClient,
-        runtime_client::RuntimeClient, volumes_client::VolumesClient, write_response::Outcome,
+        keys_client::KeysClient, membership_client::MembershipClient, objects_client::ObjectsClient,
+        plugins_client::PluginsClient, runtime_client::RuntimeClient, volumes_client::VolumesClient,
+        write_response::Outcome,
     },
 };
 use sampan_client::Servers;
@@ -150,6 +151,10 @@ impl Session {
 
     pub fn cluster(&self) -> ClusterClient<Connection> {
         ClusterClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
+    }
+
+    pub fn keys(&self) -> KeysClient<Connection> {
+        KeysClient::new(self.channel())
     }
 
     pub fn membership(&self) -> MembershipClient<Connection> {

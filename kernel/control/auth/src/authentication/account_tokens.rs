@@ -1,18 +1,19 @@
 //! Issues and verifies the tokens of ServiceAccounts, with the claims that Kubernetes gives them.
 //!
-//! The authority's key signs them, so all servers of a cluster accept the same tokens, and no other cluster does. The signed
-//! text of a token is base64, and can therefore never be read as a certificate.
+//! A key that the servers share signs them. In a cluster of an older version the authority's key does, until the first rotation:
+//! the signed text of a token is base64, and can therefore never be read as a certificate.
 use super::jwt::{self, Jwt, TokenError};
 use crate::pki::{AUTHENTICATED, Authority, BoundObject, Identity, Validity};
 use parking_lot::Mutex;
 use ring::{
     rand::SystemRandom,
-    signature::{ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair, UnparsedPublicKey},
+    signature::{ECDSA_P256_SHA256_FIXED, EcdsaKeyPair, UnparsedPublicKey},
 };
-use sampan_api::{ApiError, Key, Object, service_account};
-use sampan_state::Snapshot;
+use sampan_api::{ApiError, Key, Object, Revision, service_account};
+use sampan_keys::{SharedKeys, TokenKey, TokenKeys, token_signer};
+use sampan_replica::clock;
+use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use std::{
     collections::{BTreeMap, HashSet},
     sync::{Arc, OnceLock},
@@ -53,20 +54,29 @@ pub struct Claims<'a> {
     pub objects: &'a [Arc<Object>],
 }
 
+/// The keys at one revision of the Cluster object.
+struct CachedKeys {
+    revision: Revision,
+    public: TokenKeys,
+    signer: OnceLock<EcdsaKeyPair>,
+}
+
 pub struct AccountTokens {
     authority: Arc<Authority>,
     config: IssuerConfig,
-    key: OnceLock<Option<EcdsaKeyPair>>,
+    shared: Arc<SharedKeys>,
+    keys: Mutex<Option<Arc<CachedKeys>>>,
     /// Digests of tokens with a good signature. Verifying one takes longer than most calls.
     verified: Mutex<HashSet<[u8; 32]>>,
 }
 
 impl AccountTokens {
-    pub fn new(authority: Arc<Authority>, config: IssuerConfig) -> Self {
+    pub fn new(authority: Arc<Authority>, shared: Arc<SharedKeys>, config: IssuerConfig) -> Self {
         AccountTokens {
             authority,
             config,
-            key: OnceLock::new(),
+            shared,
+            keys: Mutex::default(),
             verified: Mutex::default(),
         }
     }
@@ -91,20 +101,57 @@ impl AccountTokens {
         self.issuers().any(|issuer| issuer == name)
     }
 
-    fn key(&self) -> Result<&EcdsaKeyPair, ApiError> {
-        let read = || {
-            let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
-            EcdsaKeyPair::from_pkcs8(algorithm, self.authority.key_der(), &SystemRandom::new()).ok()
-        };
-        let key = self.key.get_or_init(read).as_ref();
-        key.ok_or_else(|| ApiError::internal("tokens need an authority with a P-256 key, and ca.key has another"))
+    /// Returns the authority's key as a key of tokens.
+    pub fn key_of_authority(&self) -> Result<TokenKey, ApiError> {
+        Ok(TokenKey::of(&token_signer(self.authority.key_der())?))
+    }
+
+    fn keys(&self, state: &Snapshot) -> Result<Arc<CachedKeys>, ApiError> {
+        let cluster = state.get(&features::key());
+        let revision = cluster.map_or(0, |cluster| cluster.metadata.resource_version);
+        let mut cached = self.keys.lock();
+        if let Some(keys) = cached.as_ref().filter(|keys| keys.revision == revision) {
+            return Ok(keys.clone());
+        }
+        let public = TokenKeys::of(state).map_or_else(|| self.key_of_authority().map(TokenKeys::from), Ok)?;
+        let signer = OnceLock::new();
+        Ok(cached
+            .insert(Arc::new(CachedKeys {
+                revision,
+                public,
+                signer,
+            }))
+            .clone())
+    }
+
+    fn signer<'a>(&self, keys: &'a CachedKeys) -> Result<&'a EcdsaKeyPair, ApiError> {
+        if let Some(signer) = keys.signer.get() {
+            return Ok(signer);
+        }
+        let lacking =
+            "this server has not received the key of tokens yet: if no server has it, run `sampan token rotate-key`";
+        let signer = match &keys.public.signing.shared_key {
+            Some(id) => token_signer(self.shared.get(id).ok_or_else(|| ApiError::unavailable(lacking))?),
+            None => token_signer(self.authority.key_der()),
+        }?;
+        Ok(keys.signer.get_or_init(|| signer))
+    }
+
+    /// Returns whether a token names the key that signs now.
+    pub fn has_current_key(&self, token: &str, state: &Snapshot) -> bool {
+        let both = Jwt::parse(token).ok().zip(self.keys(state).ok());
+        both.is_some_and(|(token, keys)| token.header["kid"] == keys.public.signing.id)
     }
 
     /// Returns the key set, or else the document of OpenID Connect Discovery, with its path in the Kubernetes API.
-    pub fn document(&self, keys: bool) -> (&'static str, Result<Value, ApiError>) {
+    pub fn document(&self, keys: bool, state: &Snapshot) -> (&'static str, Result<Value, ApiError>) {
         const KEYS: &str = "/openid/v1/jwks";
         if keys {
-            return (KEYS, self.public_key().map(|key| json!({"keys": [key]})));
+            let accepted = |keys: &TokenKeys| Vec::from_iter(keys.accepted(clock::now_millis()).filter_map(web_key));
+            return (
+                KEYS,
+                self.keys(state).map(|keys| json!({"keys": accepted(&keys.public)})),
+            );
         }
         let below_issuer = || format!("{}{KEYS}", self.issuer().trim_end_matches('/'));
         let jwks_uri = self.config.jwks_uri.clone().unwrap_or_else(below_issuer);
@@ -113,19 +160,9 @@ impl AccountTokens {
         ("/.well-known/openid-configuration", Ok(document))
     }
 
-    /// Returns the public key as a JSON Web Key (RFC 7517).
-    fn public_key(&self) -> Result<Value, ApiError> {
-        let point = self.key()?.public_key().as_ref();
-        // An uncompressed point is the byte 4, then both coordinates.
-        let (x, y) = point[1..].split_at(32);
-        Ok(
-            json!({"use": "sig", "kty": "EC", "crv": "P-256", "alg": "ES256", "kid": key_id(point),
-            "x": jwt::encode(x), "y": jwt::encode(y)}),
-        )
-    }
-
-    pub fn issue(&self, claims: &Claims<'_>) -> Result<String, ApiError> {
-        let (key, account) = (self.key()?, &claims.account.metadata);
+    pub fn issue(&self, claims: &Claims<'_>, state: &Snapshot) -> Result<String, ApiError> {
+        let keys = self.keys(state)?;
+        let (key, account) = (self.signer(&keys)?, &claims.account.metadata);
         let mut objects = json!({"namespace": account.namespace});
         for object in claims.objects.iter().map(|object| &**object).chain([claims.account]) {
             objects[object.kind.to_lowercase()] = json!({"name": object.metadata.name, "uid": object.metadata.uid});
@@ -143,18 +180,18 @@ impl AccountTokens {
             payload["nbf"] = claims.issued.into();
             payload["exp"] = expires.into();
         }
-        let header = json!({"alg": "ES256", "kid": key_id(key.public_key().as_ref())});
+        let header = json!({"alg": "ES256", "kid": keys.public.signing.id});
         let signed = [header, payload].map(|part| jwt::encode(part.to_string())).join(".");
         let signature = key.sign(&SystemRandom::new(), signed.as_bytes());
         let signature = signature.map_err(|_| ApiError::internal("cannot sign a token: there is no randomness"))?;
         Ok(format!("{signed}.{}", jwt::encode(signature)))
     }
 
-    fn check_signature(&self, token: &Jwt) -> Result<(), TokenError> {
+    fn check_signature(&self, token: &Jwt, key: &TokenKey) -> Result<(), TokenError> {
         if self.verified.lock().contains(&token.digest) {
             return Ok(());
         }
-        let key = self.key().map_err(|_| TokenError::Signature)?.public_key();
+        let key = jwt::decode(&key.public_key).ok_or(TokenError::Signature)?;
         let checked =
             UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key).verify(token.signed.as_bytes(), &token.signature);
         checked.map_err(|_| TokenError::Signature)?;
@@ -168,7 +205,10 @@ impl AccountTokens {
 
     /// Returns the user of a token, whatever its audience. `now` is in milliseconds since the Unix epoch.
     pub fn verify(&self, token: &Jwt, state: &Snapshot, now: u64) -> Result<Identity, TokenError> {
-        self.check_signature(token)?;
+        let keys = self.keys(state).map_err(|_| TokenError::Signature)?;
+        let key = keys.public.accepted(now).find(|key| token.header["kid"] == key.id);
+        let key = key.ok_or(TokenError::Signature)?;
+        self.check_signature(token, key)?;
         token.check_times((now / 1000).cast_signed())?;
         let objects = &token.claims[OBJECTS];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -224,6 +264,10 @@ pub fn groups_in(namespace: &str) -> Vec<String> {
     vec![all.to_owned(), format!("{all}:{namespace}"), AUTHENTICATED.to_owned()]
 }
 
-fn key_id(public_key: &[u8]) -> String {
-    jwt::encode(Sha256::digest(public_key))
+/// Returns a key as a JSON Web Key (RFC 7517).
+fn web_key(key: &TokenKey) -> Option<Value> {
+    let point = jwt::decode(&key.public_key)?;
+    // An uncompressed point is the byte 4, then both coordinates.
+    let (x, y) = (jwt::encode(point.get(1..33)?), jwt::encode(point.get(33..)?));
+    Some(json!({"use": "sig", "kty": "EC", "crv": "P-256", "alg": "ES256", "kid": key.id, "x": x, "y": y}))
 }

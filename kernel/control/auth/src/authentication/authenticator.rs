@@ -52,12 +52,13 @@ impl Authenticator {
     pub fn new(
         replica: ReplicaHandle,
         authority: Arc<Authority>,
+        keys: Arc<sampan_keys::SharedKeys>,
         issuer: IssuerConfig,
         oidc: Option<OidcConfig>,
     ) -> Self {
         Authenticator {
             replica,
-            accounts: Arc::new(AccountTokens::new(authority, issuer)),
+            accounts: Arc::new(AccountTokens::new(authority, keys, issuer)),
             oidc: oidc.map(Oidc::new),
             parsed: Mutex::default(),
         }
@@ -76,8 +77,8 @@ impl Authenticator {
             audiences.retain(|wanted| token.texts("aud").any(|audience| audience == wanted));
             let verify = || self.accounts.verify(&token, &self.replica.snapshot(), now);
             match verify() {
-                // Another server has issued it for an object that this one does not have yet.
-                Err(TokenError::Gone(_)) if self.replica.barrier().await.is_ok() => verify(),
+                // Another server has issued it for an object, or with a key, that this one does not have yet.
+                Err(TokenError::Gone(_) | TokenError::Signature) if self.replica.barrier().await.is_ok() => verify(),
                 verified => verified,
             }
         } else {

@@ -44,7 +44,7 @@ impl rpc::cluster_server::Cluster for Cluster {
     }
 
     async fn token_issuer(&self, request: Request<rpc::TokenIssuerRequest>) -> RpcResult<rpc::TokenIssuerResponse> {
-        let (path, document) = self.accounts.document(request.get_ref().keys);
+        let (path, document) = self.accounts.document(request.get_ref().keys, &self.replica.snapshot());
         let who = caller(&request)?;
         match authorization::check_path(&who, path, &self.replica.snapshot()) {
             Err(error) if who.user == ANONYMOUS => Err(ApiError::new(Reason::Unauthorized, error.message)),

@@ -204,6 +204,7 @@ impl Membership {
         let welcome = rpc::JoinResponse {
             ca_key_pem: self.authority.key_pem(),
             member: id,
+            keys: self.keys.all(),
             pod_cidr: range.to_string(),
             ..rpc::JoinResponse::default()
         };

@@ -5,6 +5,7 @@ use super::{
     certificates::Certificates,
     cluster::Cluster,
     connections::{self, Connection},
+    keys::Keys,
     membership::Membership,
     nodes::Nodes,
     objects::Objects,
@@ -18,9 +19,10 @@ use crate::transport_threads::TransportThreads;
 use futures::{FutureExt, future::join_all};
 use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,
-    membership_server::MembershipServer, nodes_server::NodesServer, objects_server::ObjectsServer,
-    own_certificate_server::OwnCertificateServer, peers_server::PeersServer, plugins_server::PluginsServer,
-    runtime_server::RuntimeServer, tunnels_server::TunnelsServer, volumes_server::VolumesServer,
+    keys_server::KeysServer, membership_server::MembershipServer, nodes_server::NodesServer,
+    objects_server::ObjectsServer, own_certificate_server::OwnCertificateServer, peers_server::PeersServer,
+    plugins_server::PluginsServer, runtime_server::RuntimeServer, tunnels_server::TunnelsServer,
+    volumes_server::VolumesServer,
 };
 use sampan_replica::peers::MAX_MESSAGE_BYTES;
 use sampan_supervision::{spawn_loop, supervised};
@@ -53,6 +55,7 @@ pub struct Services {
     pub extensions: Extensions,
     pub membership: Membership,
     pub certificates: Certificates,
+    pub keys: Keys,
     pub peers: PeersService,
     pub nodes: Nodes,
     pub tunnels: TunnelsService,
@@ -144,6 +147,7 @@ fn routes(services: Services) -> (Routes, Routes) {
         .add_service(PeersServer::new(services.peers).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(NodesServer::new(services.nodes).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(TunnelsServer::new(services.tunnels).max_decoding_message_size(sampan_tunnel::MAX_MESSAGE_BYTES))
+        .add_service(KeysServer::new(services.keys))
         .add_service(VolumesServer::new(services.volumes))
         .add_service(PluginsServer::new(services.plugins).max_decoding_message_size(MAX_CHUNK_BYTES));
     (local, all)

@@ -33,13 +33,14 @@ pub struct Membership {
     pub replica: ReplicaHandle,
     pub peers: Arc<Peers>,
     pub authority: Arc<Authority>,
+    pub keys: Arc<sampan_keys::SharedKeys>,
     pub precompiled: Precompiled,
     pub join_turns: Semaphore,
     /// Serializes the joins on this server, so a join conflicts only with joins on other servers.
     pub deciding_join: Mutex<()>,
 }
 
-send_sync!(Membership: cluster_name, replica, peers, authority, precompiled, join_turns, deciding_join);
+send_sync!(Membership: cluster_name, replica, peers, authority, keys, precompiled, join_turns, deciding_join);
 
 impl Membership {
     async fn create_token(&self, request: &rpc::CreateTokenRequest) -> Result<rpc::CreateTokenResponse, ApiError> {

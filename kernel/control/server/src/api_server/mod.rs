@@ -10,6 +10,7 @@ pub(crate) mod cluster;
 mod connections;
 mod disk_usage;
 pub(crate) mod join;
+pub(crate) mod keys;
 mod listener;
 mod liveness;
 pub(crate) mod membership;

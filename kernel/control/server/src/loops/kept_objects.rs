@@ -154,19 +154,21 @@ fn token_secret(tokens: &AccountTokens, secret: &Arc<Object>, state: &Snapshot) 
     let Some(account) = account.filter(|account| uid.is_none_or(|uid| *uid == account.metadata.uid)) else {
         return Ok(uid.map(|_| Operation::Delete(Deletion::default())));
     };
-    // A restored cluster has another authority, and needs other tokens.
     let (data, authority) = (secret.field_value("data"), STANDARD.encode(tokens.authority().ca_pem()));
-    if uid.is_some() && data["ca.crt"] == authority && data["token"].as_str().is_some_and(|token| !token.is_empty()) {
-        return Ok(None);
+    let token = STANDARD.decode(data["token"].text()).unwrap_or_default();
+    if uid.is_some() && tokens.has_current_key(&String::from_utf8_lossy(&token), state) {
+        let update = Operation::Merge(json!({"data": {"ca.crt": authority}}));
+        return Ok((data["ca.crt"] != authority).then_some(update));
     }
-    let token = tokens.issue(&Claims {
+    let claims = Claims {
         account: &account,
         audiences: &[ISSUER.to_owned()],
         issued: (clock::now_millis() / 1000).cast_signed(),
         expires: None,
         warn_after: None,
         objects: std::slice::from_ref(secret),
-    })?;
+    };
+    let token = tokens.issue(&claims, state)?;
     Ok(Some(Operation::Merge(json!({
         "metadata": {"annotations": {UID_ANNOTATION: account.metadata.uid}},
         "data": {"token": STANDARD.encode(token), "ca.crt": authority, "namespace": STANDARD.encode(&meta.namespace)},

@@ -209,8 +209,8 @@ pub struct Admission {
 
 enum Secret {
     Node(KeyPair),
-    /// The authority's key.
-    Server(String),
+    /// The authority's key, and those that the servers share.
+    Server(String, Vec<bytes::Bytes>),
 }
 
 impl Admission {
@@ -225,8 +225,9 @@ impl Admission {
                 write_private(&authority, self.ca_pem.as_bytes()).map_err(io_error(&authority))?;
                 write_pair(&own, pair).map_err(io_error(&own))?;
             }
-            Secret::Server(key_pem) => {
+            Secret::Server(key_pem, shared) => {
                 pki::Authority::adopt(server, &self.ca_pem, key_pem)?;
+                sampan_keys::store_shared_keys(server, shared).map_err(io_error(server))?;
             }
         }
         self.enrolled.save(dir)?;
@@ -267,7 +268,7 @@ pub async fn request_admission(ask: &Enroll) -> Result<Admission, EnrollError> {
     };
     let secret = match ask.role {
         Role::Node => Secret::Node(request.answered(welcome.cert_pem)),
-        Role::Server => Secret::Server(welcome.ca_key_pem),
+        Role::Server => Secret::Server(welcome.ca_key_pem, welcome.keys),
     };
     Ok(Admission {
         enrolled,

@@ -96,7 +96,8 @@ pub async fn bootstrap(
     plans.extend(kube_dns::plans(&replica.snapshot(), &Changed::All).unwrap_or_default());
     plans.extend(crate::service_addresses::default_cidr(&replica.snapshot())?);
     plans.extend(roles::plans(&replica.snapshot())?);
-    plans.extend(kept_objects::plans(tokens, &replica.snapshot(), &Changed::All)?);
+    // A restored cluster has no key for tokens yet.
+    plans.extend(kept_objects::plans(tokens, &replica.snapshot(), &Changed::All).unwrap_or_default());
     plans.extend(aggregation::plans(&replica.snapshot())?);
     plans.extend(flow_control::plans(&replica.snapshot(), &Changed::All)?);
     if let Err(error) = replica.commit(plans).await {

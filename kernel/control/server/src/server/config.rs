@@ -77,6 +77,8 @@ pub struct ServerConfig {
     pub lifetimes: Lifetimes,
     /// The file of the audit log; none: there is no such log.
     pub audit: Option<AuditConfig>,
+    /// The file with the key of the log and the checkpoints; none: one in `data`.
+    pub encryption_key_file: Option<PathBuf>,
     /// The issuer of the tokens of ServiceAccounts.
     pub issuer: IssuerConfig,
     /// The provider whose ID tokens are accepted.
@@ -119,6 +121,7 @@ impl ServerConfig {
             build: Build::this(),
             lifetimes: Lifetimes::default(),
             audit: None,
+            encryption_key_file: None,
             issuer: IssuerConfig::default(),
             oidc: None,
             compiler: Compiler::default(),

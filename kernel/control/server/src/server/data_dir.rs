@@ -1,7 +1,9 @@
 //! Opens a server's directory: checks that its files belong together, and has damaged ones repaired.
 use super::{ServerConfig, certificate::require_authority, own_id, repair};
 use crate::{StartError, backup, membership::FIRST_MEMBER};
-use sampan_replica::{Damage, OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
+use sampan_keys::DiskKeys;
+use sampan_replica::{Damage, Lock, OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
+use sampan_state::features::Feature;
 use sampan_tls::files::{read_small, write_private};
 use std::{
     path::Path,
@@ -11,11 +13,11 @@ use std::{
 /// The file with the cluster's id, on the server that has created the cluster.
 const CLUSTER: &str = "cluster";
 
-/// Opens the replica, which sends its messages through `post`. Returns it with the cluster's id.
+/// Opens the replica, which sends its messages through `post`. Returns it with the cluster's id and its keys.
 pub async fn open(
     config: &ServerConfig,
     post: &Arc<OnceLock<Arc<Peers>>>,
-) -> Result<(ReplicaHandle, String), StartError> {
+) -> Result<(ReplicaHandle, String, DiskKeys), StartError> {
     if config.alone && !config.repair && !holds_state(&config.data) {
         return Err(OpenError::NothingLeft(config.data.clone()).into());
     }
@@ -31,6 +33,7 @@ pub async fn open(
         joins: joined.is_some(),
         alone: config.alone,
         quota_bytes: config.quota_bytes,
+        keys: Default::default(),
     };
     let open = |own: &ReplicaConfig| {
         if repair::has_had_state(&own.dir) && !holds_state(&own.dir) {
@@ -48,6 +51,12 @@ pub async fn open(
         // The whole directory may be gone, and a member must not start without the entries that it has confirmed.
         require_authority(&own.dir).map_err(|_| StartError::Emptied(own.dir.clone()))?;
     }
+    let keys = {
+        let _lock = Lock::take(&own.dir)?;
+        let encrypts_new = config.build.level >= Feature::Keys.level();
+        DiskKeys::open(&own.dir, config.encryption_key_file.as_deref(), encrypts_new)?
+    };
+    own.keys = keys.in_use().clone();
     // Builds that keep no watermark record no members either.
     let has_lost_watermark = repair::has_had_state(&own.dir) && !own.has_watermark();
     repair::resume(config, &mut own).await?;
@@ -77,7 +86,7 @@ pub async fn open(
     if checked.is_err() {
         replica.shutdown().await;
     }
-    checked.map(|cluster| (replica, cluster))
+    checked.map(|cluster| (replica, cluster, keys))
 }
 
 fn is_alone(own: &ReplicaConfig, replica: &ReplicaHandle) -> bool {

@@ -109,7 +109,7 @@ pub async fn run(config: &ServerConfig, own: &mut ReplicaConfig, damage: String)
     if !config.repair {
         return Err(StartError::Damaged { damage, lost_entries });
     }
-    continue_with(salvage, &own.dir, &lock, &damage)?;
+    continue_with(salvage, own, &lock, &damage)?;
     own.alone = false;
     Ok(())
 }
@@ -117,14 +117,14 @@ pub async fn run(config: &ServerConfig, own: &mut ReplicaConfig, damage: String)
 /// Raises the revision of the only server, whose log may have lost its end unnoticed.
 pub fn raise_revision(own: &ReplicaConfig, damage: &str) -> Result<(), StartError> {
     let lock = Lock::take(&own.dir)?;
-    Salvage::read(own, &lock)?.map_or(Ok(()), |salvage| continue_with(salvage, &own.dir, &lock, damage))
+    Salvage::read(own, &lock)?.map_or(Ok(()), |salvage| continue_with(salvage, own, &lock, damage))
 }
 
 /// Makes the intact records the state, at a revision that was never used.
-fn continue_with(mut salvage: Salvage, dir: &Path, lock: &Lock, damage: &str) -> Result<(), StartError> {
+fn continue_with(mut salvage: Salvage, own: &ReplicaConfig, lock: &Lock, damage: &str) -> Result<(), StartError> {
     let lost_entries = salvage.lost_entries;
     skip_used_revisions(&mut salvage.store, &mut salvage.header, clock::now_as_revision());
-    let kept = replace_state(dir, lock, &salvage.header, &salvage.store)?;
+    let kept = replace_state(own, lock, &salvage.header, &salvage.store)?;
     let (kept, revision) = (kept.display(), salvage.header.revision);
     tracing::warn!(
         lost_entries,
@@ -199,7 +199,7 @@ impl PendingRepair {
             };
             match fetched {
                 Ok((store, header)) => {
-                    let kept = replace_state(&own.dir, lock, &header, &store)?;
+                    let kept = replace_state(own, lock, &header, &store)?;
                     // The old id must lose its mark before the new one counts, or a start would go back to it.
                     let listed = own.dir.join(MEMBERS);
                     write_private(&listed, json!(members(&store.snapshot())).to_string().as_bytes())

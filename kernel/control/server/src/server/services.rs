@@ -8,6 +8,7 @@ use crate::{
         certificates::{Certificates, OwnCertificateService},
         cluster::Cluster,
         join, keep_time,
+        keys::Keys,
         membership::Membership,
         nodes::Nodes,
         objects::{Discovery, Kinds, Objects, PluginWrites, Reader, Writer},
@@ -23,6 +24,7 @@ use crate::{
 };
 use sampan_admission::Admission;
 use sampan_auth::{audit::AuditLog, authentication::Authenticator, pki::Authority};
+use sampan_keys::{Encryption, SharedKeys};
 use sampan_node_clients::NodeClients;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
@@ -39,6 +41,8 @@ pub struct Parts<'a> {
     pub nodes: Arc<NodeClients>,
     pub liveness: Arc<NodeLiveness>,
     pub authority: Arc<Authority>,
+    pub keys: Arc<SharedKeys>,
+    pub encryption: Arc<Encryption>,
     pub authenticator: Arc<Authenticator>,
     pub certificate: OwnCertificateService,
     pub engine: Arc<PluginEngine>,
@@ -84,6 +88,7 @@ impl Parts<'_> {
                 peers: self.peers.clone(),
                 authority: self.authority.clone(),
                 precompiled: self.engine.precompiled(),
+                keys: self.keys.clone(),
                 join_turns: Semaphore::new(join::MAX_CONCURRENT),
                 deciding_join: Default::default(),
             },
@@ -118,6 +123,7 @@ impl Parts<'_> {
                 nodes: self.nodes.clone(),
             },
             plugins: self.plugins(),
+            keys: self.key_service(),
         }
     }
 
@@ -167,6 +173,14 @@ impl Parts<'_> {
                 extensions,
                 kube_api: self.kube_api.clone(),
             },
+        }
+    }
+
+    fn key_service(&self) -> Keys {
+        Keys {
+            replica: self.replica.clone(),
+            shared: self.keys.clone(),
+            accounts: self.authenticator.accounts.clone(),
         }
     }
 

@@ -36,7 +36,7 @@ pub fn force_new_cluster(
     // Another member may have gone on alone before, from the same revision.
     skip_used_revisions(&mut store, &mut header, clock::now_as_revision());
     // An older checkpoint and the log would bring back the other members, and revisions that were used.
-    checkpoints::replace_all(snapshots, &header, &store).map_err(io_error(snapshots))?;
+    checkpoints::replace_all(snapshots, &header, &store, &config.keys).map_err(io_error(snapshots))?;
     tracing::warn!(
         index = header.index,
         revision = header.revision,

@@ -45,6 +45,7 @@ impl Driver {
                 }
             }
             Request::Trim(old) => self.trim(old),
+            Request::Checkpoint => self.checkpoint_now(),
             Request::State { reply } => {
                 let _ = reply.send(Ok((self.replica.header(), self.replica.store().clone())));
             }

@@ -281,7 +281,7 @@ impl Driver {
             return false;
         }
         let (header, store) = (self.replica.header(), self.replica.store().clone());
-        let started = self.background.start(&self.snapshots, header, store);
+        let started = self.background.start(&self.snapshots, header, store, &self.config.keys);
         started.inspect_err(|error| self.note_failed_checkpoint(error)).is_ok()
     }
 

@@ -1,6 +1,6 @@
 //! Loads a replica's state from disk, or creates that of a new one.
 use crate::{
-    Damage, OpenError, ReplicaConfig, checkpoints, io_error,
+    Damage, EncryptionKeys, OpenError, ReplicaConfig, checkpoints, io_error,
     watermark::Watermark,
     write_ahead_log::{Scan, Segments},
 };
@@ -18,7 +18,7 @@ pub struct OnDisk {
 
 /// Reads the state from disk, or creates it. Damaged files stay as they are.
 pub fn recover(config: &ReplicaConfig, snapshots: &Path, dir: &Path, reached: Watermark) -> Result<OnDisk, OpenError> {
-    let (store, header, checkpoint_bytes) = match checkpoints::newest(snapshots)? {
+    let (store, header, checkpoint_bytes) = match checkpoints::newest(snapshots, &config.keys)? {
         Some(checkpoint) => checkpoint,
         None if reached.applied > 0 => return Err(Damage::NoCheckpoint(snapshots.to_owned()).into()),
         None if config.alone => return Err(OpenError::NothingLeft(config.dir.clone())),
@@ -26,7 +26,7 @@ pub fn recover(config: &ReplicaConfig, snapshots: &Path, dir: &Path, reached: Wa
         None if config.joins => (Store::new(&config.cluster), Header::default(), 0),
         None => first_state(config, dir, snapshots)?,
     };
-    let (recovered, scan) = read_log(dir, header, reached)?;
+    let (recovered, scan) = read_log(dir, header, reached, &config.keys)?;
     Ok(OnDisk {
         store,
         recovered,
@@ -36,7 +36,12 @@ pub fn recover(config: &ReplicaConfig, snapshots: &Path, dir: &Path, reached: Wa
 }
 
 /// Reads the entries that continue a checkpoint, up to the first missing one.
-pub fn read_log(dir: &Path, header: Header, reached: Watermark) -> Result<(Recovered, Scan), OpenError> {
+pub fn read_log(
+    dir: &Path,
+    header: Header,
+    reached: Watermark,
+    keys: &EncryptionKeys,
+) -> Result<(Recovered, Scan), OpenError> {
     let mut recovered = Recovered {
         members: header.members.unwrap_or_default(),
         checkpoint_index: header.index,
@@ -45,7 +50,7 @@ pub fn read_log(dir: &Path, header: Header, reached: Watermark) -> Result<(Recov
     };
     let last_index = |recovered: &Recovered| recovered.entries.last().map_or(header.index, |entry| entry.index);
     let mut has_gap = false;
-    let mut scan = Scan::read(dir, reached.synced, |batch| {
+    let mut scan = Scan::read(dir, reached.synced, keys, |batch| {
         has_gap |= batch
             .entries
             .first()
@@ -72,6 +77,6 @@ fn first_state(config: &ReplicaConfig, log: &Path, snapshots: &Path) -> Result<(
         ..ConfState::default()
     };
     let (store, header) = genesis(&config.cluster, members);
-    let written = checkpoints::write(snapshots, &header, &store).map_err(io_error(snapshots))?;
+    let written = checkpoints::write(snapshots, &header, &store, &config.keys).map_err(io_error(snapshots))?;
     Ok((store, header, written.bytes))
 }

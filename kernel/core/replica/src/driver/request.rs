@@ -37,6 +37,7 @@ pub enum Request {
     TransferLeadership(u64),
     /// Frees memory and disk space, and the events up to this revision.
     Trim(Revision),
+    Checkpoint,
     /// Returns the current state and the header of a checkpoint of it.
     State {
         reply: oneshot::Sender<Result<(Header, Store), ApiError>>,
@@ -71,6 +72,7 @@ impl Driver {
             Request::Commit { reply, .. } | Request::Members { reply, .. } => drop(reply.send(Err(error))),
             Request::Blobs { reply, .. } | Request::Barrier { reply } => drop(reply.send(Err(error))),
             Request::Step(_) | Request::StepState(_) | Request::TransferLeadership(_) | Request::Trim(_) => {}
+            Request::Checkpoint => {}
         }
         None
     }

@@ -32,6 +32,13 @@ impl Driver {
         }
     }
 
+    /// Starts a checkpoint, and appends the entry without which the next one would only replace it.
+    pub(super) fn checkpoint_now(&mut self) {
+        if self.start_checkpoint() {
+            self.propose(Command::default(), Vec::new());
+        }
+    }
+
     /// Drops the applied entries of the only member: a server that joins receives the state.
     pub(super) fn trim_if_alone(&mut self) {
         if self.is_alone() {

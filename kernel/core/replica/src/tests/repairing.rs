@@ -12,7 +12,7 @@ const CHECKPOINT: &str = "snap/0000000000000006.checkpoint";
 fn checkpoint(replica: &ReplicaHandle, dir: &Path) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let (header, store) = runtime.block_on(replica.state()).unwrap();
-    write_checkpoint(&dir.join("snap"), &header, &store).unwrap();
+    write_checkpoint(&dir.join("snap"), &header, &store, &config(dir).keys).unwrap();
 }
 
 /// Creates eight objects, with a checkpoint after the fourth.
@@ -46,7 +46,7 @@ fn repair(dir: &Path) -> (usize, u64, u64) {
     }
     let (lock, log) = (Lock::take(dir).unwrap(), fs::read(dir.join(SEGMENT)).ok());
     let salvage = Salvage::read(&config(dir), &lock).unwrap().unwrap();
-    let kept = replace_state(dir, &lock, &salvage.header, &salvage.store).unwrap();
+    let kept = replace_state(&config(dir), &lock, &salvage.header, &salvage.store).unwrap();
     drop(lock);
     let replica = open(dir);
     let state = replica.snapshot();

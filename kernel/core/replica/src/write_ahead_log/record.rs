@@ -3,12 +3,21 @@
 //! A segment begins with a magic of 8 bytes. Records follow, each aligned to 8 bytes: length of the payload (u32,
 //! little-endian), CRC-32 of the number and the payload (u32), number (u64), payload ([`Persisted`]). Numbers rise by one
 //! through all segments, so a missing record is detected. A length of 0 ends the log.
+//!
+//! An encrypted segment begins with the header of [`crate::encryption`]. Its payloads are sealed, and the CRC-32 covers them so.
+use crate::{
+    EncryptionKeys,
+    encryption::{Cipher, OVERHEAD},
+};
 use prost::Message;
 use sampan_state::Persisted;
 use std::io;
 
 pub const MAGIC: &[u8; 8] = b"SAMPLOG1";
 pub const HEADER: u64 = 8;
+
+/// The magic of an encrypted segment. Builds without encryption refuse it as newer.
+pub const ENCRYPTED: &[u8; 8] = b"SAMPLOG2";
 
 /// Size of the header of a record.
 pub const FRAME: u64 = 16;
@@ -19,12 +28,18 @@ const MAX_RECORD_BYTES: u64 = 256 << 20;
 /// The smallest unit that a disk writes whole or not at all.
 const SECTOR: usize = 512;
 
+/// Returns the header and the cipher of a new segment.
+pub fn begin(keys: &EncryptionKeys) -> io::Result<(Vec<u8>, Option<Cipher>)> {
+    let (header, cipher) = keys.create(ENCRYPTED)?.unzip();
+    Ok((header.unwrap_or_else(|| MAGIC.to_vec()), cipher))
+}
+
 /// Encodes a record with its number.
 ///
 /// # Errors
 /// If it is too large.
-pub fn encode(number: u64, record: &Persisted) -> io::Result<Vec<u8>> {
-    let payload = record.encoded_len();
+pub fn encode(number: u64, record: &Persisted, cipher: Option<&Cipher>) -> io::Result<Vec<u8>> {
+    let payload = record.encoded_len() + cipher.map_or(0, |_| OVERHEAD);
     let length = u32::try_from(payload)
         .ok()
         .filter(|length| u64::from(*length) <= MAX_RECORD_BYTES);
@@ -34,6 +49,9 @@ pub fn encode(number: u64, record: &Persisted) -> io::Result<Vec<u8>> {
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&number.to_le_bytes());
     record.encode(&mut bytes).map_err(io::Error::other)?;
+    if let Some(cipher) = cipher {
+        cipher.seal(number, &mut bytes, FRAME as usize)?;
+    }
     // The checksum covers what follows it, so it is filled in last.
     let crc = checksum(number, &bytes[FRAME as usize..]);
     bytes[4..8].copy_from_slice(&crc.to_le_bytes());
@@ -61,7 +79,7 @@ fn frame(bytes: &[u8]) -> Option<(u32, u32, u64)> {
 }
 
 /// Decodes the record at a position: its number, and its end.
-pub fn decode_at(bytes: &[u8], at: u64) -> Option<(u64, Persisted, u64)> {
+pub fn decode_at(bytes: &[u8], at: u64, cipher: Option<&Cipher>) -> Option<(u64, Persisted, u64)> {
     let rest = bytes.get(usize::try_from(at).ok()?..)?;
     let (length, crc, number) = frame(rest)?;
     let length = u64::from(length);
@@ -72,7 +90,11 @@ pub fn decode_at(bytes: &[u8], at: u64) -> Option<(u64, Persisted, u64)> {
     if checksum(number, payload) != crc {
         return None;
     }
-    Some((number, Persisted::decode(payload).ok()?, at + aligned(FRAME + length)))
+    let record = match cipher {
+        Some(cipher) => Persisted::decode(cipher.open(number, &mut payload.to_vec())?),
+        None => Persisted::decode(payload),
+    };
+    Some((number, record.ok()?, at + aligned(FRAME + length)))
 }
 
 /// Returns whether the invalid record at a position was written completely, and has changed since. An interrupted write leaves
@@ -83,7 +105,7 @@ pub fn was_complete(bytes: &[u8], at: usize, expected: Option<u64>) -> bool {
         return false;
     };
     let expected = expected.unwrap_or(number);
-    // A payload ends with a number of Raft's hard state, and protobuf omits those that are zero.
+    // A payload ends with a number of Raft's hard state, and protobuf omits those that are zero; or with a nonce.
     let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     if written > begin && checksum(expected, &bytes[begin..written]) == crc {
         // Only the length or the number has changed.
@@ -100,11 +122,11 @@ pub fn was_complete(bytes: &[u8], at: usize, expected: Option<u64>) -> bool {
 
 /// Returns the position of the next valid record after a position. The checksum is only calculated where the number is
 /// plausible, since a torn record may be large.
-pub fn find_next(bytes: &[u8], at: u64, next: u64) -> Option<u64> {
+pub fn find_next(bytes: &[u8], at: u64, next: u64, cipher: Option<&Cipher>) -> Option<u64> {
     let coming = next..next.saturating_add(1 << 32);
     let mut place = usize::try_from(at).unwrap_or(usize::MAX).saturating_add(8);
     while let Some((number, _)) = bytes.get(place + 8..).and_then(|rest| rest.split_first_chunk::<8>()) {
-        if coming.contains(&u64::from_le_bytes(*number)) && decode_at(bytes, place as u64).is_some() {
+        if coming.contains(&u64::from_le_bytes(*number)) && decode_at(bytes, place as u64, cipher).is_some() {
             return Some(place as u64);
         }
         place += 8;

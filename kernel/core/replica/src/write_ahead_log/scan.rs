@@ -4,9 +4,13 @@
 //! incomplete, and lies behind the [watermark](crate::watermark). Anything else is damage.
 use super::{
     Position, Segment, file,
-    record::{self, MAGIC},
+    record::{self, ENCRYPTED, MAGIC},
 };
-use crate::{Damage, NEWER, OpenError, io_error};
+use crate::{
+    Damage, EncryptionKeys, NEWER, OpenError,
+    encryption::{Cipher, HEADER_BYTES},
+    io_error,
+};
 use sampan_state::Persisted;
 use std::{
     fs::File,
@@ -26,6 +30,9 @@ pub struct Scan {
     pub(super) is_torn: bool,
     /// Number of the next record. The first record defines where the numbers begin.
     pub(super) next: Option<u64>,
+    pub(super) keys: EncryptionKeys,
+    /// That of the last segment.
+    pub(super) cipher: Option<Cipher>,
 }
 
 impl Scan {
@@ -33,7 +40,12 @@ impl Scan {
     ///
     /// # Errors
     /// If it cannot be read, or a newer build has written it.
-    pub fn read(dir: &Path, synced: Position, mut each: impl FnMut(Persisted)) -> Result<Self, OpenError> {
+    pub fn read(
+        dir: &Path,
+        synced: Position,
+        keys: &EncryptionKeys,
+        mut each: impl FnMut(Persisted),
+    ) -> Result<Self, OpenError> {
         let mut scan = Scan {
             damage: None,
             ended: Vec::new(),
@@ -41,6 +53,8 @@ impl Scan {
             content: MAGIC.to_vec(),
             is_torn: false,
             next: None,
+            keys: keys.clone(),
+            cipher: None,
         };
         for (count, number) in numbers(dir).map_err(io_error(dir))?.into_iter().enumerate() {
             if scan.is_torn {
@@ -72,11 +86,21 @@ impl Scan {
         if let Err(error) = File::open(&path).and_then(|mut file| file.read_to_end(&mut bytes)) {
             self.damage.get_or_insert(Damage::of_read(&path, error)?);
         }
+        self.cipher = self.keys.open(&bytes).map_err(io_error(&path))?;
+        if self.cipher.is_some() {
+            self.current.bytes = HEADER_BYTES as u64;
+        }
         match bytes.first_chunk() {
             // It was created, but never written to.
             None => bytes = MAGIC.to_vec(),
-            Some(magic) if magic == MAGIC => {}
-            Some(magic) if magic.starts_with(b"SAMPLOG") && magic > MAGIC => {
+            Some(MAGIC) if self.cipher.is_none() => {}
+            Some(ENCRYPTED) if self.cipher.is_some() => {}
+            Some(ENCRYPTED) => {
+                // No record can be read without the header.
+                bytes.clear();
+                self.note_damage(0);
+            }
+            Some(magic) if magic.starts_with(b"SAMPLOG") && magic > ENCRYPTED => {
                 let what = NEWER.to_owned();
                 return Err(OpenError::Version { path, what });
             }
@@ -88,7 +112,7 @@ impl Scan {
             let end = usize::try_from(at).unwrap_or(usize::MAX);
             self.is_torn = bytes.iter().skip(end).any(|byte| *byte != 0);
             if self.is_torn
-                && let Some(later) = record::find_next(&bytes, at, self.next.unwrap_or(0))
+                && let Some(later) = record::find_next(&bytes, at, self.next.unwrap_or(0), self.cipher.as_ref())
             {
                 self.note_damage(at);
                 self.current.bytes = later;
@@ -105,7 +129,7 @@ impl Scan {
 
     /// Reads up to the next invalid record.
     fn read_records(&mut self, bytes: &[u8], each: &mut impl FnMut(Persisted)) {
-        while let Some((found, record, end)) = record::decode_at(bytes, self.current.bytes) {
+        while let Some((found, record, end)) = record::decode_at(bytes, self.current.bytes, self.cipher.as_ref()) {
             if self.next.is_some_and(|next| next != found) {
                 let (path, offset) = (self.current.path.clone(), self.current.bytes);
                 self.damage.get_or_insert(Damage::RecordsMissing { path, offset });

@@ -18,7 +18,10 @@ fn record(index: u64) -> Persisted {
 }
 
 fn open(dir: &Path, each: impl FnMut(Persisted)) -> Result<Segments, OpenError> {
-    Segments::open(dir, Scan::read(dir, Position::default(), each)?)
+    Segments::open(
+        dir,
+        Scan::read(dir, Position::default(), &EncryptionKeys::default(), each)?,
+    )
 }
 
 fn indexes(dir: &Path) -> Result<Vec<u64>, OpenError> {
@@ -74,7 +77,7 @@ fn a_log_of_a_newer_build_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path(), 2);
     let mut bytes = std::fs::read(&path).unwrap();
-    bytes[7] = b'2';
+    bytes[7] = b'3';
     std::fs::write(&path, &bytes).unwrap();
     let refused = indexes(dir.path()).unwrap_err().to_string();
     assert!(refused.contains("written by a newer build"), "{refused}");
@@ -152,7 +155,7 @@ fn a_last_record_that_lacks_any_of_its_sectors_is_torn() {
                 .filter(|at| missing >> (at / 512) & 1 == 1)
                 .for_each(|at| torn[at] = 0);
             std::fs::write(&log.current.path, &torn).unwrap();
-            let scan = Scan::read(dir.path(), Position::default(), drop).unwrap();
+            let scan = Scan::read(dir.path(), Position::default(), &EncryptionKeys::default(), drop).unwrap();
             assert!(scan.damage.is_none(), "sectors {missing:b} from byte {begin}");
         }
     }
@@ -330,4 +333,42 @@ fn a_file_that_was_not_completed_is_removed() {
     std::fs::write(&unfinished, "SAMP").unwrap();
     assert_eq!(indexes(dir.path()).unwrap(), [1, 2, 3]);
     assert!(!unfinished.exists());
+}
+
+#[test]
+fn an_encrypted_log_tells_torn_writes_damage_and_a_missing_key_apart() {
+    let (dir, keys) = (tempfile::tempdir().unwrap(), EncryptionKeys::default());
+    keys.push(b"secret");
+    let scan = |keys| Scan::read(dir.path(), Position::default(), keys, drop);
+    let mut log = Segments::open(dir.path(), scan(&keys).unwrap()).unwrap();
+    log.append(&record(1)).unwrap();
+    let whole = std::fs::read(&log.current.path).unwrap()[..512].to_vec();
+    assert!(!whole.windows(8).any(|part| part == [7; 8]));
+    let none = EncryptionKeys::default();
+    assert!(matches!(scan(&none), Err(OpenError::Io { .. })));
+    let is_damaged = |bytes: &[u8]| {
+        std::fs::write(&log.current.path, bytes).unwrap();
+        scan(&keys).unwrap().damage.is_some()
+    };
+    for at in 0..=whole.iter().rposition(|byte| *byte != 0).unwrap() {
+        let mut bytes = whole.clone();
+        bytes[at] ^= 2;
+        assert!(is_damaged(&bytes), "changed at {at}");
+        bytes[at..].fill(0);
+        assert!(at < HEADER_BYTES || !is_damaged(&bytes), "cut at {at}");
+    }
+}
+
+#[test]
+fn a_new_key_begins_a_segment_and_the_last_record_stays() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), drop).unwrap();
+    log.append(&record(1)).unwrap();
+    log.keys.push(b"secret");
+    log.reserve(100).unwrap();
+    log.forget(1);
+    log.append(&record(2)).unwrap();
+    let mut records = Vec::new();
+    Scan::read(dir.path(), log.end(), &log.keys, |record| records.push(record)).unwrap();
+    assert_eq!((records, log.ended.len()), (vec![record(1), record(2)], 1));
 }

@@ -84,7 +84,7 @@ impl Writer {
         let token = if request.dry_run {
             String::new()
         } else {
-            accounts.issue(&claims)?
+            accounts.issue(&claims, &self.replica.snapshot())?
         };
         let end = Timestamp::from_millis(expires.cast_unsigned() * 1000);
         answer.set_field("status", &json!({"token": token, "expirationTimestamp": end}));

@@ -1,0 +1,122 @@
+//! `secrets-encrypt`: shows and changes the encryption of the servers' logs and checkpoints.
+use crate::{
+    commands::version,
+    targets::{self, Scope},
+};
+use anyhow::{Result, bail};
+use clap::{Args, Subcommand};
+use sampan_api::{json::FieldValue, rpc};
+use sampan_formats::Format;
+use sampan_output::{Table, terminal};
+use sampan_printers::age;
+use sampan_session::Session;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  sampan secrets-encrypt status\n  sampan secrets-encrypt rotate-keys")]
+pub struct SecretsEncryptArgs {
+    #[command(subcommand)]
+    what: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Show whether each server's files are encrypted, and with which key
+    #[command(after_help = "Example:\n  sampan secrets-encrypt status -o json")]
+    Status {
+        /// Output format: yaml, json, jsonpath=…
+        #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
+        output: Option<Format>,
+    },
+    /// Encrypt the files of all servers, and remove the plain ones that repairs have left
+    #[command(after_help = "Example:\n  sampan secrets-encrypt enable")]
+    Enable(WaitArgs),
+    /// Encrypt the files of all servers with new keys; remove the old keys, and the files that repairs have left
+    #[command(
+        visible_alias = "rotate",
+        after_help = "Example:\n  sampan secrets-encrypt rotate-keys"
+    )]
+    RotateKeys(WaitArgs),
+}
+
+#[derive(Debug, Args)]
+struct WaitArgs {
+    /// Time to wait for the servers, which go on afterwards
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = age::parse_duration)]
+    timeout: Duration,
+}
+
+pub async fn run(args: SecretsEncryptArgs, session: &Session) -> Result<()> {
+    let (rotate, wait) = match args.what {
+        Verb::Status { output } => {
+            let (servers, output) = (servers(session).await?, output.filter(|output| !output.is_table()));
+            return version::print(output.as_ref(), &json!(servers), || table(&servers));
+        }
+        Verb::Enable(wait) => (false, wait),
+        Verb::RotateKeys(wait) => (true, wait),
+    };
+    session
+        .once(session.keys().encrypt(rpc::EncryptRequest { rotate }))
+        .await?;
+    wait_for_servers(session, wait.timeout).await?;
+    terminal::note(if rotate {
+        "The key files have changed: replace the copies that you keep of them."
+    } else {
+        "Snapshots, also scheduled ones, are only encrypted with a recipient or a passphrase: remove those that are plain."
+    });
+    Ok(())
+}
+
+async fn wait_for_servers(session: &Session, timeout: Duration) -> Result<()> {
+    let (started, mut shown) = (Instant::now(), String::new());
+    loop {
+        let servers = servers(session).await?;
+        let left = Vec::from_iter(servers.iter().filter(|server| server["state"] != "Encrypted"));
+        let names = Vec::from_iter(left.iter().map(|server| server["name"].text())).join(", ");
+        if left.iter().all(|server| server["state"] == "Stuck") || started.elapsed() >= timeout {
+            print!("{}", table(&servers));
+            if left.is_empty() {
+                return Ok(());
+            }
+            bail!("not complete on {names}. Each server goes on when it can: see `sampan secrets-encrypt status`");
+        }
+        if names != shown {
+            terminal::note(&format!("waiting for {names}"));
+            shown = names;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn servers(session: &Session) -> Result<Vec<Value>> {
+    let members = Scope::default().list(targets::kind("members")?, session).await?;
+    Ok(members.iter().map(|member| summary(&member.value)).collect())
+}
+
+fn summary(member: &Value) -> Value {
+    let status = &member["status"]["encryption"];
+    let state = match status["key"].text() {
+        _ if status["problem"].is_string() => "Stuck",
+        _ if status["rewriting"] == true => "Rewriting",
+        _ if status["retire"].is_string() => "Pending",
+        "" => "Unknown",
+        "none" => "Disabled",
+        _ => "Encrypted",
+    };
+    json!({"name": member["metadata"]["name"], "state": state, "key": status["key"], "keyFile": status["keyFile"],
+        "problem": status["problem"]})
+}
+
+fn table(servers: &[Value]) -> String {
+    let (mut table, mut problems) = (Table::new(["SERVER", "STATE", "KEY", "KEY FILE"]), String::new());
+    for server in servers {
+        table.row(["name", "state", "key", "keyFile"].map(|field| server[field].as_str().unwrap_or("<none>")));
+        if let Some(problem) = server["problem"].as_str() {
+            problems += &format!("{}: {problem}\n", server["name"].text());
+        }
+    }
+    table.to_text(true) + &problems
+}
