@@ -62,6 +62,18 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "One in a hundred syncs of the log on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or longer."
+  - alert: SampanBackupFailing
+    expr: sampan_snapshot_failed == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The scheduled snapshots of the server {{ $labels.instance }} fail. `sampan status` says why."
+  - alert: SampanBackupTooOld
+    expr: time() - sampan_snapshot_last_success_timestamp_seconds > 2 * (sampan_snapshot_interval_seconds > 0)
+    for: 15m
+    labels: {severity: critical}
+    annotations:
+      summary: "The server {{ $labels.instance }} has no good snapshot from its last two intervals."
   - alert: SampanNodeNotReady
     expr: max by (node) (sampan_node_ready) == 0
     for: 5m

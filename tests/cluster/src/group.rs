@@ -316,7 +316,7 @@ impl Group {
             role: role.to_owned(),
             ttl_seconds: 600,
             single_use,
-            description: String::new(),
+            ..CreateTokenRequest::default()
         };
         let running = self.machines.iter().position(|machine| machine.server.is_some());
         let answer = self.membership(running.expect("a server")).create_token(request).await;

@@ -49,10 +49,11 @@ const IMPORTS: &[(&str, &str)] = &[
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
     ("node-clients", "api tls tunnel replica webhooks"),
     ("pod-metrics", "api state replica kinds custom node-clients"),
-    ("replay",      "api state sandbox replica scheduling"),
+    ("backup",      "api tls state replica keys"),
+    ("replay",      "api state sandbox scheduling backup"),
     ("flow-control", "api state replica kinds auth custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
-                     keys flow-control node-clients pod-metrics tunnel"),
+                     keys backup flow-control node-clients pod-metrics tunnel"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
@@ -80,7 +81,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("kustomize",   "api patch output manifests"),
     ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
-                     node-plugins output manifests session"),
+                     node-plugins backup output manifests session"),
     ("formats",     "api printers kinds go-template output manifests"),
     ("authoring",   "api sandbox replay printers node-plugins builtin output manifests formats"),
     ("demo",        "api container network builtin session daemon"),

@@ -7,4 +7,4 @@ mod pod_limits;
 pub mod renewal;
 pub mod up;
 
-pub use sampan_server::backup;
+pub use sampan_backup as backup;

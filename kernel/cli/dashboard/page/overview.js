@@ -36,6 +36,7 @@ export function overview(view) {
   const namespace = view.route.scope;
   const show = (/** @type {Report} */ report) => {
     const [style, text] = headline(report);
+    const backups = (report.backups ?? []).map((line) => h("p", {}, line));
     update(
       summary,
       h("h1", { class: style || false }, text),
@@ -43,6 +44,7 @@ export function overview(view) {
       h("section", { "aria-label": "Problems" }, findingList(view, report, "problems")),
       h("section", {}, report.inProgress.length > 0 && [h("h2", {}, "In progress"), findingList(view, report, "inProgress")]),
       h("section", {}, report.notChecked.length > 0 && [h("h2", {}, "Not checked"), ...report.notChecked.map(failure)]),
+      h("section", {}, backups.length > 0 && [h("h2", {}, "Last backup"), ...backups]),
     );
   };
   view.client.reports("problems", { namespace }, show, (error) => show(unreadable(error)));

@@ -1,27 +1,23 @@
-//! `snapshot`: saves the cluster's state to a file, inspects such files, and restores them as a new cluster.
+//! `snapshot`: saves the cluster's state to a file, lists and inspects such files, and restores them as a new cluster.
+mod files;
+mod save;
+
 use super::version;
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
-use sampan_api::rpc;
+use files::SourceArgs;
 use sampan_daemon::{
-    backup::{self, ChecksumVerifier, Contents, Names},
-    up,
+    backup::{Contents, Names, Restore, SnapshotFile},
+    up::{self, S3Args},
 };
 use sampan_formats::Format;
-use sampan_output::{
-    progress::{self, size},
-    tabwriter, terminal,
-};
-use sampan_session::{Global, Session, atomic_file::AtomicFile};
+use sampan_output::{progress::size, tabwriter, terminal};
+use sampan_session::Global;
 use serde_json::json;
 use std::{
-    io::{IsTerminal, Write},
+    net::SocketAddr,
     path::{Path, PathBuf},
-    time::Duration,
 };
-
-/// Timeout between two messages of the stream.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 const EXAMPLES: &str = "Examples:
   sampan snapshot save /backup/monday.snap
@@ -30,23 +26,23 @@ const EXAMPLES: &str = "Examples:
   sampan snapshot restore /backup/monday.snap --data-dir /srv/sampan
   sampan up --data-dir /srv/sampan";
 
-const SAVE: &str =
-    "A snapshot contains all objects, including Secrets, and all plugins: protect it accordingly. The cluster \
-    keeps running, and the snapshot contains all writes that completed before.
+const SAVE: &str = "A snapshot contains all objects, including Secrets, all plugins, and all writes that completed before. \
+    The cluster keeps running. An encrypted snapshot also contains the cluster's keys: after its restore nodes reconnect and \
+    pods run on, and its reader can act as the cluster's authority.
 
 Examples:
-  sampan snapshot save /backup/monday.snap
   sampan snapshot save --force /backup/latest.snap
-  sampan snapshot save - | gzip > monday.snap.gz";
+  sampan snapshot save monday.snap --recipient \"$(age-keygen -y backup.key)\"
+  sampan snapshot save s3://backups/monday.snap --passphrase-file phrase.txt";
 
-const RESTORE: &str = "The result is a new cluster with a single server, a new CA and no join tokens; `sampan up` \
-    writes a new context for it. Other servers and nodes must join again with new tokens and --rejoin. A node's \
-    object stays NotReady until you delete it, which must happen before the machine joins again under the same name. \
-    First stop the old cluster's servers, nodes and pods; otherwise its pods run in both clusters.
+const RESTORE: &str = "The result is a cluster with a single server and no join tokens; the other servers join again. \
+    First stop the old servers. If the snapshot has the cluster's keys, nodes and contexts go on working, and pods run on. \
+    Otherwise the cluster has a new CA: `sampan up` writes a new context, and each node must join again with --rejoin.
 
 Examples:
   sampan snapshot restore monday.snap --data-dir /srv/sampan
-  sampan snapshot restore monday.snap --data-dir /tmp/drill --name drill --cluster-name drill
+  sampan snapshot restore s3://backups/monday.snap --identity backup.key
+  sampan snapshot restore monday.snap --without-keys --data-dir /tmp/drill --name drill --cluster-name drill
   sampan up --data-dir /srv/sampan";
 
 #[derive(Debug, Args)]
@@ -60,22 +56,29 @@ pub struct SnapshotArgs {
 enum SnapshotCommand {
     /// Save the cluster's state to a file
     #[command(after_help = SAVE)]
-    Save {
-        /// File to write; - means stdout
-        #[arg(value_name = "FILE")]
-        file: PathBuf,
-        /// Overwrite an existing file
-        #[arg(long)]
-        force: bool,
+    Save(save::SaveArgs),
+    /// List the snapshots in a directory or in S3, oldest first
+    #[command(
+        visible_alias = "ls",
+        after_help = "Examples:\n  sampan snapshot list\n  sampan snapshot list s3://backups/lab"
+    )]
+    List {
+        /// A directory, or s3://BUCKET/PREFIX [default: `snapshots` in the data directory]
+        #[arg(value_name = "PLACE")]
+        place: Option<PathBuf>,
+        #[command(flatten)]
+        s3: S3Args,
+        /// Output format: yaml, json, jsonpath=…
+        #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
+        output: Option<Format>,
     },
     /// Verify a snapshot and show its contents
     #[command(
         after_help = "Examples:\n  sampan snapshot inspect monday.snap\n  sampan snapshot inspect monday.snap -o json"
     )]
     Inspect {
-        /// The snapshot
-        #[arg(value_name = "FILE")]
-        file: PathBuf,
+        #[command(flatten)]
+        source: SourceArgs,
         /// Output format: yaml, json, jsonpath=…
         #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
         output: Option<Format>,
@@ -83,10 +86,13 @@ enum SnapshotCommand {
     /// Restore a snapshot as a new cluster, which `sampan up` starts
     #[command(after_help = RESTORE)]
     Restore {
-        /// The snapshot
-        #[arg(value_name = "FILE")]
-        file: PathBuf,
-        /// Data directory of the new cluster: empty or to be created [default: that of `sampan up`]
+        #[command(flatten)]
+        source: SourceArgs,
+        /// Ignore the keys in the snapshot, and create a new CA, as for a drill
+        #[arg(long)]
+        without_keys: bool,
+        /// Data directory of the new cluster: empty, or with the cluster's keys one without a server
+        /// [default: that of `sampan up`]
         #[arg(long, value_name = "DIR")]
         data_dir: Option<PathBuf>,
         /// Name of this machine in the new cluster [default: the host name]
@@ -100,11 +106,12 @@ enum SnapshotCommand {
 
 pub async fn run(args: SnapshotArgs, global: &Global) -> Result<()> {
     match args.what {
-        SnapshotCommand::Save { file, .. } if file == Path::new("-") => to_stdout(&global.session()?).await,
-        SnapshotCommand::Save { file, force } => save(&file, force, &global.session()?).await,
-        SnapshotCommand::Inspect { file, output } => inspect(&file, output.as_ref()),
+        SnapshotCommand::Save(args) => save::run(&args, &global.session()?).await,
+        SnapshotCommand::List { place, s3, output } => files::list(place, &s3, output.as_ref()).await,
+        SnapshotCommand::Inspect { source, output } => inspect(&source.read().await?, output.as_ref()),
         SnapshotCommand::Restore {
-            file,
+            source,
+            without_keys,
             data_dir,
             name,
             cluster_name,
@@ -114,97 +121,30 @@ pub async fn run(args: SnapshotArgs, global: &Global) -> Result<()> {
                 name: named(name)?,
                 cluster_name: named(cluster_name)?,
             };
-            restore(&file, &up::data_dir(data_dir.as_deref())?, names)
+            let data = up::data_dir(data_dir.as_deref())?;
+            restore(&source, &data, names, without_keys)
+                .await
+                .context("cannot restore the snapshot")
         }
     }
 }
 
-/// Metadata of a received snapshot.
-#[derive(Default)]
-struct Saved {
-    cluster: String,
-    revision: u64,
-    bytes: u64,
-}
-
-/// Writes the snapshot that the server streams, and verifies its checksum.
-async fn receive(session: &Session, out: &mut impl Write) -> Result<Saved> {
-    let request = rpc::SnapshotRequest::default();
-    let mut stream = session.once(session.cluster().snapshot(request)).await?;
-    let bar = progress::stream("snapshot");
-    let mut check = ChecksumVerifier::default();
-    let mut saved = Saved::default();
-    loop {
-        let next = tokio::time::timeout(IDLE_TIMEOUT, stream.message()).await;
-        let next = next.map_err(|_| anyhow!("timed out: no data from {} for {IDLE_TIMEOUT:?}", session.server))?;
-        let Some(piece) = next.map_err(|status| session.error(status))? else {
-            break;
-        };
-        if saved.cluster.is_empty() {
-            (saved.cluster, saved.revision) = (piece.cluster, piece.revision);
-        }
-        check.push(&piece.data);
-        out.write_all(&piece.data).context("cannot write the snapshot")?;
-        bar.inc(piece.data.len() as u64);
-    }
-    bar.finish_and_clear();
-    out.flush().context("cannot write the snapshot")?;
-    saved.bytes = check
-        .finish()
-        .map_err(|error| anyhow!("the received snapshot is invalid: {error}"))?;
-    Ok(saved)
-}
-
-async fn to_stdout(session: &Session) -> Result<()> {
-    let mut out = std::io::stdout();
-    if out.is_terminal() {
-        bail!(
-            "refusing to write a binary snapshot to a terminal: specify a file, or use a pipe as in `sampan snapshot \
-             save - | …`"
-        );
-    }
-    let saved = receive(session, &mut out).await?;
-    terminal::note(&format!(
-        "revision {} of {}, {}",
-        saved.revision,
-        saved.cluster,
-        size(saved.bytes)
-    ));
-    Ok(())
-}
-
-async fn save(file: &Path, force: bool, session: &Session) -> Result<()> {
-    let mut temporary = AtomicFile::begin(file, ".snapshot-", force)?;
-    let saved = tokio::select! {
-        saved = receive(session, temporary.file()) => saved?,
-        _ = tokio::signal::ctrl_c() => bail!("interrupted: no file written"),
-    };
-    temporary.keep()?;
-    println!(
-        "{}: revision {} of {}, {}",
-        file.display(),
-        saved.revision,
-        saved.cluster,
-        size(saved.bytes)
-    );
-    Ok(())
-}
-
-fn inspect(file: &Path, output: Option<&Format>) -> Result<()> {
-    let seen = backup::inspect(file)?;
+fn inspect(file: &SnapshotFile, output: Option<&Format>) -> Result<()> {
+    let seen = Contents::of(file);
     let members: Vec<_> = seen
         .members
         .iter()
         .map(|member| json!({"id": member.id, "name": member.name, "address": member.address}))
         .collect();
-    let value = json!({"file": file.display().to_string(), "bytes": seen.bytes, "checksum": "ok",
+    let value = json!({"file": file.path.display().to_string(), "bytes": seen.bytes, "checksum": "ok",
+        "encrypted": file.is_encrypted, "clusterKeys": file.keys.is_some(),
         "cluster": seen.cluster_name, "clusterID": seen.cluster, "revision": seen.revision,
         "raft": {"term": seen.term, "index": seen.index, "voters": seen.voters}, "members": members,
         "objects": seen.objects, "blobs": {"count": seen.blobs, "bytes": seen.blob_bytes}});
     version::print(output, &value, || text(file, &seen))
 }
 
-fn text(file: &Path, seen: &Contents) -> String {
+fn text(file: &SnapshotFile, seen: &Contents) -> String {
     let members: Vec<String> = seen
         .members
         .iter()
@@ -212,8 +152,8 @@ fn text(file: &Path, seen: &Contents) -> String {
         .collect();
     let mut text = format!(
         "File:\t{}, {}, checksum ok\nCluster:\t{}\nID:\t{}\nRevision:\t{}\nRaft:\tterm {}, index {}\nMembers:\t{}\n\
-         Plugins' bytes:\t{} in {}\nObjects:\t{}\n",
-        file.display(),
+         Encrypted:\t{}\nCluster's keys:\t{}\nPlugins' bytes:\t{} in {}\nObjects:\t{}\n",
+        file.path.display(),
         size(seen.bytes),
         seen.cluster_name,
         seen.cluster,
@@ -221,6 +161,8 @@ fn text(file: &Path, seen: &Contents) -> String {
         seen.term,
         seen.index,
         members.join(", "),
+        if file.is_encrypted { "yes" } else { "no" },
+        if file.keys.is_some() { "yes" } else { "no" },
         size(seen.blob_bytes),
         seen.blobs,
         seen.objects.values().sum::<u64>(),
@@ -231,24 +173,53 @@ fn text(file: &Path, seen: &Contents) -> String {
     tabwriter::align(&text, 2)
 }
 
-fn restore(file: &Path, data: &Path, names: Names) -> Result<()> {
-    let restored = backup::restore(file, data, names).context("cannot restore the snapshot")?;
-    let objects: u64 = restored.contents.objects.values().sum();
-    println!(
-        "{}: cluster \"{}\" ({}) restored from revision {} of {}, {objects} objects",
-        data.display(),
-        restored.cluster_name,
-        restored.cluster,
-        restored.contents.revision,
-        restored.contents.cluster,
-    );
-    println!("start it with `sampan up --data-dir {}`", data.display());
-    let nodes = restored.contents.objects.get("nodes").copied().unwrap_or_default();
-    if nodes > 0 {
+async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: bool) -> Result<()> {
+    let mut file = source.read().await?;
+    if !file.is_encrypted {
         terminal::warn(&format!(
-            "{nodes} nodes of the snapshot must join again: `sampan delete node NAME`, then `sampan join \
-             HOST:PORT --token TOKEN --rejoin` on the machine, which keeps its volumes and images. Do not delete the node \
-             of this machine"
+            "{} is not encrypted: its Secrets are readable",
+            file.path.display()
+        ));
+    }
+    file.keys.take_if(|_| without_keys);
+    let (contents, has_keys) = (Contents::of(&file), file.keys.is_some());
+    let restore = Restore::prepare(file, data, names)?;
+    let addresses = Vec::from_iter(contents.members.iter().map(|member| member.address.clone()));
+    if has_keys && let Some(server) = up::running_server(&restore.aside(), &addresses).await {
+        bail!(
+            "a server with its keys still runs at {server}, and the nodes would obey both: stop all old servers, or add \
+             --without-keys for a separate cluster"
+        );
+    }
+    restore.commit()?;
+    println!(
+        "{}: cluster \"{}\" ({}) restored from revision {} of {}, {} objects",
+        data.display(),
+        restore.cluster_name,
+        restore.cluster,
+        contents.revision,
+        contents.cluster,
+        contents.objects.values().sum::<u64>(),
+    );
+    let start = format!("sampan up --data-dir {}", data.display());
+    if has_keys {
+        println!("it has its keys. Nodes and contexts reconnect once it starts in the place of one of its servers:");
+        for member in &contents.members {
+            let flag = if member.address.parse::<SocketAddr>().is_ok() {
+                "--listen"
+            } else {
+                "--listen ADDRESS --advertise"
+            };
+            println!("  {start} --name {} {flag} {}", member.name, member.address);
+        }
+        terminal::warn("access that was withdrawn after the snapshot is back: withdraw it again");
+        return Ok(());
+    }
+    println!("start it with `{start}`");
+    if let Some(nodes) = contents.objects.get("nodes") {
+        terminal::warn(&format!(
+            "{nodes} nodes of the snapshot must join again, except that of this machine: `sampan token create --node NAME`, \
+             then `sampan join HOST:PORT --token TOKEN --rejoin` on the machine, which keeps its labels, volumes and images"
         ));
     }
     Ok(())

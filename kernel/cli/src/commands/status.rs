@@ -88,6 +88,11 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         );
         text.extend(time.iter().map(|time| format!("Time:\t{time}\n")));
         text.extend(clocks.iter().flatten().map(|warning| format!("Clock:\t{warning}\n")));
+        text.extend(
+            problems::backups(&found)
+                .iter()
+                .map(|line| format!("Backup:\t{line}\n")),
+        );
         text.extend(health.iter().map(health_lines));
         format!("{}\n{}", tabwriter::align(&text, 2), table(&found.members, true))
     })
@@ -139,7 +144,7 @@ fn warn_of_objects(report: &Report) {
     report.not_checked.iter().for_each(|error| terminal::warn(error));
 }
 
-/// Prints the row of one of several clusters, and warns of its clocks and of servers that are not active.
+/// Prints the row of one of several clusters, and warns of its clocks, of failed backups and of servers that are not active.
 fn summarize(found: &rpc::StatusResponse, nodes: String, clocks: Option<Vec<String>>, session: &Session) {
     let troubled: Vec<_> = found
         .members
@@ -160,7 +165,11 @@ fn summarize(found: &rpc::StatusResponse, nodes: String, clocks: Option<Vec<Stri
     let servers = troubled
         .into_iter()
         .map(|member| format!("server {}: {}", member.name, state(member)));
-    for warning in servers.chain(clocks.into_iter().flatten()) {
+    let backups = found.members.iter().filter_map(|member| {
+        let failure = &member.snapshots.as_ref()?.failure;
+        (!failure.is_empty()).then(|| format!("server {}: {failure}", member.name))
+    });
+    for warning in servers.chain(backups).chain(clocks.into_iter().flatten()) {
         terminal::warn(&warning);
     }
 }
@@ -276,11 +285,15 @@ pub fn to_json(member: &rpc::Member) -> Value {
         json!({"usedBytes": disk.used_bytes, "freeBytes": disk.free_bytes,
         "stateBytes": disk.state_bytes, "quotaBytes": disk.quota_bytes})
     });
+    let snapshots = member.snapshots.as_ref().map(|taken| {
+        json!({"location": taken.location, "encrypted": taken.encrypted, "intervalSeconds": taken.interval_seconds,
+        "ageSeconds": taken.age_seconds, "failure": (!taken.failure.is_empty()).then_some(&taken.failure)})
+    });
     let reachable = member.away.is_empty();
     json!({"id": member.id, "name": member.name, "role": member.role, "standby": member.standby, "address": member.address,
         "applied": member.applied, "lag": member.lag, "active": member.active, "reachable": reachable,
         "away": (!reachable).then_some(&member.away), "silentMillis": member.silent_ms,
-        "stuck": (!member.stuck.is_empty()).then_some(&member.stuck), "disk": disk,
+        "stuck": (!member.stuck.is_empty()).then_some(&member.stuck), "disk": disk, "snapshots": snapshots,
         "version": member.version, "level": member.level})
 }
 

@@ -85,6 +85,7 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
                 ttl_seconds: u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX),
                 single_use,
                 description,
+                node: String::new(),
             };
             let made = session.once(session.membership().create_token(request)).await?;
             println!("{}", made.token);

@@ -2,7 +2,7 @@
 use super::{Candidate, Scenario, cluster::Cluster};
 use crate::recording::{self, Recording, RecordingError};
 use sampan_api::{Key, Object, Selection};
-use sampan_replica::{SnapshotFileError, read_snapshot_file};
+use sampan_backup::{BackupError, Identities, SnapshotFile};
 use sampan_sandbox::scheduler::PodId;
 use sampan_scheduling::{Mirror, PodState, WATCHED_RESOURCES, delta};
 use sampan_state::{CheckpointError, Snapshot};
@@ -20,7 +20,9 @@ pub enum Source {
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
     #[error(transparent)]
-    Snapshot(#[from] SnapshotFileError),
+    Snapshot(#[from] BackupError),
+    #[error("{0} is encrypted: decrypt it with `age -d` first")]
+    Encrypted(String),
     #[error(transparent)]
     Recording(#[from] RecordingError),
     #[error(
@@ -39,9 +41,12 @@ pub fn read(path: &Path, slot: &str) -> Result<Source, ScenarioError> {
     if begins_as_recording(path) {
         return Ok(Source::Recording(Box::new(Recording::read(path)?)));
     }
-    let store = match read_snapshot_file(path) {
-        Ok((store, ..)) => store,
-        Err(SnapshotFileError::Unusable {
+    let store = match SnapshotFile::open(path, &Identities::default()) {
+        Ok(file) => file.store,
+        Err(BackupError::NoIdentity(_) | BackupError::NoPassphrase(_)) => {
+            return Err(ScenarioError::Encrypted(path.display().to_string()));
+        }
+        Err(BackupError::Unusable {
             reason: CheckpointError::NotACheckpoint,
             ..
         }) => {

@@ -1,6 +1,5 @@
 //! The control plane: gRPC services, membership, the leader's native loops, and the start of the core.
 pub mod api_server;
-pub mod backup;
 mod builtins;
 pub mod cluster_object;
 mod conditions;
@@ -13,7 +12,6 @@ mod plugin_supervisor;
 mod server;
 mod service_addresses;
 mod signing_requests;
-pub mod snapshot_schedule;
 mod storage_classes;
 mod transport_threads;
 

@@ -26,7 +26,6 @@ use crate::{
     membership::{self, pod_range, removal},
     plugin_supervisor::Policies,
     signing_requests,
-    snapshot_schedule::take_snapshots,
     transport_threads::TransportThreads,
 };
 use address::{advertised, bind, duplicate, listen_error};
@@ -40,6 +39,7 @@ use sampan_auth::{
     authorization::roles,
     pki::Authority,
 };
+use sampan_backup::Target;
 use sampan_custom::Converters;
 use sampan_keys::{DiskKeys, Encryption, SharedKeys};
 use sampan_node_clients::NodeClients;
@@ -98,9 +98,9 @@ impl Server {
     pub async fn launch(mut config: ServerConfig) -> Result<Self, StartError> {
         private_dir(&config.data).map_err(|source| StartError::io(&config.data, source))?;
         removal::check(&config.data, &config.build)?;
-        if let Some(schedule) = &config.snapshots {
-            private_dir(&schedule.dir).map_err(|source| StartError::NotWritable {
-                path: schedule.dir.clone(),
+        if let Some(Target::Directory(dir)) = config.snapshots.as_ref().map(|schedule| &schedule.target) {
+            private_dir(dir).map_err(|source| StartError::NotWritable {
+                path: dir.clone(),
                 source,
             })?;
         }
@@ -441,10 +441,6 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
         sampan_admission::type_checking::LOOP,
     ] {
         tasks.push(spawn_loop(leader_loop.run(replica(), closing())));
-    }
-    if let Some(schedule) = config.snapshots.clone() {
-        let taking = take_snapshots(replica(), schedule, config.cluster_name.clone(), closing());
-        tasks.push(spawn_loop(taking));
     }
     tasks
 }

@@ -18,7 +18,6 @@ pub mod peers;
 mod published;
 mod repair;
 mod snapshot_chunks;
-mod snapshot_file;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -27,14 +26,13 @@ mod watermark;
 mod write_ahead_log;
 
 pub use changes::{Changes, IDLE_WAKE_UPS};
-pub use checkpoints::{WRITTEN as UNFINISHED, save as save_checkpoint, write as write_checkpoint};
+pub use checkpoints::write as write_checkpoint;
 pub use driver::SendMessage;
 pub use encryption::{EncryptionKeys, KeyId};
 pub use lock::Lock;
 pub use published::Batch;
 pub use repair::{Damage, Salvage, replace_state};
 pub use snapshot_chunks::stream as state_chunks;
-pub use snapshot_file::{SnapshotFileError, read_snapshot_file};
 pub use timing::{MAX_CLOCK_SKEW_MS, StateClock};
 
 use bytes::Bytes;

@@ -185,6 +185,9 @@ impl Decoder {
             at += length;
         }
         bytes.drain(..at);
+        if self.ended && bytes.len() > CHUNK_BYTES {
+            return Err(CheckpointError::Damaged("other data follows its end".to_owned()));
+        }
         self.rest = bytes;
         Ok(())
     }

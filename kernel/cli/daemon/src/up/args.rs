@@ -1,7 +1,7 @@
 //! Flags of `up`, which `join` also has.
 use super::{
     Settings, access::AccessArgs, data_dir, kube_api::KubeApi, plugin_images::read_keys, ranges,
-    saved_flags::SavedFlags,
+    saved_flags::SavedFlags, snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;
 use anyhow::Result;
@@ -12,7 +12,7 @@ use sampan_agent::{
 };
 use sampan_network::dns::IpNet;
 use sampan_printers::age;
-use sampan_server::{enroll::enrolled, snapshot_schedule::SnapshotSchedule};
+use sampan_server::enroll::enrolled;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -21,9 +21,6 @@ use std::{
 
 /// Default address of the server.
 pub const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7443);
-
-/// Minimum time between two automatic snapshots.
-const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Minimum quota: the built-in plugins alone need almost this much. Bytes.
 const MIN_QUOTA: u64 = 64 << 20;
@@ -152,15 +149,8 @@ pub struct UpArgs {
     /// encryption-key, or server/encryption.key in the data directory]
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
-    /// Interval of automatic backups, at least 1m, aligned to UTC: 6h means 00:00, 06:00, …
-    #[arg(long, value_name = "TIME", value_parser = snapshot_interval)]
-    snapshot_every: Option<Duration>,
-    /// Number of automatic backups to keep
-    #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
-    snapshot_keep: u16,
-    /// Directory of the automatic backups [default: `snapshots` in the data directory]
-    #[arg(long, value_name = "DIR")]
-    snapshot_dir: Option<PathBuf>,
+    #[command(flatten)]
+    snapshots: ScheduleArgs,
     /// Seconds that a node may be unresponsive before it is marked unhealthy
     #[arg(long, value_name = "SECONDS", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     node_monitor_grace_period: u64,
@@ -181,16 +171,6 @@ pub struct UpArgs {
     shutdown_grace_period: Option<Duration>,
     #[command(flatten)]
     access: AccessArgs,
-}
-
-/// Parses the time between two snapshots.
-fn snapshot_interval(text: &str) -> Result<Duration, String> {
-    let time = age::parse_duration(text).map_err(|error| error.to_string())?;
-    if time >= MIN_SNAPSHOT_INTERVAL {
-        Ok(time)
-    } else {
-        Err("must be at least one minute".to_owned())
-    }
 }
 
 /// Parses a loopback address.
@@ -233,7 +213,8 @@ impl UpArgs {
         let flags = [
             ("--plugin-key", !self.plugin_key.is_empty()),
             ("--audit-log", self.access.audit().is_some()),
-            ("--snapshot-every", self.snapshot_every.is_some()),
+            ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
+            ("--snapshot-recipient", !self.snapshots.snapshot_recipient.is_empty()),
         ];
         let given = flags.into_iter().filter(|(_, is_given)| *is_given);
         given.map(|(flag, _)| flag.to_owned()).collect()
@@ -242,7 +223,7 @@ impl UpArgs {
     pub(crate) fn settings(self) -> Result<Settings> {
         let data = data_dir::data_dir(self.data_dir.as_deref())?;
         // A restored cluster has the names given to `snapshot restore`.
-        let restored = sampan_server::backup::names(&data)?;
+        let restored = sampan_backup::names(&data)?;
         let (is_named, protections) = (self.name.is_some(), self.protections());
         let name = self.name.or(restored.name).unwrap_or_else(data_dir::host_name);
         let given = SavedFlags {
@@ -259,12 +240,6 @@ impl UpArgs {
         };
         let flags = given.or(saved_flags(&data)?);
         let cluster_name = flags.cluster_name.clone().or(restored.cluster_name);
-        let dir = self.snapshot_dir.unwrap_or_else(|| data.join("snapshots"));
-        let snapshots = self.snapshot_every.map(|every| SnapshotSchedule {
-            every,
-            keep: usize::from(self.snapshot_keep),
-            dir,
-        });
         let rootless = self.rootless || !rustix::process::geteuid().is_root();
         let system = |dir| data_dir::system_dir(dir, &data, rootless);
         Ok(Settings {
@@ -306,7 +281,7 @@ impl UpArgs {
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
             terminated_pods: self.terminated_pod_gc_threshold,
             shutdown_grace: self.shutdown_grace_period.unwrap_or(Duration::MAX),
-            snapshots,
+            snapshots: self.snapshots.schedule(&data)?,
             force_new_cluster: self.force_new_cluster,
             repair: self.repair,
             config_file: self.config_file,

@@ -25,6 +25,7 @@ mod rejoin;
 mod saved_flags;
 mod servers;
 mod settings;
+mod snapshots;
 mod stop;
 
 pub use args::{LISTEN, UpArgs};
@@ -35,8 +36,10 @@ pub use join::{JoinArgs, JoinFlags, enroll_machine, join};
 pub use max_pods::{check_before_start as check_max_pods, saved as saved_max_pods};
 pub use purge::purge;
 pub use readiness::is_node_ready;
+pub use rejoin::running_server;
 pub use servers::{node_access, replace as replace_servers};
 pub use settings::Settings;
+pub use snapshots::S3Args;
 
 use crate::{compile, pod_limits};
 use anyhow::Result;

@@ -156,6 +156,12 @@ async fn check_left(data: &Path, before: Option<&Enrolled>, name: &str) -> Resul
     }
 }
 
+/// Returns one of these addresses at which a server runs with the authority of a data directory.
+pub async fn running_server(data: &Path, addresses: &[String]) -> Option<String> {
+    let access = earlier_access(data, addresses, false)?;
+    servers::members(&access).await.ok().map(|(server, _)| server)
+}
+
 fn earlier_access(data: &Path, known: &[String], is_node: bool) -> Option<Access> {
     if is_node {
         let (ca_pem, keys) = node_identity(data).ok()?;

@@ -4,11 +4,12 @@ use crate::compile;
 use anyhow::{Context, Result};
 use sampan_agent::{AgentConfig, SysctlPattern, pressure::PressureConfig};
 use sampan_api::dual_stack::ClusterRanges;
+use sampan_backup::schedule::SnapshotSchedule;
 use sampan_container::{Auth, PublicKey, PullOptions};
 use sampan_network::{IngressAddresses, dns::IpNet};
 use sampan_output::terminal;
 use sampan_sandbox::Compiler;
-use sampan_server::{Lifetimes, ServerConfig, enroll::Enrolled, snapshot_schedule::SnapshotSchedule};
+use sampan_server::{Lifetimes, ServerConfig, enroll::Enrolled};
 use sampan_session::contexts::Access;
 use sampan_tls::KeyPair;
 use std::{

@@ -128,6 +128,8 @@ pub struct Inventory {
     pub lists: BTreeMap<&'static str, List>,
     /// The cluster's time when the servers were last asked. This machine's clock may differ.
     pub time_ms: Option<u64>,
+    /// A line for each server that takes snapshots.
+    pub backups: Vec<String>,
     /// The reason why the lists may be outdated.
     pub outage: Option<String>,
 }

@@ -2,6 +2,7 @@
 //!
 //! `read` fills an `Inventory` with the `Facts` of each object. `status` has the rules that need only the object, `relations`
 //! those that need warnings or other objects, and `report` groups the results and gives the verdict.
+mod backups;
 mod facts;
 mod inventory;
 mod read;
@@ -12,6 +13,7 @@ mod status;
 mod tests;
 mod versions;
 
+pub use backups::backups;
 pub use read::check;
 pub use report::{Finding, Report};
 pub(crate) use {inventory::Scope, read::stream, status::of};

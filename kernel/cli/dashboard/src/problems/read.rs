@@ -1,6 +1,6 @@
 //! Fills an inventory: once for `sampan status`, or by watches for the page.
 use super::{
-    Problem, Report,
+    Problem, Report, backups,
     facts::Facts,
     inventory::{CUSTOM, Inventory, List, SERVERS, Scope, State},
     status,
@@ -98,6 +98,7 @@ fn for_page(mut report: Report, scope: &Scope, session: &Session) -> Value {
     report.in_progress.truncate(MAX_SHOWN);
     let mut line = json!(report);
     (line["totals"], line["counts"]) = (totals, json!(report.counts));
+    line["backups"] = json!(report.backups);
     (line["server"], line["namespace"]) = (json!(session.server), json!(scope.namespace));
     line
 }
@@ -117,6 +118,7 @@ async fn poll(scope: &Scope, inventory: &RefCell<Inventory>, session: &Session) 
                 let mut inventory = inventory.borrow_mut();
                 inventory.lists.insert(SERVERS, failed(&error));
                 inventory.time_ms = None;
+                inventory.backups.clear();
             }
         }
         sleep(POLL_INTERVAL).await;
@@ -141,6 +143,10 @@ pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusRespo
             ("Away", &member.away),
             ("CutOff", silence),
             ("QuotaReached", quota),
+            (
+                "BackupFailed",
+                member.snapshots.as_ref().map_or("", |taken| &taken.failure),
+            ),
         ];
         let cause = causes.into_iter().find(|(_, message)| !message.is_empty());
         let server = json!({"kind": "Server", "metadata": {"name": member.name, "uid": member.id.to_string()}});
@@ -151,6 +157,7 @@ pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusRespo
     }
     inventory.lists.insert(SERVERS, list);
     inventory.time_ms = servers.time_ms;
+    inventory.backups = backups(servers);
 }
 
 /// Keeps a built-in list up to date.

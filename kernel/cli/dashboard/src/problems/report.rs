@@ -40,6 +40,8 @@ pub struct Report {
     /// By resource, for complete lists.
     #[serde(skip)]
     pub(super) counts: BTreeMap<&'static str, Count>,
+    #[serde(skip)]
+    pub(super) backups: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -142,6 +144,7 @@ impl Report {
             report.not_checked.insert(outage.clone());
         } else if inventory.lists.values().all(|list| list.state != State::Loading) {
             report.find(inventory, scope);
+            report.backups.clone_from(&inventory.backups);
             report.verdict = if report.counts.is_empty() {
                 Verdict::Unreadable
             } else if !report.problems.is_empty() {

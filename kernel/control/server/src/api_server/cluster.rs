@@ -3,6 +3,7 @@ use super::{RpcResult, authentication::ANONYMOUS, caller, snapshot, status::Serv
 use crate::{ResponseStream, builtins::components};
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::{authentication::AccountTokens, authorization};
+use sampan_backup::ClusterKeys;
 use sampan_replica::ReplicaHandle;
 use sampan_sandbox::Precompiled;
 use std::sync::Arc;
@@ -57,12 +58,20 @@ impl rpc::cluster_server::Cluster for Cluster {
     type SnapshotStream = ResponseStream<rpc::SnapshotPiece>;
 
     async fn snapshot(&self, request: Request<rpc::SnapshotRequest>) -> RpcResult<Self::SnapshotStream> {
-        authorization::check_admin(&caller(&request)?, "take a snapshot, which contains all Secrets")?;
+        let who = caller(&request)?;
+        // The keys need no further right: an administrator also gets them by joining a server.
+        authorization::check_admin(&who, "take a snapshot, which contains all Secrets")?;
         // The error is ignored: a cluster at its quota must get its snapshot, too, and a snapshot opens without the components.
         let _ = components::store(&self.replica, self.precompiled).await;
         // The snapshot must include everything acknowledged before, on any server.
         self.replica.barrier().await?;
         let (header, store) = self.replica.state().await?;
-        Ok(Response::new(snapshot::stream(header, store)))
+        let mut keys = Vec::new();
+        if request.get_ref().with_keys {
+            let read = ClusterKeys::read(&self.status.data);
+            keys = read.map_err(|error| ApiError::internal(error.to_string()))?.encode();
+            tracing::warn!(user = who.user, "a user takes a snapshot with the cluster's keys");
+        }
+        Ok(Response::new(snapshot::stream(header, store, keys.into())))
     }
 }

@@ -1,12 +1,13 @@
-//! Streams a snapshot to a client; the first chunk names the cluster and the revision.
+//! Streams a snapshot to a client; the first chunk names the cluster and the revision, and has the keys.
 use crate::ResponseStream;
+use bytes::Bytes;
 use futures::StreamExt as _;
 use sampan_api::rpc::SnapshotPiece;
 use sampan_replica::state_chunks;
 use sampan_state::{Header, Store};
 
 /// Streams the bytes of a checkpoint.
-pub fn stream(header: Header, store: Store) -> ResponseStream<SnapshotPiece> {
+pub fn stream(header: Header, store: Store, keys: Bytes) -> ResponseStream<SnapshotPiece> {
     let (cluster, revision) = (header.cluster.clone(), header.revision);
     let chunks = state_chunks(header, store).enumerate();
     Box::pin(chunks.map(move |(number, data)| {
@@ -17,6 +18,7 @@ pub fn stream(header: Header, store: Store) -> ResponseStream<SnapshotPiece> {
         if number == 0 {
             chunk.cluster.clone_from(&cluster);
             chunk.revision = revision;
+            chunk.keys = keys.clone();
         }
         Ok(chunk)
     }))

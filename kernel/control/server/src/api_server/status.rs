@@ -5,6 +5,7 @@ use sampan_api::{
     ApiError, Key, Reason,
     rpc::{self, StatusRequest, StatusResponse, StuckCause, cluster_client::ClusterClient},
 };
+use sampan_backup::schedule::Snapshots;
 use sampan_replica::{
     ReplicaHandle, ReplicaStatus, clock,
     peers::{self, Peer, Peers},
@@ -25,11 +26,12 @@ pub struct ServerStatus {
     pub policies: Arc<Policies>,
     /// Version and feature level of this program.
     pub build: Build,
+    pub snapshots: Option<Arc<Snapshots>>,
     /// The server's data directory.
     pub data: PathBuf,
 }
 
-send_sync!(ServerStatus: cluster_name, replica, peers, credentials, policies, build, data);
+send_sync!(ServerStatus: cluster_name, replica, peers, credentials, policies, build, snapshots, data);
 
 impl ServerStatus {
     /// Returns the status as this server knows it.
@@ -83,6 +85,7 @@ impl ServerStatus {
             self.build.version.clone_into(&mut member.version);
             member.level = self.build.level;
             member.applied = Some(status.applied);
+            member.snapshots = self.snapshots.as_deref().map(Snapshots::status);
             member.clock_ms = Some(clock::now_millis());
             member.disk = disk_usage::measure(&self.replica, &self.data).map(|disk| rpc::Disk {
                 state_bytes: status.state_bytes,
@@ -150,6 +153,7 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
                     member.version.clone_from(&reported.version);
                     member.level = reported.level;
                     member.applied = reported.applied;
+                    member.snapshots.clone_from(&reported.snapshots);
                     member.clock_ms = reported.clock_ms;
                     member.disk = reported.disk;
                     member.stuck.clone_from(&reported.stuck);

@@ -307,6 +307,7 @@ async fn call(ask: &Enroll, ca_pem: &str, csr_pem: String) -> Result<JoinRespons
         level: ask.build.level,
         standby: ask.standby,
         max_pods: ask.max_pods,
+        ..JoinRequest::default()
     };
     let answer = MembershipClient::new(channel).join(request).await;
     match answer {

@@ -1,6 +1,6 @@
 //! Opens a server's directory: checks that its files belong together, and has damaged ones repaired.
 use super::{ServerConfig, certificate::require_authority, own_id, repair};
-use crate::{StartError, backup, membership::FIRST_MEMBER};
+use crate::{StartError, membership::FIRST_MEMBER};
 use sampan_keys::DiskKeys;
 use sampan_replica::{Damage, Lock, OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
 use sampan_state::features::Feature;
@@ -125,7 +125,7 @@ fn cluster_id(dir: &Path, name: &str) -> Result<String, StartError> {
         Ok(Some(id)) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
         Err(error) if error.kind() != std::io::ErrorKind::InvalidData => Err(failed(error)),
         _ => {
-            let id = backup::new_cluster(name);
+            let id = sampan_backup::new_cluster(name);
             write_private(&path, id.as_bytes()).map_err(failed)?;
             Ok(id)
         }

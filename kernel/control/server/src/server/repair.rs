@@ -265,7 +265,7 @@ async fn take_id_and_state(
         return Err((&failure).into());
     }
     let mut client = ClusterClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let mut chunks = client.snapshot(rpc::SnapshotRequest {}).await?.into_inner();
+    let mut chunks = client.snapshot(rpc::SnapshotRequest::default()).await?.into_inner();
     let late = |_| ApiError::new(Reason::Timeout, "its state has stopped arriving");
     let unusable = |error| ApiError::internal(format!("its state cannot be used: {error}"));
     let mut decoder = Decoder::default();

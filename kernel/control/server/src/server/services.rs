@@ -24,6 +24,7 @@ use crate::{
 };
 use sampan_admission::Admission;
 use sampan_auth::{audit::AuditLog, authentication::Authenticator, pki::Authority};
+use sampan_backup::schedule::Snapshots;
 use sampan_keys::{Encryption, SharedKeys};
 use sampan_node_clients::NodeClients;
 use sampan_plugin_host::EventRecorder;
@@ -130,14 +131,17 @@ impl Parts<'_> {
     /// Starts the loops that work with the state of a service. They run until the server closes.
     pub fn spawn_service_loops(&self, services: &Services, steps: &Authentication) -> Vec<JoinHandle<()>> {
         let (replica, closing) = (|| self.replica.clone(), || self.lifecycle.closing.clone());
-        vec![
+        let snapshots = services.cluster.status.snapshots.clone();
+        let mut tasks = vec![
             spawn_loop(move_volumes(services.volumes.clone(), closing())),
             spawn_loop(follow_plugins(Arc::new(self.plugins()), closing())),
             spawn_loop(retention::run(replica(), services.objects.reader.clone(), closing())),
             spawn_loop(keep_time(services.cluster.status.clone(), closing())),
             spawn_loop(aggregation::follow(services.extensions.clone(), closing())),
             spawn_loop(flow_control::follow(steps.flow_control.clone(), replica(), closing())),
-        ]
+        ];
+        tasks.extend(snapshots.map(|snapshots| spawn_loop(snapshots.run(replica(), closing()))));
+        tasks
     }
 
     fn objects(&self, extensions: Arc<ExtensionResources>) -> Objects {
@@ -185,6 +189,8 @@ impl Parts<'_> {
     }
 
     fn cluster(&self) -> Cluster {
+        let ServerConfig { data, cluster_name, .. } = self.config;
+        let snapshots = |schedule| Snapshots::new(schedule, data.clone(), cluster_name, self.peers.own());
         Cluster {
             replica: self.replica.clone(),
             status: Arc::new(ServerStatus {
@@ -194,6 +200,7 @@ impl Parts<'_> {
                 credentials: self.certificate.credentials.clone(),
                 policies: self.policies.clone(),
                 build: self.config.build.clone(),
+                snapshots: self.config.snapshots.clone().map(snapshots),
                 data: self.config.data.clone(),
             }),
             accounts: self.authenticator.accounts.clone(),

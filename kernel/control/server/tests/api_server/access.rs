@@ -295,7 +295,7 @@ async fn an_agent_has_no_business_elsewhere() {
     );
     forbidden(
         ClusterClient::new(channel.clone())
-            .snapshot(rpc::SnapshotRequest {})
+            .snapshot(rpc::SnapshotRequest::default())
             .await
             .unwrap_err(),
     );

@@ -1,9 +1,30 @@
 //! A snapshot is restored completely or not at all, and damaged files are refused.
-use super::*;
-use sampan_api::{Operation, Plan, Write, kinds};
-use sampan_replica::{ReplicaConfig, ReplicaHandle};
+mod encrypted;
+mod scheduled;
+
+use crate::{
+    restore::{ASIDE, SERVER, TOKENS},
+    *,
+};
+use sampan_api::{Key, Object, Operation, Plan, Selection, Write, kinds};
+use sampan_replica::{ReplicaConfig, ReplicaHandle, peers};
 use sampan_state::{REVISION_GAP, encode_checkpoint, features};
+use sampan_tls::files::private_dir;
 use serde_json::json;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+fn inspect(path: &Path) -> Result<Contents, BackupError> {
+    Ok(Contents::of(&SnapshotFile::open(path, &Identities::default())?))
+}
+
+/// Returns the id of the new cluster.
+fn restore(path: &Path, data: &Path, names: Names) -> Result<String, BackupError> {
+    let restore = Restore::prepare(SnapshotFile::open(path, &Identities::default())?, data, names)?;
+    restore.commit().map(|()| restore.cluster.clone())
+}
 
 fn object(resource: &str, name: &str) -> Object {
     Object::new(kinds::of_resource(resource).unwrap(), "", name)
@@ -22,20 +43,15 @@ async fn saved(dir: &Path) -> (PathBuf, Vec<u8>) {
 /// Saves one as [`saved`] does, with this feature level in force.
 async fn saved_at(dir: &Path, level: u32) -> (PathBuf, Vec<u8>) {
     let replica = ReplicaHandle::open(&ReplicaConfig {
-        dir: dir.join("old"),
-        cluster: new_cluster("lab"),
         member: 7,
-        joins: false,
-        alone: false,
-        quota_bytes: sampan_replica::DEFAULT_QUOTA,
-        keys: Default::default(),
+        ..ReplicaConfig::first_member(&dir.join("old"), &new_cluster("lab"))
     })
     .unwrap();
     let member = object(peers::RESOURCE, "s0").with_field("spec", &json!({"id": 7, "address": "h:1"}));
     let plans = [
         object("namespaces", "kept"),
         member,
-        object(token::RESOURCE, "1a2b3c4d"),
+        object(TOKENS, "1a2b3c4d"),
         object(features::RESOURCE, "cluster").with_field("status", &json!({"level": level})),
     ]
     .map(create);
@@ -67,8 +83,8 @@ async fn a_new_cluster_begins_with_the_state_and_without_the_old_identity() {
         cluster_name: None,
     };
     let restored = restore(&path, &data, named).unwrap();
-    assert_eq!(restored.cluster_name, "lab");
-    assert_ne!(restored.cluster, seen.cluster);
+    assert!(restored.starts_with("lab-"));
+    assert_ne!(restored, seen.cluster);
     let kept = names(&data).unwrap();
     assert_eq!(
         (kept.name.as_deref(), kept.cluster_name.as_deref()),
@@ -76,14 +92,10 @@ async fn a_new_cluster_begins_with_the_state_and_without_the_old_identity() {
     );
     assert_eq!(fs::read_dir(&data).unwrap().count(), 1, "nothing is left beside");
 
+    let disk_keys = sampan_keys::DiskKeys::open(&data.join(SERVER), None, false).unwrap();
     let replica = ReplicaHandle::open(&ReplicaConfig {
-        dir: data.join(SERVER),
-        cluster: "not used".to_owned(),
-        member: FIRST_MEMBER,
-        joins: false,
-        alone: false,
-        quota_bytes: sampan_replica::DEFAULT_QUOTA,
-        keys: Default::default(),
+        keys: disk_keys.in_use().clone(),
+        ..ReplicaConfig::first_member(&data.join(SERVER), "not used")
     })
     .unwrap();
     let state = replica.snapshot();
@@ -99,10 +111,7 @@ async fn a_new_cluster_begins_with_the_state_and_without_the_old_identity() {
         "a watch of the old cluster is not gone on with"
     );
     let (header, _) = replica.state().await.unwrap();
-    assert_eq!(
-        (header.cluster, header.members.unwrap().voters),
-        (restored.cluster, vec![1])
-    );
+    assert_eq!((header.cluster, header.members.unwrap().voters), (restored, vec![1]));
     replica.commit_one(create(object("namespaces", "more"))).await.unwrap();
     replica.shutdown().await;
 }
@@ -115,10 +124,7 @@ async fn an_incomplete_snapshot_is_refused_and_nothing_is_written() {
     let refused = |bytes: &[u8]| {
         fs::write(&path, bytes).unwrap();
         let error = restore(&path, &data, Names::default()).unwrap_err();
-        assert!(
-            matches!(error, BackupError::Snapshot(SnapshotFileError::Unusable { .. })),
-            "{error}"
-        );
+        assert!(matches!(error, BackupError::Unusable { .. }), "{error}");
         assert_eq!(inspect(&path).unwrap_err().to_string(), error.to_string());
         assert!(!data.exists(), "{error}");
         error.to_string()
@@ -132,10 +138,7 @@ async fn an_incomplete_snapshot_is_refused_and_nothing_is_written() {
     }
     assert!(refused(&[&good[..], b"x"].concat()).contains("1 bytes follow"));
     assert!(refused(b"").contains("not a checkpoint"));
-    assert!(matches!(
-        inspect(dir.path()),
-        Err(BackupError::Snapshot(SnapshotFileError::NoFile(_)))
-    ));
+    assert!(matches!(inspect(dir.path()), Err(BackupError::NoFile(_))));
 
     fs::write(&path, &good).unwrap();
     fs::create_dir(&data).unwrap();

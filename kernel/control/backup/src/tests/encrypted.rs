@@ -1,0 +1,111 @@
+//! Encrypted snapshots open only with their key, also with the program `age`, and bring the cluster's keys along.
+use super::*;
+use age::{secrecy::ExposeSecret, x25519};
+
+const KEYS: &[u8] = br#"{"ca.crt": "certificate", "ca.key": "private"}"#;
+
+/// Writes a private key as an editor on Windows would, and returns its recipient.
+#[allow(deprecated)] // As in `encryption.rs`.
+fn new_key(path: &Path) -> Recipient {
+    let key = x25519::Identity::generate();
+    fs::write(
+        path,
+        format!("\u{feff}# mine\r\n{}\r\n", key.to_string().expose_secret()),
+    )
+    .unwrap();
+    key.to_public().to_string().parse().unwrap()
+}
+
+fn encrypt(plain: &[u8], recipient: Recipient, keys: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    let mut encoder = Encoder::encrypted(&mut out, &Encryption::new(vec![recipient], true).unwrap(), keys).unwrap();
+    encoder.push(plain).unwrap();
+    encoder.finish().unwrap();
+    out
+}
+
+fn read(bytes: &[u8], identities: &Identities) -> Result<SnapshotFile, BackupError> {
+    SnapshotFile::read(Path::new("x.snap"), bytes, 0, identities)
+}
+
+#[tokio::test]
+async fn a_missing_key_a_wrong_one_and_damage_are_told_apart() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, plain) = saved(dir.path()).await;
+    let [key, other, phrase] = ["key", "other", "phrase"].map(|name| dir.path().join(name));
+    let (recipient, _) = (new_key(&key), new_key(&other));
+    let [right, wrong] = [key, other].map(|path| Identities::read(&[path], None).unwrap());
+    let file = encrypt(&plain, recipient.clone(), KEYS);
+    assert!(read(&file, &right).unwrap().keys.is_some());
+    assert!(matches!(
+        read(&file, &Identities::default()),
+        Err(BackupError::NoIdentity(_))
+    ));
+    assert!(matches!(read(&file, &wrong), Err(BackupError::WrongIdentity(_))));
+    let escaping = encrypt(&plain, recipient, br#"{"ca.crt": "", "ca.key": "", "../x": ""}"#);
+    for bad in [
+        &file[..file.len() - 1],
+        &file[..30],
+        &[&file[..], b"x"].concat(),
+        &escaping,
+    ] {
+        assert!(matches!(read(bad, &right), Err(BackupError::Unusable { .. })));
+    }
+
+    let with_phrase = |text: &str| {
+        fs::write(&phrase, text).unwrap();
+        Identities::read(&[], Some(&phrase))
+    };
+    assert!(with_phrase("\n").is_err());
+    with_phrase("\u{feff}two words\r\n").unwrap();
+    let file = encrypt(&plain, Recipient::of_passphrase_file(&phrase).unwrap(), &[]);
+    assert!(read(&file, &with_phrase("two words").unwrap()).unwrap().keys.is_none());
+    assert!(matches!(
+        read(&file, &with_phrase("two").unwrap()),
+        Err(BackupError::WrongPassphrase(_))
+    ));
+    assert!(matches!(read(&file, &right), Err(BackupError::NoPassphrase(_))));
+}
+
+#[test]
+fn data_after_the_end_of_a_compressed_snapshot_is_not_gathered() {
+    let padded = [&b"SAMPCKP1"[..], &vec![0; 4 << 20]].concat();
+    let refused = read(&zstd::encode_all(&padded[..], 1).unwrap(), &Identities::default());
+    assert!(refused.err().unwrap().to_string().contains("other data follows"));
+}
+
+#[tokio::test]
+async fn what_the_program_age_decrypts_is_restored_with_its_keys_beside_a_node() {
+    if !skips::programs::have(&["age", "age-keygen"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let run = |program, args: &str| {
+        let output = skips::programs::command(program)
+            .args(args.split(' '))
+            .current_dir(&dir)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        output.stdout
+    };
+    let (path, plain) = saved(dir.path()).await;
+    run("age-keygen", "-o key");
+    run("age-keygen", "-y -o public key");
+    let identities = Identities::read(&[dir.path().join("key")], None).unwrap();
+    assert!(read(&run("age", "-R public saved"), &identities).unwrap().is_encrypted);
+    let recipient = Recipient::read_all(&dir.path().join("public")).unwrap().remove(0);
+    fs::write(&path, encrypt(&plain, recipient, KEYS)).unwrap();
+    let decrypted = run("age", "-d -i key saved");
+    assert_eq!(zstd::decode_all(&decrypted[..]).unwrap(), plain);
+
+    fs::write(&path, decrypted).unwrap();
+    let data = dir.path().join("new");
+    private_dir(&data.join("node/pods")).unwrap();
+    restore(&path, &data, Names::default()).unwrap();
+    assert_eq!(fs::read_to_string(data.join("server/ca.key")).unwrap(), "private");
+    assert!(matches!(
+        restore(&path, &data, Names::default()),
+        Err(BackupError::NotEmpty { .. })
+    ));
+}

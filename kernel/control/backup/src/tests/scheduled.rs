@@ -1,0 +1,89 @@
+//! Scheduled snapshots are due at full intervals, are kept by count, and report their failures.
+use super::*;
+use crate::schedule::{SnapshotSchedule, Snapshots, add_metrics, next_due};
+use jiff::Timestamp;
+use std::{sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
+
+fn time(text: &str) -> Timestamp {
+    format!("2020-11-{text}Z").parse().unwrap()
+}
+
+fn snapshots(dir: &Path) -> Arc<Snapshots> {
+    let schedule = SnapshotSchedule {
+        every: Duration::from_secs(365 * 86_400),
+        keep: 2,
+        target: Target::Directory(dir.to_owned()),
+        encryption: None,
+    };
+    let own = peers::LocalMember {
+        cluster: "lab-1".to_owned(),
+        name: "s1".to_owned(),
+        member: 1,
+        address: String::new(),
+    };
+    Snapshots::new(schedule, PathBuf::new(), "lab", &own)
+}
+
+#[test]
+fn they_are_due_at_full_intervals() {
+    for (now, due) in [
+        ("25T05:59:59", "25T06:00:00"),
+        ("25T06:00:00", "25T12:00:00"),
+        ("25T18:00:01", "26T00:00:00"),
+    ] {
+        assert_eq!(next_due(Duration::from_secs(6 * 3600), time(now)), time(due));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_newest_are_kept_and_other_files_are_left_alone() {
+    let (data, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let replica = ReplicaHandle::open(&ReplicaConfig::first_member(data.path(), "lab-1")).unwrap();
+    let others = [
+        "lab-by-hand.snap",
+        "lab-20200101T000000Z.snap.gz",
+        "lab-2-20200101T000000Z.snap",
+    ];
+    for name in others.iter().chain(&["lab-20201125T055900Z.tmp"]) {
+        fs::write(dir.path().join(name), "mine").unwrap();
+    }
+    let snapshots = snapshots(dir.path());
+    // The clock is set back before the last one.
+    for now in [5, 6, 7, 1].map(|minute| time(&format!("25T06:0{minute}:00"))) {
+        snapshots.take(&replica, now).await.unwrap();
+        snapshots.remove_old(now).await.unwrap();
+    }
+    for path in [7, 1].map(|minute| dir.path().join(format!("lab-20201125T060{minute}00Z.snap"))) {
+        assert_eq!(inspect(&path).unwrap().cluster, "lab-1");
+        zstd::decode_all(&fs::read(path).unwrap()[..]).unwrap();
+    }
+    assert!(others.iter().all(|name| dir.path().join(name).exists()));
+    assert_eq!(fs::read_dir(&dir).unwrap().count(), others.len() + 2);
+    replica.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_is_reported_until_a_retry_succeeds_and_the_age_outlives_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let replica = ReplicaHandle::open(&ReplicaConfig::first_member(&dir.path().join("server"), "lab-1")).unwrap();
+    let place = dir.path().join("unmounted");
+    let start = || {
+        let snapshots = snapshots(&place);
+        tokio::spawn(snapshots.clone().run(replica.clone(), CancellationToken::new()));
+        snapshots
+    };
+    let (first, limit) = (start(), Duration::from_secs(60));
+    waits::until_async!(first.status().failure.contains("unmounted"), within limit, every 20 ms, "no failure");
+    let mut exposition = sampan_metrics::Exposition::default();
+    add_metrics(&mut exposition, Some(&first));
+    assert!(exposition.text().contains("\nsampan_snapshot_failed 1\n"));
+    fs::create_dir(&place).unwrap();
+    waits::until_async!(first.status().age_seconds.is_some(), within limit, every 20 ms, "no retry");
+    assert_eq!(first.status().failure, "");
+
+    // Without a replica the age can only come from the file.
+    replica.shutdown().await;
+    let second = start();
+    waits::until_async!(second.status().age_seconds.is_some(), within limit, every 20 ms, "no age");
+}
