@@ -114,6 +114,7 @@ static KINDS: &[KindInfo] = kinds! {
     "resource.k8s.io/v1" "ResourceClaim" "resourceclaims.resource.k8s.io" "resourceclaims" "resourceclaim" [] true 10 ["status"];
     "resource.k8s.io/v1" "ResourceClaimTemplate" "resourceclaimtemplates.resource.k8s.io" "resourceclaimtemplates" "resourceclaimtemplate" [] true 10 [];
     "resource.k8s.io/v1" "ResourceSlice" "resourceslices.resource.k8s.io" "resourceslices" "resourceslice" [] false 10 [];
+    "sampan.dev/v1" "PodSecurityConfiguration" "podsecurityconfigurations.sampan.dev" "podsecurityconfigurations" "podsecurityconfiguration" [] false 12 [];
     "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false 1 [];
     "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false 1 [];
     "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false 1 [];
@@ -225,7 +226,10 @@ mod tests {
     fn some_kinds_govern_the_cluster() {
         let governing = all().iter().filter(|kind| kind.governs_cluster());
         let names: Vec<_> = governing.map(|kind| kind.kind).collect();
-        assert_eq!(names, ["Plugin", "Member", "Cluster", "Token"]);
+        assert_eq!(
+            names,
+            ["PodSecurityConfiguration", "Plugin", "Member", "Cluster", "Token"]
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::{
 };
 
 /// YAML that is left out: its file, and a part of the text.
-const LEFT_OUT: [(&str, &str); 6] = [
+const LEFT_OUT: [(&str, &str); 7] = [
     // A client's file of contexts looks like an object, but no server stores it.
     ("docs/reference/cli.md", "kind: Config\n"),
     // The configuration file of the service.
@@ -17,6 +17,8 @@ const LEFT_OUT: [(&str, &str); 6] = [
     ("kernel/cli/tests/fixtures/described.yaml", "kind: LimitRange"),
     // `tests/chaos` applies it in a cluster of its own, with its placeholders replaced.
     ("tests/chaos_suite/workloads.yaml", "kind: Service"),
+    // Its level would apply to the other manifests.
+    ("docs/reference/admission.md", "kind: PodSecurityConfiguration"),
     // Prometheus' own files.
     ("examples/monitoring/config/prometheus.yml", "\nscrape_configs:"),
     ("examples/monitoring/config/alerts.yml", "\ngroups:"),

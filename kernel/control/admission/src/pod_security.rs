@@ -1,4 +1,5 @@
-//! The step of the chain that calls the plugin of the Pod Security slot, in namespaces with its labels.
+//! The step of the chain that calls the plugin of the Pod Security slot, in namespaces with its labels. The defaults of the
+//! PodSecurityConfiguration reach the plugin as labels.
 //!
 //! The admission contract has no state and no audit log, so this step lists the existing pods and writes the annotation.
 use super::{
@@ -7,10 +8,13 @@ use super::{
     request::{Operation, Request},
     review::Review,
 };
-use sampan_api::{ApiError, Key, Object, Reason, Selection};
+use sampan_api::{ApiError, Key, Object, Reason, Selection, json::FieldValue};
+use sampan_kinds::{Document, pod::spec_in, pod_security};
 use sampan_plugin_host::{AdmissionCall, AdmissionPlugins, computing};
 use sampan_sandbox::admission::{self as contract, AdmissionResponse};
 use sampan_state::Snapshot;
+use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// The slot of Pod Security. It is not the plugin's name, which an older cluster may have given to a plugin of its own.
 pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
@@ -18,6 +22,9 @@ pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
 const PREFIX: &str = "pod-security.kubernetes.io/";
 const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
 const ENFORCE_VERSION: &str = "pod-security.kubernetes.io/enforce-version";
+
+/// From the weakest to the strictest.
+const LEVELS: [&str; 3] = ["privileged", "baseline", "restricted"];
 
 /// The audit annotation, without the prefix. A warning that starts with it and a colon is its value.
 const AUDIT: &str = "audit-violations";
@@ -35,13 +42,12 @@ pub fn check_labels(stored: Option<&Object>, next: &Object, causes: &mut Causes)
         let field = || format!("metadata.labels[{key}]");
         match key.strip_prefix(PREFIX).filter(|_| !is_known) {
             Some("enforce" | "warn" | "audit") => {
-                causes.one_of(&field(), value, &["privileged", "baseline", "restricted"]);
+                causes.one_of(&field(), value, &LEVELS);
                 has_rules |= value != "privileged";
             }
             Some("enforce-version" | "warn-version" | "audit-version") => {
-                let minor = value.strip_prefix("v1.").and_then(|minor| minor.parse::<u32>().ok());
                 causes.require(
-                    value == "latest" || minor.is_some(),
+                    pod_security::is_version(value),
                     &field(),
                     "must be \"latest\" or \"v1.x\"",
                 );
@@ -52,24 +58,86 @@ pub fn check_labels(stored: Option<&Object>, next: &Object, causes: &mut Causes)
     has_rules
 }
 
-fn enforces(namespace: &Object) -> bool {
-    namespace
-        .metadata
-        .labels
-        .get(ENFORCE)
-        .is_some_and(|level| level != "privileged")
+type Labels = BTreeMap<String, String>;
+
+/// The fields of the PodSecurityConfiguration; null if there is none.
+struct Configuration {
+    defaults: Value,
+    exemptions: Value,
 }
 
-/// Returns whether an update of a namespace changes the labels of a level that it then enforces.
-fn changes_enforcement(review: &Review<'_>) -> bool {
-    review
-        .request
-        .old
-        .zip(review.object.as_ref())
-        .is_some_and(|(old, next)| {
-            let differs = |key: &str| old.metadata.labels.get(key) != next.metadata.labels.get(key);
-            enforces(next) && (differs(ENFORCE) || differs(ENFORCE_VERSION))
-        })
+impl Configuration {
+    fn of(state: &Snapshot) -> Self {
+        let object = state.get(&pod_security::key()).unwrap_or_default();
+        Configuration {
+            defaults: object.field_value("defaults"),
+            exemptions: object.field_value("exemptions"),
+        }
+    }
+
+    /// Returns the labels of a namespace, with the defaults of those that it lacks.
+    fn labels(&self, namespace: Option<&Object>) -> Labels {
+        let mut labels: Labels = namespace
+            .iter()
+            .flat_map(|namespace| namespace.metadata.labels.clone())
+            .collect();
+        let rank = |level: &str| LEVELS.iter().position(|known| *known == level);
+        let enforced = rank(
+            labels
+                .get(ENFORCE)
+                .map_or(self.defaults["enforce"].text(), String::as_str),
+        );
+        for (name, value) in self.defaults.entries() {
+            // The author of a template must learn that its pods will be refused.
+            let hides_refusals = name == "warn" && rank(value.text()) < enforced;
+            if !value.text().is_empty() && !hides_refusals {
+                labels
+                    .entry(format!("{PREFIX}{name}"))
+                    .or_insert_with(|| value.text().to_owned());
+            }
+        }
+        labels
+    }
+
+    fn exempts(&self, list: &str, name: &str) -> bool {
+        self.exemptions[list].items().iter().any(|exempt| exempt == name)
+    }
+
+    fn exempts_class_of(&self, object: &Object) -> bool {
+        let is_exempt = |spec: &Value| self.exempts("runtimeClasses", spec["runtimeClassName"].text());
+        !self.exemptions["runtimeClasses"].items().is_empty() && spec_in(&Document::from(object)).is_some_and(is_exempt)
+    }
+
+    /// Returns the labels by which a write is checked; `None` if it needs no check.
+    fn labels_for(&self, review: &mut Review<'_>) -> Option<Labels> {
+        let request = review.request;
+        if !request.is_about("namespaces") {
+            let is_exempt = self.exempts("namespaces", &request.key.namespace)
+                || self.exempts("usernames", &request.who.user)
+                || review
+                    .object
+                    .as_ref()
+                    .is_some_and(|object| self.exempts_class_of(object));
+            return (!is_exempt).then(|| self.labels(review.namespace.as_deref()));
+        }
+        let (old, next) = (self.labels(request.old), self.labels(review.object.as_ref()));
+        if !enforces(&next)
+            || [ENFORCE, ENFORCE_VERSION]
+                .iter()
+                .all(|key| old.get(*key) == next.get(*key))
+        {
+            return None;
+        }
+        if self.exempts("namespaces", review.name()) {
+            review.warn("the level has no effect: the PodSecurityConfiguration exempts this namespace");
+            return None;
+        }
+        Some(next)
+    }
+}
+
+fn enforces(labels: &Labels) -> bool {
+    labels.get(ENFORCE).is_some_and(|level| level != "privileged")
 }
 
 pub fn applies_to(plugins: &AdmissionPlugins, request: &Request<'_>, state: &Snapshot) -> bool {
@@ -86,20 +154,24 @@ pub fn applies_to(plugins: &AdmissionPlugins, request: &Request<'_>, state: &Sna
         let namespace = state.get(&Key::new("namespaces", "", &request.key.namespace));
         namespace.is_some_and(|namespace| namespace.metadata.labels.keys().any(|key| key.starts_with(PREFIX)))
     };
+    let has_defaults = || state.get(&pod_security::key()).is_some();
     // A pod must not pass because the slot has no plugin.
-    is_written && has_labels() && (request.is_about("pods") || is_wanted())
+    is_written && (has_labels() || has_defaults()) && (request.is_about("pods") || is_wanted())
 }
 
 /// A plugin that fails or is missing refuses the pods of a namespace that enforces a level. Other writes get a warning.
 pub async fn validate(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Result<(), ApiError> {
     let request = review.request;
-    if !applies_to(plugins, request, review.state) || (request.is_about("namespaces") && !changes_enforcement(review)) {
+    if !applies_to(plugins, request, review.state) {
         return Ok(());
     }
-    match ask_plugin(plugins, review).await {
+    let Some(labels) = Configuration::of(review.state).labels_for(review) else {
+        return Ok(());
+    };
+    match ask_plugin(plugins, review, &labels).await {
         Ok(None) => Ok(()),
         Ok(Some(denial)) => Err(request.forbidden(Reason::Forbidden, review.name(), &denial)),
-        Err(error) if request.is_about("pods") && review.namespace.as_deref().is_some_and(enforces) => Err(error),
+        Err(error) if request.is_about("pods") && enforces(&labels) => Err(error),
         Err(error) => {
             review.warn(&format!("PodSecurity was not checked: {}", error.message));
             Ok(())
@@ -108,7 +180,11 @@ pub async fn validate(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Re
 }
 
 /// Records the plugin's warnings and audit annotation, and returns its denial.
-async fn ask_plugin(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Result<Option<String>, ApiError> {
+async fn ask_plugin(
+    plugins: &AdmissionPlugins,
+    review: &mut Review<'_>,
+    labels: &Labels,
+) -> Result<Option<String>, ApiError> {
     let request = review.request;
     let slots = plugins.loaded().await?;
     let slot = slots.iter().find(|slot| slot.is(POD_SECURITY_SLOT));
@@ -119,10 +195,14 @@ async fn ask_plugin(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Resu
             let answer = plugins.ask(slot, AdmissionCall::Validate, given, &|rule| matches(rule, request));
             answer.map_err(|error| failure(slot.name(), &error.to_string()))
         };
+        let given = contract::Request {
+            namespace_labels: labels.clone().into_iter().collect(),
+            ..input(review)
+        };
         if request.is_about("namespaces") {
-            return warn_of_existing_pods(review, &ask).map(|()| None);
+            return warn_of_existing_pods(review, given, &ask).map(|()| None);
         }
-        let answer = ask(&input(review))?;
+        let answer = ask(&given)?;
         for warning in &answer.warnings {
             match warning.split_once(": ") {
                 Some((AUDIT, value)) => review.audit(&format!("{PREFIX}{AUDIT}"), value),
@@ -134,20 +214,20 @@ async fn ask_plugin(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Resu
 }
 
 /// Shows the plugin each pod of an updated namespace, as the subresource `pods` and with the namespace's new labels.
-fn warn_of_existing_pods(review: &mut Review<'_>, ask: Ask<'_>) -> Result<(), ApiError> {
+fn warn_of_existing_pods(review: &mut Review<'_>, update: contract::Request, ask: Ask<'_>) -> Result<(), ApiError> {
     let (state, namespace) = (review.state, review.name().to_owned());
-    let labels = review.object.iter().flat_map(|next| next.metadata.labels.clone());
+    let configuration = Configuration::of(state);
     let mut given = contract::Request {
         subresource: "pods".to_owned(),
         namespace: namespace.clone(),
-        namespace_labels: labels.collect(),
-        ..input(review)
+        ..update
     };
     let pods = Selection {
         namespace,
         ..Selection::of("pods")
     };
-    for (key, pod) in state.list(&pods).take(MAX_EXISTING_PODS) {
+    let existing = state.list(&pods).take(MAX_EXISTING_PODS);
+    for (key, pod) in existing.filter(|(_, pod)| !configuration.exempts_class_of(pod)) {
         given.name = key.name.to_string();
         given.object = Some(String::from_utf8_lossy(&pod.to_json()).into_owned());
         ask(&given)?.warnings.iter().for_each(|warning| review.warn(warning));

@@ -49,6 +49,7 @@ pub mod plugin;
 pub mod pod;
 mod pod_disruption_budget;
 mod pod_group;
+pub mod pod_security;
 mod pod_template;
 pub mod priority_class;
 mod replica_set;

@@ -43,6 +43,7 @@ pub static STRATEGIES: &[&Strategy] = &[
     &crate::flow_control::FLOW_SCHEMA,
     &crate::flow_control::PRIORITY_LEVEL,
     &crate::webhook_configuration::WEBHOOK_CONFIGURATION,
+    &crate::pod_security::CONFIGURATION,
     &crate::admission_policy::MUTATING_POLICY,
     &crate::admission_policy::VALIDATING_POLICY,
     &crate::admission_policy::POLICY_BINDING,

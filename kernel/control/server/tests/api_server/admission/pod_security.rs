@@ -284,3 +284,59 @@ async fn a_missing_or_failing_plugin_refuses_pods_only_where_a_level_is_enforced
     client.create(pod_on("trap", "")).await.unwrap();
     server.stop().await;
 }
+
+#[tokio::test]
+async fn defaults_hold_where_no_label_and_no_exemption_does() {
+    let server = start().await;
+    let mut client = server.objects();
+    let configuration = |fields| {
+        let object = json!({"apiVersion": "sampan.dev/v1", "kind": "PodSecurityConfiguration", "metadata": {"name": "default"},
+            "defaults": {"enforce": "baseline", "enforce-version": "v1.33", "warn": "privileged"}});
+        with(object, fields)
+    };
+    for (fields, words) in [
+        (json!({"metadata": {"name": "other"}}), "one configuration"),
+        (json!({"defaults": {"enforce": "strict"}}), "defaults.enforce"),
+        (json!({"defaults": {"warn-version": "1.33"}}), "defaults.warn-version"),
+    ] {
+        assert_refused(client.create(configuration(fields)).await, words);
+    }
+    let exemptions = json!({"exemptions": {"namespaces": ["exempt"], "runtimeClasses": ["trusted"]}});
+    let warnings = client.apply(configuration(exemptions)).await.unwrap().warnings;
+    assert!(warnings.concat().contains("the log shipper"), "{warnings:?}");
+
+    let pod = || pod_with(json!({"hostPID": true}), json!({}));
+    assert_refused(client.create(pod()).await, "violates PodSecurity \"baseline:v1.33\"");
+    let template = json!({"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "t"}, "template": {"spec": pod()["spec"]}});
+    assert!(
+        client
+            .create(template)
+            .await
+            .unwrap()
+            .warnings
+            .concat()
+            .contains("would violate")
+    );
+    for (name, level) in [("open", "privileged"), ("exempt", "restricted")] {
+        client.create(namespace(name, label("enforce", level))).await.unwrap();
+        client.create(within(name, pod())).await.unwrap();
+    }
+    let unlabel = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": null}}});
+    for (name, words) in [("open", "existing pods"), ("exempt", "has no effect")] {
+        let patched = client
+            .patch("namespaces", name, PatchType::Merge, unlabel.clone())
+            .await;
+        assert!(patched.unwrap().warnings.concat().contains(words), "{name}");
+    }
+
+    let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "trusted"}, "handler": "runc"});
+    client.create(class).await.unwrap();
+    let trusted = json!({"metadata": {"name": "trusted"}, "spec": {"runtimeClassName": "trusted"}});
+    client.create(with(pod(), trusted)).await.unwrap();
+    client
+        .apply(configuration(json!({"exemptions": {"usernames": ["admin"]}})))
+        .await
+        .unwrap();
+    client.create(pod()).await.unwrap();
+    server.stop().await;
+}
