@@ -86,6 +86,8 @@ pub struct AgentConfig {
     pub max_pods: u32,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Most processes and threads of each new pod.
+    pub pod_max_pids: Option<u32>,
     /// If true, the agent stores the Secrets of pods and the certificates of Ingresses on disk, and reads them when it
     /// starts and reaches no server. If false, it removes the stored ones.
     pub stores_secrets: bool,
@@ -136,6 +138,7 @@ impl AgentConfig {
             api: Vec::new(),
             max_pods: sampan_api::dual_stack::DEFAULT_MAX_PODS,
             allowed_unsafe_sysctls: Vec::new(),
+            pod_max_pids: None,
             stores_secrets: false,
             pressure: PressureConfig::default(),
             cgroup: "sampan".to_owned(),

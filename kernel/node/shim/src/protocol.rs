@@ -43,6 +43,8 @@ pub struct PodSpec {
     /// The pod's cgroup below the mount of each controller, such as `sampan/<uid>`; containers get `<cgroup>/<name>`.
     /// None: no cgroups, and limits are an error.
     pub cgroup: Option<String>,
+    /// Most processes and threads of all containers together. It needs `cgroup`.
+    pub max_pids: Option<u32>,
     /// Namespaced kernel parameters (`net.*`, `kernel.shm*`, `kernel.msg*`, `kernel.sem`, `fs.mqueue.*`).
     pub sysctls: BTreeMap<String, String>,
     /// Time between the stop signals and the kill when the shim gets SIGTERM, in milliseconds.

@@ -90,6 +90,9 @@ pub struct UpArgs {
     /// Most pods on this node; a new node gets a range of pod IPs that holds them [default: as at the last start, else 250]
     #[arg(long, value_name = "COUNT", conflicts_with = "no_agent", value_parser = clap::value_parser!(u32).range(MAX_PODS))]
     max_pods: Option<u32>,
+    /// Most processes and threads of each new pod on this node [default: no limit]
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["no_agent", "rootless"], value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
+    pod_max_pids: Option<u32>,
     /// Sysctls that pods on this node may set besides the safe ones, as in 'net.core.somaxconn,kernel.msg*'
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     allowed_unsafe_sysctls: Vec<SysctlPattern>,
@@ -211,6 +214,7 @@ fn saved_flags(data: &Path) -> Result<SavedFlags> {
 impl UpArgs {
     fn protections(&self) -> Vec<String> {
         let flags = [
+            ("--pod-max-pids", self.pod_max_pids.is_some()),
             ("--plugin-key", !self.plugin_key.is_empty()),
             ("--audit-log", self.access.audit().is_some()),
             ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
@@ -257,6 +261,7 @@ impl UpArgs {
             cluster_name: data_dir::node_name(cluster_name.as_deref().unwrap_or("sampan"))?,
             ranges: ranges::parse(&self.cluster_cidr, &self.service_cidr)?,
             pod_cidr: self.pod_cidr,
+            pod_max_pids: self.pod_max_pids,
             allowed_unsafe_sysctls: self.allowed_unsafe_sysctls,
             insecure_registries: self.insecure_registry,
             registry_mirrors: self.registry_mirror,

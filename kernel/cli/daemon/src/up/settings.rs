@@ -48,6 +48,8 @@ pub struct Settings {
     pub max_pods: Option<u32>,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Most processes and threads of each new pod.
+    pub pod_max_pids: Option<u32>,
     /// If true, the node stores Secrets on its disk. It reads them when it starts and reaches no server.
     pub stores_secrets: bool,
     /// Parent cgroup of the pods.
@@ -115,6 +117,7 @@ impl Settings {
             pod_cidr: String::new(),
             max_pods: None,
             allowed_unsafe_sysctls: Vec::new(),
+            pod_max_pids: None,
             stores_secrets: false,
             cgroup: "sampan".to_owned(),
             insecure_registries: Vec::new(),
@@ -257,6 +260,11 @@ impl Settings {
         config.pressure = self.pressure.clone();
         config.metrics = self.metrics;
         config.stores_secrets = self.stores_secrets;
+        anyhow::ensure!(
+            !self.rootless || self.pod_max_pids.is_none(),
+            "--pod-max-pids needs root, for cgroups"
+        );
+        config.pod_max_pids = self.pod_max_pids;
         config.allowed_unsafe_sysctls.clone_from(&self.allowed_unsafe_sysctls);
         config.insecure_registries.clone_from(&self.insecure_registries);
         config.registry_ca.clone_from(&self.registry_ca);

@@ -183,6 +183,7 @@ async fn start_shim(
         host_pid: asks(|spec| spec.host_pid),
         share_processes: asks(|spec| spec.share_process_namespace),
         cgroup: (!node.config.rootless).then(|| node.cgroup(uid)),
+        max_pids: node.config.pod_max_pids,
         sysctls: crate::pod::sysctls::of(&desired.pod),
         grace_period: node.config.grace_of(desired),
     };

@@ -40,6 +40,14 @@ pub fn resize(name: &str, limits: &Limits) -> io::Result<()> {
 }
 
 impl Hierarchy {
+    /// Limits the processes and threads below a pod's cgroup. The file is the same in both versions.
+    pub(crate) fn limit_pids(&self, pod: &str, most: u32) -> io::Result<()> {
+        let mount = self.mounts.iter().find(|mount| mount.controllers.contains(&"pids"));
+        let mount = mount.ok_or_else(|| io::Error::other("this host has no pids cgroup controller"))?;
+        mount.make(pod)?;
+        fs::write(mount.path.join(pod).join("pids.max"), most.to_string())
+    }
+
     /// Lets Linux fill the cpusets of version 1 that are created below and beside a pod's. Otherwise each needs a write of
     /// `cpuset.cpus`, which visits all cpusets under a global lock.
     pub(crate) fn clone_cpusets(&self, pod: &str) {

@@ -262,6 +262,11 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
 }
 
 fn cgroup(context: &PodContext, spec: &ContainerSpec) -> Result<(Cgroup, Vec<String>), SetupError> {
+    if let Some(((pod, hierarchy), most)) = context.cgroup().zip(context.pod.max_pids) {
+        hierarchy
+            .limit_pids(pod, most)
+            .doing(|| "cannot enforce --pod-max-pids".to_owned())?;
+    }
     let is_limited = |device: &&Device| device.readonly && !spec.privileged;
     let readonly: Vec<&Device> = spec.devices.iter().filter(is_limited).collect();
     let (mut cgroup, warnings) = match context.cgroup() {

@@ -94,3 +94,15 @@ fn a_limit_that_nothing_enforces_is_refused() {
     spec.limits.memory = None;
     assert_eq!(pod.run(&spec).0.exit_code, Some(0));
 }
+
+#[test]
+fn containers_share_the_process_ids_of_their_pod() {
+    let Some(mut pod) = pod_with(|spec| spec.max_pids = Some(2)) else {
+        return;
+    };
+    let forks = "true & wait; echo done";
+    assert_eq!(pod.run(&pod.script("alone", forks)).1, "done\n");
+    pod.start(&pod.script("other", "exec sleep 600")).unwrap();
+    let (_, printed) = pod.run(&pod.script("second", forks));
+    assert!(printed.contains("can't fork"), "{printed}");
+}
