@@ -80,7 +80,7 @@ fn unsupported_fields_are_refused_by_name(server: &TestServer) {
         ("hostUsers", "hostUsers: false"),
         (
             "securityContext.seccompProfile.type",
-            "securityContext: {seccompProfile: {type: Localhost}}",
+            "securityContext: {seccompProfile: {type: Strict}}",
         ),
         ("volumes[0].iscsi", "volumes: [{name: v, iscsi: {lun: 1}}]"),
     ];

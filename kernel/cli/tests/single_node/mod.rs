@@ -3,6 +3,7 @@
 mod addresses;
 mod applications;
 mod autoscaling;
+mod confinement;
 mod crashes;
 mod csi_calls;
 mod dashboard;

@@ -65,6 +65,8 @@ pub enum Feature {
     BidirectionalMounts,
     /// Volumes of the type `nfs`. An agent of level 10 cannot mount them.
     NfsVolumes,
+    /// Seccomp profiles of the type `Localhost`. An agent of level 11 does not start such containers.
+    SeccompProfiles,
     /// The annotations `wasm.sampan.dev/…` of pods. A server of level 10 neither checks them nor gives their Secret to the node.
     WasmSettings,
     /// `restartPolicy` of containers other than sidecars. An agent of level 10 follows the pod's.
@@ -159,6 +161,7 @@ impl Feature {
             Feature::BidirectionalMounts | Feature::NfsVolumes => 11,
             Feature::WasmSettings | Feature::ContainerRestartPolicies => 11,
             Feature::BlockVolumes => 11,
+            Feature::SeccompProfiles => 12,
             Feature::Aggregation | Feature::FlowControl => 10,
             Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::CsiSnapshots => 11,

@@ -49,4 +49,4 @@ pub use files::read_exit;
 pub use linked_program::Main;
 pub use privileges::{CAPABILITIES, DEFAULT_CAPABILITIES};
 pub use protocol::*;
-pub use seccomp::Filter as SeccompFilter;
+pub use seccomp::{Filter as SeccompFilter, ProfileError as SeccompProfileError};

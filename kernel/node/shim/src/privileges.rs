@@ -122,7 +122,12 @@ pub fn resource_limits(spec: &ContainerSpec) -> Result<Vec<(u32, u64, u64)>, Set
 
 /// Switches to a user with at most the capabilities of `mask`, none of them inheritable. A user other than root has no
 /// effective capabilities, but gets them from programs with file capabilities.
-pub fn become_user(user: &User, mask: u64) -> Result<(), SetupError> {
+///
+/// `until_exec` stays effective outside the bounding set, so `execve` drops it.
+pub fn become_user(user: &User, mask: u64, until_exec: CapabilitySet) -> Result<(), SetupError> {
+    if !until_exec.is_empty() {
+        thread::set_keep_capabilities(true).doing(|| "cannot keep capabilities".to_owned())?;
+    }
     for number in (0..64).filter(|number| mask & 1 << number == 0) {
         if !sys::drop_bounding(number).doing(|| "cannot drop capabilities".to_owned())? {
             break;
@@ -139,8 +144,8 @@ pub fn become_user(user: &User, mask: u64) -> Result<(), SetupError> {
         CapabilitySet::empty()
     };
     let sets = CapabilitySets {
-        effective: held,
-        permitted: held,
+        effective: held | until_exec,
+        permitted: held | until_exec,
         inheritable: CapabilitySet::empty(),
     };
     thread::set_capabilities(None, sets).doing(|| "cannot set the capabilities".to_owned())

@@ -85,6 +85,8 @@ pub struct ContainerSpec {
     pub no_new_privileges: bool,
     /// Run without the default system call filter.
     pub unconfined: bool,
+    /// A filter in place of the default one, for [`Rootfs::Overlay`]. It needs [`Request::StartWithProfile`].
+    pub seccomp_profile: Option<SeccompProgram>,
     /// A loaded AppArmor profile for the program and for commands in the container. None: the shim's own.
     pub apparmor_profile: Option<String>,
     /// The signal that the container gets when the shim gets SIGTERM. None: SIGTERM.
@@ -110,6 +112,15 @@ pub struct ContainerSpec {
     pub shm_size: u64,
     /// Where the message of the container's state comes from when it has ended. None: it is empty.
     pub termination_message: Option<TerminationMessage>,
+}
+
+/// A compiled seccomp profile.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeccompProgram {
+    /// The fields of each `struct sock_filter`.
+    pub steps: Vec<(u16, u8, u8, u32)>,
+    /// `SECCOMP_FILTER_FLAG_…`
+    pub flags: u32,
 }
 
 /// Source of the message with which a container ends.
@@ -263,6 +274,13 @@ pub enum Request {
         /// The container.
         spec: Box<ContainerSpec>,
         /// The running container whose process namespace it joins.
+        target: Option<String>,
+    },
+    /// Start a container that has a seccomp profile. A shim that would ignore the profile refuses it.
+    StartWithProfile {
+        /// The container.
+        spec: Box<ContainerSpec>,
+        /// As for [`Request::StartEphemeral`].
         target: Option<String>,
     },
     /// Open or control the session of this connection. It is opened by [`Reply::Opened`].

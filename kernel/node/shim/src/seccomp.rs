@@ -4,8 +4,16 @@
 //!
 //! The filter program finds the verdict by a binary search over ranges of call numbers. This needs a tenth of the
 //! instructions of one comparison per call, and the kernel compiles the program at every start of a container.
+//!
+//! `profile` reads the profiles that replace this filter, and `compile` makes their programs.
 mod arch;
+mod compile;
+mod profile;
+#[cfg(test)]
+mod profile_tests;
 mod table;
+
+pub use profile::ProfileError;
 
 use crate::sys;
 use arch::Arch;
@@ -56,7 +64,9 @@ impl Filter {
         let mut steps = vec![load(ARCH)];
         for arch in arches {
             let mut calls = vec![load(NUMBER)];
-            calls.extend(search(&ranges(&verdicts(&arch, capabilities))));
+            calls.extend(search(&ranges(&verdicts(&arch, capabilities)), &|verdict| {
+                verdict_program(*verdict)
+            }));
             steps.extend([equals(arch.audit, 1, 0), skip(&calls)]);
             steps.extend(calls);
         }
@@ -66,7 +76,7 @@ impl Filter {
 
     /// Installs the filter for the calling process and its descendants. Needs `no_new_privs` or CAP_SYS_ADMIN.
     pub fn install(&self) -> rustix::io::Result<()> {
-        sys::install_filter(&self.0)
+        sys::install_filter(&self.0, 0)
     }
 }
 
@@ -108,13 +118,13 @@ fn ranges(verdicts: &BTreeMap<u32, Verdict>) -> Vec<(u32, Verdict)> {
 }
 
 /// Returns a program that looks up the loaded number's range and returns its verdict.
-fn search(ranges: &[(u32, Verdict)]) -> Vec<Step> {
+fn search<V>(ranges: &[(u32, V)], program: &dyn Fn(&V) -> Vec<Step>) -> Vec<Step> {
     match ranges {
         [] => verdict_program(Verdict::Deny),
-        [(_, verdict)] => verdict_program(*verdict),
+        [(_, verdict)] => program(verdict),
         _ => {
             let (lower, upper) = ranges.split_at(ranges.len() / 2);
-            let (below, above) = (search(lower), search(upper));
+            let (below, above) = (search(lower, program), search(upper, program));
             let is_upper = |yes, no| step(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, upper[0].0, yes, no);
             // A conditional jump reaches only 255 instructions.
             let mut steps = match u8::try_from(below.len()) {
@@ -201,21 +211,20 @@ mod tests {
 
     /// Interprets the instructions that this module uses.
     fn run(filter: &Filter, arch: u32, call: u32, argument: u32) -> u32 {
+        interpret(&filter.0, &[call, arch, 0, 0, argument])
+    }
+
+    /// `data` has the words of `struct seccomp_data`.
+    pub(super) fn interpret(steps: &[Step], data: &[u32]) -> u32 {
         let (mut at, mut loaded) = (0, 0);
         loop {
-            let Step { code, jt, jf, k } = filter.0[at];
+            let Step { code, jt, jf, k } = steps[at];
             at += 1;
             let mut branch = |taken: bool| at += usize::from(if taken { jt } else { jf });
             match u32::from(code) {
-                0x20 => {
-                    loaded = if k == NUMBER {
-                        call
-                    } else if k == ARCH {
-                        arch
-                    } else {
-                        argument
-                    }
-                }
+                0x20 => loaded = data[k as usize / 4],
+                0x54 => loaded &= k,
+                0x25 => branch(loaded > k),
                 0x05 => at += k as usize,
                 0x15 => branch(loaded == k),
                 0x35 => branch(loaded >= k),

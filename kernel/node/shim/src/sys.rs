@@ -252,14 +252,21 @@ pub fn drop_bounding(capability: u32) -> io::Result<bool> {
 }
 
 /// Installs a seccomp filter for the calling process and its descendants.
-pub fn install_filter(steps: &[libc::sock_filter]) -> io::Result<()> {
+pub fn install_filter(steps: &[libc::sock_filter], flags: u32) -> io::Result<()> {
     let length = u16::try_from(steps.len()).map_err(|_| Errno::INVAL)?;
     let program = libc::sock_fprog {
         len: length,
         filter: steps.as_ptr().cast_mut(),
     };
     // SAFETY: the structure and what it points to live across the call, which only reads them.
-    let done = unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program) };
+    let done = unsafe {
+        libc::syscall(
+            libc::SYS_seccomp,
+            libc::SECCOMP_SET_MODE_FILTER,
+            flags,
+            &raw const program,
+        )
+    };
     check(done).map(drop)
 }
 

@@ -9,6 +9,7 @@ mod immutable;
 pub(crate) mod resize;
 mod runtime_class;
 pub(crate) mod scheduling;
+mod seccomp;
 mod service_account;
 mod sysctls;
 pub(crate) mod validation;
@@ -90,6 +91,7 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     volumes::claims(path, spec, causes);
     containers::containers(path, spec, causes);
     ephemeral::validate(path, spec, is_template, causes);
+    seccomp::validate(path, spec, causes);
     sysctls::sysctls(path, spec, causes);
     scheduling::tolerations(path, spec, causes);
     causes.by_schema(path, spec, "PodSpec.os.name");
@@ -107,6 +109,7 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     service_account::admit(key, pod, state)?;
     runtime_class::admit(key, pod, state)?;
     containers::admit(pod, state)?;
+    seccomp::admit(pod, state)?;
     volumes::admit(pod, state)?;
     // Only during an upgrade may a server lack a type of volume.
     if !features::enabled(state, Feature::ImageVolumes) {

@@ -200,6 +200,7 @@ impl ContainerSpecBuilder {
             env: environment,
             cwd,
             user,
+            seccomp_profile: security::seccomp_program(&security_settings, &self.node.config.kubelet_dir)?,
             capabilities: security_settings.capabilities,
             privileged: security_settings.privileged,
             readonly_rootfs: security_settings.read_only_root,

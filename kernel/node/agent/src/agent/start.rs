@@ -155,11 +155,12 @@ async fn create(
 
 fn request(pod: &Pod, spec: ContainerSpec) -> Request {
     let spec = Box::new(spec);
-    match ephemeral::named(pod, &spec.name) {
-        Some(container) => {
-            let target = container.target_container_name.clone().filter(|name| !name.is_empty());
-            Request::StartEphemeral { spec, target }
-        }
+    let ephemeral = ephemeral::named(pod, &spec.name);
+    let target = ephemeral.and_then(|container| container.target_container_name.clone());
+    let target = target.filter(|name| !name.is_empty());
+    match ephemeral {
+        _ if spec.seccomp_profile.is_some() => Request::StartWithProfile { spec, target },
+        Some(_) => Request::StartEphemeral { spec, target },
         None => Request::Start(spec),
     }
 }
@@ -168,7 +169,8 @@ fn failure(name: &str, error: CallError) -> StartFailure {
     match error {
         CallError::Refused(error) if error.kind == ErrorKind::StartFailed => StartFailure::NotStarted(error.message),
         CallError::Refused(error) if error.kind == ErrorKind::Unsupported => {
-            let message = "the pod was started by a version of Sampan without ephemeral containers: replace the pod";
+            let message =
+                "the pod was started by a Sampan without ephemeral containers or seccomp profiles: replace the pod";
             StartFailure::NotStarted(message.to_owned())
         }
         error => not_created(format!("container {name}: {error}")).into(),

@@ -74,6 +74,11 @@ impl Runner<'_> {
         } = self.builder;
         pod::wasm::check(&desired.pod, container)?;
         let security = security::settings(&desired.pod, container)?;
+        if security.seccomp_profile.is_some() {
+            let message =
+                "cannot apply a seccomp profile to a Wasm workload: give the container the type RuntimeDefault";
+            return Err(ConfigError::config(message));
+        }
         let (user, home) = self.user(&security)?;
         let file = spec_file(node, &desired.uid, &container.name);
         let failed = |error: io::Error| not_created(format!("{}: {error}", file.display()));

@@ -4,8 +4,8 @@
 use super::ConfigError;
 use k8s_openapi::api::core::v1::{self as core, Pod};
 use rustix::thread::{CapabilitySet, capability_is_in_bounding_set};
-use sampan_shim::{CAPABILITIES, DEFAULT_CAPABILITIES};
-use std::collections::BTreeSet;
+use sampan_shim::{CAPABILITIES, DEFAULT_CAPABILITIES, SeccompProgram};
+use std::{collections::BTreeSet, path::Path};
 
 /// Security settings of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub struct SecuritySettings {
     pub read_only_root: bool,
     /// Whether the system call filter is disabled.
     pub unconfined: bool,
+    /// The file of the node with a filter in place of the default one.
+    pub seccomp_profile: Option<String>,
 }
 
 /// The AppArmor profile that a container asks for.
@@ -95,14 +97,8 @@ pub fn settings(pod: &Pod, container: &core::Container) -> Result<SecuritySettin
         groups.extend(id("group", Some(*group))?);
     }
     let profile = own.seccomp_profile.as_ref().or(of_pod.seccomp_profile.as_ref());
-    let unconfined = match profile.map(|profile| profile.type_.as_str()) {
-        Some("Localhost") => {
-            return Err(ConfigError::config(
-                "seccompProfile Localhost is not supported: use RuntimeDefault or Unconfined",
-            ));
-        }
-        kind => kind == Some("Unconfined") || privileged,
-    };
+    let unconfined = privileged || profile.is_some_and(|profile| profile.type_ == "Unconfined");
+    let of_node = profile.filter(|profile| profile.type_ == "Localhost" && !privileged);
     Ok(SecuritySettings {
         user: id("runAsUser", own.run_as_user.or(of_pod.run_as_user))?,
         group: id("runAsGroup", own.run_as_group.or(of_pod.run_as_group))?,
@@ -117,6 +113,25 @@ pub fn settings(pod: &Pod, container: &core::Container) -> Result<SecuritySettin
         no_new_privileges: own.allow_privilege_escalation == Some(false) && !privileged,
         read_only_root: own.read_only_root_filesystem == Some(true),
         unconfined,
+        seccomp_profile: of_node.map(|profile| profile.localhost_profile.clone().unwrap_or_default()),
+    })
+}
+
+/// Compiles a container's profile of the type `Localhost`, if it has one. Blocks.
+///
+/// # Errors
+/// If its file is missing or invalid.
+pub fn seccomp_program(settings: &SecuritySettings, kubelet_dir: &Path) -> Result<Option<SeccompProgram>, ConfigError> {
+    let Some(name) = &settings.seccomp_profile else {
+        return Ok(None);
+    };
+    let dir = kubelet_dir.join("seccomp");
+    let loaded = SeccompProgram::load(&dir, name, &settings.capabilities).map(Some);
+    loaded.map_err(|error| {
+        ConfigError::config(format!(
+            "cannot load the seccomp profile {}/{name}: {error}",
+            dir.display()
+        ))
     })
 }
 

@@ -17,7 +17,7 @@ use rustix::{
         DumpableBehavior, Signal, chdir, fchdir, set_dumpable_behavior, set_parent_process_death_signal, setsid, umask,
     },
     stdio::{dup2_stderr, dup2_stdin, dup2_stdout},
-    thread::set_no_new_privs,
+    thread::{CapabilitySet, set_no_new_privs},
 };
 use std::{convert::Infallible, ffi::CString, fs, io, path::Path};
 
@@ -117,6 +117,11 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
         return linked.run(&spec.args, &plan.env);
     }
     let _ = sys::close_from(3, true);
+    if let Some(profile) = &spec.seccomp_profile {
+        // Last, since a profile need not allow the calls of the setup. Freeing memory could be one.
+        let steps = profile.instructions().leak();
+        sys::install_filter(steps, profile.flags).doing(|| "cannot install the seccomp profile".to_owned())?;
+    }
     Err(exec(plan))
 }
 
@@ -164,13 +169,19 @@ fn confine(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
     if spec.no_new_privileges || !plan.root {
         set_no_new_privs(true).doing(|| "cannot set no_new_privs".to_owned())?;
     }
-    if let Some(filter) = &plan.filter {
+    if let Some(filter) = plan.filter.as_ref().filter(|_| spec.seccomp_profile.is_none()) {
         filter
             .install()
             .doing(|| "cannot install the system call filter".to_owned())?;
     }
     if plan.root {
-        privileges::become_user(&spec.user, plan.capabilities)
+        let mut until_exec = CapabilitySet::empty();
+        // The installation of a profile needs one of the two.
+        until_exec.set(
+            CapabilitySet::SYS_ADMIN,
+            spec.seccomp_profile.is_some() && !spec.no_new_privileges,
+        );
+        privileges::become_user(&spec.user, plan.capabilities, until_exec)
     } else {
         Ok(())
     }

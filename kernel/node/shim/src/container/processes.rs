@@ -77,7 +77,7 @@ fn become_first(dir: &Path, report: &OwnedFd) -> Result<(), SetupError> {
         gid: NOBODY,
         additional_gids: Vec::new(),
     };
-    privileges::become_user(&nobody, 0)?;
+    privileges::become_user(&nobody, 0, rustix::thread::CapabilitySet::empty())?;
     // The kernel clears the setting when the user changes.
     child::die_with_parent(report)
 }

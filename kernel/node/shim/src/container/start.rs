@@ -248,6 +248,8 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
                 lower.len()
             ));
         }
+    } else if spec.seccomp_profile.is_some() {
+        return refuse("a program of the node cannot have a seccomp profile".to_owned());
     } else if !spec.mounts.is_empty() && !pod.namespaces {
         return refuse("mounts need root".to_owned());
     }

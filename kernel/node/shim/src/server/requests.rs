@@ -21,10 +21,12 @@ impl Server {
                 Ok(()) => return,
                 Err(error) => Err(error),
             },
-            Request::StartEphemeral { spec, target } => match self.start(peer, id, &spec, target.as_deref()) {
-                Ok(()) => return,
-                Err(error) => Err(error),
-            },
+            Request::StartEphemeral { spec, target } | Request::StartWithProfile { spec, target } => {
+                match self.start(peer, id, &spec, target.as_deref()) {
+                    Ok(()) => return,
+                    Err(error) => Err(error),
+                }
+            }
             Request::Session(request) => return self.answer_session(peer, id, &request),
             Request::Signal { container, signal } => self.signal(&container, signal),
             Request::State => Ok(self.state()),

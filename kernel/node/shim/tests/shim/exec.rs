@@ -147,3 +147,29 @@ fn a_command_that_cannot_run_is_refused() {
     pod.start(&spec).unwrap();
     assert_eq!(refusal(run(&mut pod, "web", vec![], 1000)).0, ErrorKind::Invalid);
 }
+
+#[test]
+fn a_seccomp_profile_holds_for_the_program_and_for_commands_but_not_for_the_setup() {
+    let Some(mut pod) = start_pod() else { return };
+    let profile = r#"{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [
+        {"names": ["mkdir", "mkdirat", "capset", "setgroups"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28}]}"#;
+    std::fs::write(pod.home.path().join("p.json"), profile).unwrap();
+    let script = "mkdir /a 2>&1; grep CapPrm /proc/$$/status; true";
+    for (name, uid, no_new_privileges, held) in [
+        ("a", 0, false, "a80425fb"),
+        ("b", 7, false, "00000000"),
+        ("c", 7, true, "00000000"),
+    ] {
+        let mut spec = pod.script(name, &format!("{script}; sleep 600"));
+        (spec.user.uid, spec.no_new_privileges) = (uid, no_new_privileges);
+        spec.seccomp_profile = Some(sampan_shim::SeccompProgram::load(pod.home.path(), "p.json", &[]).unwrap());
+        pod.start(&spec).unwrap();
+        wait_for("the container's output", || pod.printed(name).contains("CapPrm"));
+        for printed in [pod.printed(name), exec(&mut pod, name, script, 60_000).unwrap().output] {
+            assert!(
+                printed.contains("No space left") && printed.trim().ends_with(held),
+                "{printed}"
+            );
+        }
+    }
+}
