@@ -1,12 +1,18 @@
 //! The flags of a server for its audit log, for the issuer of its tokens, and for an OpenID Connect provider.
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use sampan_auth::{
-    audit::AuditConfig,
+    audit::{AuditConfig, Policy},
     authentication::{IssuerConfig, OIDC_ALGORITHMS, OidcConfig},
 };
+use sampan_manifests::manifest;
+use sampan_output::terminal;
 use sampan_tls::files::read_small;
-use std::path::PathBuf;
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// Size limit of `--oidc-ca-file`. Bytes.
 const MAX_CA_FILE: u64 = 1 << 20;
@@ -15,11 +21,20 @@ const MAX_CA_FILE: u64 = 1 << 20;
 #[command(next_help_heading = "Audit log and OpenID Connect")]
 pub struct AccessArgs {
     /// Write who has done what to this file, as JSON lines
-    #[arg(long, value_name = "FILE")]
-    audit_log: Option<PathBuf>,
-    /// Size in MiB at which the audit log is rotated to FILE.1; one old file is kept
+    #[arg(long, value_name = "FILE", visible_alias = "audit-log-path")]
+    pub(super) audit_log: Option<PathBuf>,
+    /// Policy of audit.k8s.io/v1 that says which requests are logged, and how much of them [default: the metadata of users' requests]
+    #[arg(long, value_name = "FILE", requires = "audit_log")]
+    pub(super) audit_policy_file: Option<PathBuf>,
+    /// Size in MiB at which the audit log is rotated to FILE.1
     #[arg(long, value_name = "MIB", default_value_t = 100, requires = "audit_log", value_parser = clap::value_parser!(u32).range(1..))]
     audit_log_maxsize: u32,
+    /// Number of rotated audit logs to keep; 0 keeps all [default: 1, or all with --audit-log-maxage]
+    #[arg(long, value_name = "COUNT", requires = "audit_log")]
+    audit_log_maxbackup: Option<u32>,
+    /// Days after which rotated audit logs are removed; 0 for no limit
+    #[arg(long, value_name = "DAYS", default_value_t = 0, requires = "audit_log")]
+    audit_log_maxage: u32,
     /// Issuer of the tokens of ServiceAccounts; repeat the flag for earlier ones that are still accepted
     #[arg(long, value_name = "URL", value_parser = issuer_url)]
     service_account_issuer: Vec<String>,
@@ -69,12 +84,40 @@ fn claim(text: &str) -> Result<(String, String), &'static str> {
     Ok((claim.to_owned(), value.to_owned()))
 }
 
+fn read_policy(path: &Path) -> Result<Policy> {
+    let name = path.display().to_string();
+    let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+    let documents = manifest::parse_file(&name, &manifest::read_text(file, &name)?)?;
+    let [document] = documents.as_slice() else {
+        bail!("{name}: expected one Policy of audit.k8s.io/v1")
+    };
+    Policy::from_value(&document.value)
+        .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))
+}
+
 impl AccessArgs {
-    pub fn audit(&self) -> Option<AuditConfig> {
-        Some(AuditConfig {
-            path: self.audit_log.clone()?,
+    /// # Errors
+    /// If the policy cannot be read, or is invalid.
+    pub fn audit(&self) -> Result<Option<AuditConfig>> {
+        let Some(path) = self.audit_log.clone() else {
+            return Ok(None);
+        };
+        if path.ends_with("-") {
+            terminal::warn("--audit-log: - is a file of that name here, not standard output");
+        }
+        let policy = self.audit_policy_file.as_deref().map(read_policy);
+        let days = u64::from(self.audit_log_maxage);
+        Ok(Some(AuditConfig {
+            path,
             max_bytes: u64::from(self.audit_log_maxsize) << 20,
-        })
+            max_backups: match self.audit_log_maxbackup {
+                None if days == 0 => 1,
+                None | Some(0) => u32::MAX,
+                Some(count) => count,
+            },
+            max_age: (days > 0).then(|| Duration::from_secs(days * 86_400)),
+            policy: policy.transpose().context("--audit-policy-file")?,
+        }))
     }
 
     pub fn issuer(&self) -> IssuerConfig {

@@ -216,9 +216,10 @@ impl UpArgs {
         let flags = [
             ("--pod-max-pids", self.pod_max_pids.is_some()),
             ("--plugin-key", !self.plugin_key.is_empty()),
-            ("--audit-log", self.access.audit().is_some()),
             ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
             ("--snapshot-recipient", !self.snapshots.snapshot_recipient.is_empty()),
+            ("--audit-log", self.access.audit_log.is_some()),
+            ("--audit-policy-file", self.access.audit_policy_file.is_some()),
         ];
         let given = flags.into_iter().filter(|(_, is_given)| *is_given);
         given.map(|(flag, _)| flag.to_owned()).collect()
@@ -277,7 +278,7 @@ impl UpArgs {
                 transition_period: self.eviction_pressure_transition_period,
                 image_gc_threshold: self.image_gc_high_threshold,
             },
-            audit: self.access.audit(),
+            audit: self.access.audit()?,
             issuer: self.access.issuer(),
             oidc: self.access.oidc()?,
             agent: !self.no_agent,

@@ -1,11 +1,16 @@
-//! The audit log: a line for each action that a call was checked for, as an Event of `audit.k8s.io/v1` at the level
-//! `Metadata`. It has no content of objects. Allowed calls of servers and nodes are left out.
+//! The audit log: a line for each action that a call was checked for, as an Event of `audit.k8s.io/v1`. Without a
+//! [`Policy`] the level is `Metadata`, and allowed calls of servers and nodes are left out.
+mod bodies;
 mod file;
+mod policy;
 
 pub use file::{AuditConfig, AuditLog};
+pub use policy::{Policy, PolicyError};
 
 use crate::{pki::Identity, random_id::random_id};
-use sampan_api::rbac::Action;
+use bodies::{Bodies, Body};
+use bytes::Bytes;
+use sampan_api::{rbac::Action, rpc};
 use serde_json::{Value, json};
 use std::{cell::RefCell, collections::BTreeMap, future::Future, net::IpAddr};
 use tonic::Code;
@@ -14,8 +19,15 @@ use tonic::Code;
 const MAX_TEXT_BYTES: usize = 512;
 
 tokio::task_local! {
-    /// The checks of the call that is being answered.
-    static CHECKS: RefCell<Vec<Check>>;
+    static NOTES: RefCell<Notes>;
+}
+
+/// The notes of the call that is being answered.
+#[derive(Default)]
+struct Notes {
+    checks: Vec<(Check, Bodies)>,
+    /// The JSON of the write that is checked next.
+    request: Option<Bytes>,
 }
 
 #[derive(PartialEq)]
@@ -46,7 +58,7 @@ fn cut(text: &str) -> &str {
 
 /// Notes a decision for the current call, if there is an audit log. `name` is that of the object.
 pub fn note(action: &Action<'_>, name: &str, allowed: bool, reason: impl FnOnce() -> String) {
-    let _ = CHECKS.try_with(|checks| {
+    let _ = NOTES.try_with(|notes| {
         let (verb, target) = match action {
             Action::Path { verb, path } => (*verb, cut(path).into()),
             Action::Resource(on) => {
@@ -68,19 +80,55 @@ pub fn note(action: &Action<'_>, name: &str, allowed: bool, reason: impl FnOnce(
             reason: reason(),
             annotations: BTreeMap::new(),
         };
+        let mut notes = notes.borrow_mut();
+        // A user without the right must not be able to fill the log with objects.
+        let request = notes.request.take_if(|_| matches!(verb, "create" | "update" | "patch"));
+        let request = request.filter(|_| allowed).map(Body::One);
         // A change is checked again at each attempt.
-        let mut checks = checks.borrow_mut();
-        if checks.last() != Some(&check) {
-            checks.push(check);
+        if request.is_some() || notes.checks.last().is_none_or(|(last, _)| *last != check) {
+            notes.checks.push((
+                check,
+                Bodies {
+                    request,
+                    response: None,
+                },
+            ));
+        }
+    });
+}
+
+/// Notes the object or the patch of the write that the current call checks next.
+pub fn note_request(json: &Bytes) {
+    let _ = NOTES.try_with(|notes| notes.borrow_mut().request = Some(json.clone()));
+}
+
+/// Notes the object that the current call returns.
+pub fn note_object(object: &rpc::Object) {
+    note_response(|| Body::One(object.json.clone()));
+}
+
+/// Notes the list that the current call returns.
+pub fn note_list(list: &rpc::ListResponse) {
+    note_response(|| Body::List(list.objects.iter().map(|object| object.json.clone()).collect()));
+}
+
+fn note_response(body: impl FnOnce() -> Body) {
+    let _ = NOTES.try_with(|notes| {
+        let checks = &mut notes.borrow_mut().checks;
+        if let Some((_, bodies)) = checks
+            .iter_mut()
+            .find(|(check, _)| check.allowed && check.verb != "impersonate")
+        {
+            bodies.response = Some(body());
         }
     });
 }
 
 /// Adds an annotation to the line of the current call's latest action. Returns false if there is no such line.
 pub fn annotate(key: &str, value: &str) -> bool {
-    let annotated = CHECKS.try_with(|checks| {
-        let mut checks = checks.borrow_mut();
-        let check = checks.last_mut()?;
+    let annotated = NOTES.try_with(|notes| {
+        let mut notes = notes.borrow_mut();
+        let (check, _) = notes.checks.last_mut()?;
         Some(check.annotations.insert(key.to_owned(), value.to_owned()))
     });
     matches!(annotated, Ok(Some(_)))
@@ -91,7 +139,7 @@ pub struct Recording<'a> {
     log: &'a AuditLog,
     pub call: Call,
     pub code: Code,
-    checks: Vec<Check>,
+    notes: Notes,
 }
 
 impl<'a> Recording<'a> {
@@ -100,7 +148,7 @@ impl<'a> Recording<'a> {
             log,
             call,
             code: Code::Cancelled,
-            checks: Vec::new(),
+            notes: Notes::default(),
         }
     }
 
@@ -112,19 +160,35 @@ impl<'a> Recording<'a> {
 
     /// As [`Recording::gather`], for a part that does not wait.
     pub fn gather_now<T>(&mut self, part: impl FnOnce() -> T) -> T {
-        CHECKS.sync_scope(RefCell::new(std::mem::take(&mut self.checks)), || {
+        NOTES.sync_scope(RefCell::new(std::mem::take(&mut self.notes)), || {
             let result = part();
-            self.checks = CHECKS.with(RefCell::take);
+            self.notes = NOTES.with(RefCell::take);
             result
         })
     }
 
-    fn event(&self, id: &str, check: Option<&Check>) -> Value {
+    /// Writes the line of an action or of the call as a whole, if the policy asks for it.
+    fn write(&self, id: &str, action: Option<&(Check, Bodies)>) {
+        let (check, path) = (action.map(|(check, _)| check), Value::from(cut(&self.call.path)));
+        let method = cut(self.call.path.rsplit('/').next().unwrap_or_default()).to_lowercase();
+        let (verb, target) = check.map_or((&method, &path), |check| (&check.verb, &check.target));
+        let Some(policy) = &self.log.policy else {
+            return self.log.write(&self.event(id, verb, check));
+        };
+        if let Some(detail) = policy.detail(self.call.user.as_ref(), verb, target) {
+            let mut event = self.event(id, verb, check);
+            if let Some((_, bodies)) = action {
+                bodies.add_to(&mut event, detail);
+            }
+            self.log.write(&event);
+        }
+    }
+
+    fn event(&self, id: &str, verb: &str, check: Option<&Check>) -> Value {
         let call = &self.call;
-        let method = cut(call.path.rsplit('/').next().unwrap_or_default()).to_lowercase();
         let mut event = json!({
             "apiVersion": "audit.k8s.io/v1", "kind": "Event", "level": "Metadata", "stage": "ResponseComplete", "auditID": id,
-            "requestURI": cut(&call.path), "verb": check.map_or(&method, |check| &check.verb),
+            "requestURI": cut(&call.path), "verb": verb,
             "user": call.user.as_ref().map_or_else(|| json!({}), Identity::user_info),
             "sourceIPs": call.source.as_slice(), "userAgent": cut(&call.user_agent),
             "responseStatus": {"metadata": {}, "code": http_code(self.code)},
@@ -160,19 +224,20 @@ impl Drop for Recording<'_> {
         let user = self.call.user.as_ref();
         let is_own = user.is_some_and(|who| who.node().or(who.server()).is_some()) && self.call.impersonated.is_none();
         let is_refused = matches!(self.code, Code::PermissionDenied | Code::Unauthenticated);
-        let id = random_id();
-        if self.checks.is_empty() && (is_refused || !is_own) {
-            self.log.write(&self.event(&id, None));
+        let (id, checks) = (random_id(), &self.notes.checks);
+        let omits_allowed = is_own && !is_refused && self.log.policy.is_none();
+        if checks.is_empty() && (is_refused || !is_own) {
+            self.write(&id, None);
         }
         // These checks need no line: the gateway discovers kinds for each request, and `impersonatedUser` already records an
         // allowed impersonation.
         let is_routine =
-            |check: &Check| check.allowed && (is_own || check.target == "/apis" || check.verb == "impersonate");
-        let mut notable = self.checks.iter().filter(|check| !is_routine(check)).peekable();
-        if notable.peek().is_none() && self.checks.last().is_some_and(|check| check.verb == "impersonate") {
-            self.log.write(&self.event(&id, None));
+            |check: &Check| check.allowed && (omits_allowed || check.target == "/apis" || check.verb == "impersonate");
+        let mut notable = checks.iter().filter(|(check, _)| !is_routine(check)).peekable();
+        if notable.peek().is_none() && checks.last().is_some_and(|(check, _)| check.verb == "impersonate") {
+            self.write(&id, None);
         }
-        notable.for_each(|check| self.log.write(&self.event(&id, Some(check))));
+        notable.for_each(|action| self.write(&id, Some(action)));
     }
 }
 

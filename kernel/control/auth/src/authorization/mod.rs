@@ -263,12 +263,13 @@ pub fn check_subresource(
     subresource: &str,
     state: &Snapshot,
 ) -> Result<(), ApiError> {
-    if subresource.is_empty() && who.node().is_some_and(|node| nodes::allows(node, verb, key, state)) {
-        return Ok(());
-    }
     let (name, implied) = verb.in_rules();
     let mut on = ResourceAction::on(name, key);
     on.subresource = if subresource.is_empty() { implied } else { subresource };
+    if subresource.is_empty() && who.node().is_some_and(|node| nodes::allows(node, verb, key, state)) {
+        audit::note(&Action::Resource(on), &key.name, true, String::new);
+        return Ok(());
+    }
     if verb == Verb::Create && subresource.is_empty() {
         // As in Kubernetes, `resourceNames` grant no creation.
         on.name = "";

@@ -1,19 +1,33 @@
 //! Tests of the audit log.
 use crate::{
     roles::{channel, client},
-    test_server::{TestServer, config_map, config_with},
+    test_server::{Client, TestServer, config_map, config_with},
     tokens::{bearer, whoami},
 };
-use sampan_auth::audit::AuditConfig;
+use sampan_api::{
+    Key, Object, Operation, Plan, Write,
+    rpc::{self, PatchType},
+};
+use sampan_auth::audit::{AuditConfig, Policy};
 use sampan_server::Server;
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
 async fn start(max_bytes: u64) -> TestServer {
+    start_with(max_bytes, None).await
+}
+
+async fn start_with(max_bytes: u64, policy: Option<Policy>) -> TestServer {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config_with("pod-security", dir.path());
     let path = dir.path().join("audit.log");
-    config.audit = Some(AuditConfig { path, max_bytes });
+    config.audit = Some(AuditConfig {
+        path,
+        max_bytes,
+        max_backups: 1,
+        max_age: None,
+        policy,
+    });
     let server = Some(Server::start(config).await.unwrap());
     TestServer { server, dir }
 }
@@ -85,11 +99,82 @@ async fn the_log_has_the_annotations_of_admission() {
     let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/audit": "restricted"}}});
     let mut objects = bench.objects();
     objects
-        .patch("namespaces", "default", sampan_api::rpc::PatchType::Merge, labels)
+        .patch("namespaces", "default", PatchType::Merge, labels)
         .await
         .unwrap();
     objects.create(crate::test_server::pod_on("p", "")).await.unwrap();
     let annotation = "\"pod-security.kubernetes.io/audit-violations\":\"would violate PodSecurity";
     text_with(&bench.dir.path().join("audit.log"), annotation).await;
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn a_policy_adds_objects_but_no_credentials() {
+    let named = |name| json!([{"resources": ["configmaps"], "resourceNames": [name]}]);
+    let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"], "rules": [
+        {"level": "None", "resources": named("quiet")}, {"level": "Request", "resources": named("half")}, {"level": "RequestResponse"}]});
+    let bench = start_with(1 << 20, Some(Policy::from_value(&policy).unwrap())).await;
+    let mut admin = bench.objects();
+    let data = json!({"data": {"a": "aGlkZGVu"}});
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "data": data["data"]});
+    admin.apply(secret.clone()).await.unwrap();
+    admin.patch("secrets", "s", PatchType::Merge, data).await.unwrap();
+    admin.get("secrets", "s").await.unwrap();
+    admin
+        .patch("pods", "wrong", PatchType::Merge, secret)
+        .await
+        .unwrap_err();
+    admin
+        .create(json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": "aGlkZGVu"}}))
+        .await
+        .unwrap();
+    admin
+        .create(json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "a"}}))
+        .await
+        .unwrap();
+    let token = rpc::CreateRequest {
+        json: json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}})
+            .to_string()
+            .into(),
+        key: Some((&Key::new("serviceaccounts", "default", "a")).into()),
+        subresource: "token".to_owned(),
+        ..Default::default()
+    };
+    admin.0.create(token).await.unwrap();
+
+    let mut node = Client(rpc::objects_client::ObjectsClient::new(bench.agent("n1")));
+    node.get("services", "read-by-a-node").await.unwrap_err();
+    for name in ["quiet", "half", "whole"] {
+        admin.create(config_map(name, "")).await.unwrap();
+    }
+    admin.get("configmaps", "whole").await.unwrap();
+    client(&bench, "bob")
+        .create(config_map("denied", ""))
+        .await
+        .unwrap_err();
+    let create = Operation::Create(Object::from_value(&config_map("planned", "")).unwrap());
+    let plan = Plan::from(Write::new(Key::new("configmaps", "default", "planned"), create));
+    admin.commit(vec![(&plan).into()], "").await.unwrap();
+
+    let text = text_with(&bench.dir.path().join("audit.log"), "planned").await;
+    assert!(text.contains("read-by-a-node"), "{text}");
+    // Each token of an account begins with `eyJ`.
+    assert!(!text.contains("aGlkZGVu") && !text.contains("eyJ"), "{text}");
+    let events = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let facts = events
+        .filter(|event| event["objectRef"]["resource"] == "configmaps")
+        .map(|event| {
+            let [request, response] =
+                ["requestObject", "responseObject"].map(|field| &event[field]["metadata"]["name"]);
+            json!([event["level"], request, response])
+        });
+    let expected = json!([
+        ["Request", "half", null],
+        ["RequestResponse", "whole", "whole"],
+        ["RequestResponse", null, "whole"],
+        ["RequestResponse", null, null],
+        ["RequestResponse", "planned", null]
+    ]);
+    assert_eq!(Value::from_iter(facts), expected);
     bench.stop().await;
 }

@@ -4,6 +4,7 @@ use crate::api_server::request_span;
 use sampan_admission::Author;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc};
 use sampan_auth::{
+    audit,
     authorization::{self, Verb},
     pki::Identity,
 };
@@ -163,10 +164,16 @@ fn admit_plan(
     state: &Snapshot,
     earlier: &mut AdmittedPlans,
 ) -> Result<Plan, ApiError> {
+    use rpc::write::Operation::{Create, Merge, MergeStatus, Replace, ReplaceStatus};
     for write in &plan.writes {
         let missing = |what| ApiError::bad_request(format!("a write has no {what}"));
         let verb = Verb::of_write(write.operation.as_ref().ok_or_else(|| missing("operation"))?);
         let key = Key::from(write.key.as_ref().ok_or_else(|| missing("key"))?);
+        if let Some(Create(json) | Replace(json) | ReplaceStatus(json) | Merge(json) | MergeStatus(json)) =
+            &write.operation
+        {
+            audit::note_request(json);
+        }
         authorization::check(who, verb, &key, state)?;
     }
     let mut admitted = Plan::of_request(plan)?;

@@ -32,10 +32,11 @@ pub use policies::PluginWrites;
 
 use super::{NodeLiveness, RpcResult, caller, offload::offload, pagination::PageSnapshots};
 use crate::ResponseStream;
-use futures::FutureExt;
+use bytes::Bytes;
+use futures::{FutureExt, future::BoxFuture};
 use sampan_admission::Admission;
 use sampan_api::{ApiError, local_watch::LocalWatch, rpc};
-use sampan_auth::authentication::Authenticator;
+use sampan_auth::{audit, authentication::Authenticator};
 use sampan_node_clients::NodeClients;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use std::sync::Arc;
@@ -99,16 +100,36 @@ fn answer<T>(result: Result<T, ApiError>) -> RpcResult<T> {
     Ok(Response::new(result?))
 }
 
+fn note_written(response: &rpc::WriteResponse) {
+    response.object.iter().for_each(audit::note_object);
+}
+
+/// Answers a write of an object or a patch.
+async fn answer_write(json: &Bytes, write: BoxFuture<'_, Written>) -> RpcResult<rpc::WriteResponse> {
+    audit::note_request(json);
+    answer(offload(json.len(), write).await.inspect(note_written))
+}
+
 #[tonic::async_trait]
 impl rpc::objects_server::Objects for Objects {
     async fn get(&self, request: Request<rpc::GetRequest>) -> RpcResult<rpc::Object> {
         let who = caller(&request)?;
-        answer(self.reader.get(&who, &request.into_inner()).await)
+        answer(
+            self.reader
+                .get(&who, &request.into_inner())
+                .await
+                .inspect(audit::note_object),
+        )
     }
 
     async fn list(&self, request: Request<rpc::ListRequest>) -> RpcResult<rpc::ListResponse> {
         let who = caller(&request)?;
-        answer(self.reader.list(&who, &request.into_inner()).await)
+        answer(
+            self.reader
+                .list(&who, &request.into_inner())
+                .await
+                .inspect(audit::note_list),
+        )
     }
 
     type ListPagesStream = ResponseStream<rpc::ListResponse>;
@@ -133,42 +154,41 @@ impl rpc::objects_server::Objects for Objects {
     async fn create(&self, request: Request<rpc::CreateRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
         let request = request.into_inner();
-        answer(offload(request.json.len(), self.writer.create(&who, &request).boxed()).await)
+        answer_write(&request.json, self.writer.create(&who, &request).boxed()).await
     }
 
     async fn replace(&self, request: Request<rpc::ReplaceRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
         let request = request.into_inner();
-        answer(offload(request.json.len(), self.writer.replace(&who, &request).boxed()).await)
+        answer_write(&request.json, self.writer.replace(&who, &request).boxed()).await
     }
 
     async fn apply(&self, request: Request<rpc::ApplyRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
         let request = request.into_inner();
-        answer(offload(request.json.len(), self.writer.apply(&who, &request).boxed()).await)
+        answer_write(&request.json, self.writer.apply(&who, &request).boxed()).await
     }
 
     async fn server_side_apply(&self, request: Request<rpc::ServerSideApplyRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
         let request = request.into_inner();
-        answer(
-            offload(
-                request.json.len(),
-                self.writer.server_side_apply(&who, &request).boxed(),
-            )
-            .await,
-        )
+        answer_write(&request.json, self.writer.server_side_apply(&who, &request).boxed()).await
     }
 
     async fn patch(&self, request: Request<rpc::PatchRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
         let request = request.into_inner();
-        answer(offload(request.patch.len(), self.writer.patch(&who, &request).boxed()).await)
+        answer_write(&request.patch, self.writer.patch(&who, &request).boxed()).await
     }
 
     async fn delete(&self, request: Request<rpc::DeleteRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        answer(self.writer.delete(&who, &request.into_inner()).await)
+        answer(
+            self.writer
+                .delete(&who, &request.into_inner())
+                .await
+                .inspect(note_written),
+        )
     }
 
     async fn delete_collection(&self, request: Request<rpc::DeleteCollectionRequest>) -> RpcResult<rpc::ListResponse> {
@@ -176,7 +196,8 @@ impl rpc::objects_server::Objects for Objects {
         answer(
             self.writer
                 .delete_collection(&self.reader, &who, request.into_inner())
-                .await,
+                .await
+                .inspect(audit::note_list),
         )
     }
 

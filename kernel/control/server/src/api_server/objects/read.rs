@@ -144,6 +144,7 @@ impl Reader {
         request: rpc::ListRequest,
     ) -> Result<ResponseStream<rpc::ListResponse>, ApiError> {
         let first = self.list(&who, &request).await?;
+        sampan_auth::audit::note_list(&first);
         let request = request.after(&first);
         let rest = stream::try_unfold((self, who, request), |(reader, who, request)| async move {
             let Some(request) = request else { return Ok(None) };

@@ -5,12 +5,14 @@ use sampan_admission::Request;
 use sampan_api::{
     ApiError, Cause, Key, Object, Reason,
     json::FieldValue,
+    rbac::{Action, ResourceAction},
     rpc::{self, write_response::Outcome},
     service_account::{AUTOMATIC_LIFETIME, DEFAULT_ACCOUNT, LIFETIMES},
     storage::{self, PodClaim},
     time::Timestamp,
 };
 use sampan_auth::{
+    audit,
     authentication::Claims,
     authorization::{self, Verb},
     pki::Identity,
@@ -135,7 +137,13 @@ fn objects_of(who: &Identity, key: &Key, spec: &TokenRequestSpec, state: &Snapsh
         [audience] => is_for_own_pod && is_needed(audience),
         _ => false,
     };
-    if !is_allowed {
+    if is_allowed {
+        let on = ResourceAction {
+            subresource: "token",
+            ..ResourceAction::on("create", key)
+        };
+        audit::note(&Action::Resource(on), &key.name, true, String::new);
+    } else {
         authorization::check_subresource(who, Verb::Create, key, "token", state)?;
     }
     features::require(state, Feature::Access)?;

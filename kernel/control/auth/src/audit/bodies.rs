@@ -1,0 +1,90 @@
+//! The objects of requests and responses in audit events. Credentials stay out, whatever the policy says.
+use super::policy::{Detail, Level};
+use bytes::Bytes;
+use sampan_api::json::FieldValue;
+use serde_json::{Value, json};
+
+/// A larger request or response is left out.
+const MAX_BYTES: usize = 1 << 20;
+
+/// The JSON of an action's request and response.
+#[derive(Default)]
+pub(super) struct Bodies {
+    pub request: Option<Body>,
+    pub response: Option<Body>,
+}
+
+pub(super) enum Body {
+    One(Bytes),
+    List(Vec<Bytes>),
+}
+
+impl Bodies {
+    /// Raises an event of the level `Metadata` to that of its rule.
+    pub fn add_to(&self, event: &mut Value, detail: Detail) {
+        if has_credentials(&event["objectRef"]) {
+            return;
+        }
+        event["level"] = format!("{:?}", detail.level).into();
+        for (field, body, level) in [
+            ("requestObject", &self.request, Level::Request),
+            ("responseObject", &self.response, Level::RequestResponse),
+        ] {
+            let Some(body) = body.as_ref().filter(|_| detail.level >= level) else {
+                continue;
+            };
+            match body.to_value(detail) {
+                Some(value) => event[field] = value,
+                None => event["annotations"]["audit.k8s.io/truncated"] = "true".into(),
+            }
+        }
+    }
+}
+
+fn has_credentials(target: &Value) -> bool {
+    matches!(
+        ["apiGroup", "resource", "subresource"].map(|field| target[field].text()),
+        ["", "secrets", _]
+            | ["", "serviceaccounts", "token"]
+            | ["authentication.k8s.io", "tokenreviews", _]
+            | ["sampan.dev", "tokens", _]
+            | ["federation.sampan", "works", _]
+    )
+}
+
+/// Returns whether a value is or embeds an object with credentials, as a custom object or a request to a wrong path may.
+fn embeds_credentials(value: &Value) -> bool {
+    let has = |field: &str| !value[field].is_null();
+    match value["kind"].text() {
+        "TokenRequest" | "TokenReview" => true,
+        "Secret" if has("data") || has("stringData") => true,
+        _ => value
+            .entries()
+            .map(|(_, inner)| inner)
+            .chain(value.items())
+            .any(embeds_credentials),
+    }
+}
+
+impl Body {
+    /// Returns `None` if it is too large, is no JSON, or has credentials.
+    fn to_value(&self, detail: Detail) -> Option<Value> {
+        let parse = |json: &Bytes| {
+            let mut value: Value = serde_json::from_slice(json).ok()?;
+            if detail.omits_managed_fields
+                && let Some(Value::Object(metadata)) = value.get_mut("metadata")
+            {
+                metadata.remove("managedFields");
+            }
+            (!embeds_credentials(&value)).then_some(value)
+        };
+        match self {
+            Body::One(json) if json.len() <= MAX_BYTES => parse(json),
+            Body::List(items) if items.iter().map(Bytes::len).sum::<usize>() <= MAX_BYTES => {
+                let items: Value = items.iter().map(parse).collect::<Option<_>>()?;
+                Some(json!({"apiVersion": "v1", "kind": "List", "items": items}))
+            }
+            _ => None,
+        }
+    }
+}
