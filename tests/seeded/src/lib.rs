@@ -2,6 +2,19 @@
 //!
 //! A new test uses [`Random::new`]. The seeds and thresholds of other tests were chosen with the other algorithms.
 
+/// Runs the body of a target of `tests/fuzz` on each of its seeds, which it must accept, and on their beginnings.
+#[allow(clippy::unwrap_used)]
+pub fn check_fuzz_seeds(target: &str, body: fn(&[u8]) -> bool) {
+    for file in std::fs::read_dir(format!("{}/../fuzz/seeds/{target}", env!("CARGO_MANIFEST_DIR"))).unwrap() {
+        let path = file.unwrap().path();
+        let seed = std::fs::read(&path).unwrap();
+        assert!(body(&seed), "{} is refused", path.display());
+        for end in 0..seed.len() {
+            body(&seed[..end]);
+        }
+    }
+}
+
 /// The increment of Knuth's linear congruential generator for MMIX.
 pub const MMIX_INCREMENT: u64 = 1_442_695_040_888_963_407;
 

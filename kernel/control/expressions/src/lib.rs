@@ -21,6 +21,8 @@ mod budget;
 mod compile;
 mod error;
 mod evaluate;
+#[cfg(any(test, fuzzing))]
+mod fuzz;
 mod library;
 mod operators;
 mod parse;
@@ -32,6 +34,8 @@ pub use bindings::{AccessCheck, Bindings};
 pub use budget::Budget;
 pub use compile::Environment;
 pub use error::{CompileError, EvalError};
+#[cfg(fuzzing)]
+pub use fuzz::cel;
 pub use library::{
     formats::has_format,
     patterns::{PatternError, regex},

@@ -35,3 +35,5 @@ mod write;
 
 pub use backend::Services;
 pub use listener::{Gateway, GatewayConfig};
+#[cfg(fuzzing)]
+pub use {protobuf::fuzz::protobuf, streams::spdy::fuzz::spdy};

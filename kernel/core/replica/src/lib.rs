@@ -34,6 +34,8 @@ pub use published::Batch;
 pub use repair::{Damage, Salvage, replace_state};
 pub use snapshot_chunks::stream as state_chunks;
 pub use timing::{MAX_CLOCK_SKEW_MS, StateClock};
+#[cfg(fuzzing)]
+pub use write_ahead_log::fuzz::log_records;
 
 use bytes::Bytes;
 use deliveries::{Deliveries, Delivery};

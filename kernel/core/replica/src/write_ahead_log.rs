@@ -4,6 +4,8 @@
 #[cfg(test)]
 pub mod faults;
 mod file;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod record;
 mod scan;
 #[cfg(test)]

@@ -16,6 +16,8 @@ pub mod rpc {
 
 pub use assign::Request;
 pub use edits::Edits;
+#[cfg(fuzzing)]
+pub use registration::fuzz::registration;
 
 use parking_lot::Mutex;
 use plugin::Plugin;

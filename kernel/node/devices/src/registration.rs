@@ -2,6 +2,8 @@
 //!
 //! Plugins in Go send the socket's path as `:authority`, for which the crate `h2` resets the stream. The service has one
 //! unary method, so this module reads the frames of HTTP/2 (RFC 9113) itself and ignores all headers.
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 #[cfg(test)]
 mod tests;
 

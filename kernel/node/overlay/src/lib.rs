@@ -19,4 +19,6 @@ mod tun;
 pub use driver::OverlayEvent;
 pub use mesh::Peer;
 pub use overlay::{Config, LEAST_MTU, Overlay, OverlayError, bind_socket, create_device, device_mtu};
+#[cfg(fuzzing)]
+pub use packet::fuzz::packets;
 pub use status::{Connected, Drops, PeerStatus, Reason, Traffic};

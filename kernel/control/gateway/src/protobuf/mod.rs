@@ -3,6 +3,8 @@
 //! Typed clients of client-go send built-in kinds in no other format, and prefer it in responses.
 mod decode;
 mod encode;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 #[cfg(test)]
 mod tests;
 pub(crate) mod wire;

@@ -6,7 +6,7 @@ mod exec;
 mod logs;
 mod port_forward;
 mod proxy;
-mod spdy;
+pub(crate) mod spdy;
 mod token;
 
 pub use connection::{Handshake, Transport, tokens};

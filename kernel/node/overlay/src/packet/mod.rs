@@ -1,5 +1,7 @@
 //! Headers, segmentation and joining of IP packets, and ICMP replies. Independent of devices, sockets and time.
 mod checksum;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod gro;
 mod gso;
 mod icmp;

@@ -2,6 +2,8 @@
 //!
 //! These clients neither send nor obey WINDOW_UPDATE, so there is no flow control for each stream: a full queue stops the
 //! reading of the whole connection.
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod headers;
 #[cfg(test)]
 mod tests;
