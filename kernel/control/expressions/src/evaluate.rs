@@ -163,7 +163,15 @@ impl<'a> Evaluator<'a, '_> {
             None if of.is_some_and(|of| of.is_list()) => {
                 Err(EvalError::failed(format!("index out of bounds: {}", index.text()?)))
             }
-            None => Err(EvalError::no_such_key(&index.text()?)),
+            None => {
+                // The key is copied, and a loop may go on after the error.
+                match &index {
+                    Value::String(text) => self.budget.charge_bytes(text.len())?,
+                    Value::Bytes(bytes) => self.budget.charge_bytes(bytes.len())?,
+                    _ => {}
+                }
+                Err(EvalError::no_such_key(&index.text()?))
+            }
         }
     }
 

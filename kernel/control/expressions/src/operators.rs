@@ -17,7 +17,10 @@ impl<'a> Value<'a> {
             (V::Optional(Some(one)), V::Optional(Some(other))) => one.equals(other, budget)?,
             (V::Type(one), V::Type(other)) | (V::Format(one), V::Format(other)) => one == other,
             (V::Quantity(one), V::Quantity(other)) => one == other,
-            (V::Url(one), V::Url(other)) => one == other,
+            (V::Url(one), V::Url(other)) => {
+                budget.charge_bytes(one.bytes().min(other.bytes()))?;
+                one == other
+            }
             (V::Ip(one), V::Ip(other)) => one == other,
             (V::Cidr(one), V::Cidr(other)) => one == other,
             (V::Version(one), V::Version(other)) => one == other,

@@ -179,3 +179,15 @@ fn variables_are_evaluated_when_they_are_read() {
     assert_eq!(rule.is_true(&bindings, &mut Budget::default()), Ok(true));
     assert!(environment.compile("variables.other").is_err());
 }
+
+#[test]
+fn long_urls_and_missing_keys_cost_their_length() {
+    let long = "a".repeat(90_000);
+    for (value, test) in [
+        (format!("url('/{long}')"), "v == v"),
+        (format!("'{long}'"), "{'b': true}[v]"),
+    ] {
+        let result = evaluate(&format!("[{value}].all(v, lists.range(200).all(n, {test}))"));
+        assert_eq!(result, Err(EvalError::CostLimit.to_string()), "{value:.10}");
+    }
+}
