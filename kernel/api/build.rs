@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "sampan/v1/runtime.proto",
         "sampan/v1/volumes.proto",
         "sampan/v1/peers.proto",
+        "sampan/v1/trust.proto",
         "sampan/v1/certificates.proto",
         "sampan/v1/keys.proto",
         "sampan/v1/tunnels.proto",

@@ -1,6 +1,9 @@
 //! The error type of the API, with Kubernetes' reasons.
 use std::fmt;
 
+/// Agents recognise the refusal of a revoked certificate by this start of its message.
+const REVOKED: &str = "the client certificate was revoked";
+
 /// Why something was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
@@ -122,6 +125,15 @@ impl ApiError {
              repeat your change"
         );
         Self::new(Reason::Conflict, message)
+    }
+
+    /// The caller's certificate was revoked.
+    pub fn revoked(advice: &str) -> Self {
+        Self::new(Reason::Unauthorized, format!("{REVOKED}: {advice}"))
+    }
+
+    pub fn is_revoked(&self) -> bool {
+        self.reason == Reason::Unauthorized && self.message.starts_with(REVOKED)
     }
 
     pub fn invalid(message: impl Into<String>, causes: Vec<Cause>) -> Self {

@@ -119,6 +119,7 @@ static KINDS: &[KindInfo] = kinds! {
     "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false 1 [];
     "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false 1 [];
     "sampan.dev/v1" "Token" "tokens.sampan.dev" "tokens" "token" [] false 1 [];
+    "sampan.dev/v1" "Revocation" "revocations.sampan.dev" "revocations" "revocation" [] false 12 [];
 };
 
 pub fn all() -> &'static [KindInfo] {
@@ -228,7 +229,14 @@ mod tests {
         let names: Vec<_> = governing.map(|kind| kind.kind).collect();
         assert_eq!(
             names,
-            ["PodSecurityConfiguration", "Plugin", "Member", "Cluster", "Token"]
+            [
+                "PodSecurityConfiguration",
+                "Plugin",
+                "Member",
+                "Cluster",
+                "Token",
+                "Revocation"
+            ]
         );
     }
 

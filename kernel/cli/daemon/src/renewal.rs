@@ -23,6 +23,8 @@ pub fn sign(data: &Path, access: &Access, request: &Request) -> Result<String> {
             access.context
         );
     }
-    let who = Identity::new(certificate.user, certificate.groups);
+    let mut who = Identity::new(certificate.user, certificate.groups);
+    // So root gets back in after a revocation.
+    who.lineage = authority.generation.new_lineage();
     Ok(authority.sign_client(&who, &request.csr_pem)?)
 }

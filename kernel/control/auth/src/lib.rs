@@ -2,5 +2,7 @@
 pub mod audit;
 pub mod authentication;
 pub mod authorization;
+pub mod open_calls;
 pub mod pki;
 mod random_id;
+pub mod revocation;

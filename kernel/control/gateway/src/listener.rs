@@ -50,7 +50,9 @@ impl Gateway {
     pub fn start(listeners: Vec<TcpListener>, config: GatewayConfig) -> Result<Self, CredentialsError> {
         let connections = listen::incoming(listeners);
         // Clients with a token have no certificate.
-        let mut incoming = TlsIncoming::new(connections, &config.credentials, Clients::Anybody)?.with_http1();
+        let mut incoming = TlsIncoming::new(connections, &config.credentials, Clients::Anybody)?
+            .with_http1()
+            .admitting_revoked();
         metrics::set_build_info();
         let (config, closing) = (Arc::new(config), CancellationToken::new());
         let token = closing.clone();

@@ -56,6 +56,7 @@ mod replica_set;
 mod replication_controller;
 mod resource_quota;
 mod review;
+mod revocation;
 mod role;
 mod runtime_class;
 mod secret;

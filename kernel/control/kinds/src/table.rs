@@ -49,6 +49,7 @@ pub static STRATEGIES: &[&Strategy] = &[
     &crate::admission_policy::POLICY_BINDING,
     &crate::plugin::PLUGIN,
     &crate::cluster::CLUSTER,
+    &crate::revocation::REVOCATION,
     &crate::runtime_class::RUNTIME_CLASS,
     &crate::priority_class::PRIORITY_CLASS,
     &crate::pod_disruption_budget::DISRUPTION_BUDGET,

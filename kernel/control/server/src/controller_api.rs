@@ -84,6 +84,7 @@ impl ControlPlane for ControllerApi {
                 deletion.final_ = FINAL_DELETIONS.contains(&(slot, &*write.key.resource));
             }
         }
+        writes.extend(sampan_auth::revocation::for_deletions(writes, state, 0)?);
         Ok(())
     }
 

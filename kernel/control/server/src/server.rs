@@ -38,6 +38,7 @@ use sampan_auth::{
     authentication::{AccountTokens, Authenticator},
     authorization::roles,
     pki::Authority,
+    revocation,
 };
 use sampan_backup::Target;
 use sampan_custom::Converters;
@@ -135,6 +136,7 @@ impl Server {
         let advertised = advertised(&config, port.address);
         let names = config.certificate_names(port.address, &advertised, &replica.snapshot());
         let kube_api = config.advertised_kube_api(&advertised);
+        revocation::update_generation(&authority.generation, &replica);
         let certificate = OwnCertificate::issue(&authority, &config.name, names)?;
         let credentials = certificate.credentials().clone();
         let peers = connect_peers(
@@ -257,7 +259,9 @@ impl Server {
         ranges::of(&self.replica.snapshot())
     }
 
+    /// The authority. No revocation in the server's state covers what it issues now.
     pub fn authority(&self) -> &Authority {
+        revocation::update_generation(&self.authority.generation, &self.replica);
         &self.authority
     }
 

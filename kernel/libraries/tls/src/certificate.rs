@@ -1,5 +1,8 @@
 //! Parsed certificates: subject, names, validity, and time of renewal.
-use crate::lifetimes::{BACKDATED, renewed_after};
+use crate::{
+    Lineage,
+    lifetimes::{BACKDATED, renewed_after},
+};
 use jiff::Timestamp;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use sha2::{Digest, Sha256};
@@ -38,6 +41,7 @@ pub struct Certificate {
     /// Host names and addresses for which it is valid as a server certificate.
     pub names: Vec<String>,
     pub addresses: Vec<IpAddr>,
+    pub lineage: Lineage,
     /// Common name of the issuer.
     pub issuer: String,
     /// Hexadecimal.
@@ -70,6 +74,7 @@ impl Certificate {
         };
         let mut names = Vec::new();
         let mut addresses = Vec::new();
+        let mut lineage = None;
         let alternatives = parsed.subject_alternative_name().ok().flatten();
         for name in alternatives
             .iter()
@@ -79,6 +84,7 @@ impl Certificate {
             match name {
                 GeneralName::DNSName(name) => names.push((*name).to_owned()),
                 GeneralName::IPAddress(bytes) => addresses.extend(address(bytes)),
+                GeneralName::URI(uri) => lineage = lineage.or(Lineage::of_uri(uri)),
                 _ => {}
             }
         }
@@ -88,6 +94,7 @@ impl Certificate {
             groups: texts(parsed.subject().iter_organization()),
             names,
             addresses,
+            lineage: lineage.unwrap_or_default(),
             issuer: common_names(parsed.issuer()),
             serial: serial.join(""),
             fingerprint: format!("{:x}", Sha256::digest(der)),
@@ -179,6 +186,7 @@ mod tests {
             groups: Vec::new(),
             names: Vec::new(),
             addresses: Vec::new(),
+            lineage: Lineage::default(),
             issuer: String::new(),
             serial: String::new(),
             fingerprint: "8000".into(),

@@ -2,7 +2,10 @@
 use crate::{
     certificate::{Certificate, InvalidCertificate},
     certified_key::certified_key,
+    connections::OpenConnections,
     dial::Dialer,
+    revocation::{Lineage, Revocations},
+    socket::Socket,
     verify_error::ReportingVerifier,
 };
 use parking_lot::RwLock;
@@ -76,6 +79,8 @@ pub struct Credentials {
     shown: RwLock<Arc<CurrentCertificate>>,
     /// The same certificate in PEM.
     pair: watch::Sender<KeyPair>,
+    revocations: watch::Sender<Revocations>,
+    connections: OpenConnections,
 }
 
 impl fmt::Debug for Credentials {
@@ -111,6 +116,8 @@ impl Credentials {
             roots,
             shown,
             pair: watch::Sender::new(own.clone()),
+            revocations: watch::Sender::default(),
+            connections: OpenConnections::default(),
         }))
     }
 
@@ -160,6 +167,51 @@ impl Credentials {
         self.shown.read().generation
     }
 
+    /// Replaces the revocations, and returns whether they have changed. Open connections stay until
+    /// [`Credentials::close_refused`].
+    pub fn set_revocations(&self, next: Revocations) -> bool {
+        self.revocations
+            .send_if_modified(|known| std::mem::replace(known, next) != *known)
+    }
+
+    /// Returns the revocations and their changes.
+    pub fn revocations(&self) -> watch::Receiver<Revocations> {
+        self.revocations.subscribe()
+    }
+
+    pub fn is_revoked(&self, user: &str, lineage: Lineage) -> bool {
+        self.revocations.borrow().cover(user, lineage)
+    }
+
+    /// Returns whether a certificate that a handshake has verified is not accepted now.
+    pub fn refuses(&self, peer: &Certificate) -> bool {
+        self.is_revoked(&peer.user, peer.lineage)
+    }
+
+    /// Closes the TCP connections, accepted and dialled, whose peers are refused now.
+    pub fn close_refused(&self) {
+        self.connections.close(|peer| self.refuses(peer));
+    }
+
+    /// Registers a connection for [`Credentials::close_refused`] after its handshake, and fails if its peer is refused already.
+    pub(crate) fn admit(&self, socket: Option<&mut Socket>, session: &rustls::CommonState) -> std::io::Result<()> {
+        let Some([shown, ..]) = session.peer_certificates() else {
+            return Ok(());
+        };
+        let peer = Certificate::of_der(shown).map_err(std::io::Error::other)?;
+        // Before the check, so that no revocation falls between the two.
+        if let Some(socket) = socket {
+            self.connections.add(socket, peer.clone());
+        }
+        if self.refuses(&peer) {
+            return Err(std::io::Error::other(format!(
+                "the certificate of \"{}\" was revoked",
+                peer.user
+            )));
+        }
+        Ok(())
+    }
+
     /// Returns a connector over the connections of `inner`, to servers with a certificate for `host`.
     ///
     /// # Errors
@@ -167,7 +219,12 @@ impl Credentials {
     pub fn dialer<C>(self: &Arc<Self>, inner: C, host: &str) -> Result<Dialer<C>, CredentialsError> {
         let mut config = client_config(&self.authority, &self.roots)?;
         config.client_auth_cert_resolver = Arc::new(Resolver(self.clone()));
-        Ok(Dialer::new(inner, Arc::new(config), host_name(host)?))
+        Ok(Dialer::new(
+            inner,
+            Arc::new(config),
+            host_name(host)?,
+            Some(self.clone()),
+        ))
     }
 
     /// Returns the client and server configurations for QUIC, where each end may be either. Both ends must have a

@@ -3,7 +3,7 @@
 //!
 //! Endpoints that use it have the scheme `http`: the channel does not see the TLS.
 use crate::{
-    Socket,
+    Credentials, Socket,
     credentials::{CredentialsError, client_config, host_name, trust},
     verify_error::CertificateRejected,
 };
@@ -43,11 +43,23 @@ pub struct Dialer<C> {
     inner: C,
     config: Arc<ClientConfig>,
     host: ServerName<'static>,
+    /// None for a client without a certificate.
+    credentials: Option<Arc<Credentials>>,
 }
 
 impl<C> Dialer<C> {
-    pub(crate) fn new(inner: C, config: Arc<ClientConfig>, host: ServerName<'static>) -> Self {
-        Dialer { inner, config, host }
+    pub(crate) fn new(
+        inner: C,
+        config: Arc<ClientConfig>,
+        host: ServerName<'static>,
+        credentials: Option<Arc<Credentials>>,
+    ) -> Self {
+        Dialer {
+            inner,
+            config,
+            host,
+            credentials,
+        }
     }
 
     /// Creates a connector for a client that has no certificate yet, but knows the authority.
@@ -57,7 +69,15 @@ impl<C> Dialer<C> {
     pub fn of_nobody(ca_pem: &str, inner: C, host: &str) -> Result<Self, CredentialsError> {
         let (authority, roots) = trust(ca_pem)?;
         let config = Arc::new(client_config(&authority, &roots)?);
-        Ok(Dialer::new(inner, config, host_name(host)?))
+        Ok(Dialer::new(inner, config, host_name(host)?, None))
+    }
+
+    /// As [`Dialer::handshake`], for a connection that [`Credentials::close_refused`] can close.
+    ///
+    /// # Errors
+    /// As [`Dialer::handshake`].
+    pub async fn handshake_tcp(&self, stream: TcpStream) -> Result<TlsStream<Socket>, DialError> {
+        self.connect(Socket::new(stream), |socket| Some(socket)).await
     }
 
     /// Adds TLS to a connection that the caller has made.
@@ -65,11 +85,21 @@ impl<C> Dialer<C> {
     /// # Errors
     /// If the connection fails, or the peer's certificate is rejected.
     pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> Result<TlsStream<S>, DialError> {
-        let connector = TlsConnector::from(self.config.clone());
-        connector
-            .connect(self.host.clone(), stream)
-            .await
-            .map_err(DialError::of)
+        self.connect(stream, |_| None).await
+    }
+
+    async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        socket: fn(&mut S) -> Option<&mut Socket>,
+    ) -> Result<TlsStream<S>, DialError> {
+        let connecting = TlsConnector::from(self.config.clone()).connect(self.host.clone(), stream);
+        let mut stream = connecting.await.map_err(DialError::of)?;
+        if let Some(credentials) = &self.credentials {
+            let (inner, session) = stream.get_mut();
+            credentials.admit(socket(inner), session).map_err(DialError::Io)?;
+        }
+        Ok(stream)
     }
 }
 
@@ -90,11 +120,10 @@ where
 
     fn call(&mut self, uri: Uri) -> Dialling {
         let connecting = self.inner.call(uri);
-        let (config, host) = (self.config.clone(), self.host.clone());
+        let tls = Dialer::new((), self.config.clone(), self.host.clone(), self.credentials.clone());
         Box::pin(async move {
             let stream = connecting.await.map_err(DialError::Io)?.into_inner();
-            let stream = TlsConnector::from(config).connect(host, Socket::new(stream)).await;
-            stream.map(TokioIo::new).map_err(DialError::of)
+            tls.handshake_tcp(stream).await.map(TokioIo::new)
         })
     }
 }

@@ -46,6 +46,8 @@ pub struct ClientCertificate(pub Arc<CertificateDer<'static>>);
 pub struct TlsIncoming<S> {
     incoming: S,
     acceptor: TlsAcceptor,
+    credentials: Arc<Credentials>,
+    admits_revoked: bool,
     anonymous: Option<Arc<AnonymousConnections>>,
     under_way: JoinSet<io::Result<TlsStream<Socket>>>,
 }
@@ -60,6 +62,8 @@ impl<S> TlsIncoming<S> {
         Ok(TlsIncoming {
             incoming,
             acceptor: config.into(),
+            credentials: credentials.clone(),
+            admits_revoked: false,
             anonymous: None,
             under_way: JoinSet::new(),
         })
@@ -71,6 +75,13 @@ impl<S> TlsIncoming<S> {
         let mut config = rustls::ServerConfig::clone(self.acceptor.config());
         config.alpn_protocols.push(b"http/1.1".to_vec());
         self.acceptor = Arc::new(config).into();
+        self
+    }
+
+    /// Lets clients with a revoked certificate connect, for a service that checks each request and can tell them why.
+    #[must_use]
+    pub fn admitting_revoked(mut self) -> Self {
+        self.admits_revoked = true;
         self
     }
 
@@ -91,7 +102,15 @@ impl<S: Stream<Item = TcpStream> + Unpin> Stream for TlsIncoming<S> {
             match Pin::new(&mut this.incoming).poll_next(context) {
                 Poll::Ready(Some(stream)) => {
                     let (acceptor, anonymous) = (this.acceptor.clone(), this.anonymous.clone());
-                    this.under_way.spawn(handshake(acceptor, anonymous, stream));
+                    let (credentials, admits_revoked) = (this.credentials.clone(), this.admits_revoked);
+                    this.under_way.spawn(async move {
+                        let mut stream = handshake(acceptor, anonymous, stream).await?;
+                        let (socket, session) = stream.get_mut();
+                        match credentials.admit(Some(socket), session) {
+                            Err(error) if !admits_revoked => Err(error),
+                            _ => Ok(stream),
+                        }
+                    });
                 }
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => break,

@@ -9,6 +9,7 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
+    sync::oneshot,
     task::JoinSet,
 };
 use tonic::transport::server::{Connected, TcpConnectInfo};
@@ -27,6 +28,9 @@ pub struct Socket {
     is_streaming: bool,
     /// The task that closes the socket of an anonymous client. It ends with the socket.
     pub(crate) _idle_timer: Option<JoinSet<()>>,
+    /// None once it has ended.
+    abort: Option<oneshot::Receiver<()>>,
+    is_aborted: bool,
 }
 
 impl Socket {
@@ -37,6 +41,8 @@ impl Socket {
             taken: 0,
             is_streaming: false,
             _idle_timer: None,
+            abort: None,
+            is_aborted: false,
         }
     }
 
@@ -46,6 +52,21 @@ impl Socket {
     /// If the process has no file descriptors left.
     pub fn register_here(&mut self) -> io::Result<()> {
         self.stream = TcpStream::from_std(self.stream.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
+    }
+
+    /// Returns a sender whose message makes all further reads and writes fail.
+    pub(crate) fn abort_handle(&mut self) -> oneshot::Sender<()> {
+        let (sender, receiver) = oneshot::channel();
+        self.abort = Some(receiver);
+        sender
+    }
+
+    fn check_aborted(&self) -> io::Result<()> {
+        if self.is_aborted || self.abort.as_ref().is_some_and(|abort| !abort.is_empty()) {
+            let why = "the peer's certificate is no longer accepted";
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, why));
+        }
         Ok(())
     }
 
@@ -68,6 +89,10 @@ impl Socket {
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        if let Some(Poll::Ready(sent)) = this.abort.as_mut().map(|abort| Pin::new(abort).poll(context)) {
+            (this.abort, this.is_aborted) = (None, sent.is_ok());
+        }
+        this.check_aborted()?;
         if this.is_streaming && this.taken == this.ahead.len() {
             // Unlike `poll_read`, `try_read_buf` never makes a busy task yield.
             let budget = ready!(tokio::task::coop::poll_proceed(context));
@@ -89,6 +114,7 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        self.check_aborted()?;
         Pin::new(&mut self.stream).poll_write(context, data)
     }
 
@@ -97,6 +123,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         data: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_aborted()?;
         Pin::new(&mut self.stream).poll_write_vectored(context, data)
     }
 

@@ -72,7 +72,7 @@ impl Connector {
         let stream = TcpStream::connect(self.address.as_str()).await?;
         is_accepted.store(true, Ordering::Relaxed);
         stream.set_nodelay(true)?;
-        let stream = self.tls.handshake(Socket::new(stream)).await;
+        let stream = self.tls.handshake_tcp(stream).await;
         stream.map(Either::Left).map_err(root_cause)
     }
 

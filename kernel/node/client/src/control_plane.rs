@@ -5,7 +5,7 @@ use sampan_api::{
     ApiError, Key, Object, Plan, Reason, Revision, SERVERS_HOST,
     rpc::{
         self, certificates_client::CertificatesClient, nodes_client::NodesClient, objects_client::ObjectsClient,
-        plugins_client::PluginsClient, tunnels_client::TunnelsClient,
+        plugins_client::PluginsClient, trust_client::TrustClient, tunnels_client::TunnelsClient,
     },
     service_account,
 };
@@ -174,6 +174,10 @@ impl ControlPlane {
 
     pub fn nodes(&self) -> NodesClient<Channel> {
         NodesClient::new(self.channel())
+    }
+
+    pub fn trust(&self) -> TrustClient<Channel> {
+        TrustClient::new(self.channel()).max_decoding_message_size(MAX_MESSAGE)
     }
 
     pub fn tunnels(&self) -> TunnelsClient<Channel> {

@@ -18,7 +18,7 @@ use sampan_node_plugins::{
     network::Protocol,
 };
 use sampan_overlay::{Peer, ranges_as_text};
-use sampan_tls::KeyPair;
+use sampan_tls::{KeyPair, Revocations};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
@@ -41,6 +41,8 @@ tables! {
     Process "process": () => ProcessSettings;
     /// The certificate of the cluster's authority, and the node's own with its key.
     Identity "identity": () => (String, Pem);
+    /// The certificates that the overlay refuses.
+    Revoked "revoked": () => Revocations;
     /// With the UDP socket.
     OverlaySocket "overlay-socket": () => OverlayAddress;
     /// With the TUN device. The value is the index of its interface.

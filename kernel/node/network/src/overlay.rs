@@ -7,7 +7,7 @@ use crate::{
 use sampan_api::dual_stack::DualStackRange;
 use sampan_data_plane::{
     Changes, DataPlane, OverlayStatus, sockets,
-    tables::{Identity, OverlayAddress, OverlayDevice, OverlaySocket, Peers},
+    tables::{Identity, OverlayAddress, OverlayDevice, OverlaySocket, Peers, Revoked},
 };
 use sampan_overlay::{OverlayError, Peer, PeerStatus, Reason};
 use sampan_supervision::spawn_loop;
@@ -48,20 +48,27 @@ pub fn interface_name(owner: &str) -> String {
     interfaces::owned_name("so", owner, "overlay")
 }
 
-/// Gives the data plane the node's certificate, and each renewed one until the handle is dropped. Must be called within a
-/// tokio runtime.
+/// Gives the data plane the node's certificate and the revocations, and their changes until the handle is dropped. Must be
+/// called within a tokio runtime.
 pub fn share_identity(data_plane: &DataPlane, credentials: &Credentials) -> AbortOnDropHandle<()> {
     let (data_plane, mut pairs) = (data_plane.clone(), credentials.pairs());
     let authority = credentials.authority_pem().to_owned();
-    let share = move |own: sampan_tls::KeyPair| {
+    let mut revocations = credentials.revocations();
+    let share = move |own: sampan_tls::KeyPair, revoked: sampan_tls::Revocations| {
         let mut changes = Changes::default();
         changes.set::<Identity>(&(), Some(&(authority.clone(), own.into())));
+        changes.set::<Revoked>(&(), Some(&revoked));
         data_plane.commit(changes);
     };
-    share(pairs.borrow_and_update().clone());
+    share(pairs.borrow().clone(), revocations.borrow().clone());
     AbortOnDropHandle::new(spawn_loop(async move {
-        while pairs.changed().await.is_ok() {
-            share(pairs.borrow_and_update().clone());
+        loop {
+            tokio::select! {
+                Ok(()) = pairs.changed() => {}
+                Ok(()) = revocations.changed() => {}
+                else => return,
+            }
+            share(pairs.borrow().clone(), revocations.borrow().clone());
         }
     }))
 }

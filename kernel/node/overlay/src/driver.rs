@@ -50,6 +50,7 @@ pub enum OverlayEvent {
 pub(crate) enum Command {
     SetPeers(Vec<Peer>),
     SetStarting(Vec<IpAddr>),
+    CloseRefused,
     Peers(Sender<Vec<PeerStatus>>),
     Drops(Sender<Drops>),
     SetSocket(UdpPort, Sender<()>),
@@ -296,6 +297,7 @@ impl Driver {
             match order {
                 Command::SetPeers(peers) => self.mesh.set_peers(peers, now),
                 Command::SetStarting(addresses) => self.mesh.set_starting(addresses, now),
+                Command::CloseRefused => self.mesh.close_refused(now),
                 // The caller may no longer wait for the answer.
                 Command::Peers(answer) => drop(answer.send(self.mesh.status(now))),
                 Command::Drops(answer) => drop(answer.send(self.mesh.drops())),

@@ -168,6 +168,11 @@ impl Overlay {
         })
     }
 
+    /// Closes the connections of peers that the credentials refuse by now.
+    pub fn close_refused(&self) {
+        self.commands.leave(Command::CloseRefused);
+    }
+
     /// Replaces the list of peers. Connections to remaining peers continue. A range moves between peers without loss if
     /// all nodes are configured within two seconds of each other: for so long packets still use the old peer, from
     /// which the range is accepted for ten seconds. The caller sets the routes to [`Peer::ranges`].

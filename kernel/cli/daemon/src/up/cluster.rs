@@ -6,6 +6,7 @@ use super::{
 use anyhow::{Context, Result, bail};
 use sampan_agent::{Agent, AgentConfig};
 use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT};
+use sampan_auth::revocation;
 use sampan_gateway::Gateway;
 use sampan_output::terminal;
 use sampan_server::{
@@ -260,11 +261,13 @@ impl Cluster {
     }
 
     /// Returns the access to the cluster. On a server it has a new certificate if the first one is due, as after a correction of
-    /// the clock.
+    /// the clock, or revoked.
     pub fn access(&self) -> Access {
         let mut access = self.access.clone();
         if let Some(server) = &self.server
-            && Certificate::of_pem(&access.cert_pem).is_ok_and(|first| first.is_due(jiff::Timestamp::now()))
+            && Certificate::of_pem(&access.cert_pem).is_ok_and(|first| {
+                first.is_due(jiff::Timestamp::now()) || revocation::is_revoked(&server.replica().snapshot(), &first)
+            })
             && let Ok(keys) = server.authority().issue_admin()
         {
             (access.cert_pem, access.key_pem) = (keys.cert_pem, keys.key_pem);

@@ -170,7 +170,7 @@ fn earlier_access(data: &Path, known: &[String], is_node: bool) -> Option<Access
     // `open` would create an authority where there is none.
     let dir = Some(data.join("server")).filter(|dir| dir.join("ca.crt").exists())?;
     let authority = Authority::open(&dir, "").ok()?;
-    let keys = authority.issue_admin().ok()?;
+    let keys = authority.issue_recovery().ok()?;
     Some(servers::access("", known, authority.ca_pem(), &keys))
 }
 

@@ -28,8 +28,8 @@ use sampan_api::{
     rpc::{
         self, WriteResponse, certificates_client::CertificatesClient, cluster_client::ClusterClient,
         keys_client::KeysClient, membership_client::MembershipClient, objects_client::ObjectsClient,
-        plugins_client::PluginsClient, runtime_client::RuntimeClient, volumes_client::VolumesClient,
-        write_response::Outcome,
+        plugins_client::PluginsClient, runtime_client::RuntimeClient, trust_client::TrustClient,
+        volumes_client::VolumesClient, write_response::Outcome,
     },
 };
 use sampan_client::Servers;
@@ -143,6 +143,10 @@ impl Session {
 
     pub fn certificates(&self) -> CertificatesClient<Connection> {
         CertificatesClient::new(self.channel())
+    }
+
+    pub fn trust(&self) -> TrustClient<Connection> {
+        TrustClient::new(self.channel())
     }
 
     pub fn objects(&self) -> ObjectsClient<Connection> {

@@ -1,6 +1,8 @@
-//! `certificate`: lists and renews certificates, and decides about requests for them.
+//! `certificate`: lists, issues, renews and revokes certificates, and decides about requests for them.
 mod decide;
+mod issue;
 mod renew;
+mod revoke;
 mod rows;
 
 use crate::commands::version;
@@ -19,6 +21,8 @@ use serde_json::json;
 const EXAMPLES: &str = "Examples:
   sampan certificate list
   sampan certificate show
+  sampan certificate issue anna -o anna.yaml
+  sampan certificate revoke anna
   sampan certificate renew                # the certificate of the current context
   sampan certificate renew node/n1        # now, and not when it is due";
 
@@ -37,6 +41,10 @@ enum CertificateCommand {
     /// Show the certificate of the context
     #[command(after_help = "Example:\n  sampan certificate show --context lab -o json")]
     Show(OutputArgs),
+    /// Issue a certificate for an administrator with a name
+    Issue(issue::IssueArgs),
+    /// Revoke the certificates of a user, or one certificate with its renewals
+    Revoke(revoke::RevokeArgs),
     /// Renew the certificate of the context, of a server or of a node
     Renew(RenewArgs),
     /// Approve certificate signing requests
@@ -60,6 +68,8 @@ pub async fn run(args: CertificateArgs, global: &Global) -> Result<()> {
     match args.what {
         CertificateCommand::List(args) => list(args.output, &global.session()?).await,
         CertificateCommand::Show(args) => show(args.output.as_ref(), &ContextCertificate::of(&global.access()?)?),
+        CertificateCommand::Issue(args) => issue::run(args, global).await,
+        CertificateCommand::Revoke(args) => revoke::run(args, &global.session()?).await,
         CertificateCommand::Renew(args) => renew::run(args, global).await,
         CertificateCommand::Approve(args) => decide::run(args, "Approved", &global.session()?).await,
         CertificateCommand::Deny(args) => decide::run(args, "Denied", &global.session()?).await,

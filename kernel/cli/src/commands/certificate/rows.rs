@@ -83,6 +83,7 @@ impl Row {
                 value["issuer"] = json!(certificate.issuer);
                 value["names"] = json!(alternatives(certificate));
                 value["serial"] = json!(certificate.serial);
+                value["lineage"] = json!(certificate.lineage.name());
                 value["fingerprint"] = json!(certificate.fingerprint);
                 value["key"] = json!(certificate.key);
                 value["notBefore"] = json!(certificate.not_before);

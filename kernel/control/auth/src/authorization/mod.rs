@@ -16,7 +16,7 @@ pub use nodes::{OPENED_ON, needs_data};
 pub use reads::{check_get, check_resumption, check_selection, depends_on_plugins};
 pub use views::{View, reduced};
 
-use super::audit;
+use super::{audit, open_calls};
 use crate::pki::{Identity, MASTERS};
 use sampan_api::{
     ApiError, Key, Reason,
@@ -214,6 +214,9 @@ pub fn check_action(who: &Identity, action: &Action<'_>, state: &Snapshot) -> Re
 fn check_named(who: &Identity, action: &Action<'_>, name: &str, state: &Snapshot) -> Result<(), ApiError> {
     let decision = decide(who, action, state);
     audit::note(action, name, decision.is_allowed(), || decision.reason());
+    if let (Decision::Granted(_), Action::Resource(on)) = (&decision, action) {
+        open_calls::require(|| still_allowed(who, on));
+    }
     let why = match decision {
         Decision::Allowed | Decision::Granted(_) => return Ok(()),
         Decision::Denied(why) => format!(": {why}"),
@@ -234,6 +237,24 @@ fn check_named(who: &Identity, action: &Action<'_>, name: &str, state: &Snapshot
         }
     };
     Err(ApiError::new(Reason::Forbidden, message))
+}
+
+/// Returns the condition that a user may do an action.
+fn still_allowed(who: &Identity, on: &ResourceAction<'_>) -> impl Fn(&Snapshot) -> Result<(), ApiError> + Send + use<> {
+    let parts = [on.verb, on.group, on.resource, on.subresource, on.namespace, on.name];
+    let (who, parts) = (who.clone(), parts.map(str::to_owned));
+    move |state: &Snapshot| {
+        let [verb, group, resource, subresource, namespace, name] = &parts;
+        let on = ResourceAction {
+            verb,
+            group,
+            resource,
+            subresource,
+            namespace,
+            name,
+        };
+        check_action(&who, &Action::Resource(on), state)
+    }
 }
 
 /// Returns the beginning of a refusal: `deployments.apps "web" is forbidden`.
@@ -310,9 +331,20 @@ pub fn check_path(who: &Identity, path: &str, state: &Snapshot) -> Result<(), Ap
 /// # Errors
 /// `Forbidden`, with the user and the action.
 pub fn check_admin(who: &Identity, what: &str) -> Result<(), ApiError> {
-    if who.is_admin {
-        return Ok(());
+    let refusal = || {
+        ApiError::new(
+            Reason::Forbidden,
+            format!("user {:?} may not {what}: {NEEDS_ADMIN}", who.user),
+        )
+    };
+    if !who.is_admin {
+        return Err(refusal());
     }
-    let message = format!("user {:?} may not {what}: {NEEDS_ADMIN}", who.user);
-    Err(ApiError::new(Reason::Forbidden, message))
+    if !who.is_in(MASTERS) {
+        let (who, refusal) = (who.clone(), refusal());
+        open_calls::require(|| {
+            move |state: &Snapshot| is_admin(&who, state).then_some(()).ok_or_else(|| refusal.clone())
+        });
+    }
+    Ok(())
 }

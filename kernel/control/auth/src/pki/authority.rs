@@ -6,6 +6,7 @@
 //! Keeps the invariant C2 of `docs/internals/security.md`.
 use super::{
     damage::is_damaged,
+    generation::Generation,
     identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, REQUEST_COMMENT, SERVER_PREFIX},
     request::{self, RequestError, SigningRequest},
 };
@@ -13,12 +14,12 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, CustomExtension, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SigningKey,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SigningKey,
     SubjectPublicKeyInfo,
 };
 use sampan_replica::peers::member_host;
 use sampan_tls::{
-    Certificate, KeyPair, Lifetimes, Validity,
+    Certificate, KeyPair, Lifetimes, Lineage, Validity,
     files::{private_dir, read_small, write_private},
     lifetimes,
 };
@@ -81,6 +82,7 @@ pub struct Authority {
     ca_pem: String,
     certificate: Certificate,
     lifetimes: Lifetimes,
+    pub generation: Generation,
 }
 
 /// Content of a certificate to issue.
@@ -91,6 +93,7 @@ struct LeafUsage {
     names: BTreeSet<String>,
     usages: &'static [ExtendedKeyUsagePurpose],
     life: Duration,
+    lineage: Lineage,
 }
 
 const CLIENT: &[ExtendedKeyUsagePurpose] = &[ExtendedKeyUsagePurpose::ClientAuth];
@@ -118,7 +121,8 @@ impl Authority {
         let cert = read_small(&cert_path, MAX_FILE).map_err(io_error(&cert_path))?;
         let key = read_small(&key_path, MAX_FILE).map_err(io_error(&key_path))?;
         match (cert, key) {
-            (Some(cert), Some(key)) => Self::load(cert, &key, &cert_path, &key_path),
+            (Some(cert), Some(key)) => Self::load(cert, &key, &cert_path, &key_path)
+                .inspect(|authority| authority.generation.raise(Generation::read(dir))),
             (Some(_), None) => Err(PkiError::Half {
                 present: cert_path,
                 missing: key_path,
@@ -165,6 +169,7 @@ impl Authority {
             ca_pem,
             certificate,
             lifetimes: Lifetimes::default(),
+            generation: Generation::default(),
         })
     }
 
@@ -197,6 +202,7 @@ impl Authority {
             ca_pem,
             certificate,
             lifetimes: Lifetimes::default(),
+            generation: Generation::default(),
         })
     }
 
@@ -219,6 +225,14 @@ impl Authority {
     /// As [`Authority::issue_client`].
     pub fn issue_admin(&self) -> Result<KeyPair, PkiError> {
         self.issue_client("admin", MASTERS)
+    }
+
+    /// Issues an administrator's certificate for the calls of a server that has no state. Its user is new, and so not revoked.
+    ///
+    /// # Errors
+    /// As [`Authority::issue_client`].
+    pub fn issue_recovery(&self) -> Result<KeyPair, PkiError> {
+        self.issue_client(&format!("system:recovery:{:016x}", rand::random::<u64>()), MASTERS)
     }
 
     /// Issues a node agent's certificate, as a client of the control plane and as the server of its node. It is valid for
@@ -246,6 +260,7 @@ impl Authority {
             names,
             usages: BOTH,
             life: self.lifetimes.server,
+            lineage: self.generation.new_lineage(),
         })
     }
 
@@ -258,7 +273,22 @@ impl Authority {
         self.sign(&self.node(name, addresses)?, csr_pem)
     }
 
-    /// Signs a client's certificate, as [`Authority::sign_node`] does for a node.
+    /// As [`Authority::sign_node`], in the lineage of the node's earlier certificate.
+    ///
+    /// # Errors
+    /// As [`Authority::sign_node`].
+    pub fn renew_node(
+        &self,
+        name: &str,
+        lineage: Lineage,
+        addresses: &[String],
+        csr_pem: &str,
+    ) -> Result<String, PkiError> {
+        let leaf = self.node(name, addresses)?;
+        self.sign(&LeafUsage { lineage, ..leaf }, csr_pem)
+    }
+
+    /// Signs a client's certificate in the lineage of `who`, as [`Authority::renew_node`] does for a node.
     ///
     /// # Errors
     /// As [`Authority::sign_node`].
@@ -278,7 +308,8 @@ impl Authority {
                 });
             }
         };
-        self.sign(&self.client(&who.user, group), csr_pem)
+        let (leaf, lineage) = (self.client(&who.user, group), who.lineage);
+        self.sign(&LeafUsage { lineage, ..leaf }, csr_pem)
     }
 
     /// Signs a client's certificate with the subject and the key of a CertificateSigningRequest. It lives no longer than a
@@ -353,6 +384,7 @@ impl Authority {
             names: BTreeSet::new(),
             usages: CLIENT,
             life: self.lifetimes.client,
+            lineage: self.generation.new_lineage(),
         }
     }
 
@@ -369,6 +401,7 @@ impl Authority {
             names: addresses.iter().cloned().chain([name.to_owned()]).collect(),
             usages: BOTH,
             life: self.lifetimes.node,
+            lineage: self.generation.new_lineage(),
         })
     }
 
@@ -397,6 +430,10 @@ impl Authority {
     fn params(&self, leaf: &LeafUsage) -> Result<CertificateParams, rcgen::Error> {
         let names: Vec<String> = leaf.names.iter().cloned().collect();
         let mut params = CertificateParams::new(names)?;
+        if let Some(uri) = leaf.lineage.uri() {
+            // First, since readers bound the number of names.
+            params.subject_alt_names.insert(0, SanType::URI(uri.try_into()?));
+        }
         params.distinguished_name = DistinguishedName::new();
         if !leaf.group.is_empty() {
             params

@@ -1,8 +1,9 @@
 //! The identity in a client certificate: the subject's common name is the user, its organisations are the groups.
 use super::Validity;
 use rustls_pki_types::CertificateDer;
+use sampan_tls::Lineage;
 use std::{collections::BTreeMap, sync::Arc};
-use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate, X509Name};
+use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509Name};
 
 /// The administrators' group, with all rights.
 pub const MASTERS: &str = "system:masters";
@@ -35,6 +36,8 @@ pub struct Identity {
     pub uid: String,
     /// Further facts about the credential, such as the pod that a token is bound to.
     pub extra: BTreeMap<String, Vec<String>>,
+    /// That of the caller's certificate.
+    pub lineage: Lineage,
     /// The end of the caller's bearer token; none for a certificate.
     pub token: Option<Arc<Validity>>,
     /// True if the user could administer the cluster when the call began.
@@ -87,6 +90,17 @@ impl Identity {
                 who.extra.insert(REQUEST_UID.to_owned(), vec![uid.to_owned()]);
             }
         }
+        let names = certificate
+            .subject_alternative_name()
+            .map_err(|_| IdentityError::Unreadable)?;
+        let lineage = names
+            .iter()
+            .flat_map(|found| &found.value.general_names)
+            .find_map(|name| match name {
+                GeneralName::URI(uri) => Lineage::of_uri(uri),
+                _ => None,
+            });
+        who.lineage = lineage.unwrap_or_default();
         Ok((who, certificate.validity().not_after.timestamp()))
     }
 

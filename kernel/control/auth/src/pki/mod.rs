@@ -2,6 +2,7 @@
 mod authority;
 mod damage;
 mod front_proxy;
+mod generation;
 mod identity;
 mod request;
 mod validity;
@@ -9,6 +10,7 @@ mod validity;
 pub use authority::{Authority, PkiError, fingerprint, pem_of};
 pub use damage::is_damaged;
 pub use front_proxy::FRONT_PROXY_CLIENT;
+pub use generation::Generation;
 pub use identity::{AUTHENTICATED, Identity, IdentityError, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX};
 pub use request::{RequestError, SigningRequest};
 pub use validity::{BoundObject, Validity};

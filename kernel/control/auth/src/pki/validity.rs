@@ -58,6 +58,15 @@ impl Validity {
         Err(ApiError::new(Reason::Unauthorized, message))
     }
 
+    /// Makes the current call end with the token's objects. As in Kubernetes, a session outlasts the token's time.
+    pub fn bind_call(&self) {
+        crate::open_calls::require(|| {
+            let mut unlimited = self.clone();
+            unlimited.expires = u64::MAX;
+            move |state: &Snapshot| unlimited.remaining(state).map(drop)
+        });
+    }
+
     /// Waits until the token ends or the replica closes, and returns the error for the client.
     pub async fn ended(&self, replica: &ReplicaHandle) -> ApiError {
         loop {

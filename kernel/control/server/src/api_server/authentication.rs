@@ -7,12 +7,14 @@ use sampan_auth::{
     audit::{self, AuditLog, Recording},
     authentication::{self, Authenticator, impersonation},
     authorization,
+    open_calls::OpenCalls,
     pki::{Identity, MASTERS},
+    revocation,
 };
 use sampan_flow_control::FlowControl;
 use sampan_metrics::{Counter, Distribution, OTHER, SECONDS};
 use sampan_replica::ReplicaHandle;
-use sampan_tls::ClientCertificate;
+use sampan_tls::{ClientCertificate, Credentials};
 use std::{
     future::Future,
     net::SocketAddr,
@@ -47,11 +49,12 @@ pub(super) const ANONYMOUS: &str = "system:anonymous";
 const HEARTBEAT_PATHS: &str = "/sampan.v1.Peers/";
 
 /// Prefixes of the calls for the holder of a certificate alone. A renewal would turn a short token into a year's certificate.
-const CERTIFICATE_PATHS: [&str; 4] = [
+const CERTIFICATE_PATHS: [&str; 5] = [
     HEARTBEAT_PATHS,
     "/sampan.v1.Nodes/",
     "/sampan.v1.Tunnels/",
     "/sampan.v1.Certificates/Renew",
+    "/sampan.v1.Trust/Issue",
 ];
 
 /// Timeout until a call returns a response.
@@ -85,9 +88,12 @@ pub struct Authentication {
     pub flow_control: Arc<FlowControl>,
     /// Calls in progress.
     pub calls: TaskTracker,
+    pub open_calls: OpenCalls,
+    /// Has the revocations.
+    pub credentials: Arc<Credentials>,
 }
 
-send_sync!(Authentication: replica, authenticator, audit, flow_control, calls);
+send_sync!(Authentication: replica, authenticator, audit, flow_control, calls, open_calls, credentials);
 
 /// Adds authentication to all services.
 #[derive(Clone)]
@@ -139,11 +145,20 @@ where
         let ready = std::mem::replace(&mut self.inner, next);
         let lasts = request.uri().path().starts_with(HEARTBEAT_PATHS);
         let span = request_span::new(&request);
-        let answer = answer(self.steps.clone(), ready, request).instrument(span);
+        let steps = self.steps.clone();
+        let answer = move |request| answer(steps, ready, request).instrument(span);
         if lasts {
-            return Box::pin(answer);
+            return Box::pin(answer(request));
         }
-        let answer: Self::Future = Box::pin(self.steps.calls.track_future(answer));
+        let answer: Self::Future = if is_short(request.uri().path()) {
+            Box::pin(self.steps.calls.track_future(answer(request)))
+        } else {
+            Box::pin(
+                self.steps
+                    .calls
+                    .track_future(self.steps.open_calls.clone().run(request, answer)),
+            )
+        };
         let Some(handlers) = &self.handlers else { return answer };
         let task = AbortOnDropHandle::new(handlers.spawn(answer));
         Box::pin(async {
@@ -210,13 +225,16 @@ async fn admit(
     let certified = of_certificate(head);
     let has_certificate = certified.is_some();
     let caller = match certified {
-        Some(caller) => caller,
+        Some(caller) => caller.and_then(|who| revocation::check(&who, &steps.credentials).map(|()| who)),
         None if head.uri.path() == ANONYMOUS_PATH && !head.headers.contains_key(header::AUTHORIZATION) => Ok(
             Identity::new(ANONYMOUS.to_owned(), vec!["system:unauthenticated".to_owned()]),
         ),
         None => Box::pin(steps.authenticator.of_header(head.headers.get(header::AUTHORIZATION))).await,
     };
     let caller = caller.inspect_err(|_| UNAUTHENTICATED.add([], 1))?;
+    if let Some(token) = &caller.token {
+        token.bind_call();
+    }
     let impersonate = || impersonation::requested(&caller, &head.headers, || steps.replica.snapshot());
     let other = match recording {
         None => impersonate()?,
@@ -272,6 +290,12 @@ fn audited(head: &Parts) -> audit::Call {
         user: None,
         impersonated: None,
     }
+}
+
+/// Returns whether a call is one of the frequent ones without a stream, whose rights are checked only once.
+fn is_short(path: &str) -> bool {
+    let method = path.strip_prefix("/sampan.v1.Objects/");
+    method.is_some_and(|method| !matches!(method, "Watch" | "ListPages"))
 }
 
 fn timeout_of(path: &str) -> Duration {

@@ -106,7 +106,7 @@ impl Certificates {
                     );
                     return Err(ApiError::new(Reason::Forbidden, message));
                 }
-                authority.sign_node(node, &addresses(&request.addresses)?, &request.csr_pem)
+                authority.renew_node(node, who.lineage, &addresses(&request.addresses)?, &request.csr_pem)
             }
             (None, Some(_)) => {
                 let message = format!("user \"{}\" is a server: it issues its certificate itself", who.user);

@@ -13,6 +13,7 @@ use sampan_api::{
     dual_stack::{ClusterRanges, DualStackRange},
     is_name, rpc,
 };
+use sampan_auth::revocation;
 use sampan_replica::{
     clock::now_millis,
     peers::{self, Peer, is_better, members},
@@ -102,6 +103,7 @@ impl Membership {
         loop {
             self.replica.barrier().await?;
             let state = self.replica.snapshot();
+            revocation::update_generation(&self.authority.generation, &self.replica);
             let name = &attempt.request.name;
             let stored = state.get(&attempt.token.key());
             let used = attempt
@@ -205,6 +207,7 @@ impl Membership {
             ca_key_pem: self.authority.key_pem(),
             member: id,
             keys: self.keys.all(),
+            generation: self.authority.generation.get(),
             pod_cidr: range.to_string(),
             ..rpc::JoinResponse::default()
         };

@@ -21,9 +21,10 @@ use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,
     keys_server::KeysServer, membership_server::MembershipServer, nodes_server::NodesServer,
     objects_server::ObjectsServer, own_certificate_server::OwnCertificateServer, peers_server::PeersServer,
-    plugins_server::PluginsServer, runtime_server::RuntimeServer, tunnels_server::TunnelsServer,
-    volumes_server::VolumesServer,
+    plugins_server::PluginsServer, runtime_server::RuntimeServer, trust_server::TrustServer,
+    tunnels_server::TunnelsServer, volumes_server::VolumesServer,
 };
+use sampan_auth::revocation::TrustService;
 use sampan_replica::peers::MAX_MESSAGE_BYTES;
 use sampan_supervision::{spawn_loop, supervised};
 use sampan_tls::{Clients, Credentials, CredentialsError, TlsIncoming};
@@ -59,6 +60,7 @@ pub struct Services {
     pub peers: PeersService,
     pub nodes: Nodes,
     pub tunnels: TunnelsService,
+    pub trust: TrustService,
     pub volumes: Volumes,
     pub plugins: Plugins,
 }
@@ -87,7 +89,7 @@ pub async fn serve(
     let incoming = connections::incoming(listener, KEEP_ALIVE);
     // Clients without a certificate may connect for health checks and joins; the authentication layer refuses their other
     // calls.
-    let incoming = TlsIncoming::new(incoming, credentials, Clients::Anybody)?;
+    let incoming = TlsIncoming::new(incoming, credentials, Clients::Anybody)?.admitting_revoked();
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<ObjectsServer<Objects>>().await;
     let reflection = tonic_reflection::server::Builder::configure()
@@ -148,6 +150,7 @@ fn routes(services: Services) -> (Routes, Routes) {
         .add_service(NodesServer::new(services.nodes).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(TunnelsServer::new(services.tunnels).max_decoding_message_size(sampan_tunnel::MAX_MESSAGE_BYTES))
         .add_service(KeysServer::new(services.keys))
+        .add_service(TrustServer::new(services.trust))
         .add_service(VolumesServer::new(services.volumes))
         .add_service(PluginsServer::new(services.plugins).max_decoding_message_size(MAX_CHUNK_BYTES));
     (local, all)

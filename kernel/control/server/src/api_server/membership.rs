@@ -11,7 +11,7 @@ use sampan_api::{
     plan::Deletion,
     rpc::{self, membership_client::MembershipClient},
 };
-use sampan_auth::{authorization, pki::Authority};
+use sampan_auth::{authorization, pki::Authority, revocation};
 use sampan_replica::{
     ReplicaHandle,
     clock::now_millis,
@@ -88,8 +88,16 @@ impl Membership {
             final_: true,
             ..Deletion::default()
         };
-        let write = Write::new(Key::new(peers::RESOURCE, "", name), Operation::Delete(deletion));
-        self.replica.commit_one(Plan::from(write)).await.map(drop)
+        let mut writes = vec![Write::new(
+            Key::new(peers::RESOURCE, "", name),
+            Operation::Delete(deletion),
+        )];
+        writes.extend(revocation::for_deletions(
+            &writes,
+            &state,
+            self.authority.generation.get(),
+        )?);
+        self.replica.commit_one(Plan { writes }).await.map(drop)
     }
 
     /// Makes a standby a voter.

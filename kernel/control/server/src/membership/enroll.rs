@@ -205,6 +205,8 @@ pub struct Admission {
     enrolled: Enrolled,
     ca_pem: String,
     secret: Secret,
+    /// That of a server's certificates.
+    generation: u64,
 }
 
 enum Secret {
@@ -228,6 +230,7 @@ impl Admission {
             Secret::Server(key_pem, shared) => {
                 pki::Authority::adopt(server, &self.ca_pem, key_pem)?;
                 sampan_keys::store_shared_keys(server, shared).map_err(io_error(server))?;
+                pki::Generation::write(server, self.generation).map_err(io_error(server))?;
             }
         }
         self.enrolled.save(dir)?;
@@ -274,6 +277,7 @@ pub async fn request_admission(ask: &Enroll) -> Result<Admission, EnrollError> {
         enrolled,
         ca_pem,
         secret,
+        generation: welcome.generation,
     })
 }
 

@@ -23,7 +23,12 @@ use crate::{
     plugin_supervisor::Policies,
 };
 use sampan_admission::Admission;
-use sampan_auth::{audit::AuditLog, authentication::Authenticator, pki::Authority};
+use sampan_auth::{
+    audit::AuditLog,
+    authentication::Authenticator,
+    pki::Authority,
+    revocation::{self, TrustService},
+};
 use sampan_backup::schedule::Snapshots;
 use sampan_keys::{Encryption, SharedKeys};
 use sampan_node_clients::NodeClients;
@@ -63,6 +68,8 @@ impl Parts<'_> {
             audit,
             flow_control: Arc::default(),
             calls: self.lifecycle.calls.clone(),
+            open_calls: Default::default(),
+            credentials: self.certificate.credentials.clone(),
         }
     }
 
@@ -125,14 +132,24 @@ impl Parts<'_> {
             },
             plugins: self.plugins(),
             keys: self.key_service(),
+            trust: self.trust(),
         }
     }
 
     /// Starts the loops that work with the state of a service. They run until the server closes.
     pub fn spawn_service_loops(&self, services: &Services, steps: &Authentication) -> Vec<JoinHandle<()>> {
         let (replica, closing) = (|| self.replica.clone(), || self.lifecycle.closing.clone());
+        let (generation, data) = (self.authority.generation.clone(), self.config.data.clone());
         let snapshots = services.cluster.status.snapshots.clone();
         let mut tasks = vec![
+            spawn_loop(revocation::enforce(
+                replica(),
+                steps.credentials.clone(),
+                generation,
+                data,
+                closing(),
+            )),
+            spawn_loop(steps.open_calls.clone().keep_checked(replica(), closing())),
             spawn_loop(move_volumes(services.volumes.clone(), closing())),
             spawn_loop(follow_plugins(Arc::new(self.plugins()), closing())),
             spawn_loop(retention::run(replica(), services.objects.reader.clone(), closing())),
@@ -171,6 +188,7 @@ impl Parts<'_> {
                     builtins_stored: Default::default(),
                 },
                 authenticator: self.authenticator.clone(),
+                generation: self.authority.generation.clone(),
             },
             discovery: Discovery {
                 replica: self.replica.clone(),
@@ -185,6 +203,15 @@ impl Parts<'_> {
             replica: self.replica.clone(),
             shared: self.keys.clone(),
             accounts: self.authenticator.accounts.clone(),
+        }
+    }
+
+    fn trust(&self) -> TrustService {
+        TrustService {
+            replica: self.replica.clone(),
+            authority: self.authority.clone(),
+            credentials: self.certificate.credentials.clone(),
+            serving: self.lifecycle.serving.clone(),
         }
     }
 

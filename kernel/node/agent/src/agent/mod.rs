@@ -25,7 +25,10 @@ pub use stopped::StoppedNode;
 use crate::{
     apparmor::AppArmor,
     config::AgentConfig,
-    control::{NodeInfo, keep_address_certified, keep_certificate, keep_registered, monitor_disk, report_shutdown},
+    control::{
+        NodeInfo, follow_trust, keep_address_certified, keep_certificate, keep_registered, monitor_disk,
+        report_shutdown, stored_revocations,
+    },
     eviction, host,
     images::Images,
     metrics,
@@ -388,6 +391,7 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
     let mut tasks = vec![
         spawn_loop(eviction::monitor(node.clone())),
         spawn_loop(monitor_disk(config.data.clone(), node.identity.readiness.clone())),
+        spawn_loop(follow_trust(node.clone())),
         spawn_loop(follow_until_deleted(node.clone(), ready)),
         spawn_loop(node_address.clone().follow(plane.clone())),
         spawn_loop(keep_certificate(
@@ -458,7 +462,9 @@ fn initial_credentials(config: &AgentConfig) -> Result<Arc<Credentials>, Credent
         cert_pem: config.cert_pem.clone(),
         key_pem: config.key_pem.clone(),
     };
-    Credentials::new(&config.ca_pem, &own)
+    let credentials = Credentials::new(&config.ca_pem, &own)?;
+    credentials.set_revocations(stored_revocations(&config.data));
+    Ok(credentials)
 }
 
 /// Removes remains of abandoned pulls, and images that no name and no pod uses.

@@ -17,8 +17,9 @@ use std::{
 use tracing::Instrument;
 
 /// The files in which an agent stores the state of its cluster, for a start without servers.
-const CLUSTER_FILES: [&str; 5] = [
+const CLUSTER_FILES: [&str; 6] = [
     "servers",
+    "revocations.json",
     "network.json",
     "network.journal",
     "dns.json",

@@ -358,11 +358,11 @@ pub async fn keep_registered(
         };
         match result {
             Ok(()) => {}
-            Err(RegisterError::Deleted) => return warn_of_deletion(&identity.name, identity.has_server),
-            Err(RegisterError::Api(error)) => {
+            Err(RegisterError::Api(error)) if !error.is_revoked() => {
                 log_failure(&plane, &identity, &error, &mut outage);
                 plane.failed(line, &error);
             }
+            Err(_) => return warn_of_deletion(&identity.name, identity.has_server),
         }
         // Retry at least as often as heartbeats are due: after a longer silence the node counts as dead, even for
         // servers that were unreachable themselves.

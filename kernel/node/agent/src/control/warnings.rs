@@ -18,7 +18,7 @@ pub fn warn_of_deletion(node: &str, has_server: bool) {
     let next = if has_server {
         "The server on this machine keeps running. Its next start registers the node again, unless it has --no-agent"
     } else {
-        "To bring the node back, restart it (`sampan up`)"
+        "To bring the node back, stop it and run `sampan join HOST:PORT --token TOKEN --rejoin`"
     };
     tracing::warn!(
         "node \"{node}\" was deleted from the cluster: the agent stops its pods, keeps its volumes and images, and does \

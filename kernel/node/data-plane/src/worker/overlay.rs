@@ -1,10 +1,10 @@
 //! Runs the overlay while its rows are complete, and starts it again when its thread ends.
 use crate::{
     Changes, OverlayStatus,
-    tables::{Identity, OverlayDevice, OverlaySocket, Peers, Settings, StartingPods},
+    tables::{Identity, OverlayDevice, OverlaySocket, Peers, Revoked, Settings, StartingPods},
 };
 use sampan_overlay::{Config, Overlay, OverlayError, OverlayEvent, Peer};
-use sampan_tls::{Credentials, KeyPair};
+use sampan_tls::{Credentials, KeyPair, Revocations};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -21,6 +21,7 @@ pub struct OverlayService {
     on_event: Arc<dyn Fn(OverlayEvent) + Send + Sync>,
     /// With the authority's certificate.
     credentials: Option<(String, Arc<Credentials>)>,
+    revocations: Revocations,
     socket: Option<Arc<OwnedFd>>,
     device: Option<Arc<OwnedFd>>,
     peers: BTreeMap<String, Peer>,
@@ -37,6 +38,7 @@ impl OverlayService {
             settings: settings.clone(),
             on_event: Arc::new(on_event),
             credentials: None,
+            revocations: Revocations::default(),
             socket: None,
             device: None,
             peers: BTreeMap::new(),
@@ -48,9 +50,7 @@ impl OverlayService {
     }
 
     pub fn apply(&mut self, changes: &Changes) {
-        if let Some((authority, own)) = changes.values::<Identity>().find_map(|(_, identity)| identity) {
-            self.set_identity(authority, &own.into());
-        }
+        self.apply_trust(changes);
         for (_, device) in changes.of::<OverlayDevice>() {
             (self.device, self.running) = (device.and_then(|entry| entry.descriptor), None);
         }
@@ -72,6 +72,21 @@ impl OverlayService {
         }
         if let Some(overlay) = self.running.as_ref().filter(|_| has_changed) {
             overlay.set_peers(self.peers.values().cloned().collect());
+        }
+    }
+
+    fn apply_trust(&mut self, changes: &Changes) {
+        let mut has_changed = false;
+        if let Some((authority, own)) = changes.values::<Identity>().find_map(|(_, identity)| identity) {
+            self.set_identity(authority, &own.into());
+            has_changed = true;
+        }
+        if let Some(revocations) = changes.values::<Revoked>().find_map(|(_, row)| row) {
+            (self.revocations, has_changed) = (revocations, true);
+        }
+        if let Some((_, credentials)) = self.credentials.as_ref().filter(|_| has_changed) {
+            credentials.set_revocations(self.revocations.clone());
+            self.running.iter().for_each(Overlay::close_refused);
         }
     }
 

@@ -109,7 +109,7 @@ impl Mesh {
         if link.connection.side().is_server() {
             link.confirmed = Some(now);
         }
-        let name = identity::node(&link.connection);
+        let name = identity::node(&link.connection, &self.credentials);
         let at = name.as_ref().and_then(|name| self.by_name.get(name)).copied();
         let meant = link.dialled;
         let Some(at) = at.filter(|at| meant.is_none_or(|meant| meant == *at)) else {
@@ -137,6 +137,18 @@ impl Mesh {
                 self.retire(before, late, now);
             }
             None => self.use_link(at, number, now),
+        }
+    }
+
+    /// Closes the connections whose certificates are refused by now.
+    pub fn close_refused(&mut self, now: Instant) {
+        for number in 0..self.links.len() {
+            let Some(link) = &mut self.links[number] else { continue };
+            if link.peer.is_some() && identity::node(&link.connection, &self.credentials).is_none() {
+                link.close(now, CloseReason::NotAPeer);
+                self.lost(number, &ConnectionError::LocallyClosed, now);
+                self.wait(number);
+            }
         }
     }
 

@@ -1,17 +1,18 @@
 //! Identifies the node at the other end of a connection by its certificate, which TLS has verified.
 use quinn_proto::Connection;
 use rustls_pki_types::CertificateDer;
-use sampan_tls::Certificate;
+use sampan_tls::{Certificate, Credentials};
 
 /// Group of nodes, and the prefix of their user names.
 const NODES: &str = "system:nodes";
 const NODE_PREFIX: &str = "system:node:";
 
-/// Returns the name of the node at the other end, or None if it is not a node.
-pub(super) fn node(connection: &Connection) -> Option<String> {
+/// Returns the name of the node at the other end, or None if it is not a node or its certificate is refused.
+pub(super) fn node(connection: &Connection, credentials: &Credentials) -> Option<String> {
     let identity = connection.crypto_session().peer_identity()?;
     let chain = identity.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-    named(&Certificate::of_der(chain.first()?).ok()?)
+    let certificate = Certificate::of_der(chain.first()?).ok()?;
+    named(&certificate).filter(|_| !credentials.refuses(&certificate))
 }
 
 fn named(certificate: &Certificate) -> Option<String> {

@@ -32,10 +32,12 @@ use peer::PeerState;
 use planning::PeerRoute;
 use quinn_proto::{DatagramEvent, EcnCodepoint, Endpoint, Event, Incoming, Transmit};
 use rand::{SeedableRng, rngs::StdRng};
+use sampan_tls::Credentials;
 use silence::Reports;
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Instant,
 };
 pub(crate) use transport::{OVERHEAD, Transport, payload};
@@ -64,6 +66,7 @@ pub(crate) struct Mesh {
     own: Table<()>,
     endpoint: Endpoint,
     asks: quinn_proto::ClientConfig,
+    credentials: Arc<Credentials>,
     /// Connections by the numbers of their handles.
     links: Vec<Option<PeerConnection>>,
     neighbours: Vec<Option<PeerState>>,
@@ -114,6 +117,7 @@ impl Mesh {
             endpoint,
             answers,
             asks,
+            credentials,
         } = parts.transport;
         let mut random = StdRng::from_seed(parts.seed);
         let seed = rand::Rng::random(&mut random);
@@ -122,6 +126,7 @@ impl Mesh {
             own: parts.ranges.into_iter().collect(),
             endpoint: Endpoint::new(endpoint, Some(answers), parts.discovers_mtu, Some(seed)),
             asks,
+            credentials,
             links: Vec::new(),
             neighbours: Vec::new(),
             by_name: HashMap::new(),

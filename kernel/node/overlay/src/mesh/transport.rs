@@ -53,6 +53,7 @@ pub(crate) struct Transport {
     pub endpoint: Arc<EndpointConfig>,
     pub answers: Arc<ServerConfig>,
     pub asks: ClientConfig,
+    pub credentials: Arc<Credentials>,
 }
 
 impl Transport {
@@ -86,6 +87,7 @@ impl Transport {
             endpoint: Arc::new(endpoint),
             answers: Arc::new(answers),
             asks,
+            credentials: credentials.clone(),
         })
     }
 }

@@ -7,6 +7,7 @@ use sampan_auth::{
     audit,
     authorization::{self, Verb},
     pki::Identity,
+    revocation,
 };
 use sampan_kinds::validate;
 use sampan_replica::{MAX_KEY_BYTES, ReplicaHandle};
@@ -67,7 +68,10 @@ impl Writer {
             };
             admitted.push(plan.map(|plan| earlier.plans.push(plan)));
         }
-        let plans = earlier.plans;
+        let mut plans = earlier.plans;
+        for Plan { writes } in &mut plans {
+            writes.extend(revocation::for_deletions(writes, &state, self.generation.get())?);
+        }
         let results = if key.is_empty() {
             self.replica.commit(plans).await?
         } else {

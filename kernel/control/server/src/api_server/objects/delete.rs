@@ -18,6 +18,7 @@ use sampan_api::{
 use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
+    revocation,
 };
 use sampan_kinds::{admission, strategy_of};
 use sampan_state::Snapshot;
@@ -29,6 +30,10 @@ impl Writer {
     pub(super) async fn delete(&self, who: &Identity, request: &rpc::DeleteRequest) -> Written {
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         request_span::record_object(&key);
+        if revocation::is_machine(&key) {
+            // Its revocation must cover the latest certificates.
+            self.replica.barrier().await?;
+        }
         let state = self.replica.snapshot();
         if request.evict && is_served(&key, "eviction") {
             authorization::check_subresource(who, Verb::Create, &key, "eviction", &state)?;
@@ -105,7 +110,7 @@ impl Writer {
         if request.dry_run {
             check_uid(&key, &request.uid, &stored)?;
         }
-        let warnings = self
+        let mut warnings = self
             .admission
             .chain(state)
             .allow_deletion(who, &key, &stored, request)
@@ -125,7 +130,9 @@ impl Writer {
         };
         let write = Write::new(key.clone(), Operation::Delete(deletion)).expecting(request.expect);
         let before = (strategy_of(&key.resource).before_deletion)(&key);
-        let writes = before.into_iter().chain([write]).collect();
+        let revocations = revocation::for_deletions(std::slice::from_ref(&write), state, self.generation.get())?;
+        warnings.extend(revocation::warning(&key, state));
+        let writes = before.into_iter().chain(revocations).chain([write]).collect();
         let committed = self.replica.commit_one(Plan { writes }).await?;
         Ok(rpc::WriteResponse {
             warnings,

@@ -36,7 +36,7 @@ use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
 use sampan_admission::Admission;
 use sampan_api::{ApiError, local_watch::LocalWatch, rpc};
-use sampan_auth::{audit, authentication::Authenticator};
+use sampan_auth::{audit, authentication::Authenticator, open_calls, pki::Generation};
 use sampan_node_clients::NodeClients;
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use std::sync::Arc;
@@ -86,9 +86,10 @@ pub struct Writer {
     pub plugins: PluginWrites,
     /// Answers TokenRequests and TokenReviews.
     pub authenticator: Arc<Authenticator>,
+    pub generation: Generation,
 }
 
-send_sync!(Writer: replica, kinds, admission, plugins, authenticator);
+send_sync!(Writer: replica, kinds, admission, plugins, authenticator, generation);
 
 /// Maximum number of attempts for a change that conflicts with others. A follower loses most attempts to the leader's clients.
 const ATTEMPTS: usize = 64;
@@ -147,7 +148,7 @@ impl rpc::objects_server::Objects for Objects {
         let Some(local) = request.extensions().get::<LocalWatch>() else {
             return Ok(Response::new(events));
         };
-        local.put(events);
+        local.put(open_calls::guard(events));
         Ok(Response::new(Box::pin(futures::stream::empty())))
     }
 

@@ -12,7 +12,10 @@ use std::{
 use tokio::sync::Semaphore;
 
 /// Time for which a granted request is granted again without a review.
+const FRESH: Duration = Duration::from_secs(1);
+/// The same while reviews fail, or take longer than [`REVIEW_TIMEOUT`].
 const MAX_AGE: Duration = Duration::from_secs(120);
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_GRANTS: usize = 256;
 const MAX_TOKEN_BYTES: usize = 16 << 10;
 
@@ -57,9 +60,22 @@ impl Grants {
             return Ok(());
         }
         let key = (credential, subresources(request.uri.path()));
-        if self.recent.lock().get(&key).is_some_and(|at| at.elapsed() < MAX_AGE) {
-            return Ok(());
+        let age = self.recent.lock().get(&key).map(Instant::elapsed);
+        match age.filter(|age| *age < MAX_AGE) {
+            None => self.renew(node, key).await,
+            Some(age) if age < FRESH => Ok(()),
+            Some(_) => match tokio::time::timeout(REVIEW_TIMEOUT, self.renew(node, key.clone())).await {
+                Ok(Err(refusal)) if matches!(refusal.0, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+                    self.recent.lock().remove(&key);
+                    Err(refusal)
+                }
+                _ => Ok(()),
+            },
         }
+    }
+
+    /// Has a request reviewed, and notes its grant.
+    async fn renew(&self, node: &Node, key: (Credential, Subresources)) -> Result<(), Refusal> {
         let Ok(_place) = self.pending.try_acquire() else {
             let message = "too many requests wait for a review: try again later";
             return Err((StatusCode::TOO_MANY_REQUESTS, message.to_owned()));

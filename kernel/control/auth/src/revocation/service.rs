@@ -1,0 +1,214 @@
+//! The gRPC service `Trust`: issues and revokes the certificates of users, and tells agents what the server trusts.
+use super::{RESOURCE, creation, has_machine, of_user, stored, update_generation};
+use crate::{
+    authorization::check_admin,
+    pki::{Authority, Identity, MASTERS, NODE_PREFIX, SERVER_PREFIX},
+};
+use futures::{StreamExt, stream};
+use sampan_api::{
+    ApiError, Reason,
+    rpc::{self, revoke_request::Target},
+};
+use sampan_replica::{ReplicaHandle, peers};
+use sampan_state::{Snapshot, features};
+use sampan_tls::{Certificate, Credentials, Revocation};
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, codegen::BoxStream};
+use x509_parser::{parse_x509_certificate, pem::Pem};
+
+/// Size limit of a user's name, and of a reason.
+const MAX_TEXT: usize = 320;
+const MAX_CSR: usize = 16 << 10;
+
+#[derive(Clone)]
+pub struct TrustService {
+    pub replica: ReplicaHandle,
+    pub authority: Arc<Authority>,
+    pub credentials: Arc<Credentials>,
+    /// Ends the streams.
+    pub serving: CancellationToken,
+}
+
+impl TrustService {
+    /// Returns the cluster's current state for an administrator, who may have been admitted on an older one.
+    async fn state_for(&self, who: &Identity, what: &str) -> Result<Snapshot, ApiError> {
+        check_admin(who, what)?;
+        self.replica.barrier().await?;
+        let state = self.replica.snapshot();
+        features::admits(&state, RESOURCE)?;
+        if stored(&state).iter().any(|(_, spec)| locks_out(&spec.revoked, who)) {
+            return Err(ApiError::revoked("ask an administrator for a new one"));
+        }
+        update_generation(&self.authority.generation, &self.replica);
+        Ok(state)
+    }
+
+    async fn issue_admin(&self, who: &Identity, request: &rpc::IssueRequest) -> Result<String, ApiError> {
+        self.state_for(who, "issue certificates").await?;
+        check_name(&request.user)?;
+        if request.user.starts_with("system:") {
+            return Err(ApiError::bad_request(
+                "names that begin with \"system:\" are reserved: choose another",
+            ));
+        }
+        if request.csr_pem.len() > MAX_CSR {
+            return Err(ApiError::bad_request(format!(
+                "a request for a certificate has at most {MAX_CSR} bytes"
+            )));
+        }
+        let mut admin = Identity::new(request.user.clone(), vec![MASTERS.to_owned()]);
+        admin.lineage = self.authority.generation.new_lineage();
+        let signed = self.authority.sign_client(&admin, &request.csr_pem);
+        let cert_pem = signed.map_err(|error| ApiError::bad_request(error.to_string()))?;
+        tracing::info!(
+            user = admin.user,
+            by = who.user,
+            "issued an administrator's certificate"
+        );
+        Ok(cert_pem)
+    }
+
+    async fn create_revocation(&self, who: &Identity, request: &rpc::RevokeRequest) -> Result<rpc::Object, ApiError> {
+        let state = self.state_for(who, "revoke certificates").await?;
+        let revoked = match &request.target {
+            Some(Target::User(user)) => {
+                check_name(user)?;
+                of_user(user.clone(), &state, self.authority.generation.get())
+            }
+            Some(Target::Certificate(der)) => self.of_certificate(der)?,
+            None => return Err(ApiError::bad_request("the request names no user and no certificate")),
+        };
+        check_revocable(&revoked.user, &state)?;
+        if request.reason.len() > MAX_TEXT {
+            return Err(ApiError::bad_request(format!("a reason has at most {MAX_TEXT} bytes")));
+        }
+        if locks_out(&revoked, who) && !request.force {
+            return Err(ApiError::bad_request(
+                "this would revoke your own certificate: first get another with `sampan certificate issue NAME`, or add --force",
+            ));
+        }
+        let write = creation(revoked.clone(), &request.reason, None)?;
+        let key = write.key.clone();
+        let committed = self.replica.commit_one(write.into()).await?;
+        tracing::info!(user = revoked.user, by = who.user, "revoked certificates");
+        let object = committed.objects.first().and_then(Option::as_ref);
+        Ok(rpc::Object::new(&key, object.ok_or_else(|| ApiError::not_found(&key))?))
+    }
+
+    fn of_certificate(&self, der: &[u8]) -> Result<Revocation, ApiError> {
+        let certificate = Certificate::of_der(der).map_err(|error| ApiError::bad_request(error.to_string()))?;
+        let has_signed = |authority: Pem| match (parse_x509_certificate(der), authority.parse_x509()) {
+            (Ok((_, leaf)), Ok(authority)) => {
+                !leaf.is_ca() && leaf.verify_signature(Some(authority.public_key())).is_ok()
+            }
+            _ => false,
+        };
+        let trusted = self.credentials.authority_pem();
+        if !Pem::iter_from_buffer(trusted.as_bytes())
+            .map_while(Result::ok)
+            .any(has_signed)
+        {
+            return Err(ApiError::bad_request(format!(
+                "the certificate of {:?} is not that of a user of this cluster: check the file and the context",
+                certificate.user
+            )));
+        }
+        Ok(Revocation::of_lineage(&certificate.user, certificate.lineage))
+    }
+
+    fn update(&self) -> rpc::TrustUpdate {
+        let message = |one: &Revocation| rpc::RevokedCertificates {
+            user: one.user.clone(),
+            generation: one.generation,
+            lineage: one.lineage.clone(),
+        };
+        let revocations = self
+            .credentials
+            .revocations()
+            .borrow()
+            .all()
+            .iter()
+            .map(message)
+            .collect();
+        rpc::TrustUpdate {
+            ca_pem: self.credentials.authority_pem().to_owned(),
+            revocations,
+            token_key: String::new(),
+        }
+    }
+}
+
+fn locks_out(revoked: &Revocation, who: &Identity) -> bool {
+    who.token.is_none() && revoked.covers(&who.user, who.lineage)
+}
+
+fn check_name(user: &str) -> Result<(), ApiError> {
+    if (1..=MAX_TEXT).contains(&user.len()) && user.trim() == user && !user.contains(char::is_control) {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(format!(
+        "a user's name has 1 to {MAX_TEXT} bytes, no control characters, and no spaces at its ends"
+    )))
+}
+
+/// Refuses the users whose access ends in another way.
+fn check_revocable(user: &str, state: &Snapshot) -> Result<(), ApiError> {
+    let machine = |prefix: &str, resource: &str| {
+        user.strip_prefix(prefix)
+            .filter(|name| has_machine(state, resource, name))
+    };
+    let command = if let Some(name) = machine(NODE_PREFIX, "nodes") {
+        format!("delete node {name}")
+    } else if let Some(name) = machine(SERVER_PREFIX, peers::RESOURCE).or(machine(NODE_PREFIX, peers::RESOURCE)) {
+        format!("member remove {name}")
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::bad_request(format!(
+        "{user:?} is a machine of the cluster: `sampan {command}` revokes its certificates"
+    )))
+}
+
+fn caller<T>(request: &Request<T>) -> Result<&Identity, ApiError> {
+    let who = request.extensions().get();
+    who.ok_or_else(|| ApiError::new(Reason::Unauthorized, "the call is not authenticated"))
+}
+
+#[tonic::async_trait]
+impl rpc::trust_server::Trust for TrustService {
+    async fn issue(&self, request: Request<rpc::IssueRequest>) -> Result<Response<rpc::IssueResponse>, Status> {
+        let cert_pem = self.issue_admin(caller(&request)?, request.get_ref()).await?;
+        Ok(Response::new(rpc::IssueResponse { cert_pem }))
+    }
+
+    async fn revoke(&self, request: Request<rpc::RevokeRequest>) -> Result<Response<rpc::Object>, Status> {
+        Ok(Response::new(
+            self.create_revocation(caller(&request)?, request.get_ref()).await?,
+        ))
+    }
+
+    type FollowStream = BoxStream<rpc::TrustUpdate>;
+
+    async fn follow(&self, request: Request<rpc::FollowTrustRequest>) -> Result<Response<Self::FollowStream>, Status> {
+        let who = caller(&request)?;
+        if who.node().is_none() {
+            check_admin(who, "follow the revocations")?;
+        }
+        // A server that is behind must not make an agent forget revocations.
+        self.replica.barrier().await?;
+        let sources = (self.clone(), self.credentials.revocations(), self.credentials.pairs());
+        let later = stream::unfold(sources, |(service, mut revocations, mut pairs)| async move {
+            tokio::select! {
+                () = service.serving.cancelled() => return None,
+                _ = service.replica.leader_lost() => return None,
+                changed = revocations.changed() => changed.ok()?,
+                changed = pairs.changed() => changed.ok()?,
+            }
+            Some((service.update(), (service, revocations, pairs)))
+        });
+        Ok(Response::new(Box::pin(
+            stream::iter([self.update()]).chain(later).map(Ok),
+        )))
+    }
+}

@@ -1,0 +1,84 @@
+//! Follows what the servers trust, and stores the revocations for a start without servers.
+use crate::node::Node;
+use sampan_api::{ApiError, rpc};
+use sampan_client::Backoff;
+use sampan_tls::{
+    Revocation, Revocations,
+    files::{read_small, write_private},
+};
+use std::{path::Path, sync::Arc, time::Duration};
+use tonic::Code;
+
+const FILE: &str = "revocations.json";
+const MAX_FILE: u64 = 64 << 20;
+
+/// Longest delay before the stream is opened again. Meanwhile the node learns of no revocation.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Delay before a server that is too old for the call is asked again, and before a failed write is repeated.
+const LONG_DELAY: Duration = Duration::from_secs(5);
+
+/// Returns the revocations in the node's data directory.
+pub fn stored_revocations(data: &Path) -> Revocations {
+    let path = data.join(FILE);
+    let read = read_small(&path, MAX_FILE).and_then(|text| Ok(serde_json::from_str(text.as_deref().unwrap_or("[]"))?));
+    read.unwrap_or_else(|error| {
+        tracing::warn!(path = %path.display(), %error, "cannot read the revocations: they count once a server answers");
+        Revocations::default()
+    })
+}
+
+/// Runs for as long as the future is polled.
+pub async fn follow_trust(node: Arc<Node>) {
+    let following = async {
+        let mut retry = Backoff::default();
+        retry.limit(MAX_RETRY_DELAY);
+        loop {
+            // The heartbeats notice a server that cannot serve, and change the connection.
+            if let Err(error) = node.plane.on_connection(node.plane.connection(), follow(&node)).await {
+                tracing::debug!(%error, "the updates of trust were interrupted");
+            }
+            retry.wait().await;
+        }
+    };
+    // Side by side, so that a stalled disk delays no revocation.
+    futures::future::join(keep_stored(&node), following).await;
+}
+
+async fn follow(node: &Node) -> Result<(), ApiError> {
+    let response = node.plane.trust().follow(rpc::FollowTrustRequest {}).await;
+    if response
+        .as_ref()
+        .is_err_and(|status| status.code() == Code::Unimplemented)
+    {
+        tokio::time::sleep(LONG_DELAY).await;
+    }
+    let mut updates = response?.into_inner();
+    while let Some(update) = updates.message().await? {
+        apply(node, update);
+    }
+    Ok(())
+}
+
+fn apply(node: &Node, update: rpc::TrustUpdate) {
+    let revocations = update.revocations.into_iter().map(|one| Revocation {
+        user: one.user,
+        generation: one.generation,
+        lineage: one.lineage,
+    });
+    node.credentials.set_revocations(Vec::from_iter(revocations).into());
+    node.credentials.close_refused();
+}
+
+async fn keep_stored(node: &Node) {
+    let mut changes = node.credentials.revocations();
+    while changes.changed().await.is_ok() {
+        let (path, json) = (node.config.data.join(FILE), serde_json::to_vec(&*changes.borrow()));
+        let stored = tokio::task::spawn_blocking(move || write_private(&path, &json?)).await;
+        if let Err(error) = stored.unwrap_or_else(|error| Err(error.into())) {
+            tracing::warn!(%error, "cannot store the revocations");
+            tokio::time::sleep(LONG_DELAY).await;
+            changes.mark_changed();
+        }
+    }
+}
