@@ -3,6 +3,7 @@
 import asyncio
 import json
 import signal
+import subprocess
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Literal
@@ -10,7 +11,7 @@ from typing import Literal
 from . import health, protocols, workloads
 from .clients import Route
 from .health import Health
-from .system import now, until
+from .system import Violation, now, run, until
 from .trial import Allowance, Selector, Trial
 
 # Seconds after which new connections avoid a silent node.
@@ -23,6 +24,8 @@ RECONNECTION = 10
 NOT_READY = 65
 # Seconds for which an agent, a link or a disk is away.
 OUTAGE = 10
+# Seconds in which all servers refuse a revoked certificate, and end its watches.
+REVOCATION = 2
 
 SWAPPED_PLUGINS = ["service", "network-policy", "routes", "ingress", "endpoints"]
 
@@ -231,6 +234,37 @@ async def plugin_swap(trial: Trial) -> None:
     await asyncio.sleep(2)
 
 
+async def revoke(trial: Trial) -> None:
+    """Revokes an administrator who has renewed her certificate, and watches at each server."""
+    cluster = trial.cluster
+    config = cluster.scratch / "anna.config"
+    config.unlink(missing_ok=True)
+    await cluster.sampan("certificate", "issue", "anna", "-o", config)
+    anna = [str(cluster.builds[0]), "--config", str(config)]
+    await run(*anna, "certificate", "renew")
+    watches: dict[str, asyncio.subprocess.Process] = {}
+
+    async def open_watches() -> list[str]:
+        return [f"that at {name} goes on" for name, watch in watches.items() if watch.returncode is None]
+
+    try:
+        for server in cluster.servers:
+            words = [*anna, "--server", f"https://{server.address}:7443", "get", "nodes", "--watch"]
+            watch = await asyncio.create_subprocess_exec(*words, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+            watches[server.name] = watch
+            if not (watch.stdout and await watch.stdout.readline()):
+                raise Violation(f"{server.name} refuses a valid certificate")
+        await cluster.sampan("certificate", "revoke", "anna")
+        await until("the watches of a revoked user end", open_watches, trial.timeout(REVOCATION))
+        for name, watch in watches.items():
+            if "was revoked" not in (errors := (await watch.communicate())[1].decode()):
+                trial.violations.append(f"the watch at {name} has ended for another reason: {errors}")
+    finally:
+        for watch in watches.values():
+            if watch.returncode is None:
+                watch.kill()
+
+
 @dataclass(frozen=True)
 class Fault:
     run: Callable[[Trial], Awaitable[None]]
@@ -254,6 +288,7 @@ FAULTS = {
     "reboot": Fault(reboot),
     "reboot-offline": Fault(reboot_offline, "nodes", healthy="nodes"),
     "drain": Fault(drain),
+    "revoke": Fault(revoke),
     "rollout": Fault(rollout),
     "plugin-swap": Fault(plugin_swap),
 }

@@ -39,10 +39,10 @@ case_deleted_node() {
     await guest 'journalctl -u sampan | grep -i "node.*deleted"'
     await prints '' sampan get pod store --ignore-not-found
     expect_none "nodes while the agent runs" sampan get nodes -o name
-    guest 'systemctl restart sampan'
+    show "sampan install --join $(sampan status -o 'jsonpath={.server}' | sed 's|https://||') --token $(sampan token create) --rejoin"
     sampan apply -f "$project/tests/guest/store.yaml" >/dev/null
     await prints '*start' store_log
-    expect "log after systemctl restart" "$(store_log)" 'kept*start'
+    expect "log after the second join" "$(store_log)" 'kept*start'
 }
 
 case_new_address() {

@@ -132,8 +132,19 @@ impl Group {
 
     /// Like [`Group::join`]; a standby does not vote until it is promoted.
     pub async fn join_as(&mut self, standby: bool) {
-        let token = self.token("server", true).await;
         let number = self.machine();
+        self.join_machine(number, standby).await;
+    }
+
+    /// Joins a removed server again under its name, with an empty directory.
+    pub async fn join_again(&mut self, number: usize) {
+        self.kill(number).await;
+        std::fs::remove_dir_all(self.dir(number)).expect("its directory is removed");
+        self.join_machine(number, false).await;
+    }
+
+    async fn join_machine(&mut self, number: usize, standby: bool) {
+        let token = self.token("server", true).await;
         let mut ask = self.ask(&token, "server", &format!("s{number}"), self.machines[number].listen);
         ask.standby = standby;
         let dir = self.machines[number].dir.clone();

@@ -148,15 +148,19 @@ fn the_agent_keeps_its_port_over_restarts() {
 }
 
 #[test]
-fn a_deleted_node_stays_away_until_it_is_restarted() {
+fn a_deleted_node_stays_away_until_it_joins_again() {
     let cluster = TestServer::new();
     let mut node = Machine::new();
     node.start(&format!("{} --name n1", join(&cluster, "node")));
     cluster.ok("delete node n1");
     let output = node.until("node \"n1\" was deleted");
-    assert!(output.contains("restart it (`sampan up`)"), "{output}");
+    assert!(output.contains("--rejoin"), "{output}");
+    node.spawn("up");
+    node.until("node \"n1\" was deleted");
     assert_eq!(cluster.ok("get nodes -o name"), "");
 
+    node.start(&format!("{} --rejoin", join(&cluster, "node")));
+    cluster.ok("image ls --node n1");
     let output = node.start("up --name mistyped");
     assert!(output.contains("keeps its name \"n1\""), "{output}");
     assert_eq!(cluster.ok("get nodes -o name"), "node/n1\n");

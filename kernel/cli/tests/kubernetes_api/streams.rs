@@ -2,6 +2,7 @@
 mod kubelet;
 mod proxy;
 mod websockets;
+mod withdrawal;
 
 use crate::kubernetes_api::clients::{Clients, finish};
 use harness::{
@@ -149,6 +150,7 @@ fn kubectl_works_in_containers() {
     proxy::check(&clients);
     kubelet::check(&clients);
     websockets::check(&clients);
+    withdrawal::check(&cluster, &clients);
     cluster.finish();
 }
 

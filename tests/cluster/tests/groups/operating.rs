@@ -250,6 +250,21 @@ async fn a_removed_server_refuses_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_removed_server_is_revoked_after_its_last_vote_and_can_join_again() {
+    let mut group = Group::of(2).await;
+    let certificate = group.server(1).credentials().certificate();
+    let is_refused = |group: &Group| group.server(0).credentials().refuses(&certificate);
+    let voters = |group: &Group| group.server(0).replica().status().voters.len();
+    group.until_removed(0, 1).await;
+    group.until("its certificate is refused", is_refused).await;
+    assert_eq!(voters(&group), 1);
+    group.join_again(1).await;
+    group.until("it votes again", |group| voters(group) == 2).await;
+    assert!(is_refused(&group));
+    group.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_standby_is_replicated_to_and_votes_after_its_promotion() {
     let mut group = Group::of(1).await;
     group.join_as(true).await;

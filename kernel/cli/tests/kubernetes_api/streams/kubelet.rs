@@ -149,6 +149,8 @@ fn rights(clients: &Clients, url: &str) {
     ];
     assert_eq!(paths.map(|path| code(path, &token)), [200, 200, 404, 403, 403, 403]);
     assert_eq!(node.get("/stats/summary").code, 200);
+    clients.ok("delete clusterrolebinding scraper");
+    waits::until!(code("/metrics", &token) == 403, within TIMEOUT, every 200 ms, "the node keeps its grant");
     let call = node.anonymous_curl("/sampan.v1.Runtime/ListImages");
     assert_eq!(send(call, "POST", &["Content-Type: application/grpc"], b"").code, 401);
 }

@@ -30,6 +30,7 @@ mod pod_gc;
 mod pod_sources;
 mod request_spans;
 mod resizing;
+mod revoking;
 mod roles;
 mod round_trips;
 mod services;

@@ -34,6 +34,21 @@ fn only_one_of_two_dials_if_nothing_is_wrong() {
 }
 
 #[test]
+fn a_peer_with_a_revoked_certificate_loses_its_connection_and_gets_no_other() {
+    let mut net = Net::of(3);
+    net.until("all are connected", |net| net.joined(1, 2) && net.joined(1, 3));
+    let revoked = sampan_tls::Revocation::of_lineage("system:node:n2", Default::default());
+    net.hosts[0].credentials.set_revocations(vec![revoked].into());
+    net.hosts[0].mesh.close_refused(net.now);
+    for _ in 0..20 {
+        assert!(!net.joined(1, 2) && net.joined(1, 3));
+        net.seconds(1);
+    }
+    net.hosts[0].credentials.set_revocations(Default::default());
+    net.until("it is connected again", |net| net.joined(1, 2));
+}
+
+#[test]
 fn only_peers_are_accepted() {
     let (authority, other) = (Authority::new(), Authority::new());
     let strangers = [
