@@ -1,7 +1,9 @@
 """The faults. Each says which requests may fail; where it says nothing, none may."""
 
 import asyncio
+import contextlib
 import json
+import shutil
 import signal
 import subprocess
 from collections.abc import Awaitable, Callable
@@ -77,6 +79,23 @@ async def kill(trial: Trial) -> None:
     await asyncio.sleep(OUTAGE)
     await trial.victim.start()
     await trial.victim.ready(trial.cluster.timeout)
+    await asyncio.sleep(2)
+
+
+async def rotate_authority(trial: Trial) -> None:
+    """Replaces the authority, and kills the victim while both are trusted."""
+    cluster = trial.cluster
+    old = shutil.copy(cluster.scratch / "config", cluster.scratch / "old.config")
+    rotate = ["certificate", "rotate-authority", "--token-grace=5s"]
+    await cluster.sampan(*rotate, "--keep-old")
+    await trial.victim.stop(cluster.timeout, signal.SIGKILL)
+    await trial.victim.start()
+    await trial.victim.ready(cluster.timeout)
+    await cluster.sampan(*rotate)
+    for server in cluster.servers:
+        with contextlib.suppress(Violation):
+            await run(cluster.builds[0], "--config", old, "--server", f"https://{server.address}:7443", "get", "nodes")
+            trial.violations.append(f"{server.name} accepts a certificate of the retired authority")
     await asyncio.sleep(2)
 
 
@@ -289,6 +308,7 @@ FAULTS = {
     "reboot-offline": Fault(reboot_offline, "nodes", healthy="nodes"),
     "drain": Fault(drain),
     "revoke": Fault(revoke),
+    "rotate-authority": Fault(rotate_authority),
     "rollout": Fault(rollout),
     "plugin-swap": Fault(plugin_swap),
 }

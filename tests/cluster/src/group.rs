@@ -79,7 +79,7 @@ impl Group {
         group.start(0, None, false).await;
         let authority = group.server(0).authority();
         let admin = authority.issue_admin().expect("a certificate");
-        group.admin = (authority.ca_pem().to_owned(), admin.cert_pem, admin.key_pem);
+        group.admin = (authority.ca_pem(), admin.cert_pem, admin.key_pem);
         for _ in 1..count {
             group.join().await;
         }

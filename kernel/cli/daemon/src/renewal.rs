@@ -2,7 +2,7 @@
 use anyhow::{Result, bail};
 use sampan_auth::pki::{Authority, Identity};
 use sampan_session::{ContextCertificate, contexts::Access};
-use sampan_tls::Request;
+use sampan_tls::{Request, share_authority};
 use std::path::Path;
 
 /// Signs the request with the CA in a server's data directory.
@@ -16,9 +16,10 @@ pub fn sign(data: &Path, access: &Access, request: &Request) -> Result<String> {
     }
     let authority = Authority::open(&server, "")?;
     let certificate = ContextCertificate::of(access)?.certificate;
-    if authority.ca_pem() != access.ca_pem {
+    if !share_authority(&authority.ca_pem(), &access.ca_pem) {
         bail!(
-            "the CA in {} did not issue the certificate of context \"{}\": it belongs to another cluster",
+            "the CA in {} did not issue the certificate of context \"{}\": it belongs to another cluster, or has \
+             missed a rotation of the authority. A restart of the server writes a new context",
             server.display(),
             access.context
         );

@@ -66,6 +66,10 @@ pub async fn run(args: MemberArgs, session: &Session) -> Result<()> {
             let request = rpc::RemoveMemberRequest { name: name.clone() };
             session.once(session.membership().remove_member(request)).await?;
             println!("member \"{name}\" removed");
+            sampan_output::terminal::warn(&format!(
+                "server \"{name}\" knew the keys of the authority and of tokens, with which its holder can act as anyone: \
+                 erase its disk, or run `sampan certificate rotate-authority` (twice if a rotation is under way)"
+            ));
             Ok(())
         }
         MemberCommand::Lead { name } => {

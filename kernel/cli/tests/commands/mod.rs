@@ -1,5 +1,6 @@
 //! Tests of `sampan`'s commands against a real control plane without a node.
 mod applying;
+mod authority_rotation;
 mod bad_input;
 mod builtin_plugins;
 mod certificates;

@@ -99,7 +99,8 @@ impl Drop for Machine {
 }
 
 fn address(cluster: &TestServer) -> String {
-    cluster.ok("status -o jsonpath={.server}").replace("https://", "")
+    let all = cluster.ok("status -o jsonpath={.server}").replace("https://", "");
+    all.split(',').next().unwrap().to_owned()
 }
 
 pub fn join(cluster: &TestServer, role: &str) -> String {

@@ -6,3 +6,4 @@ pub mod open_calls;
 pub mod pki;
 mod random_id;
 pub mod revocation;
+pub mod rotation;

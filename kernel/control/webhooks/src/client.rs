@@ -83,7 +83,8 @@ struct Peer {
     /// The name in the certificate.
     name: String,
     ca_bundle: Option<String>,
-    is_extension: bool,
+    /// For an extension server, the issuer of the client certificate.
+    front_proxy: Option<String>,
     is_unverified: bool,
 }
 
@@ -226,7 +227,7 @@ impl WebhookClient {
             route: target.route.clone(),
             name: target.name.clone(),
             ca_bundle: config.ca_bundle.clone(),
-            is_extension: config.is_extension,
+            front_proxy: config.is_extension.then(|| self.authority.front_proxy_id()),
             is_unverified: config.is_unverified,
         };
         if let Some(mut connection) = self.take(&peer) {

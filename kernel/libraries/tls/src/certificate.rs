@@ -115,6 +115,23 @@ impl Certificate {
         Certificate::of_der(&der)
     }
 
+    /// Parses the certificates of a PEM text, and skips what is not one.
+    pub fn all_of_pem(pem: &str) -> Vec<Self> {
+        let all = CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok);
+        all.filter_map(|der| Certificate::of_der(&der).ok()).collect()
+    }
+
+    /// Returns whether the key of an authority has signed this certificate.
+    pub fn is_issued_by(&self, authority: &Certificate) -> bool {
+        match (
+            X509Certificate::from_der(&self.der),
+            X509Certificate::from_der(&authority.der),
+        ) {
+            (Ok((_, own)), Ok((_, issuer))) => own.verify_signature(Some(issuer.public_key())).is_ok(),
+            _ => false,
+        }
+    }
+
     pub fn der(&self) -> &[u8] {
         &self.der
     }

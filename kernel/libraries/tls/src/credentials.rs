@@ -1,5 +1,6 @@
-//! The certificate that a process uses, and the authority that it trusts, for its listener and all its connections.
+//! The certificate that a process uses, and the authorities that it trusts, for its listener and all its connections.
 use crate::{
+    authorities::{Authorities, ClientVerifier, SharedAuthorities},
     certificate::{Certificate, InvalidCertificate},
     certified_key::certified_key,
     connections::OpenConnections,
@@ -10,14 +11,14 @@ use crate::{
 };
 use parking_lot::RwLock;
 use rustls::{
-    ClientConfig, RootCertStore, ServerConfig, SignatureScheme, SupportedCipherSuite,
+    ClientConfig, ServerConfig, SignatureScheme, SupportedCipherSuite,
     client::{ResolvesClientCert, Resumption},
     crypto::{CryptoProvider, ring::cipher_suite},
-    server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier},
+    server::{ClientHello, NoServerSessionStorage, ResolvesServerCert},
     sign::CertifiedKey,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// AES-128 comes first: it has ten rounds per block where AES-256, rustls' default, has fourteen, and no practical
@@ -64,18 +65,18 @@ struct CurrentCertificate {
     certificate: Arc<Certificate>,
     /// Shown to servers: the certificate alone.
     as_client: Arc<CertifiedKey>,
-    /// Shown to clients: the certificate, followed by the authority's. A machine that joins knows the authority only by
-    /// its digest.
+    /// Shown to clients: the certificate, the cross-signed authorities above it, and the first trusted authority. A machine
+    /// that joins knows that only by its digest.
     as_server: Arc<CertifiedKey>,
-    /// Number of certificates used before this one.
+    cross_signed: Vec<Certificate>,
+    /// Number of earlier changes of the certificate or the authorities.
     generation: u64,
 }
 
-/// The certificate that a process uses, and the authority that it trusts.
+/// The certificate that a process uses, and the authorities that it trusts.
 pub struct Credentials {
-    authority: Arc<Certificate>,
-    authority_pem: String,
-    roots: Arc<RootCertStore>,
+    /// Locked after `shown` and `pair`.
+    authorities: SharedAuthorities,
     shown: RwLock<Arc<CurrentCertificate>>,
     /// The same certificate in PEM.
     pair: watch::Sender<KeyPair>,
@@ -93,27 +94,16 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Parses the authority's certificate, and returns it with a root store that holds nothing else.
-pub(crate) fn trust(ca_pem: &str) -> Result<(Arc<Certificate>, Arc<RootCertStore>), CredentialsError> {
-    let authority = Certificate::of_pem(ca_pem).map_err(|error| CredentialsError::Authority(error.to_string()))?;
-    let mut roots = RootCertStore::empty();
-    let added = roots.add(CertificateDer::from(authority.der().to_owned()));
-    added.map_err(|error| CredentialsError::Authority(error.to_string()))?;
-    Ok((Arc::new(authority), Arc::new(roots)))
-}
-
 impl Credentials {
-    /// Creates credentials from the authority's certificate and the first certificate to use.
+    /// Creates credentials from the authorities' certificates and the first certificate to use.
     ///
     /// # Errors
     /// If one of them is invalid, or the key does not match the certificate.
     pub fn new(ca_pem: &str, own: &KeyPair) -> Result<Arc<Self>, CredentialsError> {
-        let (authority, roots) = trust(ca_pem)?;
-        let shown = RwLock::new(Arc::new(CurrentCertificate::new(own, &authority, 0)?));
+        let authorities = Authorities::parse(ca_pem)?;
+        let shown = RwLock::new(Arc::new(CurrentCertificate::new(own, &[], &authorities.first, 0)?));
         Ok(Arc::new(Credentials {
-            authority,
-            authority_pem: ca_pem.to_owned(),
-            roots,
+            authorities: authorities.shared(),
             shown,
             pair: watch::Sender::new(own.clone()),
             revocations: watch::Sender::default(),
@@ -127,19 +117,51 @@ impl Credentials {
     /// If it is invalid, or the key does not match it. The previous certificate then stays in use.
     pub fn replace(&self, own: &KeyPair) -> Result<(), CredentialsError> {
         let mut shown = self.shown.write();
-        *shown = Arc::new(CurrentCertificate::new(own, &self.authority, shown.generation + 1)?);
+        *shown = Arc::new(shown.next(own, &self.authority())?);
         self.pair.send_replace(own.clone());
         Ok(())
     }
 
-    /// Returns the certificate in use with its key, and its successors, for another process.
+    /// Trusts other authorities from the next handshake on, and returns whether they have changed. Open connections stay until
+    /// [`Credentials::close_refused`].
+    ///
+    /// # Errors
+    /// If they are invalid. The previous ones then stay.
+    pub fn set_authorities(&self, ca_pem: &str) -> Result<bool, CredentialsError> {
+        let next = Authorities::parse(ca_pem)?;
+        let mut shown = self.shown.write();
+        if self.authorities.read().all == next.all {
+            return Ok(false);
+        }
+        *shown = Arc::new(shown.next(&self.pair.borrow(), &next.first)?);
+        self.authorities.write().replace(next);
+        self.pair.send_modify(|_| {});
+        Ok(true)
+    }
+
+    /// Sets certificates of authorities, each signed by the next and older one, for clients that trust only an older one.
+    ///
+    /// # Errors
+    /// None that [`Credentials::replace`] has not returned before.
+    pub fn set_cross_signed(&self, pem: &str) -> Result<(), CredentialsError> {
+        let (links, mut shown) = (Certificate::all_of_pem(pem), self.shown.write());
+        *shown = Arc::new(CurrentCertificate::new(
+            &self.pair.borrow(),
+            &links,
+            &self.authority(),
+            shown.generation,
+        )?);
+        Ok(())
+    }
+
+    /// Returns the certificate in use with its key, and its successors, for another process. It also signals new authorities.
     pub fn pairs(&self) -> watch::Receiver<KeyPair> {
         self.pair.subscribe()
     }
 
     /// Checks whether this certificate could replace the current one: it must be valid, and for the same user.
     pub fn check(&self, own: &KeyPair) -> Result<(), CredentialsError> {
-        let next = CurrentCertificate::new(own, &self.authority, 0)?.certificate;
+        let next = CurrentCertificate::new(own, &[], &self.authority(), 0)?.certificate;
         let user = self.certificate().user.clone();
         if next.user == user {
             Ok(())
@@ -153,16 +175,30 @@ impl Credentials {
         self.shown.read().certificate.clone()
     }
 
-    pub fn authority(&self) -> &Certificate {
-        &self.authority
+    /// Returns the oldest of the trusted authorities.
+    pub fn authority(&self) -> Arc<Certificate> {
+        self.authorities.read().first.clone()
     }
 
-    pub fn authority_pem(&self) -> &str {
-        &self.authority_pem
+    /// Returns all trusted authorities.
+    pub fn authority_pem(&self) -> String {
+        self.authorities.read().pem.clone()
     }
 
-    /// Returns a number that increases with each new certificate. A connection that was made at a lower generation uses
-    /// an earlier certificate.
+    /// Returns the certificates of users that have connected, with the time since then: zero while a connection is open.
+    pub fn seen_clients(&self) -> Vec<(Certificate, Duration)> {
+        self.connections.clients()
+    }
+
+    /// Counts a certificate that was issued just now among [`Credentials::seen_clients`].
+    pub fn note_client(&self, cert_pem: &str) {
+        if let Ok(client) = Certificate::of_pem(cert_pem) {
+            self.connections.note(&client);
+        }
+    }
+
+    /// Returns a number that increases with each new certificate, and with new authorities. A connection that was made at a
+    /// lower generation should be replaced.
     pub fn generation(&self) -> u64 {
         self.shown.read().generation
     }
@@ -185,7 +221,7 @@ impl Credentials {
 
     /// Returns whether a certificate that a handshake has verified is not accepted now.
     pub fn refuses(&self, peer: &Certificate) -> bool {
-        self.is_revoked(&peer.user, peer.lineage)
+        self.is_revoked(&peer.user, peer.lineage) || self.authorities.read().have_retired(peer)
     }
 
     /// Closes the TCP connections, accepted and dialled, whose peers are refused now.
@@ -203,7 +239,15 @@ impl Credentials {
         if let Some(socket) = socket {
             self.connections.add(socket, peer.clone());
         }
-        if self.refuses(&peer) {
+        if self.authorities.read().have_retired(&peer) {
+            // That has happened during the handshake, and a listener that admits revoked clients would keep the connection.
+            self.close_refused();
+            return Err(std::io::Error::other(format!(
+                "the authority of \"{}\" was retired",
+                peer.user
+            )));
+        }
+        if self.is_revoked(&peer.user, peer.lineage) {
             return Err(std::io::Error::other(format!(
                 "the certificate of \"{}\" was revoked",
                 peer.user
@@ -217,7 +261,7 @@ impl Credentials {
     /// # Errors
     /// If `host` is not a valid host name.
     pub fn dialer<C>(self: &Arc<Self>, inner: C, host: &str) -> Result<Dialer<C>, CredentialsError> {
-        let mut config = client_config(&self.authority, &self.roots)?;
+        let mut config = client_config(self.authorities.clone())?;
         config.client_auth_cert_resolver = Arc::new(Resolver(self.clone()));
         Ok(Dialer::new(
             inner,
@@ -240,18 +284,13 @@ impl Credentials {
         let mut asks = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(only)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ReportingVerifier::new(
-                self.authority.clone(),
-                self.roots.clone(),
-            )?))
+            .with_custom_certificate_verifier(Arc::new(ReportingVerifier(self.authorities.clone())))
             .with_client_cert_resolver(Arc::new(Resolver(self.clone())));
         asks.alpn_protocols = vec![protocol.to_vec()];
         asks.resumption = Resumption::disabled();
-        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider.clone()).build();
-        let verifier = verifier.map_err(|error| CredentialsError::Authority(error.to_string()))?;
         let mut answers = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(only)?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(self.client_verifier(true))
             .with_cert_resolver(Arc::new(Resolver(self.clone())));
         answers.alpn_protocols = vec![protocol.to_vec()];
         answers.session_storage = Arc::new(NoServerSessionStorage {});
@@ -259,19 +298,19 @@ impl Credentials {
         Ok((asks, answers))
     }
 
+    fn client_verifier(&self, is_mandatory: bool) -> Arc<ClientVerifier> {
+        let authorities = self.authorities.clone();
+        Arc::new(ClientVerifier {
+            authorities,
+            is_mandatory,
+        })
+    }
+
     /// Returns the configuration of a listener. With `optional`, clients without a certificate are accepted too.
     pub fn server_config(self: &Arc<Self>, optional: bool) -> Result<Arc<ServerConfig>, CredentialsError> {
-        let provider = provider();
-        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider.clone());
-        let verifier = if optional {
-            verifier.allow_unauthenticated().build()
-        } else {
-            verifier.build()
-        };
-        let verifier = verifier.map_err(|error| CredentialsError::Authority(error.to_string()))?;
-        let mut config = ServerConfig::builder_with_provider(provider)
+        let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(self.client_verifier(!optional))
             .with_cert_resolver(Arc::new(Resolver(self.clone())));
         config.alpn_protocols = vec![b"h2".to_vec()];
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -281,14 +320,11 @@ impl Credentials {
 }
 
 /// Returns the configuration of a client without a certificate.
-pub(crate) fn client_config(
-    authority: &Arc<Certificate>,
-    roots: &Arc<RootCertStore>,
-) -> Result<ClientConfig, CredentialsError> {
+pub(crate) fn client_config(authorities: SharedAuthorities) -> Result<ClientConfig, CredentialsError> {
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ReportingVerifier::new(authority.clone(), roots.clone())?))
+        .with_custom_certificate_verifier(Arc::new(ReportingVerifier(authorities)))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
@@ -300,7 +336,16 @@ pub(crate) fn host_name(host: &str) -> Result<ServerName<'static>, CredentialsEr
 }
 
 impl CurrentCertificate {
-    fn new(own: &KeyPair, authority: &Certificate, generation: u64) -> Result<Self, CredentialsError> {
+    fn next(&self, own: &KeyPair, authority: &Certificate) -> Result<Self, CredentialsError> {
+        Self::new(own, &self.cross_signed, authority, self.generation + 1)
+    }
+
+    fn new(
+        own: &KeyPair,
+        cross_signed: &[Certificate],
+        authority: &Certificate,
+        generation: u64,
+    ) -> Result<Self, CredentialsError> {
         let certificate = Certificate::of_pem(&own.cert_pem)?;
         let key = |chain: &[&Certificate]| {
             let failed = |error: &dyn fmt::Display| CredentialsError::Key(error.to_string());
@@ -309,9 +354,12 @@ impl CurrentCertificate {
             let key = certified_key(chain.collect(), key);
             key.map(Arc::new).map_err(|error| failed(&error))
         };
+        let links = cross_signed.iter().skip_while(|link| link.user != certificate.issuer);
+        let chain = Vec::from_iter([&certificate].into_iter().chain(links).chain([authority]));
         Ok(CurrentCertificate {
             as_client: key(&[&certificate])?,
-            as_server: key(&[&certificate, authority])?,
+            as_server: key(&chain)?,
+            cross_signed: cross_signed.to_vec(),
             certificate: Arc::new(certificate),
             generation,
         })

@@ -4,7 +4,8 @@
 //! Endpoints that use it have the scheme `http`: the channel does not see the TLS.
 use crate::{
     Credentials, Socket,
-    credentials::{CredentialsError, client_config, host_name, trust},
+    authorities::Authorities,
+    credentials::{CredentialsError, client_config, host_name},
     verify_error::CertificateRejected,
 };
 use http::Uri;
@@ -67,8 +68,7 @@ impl<C> Dialer<C> {
     /// # Errors
     /// If the authority's certificate cannot be used, or `host` is not a valid host name.
     pub fn of_nobody(ca_pem: &str, inner: C, host: &str) -> Result<Self, CredentialsError> {
-        let (authority, roots) = trust(ca_pem)?;
-        let config = Arc::new(client_config(&authority, &roots)?);
+        let config = Arc::new(client_config(Authorities::parse(ca_pem)?.shared())?);
         Ok(Dialer::new(inner, config, host_name(host)?, None))
     }
 

@@ -1,6 +1,6 @@
 //! Mutual TLS for servers, nodes and clients.
 //!
-//! A process has one [`Credentials`]: its certificate, and the authority that it trusts. Its listener ([`TlsIncoming`])
+//! A process has one [`Credentials`]: its certificate, and the authorities that it trusts. Its listener ([`TlsIncoming`])
 //! and all its connections ([`Dialer`]) read them at each handshake, so a new certificate is used from the next
 //! handshake on, and established connections are not affected. [`keep_fresh`] renews the certificate in time;
 //! [`lifetimes`] defines when that is. Sessions are never resumed, because a resumed session would keep the certificate
@@ -8,6 +8,7 @@
 //!
 //! Clients of servers outside the cluster use [`trusting()`] and [`Proxies`].
 mod anonymous;
+mod authorities;
 mod certificate;
 mod certified_key;
 mod connections;
@@ -26,6 +27,7 @@ mod unverified;
 mod verify_error;
 
 pub use anonymous::AnonymousConnections;
+pub use authorities::share_authority;
 pub use certificate::{Certificate, InvalidCertificate, Validity};
 pub use certified_key::KeyPairError;
 pub use credentials::{Credentials, CredentialsError, KeyPair};

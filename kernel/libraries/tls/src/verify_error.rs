@@ -1,12 +1,8 @@
 //! Detailed reasons why a peer's certificate was rejected.
-use crate::{
-    certificate::Certificate,
-    credentials::{CredentialsError, provider},
-    dial::DialError,
-};
+use crate::{authorities::SharedAuthorities, certificate::Certificate, dial::DialError};
 use jiff::Timestamp;
 use rustls::{
-    AlertDescription, CertificateError, DigitallySignedStruct, OtherError, RootCertStore, SignatureScheme,
+    AlertDescription, CertificateError, DigitallySignedStruct, OtherError, SignatureScheme,
     client::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -129,16 +125,11 @@ fn alert_in(text: &str) -> Option<AlertDescription> {
 
 /// Verifies servers' certificates as rustls does, and adds details to the errors.
 #[derive(Debug)]
-pub(crate) struct ReportingVerifier {
-    inner: Arc<WebPkiServerVerifier>,
-    authority: Arc<Certificate>,
-}
+pub(crate) struct ReportingVerifier(pub SharedAuthorities);
 
 impl ReportingVerifier {
-    pub fn new(authority: Arc<Certificate>, roots: Arc<RootCertStore>) -> Result<Self, CredentialsError> {
-        let inner = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
-        let inner = inner.map_err(|error| CredentialsError::Authority(error.to_string()))?;
-        Ok(ReportingVerifier { inner, authority })
+    fn inner(&self) -> Arc<WebPkiServerVerifier> {
+        self.0.read().servers.clone()
     }
 
     fn refused(
@@ -167,7 +158,7 @@ impl ReportingVerifier {
         let refused = CertificateRejected {
             certificate,
             why,
-            trusted: self.authority.user.clone(),
+            trusted: self.0.read().first.user.clone(),
             now: i64::try_from(now.as_secs())
                 .ok()
                 .and_then(|now| Timestamp::from_second(now).ok())
@@ -186,7 +177,7 @@ impl ServerCertVerifier for ReportingVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verified = self.inner.verify_server_cert(leaf, rest, host, ocsp, now);
+        let verified = self.inner().verify_server_cert(leaf, rest, host, ocsp, now);
         verified.map_err(|error| self.refused(leaf, host, now, error))
     }
 
@@ -196,7 +187,7 @@ impl ServerCertVerifier for ReportingVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.inner.verify_tls12_signature(message, certificate, signature)
+        self.inner().verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -205,11 +196,11 @@ impl ServerCertVerifier for ReportingVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.inner.verify_tls13_signature(message, certificate, signature)
+        self.inner().verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
+        self.inner().supported_verify_schemes()
     }
 }
 

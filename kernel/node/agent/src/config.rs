@@ -40,6 +40,8 @@ pub struct AgentConfig {
     pub key_pem: String,
     /// File for a renewed certificate and its key. `None`: not stored, since the agent gets another one at each start.
     pub identity_file: Option<PathBuf>,
+    /// The file of `ca_pem`, which a rotation of the authority replaces.
+    pub authority_file: Option<PathBuf>,
     /// The shim's binary.
     pub shim: PathBuf,
     /// The binary that has the `__wasm` subcommand.
@@ -116,6 +118,7 @@ impl AgentConfig {
             cert_pem: String::new(),
             key_pem: String::new(),
             identity_file: None,
+            authority_file: None,
             sampan: PathBuf::from("/proc/self/exe"),
             template: None,
             data_plane: None,

@@ -62,4 +62,7 @@ pub struct OverlayStatus {
     pub peers: Vec<PeerStatus>,
     /// Dropped packets that belong to no peer.
     pub drops: Drops,
+    /// The trusted authorities in PEM. Empty from a worker that can trust only one.
+    #[serde(default)]
+    pub authorities: String,
 }

@@ -105,7 +105,7 @@ pub struct Network {
 impl PreparedNetwork {
     /// Finds the data plane of an earlier agent, and sets up the overlay, the datapath and the sockets of DNS, as far as
     /// possible. Blocks for some milliseconds. Must be called within a tokio runtime.
-    pub fn make(config: &NetworkConfig, range: PodCidr, credentials: &Credentials) -> Self {
+    pub fn make(config: &NetworkConfig, range: PodCidr, credentials: &Arc<Credentials>) -> Self {
         let health = HealthReporter::default();
         let data_plane = DataPlane::attach(&config.data, config.data_plane.clone(), settings(config, range));
         PreparedNetwork {
@@ -350,6 +350,12 @@ impl Network {
     /// Returns the peers of the overlay.
     pub async fn peers(&self) -> Vec<PeerStatus> {
         self.ask_data_plane(overlay::peers).await
+    }
+
+    /// Returns whether the overlay trusts these authorities, or has no peers.
+    pub async fn overlay_trusts(&self, ca_pem: &str) -> bool {
+        let overlay = self.ask_data_plane(|data_plane, _| data_plane.overlay()).await;
+        overlay.peers.is_empty() || overlay.authorities == ca_pem
     }
 
     /// Returns all metrics in Prometheus' text format.

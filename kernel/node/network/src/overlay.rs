@@ -48,15 +48,15 @@ pub fn interface_name(owner: &str) -> String {
     interfaces::owned_name("so", owner, "overlay")
 }
 
-/// Gives the data plane the node's certificate and the revocations, and their changes until the handle is dropped. Must be
-/// called within a tokio runtime.
-pub fn share_identity(data_plane: &DataPlane, credentials: &Credentials) -> AbortOnDropHandle<()> {
+/// Gives the data plane the node's certificate, the authorities and the revocations, and their changes until the handle is
+/// dropped. Must be called within a tokio runtime.
+pub fn share_identity(data_plane: &DataPlane, credentials: &Arc<Credentials>) -> AbortOnDropHandle<()> {
     let (data_plane, mut pairs) = (data_plane.clone(), credentials.pairs());
-    let authority = credentials.authority_pem().to_owned();
+    let credentials = credentials.clone();
     let mut revocations = credentials.revocations();
     let share = move |own: sampan_tls::KeyPair, revoked: sampan_tls::Revocations| {
         let mut changes = Changes::default();
-        changes.set::<Identity>(&(), Some(&(authority.clone(), own.into())));
+        changes.set::<Identity>(&(), Some(&(credentials.authority_pem(), own.into())));
         changes.set::<Revoked>(&(), Some(&revoked));
         data_plane.commit(changes);
     };

@@ -6,12 +6,13 @@ use super::{
 use anyhow::{Context, Result, bail};
 use sampan_agent::{Agent, AgentConfig};
 use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT};
+use sampan_auth::pki::Authority;
 use sampan_auth::revocation;
 use sampan_gateway::Gateway;
 use sampan_output::terminal;
 use sampan_server::{
     Server,
-    enroll::{Enrolled, enrolled, node_file, node_identity},
+    enroll::{Enrolled, authority_file, enrolled, node_file, node_identity},
     token::Role,
 };
 use sampan_session::{contexts::Access, failure};
@@ -154,6 +155,7 @@ impl Cluster {
         let address = config.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         listen_for_others(&mut config, &settings, address).await;
         config.identity_file = Some(node_file(&settings.data));
+        config.authority_file = Some(authority_file(&settings.data));
         let agent = ports::start_agent(config, &settings).await?;
         settings.save_flags();
         Ok(Cluster {
@@ -261,14 +263,16 @@ impl Cluster {
     }
 
     /// Returns the access to the cluster. On a server it has a new certificate if the first one is due, as after a correction of
-    /// the clock, or revoked.
+    /// the clock, or revoked, or of an earlier authority.
     pub fn access(&self) -> Access {
         let mut access = self.access.clone();
-        if let Some(server) = &self.server
-            && Certificate::of_pem(&access.cert_pem).is_ok_and(|first| {
-                first.is_due(jiff::Timestamp::now()) || revocation::is_revoked(&server.replica().snapshot(), &first)
-            })
-            && let Ok(keys) = server.authority().issue_admin()
+        let Some(server) = &self.server else { return access };
+        access.ca_pem = server.authority().ca_pem();
+        if Certificate::of_pem(&access.cert_pem).is_ok_and(|first| {
+            first.is_due(jiff::Timestamp::now())
+                || revocation::is_revoked(&server.replica().snapshot(), &first)
+                || !server.authority().is_issuer_of(&first)
+        }) && let Ok(keys) = server.authority().issue_admin()
         {
             (access.cert_pem, access.key_pem) = (keys.cert_pem, keys.key_pem);
         }
@@ -348,6 +352,10 @@ impl Cluster {
         all.collect()
     }
 
+    pub(super) fn authority(&self) -> Option<&Authority> {
+        self.server.as_ref().map(Server::authority)
+    }
+
     /// Reports whether this machine runs a server.
     pub fn has_server(&self) -> bool {
         self.server.is_some()
@@ -405,7 +413,7 @@ fn admin_access(settings: &Settings, server: &Server) -> Result<Access> {
         server: format!("https://{address}"),
         tls_server_name: SERVERS_HOST.to_owned(),
         namespace: DEFAULT_NAMESPACE.to_owned(),
-        ca_pem: server.authority().ca_pem().to_owned(),
+        ca_pem: server.authority().ca_pem(),
         cert_pem: keys.cert_pem,
         key_pem: keys.key_pem,
     })

@@ -118,6 +118,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
             () = context::keep_servers(&cluster, &config), if cluster.has_server() => {}
+            () = context::follow_authority(&cluster, &config) => {}
             () = clock::follow(&cluster, &data, &config) => {}
             () = memory::keep_releasing() => {}
         }

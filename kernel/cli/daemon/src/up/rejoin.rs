@@ -171,7 +171,7 @@ fn earlier_access(data: &Path, known: &[String], is_node: bool) -> Option<Access
     let dir = Some(data.join("server")).filter(|dir| dir.join("ca.crt").exists())?;
     let authority = Authority::open(&dir, "").ok()?;
     let keys = authority.issue_recovery().ok()?;
-    Some(servers::access("", known, authority.ca_pem(), &keys))
+    Some(servers::access("", known, &authority.ca_pem(), &keys))
 }
 
 /// Links the files of the earlier identity into a new directory, moves a server's state there, and returns it.

@@ -17,7 +17,7 @@ pub const SERVERS: &str = "servers";
 
 #[rustfmt::skip]
 const RESOURCES: &[&str] = &[
-    "nodes", "namespaces", plugin::RESOURCE,
+    "nodes", "namespaces", plugin::RESOURCE, "clusters.sampan.dev", "members.sampan.dev",
     "pods", "deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps", "daemonsets.apps",
     "jobs.batch", CRON_JOBS, "horizontalpodautoscalers.autoscaling",
     "services", SLICES, INGRESSES,

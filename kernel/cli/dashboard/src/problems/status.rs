@@ -31,6 +31,12 @@ pub fn of(doc: &Doc) -> Option<Problem> {
             "APIService" => with_status(doc, &["Available"], "False"),
             "CustomResourceDefinition" => with_status(doc, &["NamesAccepted", "Established"], "False"),
             "Plugin" => plugin(doc),
+            "Cluster" => rotation(doc),
+            "Member" => doc
+                .at("/status/encryption/problem")
+                .as_str()
+                .filter(|why| !why.is_empty())
+                .map(|why| Problem::wrong("EncryptionFailed", why)),
             "Event" if doc.text("/type") == "Warning" => {
                 let (reason, message) = (doc.text("/reason"), doc.text("/message"));
                 Some(Problem::new(Level::Wrong, reason, message, last_seen(&doc.value)))
@@ -49,6 +55,15 @@ pub fn of_custom(object: &Value) -> Option<Problem> {
     let refusal = all(&["Accepted", "Programmed", "Synced", "Healthy"]).find(|found| found["status"] == "False");
     let found = failure.or(unmet).or(refusal);
     deletion(object).or_else(|| found.map(|found| Problem::of_condition(found).at(Level::Waiting)))
+}
+
+fn rotation(cluster: &Doc) -> Option<Problem> {
+    let step = cluster.at("/status/authority/step").as_str()?;
+    let message = format!(
+        "the rotation of the authority is at the step {step}. Until `sampan certificate rotate-authority` completes it, the old \
+         key gives access, and no server can join"
+    );
+    (step != "Done").then(|| Problem::wrong("RotationUnfinished", &message))
 }
 
 fn deletion(object: &Value) -> Option<Problem> {

@@ -257,3 +257,12 @@ fn a_stuck_namespace_names_the_finalizers_of_its_objects() {
     namespace["metadata"]["deletionTimestamp"] = LONG_AGO.into();
     finds(&[("ns", namespace)], "a/b in 1 resource");
 }
+
+#[test]
+fn unfinished_changes_of_keys_are_problems() {
+    let cluster = |step: &str| [("clusters", json!({"status": {"authority": {"step": step}}}))];
+    finds(&cluster("Issuing"), "rotate-authority");
+    finds(&cluster("Done"), "");
+    let member = json!({"status": {"encryption": {"problem": "no space"}}});
+    finds(&[("members", member)], "no space");
+}

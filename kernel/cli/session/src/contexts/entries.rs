@@ -2,7 +2,7 @@
 use super::{Access, Context, Contexts, decode};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use sampan_output::terminal;
-use sampan_tls::Certificate;
+use sampan_tls::{Certificate, share_authority};
 
 impl Contexts {
     /// Writes the context of a server's administrator, makes it the current one, and returns its name. If the name belongs to
@@ -19,7 +19,7 @@ impl Contexts {
         let name = names.find(|name| self.conflict(&named(name), &admin(name)).is_none());
         let mut name = name.unwrap_or_default();
         // A context whose only address is now this server's cannot work, and scripts expect the new cluster under the name.
-        let is_succeeded = |old: Access| old.server == access.server && old.ca_pem.trim() != access.ca_pem.trim();
+        let is_succeeded = |old: Access| old.server == access.server && !share_authority(&old.ca_pem, &access.ca_pem);
         if name != *wanted && self.access(Some(wanted)).is_ok_and(is_succeeded) {
             terminal::warn(&format!(
                 "the context \"{wanted}\" was that of another cluster at {}: it is kept as \"{name}\"",
@@ -44,7 +44,7 @@ impl Contexts {
         };
         let trusts = |name: &str| {
             self.access(Some(name))
-                .is_ok_and(|found| found.ca_pem.trim() == ca_pem.trim())
+                .is_ok_and(|found| share_authority(&found.ca_pem, ca_pem))
         };
         let names = self.contexts.iter().map(|known| known.name.clone());
         names.filter(|name| is_named(name) && trusts(name)).collect()
@@ -55,7 +55,9 @@ impl Contexts {
         let name = &access.context;
         let pem = |data: &str| decode(data).unwrap_or_default();
         let cluster = self.clusters.iter().find(|known| known.name == *name);
-        if cluster.is_some_and(|known| pem(&known.cluster.certificate_authority_data).trim() != access.ca_pem.trim()) {
+        if cluster
+            .is_some_and(|known| !share_authority(&pem(&known.cluster.certificate_authority_data), &access.ca_pem))
+        {
             return Some(format!("cluster named \"{name}\""));
         }
         let context = self.contexts.iter().find(|known| known.name == *name);
@@ -100,6 +102,15 @@ impl Contexts {
         let context = self.context_mut(name);
         (context.cluster, context.user) = (name.clone(), user_name.to_owned());
         self.current_context.clone_from(name);
+    }
+
+    /// Sets the authorities that a context's cluster trusts, if the context exists.
+    pub fn replace_authorities(&mut self, name: &str, ca_pem: &str) {
+        let context = self.contexts.iter().find(|known| known.name == name);
+        let cluster = context.map(|known| &known.context.cluster);
+        if let Some(known) = self.clusters.iter_mut().find(|known| Some(&known.name) == cluster) {
+            known.cluster.certificate_authority_data = STANDARD.encode(ca_pem);
+        }
     }
 
     /// Returns the context of this name, which is added if it is missing.

@@ -91,8 +91,8 @@ impl ContextCertificate {
                  wrong. Compare them with `date`. If the server's clock is right, {HOW_TO_RENEW}"
             ),
             (Validity::Good, Some(AlertDescription::UnknownCA | AlertDescription::DecryptError)) => format!(
-                "The server does not trust its issuer, \"{issuer}\": it belongs to another cluster. Choose another \
-                 with --context or --server"
+                "The server does not trust its issuer, \"{issuer}\": it belongs to another cluster, or was replaced. \
+                 Choose another with --context or --server, or ask an administrator for a new certificate"
             ),
             (Validity::Good, alert) => {
                 let alert = alert.map_or_else(String::new, |alert| format!(" TLS alert: {alert:?}."));

@@ -3,6 +3,7 @@ mod decide;
 mod issue;
 mod renew;
 mod revoke;
+mod rotate_authority;
 mod rows;
 
 use crate::commands::version;
@@ -47,6 +48,8 @@ enum CertificateCommand {
     Revoke(revoke::RevokeArgs),
     /// Renew the certificate of the context, of a server or of a node
     Renew(RenewArgs),
+    /// Replace the cluster's certificate authority and the key of tokens, while pods run on
+    RotateAuthority(rotate_authority::RotateAuthorityArgs),
     /// Approve certificate signing requests
     #[command(after_help = "Example:\n  sampan certificate approve anna")]
     Approve(DecideArgs),
@@ -71,6 +74,7 @@ pub async fn run(args: CertificateArgs, global: &Global) -> Result<()> {
         CertificateCommand::Issue(args) => issue::run(args, global).await,
         CertificateCommand::Revoke(args) => revoke::run(args, &global.session()?).await,
         CertificateCommand::Renew(args) => renew::run(args, global).await,
+        CertificateCommand::RotateAuthority(args) => rotate_authority::run(args, global).await,
         CertificateCommand::Approve(args) => decide::run(args, "Approved", &global.session()?).await,
         CertificateCommand::Deny(args) => decide::run(args, "Denied", &global.session()?).await,
     }

@@ -57,9 +57,14 @@ pub async fn run(args: RenewArgs, global: &Global) -> Result<()> {
     if let Some(target) = args.target {
         return rotate(target, &global.session()?).await;
     }
-    let access = global.access()?;
+    context(args.data_dir.as_deref(), global).await
+}
+
+/// Renews the context at a server, or with the authority in a data directory.
+pub async fn context(data_dir: Option<&Path>, global: &Global) -> Result<()> {
+    let mut access = global.access()?;
     let request = Request::new()?;
-    let cert_pem = match &args.data_dir {
+    let cert_pem = match data_dir {
         Some(data) => renewal::sign(data, &access, &request)?,
         None => {
             // Not `Global::session`, which would warn that the certificate expires soon.
@@ -69,17 +74,25 @@ pub async fn run(args: RenewArgs, global: &Global) -> Result<()> {
                 addresses: Vec::new(),
             };
             let answer = session.retry(|| async { session.certificates().renew(asked.clone()).await });
-            answer.await?.cert_pem
+            let answer = answer.await?;
+            // Servers of earlier versions send none.
+            if !answer.ca_pem.is_empty() {
+                access.ca_pem = answer.ca_pem;
+            }
+            answer.cert_pem
         }
     };
     let pair = request.answered(cert_pem);
     keep(&contexts::path(global.config.as_deref())?, &access, &pair)
 }
 
-/// Writes the new certificate and key into the context.
+/// Writes the new certificate, its key and the authorities into the context.
 fn keep(path: &Path, access: &Access, pair: &KeyPair) -> Result<()> {
     credentials(access)?.check(pair)?;
-    Contexts::update(path, |contexts| contexts.replace_identity(&access.context, pair))?;
+    Contexts::update(path, |contexts| {
+        contexts.replace_authorities(&access.context, &access.ca_pem);
+        contexts.replace_identity(&access.context, pair)
+    })?;
     let certificate = Certificate::of_pem(&pair.cert_pem)?;
     println!(
         "context \"{}\": the certificate of \"{}\" was renewed and is valid until {}",

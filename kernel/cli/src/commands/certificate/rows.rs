@@ -181,6 +181,7 @@ mod tests {
             name: name.into(),
             der: der.to_vec().into(),
             problem: problem.into(),
+            ..Default::default()
         };
         let rows = [
             Row::of(message("authority", "lab", authority.certificate().der(), "")),
@@ -200,7 +201,7 @@ mod tests {
             "{text}"
         );
         assert!(lines[2].ends_with('d'), "{text}");
-        let age = rows[0].issued(authority.certificate()).duration_until(node.issued());
+        let age = rows[0].issued(&authority.certificate()).duration_until(node.issued());
         assert_eq!(age.as_hours(), 0, "{text}");
         assert!(lines[3].contains("<unknown>"), "{text}");
         assert!(table(&rows, true, node.issued()).contains("n1,10.0.0.1"));

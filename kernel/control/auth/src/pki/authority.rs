@@ -1,39 +1,33 @@
-//! The cluster's certificate authority: its key, created at the first start, and the certificates that it issues.
+//! The cluster's certificate authority: the certificates that it issues.
 //!
 //! Only the authority's own key is on disk. The server issues itself a new certificate at each start, so there is no second
 //! key to protect, and new names of the host take effect. Clients trust the authority, so they do not notice.
 //!
 //! Keeps the invariant C2 of `docs/internals/security.md`.
 use super::{
-    damage::is_damaged,
     generation::Generation,
     identity::{AUTHENTICATED, Identity, MASTERS, NODE_PREFIX, NODES, REQUEST_COMMENT, SERVER_PREFIX},
     request::{self, RequestError, SigningRequest},
+    signer::{Signer, io_error, new_key, set_validity, since_epoch},
+    signers::{Signers, Step},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, CustomExtension, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SigningKey,
-    SubjectPublicKeyInfo,
+    CertificateParams, CertificateSigningRequestParams, CustomExtension, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType, SigningKey, SubjectPublicKeyInfo,
 };
 use sampan_replica::peers::member_host;
-use sampan_tls::{
-    Certificate, KeyPair, Lifetimes, Lineage, Validity,
-    files::{private_dir, read_small, write_private},
-    lifetimes,
-};
+use sampan_tls::{Certificate, KeyPair, Lifetimes, Lineage, files::private_dir, lifetimes};
 use std::{
     collections::BTreeSet,
     io,
-    ops::Range,
     path::{Path, PathBuf},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    sync::Arc,
+    time::Duration,
 };
-use x509_parser::{pem::parse_x509_pem, prelude::FromDer};
-
-/// Size limit of key and certificate files.
-const MAX_FILE: u64 = 64 << 10;
+use tokio::sync::watch;
+use x509_parser::pem::parse_x509_pem;
 
 /// Suffix of the servers' names in TLS; node names must not end in it.
 const RESERVED: &str = ".sampan";
@@ -76,17 +70,16 @@ pub enum PkiError {
     Request(#[from] RequestError),
 }
 
-/// A cluster's certificate authority.
+/// A cluster's certificate authority. A rotation replaces its keys while it is in use.
 pub struct Authority {
-    issuer: Issuer<'static, rcgen::KeyPair>,
-    ca_pem: String,
-    certificate: Certificate,
+    signers: watch::Sender<Signers>,
     lifetimes: Lifetimes,
     pub generation: Generation,
 }
 
 /// Content of a certificate to issue.
 struct LeafUsage {
+    signer: Arc<Signer>,
     user: String,
     /// Empty: no group.
     group: String,
@@ -106,9 +99,9 @@ impl Authority {
         Authority { lifetimes, ..self }
     }
 
-    /// The authority's own certificate, parsed.
-    pub fn certificate(&self) -> &Certificate {
-        &self.certificate
+    /// The authority's own certificate, parsed. During a rotation it is the old one.
+    pub fn certificate(&self) -> Arc<Certificate> {
+        self.signers().current.certificate.clone()
     }
 
     /// Opens the authority in a directory, or creates it there.
@@ -116,26 +109,9 @@ impl Authority {
     /// # Errors
     /// I/O, or files that are damaged or do not match.
     pub fn open(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
-        private_dir(dir).map_err(io_error(dir))?;
-        let (cert_path, key_path) = (dir.join("ca.crt"), dir.join("ca.key"));
-        let cert = read_small(&cert_path, MAX_FILE).map_err(io_error(&cert_path))?;
-        let key = read_small(&key_path, MAX_FILE).map_err(io_error(&key_path))?;
-        match (cert, key) {
-            (Some(cert), Some(key)) => Self::load(cert, &key, &cert_path, &key_path)
-                .inspect(|authority| authority.generation.raise(Generation::read(dir))),
-            (Some(_), None) => Err(PkiError::Half {
-                present: cert_path,
-                missing: key_path,
-            }),
-            // The key is written first, so a key alone has signed nothing yet.
-            (None, _) => {
-                let authority = Self::make(cluster)?;
-                write_private(&key_path, authority.issuer.key().serialize_pem().as_bytes())
-                    .map_err(io_error(&key_path))?;
-                write_private(&cert_path, authority.ca_pem.as_bytes()).map_err(io_error(&cert_path))?;
-                Ok(authority)
-            }
-        }
+        let authority = Self::of(Signers::open(dir, cluster)?);
+        authority.generation.raise(Generation::read(dir));
+        Ok(authority)
     }
 
     /// Creates an authority without storing it.
@@ -143,72 +119,39 @@ impl Authority {
     /// # Errors
     /// If this machine provides no randomness.
     pub fn make(cluster: &str) -> Result<Self, PkiError> {
-        let subject = format!("sampan cluster {cluster}");
-        let failed = |error: rcgen::Error| PkiError::Issue {
-            subject: subject.clone(),
-            reason: error.to_string(),
-        };
-        let key = new_key().map_err(failed)?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name.remove(DnType::CommonName);
-        params.distinguished_name.push(DnType::CommonName, subject.clone());
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![
-            KeyUsagePurpose::KeyCertSign,
-            KeyUsagePurpose::CrlSign,
-            KeyUsagePurpose::DigitalSignature,
-        ];
-        set_validity(&mut params, authority_validity(since_epoch()));
-        let ca_pem = params.self_signed(&key).map_err(failed)?.pem();
-        let certificate = Certificate::of_pem(&ca_pem).map_err(|error| PkiError::Issue {
-            subject: subject.clone(),
-            reason: error.to_string(),
-        })?;
-        Ok(Authority {
-            issuer: Issuer::new(params, key),
-            ca_pem,
-            certificate,
-            lifetimes: Lifetimes::default(),
-            generation: Generation::default(),
-        })
+        Ok(Self::of(Signer::make(cluster)?.into()))
     }
 
-    fn load(ca_pem: String, key: &str, cert_path: &Path, key_path: &Path) -> Result<Self, PkiError> {
-        let damaged = |path: &Path, reason: &dyn std::fmt::Display| PkiError::Damaged {
-            path: path.to_owned(),
-            reason: reason.to_string(),
-        };
-        let key = rcgen::KeyPair::from_pem(key).map_err(|error| damaged(key_path, &error))?;
-        let (_, pem) = parse_x509_pem(ca_pem.as_bytes()).map_err(|error| damaged(cert_path, &error))?;
-        let certificate = pem.parse_x509().map_err(|error| damaged(cert_path, &error))?;
-        // Checked first: a changed public key is no fault of the key's file.
-        if is_damaged(&ca_pem) {
-            return Err(damaged(cert_path, &"it has changed since it was signed"));
-        }
-        let (_, own) = x509_parser::x509::SubjectPublicKeyInfo::from_der(&key.subject_public_key_info())
-            .map_err(|error| damaged(key_path, &error))
-            .map(|(rest, info)| (rest.len(), info.subject_public_key.data.to_vec()))?;
-        if certificate.public_key().subject_public_key.data[..] != own[..] {
-            return Err(damaged(
-                key_path,
-                &format_args!("it is not the key of {}", cert_path.display()),
-            ));
-        }
-        let certificate = Certificate::of_pem(&ca_pem).map_err(|error| damaged(cert_path, &error))?;
-        check_validity(&certificate, cert_path, Timestamp::now())?;
-        let issuer = Issuer::from_ca_cert_pem(&ca_pem, key).map_err(|error| damaged(cert_path, &error))?;
-        Ok(Authority {
-            issuer,
-            ca_pem,
-            certificate,
+    fn of(signers: Signers) -> Self {
+        Authority {
+            signers: watch::Sender::new(signers),
             lifetimes: Lifetimes::default(),
             generation: Generation::default(),
-        })
+        }
     }
 
-    /// The authority's own certificate in PEM, which all peers trust.
-    pub fn ca_pem(&self) -> &str {
-        &self.ca_pem
+    pub(crate) fn signers(&self) -> Signers {
+        self.signers.borrow().clone()
+    }
+
+    pub(crate) fn set_signers(&self, signers: Signers) {
+        self.signers.send_replace(signers);
+    }
+
+    /// Returns a future that ends at the first step of a rotation after this call.
+    pub fn changed(&self) -> impl Future<Output = ()> {
+        let mut changes = self.signers.subscribe();
+        async move { changes.changed().await.unwrap_or_default() }
+    }
+
+    /// Returns whether a client's certificate is of the authority that issues them now.
+    pub fn is_issuer_of(&self, client: &Certificate) -> bool {
+        client.is_issued_by(&self.signers().at(Step::Issuing).certificate)
+    }
+
+    /// The certificates that all peers trust, in PEM: two during a rotation.
+    pub fn ca_pem(&self) -> String {
+        Vec::from_iter(self.signers().all().map(|signer| signer.pem.as_str())).join("\n")
     }
 
     /// Issues a client's certificate: `common_name` is the user, `organisation` the group.
@@ -255,6 +198,7 @@ impl Authority {
             .chain([member_host(name), sampan_api::SERVERS_HOST.to_owned()])
             .collect();
         self.issue(&LeafUsage {
+            signer: self.signers().at(Step::Switching),
             user: format!("{SERVER_PREFIX}{name}"),
             group: MASTERS.to_owned(),
             names,
@@ -338,10 +282,10 @@ impl Authority {
         let comment = request::ia5_string(&format!("{REQUEST_COMMENT}{uid}"));
         params.custom_extensions = vec![CustomExtension::from_oid_content(COMMENT, comment)];
         let draft = params
-            .signed_by(&key, &self.issuer)
+            .signed_by(&key, &leaf.signer.issuer)
             .map_err(|error| leaf.failed(&error))?;
         let signed = request::with_subject(draft.der(), &request.subject, |bytes| {
-            self.issuer.key().sign(bytes).ok()
+            leaf.signer.issuer.key().sign(bytes).ok()
         });
         Ok(pem_of(
             &signed.ok_or_else(|| leaf.failed(&rcgen::Error::RingUnspecified))?,
@@ -350,17 +294,17 @@ impl Authority {
 
     /// The authority's private key, for another server of the cluster only.
     pub fn key_pem(&self) -> String {
-        self.issuer.key().serialize_pem()
+        self.signers().current.key_pem()
     }
 
     /// The authority's private key in PKCS #8, which also signs the tokens of ServiceAccounts.
-    pub(crate) fn key_der(&self) -> &[u8] {
-        self.issuer.key().serialized_der()
+    pub(crate) fn key_der(&self) -> Vec<u8> {
+        self.signers().current.issuer.key().serialize_der()
     }
 
     /// The authority's digest, as in tokens.
     pub fn fingerprint(&self) -> String {
-        fingerprint(&self.ca_pem)
+        self.certificate().fingerprint.clone()
     }
 
     /// Stores the authority of a joined cluster, in the files that [`Authority::open`] reads.
@@ -369,16 +313,15 @@ impl Authority {
     /// I/O, or a key and a certificate that do not match.
     pub fn adopt(dir: &Path, ca_pem: &str, key_pem: &str) -> Result<Self, PkiError> {
         let (cert_path, key_path) = (dir.join("ca.crt"), dir.join("ca.key"));
-        let authority = Self::load(ca_pem.to_owned(), key_pem, &cert_path, &key_path)?;
+        let signer = Signer::load(ca_pem.to_owned(), key_pem, &cert_path, &key_path)?;
         private_dir(dir).map_err(io_error(dir))?;
-        for (path, text) in [(&key_path, key_pem), (&cert_path, ca_pem)] {
-            write_private(path, text.as_bytes()).map_err(io_error(path))?;
-        }
-        Ok(authority)
+        signer.store(dir)?;
+        Ok(Self::of(signer.into()))
     }
 
     fn client(&self, user: &str, group: &str) -> LeafUsage {
         LeafUsage {
+            signer: self.signers().at(Step::Issuing),
             user: user.to_owned(),
             group: group.to_owned(),
             names: BTreeSet::new(),
@@ -396,6 +339,7 @@ impl Authority {
             });
         }
         Ok(LeafUsage {
+            signer: self.signers().at(Step::Issuing),
             user: format!("{NODE_PREFIX}{name}"),
             group: NODES.to_owned(),
             names: addresses.iter().cloned().chain([name.to_owned()]).collect(),
@@ -408,7 +352,7 @@ impl Authority {
     fn issue(&self, leaf: &LeafUsage) -> Result<KeyPair, PkiError> {
         let issue = || {
             let key = new_key()?;
-            let certificate = self.params(leaf)?.signed_by(&key, &self.issuer)?;
+            let certificate = self.params(leaf)?.signed_by(&key, &leaf.signer.issuer)?;
             Ok(KeyPair {
                 cert_pem: certificate.pem(),
                 key_pem: key.serialize_pem(),
@@ -421,7 +365,7 @@ impl Authority {
         let sign = || {
             let mut request = CertificateSigningRequestParams::from_pem(csr_pem)?;
             request.params = self.params(leaf)?;
-            Ok(request.signed_by(&self.issuer)?.pem())
+            Ok(request.signed_by(&leaf.signer.issuer)?.pem())
         };
         sign().map_err(|error: rcgen::Error| leaf.failed(&error))
     }
@@ -444,7 +388,10 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = leaf.usages.to_vec();
         params.use_authority_key_identifier_extension = true;
-        let (now, end) = (since_epoch(), self.certificate.not_after.as_duration().unsigned_abs());
+        let (now, end) = (
+            since_epoch(),
+            leaf.signer.certificate.not_after.as_duration().unsigned_abs(),
+        );
         set_validity(
             &mut params,
             now.saturating_sub(lifetimes::BACKDATED)..(now + leaf.life).min(end),
@@ -483,40 +430,6 @@ pub fn pem_of(der: &[u8]) -> String {
         "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
         lines.join("\n")
     )
-}
-
-fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> PkiError {
-    let path = path.to_owned();
-    |source| PkiError::Io { path, source }
-}
-
-fn new_key() -> Result<rcgen::KeyPair, rcgen::Error> {
-    rcgen::KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
-}
-
-fn since_epoch() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// Returns the validity of a new authority. It cannot be renewed, so it must cover the right time even if `now` is wrong.
-fn authority_validity(now: Duration) -> Range<Duration> {
-    let start = now.saturating_sub(lifetimes::BACKDATED).min(lifetimes::EARLIEST);
-    start..now.max(lifetimes::EARLIEST) + lifetimes::AUTHORITY
-}
-
-/// Sets the validity, in times since the Unix epoch.
-fn set_validity(params: &mut CertificateParams, valid: Range<Duration>) {
-    let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    (params.not_before, params.not_after) = (epoch + valid.start, epoch + valid.end);
-}
-
-fn check_validity(authority: &Certificate, path: &Path, now: Timestamp) -> Result<(), PkiError> {
-    let (path, from, until) = (path.to_owned(), authority.not_before, authority.not_after);
-    match authority.validity(now) {
-        Validity::Good => Ok(()),
-        Validity::NotYet => Err(PkiError::ClockBehind { path, now, from }),
-        Validity::Over => Err(PkiError::Expired { path, now, until }),
-    }
 }
 
 #[cfg(test)]
@@ -575,7 +488,7 @@ mod tests {
         let cert_pem = authority.sign_client(&who, &request.csr_pem).unwrap();
         let pair = request.answered(cert_pem);
         assert_eq!(identity(&pair), who);
-        sampan_tls::Credentials::new(authority.ca_pem(), &pair).unwrap();
+        sampan_tls::Credentials::new(&authority.ca_pem(), &pair).unwrap();
         assert!(authority.sign_client(&who, "rubbish").is_err());
         let more = Identity {
             groups: vec!["devs".to_owned(), "ops".to_owned()],
@@ -584,30 +497,6 @@ mod tests {
         let request = sampan_tls::Request::new().unwrap().csr_pem;
         let error = authority.sign_client(&more, &request).err().unwrap().to_string();
         assert!(error.contains("2 groups"), "no group is lost in silence: {error}");
-    }
-
-    #[test]
-    fn an_authority_made_under_a_wrong_clock_is_valid_under_the_right_one() {
-        let years = |count: u64| Duration::from_secs(count * 365 * 24 * 3600);
-        for clock in [years(0), years(57), years(100)] {
-            let valid = authority_validity(clock);
-            assert!(valid.contains(&clock) && valid.contains(&years(57)), "{valid:?}");
-        }
-    }
-
-    #[test]
-    fn a_clock_outside_of_the_validity_is_named() {
-        let authority = Authority::make("one").unwrap();
-        let error = |now: &str| {
-            let checked = check_validity(authority.certificate(), Path::new("ca.crt"), now.parse().unwrap());
-            checked.unwrap_err().to_string()
-        };
-        let (behind, ahead) = (error("1970-01-02T00:00:00Z"), error("2200-01-01T00:00:00Z"));
-        assert!(
-            behind.contains("clock says 1970-01-02") && behind.ends_with("set the clock"),
-            "{behind}"
-        );
-        assert!(ahead.contains("clock says 2200-01-01"), "{ahead}");
     }
 
     #[test]

@@ -38,7 +38,7 @@ mod tests {
     #[test]
     fn each_flipped_bit_is_found() {
         let authority = Authority::make("one").unwrap();
-        let intact = authority.ca_pem();
+        let intact = &*authority.ca_pem();
         for copy in [intact, intact.trim_end(), &intact.replace('\n', "\r\n")] {
             assert!(!is_damaged(copy), "{copy}");
         }

@@ -2,7 +2,7 @@
 //!
 //! Its holder may name any user, so no certificate of the cluster's authority must pass for it. Its key is derived from that
 //! authority's key, and Ed25519 signs without randomness, so all servers have the same certificate without storing one.
-use super::{Authority, KeyPair};
+use super::{Authority, KeyPair, Step, signer::Signer};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_ED25519,
@@ -27,10 +27,10 @@ fn named(common_name: &str, usage: KeyUsagePurpose) -> CertificateParams {
     params
 }
 
-impl Authority {
+impl Signer {
     fn front_proxy(&self) -> Result<(CertificateParams, rcgen::KeyPair), rcgen::Error> {
         let seed = hmac::sign(
-            &hmac::Key::new(hmac::HMAC_SHA256, self.key_der()),
+            &hmac::Key::new(hmac::HMAC_SHA256, self.issuer.key().serialized_der()),
             b"sampan front proxy",
         );
         let der = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX[..], seed.as_ref()].concat());
@@ -41,17 +41,28 @@ impl Authority {
             rcgen::KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?,
         ))
     }
+}
 
-    /// Returns the certificate of the front proxy's authority in PEM.
+impl Authority {
+    /// Returns the certificate of the front proxy's authority in PEM: two during a rotation.
     pub fn front_proxy_pem(&self) -> Result<String, rcgen::Error> {
-        let (params, key) = self.front_proxy()?;
-        Ok(params.self_signed(&key)?.pem())
+        let mut pem = String::new();
+        for signer in self.signers().all() {
+            let (params, key) = signer.front_proxy()?;
+            pem += &params.self_signed(&key)?.pem();
+        }
+        Ok(pem)
+    }
+
+    /// Returns a text that changes with the issuer of [`Authority::issue_front_proxy`].
+    pub fn front_proxy_id(&self) -> String {
+        self.signers().at(Step::Switching).certificate.fingerprint.clone()
     }
 
     /// Issues the certificate for one connection. Its key never leaves the memory, and it must outlast the connection, since
     /// extension servers verify it for each request.
     pub fn issue_front_proxy(&self) -> Result<KeyPair, rcgen::Error> {
-        let (authority, authority_key) = self.front_proxy()?;
+        let (authority, authority_key) = self.signers().at(Step::Switching).front_proxy()?;
         let mut params = named(FRONT_PROXY_CLIENT, KeyUsagePurpose::DigitalSignature);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
@@ -70,7 +81,7 @@ mod tests {
     #[test]
     fn the_servers_of_one_cluster_have_the_same_authority() {
         let (first, dir) = (Authority::make("one").unwrap(), tempfile::tempdir().unwrap());
-        let joined = Authority::adopt(dir.path(), first.ca_pem(), &first.key_pem()).unwrap();
+        let joined = Authority::adopt(dir.path(), &first.ca_pem(), &first.key_pem()).unwrap();
         let pem = |authority: &Authority| authority.front_proxy_pem().unwrap();
         assert_eq!(pem(&first), pem(&joined));
         assert_ne!(pem(&first), pem(&Authority::make("one").unwrap()));

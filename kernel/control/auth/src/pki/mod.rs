@@ -5,6 +5,8 @@ mod front_proxy;
 mod generation;
 mod identity;
 mod request;
+pub(crate) mod signer;
+mod signers;
 mod validity;
 
 pub use authority::{Authority, PkiError, fingerprint, pem_of};
@@ -13,6 +15,7 @@ pub use front_proxy::FRONT_PROXY_CLIENT;
 pub use generation::Generation;
 pub use identity::{AUTHENTICATED, Identity, IdentityError, MASTERS, NODE_PREFIX, NODES, SERVER_PREFIX};
 pub use request::{RequestError, SigningRequest};
+pub(crate) use signers::Step;
 pub use validity::{BoundObject, Validity};
 
 pub use sampan_tls::KeyPair;

@@ -15,7 +15,6 @@ use sampan_tls::{Certificate, Credentials, Revocation};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, codegen::BoxStream};
-use x509_parser::{parse_x509_certificate, pem::Pem};
 
 /// Size limit of a user's name, and of a reason.
 const MAX_TEXT: usize = 320;
@@ -61,6 +60,7 @@ impl TrustService {
         admin.lineage = self.authority.generation.new_lineage();
         let signed = self.authority.sign_client(&admin, &request.csr_pem);
         let cert_pem = signed.map_err(|error| ApiError::bad_request(error.to_string()))?;
+        self.credentials.note_client(&cert_pem);
         tracing::info!(
             user = admin.user,
             by = who.user,
@@ -98,17 +98,8 @@ impl TrustService {
 
     fn of_certificate(&self, der: &[u8]) -> Result<Revocation, ApiError> {
         let certificate = Certificate::of_der(der).map_err(|error| ApiError::bad_request(error.to_string()))?;
-        let has_signed = |authority: Pem| match (parse_x509_certificate(der), authority.parse_x509()) {
-            (Ok((_, leaf)), Ok(authority)) => {
-                !leaf.is_ca() && leaf.verify_signature(Some(authority.public_key())).is_ok()
-            }
-            _ => false,
-        };
-        let trusted = self.credentials.authority_pem();
-        if !Pem::iter_from_buffer(trusted.as_bytes())
-            .map_while(Result::ok)
-            .any(has_signed)
-        {
+        let trusted = Certificate::all_of_pem(&self.credentials.authority_pem());
+        if trusted.contains(&certificate) || !trusted.iter().any(|authority| certificate.is_issued_by(authority)) {
             return Err(ApiError::bad_request(format!(
                 "the certificate of {:?} is not that of a user of this cluster: check the file and the context",
                 certificate.user
@@ -132,7 +123,7 @@ impl TrustService {
             .map(message)
             .collect();
         rpc::TrustUpdate {
-            ca_pem: self.credentials.authority_pem().to_owned(),
+            ca_pem: self.credentials.authority_pem(),
             revocations,
             token_key: String::new(),
         }

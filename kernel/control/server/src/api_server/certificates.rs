@@ -14,10 +14,12 @@ use sampan_api::{
 use sampan_auth::{
     authorization,
     pki::{Authority, Identity},
+    rotation::{Machines, Rotator},
 };
+use sampan_keys::SharedKeys;
 use sampan_node_clients::NodeClients;
 use sampan_replica::{ReplicaHandle, peers::Peers};
-use sampan_tls::{Credentials, Renewer};
+use sampan_tls::{Certificate, Credentials, Renewer};
 use std::{future::Future, sync::Arc, time::Duration};
 use tonic::{Request, Response, transport::Channel};
 
@@ -46,19 +48,15 @@ pub struct Certificates {
     pub peers: Arc<Peers>,
     pub nodes: Arc<NodeClients>,
     pub authority: Arc<Authority>,
+    pub keys: Arc<SharedKeys>,
     pub own: OwnCertificateService,
 }
 
-send_sync!(Certificates: cluster_name, replica, peers, nodes, authority, own);
+send_sync!(Certificates: cluster_name, replica, peers, nodes, authority, keys, own);
 
-impl Certificates {
-    async fn list(&self) -> Vec<rpc::Certificate> {
-        let authority = rpc::Certificate {
-            role: AUTHORITY.to_owned(),
-            name: self.cluster_name.clone(),
-            der: self.authority.certificate().der().to_vec().into(),
-            problem: String::new(),
-        };
+#[tonic::async_trait]
+impl Machines for Certificates {
+    async fn survey(&self) -> Vec<rpc::Certificate> {
         let mut others: Vec<rpc::Certificate> = stream::iter(self.others().await)
             .map(|bearer| async move { bearer.show().await })
             .buffer_unordered(MAX_CONCURRENT)
@@ -66,9 +64,32 @@ impl Certificates {
             .await;
         // Servers before nodes.
         others.sort_by(|one, other| (&other.role, &one.name).cmp(&(&one.role, &other.name)));
-        let mut found = vec![authority, self.own.current()];
-        found.extend(others);
-        found
+        others.insert(0, self.own.current());
+        others
+    }
+
+    async fn renew_node(&self, name: &str) -> Result<rpc::Certificate, ApiError> {
+        let (role, name) = (NODE.to_owned(), name.to_owned());
+        self.rotate(&rpc::RotateRequest { role, name }).await
+    }
+}
+
+impl Certificates {
+    async fn list(&self) -> Vec<rpc::Certificate> {
+        let machines = self.survey().await.into_iter().map(|shown| rpc::Certificate {
+            ca_pem: String::new(),
+            clients: Vec::new(),
+            ..shown
+        });
+        let authorities = Certificate::all_of_pem(&self.authority.ca_pem())
+            .into_iter()
+            .map(|authority| rpc::Certificate {
+                role: AUTHORITY.to_owned(),
+                name: self.cluster_name.clone(),
+                der: authority.der().to_vec().into(),
+                ..Default::default()
+            });
+        authorities.chain(machines).collect()
     }
 
     /// Returns the other servers and all nodes.
@@ -123,7 +144,11 @@ impl Certificates {
         };
         let cert_pem = signed.map_err(|error| ApiError::bad_request(error.to_string()))?;
         tracing::info!(user = who.user, "renewed a certificate");
-        Ok(rpc::RenewResponse { cert_pem })
+        self.own.credentials.note_client(&cert_pem);
+        Ok(rpc::RenewResponse {
+            cert_pem,
+            ca_pem: authority.ca_pem(),
+        })
     }
 
     async fn rotate(&self, request: &rpc::RotateRequest) -> Result<rpc::Certificate, ApiError> {
@@ -164,8 +189,8 @@ impl CertificateHolder {
             Err(error) => rpc::Certificate {
                 role: role.to_owned(),
                 name,
-                der: Default::default(),
                 problem: error.message,
+                ..Default::default()
             },
         }
     }
@@ -209,6 +234,22 @@ impl rpc::certificates_server::Certificates for Certificates {
         authorization::check_admin(&caller(&request)?, "renew the certificates of servers and nodes")?;
         Ok(Response::new(self.rotate(request.get_ref()).await?))
     }
+
+    async fn rotate_authority(
+        &self,
+        request: Request<rpc::RotateAuthorityRequest>,
+    ) -> RpcResult<rpc::RotationProgress> {
+        authorization::check_admin(&caller(&request)?, "replace the cluster's authority")?;
+        let rotator = Rotator {
+            cluster_name: &self.cluster_name,
+            replica: &self.replica,
+            keys: &self.keys,
+            authority: &self.authority,
+            machines: self,
+            request: request.get_ref(),
+        };
+        Ok(Response::new(rotator.advance().await?))
+    }
 }
 
 /// Implementation of the service `OwnCertificate`, for this server's certificate.
@@ -223,11 +264,21 @@ impl OwnCertificateService {
     fn current(&self) -> rpc::Certificate {
         let own = self.peers.own().member;
         let name = self.peers.book().get(own).map(|peer| peer.name).unwrap_or_default();
+        let clients = self
+            .credentials
+            .seen_clients()
+            .into_iter()
+            .map(|(client, idle)| rpc::SeenClient {
+                der: client.der().to_vec().into(),
+                idle_seconds: idle.as_secs(),
+            });
         rpc::Certificate {
             role: SERVER.to_owned(),
             name,
             der: self.credentials.certificate().der().to_vec().into(),
             problem: String::new(),
+            ca_pem: self.credentials.authority_pem(),
+            clients: clients.collect(),
         }
     }
 

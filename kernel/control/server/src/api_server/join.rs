@@ -163,6 +163,7 @@ impl Membership {
     fn server(&self, attempt: &JoinAttempt<'_>, state: &Snapshot) -> Result<(Write, rpc::JoinResponse), ApiError> {
         let request = attempt.request;
         attempt.build.check(state)?;
+        sampan_auth::rotation::check_server_join(state, &self.authority)?;
         if request.standby {
             features::require(state, Feature::Standbys)?;
         }
@@ -223,7 +224,7 @@ impl Membership {
             service_cidr: ranges.services.to_string(),
             cluster: self.peers.own().cluster.clone(),
             cluster_name: self.cluster_name.clone(),
-            ca_pem: self.authority.ca_pem().to_owned(),
+            ca_pem: self.authority.ca_pem(),
             servers: known.iter().map(|peer| peer.address.clone()).collect(),
             members: match role {
                 Role::Server => known.into_iter().map(address_of).collect(),

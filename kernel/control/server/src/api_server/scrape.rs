@@ -159,7 +159,7 @@ fn add_objects(exposition: &mut Exposition, state: &Snapshot) {
 
 fn add_certificates(exposition: &mut Exposition, server: &ServerStatus) {
     let own = server.credentials.certificate();
-    for (name, certificate) in [("server", &*own), ("authority", server.credentials.authority())] {
+    for (name, certificate) in [("server", &*own), ("authority", &*server.credentials.authority())] {
         exposition.add(
             "sampan_certificate_expiration_timestamp_seconds",
             "When a certificate expires, in Unix time",

@@ -73,6 +73,7 @@ pub fn plans(tokens: &AccountTokens, state: &Snapshot, changed: &Changed) -> Res
     if !features::enabled(state, Feature::Access) {
         return Ok(Vec::new());
     }
+    // A rotation changes it, and then writes its next step to the Cluster object, which runs this loop.
     let pem = tokens.authority().ca_pem();
     // The state may lack the system namespaces: the first start creates them just before these objects.
     let mut namespaces = BTreeSet::from(OF_KUBERNETES.map(Arc::from));

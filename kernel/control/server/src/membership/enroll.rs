@@ -164,6 +164,11 @@ pub fn node_file(dir: &Path) -> PathBuf {
     dir.join(NODE_FILE)
 }
 
+/// Returns the path of the file with the authorities that a node trusts.
+pub fn authority_file(dir: &Path) -> PathBuf {
+    dir.join(AUTHORITY_FILE)
+}
+
 /// Returns the authority's certificate, and the node's current certificate and key.
 ///
 /// # Errors
@@ -275,7 +280,8 @@ pub async fn request_admission(ask: &Enroll) -> Result<Admission, EnrollError> {
     };
     Ok(Admission {
         enrolled,
-        ca_pem,
+        // During a rotation it has the new authority, too.
+        ca_pem: welcome.ca_pem,
         secret,
         generation: welcome.generation,
     })

@@ -24,7 +24,7 @@ impl OwnCertificate {
         let first = authority.issue_server(name, &names)?;
         let (renewer, renewal_requests) = renewer();
         Ok(OwnCertificate {
-            credentials: Credentials::new(authority.ca_pem(), &first)?,
+            credentials: Credentials::new(&authority.ca_pem(), &first)?,
             renewer,
             renewal_requests,
             authority: authority.clone(),

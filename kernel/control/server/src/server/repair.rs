@@ -182,7 +182,7 @@ impl PendingRepair {
         } = self;
         require_authority(&own.dir)?;
         let authority = Authority::open(&own.dir, "")?;
-        let credentials = Credentials::new(authority.ca_pem(), &authority.issue_recovery()?)?;
+        let credentials = Credentials::new(&authority.ca_pem(), &authority.issue_recovery()?)?;
         let next = own.dir.join(NEXT_ID);
         let failed = |source| StartError::io(&next, source);
         // Joins draw ids of 32 bits, so these never meet one of theirs.

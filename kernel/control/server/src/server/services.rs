@@ -28,6 +28,7 @@ use sampan_auth::{
     authentication::Authenticator,
     pki::Authority,
     revocation::{self, TrustService},
+    rotation::Follower,
 };
 use sampan_backup::schedule::Snapshots;
 use sampan_keys::{Encryption, SharedKeys};
@@ -106,6 +107,7 @@ impl Parts<'_> {
                 peers: self.peers.clone(),
                 nodes: self.nodes.clone(),
                 authority: self.authority.clone(),
+                keys: self.keys.clone(),
                 own: self.certificate.clone(),
             },
             peers: PeersService {
@@ -150,6 +152,7 @@ impl Parts<'_> {
                 closing(),
             )),
             spawn_loop(steps.open_calls.clone().keep_checked(replica(), closing())),
+            spawn_loop(self.rotation().run(closing())),
             spawn_loop(move_volumes(services.volumes.clone(), closing())),
             spawn_loop(follow_plugins(Arc::new(self.plugins()), closing())),
             spawn_loop(retention::run(replica(), services.objects.reader.clone(), closing())),
@@ -195,6 +198,17 @@ impl Parts<'_> {
                 extensions,
                 kube_api: self.kube_api.clone(),
             },
+        }
+    }
+
+    fn rotation(&self) -> Follower {
+        Follower {
+            replica: self.replica.clone(),
+            keys: self.keys.clone(),
+            authority: self.authority.clone(),
+            dir: self.config.data.clone(),
+            credentials: self.certificate.credentials.clone(),
+            renewer: self.certificate.renewer.clone(),
         }
     }
 

@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Returns the certificate in a new handshake.
 async fn shown(bench: &TestServer) -> Certificate {
     let authority = bench.server().authority();
-    let credentials = Credentials::new(authority.ca_pem(), &authority.issue_admin().unwrap()).unwrap();
+    let credentials = Credentials::new(&authority.ca_pem(), &authority.issue_admin().unwrap()).unwrap();
     let address = bench.server().local_addr().to_string();
     let mut dialer = credentials.dialer(Tcp(address), sampan_api::SERVERS_HOST).unwrap();
     let stream = dialer.call("http://any".parse().unwrap()).await.unwrap().into_inner();

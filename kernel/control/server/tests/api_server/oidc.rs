@@ -87,7 +87,7 @@ async fn start(issuer: &str, trusted: &Authority) -> TestServer {
     config.oidc = Some(OidcConfig {
         issuer_url: issuer.to_owned(),
         client_id: "cluster".to_owned(),
-        ca_pem: Some(trusted.ca_pem().to_owned()),
+        ca_pem: Some(trusted.ca_pem()),
         username_claim: "email".to_owned(),
         groups_claim: Some("groups".to_owned()),
         required_claims: vec![("tenant".to_owned(), "a".to_owned())],

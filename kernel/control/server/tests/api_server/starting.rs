@@ -12,7 +12,7 @@ use tonic_reflection::pb::v1::{
 async fn a_restart_keeps_data_authority_and_uids() {
     let mut bench = TestServer::start().await;
     let made = bench.objects().create(config_map("c", "1")).await.unwrap();
-    let ca = bench.server().authority().ca_pem().to_owned();
+    let ca = bench.server().authority().ca_pem();
     let admin = bench.server().authority().issue_admin().unwrap();
     let revision = bench.server().replica().snapshot().revision();
     bench.restart().await.unwrap();

@@ -70,7 +70,7 @@ impl Link {
             };
             let began = Instant::now();
             let Err(status) = self.stream_messages(&peers, &peer, &mut waiting, &mut messages).await else {
-                return;
+                continue;
             };
             if began.elapsed() > MIN_REACHABLE {
                 backoff.reset();
@@ -98,7 +98,7 @@ impl Link {
     }
 
     /// Opens a stream and sends messages until it breaks. Those that were not sent stay in `waiting`. Returns without an
-    /// error only when the sender's side of the channel is closed.
+    /// error when the sender's side of the channel is closed, or when new credentials need a new stream.
     async fn stream_messages(
         &self,
         peers: &Arc<Peers>,
@@ -106,6 +106,7 @@ impl Link {
         waiting: &mut Vec<Message>,
         messages: &mut mpsc::Receiver<Message>,
     ) -> Result<(), Status> {
+        let generation = peers.credentials.generation();
         let mut client = client(peers, peer).await?;
         let (chunks, receiver) = mpsc::channel(MAX_IN_FLIGHT);
         let mut answering = client.clone();
@@ -133,6 +134,11 @@ impl Link {
                 sent = chunks.send(chunk) => if sent.is_err() {
                     return Err(end_of(call.await));
                 },
+            }
+            if generation != peers.credentials.generation() {
+                // The peer answers when it has taken all messages.
+                drop(chunks);
+                return call.await.map(drop);
             }
             tokio::select! {
                 result = &mut call => return Err(end_of(result)),

@@ -58,7 +58,7 @@ impl Tokens {
             .config_maps
             .entry(service_account::AUTHORITY_CONFIG_MAP.to_owned());
         authority.or_insert_with(|| ConfigMap {
-            data: Some([("ca.crt".to_owned(), node.config.ca_pem.clone())].into()),
+            data: Some([("ca.crt".to_owned(), node.credentials.authority_pem())].into()),
             ..ConfigMap::default()
         });
     }

@@ -1,4 +1,4 @@
-//! Follows what the servers trust, and stores the revocations for a start without servers.
+//! Follows what the servers trust, and stores it for a start without servers.
 use crate::node::Node;
 use sampan_api::{ApiError, rpc};
 use sampan_client::Backoff;
@@ -42,7 +42,7 @@ pub async fn follow_trust(node: Arc<Node>) {
         }
     };
     // Side by side, so that a stalled disk delays no revocation.
-    futures::future::join(keep_stored(&node), following).await;
+    futures::future::join3(keep_stored(&node), keep_authorities_stored(&node), following).await;
 }
 
 async fn follow(node: &Node) -> Result<(), ApiError> {
@@ -67,7 +67,32 @@ fn apply(node: &Node, update: rpc::TrustUpdate) {
         lineage: one.lineage,
     });
     node.credentials.set_revocations(Vec::from_iter(revocations).into());
+    if let Err(error) = node.credentials.set_authorities(&update.ca_pem) {
+        tracing::warn!(%error, "cannot trust the servers' authorities");
+    }
     node.credentials.close_refused();
+}
+
+async fn keep_authorities_stored(node: &Node) {
+    let Some(path) = &node.config.authority_file else {
+        return;
+    };
+    let (mut changes, mut stored) = (node.credentials.pairs(), node.config.ca_pem.clone());
+    while changes.changed().await.is_ok() {
+        let trusted = node.credentials.authority_pem();
+        if trusted == stored {
+            continue;
+        }
+        let (file, text) = (path.clone(), trusted.clone());
+        let written = tokio::task::spawn_blocking(move || write_private(&file, text.as_bytes())).await;
+        if let Err(error) = written.unwrap_or_else(|error| Err(error.into())) {
+            tracing::warn!(path = %path.display(), %error, "cannot store the authorities");
+            tokio::time::sleep(LONG_DELAY).await;
+            changes.mark_changed();
+        } else {
+            stored = trusted;
+        }
+    }
 }
 
 async fn keep_stored(node: &Node) {

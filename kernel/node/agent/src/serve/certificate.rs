@@ -10,13 +10,34 @@ pub struct OwnCertificateService {
 }
 
 impl OwnCertificateService {
-    fn shown(&self) -> rpc::Certificate {
+    async fn shown(&self) -> rpc::Certificate {
+        let ca_pem = self.node.credentials.authority_pem();
         rpc::Certificate {
             role: "node".to_owned(),
             name: self.node.config.name.clone(),
             der: self.node.credentials.certificate().der().to_vec().into(),
-            problem: String::new(),
+            problem: self.lag(&ca_pem).await.unwrap_or_default(),
+            ca_pem,
+            clients: Vec::new(),
         }
+    }
+
+    /// Says which part of the node does not have the authorities that the agent trusts.
+    async fn lag(&self, ca_pem: &str) -> Option<String> {
+        let (config, name) = (&self.node.config, &self.node.config.name);
+        if let Some(path) = &config.authority_file
+            && !tokio::fs::read_to_string(path)
+                .await
+                .is_ok_and(|stored| stored == ca_pem)
+        {
+            return Some(format!(
+                "node \"{name}\" has not stored its authorities in {}",
+                path.display()
+            ));
+        }
+        let is_behind = !self.node.network.as_ref()?.overlay_trusts(ca_pem).await;
+        is_behind
+            .then(|| format!("the data plane of node \"{name}\" is of an earlier version, or has other authorities"))
     }
 }
 
@@ -24,7 +45,7 @@ impl OwnCertificateService {
 impl rpc::own_certificate_server::OwnCertificate for OwnCertificateService {
     async fn show(&self, request: Request<rpc::ShowOwnRequest>) -> Result<Response<rpc::Certificate>, Status> {
         authorization::check(&request)?;
-        Ok(Response::new(self.shown()))
+        Ok(Response::new(self.shown().await))
     }
 
     async fn rotate(&self, request: Request<rpc::RotateOwnRequest>) -> Result<Response<rpc::Certificate>, Status> {
@@ -34,6 +55,6 @@ impl rpc::own_certificate_server::OwnCertificate for OwnCertificateService {
             let name = &self.node.config.name;
             ApiError::unavailable(format!("node \"{name}\" cannot renew its certificate: {why}"))
         })?;
-        Ok(Response::new(self.shown()))
+        Ok(Response::new(self.shown().await))
     }
 }

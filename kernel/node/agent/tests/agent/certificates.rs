@@ -14,7 +14,17 @@ impl rpc::certificates_server::Certificates for Issuing {
     async fn renew(&self, request: Request<rpc::RenewRequest>) -> Result<Response<rpc::RenewResponse>, Status> {
         let csr_pem = request.into_inner().csr_pem;
         let cert_pem = self.0.sign("system:node:n1", "system:nodes", &csr_pem, LIFE);
-        Ok(Response::new(rpc::RenewResponse { cert_pem }))
+        Ok(Response::new(rpc::RenewResponse {
+            cert_pem,
+            ca_pem: self.0.ca_pem.clone(),
+        }))
+    }
+
+    async fn rotate_authority(
+        &self,
+        _: Request<rpc::RotateAuthorityRequest>,
+    ) -> Result<Response<rpc::RotationProgress>, Status> {
+        Err(Status::unimplemented("not of this test"))
     }
 
     async fn list(

@@ -106,6 +106,7 @@ impl OverlayService {
     fn set_identity(&mut self, authority: String, own: &KeyPair) {
         let set = match &self.credentials {
             Some((known, credentials)) if *known == authority => credentials.replace(own),
+            // The handover to a new overlay replaces all connections, which may be of a retired authority.
             _ => Credentials::new(&authority, own)
                 .map(|credentials| (self.credentials, self.running) = (Some((authority, credentials)), None)),
         };
@@ -170,6 +171,7 @@ impl OverlayService {
             Some(OverlayStatus {
                 peers: overlay.peers().ok()?,
                 drops: overlay.drops().ok()?,
+                authorities: self.credentials.as_ref()?.0.clone(),
             })
         };
         self.running.as_ref().and_then(of).unwrap_or_default()
