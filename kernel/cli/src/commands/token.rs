@@ -12,6 +12,7 @@ use std::time::Duration;
 const EXAMPLES: &str = "Examples:
   sampan token create                                   # for nodes, valid for a day
   sampan token create --role server --single-use --ttl 10m
+  sampan token create --node n1                         # n1 joins again, and keeps its labels
   sampan token list
   sampan token revoke 1a2b3c4d";
 
@@ -36,6 +37,9 @@ enum TokenCommand {
         /// Allow only one machine to join with this token
         #[arg(long)]
         single_use: bool,
+        /// Let one machine take over this existing node, with its labels, taints and pods
+        #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        node: Option<String>,
         /// Description of the token's use
         #[arg(long, default_value = "", hide_default_value = true)]
         description: String,
@@ -76,6 +80,7 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
             ttl,
             single_use,
             description,
+            node,
         } => {
             let request = rpc::CreateTokenRequest {
                 role: match role {
@@ -85,9 +90,13 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
                 ttl_seconds: u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX),
                 single_use,
                 description,
-                node: String::new(),
+                node: node.clone().unwrap_or_default(),
             };
             let made = session.once(session.membership().create_token(request)).await?;
+            if let (Some(node), Some(stored)) = (node, &made.object) {
+                let is_bound = stored.object()?.field_value("spec")["nodeName"] == node;
+                anyhow::ensure!(is_bound, "the server is too old for --node: upgrade it");
+            }
             println!("{}", made.token);
             Ok(())
         }

@@ -192,42 +192,57 @@ impl Node {
     }
 }
 
+/// Returns the serial number of the node in the output of `certificate list`.
+fn node_serial(text: &str) -> Value {
+    let list: Value = serde_json::from_str(text).unwrap();
+    let all = list["certificates"].as_array().unwrap();
+    all.iter().find(|one| one["role"] == "node").unwrap()["serial"].clone()
+}
+
 #[test]
 fn a_node_with_an_expired_certificate_can_join_again() {
     let stage = TestServer::new();
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("data");
     let server = stage.ok("status -o jsonpath={.server}");
-    let join = || {
-        let token = stage.ok("token create");
+    let join_with = |command: &str| {
+        let token = stage.ok(command);
         format!(
             "join {} --token {}",
             server.trim_start_matches("https://"),
             token.trim()
         )
     };
+    let join = || join_with("token create");
     let mut node = Node::start(home.path(), &data, &join());
     node.until_ready();
     let listed = stage.until("certificate list -o json", |text| text.contains("system:node:n1"));
-    let serial = |text: &str| {
-        let list: Value = serde_json::from_str(text).unwrap();
-        let all = list["certificates"].as_array().unwrap().clone();
-        all.iter().find(|one| one["role"] == "node").unwrap()["serial"].clone()
-    };
     let output = stage.ok("certificate renew node/n1");
     assert!(output.contains("node \"n1\""), "{output}");
     let renewed = stage.ok("certificate list -o json");
-    assert_ne!(serial(&renewed), serial(&listed));
+    assert_ne!(node_serial(&renewed), node_serial(&listed));
     let kept = Certificate::of_pem(&fs::read_to_string(node_file(&data)).unwrap()).unwrap();
     assert_eq!(
-        serial(&renewed),
+        node_serial(&renewed),
         kept.serial,
         "the node uses the certificate on its disk"
     );
+    stage.ok("label node n1 zone=a");
+    stage.ok("taint node n1 own=yes:NoSchedule");
+    let other = home.path().join("other");
+    let refuses = |data: &Path, line: &str, words: &str| {
+        let mut machine = Node::start(home.path(), data, line);
+        Node::until(machine.0.stderr.take().unwrap(), words);
+    };
+    refuses(
+        &other,
+        &join_with("token create --node n1"),
+        "is running on another machine",
+    );
     drop(node);
+    refuses(&other, &join(), "is in the cluster already");
     // A node with a valid certificate refuses to join again.
-    let mut again = Node::start(home.path(), &data, &join());
-    Node::until(again.0.stderr.take().unwrap(), "already belongs to node");
+    refuses(&data, &join(), "already belongs to node");
 
     let over = authority(&stage, Duration::ZERO).issue_node("n1", &[]).unwrap();
     write_pair(&node_file(&data), &over).unwrap();
@@ -235,17 +250,16 @@ fn a_node_with_an_expired_certificate_can_join_again() {
     let mut node = Node::start(home.path(), &data, "up");
     let until = Certificate::of_pem(&over.cert_pem).unwrap().not_after;
     let output = Node::until(node.0.stderr.take().unwrap(), "expired at");
-    for words in [
-        "node \"n1\"",
-        &until.to_string(),
-        "sampan delete node n1",
-        "sampan join",
-    ] {
+    for words in ["node \"n1\"", &until.to_string(), "sampan token create", "sampan join"] {
         assert!(output.contains(words), "{words}: {output}");
     }
     drop(node);
-    stage.ok("delete node n1");
     let mut node = Node::start(home.path(), &data, &join());
     node.until_ready();
     stage.until("get nodes", |text| text.contains("n1") && !text.contains("NotReady"));
+    assert!(stage.ok("get nodes -l zone=a -o jsonpath={..taints}").contains("own"));
+    drop(node);
+    // The join has revoked the certificate that it was made with.
+    write_pair(&node_file(&data), &over).unwrap();
+    refuses(&data, &join(), "is in the cluster already");
 }

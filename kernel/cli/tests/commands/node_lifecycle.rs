@@ -243,6 +243,7 @@ fn a_node_joins_a_restored_cluster_only_when_asked_and_after_the_old_one_has_end
     let mut old = TestServer::new();
     let mut node = Machine::new();
     node.start(&format!("{} --name n1", join(&old, "node")));
+    old.ok("label node n1 zone=a");
     let new = restored(&old);
     let rejoin = format!("{} --rejoin", join(&new, "node"));
     let empty = Machine::new();
@@ -255,11 +256,14 @@ fn a_node_joins_a_restored_cluster_only_when_asked_and_after_the_old_one_has_end
     old.stop();
     node.refuses(&rejoin, "`sampan delete node n1`");
 
-    new.ok("delete node n1");
+    let (start, _) = rejoin.split_once("--token").unwrap();
+    let rejoin = format!("{start}--token {} --rejoin", new.ok("token create --node n1").trim());
+    node.refuses(&format!("{rejoin} --name n2"), "is for the node \"n1\"");
     let identity = fs::read(node.path("node.pem")).unwrap();
     let output = node.start(&rejoin);
     assert!(output.contains("as node \"n1\""), "it keeps its name: {output}");
-    new.ok("image ls --node n1");
+    new.until("image ls --node n1", |_| true);
+    assert_eq!(new.ok("get nodes -l zone=a -o name"), "node/n1\n");
     assert!(fs::read(node.aside().join("node.pem")).unwrap() == identity);
 }
 

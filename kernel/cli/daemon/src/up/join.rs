@@ -56,8 +56,8 @@ pub struct JoinFlags {
     /// Join as a standby server that does not vote until `sampan member promote`
     #[arg(long)]
     learner: bool,
-    /// Join with the data directory of an earlier membership, as after a restore: ends its pods, and keeps its name,
-    /// volumes and images
+    /// Join with the data directory of an earlier membership, as after a restore: keeps its name, volumes and images,
+    /// and its pods if the cluster still has its Node and its authority
     #[arg(long)]
     rejoin: bool,
 }

@@ -1,5 +1,6 @@
 //! `join --rejoin`: joins a machine with the data directory of an earlier membership. Volumes and images stay, the pods
-//! end, and the earlier identity and a server's state move to a directory of their own.
+//! end unless the machine keeps its Node and its authority, and the earlier identity and a server's state move to a directory
+//! of their own.
 //!
 //! Keeps the invariant J2 of `docs/internals/backup.md`.
 use super::{Settings, data_dir, print_line, servers};
@@ -7,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use sampan_agent::{AgentConfig, StoppedNode};
 use sampan_api::Key;
 use sampan_atomic_file::ignoring;
-use sampan_auth::pki::Authority;
+use sampan_auth::pki::{Authority, fingerprint};
 use sampan_output::terminal;
 use sampan_replica::{Lock, peers};
 use sampan_server::{
@@ -80,7 +81,10 @@ impl Rejoin {
     /// If the join is refused, or its result cannot be stored.
     pub async fn enroll(mut self, request: &Enroll, settings: &Settings) -> Result<Enrolled> {
         let data = &settings.data;
-        let admission = enroll::request_admission(request).await?;
+        let identity = node_identity(data).ok();
+        let admission = enroll::request_admission(request, identity.as_ref().map(|(_, pair)| pair)).await?;
+        let is_renamed = self.before.as_ref().is_some_and(|before| before.name != request.name);
+        let keeps_pods = admission.keeps_node && !is_renamed && !has_other_authority(data, request);
         let aside = set_aside(data, self.server.is_some()).with_context(|| {
             format!(
                 "cannot set the earlier membership aside in {}: remove \"{}\" from the cluster, and join again",
@@ -88,6 +92,15 @@ impl Rejoin {
                 request.name
             )
         })?;
+        if keeps_pods {
+            let joined = admission.store(data, &data.join("server"))?;
+            print_line(&format!(
+                "node \"{}\" keeps its labels, taints and pods; the earlier identity is in {}",
+                joined.name,
+                aside.display()
+            ));
+            return Ok(joined);
+        }
         let pods = self.node.forget_cluster()?;
         let joined = admission.store(data, &data.join("server"))?;
         print_line(&format!(
@@ -113,6 +126,15 @@ impl Rejoin {
     }
 }
 
+/// Returns whether the machine has trusted another authority than the token's. The credentials of its pods are void then.
+fn has_other_authority(data: &Path, request: &Enroll) -> bool {
+    let file = match request.role {
+        Role::Server => "server/ca.crt",
+        Role::Node => "ca.crt",
+    };
+    fs::read_to_string(data.join(file)).is_ok_and(|ca_pem| fingerprint(&ca_pem) != request.token.fingerprint)
+}
+
 /// Checks a join without `--rejoin`, which only a node with an expired certificate may make, to its own cluster.
 fn check_expired(data: &Path, before: &Enrolled, token: &Token) -> Result<()> {
     let is_node = before.role == Role::Node.as_str();
@@ -126,7 +148,7 @@ fn check_expired(data: &Path, before: &Enrolled, token: &Token) -> Result<()> {
     };
     bail!(
         "{} already belongs to {} \"{}\" of cluster \"{}\": start it with `sampan up`{moved}, or choose another \
-         --data-dir. If it was removed, or the cluster was restored from a snapshot, add --rejoin: that ends its pods, \
+         --data-dir. If it was removed, or the cluster was restored from a snapshot, add --rejoin: that may end its pods, \
          and keeps its volumes and images",
         data.display(),
         before.role,

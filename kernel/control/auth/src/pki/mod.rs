@@ -4,6 +4,7 @@ mod damage;
 mod front_proxy;
 mod generation;
 mod identity;
+pub mod possession;
 mod request;
 pub(crate) mod signer;
 mod signers;

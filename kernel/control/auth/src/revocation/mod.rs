@@ -130,6 +130,16 @@ pub fn for_deletions(writes: &[Write], state: &Snapshot, issued: u64) -> Result<
     Ok(revocations)
 }
 
+/// Returns the revocation of the earlier certificates of a node that joins again; none while a server is too old for it.
+///
+/// # Errors
+/// None that a user could cause.
+pub fn for_rejoin(node: &str, state: &Snapshot, issued: u64) -> Result<Option<Write>, ApiError> {
+    let revoked = of_user(format!("{NODE_PREFIX}{node}"), state, issued);
+    let write = creation(revoked, "the node joined again", None)?;
+    Ok(features::admits(state, RESOURCE).is_ok().then_some(write))
+}
+
 /// Returns the warning for the deletion of a Node that leaves its certificate valid.
 pub fn warning(key: &Key, state: &Snapshot) -> Option<String> {
     let name = &*key.name;

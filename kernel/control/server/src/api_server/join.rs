@@ -4,12 +4,12 @@ use super::membership::Membership;
 use crate::{
     builtins::components,
     cluster_object::{self, Build},
-    membership::pod_range,
+    membership::{pod_range, returning},
     new_object,
-    token::{Role, Token},
+    token::{self, Role, Token},
 };
 use sampan_api::{
-    ApiError, Key, Operation, Plan, Reason, Write,
+    ApiError, Key, Object, Operation, Plan, Reason, Write,
     dual_stack::{ClusterRanges, DualStackRange},
     is_name, rpc,
 };
@@ -41,6 +41,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size limit of a certificate request.
 const MAX_CSR: usize = 16 << 10;
 const MAX_ADDRESSES: usize = 16;
+
+/// The writes for a machine, and the answer to it once they are committed.
+type Decision = (Vec<Write>, rpc::JoinResponse);
 
 /// A join request, parsed.
 struct JoinAttempt<'a> {
@@ -113,29 +116,32 @@ impl Membership {
             if attempt.role == Role::Node && sampan_auth::authorization::runs_agent(name, &state) == Some(true) {
                 return Err(explained(ApiError::already_exists(&Key::new("nodes", "", name)), name));
             }
-            let (create, welcome) = match attempt.role {
-                Role::Node => self.node(attempt, &state)?,
+            let (machine, welcome) = match attempt.role {
+                Role::Node => self.node(attempt, &state).await?,
                 Role::Server => self.server(attempt, &state)?,
             };
             if attempt.role == Role::Server {
                 components::store(&self.replica, self.precompiled).await?;
             }
-            let writes = vec![cluster_object::join_write(&state)?, used, create];
+            let mut writes = vec![cluster_object::join_write(&state)?, used];
+            writes.extend(machine);
             match self.replica.commit_one(Plan { writes }).await {
-                Ok(_) => return Ok(self.complete(attempt.role, welcome)),
-                Err(error) if Instant::now() < until && is_stale_state(&error) => {}
+                Ok(_) => return self.complete(attempt, welcome),
+                Err(error) if Instant::now() < until && is_stale_state(&error, name) => {}
                 Err(error) => return Err(explained(error, name)),
             }
         }
     }
 
-    fn node(&self, attempt: &JoinAttempt<'_>, state: &Snapshot) -> Result<(Write, rpc::JoinResponse), ApiError> {
-        let request = attempt.request;
+    fn sign_node(&self, request: &rpc::JoinRequest) -> Result<String, ApiError> {
         let addresses = addresses(std::slice::from_ref(&request.address))?;
-        let cert_pem = self
-            .authority
-            .sign_node(&request.name, &addresses, &request.csr_pem)
-            .map_err(|error| ApiError::bad_request(error.to_string()))?;
+        let signed = self.authority.sign_node(&request.name, &addresses, &request.csr_pem);
+        signed.map_err(|error| ApiError::bad_request(error.to_string()))
+    }
+
+    async fn node(&self, attempt: &JoinAttempt<'_>, state: &Snapshot) -> Result<Decision, ApiError> {
+        let request = attempt.request;
+        let cert_pem = self.sign_node(request)?;
         let cluster = ranges::of(state);
         if cluster != ClusterRanges::default() && attempt.build.level < Feature::Ranges.level() {
             // An older build would assume that the cluster has the default ranges.
@@ -149,6 +155,9 @@ impl Membership {
             // An older agent would run such a pod without its list of allowed hosts.
             return Err(ApiError::new(Reason::Invalid, attempt.build.too_old(needed)));
         }
+        if let Some(node) = state.get(&Key::new("nodes", "", &request.name)) {
+            return self.returning_node(attempt, &node, state).await;
+        }
         let range = pod_range::free(state, &cluster, request.max_pods)?;
         let node = new_object("nodes", &request.name)?.with_field("spec", &spec_of(range));
         let create = Write::new(Key::new("nodes", "", &request.name), Operation::Create(node));
@@ -157,10 +166,43 @@ impl Membership {
             pod_cidr: range.to_string(),
             ..rpc::JoinResponse::default()
         };
-        Ok((create, welcome))
+        Ok((vec![create], welcome))
     }
 
-    fn server(&self, attempt: &JoinAttempt<'_>, state: &Snapshot) -> Result<(Write, rpc::JoinResponse), ApiError> {
+    async fn returning_node(
+        &self,
+        attempt: &JoinAttempt<'_>,
+        node: &Object,
+        state: &Snapshot,
+    ) -> Result<Decision, ApiError> {
+        let (request, name) = (attempt.request, &attempt.request.name);
+        let is_invited = state
+            .get(&attempt.token.key())
+            .is_some_and(|stored| token::node_of(&stored).as_ref() == Some(name));
+        if !is_invited && !returning::has_certificate(node, request, &self.authority.ca_pem(), state) {
+            let message = format!(
+                "\"{name}\" is in the cluster already: choose another --name, or remove the old one first (`sampan delete \
+                 node {name}`). To keep its labels and taints, join with a token of `sampan token create --node {name}`"
+            );
+            return Err(ApiError::new(Reason::AlreadyExists, message));
+        }
+        let range = returning::check_free(node, request.max_pods, &self.nodes).await?;
+        // The Node must not have been deleted meanwhile.
+        let unchanged = Write::new(
+            Key::new("nodes", "", name),
+            Operation::MergeStatus(json!({"status": {}})),
+        );
+        let mut writes = vec![unchanged.expecting(node.metadata.resource_version)];
+        writes.extend(revocation::for_rejoin(name, state, self.authority.generation.get())?);
+        let welcome = rpc::JoinResponse {
+            pod_cidr: range.to_string(),
+            keeps_node: true,
+            ..rpc::JoinResponse::default()
+        };
+        Ok((writes, welcome))
+    }
+
+    fn server(&self, attempt: &JoinAttempt<'_>, state: &Snapshot) -> Result<Decision, ApiError> {
         let request = attempt.request;
         attempt.build.check(state)?;
         sampan_auth::rotation::check_server_join(state, &self.authority)?;
@@ -193,7 +235,8 @@ impl Membership {
                 break id;
             }
         };
-        let range = pod_range::free(state, &ranges::of(state), request.max_pods)?;
+        let kept = returning::range_of_server(state, request);
+        let range = kept.map_or_else(|| pod_range::free(state, &ranges::of(state), request.max_pods), Ok)?;
         let mut spec = spec_of(range);
         spec["id"] = id.into();
         spec["address"] = request.address.clone().into();
@@ -207,31 +250,41 @@ impl Membership {
         let welcome = rpc::JoinResponse {
             ca_key_pem: self.authority.key_pem(),
             member: id,
+            keeps_node: kept.is_some(),
             keys: self.keys.all(),
             generation: self.authority.generation.get(),
             pod_cidr: range.to_string(),
             ..rpc::JoinResponse::default()
         };
-        Ok((create, welcome))
+        Ok((vec![create], welcome))
     }
 
     /// Adds what all joining machines receive.
-    fn complete(&self, role: Role, welcome: rpc::JoinResponse) -> rpc::JoinResponse {
+    fn complete(
+        &self,
+        attempt: &JoinAttempt<'_>,
+        mut welcome: rpc::JoinResponse,
+    ) -> Result<rpc::JoinResponse, ApiError> {
+        if attempt.role == Role::Node && welcome.keeps_node {
+            // The join has revoked all certificates that were signed before it.
+            revocation::update_generation(&self.authority.generation, &self.replica);
+            welcome.cert_pem = self.sign_node(attempt.request)?;
+        }
         let state = self.replica.snapshot();
         let (known, ranges) = (members(&state), ranges::of(&state));
-        rpc::JoinResponse {
+        Ok(rpc::JoinResponse {
             cluster_cidr: ranges.pods.to_string(),
             service_cidr: ranges.services.to_string(),
             cluster: self.peers.own().cluster.clone(),
             cluster_name: self.cluster_name.clone(),
             ca_pem: self.authority.ca_pem(),
             servers: known.iter().map(|peer| peer.address.clone()).collect(),
-            members: match role {
+            members: match attempt.role {
                 Role::Server => known.into_iter().map(address_of).collect(),
                 Role::Node => Vec::new(),
             },
             ..welcome
-        }
+        })
     }
 }
 
@@ -261,9 +314,10 @@ pub fn addresses(given: &[String]) -> Result<Vec<String>, ApiError> {
 }
 
 /// Returns whether a join failed because the state has changed meanwhile.
-fn is_stale_state(error: &ApiError) -> bool {
-    let cluster = features::key().to_string();
-    matches!(error.reason, Reason::Conflict | Reason::AlreadyExists) && error.message.starts_with(&cluster)
+fn is_stale_state(error: &ApiError, name: &str) -> bool {
+    let is_about = |key: Key| error.message.starts_with(&key.to_string());
+    matches!(error.reason, Reason::Conflict | Reason::AlreadyExists)
+        && (is_about(features::key()) || is_about(Key::new("nodes", "", name)))
 }
 
 fn explained(error: ApiError, name: &str) -> ApiError {

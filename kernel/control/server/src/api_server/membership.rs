@@ -12,13 +12,14 @@ use sampan_api::{
     rpc::{self, membership_client::MembershipClient},
 };
 use sampan_auth::{authorization, pki::Authority, revocation};
+use sampan_node_clients::NodeClients;
 use sampan_replica::{
     ReplicaHandle,
     clock::now_millis,
     peers::{self, Peer, Peers, members},
 };
 use sampan_sandbox::Precompiled;
-use sampan_state::Snapshot;
+use sampan_state::{Snapshot, features};
 use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
@@ -32,6 +33,7 @@ pub struct Membership {
     pub cluster_name: String,
     pub replica: ReplicaHandle,
     pub peers: Arc<Peers>,
+    pub nodes: Arc<NodeClients>,
     pub authority: Arc<Authority>,
     pub keys: Arc<sampan_keys::SharedKeys>,
     pub precompiled: Precompiled,
@@ -40,7 +42,7 @@ pub struct Membership {
     pub deciding_join: Mutex<()>,
 }
 
-send_sync!(Membership: cluster_name, replica, peers, authority, keys, precompiled, join_turns, deciding_join);
+send_sync!(Membership: cluster_name, replica, peers, nodes, authority, keys, precompiled, join_turns, deciding_join);
 
 impl Membership {
     async fn create_token(&self, request: &rpc::CreateTokenRequest) -> Result<rpc::CreateTokenResponse, ApiError> {
@@ -51,7 +53,13 @@ impl Membership {
         }
         let token = Token::new(self.authority.fingerprint());
         let expires = now_millis() + u64::from(request.ttl_seconds) * 1000;
-        let object = token.object(role, expires, request.single_use, &request.description)?;
+        let mut object = token.object(role, expires, request.single_use, &request.description)?;
+        if !request.node.is_empty() {
+            self.check_node_of_token(&request.node, role).await?;
+            let mut spec = object.field_value("spec");
+            (spec["nodeName"], spec["singleUse"]) = (json!(request.node), json!(true));
+            object.set_field("spec", &spec);
+        }
         let write = Write::new(token.key(), Operation::Create(object));
         let committed = self.replica.commit_one(Plan::from(write)).await?;
         let object = committed.objects.first().and_then(Option::as_ref);
@@ -59,6 +67,19 @@ impl Membership {
             token: token.reveal(),
             object: object.map(|object| rpc::Object::new(&token.key(), object)),
         })
+    }
+
+    async fn check_node_of_token(&self, name: &str, role: Role) -> Result<(), ApiError> {
+        if role == Role::Server {
+            return Err(ApiError::bad_request(
+                "a server gets its node back with any token for servers: omit --node",
+            ));
+        }
+        self.replica.barrier().await?;
+        let (state, key) = (self.replica.snapshot(), Key::new("nodes", "", name));
+        // An older server would admit any name, and could not revoke the node's earlier certificate.
+        features::admits(&state, revocation::RESOURCE)?;
+        state.get(&key).map(drop).ok_or_else(|| ApiError::not_found(&key))
     }
 
     /// Removes a member. Runs on the leader, which knows the active members.

@@ -202,11 +202,13 @@ pub fn may_join_again(dir: &Path, token: &Token) -> Result<bool, EnrollError> {
 /// If the join is refused, or its result cannot be stored.
 pub async fn enroll(ask: &Enroll, dir: &Path, server: &Path) -> Result<Enrolled, EnrollError> {
     private_dir(dir).map_err(io_error(dir))?;
-    request_admission(ask).await?.store(dir, server)
+    request_admission(ask, None).await?.store(dir, server)
 }
 
 /// A cluster's consent to a join, which is not stored yet.
 pub struct Admission {
+    /// The machine has its earlier Node again.
+    pub keeps_node: bool,
     enrolled: Enrolled,
     ca_pem: String,
     secret: Secret,
@@ -243,14 +245,14 @@ impl Admission {
     }
 }
 
-/// Asks a cluster to admit this machine, and changes nothing on it.
+/// Asks a cluster to admit this machine, and changes nothing on it. With its `earlier` certificate a node can keep its Node.
 ///
 /// # Errors
 /// If the server cannot be reached or trusted, or refuses the join.
-pub async fn request_admission(ask: &Enroll) -> Result<Admission, EnrollError> {
+pub async fn request_admission(ask: &Enroll, earlier: Option<&KeyPair>) -> Result<Admission, EnrollError> {
     let ca_pem = pinned_authority(ask).await?;
     let request = Request::new()?;
-    let welcome = call(ask, &ca_pem, request.csr_pem.clone()).await?;
+    let welcome = call(ask, &ca_pem, request.csr_pem.clone(), earlier).await?;
     let enrolled = Enrolled {
         role: ask.role.as_str().to_owned(),
         name: ask.name.clone(),
@@ -279,6 +281,7 @@ pub async fn request_admission(ask: &Enroll) -> Result<Admission, EnrollError> {
         Role::Server => Secret::Server(welcome.ca_key_pem, welcome.keys),
     };
     Ok(Admission {
+        keeps_node: welcome.keeps_node,
         enrolled,
         // During a rotation it has the new authority, too.
         ca_pem: welcome.ca_pem,
@@ -287,7 +290,12 @@ pub async fn request_admission(ask: &Enroll) -> Result<Admission, EnrollError> {
     })
 }
 
-async fn call(ask: &Enroll, ca_pem: &str, csr_pem: String) -> Result<JoinResponse, EnrollError> {
+async fn call(
+    ask: &Enroll,
+    ca_pem: &str,
+    csr_pem: String,
+    earlier: Option<&KeyPair>,
+) -> Result<JoinResponse, EnrollError> {
     let address = || ask.address.clone();
     let away = |error: tonic::transport::Error| match sampan_tls::refused(&error) {
         Some(refused) => EnrollError::Untrusted {
@@ -307,6 +315,7 @@ async fn call(ask: &Enroll, ca_pem: &str, csr_pem: String) -> Result<JoinRespons
         .connect_with_connector(dialer)
         .await
         .map_err(away)?;
+    let signature = earlier.and_then(|pair| pki::possession::prove(pair, &csr_pem));
     let request = JoinRequest {
         token: ask.token.reveal(),
         role: ask.role.as_str().to_owned(),
@@ -317,7 +326,8 @@ async fn call(ask: &Enroll, ca_pem: &str, csr_pem: String) -> Result<JoinRespons
         level: ask.build.level,
         standby: ask.standby,
         max_pods: ask.max_pods,
-        ..JoinRequest::default()
+        earlier_cert_pem: earlier.map(|pair| pair.cert_pem.clone()).unwrap_or_default(),
+        earlier_signature: signature.unwrap_or_default().into(),
     };
     let answer = MembershipClient::new(channel).join(request).await;
     match answer {

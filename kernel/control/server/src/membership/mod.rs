@@ -10,6 +10,7 @@ pub mod enroll;
 pub mod leadership;
 pub mod pod_range;
 pub mod removal;
+pub mod returning;
 pub mod status;
 pub mod token;
 

@@ -143,6 +143,13 @@ impl Token {
             let message = format!("token {} is for joining as {wanted}, not as {}", self.id, role.as_str());
             return Err(ApiError::new(Reason::Forbidden, format!("{message}: {again}")));
         }
+        if let Some(node) = node_of(object).filter(|node| node != name) {
+            let message = format!(
+                "token {} is for the node \"{node}\", not \"{name}\": give --name {node}",
+                self.id
+            );
+            return Err(ApiError::new(Reason::Forbidden, message));
+        }
         let status = object.field_value("status");
         let mut used = status["usedBy"].as_array().cloned().unwrap_or_default();
         if spec["singleUse"] == true && !used.is_empty() {
@@ -155,6 +162,11 @@ impl Token {
         let write = Write::new(self.key(), Operation::MergeStatus(json!({"status": {"usedBy": used}})));
         Ok(write.expecting(object.metadata.resource_version))
     }
+}
+
+/// Returns the only node that may join with a token, if there is one.
+pub fn node_of(token: &Object) -> Option<String> {
+    token.field_value("spec")["nodeName"].as_str().map(str::to_owned)
 }
 
 /// Compares in constant time.

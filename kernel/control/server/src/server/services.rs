@@ -98,6 +98,7 @@ impl Parts<'_> {
                 authority: self.authority.clone(),
                 precompiled: self.engine.precompiled(),
                 keys: self.keys.clone(),
+                nodes: self.nodes.clone(),
                 join_turns: Semaphore::new(join::MAX_CONCURRENT),
                 deciding_join: Default::default(),
             },

@@ -45,9 +45,9 @@ fn expiry_message(node: &str, until: Timestamp, why: &RenewError) -> String {
     let now = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
     format!(
         "the certificate of node \"{node}\" expired at {until} (this machine's clock says {now}), and cannot be renewed \
-         ({why}). The node's pods keep running. If the clock is right, join the cluster again: run `sampan delete \
-         node {node}` and `sampan token create` where the cluster can be reached, then `sampan join SERVER --token \
-         TOKEN` on this machine"
+         ({why}). The node's pods keep running. If the clock is right, join the cluster again: run `sampan token \
+         create` where the cluster can be reached, then `sampan join SERVER --token TOKEN` on this machine. The node keeps \
+         its labels and taints"
     )
 }
 
