@@ -64,6 +64,7 @@ fn directories(name: &str) -> Vec<PathBuf> {
         "kopf" | "pytest" => installed("python/bin"),
         // Debian's build cannot discover targets in Kubernetes.
         "prometheus" => installed("prometheus/bin"),
+        "weed" => installed("seaweedfs/bin"),
         "@kubernetes/client-node" => installed("node/node_modules"),
         "playwright-core" => installed("browser/node_modules"),
         "libfaketimeMT.so.1" => vec![format!("/usr/lib/{}-linux-gnu/faketime", env::consts::ARCH).into()],

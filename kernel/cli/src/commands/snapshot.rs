@@ -212,7 +212,10 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
             };
             println!("  {start} --name {} {flag} {}", member.name, member.address);
         }
-        terminal::warn("access that was withdrawn after the snapshot is back: withdraw it again");
+        terminal::warn(
+            "changes since the snapshot are undone: repeat later revocations. Later pods end, and the data of later volumes \
+             stays in node/volumes of their nodes",
+        );
         return Ok(());
     }
     println!("start it with `{start}`");

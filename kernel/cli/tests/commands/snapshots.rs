@@ -49,6 +49,7 @@ fn save_under_writes(stage: &TestServer, file: &str) -> usize {
     });
     for done in saved {
         assert!(done.code == 0 && done.out.contains("revision "), "{done:?}");
+        assert!(done.err.contains("is not encrypted"), "{done:?}");
     }
     written
 }

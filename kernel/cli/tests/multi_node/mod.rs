@@ -27,6 +27,7 @@ mod nodes;
 mod plugin_swap;
 mod pod_connectivity;
 mod restore;
+mod restore_from_s3;
 mod rolling_update;
 mod rolling_upgrade;
 mod server_crashes;

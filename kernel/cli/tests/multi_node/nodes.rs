@@ -33,7 +33,7 @@ spec:
 "#;
 
 /// Kills the remaining processes of pods when a failed test ends.
-pub struct Wipe(Vec<PathBuf>);
+pub struct Wipe(pub Vec<PathBuf>);
 
 impl Drop for Wipe {
     fn drop(&mut self) {

@@ -14,7 +14,8 @@ impl ClusterKeys {
     /// Reads a server's keys. Take the state first: a key is on disk before the state uses it.
     pub fn read(server: &Path) -> Result<Self, BackupError> {
         let mut files = BTreeMap::new();
-        for name in REQUIRED.into_iter().chain(OPTIONAL) {
+        // `authority.json` comes first: while a rotation replaces the required files, it overrides them.
+        for name in OPTIONAL.into_iter().chain(REQUIRED) {
             let path = server.join(name);
             if REQUIRED.contains(&name) || path.try_exists().map_err(io_error(&path))? {
                 files.insert(name.to_owned(), read_text(&path)?);

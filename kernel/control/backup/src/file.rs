@@ -15,10 +15,24 @@ use std::{
 };
 
 const AGE: &[u8] = b"age-encryption.org/";
-const ARMORED_AGE: &[u8] = b"-----BEGIN AGE";
-const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 const KEYS: &[u8] = &[0x53, 0x2a, 0x4d, 0x18];
+
+/// The first bytes of files that may be taken for a snapshot, with the advice.
+const OTHERS: [(&[u8], &str); 3] = [
+    (
+        b"-----BEGIN AGE",
+        "it is in age's text format: decrypt it with `age -d` first",
+    ),
+    (
+        &[0x1f, 0x8b],
+        "it is compressed with gzip: unpack it with `gunzip` first",
+    ),
+    (
+        b"SAMPCKP2",
+        "it is the encrypted checkpoint of a server: start that server, and run `sampan snapshot save`",
+    ),
+];
 
 const MAX_KEYS_BYTES: u32 = 8 << 20;
 const CHUNK_BYTES: usize = 1 << 20;
@@ -108,16 +122,8 @@ impl SnapshotFile {
         if is_encrypted {
             (start, input) = peek(identities.decrypt(path, BufReader::new(input))?).map_err(failed)?;
         }
-        if start.starts_with(ARMORED_AGE) {
-            return Err(invalid(
-                path,
-                "it is in age's text format: decrypt it with `age -d` first",
-            ));
-        } else if start.starts_with(GZIP) {
-            return Err(invalid(
-                path,
-                "it is compressed with gzip: unpack it with `gunzip` first",
-            ));
+        if let Some((_, advice)) = OTHERS.into_iter().find(|(magic, _)| start.starts_with(magic)) {
+            return Err(invalid(path, advice));
         }
         let frame = start.starts_with(KEYS).then(|| read_frame(&mut input));
         let frame = frame.transpose().map_err(failed)?;

@@ -205,7 +205,9 @@ impl PodController {
                     if before.labels != after.labels || before.annotations != after.annotations {
                         entry.actual.volumes.expedite();
                     }
-                    if was_marked_not_ready(&desired, entry.shown.as_ref()) {
+                    // After a restore the pod has the status that it had in the snapshot.
+                    let is_restored = revision(&desired) < revision(&entry.desired);
+                    if is_restored || was_marked_not_ready(&desired, entry.shown.as_ref()) {
                         entry.shown = None;
                     }
                     entry.desired = desired;
@@ -400,13 +402,17 @@ impl PodController {
             if let Some(kind) = kinds::of_resource("pods") {
                 let mut object = Object::new(kind, &desired.namespace, &desired.name).with_field("status", &status);
                 object.metadata.uid = uid.to_owned();
-                let seen = desired.pod.metadata.resource_version.as_deref();
-                object.metadata.resource_version = seen.and_then(|seen| seen.parse().ok()).unwrap_or(0);
+                object.metadata.resource_version = revision(desired);
                 self.node.writer.status(key(desired), object, urgent);
             }
         }
         entry.shown = Some(status);
     }
+}
+
+fn revision(desired: &Desired) -> u64 {
+    let seen = desired.pod.metadata.resource_version.as_deref();
+    seen.and_then(|seen| seen.parse().ok()).unwrap_or(0)
 }
 
 /// Returns the status and the reason of the condition `Ready`.

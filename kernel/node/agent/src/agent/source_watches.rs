@@ -95,13 +95,19 @@ async fn watch(node: Arc<Node>, key: Key) {
     let selection = rpc::Selection::named(&key);
     let (changes, mut receiver) = mpsc::channel(1);
     let pass_on = async {
-        let mut known = None;
+        let (mut known, mut revision) = (None, None);
         while let Some(change) = receiver.recv().await {
             let object = match change {
                 WatchEvent::Applied(object) => Some(*object),
                 WatchEvent::Synced(uids) if !uids.is_empty() => continue,
                 WatchEvent::Synced(_) | WatchEvent::Deleted(_) => None,
             };
+            let before = revision;
+            revision = object.as_ref().map(|object| object.metadata.resource_version);
+            if revision < before {
+                // A restore has brought back an older version, which the cache would not take.
+                node.object_cache.set(key.clone(), None, node.clock.now());
+            }
             node.remember(&key, object.as_ref());
             // Labels and annotations do not change the generation.
             let version = object.map(|object| (object.metadata.uid, object.metadata.generation));
