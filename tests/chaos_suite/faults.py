@@ -12,6 +12,7 @@ from typing import Literal
 
 from . import health, protocols, workloads
 from .clients import Route
+from .cluster import Host
 from .health import Health
 from .system import Violation, now, run, until
 from .trial import Allowance, Selector, Trial
@@ -284,6 +285,44 @@ async def revoke(trial: Trial) -> None:
                 watch.kill()
 
 
+async def rotate_encryption_keys(trial: Trial) -> None:
+    """Kills a server while it has files under two keys."""
+    cluster, victim = trial.cluster, trial.victim
+
+    def keys(host: Host) -> set[str]:
+        return set(host.inside(host.data / "server/encryption.key").read_text().splitlines()[1:])
+
+    before = {host.name: keys(host) for host in cluster.servers}
+    rotation = asyncio.create_task(cluster.sampan("secrets-encrypt", "rotate-keys", f"--timeout={cluster.timeout}s"))
+    while not rotation.done() and keys(victim) == before[victim.name]:
+        await asyncio.wait([rotation], timeout=0.02)
+    await asyncio.sleep(trial.choices.uniform(0.1, 0.5))
+    await victim.stop(cluster.timeout, signal.SIGKILL)
+    await victim.start()
+    await victim.ready(cluster.timeout)
+    await rotation
+    trial.violations += [f"{host.name} keeps its old key" for host in cluster.servers if keys(host) & before[host.name]]
+
+
+async def rotate_token_key(trial: Trial) -> None:
+    def tokens() -> dict[str, str]:
+        found = {}
+        for host in trial.cluster.hosts:
+            for path in host.inside(host.data / "node/pods").glob("*/volumes/*/token"):
+                with contextlib.suppress(FileNotFoundError):
+                    found[path.read_text()] = f"pod {path.parts[-4]} on {host.name}"
+        return found
+
+    async def outdated() -> list[str]:
+        return [f"{pod} has its old token" for token, pod in tokens().items() if token in before]
+
+    if not (before := tokens()):
+        trial.violations.append("no pod has a token")
+    await trial.cluster.sampan("token", "rotate-key")
+    with trial.checking():
+        await until("the pods have new tokens", outdated, trial.timeout(10))
+
+
 @dataclass(frozen=True)
 class Fault:
     run: Callable[[Trial], Awaitable[None]]
@@ -306,6 +345,8 @@ FAULTS = {
     "freeze-disk": Fault(freeze_disk),
     "reboot": Fault(reboot),
     "reboot-offline": Fault(reboot_offline, "nodes", healthy="nodes"),
+    "rotate-encryption-keys": Fault(rotate_encryption_keys, "servers"),
+    "rotate-token-key": Fault(rotate_token_key),
     "drain": Fault(drain),
     "revoke": Fault(revoke),
     "rotate-authority": Fault(rotate_authority),

@@ -282,10 +282,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Demo(args) => sampan_demo::run(args).await,
         Command::SecretsEncrypt(args) => done(commands::secrets_encrypt::run(args, &global.session()?).await),
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
-        Command::Member(args) => {
-            let command = async |session: &Session| commands::member::run(args, session).await;
-            done(global.run_and_update_servers(command).await)
-        }
+        Command::Member(args) => done(member(args, global).await),
         Command::Federation(args) => done(commands::federation::run(args, global).await),
         Command::Certificate(args) => done(commands::certificate::run(args, global).await),
         Command::Snapshot(args) => done(commands::snapshot::run(args, global).await),
@@ -342,6 +339,11 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Wasm(args) => Ok(commands::wasm::run(&args)),
         Command::Compile(args) => Ok(sampan_daemon::compile::run(&args)),
     }
+}
+
+async fn member(args: commands::member::MemberArgs, global: &Global) -> Result<()> {
+    let command = async |session: &Session| commands::member::run(args, session).await;
+    global.run_and_update_servers(command).await
 }
 
 /// The clap command, for completions and tests.

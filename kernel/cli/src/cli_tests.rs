@@ -73,6 +73,14 @@ fn usual_command_lines_are_parsed() {
         "sampan dashboard -p 8001",
         "sampan events --for=deploy/web -w",
         "sampan explain deploy.spec.strategy --recursive --api-version=apps/v1 -o plaintext",
+    ] {
+        assert_parses(line);
+    }
+}
+
+#[test]
+fn command_lines_of_operators_are_parsed() {
+    for line in [
         "sampan certificate list -o wide",
         "sampan certificate show --context lab -o yaml",
         "sampan certificate renew node/n1",

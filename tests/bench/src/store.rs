@@ -155,6 +155,8 @@ async fn list<S: Store>(members: usize) -> Result<Rate> {
 /// and the state, and back.
 async fn within() -> Result<f64> {
     let home = tempfile::tempdir()?;
+    let keys = sampan_replica::EncryptionKeys::default();
+    keys.push(b"new servers encrypt their files");
     let replica = ReplicaHandle::open(&ReplicaConfig {
         dir: home.path().join("replica"),
         cluster: "bench".to_owned(),
@@ -162,7 +164,7 @@ async fn within() -> Result<f64> {
         joins: false,
         alone: false,
         quota_bytes: u64::MAX,
-        keys: Default::default(),
+        keys,
     })?;
     let create = |kind: &str, namespace: &str, name: &str| {
         let kind = kinds::of_manifest("v1", kind)?;

@@ -110,3 +110,23 @@ fn the_only_server_reports_a_lost_watermark_and_repeats_no_revision() {
             .success()
     );
 }
+
+#[test]
+fn a_server_needs_its_rotated_key_file() {
+    let mut server = Machine::new();
+    let (home, up) = (server.dir.path().to_owned(), "up --no-agent --listen 127.0.0.1:0");
+    let run = |line: &str| {
+        let output = sampan(&home).args(line.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let with_key = format!("{up} --encryption-key-file {}/key", home.display());
+    server.start(&with_key);
+    let (before, rotated) = (run("secrets-encrypt status"), run("secrets-encrypt rotate-keys"));
+    assert!(before.contains("Encrypted") && rotated != before, "{before}{rotated}");
+    assert!(run("token rotate-key --grace 0s").contains("signs the tokens"));
+    server.kill();
+    server.refuses(up, "--encryption-key-file");
+    server.start(&with_key);
+    assert_eq!(run("secrets-encrypt status"), rotated);
+}

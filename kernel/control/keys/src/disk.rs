@@ -56,6 +56,9 @@ impl DiskKeys {
         let disk = DiskKeys { dir, file, keys };
         if exists {
             disk.sync_key_file()?;
+            if disk.file.metadata().is_ok_and(|meta| meta.mode() & 0o006 != 0) {
+                tracing::warn!(path = %disk.file.display(), "the encryption key is open to all users: run `chmod o=` on it");
+            }
         } else if named.is_some() || is_new && encrypts_new {
             disk.begin_new_key()?;
         }
@@ -129,6 +132,9 @@ impl DiskKeys {
 
     fn erase_earlier_keys(&self) -> Result<(), KeyError> {
         let secrets = key_file::read(&self.file)?;
+        if self.keys.current().is_some() && !secrets.iter().any(|secret| self.is_current(secret)) {
+            return Err(KeyError::Gone(self.file.clone()));
+        }
         if !secrets.first().is_some_and(|first| self.is_current(first)) {
             return Ok(());
         }

@@ -25,6 +25,9 @@ pub enum KeyError {
     #[error("{} is read-only or was not written by this server: put a new key (`openssl rand -base64 32`) before the old one \
              there. A systemd credential also needs a restart", .0.display())]
     NotOwn(PathBuf),
+    #[error("{} no longer has the key in use, so this server could not start again: put the key back, or run `sampan \
+             secrets-encrypt rotate-keys`", .0.display())]
+    Gone(PathBuf),
     #[error("a repair has left files without the current key in {}: remove it, or run `sampan secrets-encrypt enable`, which \
              does", .0.display())]
     LeftByRepair(PathBuf),

@@ -192,3 +192,20 @@ async fn wait_for_servers(replica: &ReplicaHandle, id: &str) -> Result<(), ApiEr
         }
     }
 }
+
+/// Returns the id of the key that signs; an empty one while that is the authority's.
+pub fn signing_id(state: &Snapshot) -> String {
+    TokenKeys::of(state).map(|keys| keys.signing.id).unwrap_or_default()
+}
+
+/// Waits until [`signing_id`] differs from `known`, and returns it.
+pub async fn next_signing_id(replica: &ReplicaHandle, known: String) -> String {
+    loop {
+        let state = replica.snapshot();
+        let id = signing_id(&state);
+        if id != known {
+            return id;
+        }
+        replica.changed_since(state, &[features::RESOURCE]).await;
+    }
+}

@@ -350,16 +350,12 @@ async fn create_first_objects(
     keys: &SharedKeys,
     encryption: &Encryption,
 ) -> Result<(), StartError> {
-    let is_new = replica.snapshot().revision() == 0;
-    match bootstrap(replica, config, peers.own(), tokens).await {
+    match bootstrap(replica, config, peers.own(), tokens, keys).await {
         // A new build on a full disk must start, so that deletions can free it. The leader updates the plugins later.
         Err(error) if error.reason == Reason::Unavailable && replica.snapshot().revision() > 0 => {
             tracing::warn!(%error, "cannot update the built-in plugins yet");
         }
         result => result.map_err(StartError::Bootstrap)?,
-    }
-    if let Err(error) = sampan_keys::ensure_token_key(keys, is_new).await {
-        tracing::warn!(%error, "cannot create the key of tokens: run `sampan token rotate-key`");
     }
     // Their loops try again, and say what fails.
     let _ = tokio::join!(keys.report(), encryption.step());

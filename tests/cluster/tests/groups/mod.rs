@@ -1,4 +1,5 @@
 //! Tests of groups of servers.
+mod keys;
 mod leader_connection;
 mod members;
 mod operating;

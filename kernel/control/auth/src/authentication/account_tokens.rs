@@ -207,7 +207,7 @@ impl AccountTokens {
     pub fn verify(&self, token: &Jwt, state: &Snapshot, now: u64) -> Result<Identity, TokenError> {
         let keys = self.keys(state).map_err(|_| TokenError::Signature)?;
         let key = keys.public.accepted(now).find(|key| token.header["kid"] == key.id);
-        let key = key.ok_or(TokenError::Signature)?;
+        let key = key.ok_or(TokenError::UnknownKey)?;
         self.check_signature(token, key)?;
         token.check_times((now / 1000).cast_signed())?;
         let objects = &token.claims[OBJECTS];
@@ -252,6 +252,7 @@ impl AccountTokens {
             token: Some(Arc::new(Validity {
                 expires: token.expires(),
                 objects: bound,
+                key: Some(key.id.clone()),
             })),
             ..Identity::new(text(&token.claims["sub"]), groups_in(&namespace))
         })

@@ -78,7 +78,7 @@ impl Authenticator {
             let verify = || self.accounts.verify(&token, &self.replica.snapshot(), now);
             match verify() {
                 // Another server has issued it for an object, or with a key, that this one does not have yet.
-                Err(TokenError::Gone(_) | TokenError::Signature) if self.replica.barrier().await.is_ok() => verify(),
+                Err(TokenError::Gone(_) | TokenError::UnknownKey) if self.replica.barrier().await.is_ok() => verify(),
                 verified => verified,
             }
         } else {

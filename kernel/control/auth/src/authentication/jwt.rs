@@ -16,8 +16,10 @@ pub enum TokenError {
     Malformed,
     #[error("its issuer is unknown")]
     Issuer,
-    #[error("its signature does not match: it was changed, its key was retired, or it is of another cluster or issuer")]
+    #[error("its signature does not match: it was changed, or is of another cluster or issuer")]
     Signature,
+    #[error("the key of its signature was retired, or is of another cluster")]
+    UnknownKey,
     #[error("it has expired")]
     Expired,
     #[error("it is not valid yet")]

@@ -91,6 +91,7 @@ impl Oidc {
         let user = user.ok_or_else(|| wrong(&config.username_claim))?;
         Ok(Identity {
             token: Some(Arc::new(Validity {
+                key: None,
                 expires: token.expires(),
                 objects: Vec::new(),
             })),

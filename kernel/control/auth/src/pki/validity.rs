@@ -1,9 +1,10 @@
 //! The time and the objects with which a bearer token ends. Calls that last, such as watches, end with it.
 use futures::future::select_all;
 use sampan_api::{ApiError, Key, Reason};
+use sampan_keys::TokenKeys;
 use sampan_replica::{ReplicaHandle, clock};
-use sampan_state::Snapshot;
-use std::time::Duration;
+use sampan_state::{Snapshot, features};
+use std::{cell::Cell, time::Duration};
 
 /// Time after its `deletionTimestamp` in which an object still counts, in milliseconds. That of a pod is the end of its grace
 /// period.
@@ -17,6 +18,8 @@ pub struct Validity {
     /// Milliseconds since the Unix epoch; the maximum for a token that ends only with its objects.
     pub expires: u64,
     pub objects: Vec<BoundObject>,
+    /// The id of the cluster's key that has signed it.
+    pub key: Option<String>,
 }
 
 /// An object that a token ends with.
@@ -58,13 +61,16 @@ impl Validity {
         Err(ApiError::new(Reason::Unauthorized, message))
     }
 
-    /// Makes the current call end with the token's objects. As in Kubernetes, a session outlasts the token's time.
+    /// Makes the current call end with the token's objects and key. As in Kubernetes, a session outlasts the token's time.
     pub fn bind_call(&self) {
         crate::open_calls::require(|| {
             let mut unlimited = self.clone();
             unlimited.expires = u64::MAX;
             move |state: &Snapshot| unlimited.remaining(state).map(drop)
         });
+        if let Some(id) = &self.key {
+            crate::open_calls::require(|| key_is_accepted(id.clone()));
+        }
     }
 
     /// Waits until the token ends or the replica closes, and returns the error for the client.
@@ -92,5 +98,28 @@ impl Validity {
             _ = async { select_all(changes).await }, if !self.objects.is_empty() => {}
         }
         Ok(())
+    }
+}
+
+/// Returns the condition that a key is not retired. It reads the keys once for each revision of the Cluster object.
+fn key_is_accepted(id: String) -> impl Fn(&Snapshot) -> Result<(), ApiError> {
+    let (read, end) = (Cell::new(None), Cell::new(u64::MAX));
+    move |state| {
+        let revision = state
+            .get(&features::key())
+            .map(|cluster| cluster.metadata.resource_version);
+        let now = clock::now_millis();
+        if read.replace(revision) != revision
+            && let Some(keys) = TokenKeys::of(state)
+        {
+            end.set(keys.accepted(now).find(|key| key.id == id).map_or(0, |key| key.end()));
+        }
+        if now < end.get() {
+            return Ok(());
+        }
+        Err(ApiError::new(
+            Reason::Unauthorized,
+            "the bearer token is no longer accepted: its key was retired",
+        ))
     }
 }

@@ -9,6 +9,7 @@ use sampan_api::{
     ApiError, Reason,
     rpc::{self, revoke_request::Target},
 };
+use sampan_keys::{next_signing_id, signing_id};
 use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::{Snapshot, features};
 use sampan_tls::{Certificate, Credentials, Revocation};
@@ -125,7 +126,7 @@ impl TrustService {
         rpc::TrustUpdate {
             ca_pem: self.credentials.authority_pem(),
             revocations,
-            token_key: String::new(),
+            token_key: signing_id(&self.replica.snapshot()),
         }
     }
 }
@@ -188,15 +189,22 @@ impl rpc::trust_server::Trust for TrustService {
         }
         // A server that is behind must not make an agent forget revocations.
         self.replica.barrier().await?;
-        let sources = (self.clone(), self.credentials.revocations(), self.credentials.pairs());
-        let later = stream::unfold(sources, |(service, mut revocations, mut pairs)| async move {
+        let key = signing_id(&self.replica.snapshot());
+        let sources = (
+            self.clone(),
+            self.credentials.revocations(),
+            self.credentials.pairs(),
+            key,
+        );
+        let later = stream::unfold(sources, |(service, mut revocations, mut pairs, mut key)| async move {
             tokio::select! {
                 () = service.serving.cancelled() => return None,
                 _ = service.replica.leader_lost() => return None,
                 changed = revocations.changed() => changed.ok()?,
                 changed = pairs.changed() => changed.ok()?,
+                next = next_signing_id(&service.replica, key.clone()) => key = next,
             }
-            Some((service.update(), (service, revocations, pairs)))
+            Some((service.update(), (service, revocations, pairs, key)))
         });
         Ok(Response::new(Box::pin(
             stream::iter([self.update()]).chain(later).map(Ok),

@@ -9,6 +9,7 @@ use crate::{
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
 use sampan_auth::{authentication::AccountTokens, authorization::roles};
+use sampan_keys::SharedKeys;
 use sampan_kinds::namespace;
 use sampan_replica::{
     ReplicaHandle,
@@ -31,6 +32,7 @@ pub async fn bootstrap(
     config: &ServerConfig,
     own: &LocalMember,
     tokens: &AccountTokens,
+    keys: &SharedKeys,
 ) -> Result<(), ApiError> {
     let precompiled = config.compiler.precompiled();
     let is_new = replica.snapshot().revision() == 0;
@@ -90,14 +92,20 @@ pub async fn bootstrap(
             other => drop(other?),
         }
     }
-    // They depend on the objects above. A server at its quota must start without them; its loop tries again.
+    if let Err(error) = sampan_keys::ensure_token_key(keys, is_new).await {
+        tracing::warn!(%error, "cannot create the key of tokens: run `sampan token rotate-key`");
+    }
+    create_system_objects(replica, tokens).await
+}
+
+async fn create_system_objects(replica: &ReplicaHandle, tokens: &AccountTokens) -> Result<(), ApiError> {
+    // They depend on the first objects. A server at its quota must start without them; its loop tries again.
     let mut plans = system_objects::plans(&replica.snapshot(), &Changed::All)?;
     // A cluster without a free address must start, too.
     plans.extend(kube_dns::plans(&replica.snapshot(), &Changed::All).unwrap_or_default());
     plans.extend(crate::service_addresses::default_cidr(&replica.snapshot())?);
     plans.extend(roles::plans(&replica.snapshot())?);
-    // A restored cluster has no key for tokens yet.
-    plans.extend(kept_objects::plans(tokens, &replica.snapshot(), &Changed::All).unwrap_or_default());
+    plans.extend(kept_objects::plans(tokens, &replica.snapshot(), &Changed::All)?);
     plans.extend(aggregation::plans(&replica.snapshot())?);
     plans.extend(flow_control::plans(&replica.snapshot(), &Changed::All)?);
     if let Err(error) = replica.commit(plans).await {

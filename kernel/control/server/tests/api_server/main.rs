@@ -17,6 +17,7 @@ mod dual_stack;
 mod evicting;
 mod images;
 mod ingresses;
+mod keys;
 mod kinds;
 mod malformed_requests;
 mod node_rights;

@@ -186,6 +186,7 @@ impl Agent {
         let network = network.transpose().inspect_err(|_| plugins.close());
         let node = Arc::new(Node {
             images: Images::new(store, &config),
+            token_key: Default::default(),
             devices: devices::of_node(&config, &identity),
             storage: Storage::new(&config.storage(), &plane, &writer, &plugins),
             plugins,

@@ -152,6 +152,11 @@ impl PodController {
                     self.apply_report(&uid, Report::SourceChanged);
                 }
             }
+            AgentEvent::TrustChanged => {
+                for uid in Vec::from_iter(self.pods.keys().cloned()) {
+                    self.apply_report(&uid, Report::TrustChanged);
+                }
+            }
             AgentEvent::List(reply) => {
                 let pods = self
                     .pods

@@ -180,7 +180,14 @@ enum Age {
 fn read(path: &Path, node: &Node) -> Option<(String, Age)> {
     let token = std::fs::read_to_string(path).ok()?;
     let age = age(&token, (node.clock.server_time() / 1000).cast_signed())?;
-    Some((token, age))
+    let current = node.token_key.lock();
+    let has_old_key = !current.is_empty() && key_id(&token).is_some_and(|id| id != *current);
+    Some((token, if has_old_key { Age::Due } else { age }))
+}
+
+fn key_id(token: &str) -> Option<String> {
+    let header: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').next()?).ok()?).ok()?;
+    header["kid"].as_str().map(str::to_owned)
 }
 
 /// Returns the age of a token at a time in seconds since the Unix epoch, or None if the text is no whole token.

@@ -1,5 +1,5 @@
 //! Follows what the servers trust, and stores it for a start without servers.
-use crate::node::Node;
+use crate::node::{Node, event::AgentEvent};
 use sampan_api::{ApiError, rpc};
 use sampan_client::Backoff;
 use sampan_tls::{
@@ -67,10 +67,15 @@ fn apply(node: &Node, update: rpc::TrustUpdate) {
         lineage: one.lineage,
     });
     node.credentials.set_revocations(Vec::from_iter(revocations).into());
+    let is_new = *node.token_key.lock() != update.token_key || node.credentials.authority_pem() != update.ca_pem;
+    *node.token_key.lock() = update.token_key;
     if let Err(error) = node.credentials.set_authorities(&update.ca_pem) {
         tracing::warn!(%error, "cannot trust the servers' authorities");
     }
     node.credentials.close_refused();
+    if is_new {
+        let _ = node.inputs.send(AgentEvent::TrustChanged);
+    }
 }
 
 async fn keep_authorities_stored(node: &Node) {

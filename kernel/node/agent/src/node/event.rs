@@ -29,6 +29,8 @@ pub enum AgentEvent {
     Endpoints(Arc<BTreeSet<String>>),
     /// A ConfigMap or Secret that pods name has changed.
     SourceChanged(Key),
+    /// The key of tokens or the authorities have changed.
+    TrustChanged,
     /// Reply with the state of all pods.
     List(oneshot::Sender<Vec<(Desired, Actual)>>),
     /// Stop all pods of the node.

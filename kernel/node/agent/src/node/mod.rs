@@ -45,6 +45,8 @@ pub struct Node {
     /// The node's certificate, and the handle to renew it.
     pub credentials: Arc<Credentials>,
     pub renewer: Renewer,
+    /// The id of the key that signs new tokens; empty if no server has named one.
+    pub token_key: Mutex<String>,
     pub identity: NodeInfo,
     pub node_address: NodeAddress,
     pub images: Images,

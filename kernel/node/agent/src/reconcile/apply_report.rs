@@ -18,6 +18,7 @@ pub fn apply_report(desired: &Desired, actual: &mut Actual, report: Report, now:
         }
         Report::VolumesUpdated => periodic::volumes_updated(actual, true, now),
         Report::VolumesFailed => periodic::volumes_updated(actual, false, now),
+        Report::TrustChanged => actual.volumes.expedite(),
         Report::SourceChanged => periodic::source_changed(actual, now),
         Report::StorageMeasured { excess } => periodic::storage_measured(desired, actual, excess, now, &mut step),
         Report::Evicted { message } => periodic::evict(desired, actual, message, true, now, &mut step),

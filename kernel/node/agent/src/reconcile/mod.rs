@@ -150,6 +150,8 @@ pub enum Report {
     VolumesFailed,
     /// A ConfigMap or Secret of the pod has changed.
     SourceChanged,
+    /// The pod's tokens or its `ca.crt` are outdated.
+    TrustChanged,
     /// `excess` says which limit the pod exceeds, if it does.
     StorageMeasured {
         excess: Option<String>,
