@@ -38,6 +38,8 @@ struct CachedChannel {
     address: String,
     /// Generation of the credentials that it was made with.
     turn: u64,
+    /// A machine that loses its power closes no connection, and resets it at the next call.
+    boot_id: String,
     channel: Channel,
 }
 
@@ -68,7 +70,9 @@ impl NodeClients {
     /// If its status has no address.
     pub fn node(&self, object: &Object) -> Result<Node, ApiError> {
         let name = object.metadata.name.clone();
-        let address = address(object).ok_or_else(|| {
+        let status = object.field_value("status");
+        let boot_id = status["nodeInfo"]["bootID"].as_str().unwrap_or_default();
+        let address = address(&status).ok_or_else(|| {
             ApiError::unavailable(format!(
                 "node \"{name}\" has no address in its status: is its agent running?"
             ))
@@ -76,12 +80,15 @@ impl NodeClients {
         let turn = self.credentials.generation();
         let mut channels = self.channels.lock();
         let channel = match channels.get(&name) {
-            Some(line) if line.address == address && line.turn == turn => line.channel.clone(),
+            Some(line) if line.address == address && line.turn == turn && line.boot_id == boot_id => {
+                line.channel.clone()
+            }
             _ => {
                 let channel = self.connect(&name, &address)?;
                 let line = CachedChannel {
                     address: address.clone(),
                     turn,
+                    boot_id: boot_id.to_owned(),
                     channel: channel.clone(),
                 };
                 channels.insert(name.clone(), line);
@@ -169,8 +176,7 @@ impl NodeClients {
 }
 
 /// Returns the address of a node's agent.
-fn address(node: &Object) -> Option<String> {
-    let status = node.field_value("status");
+fn address(status: &serde_json::Value) -> Option<String> {
     let port = u16::try_from(status.pointer("/daemonEndpoints/kubeletEndpoint/Port")?.as_u64()?).ok()?;
     let addresses = status["addresses"].as_array()?.iter();
     let internal = addresses.filter(|address| address["type"] == "InternalIP");
@@ -241,22 +247,15 @@ mod tests {
 
     #[test]
     fn a_node_says_where_it_is() {
-        let node = |status: serde_json::Value| Object::default().with_field("status", &status);
         let port = json!({"kubeletEndpoint": {"Port": 4711}});
-        let of = |ip: &str| {
-            node(
-                json!({"addresses": [{"type": "Hostname", "address": "x"}, {"type": "InternalIP", "address": ip}], "daemonEndpoints": port}),
-            )
-        };
+        let of = |ip: &str| json!({"addresses": [{"type": "Hostname", "address": "x"}, {"type": "InternalIP", "address": ip}], "daemonEndpoints": port});
         assert_eq!(address(&of("10.0.0.1")).as_deref(), Some("10.0.0.1:4711"));
         assert_eq!(address(&of("fd00::1")).as_deref(), Some("[fd00::1]:4711"));
         // A host name or a path must not get into the address.
         assert_eq!(address(&of("evil.example/#")), None);
-        assert_eq!(address(&node(json!({"daemonEndpoints": port}))), None);
+        assert_eq!(address(&json!({"daemonEndpoints": port})), None);
         assert_eq!(
-            address(&node(
-                json!({"addresses": [], "daemonEndpoints": {"kubeletEndpoint": {"Port": 70000}}})
-            )),
+            address(&json!({"addresses": [], "daemonEndpoints": {"kubeletEndpoint": {"Port": 70000}}})),
             None
         );
     }

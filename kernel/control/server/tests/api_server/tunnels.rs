@@ -5,7 +5,7 @@ use crate::{
 };
 use futures::stream;
 use sampan_api::{
-    ApiError,
+    ApiError, Key, Operation, Write,
     rpc::{self, runtime_client::RuntimeClient, tunnels_client::TunnelsClient},
 };
 use std::net::SocketAddr;
@@ -65,6 +65,21 @@ async fn calls_reach_a_node_through_its_tunnel() {
     let second = tunnels.try_recv().unwrap();
     bench.stop().await;
     let _ends_with_the_server = second.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_that_has_booted_gets_a_new_connection() {
+    let bench = TestServer::start().await;
+    serve_node(&bench, "n1", "n2").await;
+    let mut tunnels = offer(&bench, "n1", listen_as(&bench, "n1", "n1")).await;
+    for boot in ["first", "second"] {
+        let status = Operation::MergeStatus(serde_json::json!({"status": {"nodeInfo": {"bootID": boot}}}));
+        let write = Write::new(Key::new("nodes", "", "n1"), status);
+        bench.server().replica().commit_one(write.into()).await.unwrap();
+        list_images(&bench, "n1").await.unwrap();
+        tunnels.try_recv().expect(boot);
+    }
+    bench.stop().await;
 }
 
 #[tokio::test]
