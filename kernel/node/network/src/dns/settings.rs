@@ -141,9 +141,13 @@ impl Settings {
 
     fn read_stub_domains(&mut self, text: &str, before: &Forwarding, own: &[SocketAddr]) {
         if text.is_empty() {
+            // The problems so far are unknown keys, and one may be this key with a typo.
+            if self.problem_count > 0 {
+                self.forwarding.stub_domains.clone_from(&before.stub_domains);
+            }
             return;
         }
-        let Ok(domains) = serde_json::from_str::<BTreeMap<String, Vec<String>>>(text) else {
+        let Ok(domains) = serde_json::from_str::<BTreeMap<String, serde_json::Value>>(text) else {
             self.forwarding.stub_domains.clone_from(&before.stub_domains);
             return self.report(
                 STUB_DOMAINS,
@@ -151,7 +155,7 @@ impl Settings {
                 r#"is not JSON like {"corp.example": ["192.0.2.53"]}"#,
             );
         };
-        for (given, texts) in domains {
+        for (given, list) in domains {
             if given.starts_with('*') {
                 self.report(
                     STUB_DOMAINS,
@@ -163,8 +167,9 @@ impl Settings {
             let Some(domain) = self.entry_name(STUB_DOMAINS, &given, self.forwarding.stub_domains.len()) else {
                 continue;
             };
+            let texts: Vec<String> = serde_json::from_value(list).unwrap_or_default();
             if texts.is_empty() {
-                self.report(STUB_DOMAINS, &given, "has no server");
+                self.report(STUB_DOMAINS, &given, r#"has no server in a list like ["192.0.2.53"]"#);
             }
             let servers = self.servers(STUB_DOMAINS, texts, own);
             let servers = servers.or_else(|| before.stub_domains.get(&domain).cloned());
@@ -207,6 +212,10 @@ impl Settings {
             if own.contains(&server.address) {
                 self.report(place, &text, "is the cluster's DNS itself");
             }
+            // It stays, too: the interface may come up later.
+            if server.scoped().is_err() {
+                self.report(place, &text, "names an interface that the node does not have");
+            }
             valid.push(text);
         }
         (!valid.is_empty()).then_some(valid)
@@ -245,7 +254,7 @@ mod tests {
         let data = json!({
             "hosts": "\u{feff}# Office\r\n192.0.2.7\tNAS.example. *.apps.example # both\r\n\r\n2001:db8::7 nas.example\r\n",
             "aliases": "\u{feff}shop.example web.prod.svc.cluster.local.\r\n",
-            "stubDomains": "\u{feff}{\"Corp.example.\":\r\n [\"192.0.2.53:5353\", \"fe80::53%eth0\"]}\r\n",
+            "stubDomains": "\u{feff}{\"Corp.example.\":\r\n [\"192.0.2.53:5353\", \"fe80::53%lo\"]}\r\n",
             "upstreamNameservers": "[\"192.0.2.54\"]",
         });
         read(data, &Forwarding::default())
@@ -262,7 +271,7 @@ mod tests {
         ]);
         let aliases = json!({"shop.example": "web.prod.svc.cluster.local"});
         assert_eq!(json!(settings.records), json!({"hosts": hosts, "aliases": aliases}));
-        let stubs = json!({"corp.example": ["192.0.2.53:5353", "fe80::53%eth0"]});
+        let stubs = json!({"corp.example": ["192.0.2.53:5353", "fe80::53%lo"]});
         assert_eq!(
             json!(settings.forwarding),
             json!({"stub_domains": stubs, "upstream": ["192.0.2.54"]})
@@ -284,6 +293,8 @@ mod tests {
             (STUB_DOMAINS, r#"{"cluster.local": ["192.0.2.53"]}"#, "cluster's domain"),
             (STUB_DOMAINS, r#"{"*.corp": ["192.0.2.53"]}"#, "asterisk"),
             (STUB_DOMAINS, r#"{"corp": []}"#, "has no server"),
+            (STUB_DOMAINS, r#"{"a": ["::1"], "b": "::1"}"#, r#""b" has no server"#),
+            (UPSTREAM, r#"["fe80::53%eht0"]"#, "names an interface"),
             (UPSTREAM, r#"["ns.example"]"#, "is no address"),
             (UPSTREAM, r#"["10.96.0.10"]"#, "itself"),
             (UPSTREAM, r#"["::1", "::2", "::3", "::4"]"#, r#""::4" is beyond"#),
@@ -305,6 +316,8 @@ mod tests {
         assert_eq!((settings.records.hosts.len(), &settings.forwarding), (1, &before));
         let data = json!({"stubDomains": r#"{"corp.example": ["192.0.2"]}"#, "upstreamNameservers": r#"["192.0.2"]"#});
         assert_eq!(read(data, &before).forwarding, before);
+        let mistyped = read(json!({"stubdomains": "{}"}), &before);
+        assert_eq!(mistyped.forwarding.stub_domains, before.stub_domains);
         assert_eq!(
             read(json!({"upstreamNameservers": "[]"}), &before).forwarding,
             Forwarding::default()
