@@ -4,16 +4,22 @@
 use super::proxy::Proxy;
 use rustls::{
     ServerConfig,
-    server::{ClientHello, ResolvesServerCert},
+    server::{Acceptor, ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
 use sampan_node_plugins::ingress::Secret;
 use sampan_tls::KeyPair;
 use std::{
     collections::HashMap,
-    fmt,
+    fmt, io,
     sync::{Arc, Weak},
+    time::{Duration, Instant},
 };
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
+
+const SECRET_TIMEOUT: Duration = Duration::from_secs(1);
+const SECRET_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The certificates that the agent has read. None: the Secret has no usable one.
 pub type CertifiedKeys = HashMap<Secret, Option<Arc<CertifiedKey>>>;
@@ -47,16 +53,34 @@ impl fmt::Debug for Resolver {
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let name = hello.server_name().unwrap_or_default().to_ascii_lowercase();
-        let proxy = self.proxy.upgrade()?;
-        let routing = proxy.routing.read().clone();
-        let own = match routing.table.certificate(name.trim_end_matches('.')) {
-            // While the Secret is unknown the handshake fails: clients then try another node, and warn of no certificate.
-            Some(secret) => proxy.keys.read().get(secret)?.clone(),
-            None => None,
-        };
+        // While the Secret is unknown the handshake fails: clients then try another node, and warn of no certificate.
+        let own = key_for(&*self.proxy.upgrade()?, &hello)?;
         Some(own.unwrap_or_else(|| self.fallback.clone()))
     }
+}
+
+/// Returns the entry of [`CertifiedKeys`] for a client's host name. None: the agent has not read its Secret.
+fn key_for(proxy: &Proxy, hello: &ClientHello<'_>) -> Option<Option<Arc<CertifiedKey>>> {
+    let name = hello.server_name().unwrap_or_default().to_ascii_lowercase();
+    let routing = proxy.routing.read().clone();
+    match routing.table.certificate(name.trim_end_matches('.')) {
+        Some(secret) => proxy.keys.read().get(secret).cloned(),
+        None => Some(None),
+    }
+}
+
+/// Makes a handshake. It waits briefly for a Secret, which arrives after the route that names it.
+pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    proxy: &Proxy,
+    config: Arc<ServerConfig>,
+    stream: S,
+) -> io::Result<TlsStream<S>> {
+    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+    let deadline = Instant::now() + SECRET_TIMEOUT;
+    while key_for(proxy, &start.client_hello()).is_none() && Instant::now() < deadline {
+        tokio::time::sleep(SECRET_POLL_INTERVAL).await;
+    }
+    start.into_stream(config).await
 }
 
 /// Returns the TLS configuration of the listeners.

@@ -3,11 +3,13 @@
 //! Keeps the invariant I5 of `docs/internals/networking.md`.
 use super::{
     activity::{ActivityTimer, TrackedStream},
+    certificates,
     metrics::IngressCounter,
     proxy::{ClientInfo, Proxy},
 };
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rustls::ServerConfig;
 use sampan_http::{listen::accept, server};
 use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
@@ -15,7 +17,6 @@ use tokio::{
     net::{TcpListener, TcpStream},
     time::{sleep, timeout},
 };
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 /// Time in which an idle connection may close properly.
@@ -27,23 +28,23 @@ const READ_BUFFER: usize = 64 << 10;
 /// Maximum number of concurrent requests of an HTTP/2 connection.
 const MAX_CONCURRENT_STREAMS: u32 = 128;
 
-/// Accepts connections for as long as the future is polled. With an acceptor they use TLS. After `closing` they take no new
+/// Accepts connections for as long as the future is polled. After `closing` they take no new
 /// requests.
 pub async fn listen(
     proxy: Arc<Proxy>,
     listener: TcpListener,
-    acceptor: Option<TlsAcceptor>,
+    tls: Option<Arc<ServerConfig>>,
     closing: CancellationToken,
 ) {
     loop {
         // Above the limit, connections wait in the system's queue.
         let (place, (stream, from)) = (proxy.places.clone().acquire_owned().await, accept(&listener).await);
         proxy.metrics.count(IngressCounter::Connections);
-        let (own, acceptor, closing) = (proxy.clone(), acceptor.clone(), closing.clone());
+        let (own, tls, closing) = (proxy.clone(), tls.clone(), closing.clone());
         proxy.tasks.spawn(async move {
             tokio::select! {
                 () = own.stopping.cancelled() => {}
-                () = connection(own.clone(), stream, from, acceptor, closing) => {}
+                () = connection(own.clone(), stream, from, tls, closing) => {}
             }
             drop(place);
         });
@@ -54,7 +55,7 @@ async fn connection(
     proxy: Arc<Proxy>,
     stream: TcpStream,
     from: SocketAddr,
-    acceptor: Option<TlsAcceptor>,
+    tls: Option<Arc<ServerConfig>>,
     closing: CancellationToken,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
@@ -63,10 +64,10 @@ async fn connection(
     }
     let client = ClientInfo {
         address: from.ip(),
-        https: acceptor.is_some(),
+        https: tls.is_some(),
         activity: ActivityTimer::now(),
     };
-    let Some(acceptor) = acceptor else {
+    let Some(tls) = tls else {
         let is_h2 = tokio::select! {
             () = closing.cancelled() => return,
             is_h2 = timeout(proxy.timeouts.header, server::has_http2_preface(&stream)) => is_h2,
@@ -80,7 +81,7 @@ async fn connection(
     let stream = TrackedStream::new(stream, client.activity.clone());
     let accepted = tokio::select! {
         () = closing.cancelled() => return,
-        accepted = timeout(proxy.timeouts.header, acceptor.accept(stream)) => accepted,
+        accepted = timeout(proxy.timeouts.header, certificates::handshake(&proxy, tls, stream)) => accepted,
     };
     match accepted {
         Ok(Ok(stream)) => {

@@ -179,11 +179,8 @@ impl Ingress {
     pub fn listen(&mut self, socket: &OwnedFd, is_https: bool) -> io::Result<IngressListener> {
         let proxy = &self.proxy;
         let tls = is_https.then(|| certificates::server_config(proxy)).transpose();
-        let (acceptor, closing) = (
-            tls.map_err(io::Error::other)?.map(Into::into),
-            proxy.closing.child_token(),
-        );
-        let listening = listener::listen(proxy.clone(), sockets::tcp(socket)?, acceptor, closing.clone());
+        let (tls, closing) = (tls.map_err(io::Error::other)?, proxy.closing.child_token());
+        let listening = listener::listen(proxy.clone(), sockets::tcp(socket)?, tls, closing.clone());
         self.sweeper
             .get_or_insert_with(|| AbortOnDropHandle::new(spawn_loop(sweep(proxy.clone()))));
         Ok(IngressListener {

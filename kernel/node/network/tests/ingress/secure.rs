@@ -68,6 +68,20 @@ async fn fixtures() -> (Backend, TestIngress) {
 }
 
 #[tokio::test]
+async fn a_handshake_waits_for_its_secret() {
+    let ((_backend, ingress), shop) = (fixtures().await, issue(&["shop.example"]));
+    let arrives_late = async {
+        // The proxy shares this thread, so it has read the hello by then.
+        for _ in 0..200 {
+            tokio::task::yield_now().await;
+        }
+        set_certificate(&ingress, "shop", &shop);
+    };
+    let (answer, ()) = tokio::join!(get(&ingress, "shop.example", &shop), arrives_late);
+    assert_eq!(answer.unwrap().0, 200);
+}
+
+#[tokio::test]
 async fn the_certificate_is_that_of_the_name() {
     let (_backend, mut ingress) = fixtures().await;
     let (shop, wild) = (issue(&["shop.example"]), issue(&["*.shop.example"]));
