@@ -85,6 +85,9 @@ pub fn explain(status: Status, server: &str, certificate: &ContextCertificate) -
         ))
         .into();
     }
+    if status.code() == tonic::Code::Unimplemented && status.message().is_empty() {
+        return anyhow!("the server {server} is too old for this command: upgrade all servers first");
+    }
     let source = match status.source() {
         Some(source) if status.details().is_empty() => source,
         _ => return ApiError::from(status).into(),
