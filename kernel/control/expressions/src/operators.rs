@@ -50,8 +50,11 @@ impl<'a> Value<'a> {
 
     fn has_entries_of(&self, other: &Self, budget: &mut Budget) -> Evaluated<bool> {
         for (key, value) in self.entries(budget)? {
-            if !other.get(&key, budget)?.unwrap_or(Value::Null).equals(&value, budget)? {
-                return Ok(false);
+            // `get` hides an object's fields that are null.
+            let hidden = matches!((other, &key), (Value::JsonMap(fields, _), Value::String(name)) if fields.contains_key(&**name));
+            match other.get(&key, budget)?.or(hidden.then_some(Value::Null)) {
+                Some(counterpart) if counterpart.equals(&value, budget)? => {}
+                _ => return Ok(false),
             }
         }
         Ok(true)

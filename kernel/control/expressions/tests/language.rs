@@ -23,6 +23,7 @@ o.ports.all(p, p > 0) && o.ports.exists(p, p == 80) && o.ports.exists_one(p, p >
 o.ports.map(p, p + 1) == [81, 444] && o.ports.filter(p, p > 80) == [443] && o.ports.map(p, p > 80, 0) == [0]
 [0, 1].exists(n, 1 / n == 1) && [[1], [2]].all(l, l.all(l, l > 0))
 o.labels.all(k, v, o.labels[k] == v) && o.ports.transformList(i, p, i) == [0, 1] && o.labels.transformMap(k, v, int(v)) == {'b': 2, 'a': 1}
+{'a': null} != {'b': null} && {'a': null} == {'a': null}
 o.labels.transformMapEntry(k, v, {v: k}) == {'1': 'a', '2': 'b'} && ['bb', 'a'].sortBy(s, s.size()) == ['a', 'bb']
 o.?missing.deeper.orValue(1) == 1 && o.?name.value() == 'web' && !o.labels[?'c'].hasValue() && [?o.?missing, 1] == [1]
 o.?name.optMap(n, n.size()).orValue(0) == 3 && optional.none().or(optional.of(1)) == optional.of(1) && {?'a': o.?missing} == {}
