@@ -26,7 +26,15 @@ pub fn check(server: &TestServer, admin: &Clients) {
     streams_end(&anna, true, || {
         server.ok(&format!("certificate revoke -f {config} --reason lost"))
     });
-    assert_eq!(anna.get("/api/v1/secrets").code, 401);
+    for path in [
+        "/api/v1/secrets",
+        "/api/v1/componentstatuses",
+        "/apis",
+        "/openapi/v3",
+        "/metrics",
+    ] {
+        assert_eq!(anna.get(path).code, 401, "{path}");
+    }
     waits::until!(!agent_admits(&anna), within TIMEOUT, every 50 ms, "the agent admits a revoked certificate");
     assert!(agent_admits(admin));
     assert!(

@@ -169,7 +169,10 @@ async fn a_deleted_node_is_refused_even_after_its_name_is_used_again() {
         Key::new("nodes", "", "n1"),
         Operation::Delete(Default::default()),
     ));
-    bench.objects().commit(vec![(&plan).into()], "").await.unwrap();
+    for _ in 0..2 {
+        let results = bench.objects().commit(vec![(&plan).into()], "once").await.unwrap();
+        assert_eq!(results[0].as_ref().unwrap().keys.len(), 1);
+    }
     expect(&bench, &[&second], &[]).await;
     assert_eq!([91, 93].map(expired_after), [0, 2]);
     bench.stop().await;

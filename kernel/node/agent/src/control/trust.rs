@@ -1,12 +1,18 @@
 //! Follows what the servers trust, and stores it for a start without servers.
 use crate::node::{Node, event::AgentEvent};
+use futures::future::{OptionFuture, join3};
 use sampan_api::{ApiError, rpc};
 use sampan_client::Backoff;
 use sampan_tls::{
     Revocation, Revocations,
     files::{read_small, write_private},
 };
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::sync::watch;
 use tonic::Code;
 
 const FILE: &str = "revocations.json";
@@ -41,8 +47,13 @@ pub async fn follow_trust(node: Arc<Node>) {
             retry.wait().await;
         }
     };
+    let (config, credentials) = (&node.config, &node.credentials);
+    let json = || serde_json::json!(*credentials.revocations().borrow()).to_string();
+    let revocations = keep_stored(config.data.join(FILE), credentials.revocations(), json);
+    let store = |path| keep_stored(path, credentials.pairs(), || credentials.authority_pem());
+    let authorities = OptionFuture::from(config.authority_file.clone().map(store));
     // Side by side, so that a stalled disk delays no revocation.
-    futures::future::join3(keep_stored(&node), keep_authorities_stored(&node), following).await;
+    join3(revocations, authorities, following).await;
 }
 
 async fn follow(node: &Node) -> Result<(), ApiError> {
@@ -78,37 +89,22 @@ fn apply(node: &Node, update: rpc::TrustUpdate) {
     }
 }
 
-async fn keep_authorities_stored(node: &Node) {
-    let Some(path) = &node.config.authority_file else {
-        return;
-    };
-    let (mut changes, mut stored) = (node.credentials.pairs(), node.config.ca_pem.clone());
+/// Writes a file whenever a change alters its text. The first text is taken to be stored already.
+async fn keep_stored<T>(path: PathBuf, mut changes: watch::Receiver<T>, text: impl Fn() -> String) {
+    let mut stored = text();
     while changes.changed().await.is_ok() {
-        let trusted = node.credentials.authority_pem();
-        if trusted == stored {
+        let (file, next) = (path.clone(), text());
+        if next == stored {
             continue;
         }
-        let (file, text) = (path.clone(), trusted.clone());
-        let written = tokio::task::spawn_blocking(move || write_private(&file, text.as_bytes())).await;
-        if let Err(error) = written.unwrap_or_else(|error| Err(error.into())) {
-            tracing::warn!(path = %path.display(), %error, "cannot store the authorities");
-            tokio::time::sleep(LONG_DELAY).await;
-            changes.mark_changed();
-        } else {
-            stored = trusted;
-        }
-    }
-}
-
-async fn keep_stored(node: &Node) {
-    let mut changes = node.credentials.revocations();
-    while changes.changed().await.is_ok() {
-        let (path, json) = (node.config.data.join(FILE), serde_json::to_vec(&*changes.borrow()));
-        let stored = tokio::task::spawn_blocking(move || write_private(&path, &json?)).await;
-        if let Err(error) = stored.unwrap_or_else(|error| Err(error.into())) {
-            tracing::warn!(%error, "cannot store the revocations");
-            tokio::time::sleep(LONG_DELAY).await;
-            changes.mark_changed();
+        let written = tokio::task::spawn_blocking(move || write_private(&file, next.as_bytes()).map(|()| next)).await;
+        match written.unwrap_or_else(|error| Err(error.into())) {
+            Ok(next) => stored = next,
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "cannot store what the servers trust");
+                tokio::time::sleep(LONG_DELAY).await;
+                changes.mark_changed();
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use sampan_auth::{
 };
 use sampan_kinds::validate;
 use sampan_replica::{MAX_KEY_BYTES, ReplicaHandle};
-use sampan_state::{Snapshot, digest_of, result_message};
+use sampan_state::{Committed, Snapshot, digest_of, result_message};
 use std::collections::{HashMap, HashSet};
 
 const MAX_PLANS: usize = 20_000;
@@ -89,9 +89,17 @@ impl Writer {
             Err(error) => Err(error),
         };
         let results = admitted.into_iter().map(result);
-        let results = results.map(|result| result_message(&result)).collect();
+        let results = results.zip(&request.plans).map(message).collect();
         Ok(rpc::CommitResponse { results })
     }
+}
+
+/// Returns the result of a plan without the revocations that were added to it.
+fn message((mut result, plan): (Result<Committed, ApiError>, &rpc::Plan)) -> rpc::PlanResult {
+    if let Ok(Committed { keys, .. }) = &mut result {
+        keys.truncate(plan.writes.len());
+    }
+    result_message(&result)
 }
 
 /// Returns the size of a request together with the stored objects that its patches are applied to.
