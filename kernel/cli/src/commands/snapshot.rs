@@ -42,7 +42,7 @@ const RESTORE: &str = "The result is a cluster with a single server and no join 
 Examples:
   sampan snapshot restore monday.snap --data-dir /srv/sampan
   sampan snapshot restore s3://backups/monday.snap --identity backup.key
-  sampan snapshot restore monday.snap --without-keys --data-dir /tmp/drill --name drill --cluster-name drill
+  sampan snapshot restore monday.snap --without-keys --data-dir /tmp/drill --cluster-name drill
   sampan up --data-dir /srv/sampan";
 
 #[derive(Debug, Args)]

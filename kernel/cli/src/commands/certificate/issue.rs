@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   sampan certificate issue anna -o anna.yaml
-  sampan certificate issue anna -o anna.yaml --server https://10.0.0.1:7443   # an address that she can reach")]
+  sampan certificate issue anna -o anna.yaml --server https://10.0.0.1:7443   # as she reaches it")]
 pub struct IssueArgs {
     /// Name of the administrator, as the audit log shows it
     #[arg(value_name = "USER")]
