@@ -34,22 +34,28 @@ impl DiskKeys {
         let file = named.unwrap_or(&default).to_owned();
         let mut secrets = key_file::read(&file)?;
         let exists = !secrets.is_empty();
+        let ids = Vec::from_iter(secrets.iter().map(|secret| Some(KeyId::of(secret))));
         if named.is_some() {
             // The key may be moving out of the directory.
             secrets.extend(key_file::read(&default)?);
         }
         let files = state_files(dir)?;
         let is_new = files.is_empty();
-        for encrypted in files {
+        for encrypted in &files {
             let is_missing = |id: &KeyId| secrets.iter().all(|secret| KeyId::of(secret) != *id);
-            if let Some(id) = KeyId::of_file(&encrypted).filter(is_missing) {
+            if let Some(id) = KeyId::of_file(encrypted).filter(is_missing) {
                 return Err(KeyError::Missing {
-                    encrypted,
+                    encrypted: encrypted.clone(),
                     id,
                     path: file,
                     exists,
                 });
             }
+        }
+        // A directory that was moved goes on with its file.
+        let is_in_use = || files.iter().any(|one| ids.contains(&KeyId::of_file(one)));
+        if named.is_some() && key_file::is_of_another(&file, dir) && !is_in_use() {
+            return Err(KeyError::OfAnother(file));
         }
         let (dir, keys) = (dir.to_owned(), EncryptionKeys::default());
         secrets.iter().rev().for_each(|secret| keys.push(secret));

@@ -25,6 +25,9 @@ pub enum KeyError {
     #[error("{} is read-only or was not written by this server: put a new key (`openssl rand -base64 32`) before the old one \
              there. A systemd credential also needs a restart", .0.display())]
     NotOwn(PathBuf),
+    #[error("{} is the key file of another server, whose next rotation erases the key: name a new file with \
+             --encryption-key-file", .0.display())]
+    OfAnother(PathBuf),
     #[error("{} no longer has the key in use, so this server could not start again: put the key back, or run `sampan \
              secrets-encrypt rotate-keys`", .0.display())]
     Gone(PathBuf),

@@ -7,6 +7,8 @@ use std::{fs, io, path::Path};
 
 const MAX_FILE: u64 = 64 << 10;
 
+const COMMENT_START: &str = "# The key of ";
+
 /// Size of a new key, and the least size of any.
 pub const KEY_BYTES: usize = 32;
 
@@ -47,7 +49,7 @@ pub fn check(path: &Path) -> Result<(), KeyError> {
 /// Returns the comment by which the server in a directory knows the file that it has written.
 fn comment(dir: &Path) -> String {
     let dir = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
-    format!("# The key of {dir:?}. `sampan secrets-encrypt rotate-keys` replaces it.\n")
+    format!("{COMMENT_START}{dir:?}. `sampan secrets-encrypt rotate-keys` replaces it.\n")
 }
 
 /// Returns whether the server in `dir` may replace a file. The operator's own file may serve several servers, or be put back
@@ -56,6 +58,12 @@ pub fn is_own(path: &Path, dir: &Path) -> bool {
     let has_comment = || fs::read_to_string(path).is_ok_and(|text| text.starts_with(&comment(dir)));
     let Ok(meta) = path.symlink_metadata() else { return true };
     meta.is_file() && !meta.permissions().readonly() && (path.parent() == Some(dir) || has_comment())
+}
+
+/// Returns whether a server in another directory has written a file, and may erase its keys.
+pub fn is_of_another(path: &Path, dir: &Path) -> bool {
+    let is_foreign = |text: String| text.starts_with(COMMENT_START) && !text.starts_with(&comment(dir));
+    path.metadata().is_ok_and(|meta| !meta.permissions().readonly()) && fs::read_to_string(path).is_ok_and(is_foreign)
 }
 
 /// Replaces the file of the server in `dir`.
@@ -68,6 +76,16 @@ pub fn write(path: &Path, dir: &Path, keys: &[Vec<u8>]) -> Result<(), KeyError> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_does_not_begin_to_use_the_file_of_another() {
+        let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let file = first.path().join("key");
+        let open = |dir: &Path| crate::DiskKeys::open(dir, Some(&file), true).map(drop);
+        open(first.path()).unwrap();
+        assert!(matches!(open(second.path()), Err(KeyError::OfAnother(_))));
+        open(first.path()).unwrap();
+    }
 
     #[test]
     fn a_file_is_read_as_people_save_it_or_refused_by_its_line() {
