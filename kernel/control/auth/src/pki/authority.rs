@@ -29,6 +29,9 @@ use std::{
 use tokio::sync::watch;
 use x509_parser::pem::parse_x509_pem;
 
+/// Begins the users of [`Authority::issue_recovery`], each of which makes only a few calls.
+pub const RECOVERY_PREFIX: &str = "system:recovery:";
+
 /// Suffix of the servers' names in TLS; node names must not end in it.
 const RESERVED: &str = ".sampan";
 
@@ -175,7 +178,7 @@ impl Authority {
     /// # Errors
     /// As [`Authority::issue_client`].
     pub fn issue_recovery(&self) -> Result<KeyPair, PkiError> {
-        self.issue_client(&format!("system:recovery:{:016x}", rand::random::<u64>()), MASTERS)
+        self.issue_client(&format!("{RECOVERY_PREFIX}{:016x}", rand::random::<u64>()), MASTERS)
     }
 
     /// Issues a node agent's certificate, as a client of the control plane and as the server of its node. It is valid for

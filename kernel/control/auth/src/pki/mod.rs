@@ -10,7 +10,7 @@ pub(crate) mod signer;
 mod signers;
 mod validity;
 
-pub use authority::{Authority, PkiError, fingerprint, pem_of};
+pub use authority::{Authority, PkiError, RECOVERY_PREFIX, fingerprint, pem_of};
 pub use damage::is_damaged;
 pub use front_proxy::FRONT_PROXY_CLIENT;
 pub use generation::Generation;

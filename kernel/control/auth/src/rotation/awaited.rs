@@ -1,5 +1,5 @@
 //! Finds the servers, nodes, users and pods that the next step of a rotation would lock out.
-use crate::pki::Step;
+use crate::pki::{RECOVERY_PREFIX, Step};
 use sampan_api::{Object, Selection, rpc};
 use sampan_state::Snapshot;
 use sampan_tls::{Certificate, Validity};
@@ -92,7 +92,7 @@ pub(super) fn users(
         let seen = users.entry(certificate.user.clone()).or_default();
         if certificate.is_issued_by(new) {
             seen.has_new = true;
-        } else if certificate.is_issued_by(old) {
+        } else if certificate.is_issued_by(old) && !certificate.user.starts_with(RECOVERY_PREFIX) {
             seen.old = Some(client.idle_seconds.min(seen.old.unwrap_or(u64::MAX)));
         }
     }

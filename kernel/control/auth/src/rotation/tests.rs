@@ -111,6 +111,7 @@ fn a_user_is_awaited_until_the_old_certificate_is_replaced_and_unused() {
         ("renewed", &old, 60),
         ("renewed", &new, 60),
         ("revoked", &old, 0),
+        ("system:recovery:1", &old, 60),
     ];
     let clients = seen.map(|(user, issuer, idle_seconds)| rpc::SeenClient {
         der: parsed(&issuer.issue_client(user, "").unwrap()).der().to_vec().into(),
