@@ -357,8 +357,8 @@ async fn create_first_objects(
         }
         result => result.map_err(StartError::Bootstrap)?,
     }
-    // Their loops try again, and say what fails.
-    let _ = tokio::join!(keys.report(), encryption.step());
+    // In turn, since both write the Member. Their loops try again, and say what fails.
+    let _ = (keys.report().await, encryption.step().await);
     ranges::check_given(config.ranges, &replica.snapshot()).map_err(StartError::Ranges)
 }
 
