@@ -77,7 +77,7 @@ fn read_passphrase(path: &Path) -> Result<SecretString, BackupError> {
 #[derive(Clone, Debug)]
 pub struct Encryption {
     recipients: Vec<Recipient>,
-    /// Whether the snapshot carries the cluster's keys.
+    /// If true, the snapshot carries the cluster's keys.
     pub with_keys: bool,
 }
 

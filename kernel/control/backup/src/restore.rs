@@ -11,7 +11,7 @@ use crate::{
 use sampan_api::{Key, Object, Selection};
 use sampan_atomic_file::ignoring;
 use sampan_replica::{
-    ReplicaConfig, clock,
+    CHECKPOINTS, ReplicaConfig, clock,
     peers::{self, Peer, members},
     write_checkpoint,
 };
@@ -150,7 +150,7 @@ impl Restore {
         // The file knows nothing of later repairs, or of its earlier restores.
         skip_used_revisions(&mut store, &mut header, clock::now_as_revision());
         ignoring(io::ErrorKind::NotFound, fs::remove_dir_all(self.aside()))?;
-        let checkpoints = server.join("snap");
+        let checkpoints = server.join(CHECKPOINTS);
         private_dir(&checkpoints)?;
         let disk_keys = sampan_keys::DiskKeys::open(&server, None, true).map_err(io::Error::other)?;
         write_checkpoint(&checkpoints, &header, &store, disk_keys.in_use())?;

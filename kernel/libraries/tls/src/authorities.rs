@@ -23,7 +23,7 @@ pub(crate) struct Authorities {
     /// The oldest of `all`.
     pub first: Arc<Certificate>,
     pub all: Vec<Certificate>,
-    /// Whether the process has trusted another authority earlier.
+    /// The process has dropped an authority, so an open connection may have one of its certificates.
     has_retired: bool,
     pub servers: Arc<WebPkiServerVerifier>,
     clients: Arc<dyn ClientCertVerifier>,

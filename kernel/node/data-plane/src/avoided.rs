@@ -4,7 +4,7 @@ use ipnet::IpNet;
 use sampan_overlay::Peer;
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// What is known of an address, the best first. A starting pod may already listen, or refuses at once.
+/// New connections prefer addresses in this order. A starting pod may already listen, or refuses at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reachability {
     Reachable,

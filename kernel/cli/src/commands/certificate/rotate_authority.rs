@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What is awaited for a shorter time in a step is not reported.
+/// The command lists the awaited machines and users once a step has lasted this long.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 
 /// A call may renew the certificates of many nodes.

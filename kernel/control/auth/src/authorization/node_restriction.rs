@@ -31,7 +31,8 @@ const KUBELET_LABELS: [&str; 10] = [
     "failure-domain.beta.kubernetes.io/region",
 ];
 
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
+/// A node that runs in a server has this label.
+pub const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
 /// Returns whether the right to a write depends on the stored object.
 pub fn applies(who: &Identity, write: &Write) -> bool {

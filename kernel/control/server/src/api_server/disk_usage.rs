@@ -10,7 +10,7 @@ pub fn measure(replica: &ReplicaHandle, dir: &Path) -> Option<Disk> {
     }
     let system = rustix::fs::statvfs(dir).ok()?;
     Some(Disk {
-        used_bytes: bytes(&dir.join("log")) + bytes(&dir.join("snap")),
+        used_bytes: bytes(&dir.join(sampan_replica::LOG)) + bytes(&dir.join(sampan_replica::CHECKPOINTS)),
         free_bytes: system.f_bavail * system.f_frsize,
         ..Disk::default()
     })

@@ -8,14 +8,13 @@ use sampan_api::{
     rpc::{self, own_certificate_client::OwnCertificateClient},
 };
 use sampan_auth::{
+    authorization::CONTROL_PLANE,
     pki::{NODE_PREFIX, possession},
     revocation,
 };
 use sampan_node_clients::NodeClients;
 use sampan_state::Snapshot;
 use std::time::Duration;
-
-const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
 /// Time by which a node's first certificate may precede its Node, in milliseconds. They are stamped by different clocks.
 const CLOCK_LEEWAY: u64 = 10 * 60_000;
