@@ -11,7 +11,7 @@ pub fn log_records(input: &[u8]) -> bool {
         bytes[4..8].copy_from_slice(&crc32fast::hash(covered).to_le_bytes());
     }
     was_complete(input, 0, None);
-    find_next(input, 0, 0, None);
+    find_next(input, 0, 0, None, &mut (1 << 20));
     let cipher = begin(&keys).ok().and_then(|(_, cipher)| cipher);
     assert!(decode_at(&bytes, 0, cipher.as_ref()).is_none());
     decode_at(&bytes, 0, None).is_some()

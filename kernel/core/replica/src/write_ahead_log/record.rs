@@ -78,12 +78,12 @@ fn frame(bytes: &[u8]) -> Option<(u32, u32, u64)> {
     Some((u32::from_le_bytes(*length), u32::from_le_bytes(*crc), number))
 }
 
-/// Decodes the record at a position: its number, and its end.
+/// Decodes the record at a position: its number, which leaves room for those that follow, and its end.
 pub fn decode_at(bytes: &[u8], at: u64, cipher: Option<&Cipher>) -> Option<(u64, Persisted, u64)> {
     let rest = bytes.get(usize::try_from(at).ok()?..)?;
     let (length, crc, number) = frame(rest)?;
     let length = u64::from(length);
-    if length == 0 || length > MAX_RECORD_BYTES {
+    if length == 0 || length > MAX_RECORD_BYTES || number > u64::MAX / 2 {
         return None;
     }
     let payload = rest[FRAME as usize..].get(..usize::try_from(length).ok()?)?;
@@ -121,15 +121,18 @@ pub fn was_complete(bytes: &[u8], at: usize, expected: Option<u64>) -> bool {
 }
 
 /// Returns the position of the next valid record after a position. The checksum is only calculated where the number is
-/// plausible, since a torn record may be large.
-pub fn find_next(bytes: &[u8], at: u64, next: u64, cipher: Option<&Cipher>) -> Option<u64> {
-    let coming = next..next.saturating_add(1 << 32);
-    let mut place = usize::try_from(at).unwrap_or(usize::MAX).saturating_add(8);
-    while let Some((number, _)) = bytes.get(place + 8..).and_then(|rest| rest.split_first_chunk::<8>()) {
-        if coming.contains(&u64::from_le_bytes(*number)) && decode_at(bytes, place as u64, cipher).is_some() {
-            return Some(place as u64);
+/// plausible, and for `budget` bytes in all. Beyond that a record cannot be ruled out, so the end is returned.
+pub fn find_next(bytes: &[u8], at: u64, next: u64, cipher: Option<&Cipher>, budget: &mut u64) -> Option<u64> {
+    let (coming, end) = (next..next.saturating_add(1 << 32), bytes.len() as u64);
+    for place in (at..end).step_by(8) {
+        let (length, _, number) = frame(bytes.get(usize::try_from(place).ok()?..)?)?;
+        // The invalid record counts, too: the caller has calculated its checksum.
+        if (place == at || coming.contains(&number)) && u64::from(length) < end - place {
+            *budget = budget.saturating_sub(length.into());
+            if *budget == 0 || decode_at(bytes, place, cipher).is_some() {
+                return Some(if *budget == 0 { end } else { place });
+            }
         }
-        place += 8;
     }
     None
 }

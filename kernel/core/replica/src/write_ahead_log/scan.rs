@@ -106,13 +106,15 @@ impl Scan {
             }
             Some(_) => self.note_damage(0),
         }
+        // A payload can look like a record at every place, which would make the search quadratic.
+        let mut budget = 1024 * bytes.len() as u64;
         loop {
             self.read_records(&bytes, each);
-            let at = self.current.bytes;
+            let (at, next) = (self.current.bytes, self.next.unwrap_or(0));
             let end = usize::try_from(at).unwrap_or(usize::MAX);
             self.is_torn = bytes.iter().skip(end).any(|byte| *byte != 0);
             if self.is_torn
-                && let Some(later) = record::find_next(&bytes, at, self.next.unwrap_or(0), self.cipher.as_ref())
+                && let Some(later) = record::find_next(&bytes, at, next, self.cipher.as_ref(), &mut budget)
             {
                 self.note_damage(at);
                 self.current.bytes = later;

@@ -251,6 +251,23 @@ fn a_large_torn_record_of_random_bytes_is_cut_quickly() {
     assert_eq!(indexes(dir.path()).unwrap(), [1, 2, 3]);
 }
 
+#[test]
+fn a_tail_that_looks_like_records_everywhere_and_the_highest_number_are_damage() {
+    let headers = [[0, 0, 1, 0, 9, 9, 9, 9], 5u64.to_le_bytes()].concat().repeat(8192);
+    for tail in [headers, record::encode(u64::MAX, &record(1), None).unwrap()] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut bytes = [&record::MAGIC[..], &tail].concat();
+        // As in a torn write, a sector is missing.
+        bytes.iter_mut().skip(512).take(512).for_each(|byte| *byte = 0);
+        std::fs::write(filled(dir.path(), 0), bytes).unwrap();
+        let error = indexes(dir.path()).unwrap_err();
+        assert!(matches!(
+            error,
+            OpenError::Damaged(Damage::Record { offset: HEADER, .. })
+        ));
+    }
+}
+
 /// Records that are read after a failed sync may only be in the page cache.
 #[test]
 fn the_last_segment_is_written_to_disk_again_at_each_start() {
