@@ -144,6 +144,10 @@ fn fragments(packet: &mut [u8], ip: &Ip, room: usize, mut lay: impl FnMut(u8, [&
     }
     let flags = u16::from_be_bytes([header[6], header[7]]);
     let (more, offset) = (flags & 0x2000, flags & 0x1fff);
+    // No datagram reaches so far, and the offsets would spill into the flags.
+    if usize::from(offset) * 8 + payload.len() > usize::from(u16::MAX) {
+        return Err(SegmentError::Malformed);
+    }
     let last = payload.len().saturating_sub(1) / size;
     for (number, part) in payload.chunks(size).enumerate() {
         let more = if number == last { more } else { 0x2000 };
@@ -250,6 +254,19 @@ mod tests {
             pieces(&mut Sample::udp(4000).made(), Offload::default(), 1201),
             Err(SegmentError::TooLarge)
         );
+    }
+
+    #[test]
+    fn a_fragment_that_ends_beyond_the_largest_datagram_is_refused() {
+        for (offset, expected) in [(7688u16, Ok(4)), (0x1fff, Err(SegmentError::Malformed))] {
+            let mut packet = Sample::udp(4000).fragmentable().made();
+            packet[6..8].copy_from_slice(&offset.to_be_bytes());
+            set_length(&mut packet, 20, 4028);
+            assert_eq!(
+                pieces(&mut packet, Offload::default(), 1201).map(|cut| cut.len()),
+                expected
+            );
+        }
     }
 
     #[test]
