@@ -7,6 +7,9 @@ pub use discovery::STORED_VERBS;
 
 use crate::{ApiError, Reason};
 
+/// The resource of the tokens with which machines join.
+pub const JOIN_TOKENS: &str = "tokens.sampan.dev";
+
 /// A kind of object.
 #[derive(Debug, PartialEq, Eq)]
 pub struct KindInfo {

@@ -337,7 +337,7 @@ impl Group {
     /// Revokes a token.
     pub async fn revoke(&self, token: &str) {
         let id = token.split('.').nth(1).expect("an id");
-        let key = Key::new(sampan_server::token::RESOURCE, "", id);
+        let key = Key::new(sampan_api::kinds::JOIN_TOKENS, "", id);
         let deletion = sampan_api::Operation::Delete(sampan_api::plan::Deletion::default());
         let plan = sampan_api::Plan::from(sampan_api::Write::new(key, deletion));
         self.server(0).replica().commit_one(plan).await.expect("it is revoked");

@@ -8,7 +8,7 @@ use crate::{
     SnapshotFile,
     error::{BackupError, invalid, io_error},
 };
-use sampan_api::{Key, Object, Selection};
+use sampan_api::{Key, Object, Selection, kinds::JOIN_TOKENS};
 use sampan_atomic_file::ignoring;
 use sampan_replica::{
     CHECKPOINTS, ReplicaConfig, clock,
@@ -32,8 +32,6 @@ pub(crate) const SERVER: &str = "server";
 
 const NAMES: &str = "names.json";
 const MAX_NAMES: u64 = 64 << 10;
-
-pub(crate) const TOKENS: &str = "tokens.sampan.dev";
 
 /// Default names of a restored cluster and its first machine; flags of `sampan up` override them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -102,7 +100,7 @@ impl Contents {
 
 /// Returns whether an object is restored: Member objects are of the old servers, and tokens may have been used or revoked since.
 fn stays(key: &Key, _: &Object) -> bool {
-    *key.resource != *peers::RESOURCE && *key.resource != *TOKENS
+    *key.resource != *peers::RESOURCE && *key.resource != *JOIN_TOKENS
 }
 
 /// A restore that is written, and takes effect with [`Restore::commit`]. Dropping it before that removes its files.

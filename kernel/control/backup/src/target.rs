@@ -4,19 +4,15 @@ use crate::{
     s3,
 };
 use jiff::Timestamp;
-use sampan_atomic_file::Fsync;
+use sampan_atomic_file::{Fsync, Syncing};
 use std::{
-    fmt,
-    fs::{self, File},
+    fmt, fs,
     io::{self, Write},
     path::{Path, PathBuf},
 };
 
 /// File extension of a snapshot while it is written.
 pub(crate) const UNFINISHED: &str = "tmp";
-
-/// Bytes written between two syncs: one sync of the whole file would delay that of the log.
-const BYTES_PER_SYNC: usize = 8 << 20;
 
 #[derive(Clone, Debug)]
 pub enum Target {
@@ -115,28 +111,6 @@ fn list_files(dir: &Path, start: &str) -> io::Result<Vec<Listed>> {
 fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
     // Servers that share the directory must not write into one file.
     let temporary = sampan_atomic_file::create_new(&path.with_extension(UNFINISHED))?;
-    write(&mut Syncing {
-        file: temporary.as_file(),
-        unsynced: 0,
-    })?;
+    write(&mut Syncing::new(temporary.as_file()))?;
     sampan_atomic_file::commit(temporary, path, Fsync::FileAndDirectory).map(drop)
-}
-
-struct Syncing<'a> {
-    file: &'a File,
-    unsynced: usize,
-}
-
-impl Write for Syncing<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.unsynced >= BYTES_PER_SYNC {
-            self.file.sync_data()?;
-            self.unsynced = 0;
-        }
-        self.file.write(bytes).inspect(|written| self.unsynced += written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

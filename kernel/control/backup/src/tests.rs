@@ -3,7 +3,7 @@ mod encrypted;
 mod scheduled;
 
 use crate::{
-    restore::{ASIDE, SERVER, TOKENS},
+    restore::{ASIDE, SERVER},
     *,
 };
 use sampan_api::{Key, Object, Operation, Plan, Selection, Write, kinds};
@@ -51,7 +51,7 @@ async fn saved_at(dir: &Path, level: u32) -> (PathBuf, Vec<u8>) {
     let plans = [
         object("namespaces", "kept"),
         member,
-        object(TOKENS, "1a2b3c4d"),
+        object(kinds::JOIN_TOKENS, "1a2b3c4d"),
         object(features::RESOURCE, "cluster").with_field("status", &json!({"level": level})),
     ]
     .map(create);

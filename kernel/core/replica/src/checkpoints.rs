@@ -31,9 +31,6 @@ const ENCRYPTED: &[u8; 8] = b"SAMPCKP2";
 /// Plain bytes in each frame but the last. It is part of the format.
 const FRAME_BYTES: usize = 256 << 10;
 
-/// Bytes written between two syncs: one sync of the whole file would delay that of the log.
-const BYTES_PER_SYNC: usize = 8 << 20;
-
 /// Why a checkpoint cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
@@ -209,17 +206,14 @@ fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
     let (header, cipher) = keys.create(ENCRYPTED)?.unzip();
     file.write_all(&header.unwrap_or_default())?;
-    let mut number = 0;
+    let (mut number, mut writer) = (0, sampan_atomic_file::Syncing::new(&file));
     let mut flush = |frame: &mut Vec<u8>| {
         if let Some(cipher) = &cipher {
             cipher.seal(number, frame, 0)?;
         }
-        file.write_all(frame)?;
+        writer.write_all(frame)?;
         frame.clear();
         number += 1;
-        if number.is_multiple_of((BYTES_PER_SYNC / FRAME_BYTES) as u64) {
-            file.sync_data()?;
-        }
         io::Result::Ok(())
     };
     let mut frame = Vec::with_capacity(FRAME_BYTES + OVERHEAD);

@@ -3,7 +3,15 @@
 //! Keeps the invariant C1 of `docs/internals/security.md`.
 use crate::credentials::KeyPair;
 use sampan_atomic_file::Fsync;
-use std::{fs, io, os::unix::fs::DirBuilderExt, path::Path};
+use std::{
+    fs, io,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::sync::watch;
+
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Size limit of a file with a key and its certificate.
 const MAX_PAIR: u64 = 64 << 10;
@@ -23,6 +31,31 @@ pub fn private_dir(dir: &Path) -> io::Result<()> {
 pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_added_extension("tmp");
     sampan_atomic_file::write(path, &temporary, bytes, Fsync::FileAndDirectory)
+}
+
+/// Writes a file whenever a change alters its text. `stored` is what it has now. A failed write is repeated.
+pub async fn keep_stored<T>(
+    path: PathBuf,
+    mut stored: String,
+    mut changes: watch::Receiver<T>,
+    text: impl Fn() -> String,
+) {
+    changes.mark_changed();
+    while changes.changed().await.is_ok() {
+        let (file, next) = (path.clone(), text());
+        if next == stored {
+            continue;
+        }
+        let written = tokio::task::spawn_blocking(move || write_private(&file, next.as_bytes()).map(|()| next)).await;
+        match written.unwrap_or_else(|error| Err(error.into())) {
+            Ok(next) => stored = next,
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "cannot update the file; trying again");
+                tokio::time::sleep(RETRY_DELAY).await;
+                changes.mark_changed();
+            }
+        }
+    }
 }
 
 /// Reads a small text file. Returns `None` if it does not exist.

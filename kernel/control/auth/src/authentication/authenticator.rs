@@ -160,6 +160,15 @@ fn identity_in(certificate: &CertificateDer<'_>) -> Result<(Identity, i64), ApiE
     Ok((identity, expires))
 }
 
+/// Returns the identity of an authenticated caller.
+///
+/// # Errors
+/// `Unauthorized`, if the call is not authenticated.
+pub fn caller<T>(request: &tonic::Request<T>) -> Result<Identity, ApiError> {
+    let nobody = || ApiError::new(Reason::Unauthorized, "the call is not authenticated");
+    request.extensions().get::<Identity>().cloned().ok_or_else(nobody)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

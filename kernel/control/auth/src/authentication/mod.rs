@@ -6,6 +6,6 @@ mod jwt;
 mod oidc;
 
 pub use account_tokens::{AccountTokens, Claims, ISSUER, IssuerConfig, groups_in};
-pub use authenticator::{Authenticator, of_certificate};
+pub use authenticator::{Authenticator, caller, of_certificate};
 pub use jwt::TokenError;
 pub use oidc::{ALGORITHMS as OIDC_ALGORITHMS, OidcConfig};

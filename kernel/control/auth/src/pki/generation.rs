@@ -3,17 +3,15 @@
 //! A server has it in a file, too, since it issues certificates before it has the state, and root does so without the server.
 use sampan_tls::{
     Lineage,
-    files::{read_small, write_private},
+    files::{keep_stored, read_small, write_private},
 };
 use std::{
     io,
     path::{Path, PathBuf},
-    time::Duration,
 };
 use tokio::sync::watch;
 
 const FILE: &str = "generation";
-const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// A number that only grows. Clones share it.
 #[derive(Clone, Default)]
@@ -50,17 +48,7 @@ impl Generation {
 
     /// Keeps the file current for as long as the future is polled.
     pub(crate) async fn keep_stored(&self, dir: PathBuf) {
-        let (mut changes, mut stored) = (self.0.subscribe(), Self::read(&dir));
-        while let Ok(next) = changes.wait_for(move |now| *now > stored).await.map(|now| *now) {
-            let dir = dir.clone();
-            let written = tokio::task::spawn_blocking(move || Self::write(&dir, next)).await;
-            match written.unwrap_or_else(|error| Err(error.into())) {
-                Ok(()) => stored = next,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot store the generation of certificates");
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-            }
-        }
+        let stored = Self::read(&dir).to_string();
+        keep_stored(dir.join(FILE), stored, self.0.subscribe(), || self.get().to_string()).await;
     }
 }

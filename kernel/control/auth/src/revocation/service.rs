@@ -1,12 +1,13 @@
 //! The gRPC service `Trust`: issues and revokes the certificates of users, and tells agents what the server trusts.
 use super::{RESOURCE, creation, has_machine, of_user, stored, update_generation};
 use crate::{
+    authentication::caller,
     authorization::check_admin,
     pki::{Authority, Identity, MASTERS, NODE_PREFIX, SERVER_PREFIX},
 };
 use futures::{StreamExt, stream};
 use sampan_api::{
-    ApiError, Reason,
+    ApiError,
     rpc::{self, revoke_request::Target},
 };
 use sampan_keys::{next_signing_id, signing_id};
@@ -162,21 +163,16 @@ fn check_revocable(user: &str, state: &Snapshot) -> Result<(), ApiError> {
     )))
 }
 
-fn caller<T>(request: &Request<T>) -> Result<&Identity, ApiError> {
-    let who = request.extensions().get();
-    who.ok_or_else(|| ApiError::new(Reason::Unauthorized, "the call is not authenticated"))
-}
-
 #[tonic::async_trait]
 impl rpc::trust_server::Trust for TrustService {
     async fn issue(&self, request: Request<rpc::IssueRequest>) -> Result<Response<rpc::IssueResponse>, Status> {
-        let cert_pem = self.issue_admin(caller(&request)?, request.get_ref()).await?;
+        let cert_pem = self.issue_admin(&caller(&request)?, request.get_ref()).await?;
         Ok(Response::new(rpc::IssueResponse { cert_pem }))
     }
 
     async fn revoke(&self, request: Request<rpc::RevokeRequest>) -> Result<Response<rpc::Object>, Status> {
         Ok(Response::new(
-            self.create_revocation(caller(&request)?, request.get_ref()).await?,
+            self.create_revocation(&caller(&request)?, request.get_ref()).await?,
         ))
     }
 
@@ -185,7 +181,7 @@ impl rpc::trust_server::Trust for TrustService {
     async fn follow(&self, request: Request<rpc::FollowTrustRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let who = caller(&request)?;
         if who.node().is_none() {
-            check_admin(who, "follow the revocations")?;
+            check_admin(&who, "follow the revocations")?;
         }
         // A server that is behind must not make an agent forget revocations.
         self.replica.barrier().await?;

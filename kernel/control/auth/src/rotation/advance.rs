@@ -12,6 +12,7 @@ use crate::{
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError, Operation, Plan, Reason, Selection, Write,
+    kinds::JOIN_TOKENS,
     plan::Deletion,
     rpc::{self, RotationStep},
     time::Timestamp,
@@ -27,8 +28,6 @@ use std::time::Duration;
 
 /// The purpose of the new key among the servers' shared keys.
 const PURPOSE: &str = "authority";
-
-const JOIN_TOKENS: &str = "tokens.sampan.dev";
 
 /// Nodes that renew their certificates at a time, and the time that one call spends on them.
 const MAX_RENEWALS: usize = 32;

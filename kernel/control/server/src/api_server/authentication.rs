@@ -317,12 +317,3 @@ fn record(path: &str, code: Code, started: Instant) {
         CALL_ERRORS.add([method, format!("{code:?}").as_str()], 1);
     }
 }
-
-/// Returns the identity of an authenticated caller.
-///
-/// # Errors
-/// `Unauthorized`, if the call is not authenticated.
-pub fn caller<T>(request: &tonic::Request<T>) -> Result<Identity, ApiError> {
-    let nobody = || ApiError::new(Reason::Unauthorized, "the call is not authenticated");
-    request.extensions().get::<Identity>().cloned().ok_or_else(nobody)
-}

@@ -38,9 +38,9 @@ pub use liveness::NodeLiveness;
 pub(crate) use removed::serve_unavailable;
 pub(crate) use server_clocks::keep_time;
 
-use authentication::caller;
 pub(crate) use join::spec_of;
 pub(crate) use objects::{admit_controller_plan, check_write};
+use sampan_auth::authentication::caller;
 
 /// The result of a gRPC method.
 type RpcResult<T> = Result<tonic::Response<T>, tonic::Status>;

@@ -6,9 +6,6 @@ use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, kinds, time::T
 use serde_json::json;
 use std::{fmt, str::FromStr};
 
-/// The resource of Token objects.
-pub const RESOURCE: &str = "tokens.sampan.dev";
-
 const PREFIX: &str = "sampan1";
 const ID: usize = 8;
 const SECRET: usize = 32;
@@ -98,7 +95,7 @@ impl Token {
     }
 
     pub fn key(&self) -> Key {
-        Key::new(RESOURCE, "", &self.id)
+        Key::new(kinds::JOIN_TOKENS, "", &self.id)
     }
 
     /// Returns the Token object, which allows joins until `expires_ms`.
@@ -106,7 +103,8 @@ impl Token {
     /// # Errors
     /// None that a user could cause.
     pub fn object(&self, role: Role, expires_ms: u64, single_use: bool, description: &str) -> Result<Object, ApiError> {
-        let kind = kinds::of_resource(RESOURCE).ok_or_else(|| ApiError::internal("unknown resource tokens"))?;
+        let kind =
+            kinds::of_resource(kinds::JOIN_TOKENS).ok_or_else(|| ApiError::internal("unknown resource tokens"))?;
         let spec = json!({
             "role": role.as_str(), "secretDigest": self.digest(), "singleUse": single_use, "description": description,
             "expirationTimestamp": Timestamp::from_millis(expires_ms),

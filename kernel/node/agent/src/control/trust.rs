@@ -5,14 +5,9 @@ use sampan_api::{ApiError, rpc};
 use sampan_client::Backoff;
 use sampan_tls::{
     Revocation, Revocations,
-    files::{read_small, write_private},
+    files::{keep_stored, read_small},
 };
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
-use tokio::sync::watch;
+use std::{path::Path, sync::Arc, time::Duration};
 use tonic::Code;
 
 const FILE: &str = "revocations.json";
@@ -21,7 +16,7 @@ const MAX_FILE: u64 = 64 << 20;
 /// Longest delay before the stream is opened again. Meanwhile the node learns of no revocation.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Delay before a server that is too old for the call is asked again, and before a failed write is repeated.
+/// Delay before a server that is too old for the call is asked again.
 const LONG_DELAY: Duration = Duration::from_secs(5);
 
 /// Returns the revocations in the node's data directory.
@@ -49,8 +44,9 @@ pub async fn follow_trust(node: Arc<Node>) {
     };
     let (config, credentials) = (&node.config, &node.credentials);
     let json = || serde_json::json!(*credentials.revocations().borrow()).to_string();
-    let revocations = keep_stored(config.data.join(FILE), credentials.revocations(), json);
-    let store = |path| keep_stored(path, credentials.pairs(), || credentials.authority_pem());
+    let revocations = keep_stored(config.data.join(FILE), json(), credentials.revocations(), json);
+    let pem = || credentials.authority_pem();
+    let store = |path| keep_stored(path, pem(), credentials.pairs(), pem);
     let authorities = OptionFuture::from(config.authority_file.clone().map(store));
     // Side by side, so that a stalled disk delays no revocation.
     join3(revocations, authorities, following).await;
@@ -86,25 +82,5 @@ fn apply(node: &Node, update: rpc::TrustUpdate) {
     node.credentials.close_refused();
     if is_new {
         let _ = node.inputs.send(AgentEvent::TrustChanged);
-    }
-}
-
-/// Writes a file whenever a change alters its text. The first text is taken to be stored already.
-async fn keep_stored<T>(path: PathBuf, mut changes: watch::Receiver<T>, text: impl Fn() -> String) {
-    let mut stored = text();
-    while changes.changed().await.is_ok() {
-        let (file, next) = (path.clone(), text());
-        if next == stored {
-            continue;
-        }
-        let written = tokio::task::spawn_blocking(move || write_private(&file, next.as_bytes()).map(|()| next)).await;
-        match written.unwrap_or_else(|error| Err(error.into())) {
-            Ok(next) => stored = next,
-            Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "cannot store what the servers trust");
-                tokio::time::sleep(LONG_DELAY).await;
-                changes.mark_changed();
-            }
-        }
     }
 }
