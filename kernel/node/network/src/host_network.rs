@@ -3,13 +3,14 @@
 //! Keeps the invariants N6 and N8 of `docs/internals/networking.md`.
 use crate::{
     NetworkConfig,
-    datapath::{KernelDatapath, Listener, PodLink, Settings},
+    datapath::{KernelDatapath, Listener, Settings},
     dns,
     firewall::{Firewall, HostFirewall},
     health::{HealthReporter, Part},
     interfaces::{self, Gateway, PodCidr},
     local_pod::LocalPod,
     overlay::{OverlaySetup, interface_name},
+    pod_index::PodIndex,
 };
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_data_plane::DataPlane;
@@ -32,10 +33,9 @@ pub struct HostNetwork {
     data_plane: DataPlane,
     kernel: Option<KernelDatapath>,
     firewall: HostFirewall,
-    pods: BTreeMap<String, LocalPod>,
+    pods: PodIndex,
     /// The datapath in the kernel may differ from the wanted one.
     stale: bool,
-    pods_stale: bool,
     /// The rules of the pods are unknown, so they get no new connections.
     is_closed: bool,
     settings: Settings,
@@ -60,9 +60,8 @@ impl HostNetwork {
             overlay: OverlaySetup::new(config, range, data_plane),
             data_plane: data_plane.clone(),
             kernel: None,
-            pods: BTreeMap::new(),
+            pods: PodIndex::default(),
             stale: true,
-            pods_stale: false,
             is_closed: false,
             settings: settings(&owner, range, config.ranges),
             health,
@@ -119,7 +118,7 @@ impl HostNetwork {
 
     /// Returns whether changes still have to be applied to the kernel.
     pub fn has_pending_work(&self) -> bool {
-        self.kernel.is_some() && (self.stale || self.pods_stale)
+        self.kernel.is_some() && (self.stale || self.pods.has_changes())
     }
 
     /// This node's addresses towards its pods.
@@ -128,17 +127,16 @@ impl HostNetwork {
     }
 
     /// Returns the pods of this node that have an interface.
-    pub fn pods(&self) -> impl Iterator<Item = &LocalPod> {
-        self.pods.values()
+    pub fn pods(&self) -> &PodIndex {
+        &self.pods
     }
 
     pub fn pod_up(&mut self, pod: LocalPod) {
-        self.pods.insert(pod.uid.clone(), pod);
-        self.pods_stale = true;
+        self.pods.insert(pod);
     }
 
     pub fn pod_down(&mut self, uid: &str) {
-        self.pods_stale |= self.pods.remove(uid).is_some();
+        self.pods.remove(uid);
         // Only a replacement removes the rules that have closed the pod.
         self.stale |= self.is_closed;
     }
@@ -155,29 +153,25 @@ impl HostNetwork {
 
     /// Applies operations to the kernel; or all of `sum`, if the state of the kernel is unknown.
     pub fn settle(&mut self, ops: &[Op], sum: impl FnOnce() -> Datapath) {
+        // If they are not applied now, a replacement follows.
+        let pods = self.pods.take_changes();
         let Some(kernel) = &mut self.kernel else { return };
         kernel.forget();
-        if !self.stale && ops.is_empty() && !self.pods_stale {
+        if !self.stale && ops.is_empty() && pods.is_empty() {
             return;
         }
-        let links = || links(self.pods.values());
         let done = if self.is_closed && !self.pods.is_empty() {
-            let links = links();
+            let links = self.pods.links();
             let closed = Vec::from_iter(links.keys().map(deny_all));
             kernel.replace_with(sum().entries().chain(&closed), &links).map(drop)
         } else if self.stale {
-            kernel.replace(&sum(), &links()).map(drop)
+            kernel.replace(&sum(), &self.pods.links()).map(drop)
         } else {
-            let pods = if std::mem::take(&mut self.pods_stale) {
-                kernel.set_pods(&links()).map(drop)
-            } else {
-                Ok(())
-            };
-            pods.and_then(|()| kernel.change(ops).map(drop))
+            kernel.change_pods(&pods).and_then(|_| kernel.change(ops)).map(drop)
         };
         match done {
             Ok(()) => {
-                (self.stale, self.pods_stale, self.refused_since) = (false, false, None);
+                (self.stale, self.refused_since) = (false, None);
                 self.health.set(Part::Datapath, None);
             }
             Err(error) => {
@@ -311,21 +305,6 @@ pub fn sweep(config: &NetworkConfig, range: PodCidr) {
     }
     firewall(&owner, range).clear();
     Gateway::clear(range);
-}
-
-fn links<'a>(pods: impl Iterator<Item = &'a LocalPod>) -> BTreeMap<PodKey, PodLink> {
-    let link = |pod: &LocalPod| {
-        let key = PodKey {
-            namespace: pod.namespace.clone(),
-            name: pod.name.clone(),
-        };
-        let link = PodLink {
-            interface: pod.interface.clone(),
-            addresses: pod.addresses.iter().collect(),
-        };
-        (key, link)
-    };
-    pods.map(link).collect()
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::{
     listening::{ListenerOwner, Listening},
     local_pod::LocalPod,
     metrics::NetworkMetrics,
-    objects::services::ServiceIndex,
+    objects::{endpoints::ReadyUids, services::ServiceIndex},
     overlay,
     plugins::{
         events::{EventSink, PluginEvent},
@@ -33,7 +33,6 @@ use sampan_overlay::PeerStatus;
 use sampan_supervision::spawn_loop;
 use sampan_tls::Credentials;
 use std::{
-    collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
         Arc,
@@ -94,7 +93,7 @@ pub struct Network {
     ipam: Arc<Ipam>,
     isolation: Isolation,
     services: Arc<ServiceIndex>,
-    ready_pods: watch::Receiver<Arc<BTreeSet<String>>>,
+    ready_pods: watch::Receiver<ReadyUids>,
     data_plane: DataPlane,
     interface: String,
     _identity: AbortOnDropHandle<()>,
@@ -393,7 +392,7 @@ impl Network {
     }
 
     /// Returns the uids of this node's pods that EndpointSlices list as ready, and their changes.
-    pub fn ready_pods(&self) -> watch::Receiver<Arc<BTreeSet<String>>> {
+    pub fn ready_pods(&self) -> watch::Receiver<ReadyUids> {
         self.ready_pods.clone()
     }
 

@@ -47,7 +47,7 @@ use sampan_api::rpc;
 use sampan_client::{BatchWriter, ControlPlane, WatchEvent, list_and_watch};
 use sampan_container::{ImageError, Store};
 use sampan_network::{
-    Network, NodeAddress, PreparedNetwork, Teardown, dns,
+    Network, NodeAddress, PreparedNetwork, ReadyUids, Teardown, dns,
     interfaces::{self, AddressPool, PodCidr},
     listening::{ListenerOwner, bind_early},
 };
@@ -57,7 +57,7 @@ use sampan_storage::Storage;
 use sampan_supervision::spawn_loop;
 use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::HashSet,
     fs, io,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -429,10 +429,7 @@ async fn follow_until_deleted(node: Arc<Node>, ready: watch::Sender<bool>) {
 }
 
 /// Tells the pod controller which pods are ready endpoints of Services.
-async fn follow_endpoints(
-    mut ready: watch::Receiver<Arc<BTreeSet<String>>>,
-    inputs: mpsc::UnboundedSender<AgentEvent>,
-) {
+async fn follow_endpoints(mut ready: watch::Receiver<ReadyUids>, inputs: mpsc::UnboundedSender<AgentEvent>) {
     while ready.changed().await.is_ok() {
         let pods = ready.borrow_and_update().clone();
         if inputs.send(AgentEvent::Endpoints(pods)).is_err() {

@@ -10,6 +10,7 @@ use crate::{
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use sampan_api::{Key, Object, key::is_uid, kinds};
 use sampan_client::{NodeEvent, ObjectReference, WatchEvent};
+use sampan_network::ReadyUids;
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
@@ -65,7 +66,7 @@ pub struct PodController {
     pods: HashMap<String, PodEntry>,
     /// The `wake_at` of each pod that has one, with its uid, so that an input does not visit all pods.
     timers: BTreeSet<(Millis, String)>,
-    endpoints: Arc<BTreeSet<String>>,
+    endpoints: ReadyUids,
     sources: SourceWatches,
     /// The offsets of the clock that the statuses and tokens were made with.
     offsets: Offsets,
@@ -83,7 +84,7 @@ impl PodController {
             inputs,
             pods,
             timers: BTreeSet::new(),
-            endpoints: Arc::default(),
+            endpoints: ReadyUids::default(),
             sources: SourceWatches::default(),
             is_shutting_down: false,
             when_empty: None,
@@ -143,8 +144,7 @@ impl PodController {
             AgentEvent::ShimEvent { uid, event } => self.on_shim_event(&uid, event),
             AgentEvent::Endpoints(endpoints) => {
                 let before = std::mem::replace(&mut self.endpoints, endpoints);
-                let is_other = |uid: &&String| before.contains(*uid) != self.endpoints.contains(*uid);
-                let changed: Vec<String> = self.pods.keys().filter(is_other).cloned().collect();
+                let changed = before.differences(&self.endpoints);
                 changed.iter().for_each(|uid| self.sync_pod(uid));
             }
             AgentEvent::SourceChanged(key) => {

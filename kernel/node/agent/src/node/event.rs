@@ -5,7 +5,7 @@ use crate::{
 };
 use sampan_api::Key;
 use sampan_client::WatchEvent;
-use std::{collections::BTreeSet, sync::Arc};
+use sampan_network::ReadyUids;
 use tokio::sync::oneshot;
 
 pub enum AgentEvent {
@@ -26,7 +26,7 @@ pub enum AgentEvent {
         event: runtime::ShimEvent,
     },
     /// The uids of the node's pods that EndpointSlices list as ready.
-    Endpoints(Arc<BTreeSet<String>>),
+    Endpoints(ReadyUids),
     /// A ConfigMap or Secret that pods name has changed.
     SourceChanged(Key),
     /// The key of tokens or the authorities have changed.

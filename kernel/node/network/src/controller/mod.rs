@@ -316,7 +316,7 @@ impl NetworkController {
             firewalls: &self.host_network.firewalls(),
             datapath: &self.avoidance.of_datapath(sum(&self.host_ports, &self.slots)),
             objects: &self.objects,
-            pods: self.host_network.pods().collect(),
+            pods: self.host_network.pods().iter().collect(),
             peers: self.data_plane.overlay().peers,
             me: &self.me.node,
             gateways: self.host_network.gateways(),
@@ -349,12 +349,14 @@ impl NetworkController {
         self.limits.report(&self.health);
         self.node_ports.checks.reconcile(&self.objects);
         self.node_ports.loopback.apply(&ops);
-        self.node_ports.loopback.set_host_ports(self.host_network.pods());
-        let host_ports = host_ports::datapath(self.host_network.pods());
+        self.node_ports
+            .loopback
+            .set_host_ports(self.host_network.pods().with_host_ports());
+        let host_ports = host_ports::datapath(self.host_network.pods().with_host_ports());
         ops.extend(self.host_ports.changes_to(&host_ports));
         self.host_ports = host_ports;
         self.serve_ingresses(&onward);
-        let (bounds, pods) = (self.cluster_bounds.bounds(), self.host_network.pods());
+        let (bounds, pods) = (self.cluster_bounds.bounds(), self.host_network.pods().with_host_ports());
         self.host_port_conflicts.report(pods, bounds, &self.slots);
         ops
     }

@@ -36,12 +36,12 @@ impl NetworkController {
         }
         if self.ipam.has_recent_reuse() {
             self.persister.expedite();
-            let addresses = self.host_network.pods().flat_map(|pod| pod.addresses.iter());
+            let addresses = self.host_network.pods().iter().flat_map(|pod| pod.addresses.iter());
             self.dns_names.store_if_outdated(addresses);
         }
         self.host_network.set_closed(!self.persister.knows_rules());
         // A restart without a file allows nothing. So an empty node gets ready first, and writes at the end of the round.
-        if self.persister.has_file() || self.host_network.pods().next().is_some() {
+        if self.persister.has_file() || !self.host_network.pods().is_empty() {
             self.persist();
         }
     }

@@ -108,7 +108,7 @@ impl KernelDatapath {
         next.frontends.reserve(&self.reserved()?, &mut changes);
         let changed: Changed<'_> = wanted.into_iter().map(|entry| (entry.key(), Some(entry))).collect();
         next.change(&changed, &self.settings, &mut changes)?;
-        next.change_pods(pods, &mut changes)?;
+        next.change_pods(pods.iter().map(|(key, link)| (key, Some(link))), &mut changes)?;
         self.replace_all(next, changes)
     }
 
@@ -121,11 +121,12 @@ impl KernelDatapath {
         self.transact(|next, settings, changes| next.change(&changed, settings, changes))
     }
 
-    /// Sets the pods of this node. A pod that is not in the datapath cannot send, so it must be added before it starts.
+    /// Sets or removes some pods. A pod that is not in the datapath cannot send, so it must be added before it starts.
     ///
     /// # Errors
     /// If the change is refused. The previous datapath then remains.
-    pub fn set_pods(&mut self, pods: &BTreeMap<PodKey, PodLink>) -> Result<ChangeResult, DatapathError> {
+    pub fn change_pods(&mut self, pods: &[(PodKey, Option<PodLink>)]) -> Result<ChangeResult, DatapathError> {
+        let pods = pods.iter().map(|(key, link)| (key, link.as_ref()));
         self.transact(|next, _, changes| next.change_pods(pods, changes))
     }
 

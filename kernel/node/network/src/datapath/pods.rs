@@ -24,14 +24,16 @@ pub struct PodLink {
 /// A part of a link. Pods that share one also share elements.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum LinkPart {
-    Interface(String),
+    /// The interface of a pod with IPv6.
+    Speaker(String),
     Address(IpAddr),
 }
 
 impl PodLink {
     fn parts(&self) -> impl Iterator<Item = LinkPart> {
         let addresses = self.addresses.iter().copied().map(LinkPart::Address);
-        addresses.chain([LinkPart::Interface(self.interface.clone())])
+        let has_v6 = self.addresses.iter().any(IpAddr::is_ipv6);
+        addresses.chain(has_v6.then(|| LinkPart::Speaker(self.interface.clone())))
     }
 }
 
@@ -75,14 +77,14 @@ impl Pods {
 /// Elements of pods, by set and key.
 type Elements = BTreeMap<(String, Vec<u8>), Element>;
 
-/// Returns the set elements of some pods.
-fn elements(pods: &[(&PodKey, &PodLink)], policies: &Policies) -> Result<Elements, (PodKey, String)> {
+/// Returns the set elements that depend on the changed links.
+fn elements(pods: &Pods, changed: &[&PodLink], policies: &Policies) -> Result<Elements, (PodKey, String)> {
     let mut found = Elements::new();
     let mut put = |name: String, element: Element| {
         found.insert((name, element.key.clone()), element);
     };
-    for &(key, link) in pods {
-        let name = interface(&link.interface).map_err(|error| (key.clone(), error.to_string()))?;
+    for (key, link) in affected(pods, changed) {
+        let name = interface_of(key, link)?;
         let (ingress, egress) = policies.chains(key);
         let addresses: BTreeSet<IpAddr> = link.addresses.iter().copied().collect();
         for address in addresses {
@@ -102,17 +104,28 @@ fn elements(pods: &[(&PodKey, &PodLink)], policies: &Policies) -> Result<Element
                     put(named(set, family), Element::verdict(bytes.clone(), jump));
                 }
             }
-            if address.is_ipv6() {
-                put("speakers".to_owned(), Element::key(name.clone()));
-            }
+        }
+    }
+    // One pod stands for all of an interface, which thousands may share.
+    for link in changed {
+        if let Some(key) = pods.with_part(LinkPart::Speaker(link.interface.clone())).next() {
+            put("speakers".to_owned(), Element::key(interface_of(key, link)?));
         }
     }
     Ok(found)
 }
 
-/// Returns the pods that have an address or the interface of a changed pod.
+fn interface_of(key: &PodKey, link: &PodLink) -> Result<Vec<u8>, (PodKey, String)> {
+    interface(&link.interface).map_err(|error| (key.clone(), error.to_string()))
+}
+
+/// Returns the pods that have an address of a changed pod.
 fn affected<'a>(pods: &'a Pods, changed: &[&PodLink]) -> Vec<(&'a PodKey, &'a PodLink)> {
-    let parts = changed.iter().flat_map(|link| link.parts());
+    let parts = changed
+        .iter()
+        .flat_map(|link| &link.addresses)
+        .copied()
+        .map(LinkPart::Address);
     let keys: BTreeSet<&PodKey> = parts.flat_map(|part| pods.with_part(part)).collect();
     keys.into_iter().filter_map(|key| Some((key, pods.get(key)?))).collect()
 }
@@ -130,8 +143,8 @@ pub(super) fn change(
         .flat_map(|key| [old.get(key), new.get(key)])
         .flatten()
         .collect();
-    let had = elements(&affected(old, &changed), old_policies)?;
-    let has = elements(&affected(new, &changed), new_policies)?;
+    let had = elements(old, &changed, old_policies)?;
+    let has = elements(new, &changed, new_policies)?;
     changes.clear_origin();
     for ((set, _), element) in had.iter().filter(|(at, element)| has.get(*at) != Some(*element)) {
         changes.remove(set, Element::key(element.key.clone()));
@@ -154,7 +167,7 @@ mod tests {
                 name: name.to_string(),
             };
             let link = PodLink {
-                interface: format!("veth{name}"),
+                interface: "shared".to_owned(),
                 addresses: vec![IpAddr::from([10, 0, 0, address])],
             };
             (key, link)

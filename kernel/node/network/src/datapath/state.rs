@@ -124,21 +124,16 @@ impl State {
         pods::change(keys, old, new, changes).map_err(|(pod, why)| unfit((EntryKey::Rules(pod), why)))
     }
 
-    pub(super) fn change_pods(
+    /// Sets or removes the links of some pods.
+    pub(super) fn change_pods<'a>(
         &mut self,
-        pods: &BTreeMap<PodKey, PodLink>,
+        changed: impl Iterator<Item = (&'a PodKey, Option<&'a PodLink>)>,
         changes: &mut Changes,
     ) -> Result<(), DatapathError> {
-        let all = pods
-            .keys()
-            .chain(self.pods.keys().filter(|key| !pods.contains_key(*key)));
-        let keys: Vec<PodKey> = all
-            .filter(|key| pods.get(*key) != self.pods.get(key))
-            .cloned()
-            .collect();
-        let mut next = self.pods.clone();
-        for key in &keys {
-            next.set(key, pods.get(key));
+        let (mut next, mut keys) = (self.pods.clone(), Vec::new());
+        for (key, link) in changed {
+            next.set(key, link);
+            keys.push(key.clone());
         }
         self.set_pods(&keys, next, &self.policies.clone(), changes)
     }

@@ -1,13 +1,11 @@
 //! Finds the pods of this node that EndpointSlices list as ready. New connections may come to them from every node.
+use imbl::{OrdMap, ordmap::DiffItem};
 use k8s_openapi::api::{core::v1::ObjectReference, discovery::v1::EndpointConditions};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::WatchEvent;
 use serde::Deserialize;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::watch;
 
 /// The resource of EndpointSlices.
@@ -32,13 +30,47 @@ pub fn of(slice: &Object) -> Result<Vec<Endpoint>, ApiError> {
     slice.field("endpoints")
 }
 
+/// The uids of ready pods, each with the number of slices that list it. Copies are cheap.
+#[derive(Clone, Debug, Default)]
+pub struct ReadyUids(OrdMap<String, usize>);
+
+impl ReadyUids {
+    pub fn contains(&self, uid: &str) -> bool {
+        self.0.contains_key(uid)
+    }
+
+    /// Returns the uids that only one of the two has. The cost depends on the changes between them.
+    pub fn differences(&self, other: &Self) -> Vec<String> {
+        let uids = self.0.diff(&other.0).filter_map(|item| match item {
+            DiffItem::Add(uid, _) | DiffItem::Remove(uid, _) => Some(uid.clone()),
+            DiffItem::Update { .. } => None,
+        });
+        uids.collect()
+    }
+
+    /// Counts the pods of a new slice in place of those of old ones. Returns whether a uid has come or gone.
+    fn replace(&mut self, old: &[Slice], new: &BTreeSet<String>) -> bool {
+        let before = self.0.len();
+        for uid in new {
+            *self.0.entry(uid.clone()).or_default() += 1;
+        }
+        let with_both = self.0.len();
+        for uid in old.iter().flat_map(|slice| &slice.pods) {
+            if let Some(count @ 2..) = self.0.remove(uid) {
+                self.0.insert(uid.clone(), count - 1);
+            }
+        }
+        with_both > before.min(self.0.len())
+    }
+}
+
 /// The pods of this node that are ready endpoints.
 pub struct ReadyPods {
     node: String,
     /// The slices that list at least one such pod.
     slices: Mutex<BTreeMap<Key, Slice>>,
     /// The union of the pods in `slices`.
-    uids: watch::Sender<Arc<BTreeSet<String>>>,
+    uids: watch::Sender<ReadyUids>,
 }
 
 struct Slice {
@@ -56,41 +88,33 @@ impl ReadyPods {
     }
 
     /// Returns the uids of the pods, and their changes.
-    pub fn subscribe(&self) -> watch::Receiver<Arc<BTreeSet<String>>> {
+    pub fn subscribe(&self) -> watch::Receiver<ReadyUids> {
         self.uids.subscribe()
     }
 
     /// Applies a change of the EndpointSlices.
     pub fn take(&self, change: &WatchEvent) {
         let mut slices = self.slices.lock();
+        let (mut old, mut new) = (Vec::new(), BTreeSet::new());
         match change {
             WatchEvent::Applied(object) => {
                 let (Ok(key), Ok(endpoints)) = (object.key(), of(object)) else {
                     return;
                 };
-                let pods = self.pods_in(&endpoints);
-                if pods.is_empty() {
-                    slices.remove(&key);
-                } else {
-                    let uid = object.metadata.uid.clone();
+                old.extend(slices.remove(&key));
+                new = self.pods_in(&endpoints);
+                if !new.is_empty() {
+                    let (uid, pods) = (object.metadata.uid.clone(), new.clone());
                     slices.insert(key, Slice { uid, pods });
                 }
             }
-            WatchEvent::Deleted(object) => {
-                if let Ok(key) = object.key() {
-                    slices.remove(&key);
-                }
+            WatchEvent::Deleted(object) => old.extend(object.key().ok().and_then(|key| slices.remove(&key))),
+            WatchEvent::Synced(uids) => {
+                let gone = slices.extract_if(.., |_, slice| !uids.contains(&slice.uid));
+                old.extend(gone.map(|(_, slice)| slice));
             }
-            WatchEvent::Synced(uids) => slices.retain(|_, slice| uids.contains(&slice.uid)),
         }
-        let pods: BTreeSet<String> = slices.values().flat_map(|slice| slice.pods.iter().cloned()).collect();
-        self.uids.send_if_modified(|known| {
-            let is_new = **known != pods;
-            if is_new {
-                *known = Arc::new(pods);
-            }
-            is_new
-        });
+        self.uids.send_if_modified(|known| known.replace(&old, &new));
     }
 
     fn pods_in(&self, endpoints: &[Endpoint]) -> BTreeSet<String> {
@@ -131,7 +155,7 @@ mod tests {
     }
 
     fn pods(known: &ReadyPods) -> Vec<String> {
-        known.uids.borrow().iter().cloned().collect()
+        known.uids.borrow().differences(&ReadyUids::default())
     }
 
     #[test]
@@ -154,6 +178,17 @@ mod tests {
         assert_eq!(pods(&known), ["a"], "the other Service still lists it");
         known.take(&WatchEvent::Deleted(slice("api-1", &[])));
         assert_eq!(pods(&known), [""; 0]);
+    }
+
+    #[test]
+    fn the_differences_among_many_pods_are_those_that_came_or_went() {
+        let known = ReadyPods::new("n1");
+        for number in 0..2000 {
+            let (before, name) = (known.uids.borrow().clone(), (number * 7 % 1000).to_string());
+            let pod = endpoint(&name, "n1", json!({"ready": number < 1000}));
+            known.take(&WatchEvent::Applied(slice(&name, &[pod])));
+            assert_eq!(before.differences(&known.uids.borrow()), [name]);
+        }
     }
 
     #[test]

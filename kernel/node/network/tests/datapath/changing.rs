@@ -130,7 +130,7 @@ fn with_overlay(pods: u8) -> Lab {
     let mut lab = Lab::with(pods, |settings| settings.overlay_interface = Some(OVERLAY.to_owned()));
     lab.node.ip(&format!("tuntap add {OVERLAY} mode tun"));
     lab.node.ip(&format!("link set {OVERLAY} up"));
-    lab.act(|datapath| datapath.set_pods(&Default::default())).unwrap();
+    lab.set_pods(&Default::default());
     lab
 }
 
@@ -178,7 +178,7 @@ fn a_plan_of_which_the_kernel_refuses_a_part_changes_nothing() {
     or_skip!();
     let mut lab = with_overlay(3);
     let pods = lab.links();
-    lab.act(|datapath| datapath.set_pods(&pods)).unwrap();
+    lab.set_pods(&pods);
     lab.set(&entries([tcp(pool(&[lab.pods[1].address()]))]));
     lab.set(&[route("10.42.2.0/24")]);
     let before = lab.listing();

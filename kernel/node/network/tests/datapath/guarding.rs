@@ -25,12 +25,12 @@ fn a_pod_speaks_only_with_its_own_address() {
         .unwrap()
         .addresses
         .push("10.42.1.77".parse().unwrap());
-    lab.act(|datapath| datapath.set_pods(&pods)).unwrap();
+    lab.set_pods(&pods);
     let seen = ask_udp(&lab.pods[0].namespace, lab.pods[1].address(), 8080);
     assert_eq!(seen.1.to_string(), "10.42.1.77");
     // A pod that is not in the datapath cannot send.
     pods.remove(&lab.pods[0].key);
-    lab.act(|datapath| datapath.set_pods(&pods)).unwrap();
+    lab.set_pods(&pods);
     assert_silent_udp(&lab.pods[0].namespace, lab.pods[1].address(), 8080);
 }
 

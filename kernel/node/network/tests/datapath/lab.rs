@@ -68,7 +68,7 @@ fn must(arguments: &str) {
 pub struct Namespace(pub String);
 
 impl Namespace {
-    fn new(name: String) -> Self {
+    pub fn new(name: String) -> Self {
         must(&format!("netns add {name}"));
         let namespace = Namespace(name);
         namespace.ip("link set lo up");
@@ -85,7 +85,7 @@ impl Namespace {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    fn handle(&self) -> File {
+    pub fn handle(&self) -> File {
         File::open(format!("/run/netns/{}", self.0)).unwrap()
     }
 
@@ -240,6 +240,16 @@ impl Lab {
     pub fn act<T: Send>(&mut self, act: impl FnOnce(&mut KernelDatapath) -> T + Send) -> T {
         let datapath = self.datapath.as_mut().unwrap();
         self.node.within(|| act(datapath))
+    }
+
+    /// Sets the links of the lab's pods, and removes the pods without one.
+    pub fn set_pods(&mut self, links: &BTreeMap<PodKey, PodLink>) {
+        let pods = Vec::from_iter(
+            self.pods
+                .iter()
+                .map(|pod| (pod.key.clone(), links.get(&pod.key).cloned())),
+        );
+        self.act(|datapath| datapath.change_pods(&pods)).unwrap();
     }
 
     /// Sets entries.

@@ -98,8 +98,8 @@ fn a_fully_isolated_pod_reaches_only_itself() {
     }
     // Rules apply from a pod's first packet on. They remain while the pod is not on the node.
     let (pods, none) = (lab.links(), Default::default());
-    lab.act(|datapath| datapath.set_pods(&none)).unwrap();
-    lab.act(|datapath| datapath.set_pods(&pods)).unwrap();
+    lab.set_pods(&none);
+    lab.set_pods(&pods);
     assert_silent(&lab.outside, lab.pods[0].address(), 8080);
     assert_eq!(ask(&lab.node, lab.pods[0].address(), 8080).0, "pod2");
 }

@@ -32,7 +32,7 @@ fn dual(pods: u8) -> Lab {
         pod.link.addresses.push(address.parse().unwrap());
     }
     let pods = lab.links();
-    lab.act(|datapath| datapath.set_pods(&pods)).unwrap();
+    lab.set_pods(&pods);
     lab
 }
 
