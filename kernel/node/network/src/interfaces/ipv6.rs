@@ -50,6 +50,11 @@ pub fn disable(interface: &str) {
     let _ = set(interface, "disable_ipv6", "1");
 }
 
+/// Keeps an interface that has had no carrier yet from getting a link-local address.
+pub fn omit_link_local(interface: &str) -> io::Result<()> {
+    set(interface, "addr_gen_mode", "1")
+}
+
 /// Enables IPv6 on a pod's own interface. Its addresses and routes are set explicitly, so router advertisements are
 /// ignored. Without duplicate address detection its link-local address can be used immediately.
 pub fn enable_in_pod(interface: &str) -> io::Result<()> {

@@ -2,7 +2,8 @@
 //!
 //! There is no bridge. Each pod has a veth pair: `eth0` inside, `sp…` on the node, with a route to the pod's addresses.
 //! Inside, the default route leads to a gateway that is in no network and has a static neighbour entry, so a pod never
-//! waits for ARP. Without root there are no interfaces, and pods use addresses of the loopback.
+//! waits for ARP. Dormant pods share a pair (`shared`). Without root there are no interfaces, and
+//! pods use addresses of the loopback.
 mod address;
 mod bandwidth;
 mod error;
@@ -11,6 +12,8 @@ mod ipv6;
 mod namespace;
 pub(crate) mod netlink;
 mod overlap;
+mod routing;
+mod shared;
 mod veth;
 
 pub use address::{AddressPool, AddressPoolExhausted, Addresses, PodCidr, UnusableAddress};
@@ -20,4 +23,5 @@ pub use gateway::Gateway;
 pub use ipv6::{NoIpv6, available as has_ipv6, beside};
 pub use namespace::{create_namespace, enter_new_namespace};
 pub use overlap::{OverlapError, check_overlap as check_host_overlap, check_service_range};
+pub use shared::SharedVethPair;
 pub use veth::{VethPair, mtu, owned_name, pod_prefix, sweep};

@@ -1,4 +1,4 @@
-//! Requests to the kernel about interfaces, addresses and routes, one at a time. Each blocks for microseconds.
+//! Requests to the kernel about interfaces and addresses, one at a time. Each blocks for microseconds.
 use ipnet::IpNet;
 use rtnetlink::{
     packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload},
@@ -7,7 +7,7 @@ use rtnetlink::{
         address::{AddressAttribute, AddressFlags, AddressMessage, AddressScope},
         link::{LinkAttribute, LinkFlags, LinkMessage},
         neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState},
-        route::{RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
+        route::RouteType,
     },
     sys::{Socket, protocols::NETLINK_ROUTE},
 };
@@ -40,6 +40,11 @@ impl Netlink {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         Ok(Netlink { socket, sequence: 0 })
+    }
+
+    /// Makes the kernel leave out the entries of a dump that differ from the request.
+    pub(super) fn enable_dump_filters(&self) -> io::Result<()> {
+        self.socket.set_netlink_get_strict_chk(true)
     }
 
     /// Sends a request, and waits until it is completed.
@@ -215,36 +220,6 @@ impl Netlink {
             .push(NeighbourAttribute::LinkLayerAddress(hardware.to_vec()));
         self.request(RouteNetlinkMessage::NewNeighbour(message), REPLACE)
     }
-
-    /// Adds a route to a range through an interface. The node's own packets use `source`.
-    /// `flags` are [`CREATE`] or [`REPLACE`].
-    pub(crate) fn add_route(&mut self, flags: u16, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
-        let mut message = route(to.addr(), RouteScope::Link, RouteType::Unicast);
-        message.attributes.push(RouteAttribute::Oif(index));
-        message.attributes.push(RouteAttribute::PrefSource(source.into()));
-        self.request(RouteNetlinkMessage::NewRoute(toward(message, to)), flags)
-    }
-
-    /// Makes a range unreachable, except where there are more specific routes.
-    pub(crate) fn refuse_range(&mut self, range: IpNet) -> io::Result<()> {
-        let message = route(range.addr(), RouteScope::Universe, RouteType::Unreachable);
-        self.request(RouteNetlinkMessage::NewRoute(toward(message, range)), REPLACE)
-    }
-
-    /// Reverts [`Netlink::refuse_range`].
-    pub(crate) fn forget_range(&mut self, range: IpNet) -> io::Result<()> {
-        let message = route(range.addr(), RouteScope::Universe, RouteType::Unreachable);
-        self.request(RouteNetlinkMessage::DelRoute(toward(message, range)), 0)
-    }
-
-    /// Adds a default route through `gateway`, which need not be in a network of the interface.
-    pub(crate) fn add_default_route(&mut self, index: u32, gateway: IpAddr) -> io::Result<()> {
-        let mut message = route(gateway, RouteScope::Universe, RouteType::Unicast);
-        message.attributes.push(RouteAttribute::Oif(index));
-        message.header.flags = RouteFlags::Onlink;
-        message.attributes.push(RouteAttribute::Gateway(gateway.into()));
-        self.request(RouteNetlinkMessage::NewRoute(message), REPLACE)
-    }
 }
 
 fn alias_of(link: LinkMessage) -> Option<String> {
@@ -254,31 +229,11 @@ fn alias_of(link: LinkMessage) -> Option<String> {
     })
 }
 
-fn family(of: IpAddr) -> AddressFamily {
+pub(super) fn family(of: IpAddr) -> AddressFamily {
     match of {
         IpAddr::V4(_) => AddressFamily::Inet,
         IpAddr::V6(_) => AddressFamily::Inet6,
     }
-}
-
-/// Creates a route of an address's family. IPv6 routes have no scope.
-fn route(of: IpAddr, scope: RouteScope, kind: RouteType) -> RouteMessage {
-    let scope = if of.is_ipv4() { scope } else { RouteScope::Universe };
-    let mut message = RouteMessage::default();
-    message.header.address_family = family(of);
-    message.header.table = RouteHeader::RT_TABLE_MAIN;
-    message.header.protocol = RouteProtocol::Static;
-    message.header.scope = scope;
-    message.header.kind = kind;
-    message
-}
-
-fn toward(mut message: RouteMessage, range: IpNet) -> RouteMessage {
-    message.header.destination_prefix_length = range.prefix_len();
-    message
-        .attributes
-        .push(RouteAttribute::Destination(range.addr().into()));
-    message
 }
 
 #[cfg(test)]

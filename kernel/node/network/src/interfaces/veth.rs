@@ -15,7 +15,7 @@ use std::{
     fs::{self, File},
     hash::{Hash, Hasher},
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{Ipv4Addr, Ipv6Addr},
     os::fd::{AsFd, AsRawFd},
 };
 
@@ -94,6 +94,18 @@ impl VethPair {
     }
 
     fn connect_here(&self, namespace: &File) -> Result<(), InterfaceError> {
+        let (mut node, node_end) = self.create(namespace)?;
+        let (mut pod, pod_end) = self.enter(&mut node, namespace)?;
+        for (own, address) in self.node.iter().zip(self.addresses.iter()) {
+            pod.add_address(pod_end, address).context("set its address")?;
+            node.add_route(REPLACE, node_end, address.into(), own)
+                .context("set its route")?;
+        }
+        Ok(())
+    }
+
+    /// Creates the pair, and configures the node's end but for routes. Returns a socket and the index of that end.
+    pub(super) fn create(&self, namespace: &File) -> Result<(Netlink, u32), InterfaceError> {
         let mut node = Netlink::open().context("open a netlink socket")?;
         let name = self.name();
         if let Ok((index, alias)) = node.index_and_alias_of(&name) {
@@ -107,17 +119,23 @@ impl VethPair {
         }
         node.request(RouteNetlinkMessage::NewLink(self.pair(&name, namespace)), CREATE)
             .context("create its interfaces")?;
-        self.node_end(&mut node, &name)?;
+        let index = node.index_of(&name).context("find its interface")?;
+        self.node_end(&mut node, &name, index)?;
+        Ok((node, index))
+    }
+
+    /// Moves the thread into the namespace, and configures `eth0` but for addresses. Returns a socket there and its index.
+    pub(super) fn enter(&self, node: &mut Netlink, namespace: &File) -> Result<(Netlink, u32), InterfaceError> {
         rustix::thread::move_into_link_name_space(namespace.as_fd(), Some(rustix::thread::LinkNameSpaceType::Network))
             .map_err(io::Error::from)
             .context("enter its namespace")?;
-        self.pod_end()?;
+        let inside = self.pod_end()?;
         // The node's end drops packets until a worker of Linux has noticed its carrier. A request for the link does that now.
-        node.index_of(&name).map(drop).context("find its interface")
+        node.index_of(&self.name()).context("find its interface")?;
+        Ok(inside)
     }
 
-    fn node_end(&self, node: &mut Netlink, name: &str) -> Result<(), InterfaceError> {
-        let index = node.index_of(name).context("find its interface")?;
+    fn node_end(&self, node: &mut Netlink, name: &str, index: u32) -> Result<(), InterfaceError> {
         node.set(index, LinkAttribute::IfAlias(self.alias()))
             .context("mark its interface")?;
         if self.addresses.v6.is_some() {
@@ -129,8 +147,6 @@ impl VethPair {
             node.add_address(index, own).context("set the node's address")?;
             node.add_neighbour(index, pod, self.hardware("pod"))
                 .context("set its neighbour")?;
-            node.add_route(REPLACE, index, pod.into(), own)
-                .context("set its route")?;
         }
         if let Some(rate) = self.bandwidth.to_pod {
             bandwidth::limit(node, index, rate)?;
@@ -140,7 +156,7 @@ impl VethPair {
             .context("enable forwarding on its interface")
     }
 
-    fn pod_end(&self) -> Result<(), InterfaceError> {
+    fn pod_end(&self) -> Result<(Netlink, u32), InterfaceError> {
         let mut pod = Netlink::open().context("open a netlink socket inside")?;
         if self.addresses.v6.is_some() {
             ipv6::enable("lo").context("enable IPv6 on the loopback")?;
@@ -153,14 +169,12 @@ impl VethPair {
         if let Some(rate) = self.bandwidth.from_pod {
             bandwidth::limit(&mut pod, index, rate)?;
         }
-        let ways: Vec<(IpAddr, IpAddr)> = self.addresses.iter().zip(GATEWAY.iter()).collect();
-        for (address, gateway) in ways {
-            pod.add_address(index, address).context("set its address")?;
+        for gateway in GATEWAY.iter().take(self.addresses.iter().count()) {
             pod.add_neighbour(index, gateway, self.hardware("node"))
                 .context("set its gateway's neighbour")?;
             pod.add_default_route(index, gateway).context("set its default route")?;
         }
-        Ok(())
+        Ok((pod, index))
     }
 
     /// Returns the request that creates both ends, each in its namespace.

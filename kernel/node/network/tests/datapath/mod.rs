@@ -14,5 +14,6 @@ mod masquerade;
 mod policies;
 mod refusing;
 mod serving;
+mod sharing;
 mod traffic;
 mod v6;
