@@ -23,13 +23,21 @@ pub const KEY_VALUE_VOLUME: &str = "wasm.sampan.dev/key-value-volume";
 /// The Secret with the URL of a Redis server: `NAME` or `NAME/KEY`.
 pub const KEY_VALUE_SECRET: &str = "wasm.sampan.dev/key-value-secret";
 
-const NAMES: [&str; 6] = [
+/// The volume of the pod that holds the SQLite databases.
+pub const SQLITE_VOLUME: &str = "wasm.sampan.dev/sqlite-volume";
+
+/// The volume of the pod with files of SQL, each of which is applied once.
+pub const SQLITE_MIGRATIONS: &str = "wasm.sampan.dev/sqlite-migrations";
+
+const NAMES: [&str; 8] = [
     CONCURRENCY,
     REQUEST_TIMEOUT,
     REQUESTS_PER_INSTANCE,
     ALLOWED_HOSTS,
     KEY_VALUE_VOLUME,
     KEY_VALUE_SECRET,
+    SQLITE_VOLUME,
+    SQLITE_MIGRATIONS,
 ];
 
 /// The key of a Secret's URL if the annotation names none.
@@ -48,6 +56,8 @@ pub struct WasmSettings {
     pub requests_per_instance: Option<u32>,
     pub allowed_hosts: Option<Vec<String>>,
     pub key_value: Option<KeyValueSource>,
+    pub sqlite_volume: Option<String>,
+    pub sqlite_migrations: Option<String>,
 }
 
 /// The place of a key-value store outside the pod's directory.
@@ -77,6 +87,12 @@ impl WasmSettings {
                 reason,
             })?;
         }
+        if settings.sqlite_migrations.is_some() && settings.sqlite_volume.is_none() {
+            return Err(InvalidAnnotation {
+                name: SQLITE_MIGRATIONS.to_owned(),
+                reason: format!("it needs {SQLITE_VOLUME}"),
+            });
+        }
         Ok(settings)
     }
 
@@ -96,6 +112,8 @@ impl WasmSettings {
                 let (name, key) = (name.to_owned(), key.to_owned());
                 self.key_value = Some(KeyValueSource::Secret { name, key });
             }
+            SQLITE_VOLUME => self.sqlite_volume = Some(text.to_owned()),
+            SQLITE_MIGRATIONS => self.sqlite_migrations = Some(text.to_owned()),
             _ => return Err(format!("unknown setting: expected one of {}", NAMES.join(", "))),
         }
         Ok(())
@@ -150,6 +168,7 @@ mod tests {
             requests_per_instance: Some(50),
             allowed_hosts: Some(vec!["https://a.example".into(), "https://b.example:8443".into()]),
             key_value: Some(KeyValueSource::Secret { name, key }),
+            ..WasmSettings::default()
         };
         assert_eq!(settings.unwrap(), expected);
         let none = WasmSettings::parse([(ALLOWED_HOSTS, "")]).unwrap();
@@ -160,6 +179,7 @@ mod tests {
     fn bad_names_and_values_are_refused() {
         for (name, text) in [
             ("wasm.sampan.dev/concurency", "1"),
+            (SQLITE_MIGRATIONS, "schema"),
             (CONCURRENCY, "0"),
             (CONCURRENCY, "1001"),
             (REQUEST_TIMEOUT, "30s"),

@@ -69,6 +69,8 @@ pub enum Feature {
     SeccompProfiles,
     /// The annotations `wasm.sampan.dev/…` of pods. A server of level 10 neither checks them nor gives their Secret to the node.
     WasmSettings,
+    /// Those of them for SQLite, which an agent of level 11 refuses.
+    WasmSqlite,
     /// `restartPolicy` of containers other than sidecars. An agent of level 10 follows the pod's.
     ContainerRestartPolicies,
     /// Block volumes. The binder of level 10 binds them to claims of file systems, and an agent gives containers no devices.
@@ -184,7 +186,7 @@ impl Feature {
             Feature::Workloads => crate::CORDON_LEVEL,
             Feature::Retention => crate::RETENTION_LEVEL,
             Feature::DefaultPlugins | Feature::PluginImages | Feature::PluginLogging => 11,
-            Feature::OmittedZeros => 12,
+            Feature::OmittedZeros | Feature::WasmSqlite => 12,
         }
     }
 }

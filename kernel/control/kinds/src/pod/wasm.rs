@@ -2,7 +2,7 @@
 use crate::{Causes, Document, FieldValue, Request, agent_level::require_on_nodes};
 use sampan_api::{
     ApiError, Meta,
-    wasm_annotations::{KEY_VALUE_VOLUME, KeyValueSource, PREFIX, WasmSettings},
+    wasm_annotations::{KEY_VALUE_VOLUME, KeyValueSource, PREFIX, SQLITE_MIGRATIONS, SQLITE_VOLUME, WasmSettings},
 };
 use sampan_state::features::Feature;
 use serde_json::Value;
@@ -29,23 +29,39 @@ pub fn validate_template(at: &str, template: &Value, spec: &Value, causes: &mut 
 }
 
 fn validate<'a>(at: &str, annotations: impl Iterator<Item = (&'a str, &'a str)>, spec: &Value, causes: &mut Causes) {
-    let name = match WasmSettings::parse(annotations).map(|settings| settings.key_value) {
-        Ok(Some(KeyValueSource::Volume(name))) => name,
-        Ok(_) => return,
+    let settings = match WasmSettings::parse(annotations) {
+        Ok(settings) => settings,
         Err(error) => return causes.add(format_args!("{at}.annotations[{}]", error.name), &error.reason),
     };
-    let is_read_only = |volume: &Value| {
-        let mut sources = READ_ONLY_TYPES.iter().map(|kind| &volume[*kind]);
-        sources.any(Value::is_object) || volume["persistentVolumeClaim"]["readOnly"] == true
+    let key_value = match settings.key_value {
+        Some(KeyValueSource::Volume(name)) => Some(name),
+        _ => None,
     };
-    let mut volumes = spec["volumes"].items().iter();
-    let reason = match volumes.find(|volume| volume["name"].text() == name) {
-        None => "is not a volume of the pod",
-        Some(volume) if is_read_only(volume) => "is read-only: name a claim, an emptyDir or a hostPath",
-        Some(_) => return,
-    };
-    let field = format!("{at}.annotations[{KEY_VALUE_VOLUME}]");
-    causes.add(field, format_args!("\"{name}\" {reason}"));
+    let is_of = |volume: &Value, types: &[&str]| types.iter().any(|kind| volume[*kind].is_object());
+    for (annotation, name, is_written) in [
+        (KEY_VALUE_VOLUME, key_value, true),
+        (SQLITE_VOLUME, settings.sqlite_volume, true),
+        (SQLITE_MIGRATIONS, settings.sqlite_migrations, false),
+    ] {
+        let Some(name) = name else { continue };
+        let is_read_only =
+            |volume: &Value| is_of(volume, &READ_ONLY_TYPES) || volume["persistentVolumeClaim"]["readOnly"] == true;
+        let mut volumes = spec["volumes"].items().iter();
+        let reason = match volumes.find(|volume| volume["name"].text() == name) {
+            None => "is not a volume of the pod",
+            Some(volume) if is_written && is_read_only(volume) => {
+                "is read-only: name a claim, an emptyDir or a hostPath"
+            }
+            Some(volume) if !is_written && !is_of(volume, &["configMap", "secret", "projected"]) => {
+                "must be of the type configMap, secret or projected"
+            }
+            Some(_) => continue,
+        };
+        causes.add(
+            format!("{at}.annotations[{annotation}]"),
+            format_args!("\"{name}\" {reason}"),
+        );
+    }
 }
 
 /// Checks that servers and agents have these settings, and that an update leaves them alone: a running container would not follow,
@@ -56,6 +72,9 @@ fn validate<'a>(at: &str, annotations: impl Iterator<Item = (&'a str, &'a str)>,
 pub fn admit(request: &Request<'_>, pod: &Document) -> Result<(), ApiError> {
     let mut own = settings(&pod.metadata);
     let Some(stored) = request.stored else {
+        if pod.metadata.annotations.contains_key(SQLITE_VOLUME) {
+            require_on_nodes(request.state, Feature::WasmSqlite, SQLITE_VOLUME)?;
+        }
         return match own.next() {
             Some((name, _)) => require_on_nodes(request.state, Feature::WasmSettings, name),
             None => Ok(()),
@@ -88,6 +107,7 @@ mod tests {
         };
         assert!(causes(KEY_VALUE_VOLUME, "data").is_empty() && causes(CONCURRENCY, "5").is_empty());
         for (name, text, words) in [
+            (SQLITE_VOLUME, "conf", "read-only"),
             (KEY_VALUE_VOLUME, "conf", "read-only"),
             (KEY_VALUE_VOLUME, "none", "not a volume"),
             (CONCURRENCY, "many", "not a number"),
