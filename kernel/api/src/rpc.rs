@@ -221,6 +221,13 @@ impl From<tonic::Status> for ApiError {
             Code::DeadlineExceeded => Reason::Timeout,
             _ => Reason::Internal,
         };
-        ApiError::new(reason, status.message())
+        // The status of a broken connection says only "transport error".
+        let causes = std::iter::successors(std::error::Error::source(&status), |cause| (*cause).source());
+        match causes.last().map(ToString::to_string) {
+            Some(cause) if reason == Reason::Internal && !status.message().contains(&cause) => {
+                ApiError::new(reason, format!("{}: {cause}", status.message()))
+            }
+            _ => ApiError::new(reason, status.message()),
+        }
     }
 }

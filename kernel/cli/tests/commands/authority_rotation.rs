@@ -27,7 +27,7 @@ fn refuses_a_server(cluster: &TestServer) {
     machine.until("no server can join while the authority is being replaced");
 }
 
-/// Starts a watch, and returns when it prints. With several servers it would retry for most of a minute.
+/// Starts a watch, and returns when it prints.
 fn watch(cluster: &TestServer, config: &str, server: &str) -> Child {
     let mut command = sampan(cluster.dir.path());
     command.args(["--config", config, "--server", server, "get", "ns", "-w"]);
@@ -98,7 +98,8 @@ fn the_authority_is_replaced_in_steps_that_survive_kills() {
     cluster.again();
     node.start("up");
     cluster.ok(&format!("--config {home}/anna certificate renew"));
-    let mut watch = watch(&cluster, &format!("{home}/bob"), &format!("https://{first}"));
+    let servers = format!("https://{first},https://{second}");
+    let mut watch = watch(&cluster, &format!("{home}/bob"), &servers);
     waits_for(&cluster, "waiting for user/bob");
     let end = cluster.ok(&format!("{ROTATE} --without users --timeout 1m"));
     assert!(end.contains("new certificates: admin, anna\n"), "{end}");

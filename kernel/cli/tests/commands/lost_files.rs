@@ -18,13 +18,18 @@ fn a_server_that_has_lost_its_data_founds_no_cluster() {
     fs::rename(server.path(""), server.dir.path().join("away")).unwrap();
     server.spawn(&up);
     server.until("this machine is server \"s2\" of the cluster that runs at");
+    cluster.ok("certificate revoke admin --force");
+    waits::until!(cluster.run("get ns").code == 1, within TIMEOUT, every 20 ms, "the revocation has no effect");
+    server.spawn(&up);
+    server.until("refuses the context's certificate");
 
     let mut founder = Machine::new();
     founder.start(&up);
     founder.kill();
     fs::remove_dir_all(founder.path("server")).unwrap();
     founder.spawn(&up);
-    founder.until("this machine belongs to a cluster");
+    let output = founder.until("this machine belongs to a cluster");
+    assert!(output.contains("`sampan member remove NAME`"), "{output}");
     fs::remove_file(founder.path("first-start")).unwrap();
     founder.start(&up);
 }

@@ -4,6 +4,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs::{self, File},
     net::{Ipv4Addr, TcpListener},
+    os::unix::net::UnixDatagram,
     path::PathBuf,
     process::Child,
 };
@@ -37,6 +38,8 @@ impl Machine {
         let mut command = sampan(self.dir.path());
         command.args(args.split_whitespace()).arg("--rootless");
         command.arg("--data-dir").arg(self.path(""));
+        let notify = self.dir.path().join("notify");
+        command.envs(notify.exists().then_some(("NOTIFY_SOCKET", notify)));
         command.stdout(output.try_clone().unwrap()).stderr(output);
         self.process = Some(command.spawn().unwrap());
     }
@@ -156,9 +159,15 @@ fn a_deleted_node_stays_away_until_it_joins_again() {
     cluster.ok("delete node n1");
     let output = node.until("node \"n1\" was deleted");
     assert!(output.contains("--rejoin"), "{output}");
+    // The node reports to systemd once it has decided whether to warn.
+    let systemd = UnixDatagram::bind(node.dir.path().join("notify")).unwrap();
+    systemd.set_read_timeout(Some(TIMEOUT)).unwrap();
     node.spawn("up");
-    node.until("node \"n1\" was deleted");
+    systemd.recv(&mut [0; 64]).unwrap();
+    let output = node.until("node \"n1\" was deleted");
+    assert!(!output.contains("no server answers"), "{output}");
     assert_eq!(cluster.ok("get nodes -o name"), "");
+    assert!(cluster.refused("token create --node n1").contains("omit --node"));
 
     node.start(&format!("{} --rejoin", join(&cluster, "node")));
     cluster.ok("image ls --node n1");
@@ -176,6 +185,18 @@ fn a_deleted_node_stays_away_until_it_joins_again() {
     node.signal(Signal::CONT);
     node.until("node \"n1\" was deleted");
     assert_eq!(endpoints(), before);
+}
+
+#[test]
+fn a_node_that_has_missed_a_rotation_is_told_how_to_return() {
+    let (cluster, mut node) = (TestServer::new(), Machine::new());
+    node.start(&format!("{} --name n1", join(&cluster, "node")));
+    node.kill();
+    cluster.ok("certificate rotate-authority --token-grace 0s --without node/n1,users");
+    node.spawn("up");
+    node.until("has missed a rotation");
+    let token = cluster.ok("token create --node n1");
+    node.start(&format!("join {} --token {token} --rejoin", address(&cluster)));
 }
 
 #[test]

@@ -41,4 +41,4 @@ pub use revocation::{Lineage, Revocation, Revocations};
 pub use socket::Socket;
 pub use trusting::{authorities_in, machine_authorities, trusting};
 pub use unverified::unverified;
-pub use verify_error::{CertificateRejected, RejectReason, alert, origin, refused};
+pub use verify_error::{CertificateRejected, RejectReason, alert, is_issuer_refused, origin, refused};

@@ -105,6 +105,14 @@ pub fn alert(error: &(dyn Error + 'static)) -> Option<AlertDescription> {
     })
 }
 
+/// Returns whether the peer has said that it does not trust the issuer of this side's certificate.
+pub fn is_issuer_refused(error: &(dyn Error + 'static)) -> bool {
+    matches!(
+        alert(error),
+        Some(AlertDescription::UnknownCA | AlertDescription::DecryptError)
+    )
+}
+
 /// Alerts that reject a certificate.
 const REFUSALS: [AlertDescription; 8] = [
     AlertDescription::CertificateExpired,

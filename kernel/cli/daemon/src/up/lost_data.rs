@@ -43,7 +43,7 @@ pub fn mark(config_file: &Path, data: &Path) {
 
 /// Fails if the start would create a cluster on a machine that belongs to one.
 pub async fn check(settings: &Settings, contexts: &Contexts) -> Result<()> {
-    let Settings { data, name, .. } = settings;
+    let (data, name) = (&settings.data, known_name(settings));
     if enrolled(data)?.is_some() || data_dir::has_cluster(data) || holds_state(&data.join("server")) {
         return Ok(());
     }
@@ -72,10 +72,16 @@ pub async fn check(settings: &Settings, contexts: &Contexts) -> Result<()> {
     for context in silent {
         terminal::warn(&format!(
             "creating a new cluster in {shown}. This machine may have been a server of the context \"{context}\", whose \
-             servers do not answer, or have no member with its name \"{name}\" or its address"
+             servers do not answer, or have no member with its name \"{}\" or its address",
+            settings.name
         ));
     }
     Ok(())
+}
+
+/// Returns the machine's name for a command. A saved `--name` is lost with the data, so the host's name may be wrong.
+fn known_name(settings: &Settings) -> &str {
+    if settings.is_named { &settings.name } else { "NAME" }
 }
 
 fn advice(name: &str) -> String {
@@ -85,13 +91,23 @@ fn advice(name: &str) -> String {
     )
 }
 
-/// Fails if the servers of a context have this machine as a member. Returns the contexts that may have had it.
+/// Fails if the servers of a context have this machine as a member, or refuse to say. Returns the contexts that may have had it.
 async fn ask_contexts(settings: &Settings, contexts: &Contexts) -> Result<Vec<String>> {
     let all = contexts.contexts.iter();
     let all = all.filter_map(|known| contexts.access(Some(&known.name)).ok());
     let mut unsure = Vec::new();
     for access in all.filter(|access| may_include(access, settings)) {
-        let (server, members) = servers::members(&access).await.unwrap_or_default();
+        let (server, members) = match servers::members(&access).await {
+            Err(failure) if failure.is_refused => bail!(
+                "this machine may be a server of the context \"{0}\", but {1} has no data of it. That cluster runs, and refuses \
+                 the context's certificate, so see `sampan member list` on another server. {2}. To create a new cluster, run \
+                 `sampan config delete-context {0}`",
+                access.context,
+                settings.data.display(),
+                advice(known_name(settings))
+            ),
+            answer => answer.unwrap_or_default(),
+        };
         let by_address = members.iter().find(|member| has_address(settings, member));
         let by_name = members.iter().find(|member| member.name == settings.name);
         if let Some(Peer { name, .. }) = by_address.or(by_name) {

@@ -40,6 +40,19 @@ pub struct Lookup {
     pub exists: bool,
 }
 
+/// Why no server has answered.
+pub struct NoAnswer {
+    pub why: String,
+    /// A server of the cluster runs, but the certificate is revoked or of a retired authority.
+    pub is_refused: bool,
+}
+
+impl From<String> for NoAnswer {
+    fn from(why: String) -> Self {
+        NoAnswer { why, is_refused: false }
+    }
+}
+
 /// Returns the addresses of all servers that the machine knows: `first`, then those that its agent has learned.
 pub fn known(data: &Path, first: &[String]) -> Vec<String> {
     sampan_agent::known_servers(&data.join("node"), first)
@@ -71,7 +84,7 @@ pub fn node_access(data: &Path, node: &Enrolled) -> Result<Access> {
 ///
 /// # Errors
 /// Each address with the reason why it gave no answer.
-pub async fn look_up(access: &Access, key: &Key) -> Result<Lookup, String> {
+pub async fn look_up(access: &Access, key: &Key) -> Result<Lookup, NoAnswer> {
     let get = |mut client: Client| async move {
         match client.get(rpc::GetRequest::of(key)).await {
             Ok(_) => Ok(true),
@@ -87,7 +100,7 @@ pub async fn look_up(access: &Access, key: &Key) -> Result<Lookup, String> {
 ///
 /// # Errors
 /// As [`look_up`].
-pub async fn members(access: &Access) -> Result<(String, Vec<Peer>), String> {
+pub async fn members(access: &Access) -> Result<(String, Vec<Peer>), NoAnswer> {
     let list = |mut client: Client| async move {
         let request = rpc::ListRequest {
             selection: Some(rpc::Selection {
@@ -105,29 +118,28 @@ pub async fn members(access: &Access) -> Result<(String, Vec<Peer>), String> {
 }
 
 /// Makes a call on all servers at once, and returns the first answer with its server.
-async fn first_answer<T, F>(access: &Access, call: impl Fn(Client) -> F) -> Result<(String, T), String>
+async fn first_answer<T, F>(access: &Access, call: impl Fn(Client) -> F) -> Result<(String, T), NoAnswer>
 where
     F: Future<Output = Result<T, Status>>,
 {
     let call = &call;
-    let ask = |server: String| async move {
-        match answer(access, &server, call).await {
-            Ok(answer) => Ok((server, answer)),
-            Err(why) => Err(format!("{server}: {why}")),
-        }
-    };
+    let ask = |server: String| async move { (answer(access, &server, call).await, server) };
     let mut requests: FuturesUnordered<_> = Servers::parse(&access.server).all().into_iter().map(ask).collect();
-    let mut failures = Vec::new();
-    while let Some(result) = requests.next().await {
+    let (mut failures, mut is_refused) = (Vec::new(), false);
+    while let Some((result, server)) = requests.next().await {
         match result {
-            Ok(first) => return Ok(first),
-            Err(why) => failures.push(why),
+            Ok(first) => return Ok((server, first)),
+            Err(failure) => {
+                failures.push(format!("{server}: {}", failure.why));
+                is_refused |= failure.is_refused;
+            }
         }
     }
-    Err(failures.join("; "))
+    let why = failures.join("; ");
+    Err(NoAnswer { why, is_refused })
 }
 
-async fn answer<T, F>(access: &Access, server: &str, call: impl Fn(Client) -> F) -> Result<T, String>
+async fn answer<T, F>(access: &Access, server: &str, call: impl Fn(Client) -> F) -> Result<T, NoAnswer>
 where
     F: Future<Output = Result<T, Status>>,
 {
@@ -139,27 +151,30 @@ where
     let status = match tokio::time::timeout(REQUEST_TIMEOUT, call(client)).await {
         Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(status)) => status,
-        Err(_) => return Err(format!("no answer within {REQUEST_TIMEOUT:?}")),
+        Err(_) => return Err(format!("no answer within {REQUEST_TIMEOUT:?}").into()),
     };
     if status.details().is_empty()
         && let Some(source) = status.source()
     {
-        return Err(sampan_tls::refused(source).map_or_else(|| sampan_tls::origin(source), ToString::to_string));
+        let why = sampan_tls::refused(source).map_or_else(|| sampan_tls::origin(source), ToString::to_string);
+        let is_refused = sampan_tls::is_issuer_refused(source);
+        return Err(NoAnswer { why, is_refused });
     }
-    Err(ApiError::from(status).message)
+    let error = ApiError::from(status);
+    Err(NoAnswer {
+        is_refused: error.is_revoked(),
+        why: error.message,
+    })
 }
 
 /// Returns the address of a server that serves this node now.
-async fn reach(access: &Access) -> Result<String, String> {
+async fn reach(access: &Access) -> Result<String, NoAnswer> {
     let lookup = look_up(access, &Key::new("namespaces", "", DEFAULT_NAMESPACE)).await?;
     // Every cluster has this namespace. Another service of a server's machine may answer "not found", too.
     if lookup.exists {
         Ok(lookup.server)
     } else {
-        Err(format!(
-            "{}: this is not the port of a server's --listen",
-            lookup.server
-        ))
+        Err(format!("{}: this is not the port of a server's --listen", lookup.server).into())
     }
 }
 
@@ -171,9 +186,10 @@ pub async fn wait_for_one(access: &Access, is_quiet: bool) -> String {
     loop {
         match reach(access).await {
             Ok(server) => return server,
-            Err(why) if !is_reported && began.elapsed() >= WARNING_DELAY => {
+            Err(NoAnswer { why, is_refused }) if !is_reported && (is_refused || began.elapsed() >= WARNING_DELAY) => {
                 is_reported = true;
-                if !is_quiet {
+                // The agent explains a refusal.
+                if !is_quiet && !is_refused {
                     terminal::warn(&format!("no server answers ({why}). {UNREACHABLE_ADVICE}"));
                 }
                 // The agent manages its pods, so systemd must not end it for a start that takes too long.
@@ -207,7 +223,7 @@ pub async fn replace(data: &Path, given: &str) -> Result<()> {
         return Ok(());
     }
     let (ca_pem, keys) = node_identity(data)?;
-    if let Err(why) = reach(&access(&before.cluster_name, &servers, &ca_pem, &keys)).await {
+    if let Err(NoAnswer { why, .. }) = reach(&access(&before.cluster_name, &servers, &ca_pem, &keys)).await {
         bail!(
             "--server: no server of this node's cluster answers ({why}). The node keeps its addresses ({}). Check the \
              address; if the cluster was restored from a snapshot, run `sampan join HOST:PORT --token TOKEN --rejoin`",

@@ -43,6 +43,8 @@ pub struct Watcher {
     stream: Option<Streaming<rpc::WatchEvent>>,
     /// Number of consecutive failures.
     failures: u32,
+    /// Number of unusable servers since one has answered.
+    unusable: u32,
     /// True once a server has accepted the watch.
     answered: bool,
     /// What replaces the watch of one object if it is forbidden.
@@ -88,6 +90,7 @@ impl Watcher {
             },
             stream: None,
             failures: 0,
+            unusable: 0,
             answered: false,
             polling: None,
         }
@@ -120,7 +123,7 @@ impl Watcher {
             }
             match self.receive().await {
                 Ok(event) => {
-                    self.failures = 0;
+                    (self.failures, self.unusable) = (0, 0);
                     self.events.add(&event)?;
                 }
                 Err(error) if failure::reason(&error) == Some(Reason::Expired) => {
@@ -142,8 +145,15 @@ impl Watcher {
         self.stream = None;
         self.failures += 1;
         let others = u32::try_from(self.session.servers.all().len().saturating_sub(1)).unwrap_or(MAX_RETRIES);
-        let is_temporary =
-            failure::reason(&error) == Some(Reason::Unavailable) || (others > 0 && error.is::<UnusableServer>());
+        let is_temporary = if error.is::<UnusableServer>() {
+            self.unusable += 1;
+            self.unusable <= others
+        } else {
+            if !failure::is_unreachable(&error) {
+                self.unusable = 0;
+            }
+            failure::reason(&error) == Some(Reason::Unavailable)
+        };
         let max_retries = if self.answered {
             MAX_RETRIES
         } else {
@@ -205,6 +215,32 @@ mod tests {
             revision,
             continues: false,
         }
+    }
+
+    #[tokio::test]
+    async fn a_watch_ends_once_each_server_has_refused_it() {
+        let authority = sampan_auth::pki::Authority::make("lab").unwrap();
+        let keys = authority.issue_admin().unwrap();
+        let access = crate::contexts::Access {
+            server: "https://127.0.0.1:1,https://127.0.0.1:2".to_owned(),
+            ca_pem: authority.ca_pem(),
+            cert_pem: keys.cert_pem,
+            key_pem: keys.key_pem,
+            ..Default::default()
+        };
+        let mut watcher = Session::open(&access, IDLE_TIMEOUT)
+            .unwrap()
+            .watch(rpc::Selection::of("pods"), 0);
+        watcher.answered = true;
+        let refusal = || anyhow::Error::from(UnusableServer(String::new()));
+        for error in [
+            refusal(),
+            sampan_api::ApiError::unavailable("no leader").into(),
+            refusal(),
+        ] {
+            watcher.prepare_retry(error).await.unwrap();
+        }
+        watcher.prepare_retry(refusal()).await.unwrap_err();
     }
 
     #[test]

@@ -79,7 +79,13 @@ impl Membership {
         let (state, key) = (self.replica.snapshot(), Key::new("nodes", "", name));
         // An older server would admit any name, and could not revoke the node's earlier certificate.
         features::admits(&state, revocation::RESOURCE)?;
-        state.get(&key).map(drop).ok_or_else(|| ApiError::not_found(&key))
+        let message = format!(
+            "the cluster has no node {name:?}: see `sampan get nodes`, or omit --node for a new or deleted one"
+        );
+        state
+            .get(&key)
+            .map(drop)
+            .ok_or(ApiError::new(Reason::NotFound, message))
     }
 
     /// Removes a member. Runs on the leader, which knows the active members.

@@ -5,7 +5,7 @@ use super::{
     heartbeats::send_heartbeats,
     known_servers::KnownServers,
     readiness::Readiness,
-    warnings::{Outage, RANGE_ADVICE, UNREACHABLE_ADVICE, warn_of_deletion},
+    warnings::{MISSED_ROTATION, Outage, RANGE_ADVICE, UNREACHABLE_ADVICE, warn_of_deletion},
 };
 use crate::{clock::Clock, config::AgentConfig, host::proc_value, pressure::Conditions};
 use futures::future::OptionFuture;
@@ -387,6 +387,7 @@ fn log_failure(plane: &ControlPlane, identity: &NodeInfo, error: &ApiError, outa
     let has_joined = !identity.has_server;
     let is_about_range = error.causes.iter().any(|cause| cause.field == "spec.podCIDR");
     match error.reason {
+        _ if has_joined && sampan_tls::is_issuer_refused(error) => tracing::warn!("{MISSED_ROTATION}"),
         Reason::Unavailable | Reason::Timeout if has_joined && outage.is_due(Instant::now()) => {
             let servers = plane.servers().all().join(", ");
             tracing::warn!(%error, "no server answers at {servers}. {UNREACHABLE_ADVICE}");

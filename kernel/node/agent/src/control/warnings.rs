@@ -13,6 +13,11 @@ pub const UNREACHABLE_ADVICE: &str = "The node keeps its pods running, and retri
 pub const RANGE_ADVICE: &str =
     "a deleted node gets a new range with `sampan join HOST:PORT --token TOKEN --rejoin`, which keeps its volumes";
 
+/// The warning of a node that trusts the servers, while they do not trust its issuer.
+pub const MISSED_ROTATION: &str = "the servers refuse this node's certificate, since it has missed a rotation of the \
+    authority. Stop it, get a token with `sampan token create --node NAME`, and run `sampan join HOST:PORT --token TOKEN \
+    --rejoin`, which ends its pods";
+
 /// Warns that the `Node` object is gone. `has_server` is set if a server runs in the same process.
 pub fn warn_of_deletion(node: &str, has_server: bool) {
     let next = if has_server {
