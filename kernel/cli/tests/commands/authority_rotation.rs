@@ -122,3 +122,22 @@ fn the_authority_is_replaced_in_steps_that_survive_kills() {
             .contains("sampan certificate rotate-authority")
     );
 }
+
+#[test]
+fn flags_that_cannot_be_honoured_are_refused() {
+    let cluster = TestServer::new();
+    for whom in ["node/n1", "user/amdin", "pod/web", "pod/default/web"] {
+        let refused = cluster.refused(&format!("{ROTATE} --without {whom}"));
+        assert!(refused.contains(&format!("--without {whom}: ")), "{refused}");
+    }
+    assert!(!cluster.ok("status").contains("RotationUnfinished"));
+    // The server cannot store the last step.
+    fs::create_dir(cluster.dir.path().join("data/server/ca.key.tmp")).unwrap();
+    waits::until!(let done = cluster.run(&format!("{ROTATE} --without user/admin --timeout 1s")); done.out.contains("step 5"),
+        within TIMEOUT, every 100 ms, "{done:?}");
+    assert!(
+        cluster
+            .refused(&format!("{ROTATE} --keep-old"))
+            .contains("retired already")
+    );
+}

@@ -11,7 +11,10 @@ use sampan_session::{
     contexts::{self, Contexts},
 };
 use sampan_tls::Certificate;
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashSet,
+    time::{Duration, Instant},
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -64,13 +67,14 @@ pub async fn run(args: RotateAuthorityArgs, global: &Global) -> Result<()> {
         without: args.without.clone(),
         keep_old: args.keep_old,
     };
-    let (mut step, mut since, mut reported) = (None, Instant::now(), String::new());
+    let (mut step, mut since, mut reported) = (None, Instant::now(), HashSet::new());
     loop {
         let call = || async { session.certificates().rotate_authority(request.clone()).await };
         let progress = session.retry(call).await?;
         request.begin = false;
         if step.replace(progress.step()) != Some(progress.step()) {
             since = Instant::now();
+            reported.clear();
             println!("{}", title(progress.step()));
         }
         if progress.step() == RotationStep::Done {
@@ -84,18 +88,17 @@ pub async fn run(args: RotateAuthorityArgs, global: &Global) -> Result<()> {
             renew::context(None, global).await?;
             session = open()?;
         } else if progress.is_paused {
-            print!("{}", report(&progress.awaited));
+            print!("{}", report(&progress.awaited, &mut reported));
             println!("both authorities are trusted: run the command again without --keep-old to retire the old one");
             return Ok(());
         }
         let is_over = !args.timeout.is_zero() && since.elapsed() > args.timeout.saturating_add(args.token_grace);
-        let text = report(&progress.awaited);
-        if (is_over || since.elapsed() > REPORT_DELAY) && text != reported {
-            print!("{text}");
-            reported = text;
+        if is_over || since.elapsed() > REPORT_DELAY {
+            print!("{}", report(&progress.awaited, &mut reported));
         }
-        if is_over && !progress.awaited.is_empty() {
-            bail!("timed out: the rotation stays at this step, and the same command continues it");
+        if is_over && let Some(rpc::Awaited { kind, name, .. }) = progress.awaited.first() {
+            let whom = terminal::printable(&format!("{kind}/{name}"));
+            bail!("timed out waiting for {whom}: the rotation stays at this step, and the same command continues it");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -112,7 +115,8 @@ fn title(step: RotationStep) -> &'static str {
     }
 }
 
-fn report(awaited: &[rpc::Awaited]) -> String {
+/// Returns the lines that are not `reported` yet.
+fn report(awaited: &[rpc::Awaited], reported: &mut HashSet<String>) -> String {
     let mut lines = Vec::new();
     for group in awaited.chunk_by(|one, other| one.kind == other.kind) {
         let line = |one: &rpc::Awaited| format!("waiting for {}/{}: {}", one.kind, one.name, one.reason);
@@ -132,6 +136,7 @@ fn report(awaited: &[rpc::Awaited]) -> String {
     String::from_iter(
         lines
             .iter()
+            .filter(|line| reported.insert((*line).clone()))
             .flat_map(|line| ["  ".to_owned(), terminal::printable(line), "\n".to_owned()]),
     )
 }
@@ -143,8 +148,27 @@ fn finish(global: &Global, session: &Session, progress: &rpc::RotationProgress) 
     })?;
     let users = terminal::printable(&progress.renewed_users.join(", "));
     println!("users seen with new certificates: {users}");
-    println!(
-        "for kubectl, run `sampan config kubeconfig --force`; earlier snapshots lack the new keys, so save a new one"
+    println!("for kubectl, run `sampan config kubeconfig --force`");
+    terminal::warn(
+        "save a new snapshot now. Earlier ones have the old authority: after their restore its certificates are valid again, \
+         and nodes and contexts do not reconnect",
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_reported_once() {
+        let users = ["anna", "bob"].map(|name| rpc::Awaited {
+            kind: "user".to_owned(),
+            name: name.to_owned(),
+            reason: String::new(),
+        });
+        let mut reported = HashSet::new();
+        let counts = [0..1, 0..2, 1..2].map(|some| report(&users[some], &mut reported).lines().count());
+        assert_eq!(counts, [2, 1, 0]);
+    }
 }

@@ -11,7 +11,7 @@ use crate::{
 };
 use futures::{StreamExt, stream};
 use sampan_api::{
-    ApiError, Operation, Plan, Reason, Selection, Write,
+    ApiError, Key, Operation, Plan, Reason, Selection, Write,
     kinds::JOIN_TOKENS,
     plan::Deletion,
     rpc::{self, RotationStep},
@@ -57,9 +57,17 @@ impl Rotator<'_> {
     /// Returns the current step with what it waits for. If that is nothing, it records the next step.
     ///
     /// # Errors
-    /// If a server is too old, or there is no leader.
+    /// If a server is too old, there is no leader, or the request cannot be honoured.
     pub async fn advance(&self) -> Result<rpc::RotationProgress, ApiError> {
+        if self.request.begin && !self.request.without.is_empty() {
+            self.check_skipped().await?;
+        }
         let (state, record) = self.current().await?;
+        if self.request.keep_old && record.step == Step::Retiring {
+            return Err(ApiError::bad_request(
+                "the old authority is being retired already: complete the rotation without --keep-old",
+            ));
+        }
         let new = Certificate::of_pem(&record.certificate).map_err(|error| ApiError::internal(error.to_string()))?;
         let mut machines = self.machines.survey().await;
         let is_issuing = matches!(record.step, Step::Issuing | Step::Switching);
@@ -75,6 +83,35 @@ impl Rotator<'_> {
             self.next_step(&state, record).await?;
         }
         Ok(progress)
+    }
+
+    /// Refuses a name that cannot be awaited, which is probably mistyped.
+    async fn check_skipped(&self) -> Result<(), ApiError> {
+        self.replica.barrier().await?;
+        let (machines, state) = (self.machines.survey().await, self.replica.snapshot());
+        let has = |resource, namespace, name| state.get(&Key::new(resource, namespace, name)).is_some();
+        let has_seen = |user: &str| {
+            let mut clients = machines.iter().flat_map(|machine| &machine.clients);
+            clients.any(|client| Certificate::of_der(&client.der).is_ok_and(|one| one.user == user))
+        };
+        for whom in &self.request.without {
+            let why = match whom.split_once('/') {
+                Some((NODE, name)) if !has("nodes", "", name) => "there is no such node",
+                Some(("user", name)) if !has_seen(name) => "no server has seen this user since its start",
+                Some(("pod", path))
+                    if !path
+                        .split_once('/')
+                        .is_some_and(|(space, name)| has("pods", space, name)) =>
+                {
+                    "there is no such pod/NAMESPACE/NAME"
+                }
+                _ => continue,
+            };
+            return Err(ApiError::bad_request(format!(
+                "--without {whom}: {why}. Correct it, or omit it"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the rotation under way, which it begins if that is asked for.
