@@ -36,14 +36,26 @@ Examples:
   sampan snapshot save s3://backups/monday.snap --passphrase-file phrase.txt";
 
 const RESTORE: &str = "The result is a cluster with a single server and no join tokens; the other servers join again. \
-    First stop the old servers. If the snapshot has the cluster's keys, nodes and contexts go on working, and pods run on. \
-    Otherwise the cluster has a new CA: `sampan up` writes a new context, and each node must join again with --rejoin.
+    First stop the old servers. If the snapshot has the cluster's keys, nodes and contexts go on working, and pods run on, \
+    unless the authority was rotated since. Without the keys the cluster has a new CA: `sampan up` writes a new context, and \
+    each node must join again with --rejoin.
 
 Examples:
   sampan snapshot restore monday.snap --data-dir /srv/sampan
   sampan snapshot restore s3://backups/monday.snap --identity backup.key
   sampan snapshot restore monday.snap --without-keys --data-dir /tmp/drill --cluster-name drill
   sampan up --data-dir /srv/sampan";
+
+const RECONNECTION: &str = "if the authority was not rotated after the snapshot, nodes and contexts reconnect. Otherwise they \
+    refuse this server: each node must join again with --rejoin, and the retired authority is valid until you rotate again";
+
+const AMID_ROTATION: &str = "the snapshot was saved during a rotation of the authority. Nodes and contexts that got further \
+    reconnect only once you complete it: run `sampan certificate rotate-authority`, with --without node/NAME for each such node";
+
+const UNDONE: &str = "changes since the snapshot are undone:
+  - users and machines that were locked out later have access again: repeat `certificate revoke` and `delete node`
+  - a node that joined later registers at its next start, without a token: to keep it out, revoke system:node:NAME
+  - later pods end. The data of later volumes stays on the nodes, and `sampan volume ls` names it";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -203,7 +215,7 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
     );
     let start = format!("sampan up --data-dir {}", data.display());
     if has_keys {
-        println!("it has its keys. Nodes and contexts reconnect once it starts in the place of one of its servers:");
+        println!("it has its keys. Start it in the place of one of its servers:");
         for member in &contents.members {
             let flag = if member.address.parse::<SocketAddr>().is_ok() {
                 "--listen"
@@ -212,10 +224,15 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
             };
             println!("  {start} --name {} {flag} {}", member.name, member.address);
         }
-        terminal::warn(
-            "changes since the snapshot are undone: repeat later revocations. Later pods end, and the data of later volumes \
-             stays in node/volumes of their nodes",
+        println!(
+            "{}",
+            if contents.is_rotating {
+                AMID_ROTATION
+            } else {
+                RECONNECTION
+            }
         );
+        terminal::warn(UNDONE);
         return Ok(());
     }
     println!("start it with `{start}`");

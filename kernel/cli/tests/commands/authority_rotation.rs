@@ -141,3 +141,21 @@ fn flags_that_cannot_be_honoured_are_refused() {
             .contains("retired already")
     );
 }
+
+#[test]
+fn a_restore_says_what_a_rotation_means_for_it() {
+    let mut cluster = TestServer::new();
+    let (home, phrase) = (
+        cluster.dir.path().display().to_string(),
+        cluster.file("phrase", "two words"),
+    );
+    cluster.ok(&format!("{ROTATE} --keep-old"));
+    let file = format!("{home}/saved --passphrase-file {phrase}");
+    cluster.ok(&format!("snapshot save {file}"));
+    cluster.stop();
+    let done = cluster.run(&format!("snapshot restore {file} --data-dir {home}/new"));
+    assert!(
+        done.out.contains("during a rotation") && done.err.contains("without a token"),
+        "{done:?}"
+    );
+}

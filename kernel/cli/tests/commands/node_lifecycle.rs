@@ -286,6 +286,15 @@ fn a_node_joins_a_restored_cluster_only_when_asked_and_after_the_old_one_has_end
     new.until("image ls --node n1", |_| true);
     assert_eq!(new.ok("get nodes -l zone=a -o name"), "node/n1\n");
     assert!(fs::read(node.aside().join("node.pem")).unwrap() == identity);
+
+    fs::create_dir_all(node.path("node/volumes/later")).unwrap();
+    fs::write(
+        node.path("node/volumes/later/layout.json"),
+        r#"{"backing": "directory", "bytes": 1}"#,
+    )
+    .unwrap();
+    let listed = new.run("volume ls");
+    assert!(listed.err.contains("node/volumes/later, but no such"), "{listed:?}");
 }
 
 #[test]

@@ -53,6 +53,8 @@ pub struct Contents {
     pub term: u64,
     pub voters: Vec<u64>,
     pub members: Vec<Peer>,
+    /// A rotation of the authority was under way.
+    pub is_rotating: bool,
     /// Number of objects by resource.
     pub objects: BTreeMap<String, u64>,
     pub blobs: u64,
@@ -82,6 +84,7 @@ impl Contents {
             *objects.entry(key.resource.to_string()).or_default() += 1;
         }
         let blobs = state.blobs().filter_map(|digest| state.blob(digest));
+        let status = state.get(&features::key()).unwrap_or_default().field_value("status");
         Contents {
             cluster_name: name_in(&header.cluster).to_owned(),
             cluster: header.cluster,
@@ -90,6 +93,7 @@ impl Contents {
             term: header.term,
             voters: header.members.map(|members| members.voters).unwrap_or_default(),
             members: members(&state),
+            is_rotating: status["authority"]["step"].as_str().is_some_and(|step| step != "Done"),
             objects,
             blobs: state.blobs().count() as u64,
             blob_bytes: blobs.map(|blob| blob.len() as u64).sum(),

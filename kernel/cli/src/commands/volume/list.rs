@@ -41,11 +41,12 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
         .list(&rpc::Selection::within(storage::CLAIMS, namespace.unwrap_or_default()))
         .await?
         .objects;
-    let volumes = session.list(&rpc::Selection::of(storage::VOLUMES)).await?.objects;
-    let volumes: HashMap<&str, &Doc> = volumes.iter().map(|volume| (volume.name(), volume)).collect();
     let measured = session
         .retry(|| async { session.volumes().measure(rpc::MeasureVolumesRequest {}).await })
         .await?;
+    // Listed last, so that the data of a new volume is no orphan.
+    let volumes = session.list(&rpc::Selection::of(storage::VOLUMES)).await?.objects;
+    let volumes: HashMap<&str, &Doc> = volumes.iter().map(|volume| (volume.name(), volume)).collect();
     // During a move two nodes have data of one name.
     let usages: HashMap<_, _> = measured
         .volumes
@@ -65,18 +66,35 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
         })
     };
     let items: Vec<Value> = claims.iter().map(item).collect();
+    let orphans = Vec::from_iter(measured.volumes.iter().filter(|data| is_orphan(data, &volumes)));
+    let orphan =
+        |data: &&rpc::VolumeUsage| json!({"node": data.node, "volume": data.volume, "diskBytes": data.disk_bytes});
+    let list = json!({"kind": "VolumeList", "items": items, "orphans": Vec::from_iter(orphans.iter().map(orphan))});
     match format {
-        Format::Json => println!("{}", pretty(&json!({"kind": "VolumeList", "items": items}))),
-        Format::Yaml => print!(
-            "{}",
-            sampan_manifests::yaml::to_text(&json!({"kind": "VolumeList", "items": items}))?
-        ),
+        Format::Json => println!("{}", pretty(&list)),
+        Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&list)?),
         Format::Table | Format::Wide if items.is_empty() => terminal::note_no_resources(namespace),
         Format::Table | Format::Wide => print_table(&items, args, matches!(format, Format::Wide)),
         _ => bail!("unsupported output format: use wide, json or yaml"),
     }
+    for data in orphans {
+        terminal::warn(&format!(
+            "node {} has {} in node/volumes/{}, but no such PersistentVolume: copy or remove the data there",
+            data.node,
+            size(data.disk_bytes),
+            terminal::printable(&data.volume)
+        ));
+    }
     terminal::warn_of(&measured.problems);
     Ok(())
+}
+
+/// Returns whether no volume refers to this data, as if it was created or moved after a restored snapshot.
+fn is_orphan(data: &rpc::VolumeUsage, volumes: &HashMap<&str, &Doc>) -> bool {
+    let meta = volumes
+        .get(data.volume.as_str())
+        .map_or(&Value::Null, |volume| volume.at("/metadata"));
+    meta["labels"][storage::NODE_LABEL] != data.node && meta["annotations"][storage::MOVE_TO].is_null()
 }
 
 fn print_table(items: &[Value], args: &ListArgs, wide: bool) {

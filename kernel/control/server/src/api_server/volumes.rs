@@ -44,11 +44,8 @@ impl rpc::volumes_server::Volumes for Volumes {
                 .filter_map(|(_, volume)| volume.metadata.labels.get(storage::NODE_LABEL).cloned())
                 .collect()
         };
-        let nodes = self
-            .nodes
-            .each_node("")?
-            .into_iter()
-            .filter(|(name, _)| with_volumes.contains(name));
+        // Any node may have data whose volume is gone, as after a restore.
+        let nodes = self.nodes.each_node("")?.into_iter();
         let asked = nodes.map(|(name, node)| async move {
             let measured = async {
                 let node = node?;
@@ -66,6 +63,7 @@ impl rpc::volumes_server::Volumes for Volumes {
                         node: node.clone(),
                         ..usage
                     })),
+                Err(_) if !with_volumes.contains(&node) => {}
                 Err(error) => response.problems.push(rpc::NodeProblem {
                     node,
                     message: error.message,
