@@ -1,11 +1,8 @@
 //! `status`: shows the state of the cluster and of each server, and the problems that the dashboard shows.
-use crate::{
-    commands::version::print,
-    targets::{self, Scope},
-};
+use crate::commands::version::print;
 use anyhow::Result;
 use clap::Args;
-use sampan_api::{rpc, time::Timestamp};
+use sampan_api::{plugin, rpc, time::Timestamp};
 use sampan_dashboard::problems::{self, Report};
 use sampan_formats::{Format, merged};
 use sampan_manifests::doc::{Doc, is_true};
@@ -37,6 +34,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
     let found = session.status().await?;
     let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
     let (ready, nodes) = count_nodes(session).await?;
+    let widening = widening_plugins(session).await?;
     let namespace = if session.namespace_given {
         &session.namespace
     } else {
@@ -55,7 +53,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         "features": {"level": found.level, "next": next, "behind": behind(&found.members)},
         "members": found.members.iter().map(to_json).collect::<Vec<_>>(),
         "time": time, "clockWarnings": clocks,
-        "nodes": {"ready": ready, "all": nodes}, "health": health});
+        "nodes": {"ready": ready, "all": nodes}, "nodeReadsWidenedBy": widening, "health": health});
     if merged::is_active() {
         match &args.output {
             Some(format) if matches!(format, Format::Json | Format::Yaml | Format::Template(_)) => {
@@ -93,21 +91,41 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
                 .iter()
                 .map(|line| format!("Backup:\t{line}\n")),
         );
+        text.extend(
+            widening
+                .iter()
+                .map(|name| format!("Access:\tplugin {name}: {}\n", plugin::WIDER_NODE_READS)),
+        );
         text.extend(health.iter().map(health_lines));
         format!("{}\n{}", tabwriter::align(&text, 2), table(&found.members, true))
     })
 }
 
-/// Returns the number of ready nodes, and of all.
-async fn count_nodes(session: &Session) -> Result<(usize, usize)> {
-    // A stale read, since the status must also be available without a leader.
-    let request = rpc::ListRequest {
-        selection: Some(Scope::default().selection(targets::kind("nodes")?, session)),
+/// Returns a stale read, since the status must also be available without a leader.
+fn stale_list(resource: &str) -> rpc::ListRequest {
+    rpc::ListRequest {
+        selection: Some(rpc::Selection::of(resource)),
         stale: true,
         limit: PAGE,
         ..rpc::ListRequest::default()
-    };
-    let (mut pages, mut ready, mut all) = (session.pages(request).await?, 0, 0);
+    }
+}
+
+/// Returns the names of the plugins that widen what nodes may read.
+async fn widening_plugins(session: &Session) -> Result<Vec<String>> {
+    let (mut pages, mut names) = (session.pages(stale_list(plugin::RESOURCE)).await?, Vec::new());
+    while let Some(page) = pages.next().await? {
+        for listed in &page.objects {
+            let object = listed.object()?;
+            names.extend(plugin::widens_node_reads(&object).then_some(object.metadata.name));
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the number of ready nodes, and of all.
+async fn count_nodes(session: &Session) -> Result<(usize, usize)> {
+    let (mut pages, mut ready, mut all) = (session.pages(stale_list("nodes")).await?, 0, 0);
     while let Some(page) = pages.next().await? {
         for node in &page.objects {
             ready += usize::from(is_true(&Doc::from_message(node)?.value, "Ready"));

@@ -92,3 +92,21 @@ fn status_and_the_dashboard_name_all_that_is_broken() {
         until("verdict", &|| verdict.into());
     }
 }
+
+#[test]
+fn status_names_a_plugin_that_widens_what_nodes_read() {
+    let server = TestServer::new();
+    assert!(!server.ok("status").contains("Access:"));
+    let file = server.dir.path().join("hub.wasm");
+    std::fs::write(
+        &file,
+        sampan_builtin::component(test_plugins::OTHERS, "hub-and-spoke").unwrap(),
+    )
+    .unwrap();
+    server.ok(&format!(
+        r#"plugin load {} --slot routes --name hub --plugin-config {{"hub":"n1"}}"#,
+        file.display()
+    ));
+    let status = server.ok("status");
+    assert!(status.contains("plugin hub: until this plugin is removed"), "{status}");
+}
