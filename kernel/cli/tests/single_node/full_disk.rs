@@ -2,7 +2,7 @@
 use harness::{
     cluster::{Cluster, SLEEP, is_root},
     registry::{Registry, TOOLS, run},
-    test_server::TIMEOUT,
+    test_server::{TIMEOUT, TestServer},
     tools::have,
 };
 use sampan_api::rpc::MetricsRequest;
@@ -302,4 +302,28 @@ fn deleting_a_pod_and_its_claim_frees_the_disk_that_they_filled() {
         out.contains("created")
     });
     cluster.finish();
+}
+
+#[test]
+fn a_rotation_of_the_key_reports_a_full_disk_and_goes_on_later() {
+    if !have(&["mount"]) || !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Disk::mount(dir.path().join("data/server/snap"), "128m");
+    let mut server = TestServer::with(dir, &["--no-agent"]);
+    server.ok("create secret generic kept");
+    disk.fill();
+    let done = server.run("secrets-encrypt rotate-keys --timeout 1m");
+    assert!(
+        done.code == 1 && done.out.contains("cannot write a checkpoint"),
+        "{done:?}"
+    );
+    server.kill();
+    disk.free();
+    server.again();
+    server.until("secrets-encrypt status", |table| table.contains("Encrypted"));
+    server.ok("get secret kept");
+    // The server's directory cannot be removed with a mount in it.
+    drop(disk);
 }

@@ -16,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 /// Stands for the key of plain files.
 const NO_KEY: &str = "none";
 
+const NO_CHECKPOINT: &str = "the server cannot write a checkpoint: free room on its disk, or see its log";
+
 /// Delays between two steps.
 const DELAYS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(3));
 
@@ -87,7 +89,10 @@ impl Encryption {
             // Without a leader no entry is appended, and checkpoints would be written in vain.
             self.replica.barrier().await?;
             self.replica.checkpoint();
-            status.problem = self.replica.status().stuck;
+            let replica = self.replica.status();
+            status.problem = replica
+                .stuck
+                .or(replica.has_checkpoint_failed.then(|| NO_CHECKPOINT.to_owned()));
         }
         if status != before && features::enabled(&self.replica.snapshot(), Feature::Keys) {
             let report = write(key, &json!(status)).expecting(member.metadata.resource_version);

@@ -211,10 +211,8 @@ fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
         if let Some(cipher) = &cipher {
             cipher.seal(number, frame, 0)?;
         }
-        writer.write_all(frame)?;
-        frame.clear();
         number += 1;
-        io::Result::Ok(())
+        writer.write_all(frame).map(|()| frame.clear())
     };
     let mut frame = Vec::with_capacity(FRAME_BYTES + OVERHEAD);
     for chunk in chunks {

@@ -172,6 +172,8 @@ pub struct ReplicaStatus {
     pub blocked: Option<String>,
     /// A write has failed for another reason than a full disk, and none follows until a restart.
     pub has_log_failed: bool,
+    /// The last checkpoint could not be written.
+    pub has_checkpoint_failed: bool,
 }
 
 impl ReplicaStatus {

@@ -211,6 +211,7 @@ impl Driver {
             stuck: self.stuck(),
             blocked: self.blocked(),
             has_log_failed: self.write_error.is_some(),
+            has_checkpoint_failed: self.checkpoint_failed.is_some(),
         }
     }
 
