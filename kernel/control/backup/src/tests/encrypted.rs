@@ -109,3 +109,38 @@ async fn what_the_program_age_decrypts_is_restored_with_its_keys_beside_a_node()
         Err(BackupError::NotEmpty { .. })
     ));
 }
+
+/// Version 0.4 wrote the fixture: a snapshot, the checkpoint of its restore in two frames, and a log with one more write.
+#[tokio::test]
+async fn the_first_encrypted_formats_open() {
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/encrypted-1");
+    let identities = Identities::read(&[fixture.join("identity")], None).unwrap();
+    let file = SnapshotFile::open(&fixture.join("saved.snap"), &identities).unwrap();
+    assert!(file.keys.is_some());
+    assert_eq!(Contents::of(&file).blob_bytes, 256 << 10);
+
+    let dir = tempfile::tempdir().unwrap();
+    for name in [
+        "encryption.key",
+        "log/0000000000000001.log",
+        "snap/0000000000000001.checkpoint",
+    ] {
+        let copy = dir.path().join(name);
+        private_dir(copy.parent().unwrap()).unwrap();
+        fs::copy(fixture.join(name), copy).unwrap();
+    }
+    let disk_keys = sampan_keys::DiskKeys::open(dir.path(), None, false).unwrap();
+    let config = ReplicaConfig {
+        keys: disk_keys.in_use().clone(),
+        ..ReplicaConfig::first_member(dir.path(), "lab")
+    };
+    let replica = ReplicaHandle::open(&config).unwrap();
+    replica.barrier().await.unwrap();
+    for name in ["saved", "logged"] {
+        assert!(
+            replica.snapshot().get(&Key::new("namespaces", "", name)).is_some(),
+            "{name}"
+        );
+    }
+    replica.shutdown().await;
+}
