@@ -24,6 +24,9 @@ pub fn main() -> ExitCode {
     if words.get(1).is_some_and(|word| word == template::COMMAND) {
         return template::serve(wasm::run_forked);
     }
+    if words.get(1).is_some_and(|word| word == sampan_keeper::COMMAND) {
+        return sampan_keeper::main(&words[2..]);
+    }
     if let [_, command, data] = &words[..]
         && command == supervisor::COMMAND
     {

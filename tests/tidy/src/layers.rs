@@ -63,6 +63,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client",      "api tls"),
     ("csi",         "api client"),
     ("wasm",        "api tls sandbox"),
+    ("keeper",      "shim wasm"),
     ("node-plugins", "api sandbox client"),
     ("data-plane",  "tls sandbox wasm shim overlay node-plugins"),
     ("network",     "api tls sandbox overlay client node-plugins data-plane"),
@@ -85,7 +86,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("formats",     "api printers kinds go-template output manifests"),
     ("authoring",   "api sandbox replay printers node-plugins builtin output manifests formats"),
     ("demo",        "api container network builtin session daemon"),
-    ("sampan",      "api tls replay printers kinds patch shim container wasm data-plane builtin output manifests session \
+    ("sampan",      "api tls replay printers kinds patch shim container wasm keeper data-plane builtin output manifests session \
                      describe dashboard federation kustomize dockerfile daemon formats authoring demo"),
 ];
 

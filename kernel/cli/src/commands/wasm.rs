@@ -1,10 +1,7 @@
 //! `__wasm`: runs one Wasm workload in this process. The shim starts it in the pod's network namespace and cgroup, so
 //! logs, signals, limits and exit codes work as for containers.
 use clap::Args;
-use std::{ffi::OsString, fs::File, io::Read, path::PathBuf, process::ExitCode};
-
-/// Maximum size of the specification. Bytes.
-const MAX_SPEC: u64 = 4 << 20;
+use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
 /// Exit code of a command that cannot be started, as in shells.
 const CANNOT_START: u8 = 126;
@@ -41,18 +38,11 @@ pub fn run_forked(words: &[String]) -> u8 {
 }
 
 fn run_to_code(args: &WasmArgs) -> u8 {
-    let mut text = Vec::new();
-    let read = File::open(&args.spec).and_then(|file| file.take(MAX_SPEC).read_to_end(&mut text));
-    let spec = read.map_err(|error| error.to_string()).and_then(|_| parse(&text));
-    match spec {
+    match sampan_wasm::WorkloadSpec::read(&args.spec) {
         Ok(spec) => sampan_wasm::run_to_code(&spec),
         Err(error) => {
             eprintln!("cannot run {}: {error}", args.spec.display());
             CANNOT_START
         }
     }
-}
-
-fn parse(text: &[u8]) -> Result<sampan_wasm::WorkloadSpec, String> {
-    serde_json::from_slice(text).map_err(|error| error.to_string())
 }

@@ -15,6 +15,7 @@ mod host_network;
 mod http_applications;
 mod inherited;
 mod installing;
+mod keeper;
 mod listening;
 mod log_shipping;
 mod logs;

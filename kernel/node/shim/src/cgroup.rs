@@ -12,7 +12,7 @@ pub use runtime::RuntimeCgroup;
 pub use usage::{DiskTraffic, Meter, Throttling, Usage, pressure};
 
 use crate::{
-    error::{SetupError, reason},
+    error::{ErrorContext, SetupError, reason},
     protocol::Limits,
     sys,
 };
@@ -82,6 +82,25 @@ impl Cgroup {
             }
         }
         Ok((cgroup, warnings))
+    }
+
+    /// Returns the cgroup `name`, which another process creates without `all_controllers`.
+    pub fn named(hierarchy: &Hierarchy, name: &str) -> Cgroup {
+        let mounts = hierarchy.mounts.iter().filter(|mount| !mount.is_privileged());
+        let dirs = mounts.map(|mount| Dir {
+            controllers: mount.controllers.clone(),
+            path: mount.path.join(name),
+            v2: mount.v2,
+        });
+        Cgroup { dirs: dirs.collect() }
+    }
+
+    /// Sets the limits of a cgroup that was created without any.
+    pub fn limit(&self, limits: &Limits) -> Result<(), SetupError> {
+        self.dirs.iter().try_for_each(|dir| {
+            let applied = limit::apply(&dir.path, dir.v2, &dir.controllers, limits);
+            applied.doing(|| format!("cannot set the limits of the cgroup {}", dir.path.display()))
+        })
     }
 
     /// Returns the cgroup's directories with their names below the container's `/sys/fs/cgroup`.

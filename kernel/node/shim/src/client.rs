@@ -64,7 +64,11 @@ pub fn command(shim: &Path, dir: &Path) -> io::Result<Command> {
     Ok(command)
 }
 
-pub(crate) fn open_log(dir: &Path) -> io::Result<File> {
+/// Opens `dir/shim.log`.
+///
+/// # Errors
+/// Those of `open`.
+pub fn open_log(dir: &Path) -> io::Result<File> {
     OpenOptions::new()
         .create(true)
         .append(true)

@@ -1,5 +1,6 @@
 //! A container of the pod, from start to end.
 mod child;
+mod dormant;
 mod exec;
 mod processes;
 mod session;
@@ -9,6 +10,7 @@ mod stdio;
 pub use exec::Exec;
 pub use session::{Command, OpenedStreams, session_error};
 pub use start::{PodContext, start};
+pub use stdio::Stdio;
 
 use crate::{
     cgroup::Cgroup,
@@ -24,7 +26,6 @@ use rustix::{
 };
 use session::Attachment;
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
-use stdio::Stdio;
 
 /// Bytes read from a pipe at once.
 const CHUNK_SIZE: usize = 64 << 10;
@@ -52,7 +53,7 @@ pub struct Stream {
 pub struct Container {
     pub state: ContainerState,
     /// The container's spec; commands that run in it get the same privileges.
-    spec: ContainerSpec,
+    pub spec: ContainerSpec,
     /// stdout and stderr, from the start of its program until they end.
     pub streams: [Option<Stream>; 2],
     stdio: Stdio,
@@ -167,13 +168,14 @@ impl Container {
         }
         self.launch = None;
         if self.failure.is_empty()
-            && let Err(error) = self.open_streams()
+            && let Err(error) = self.stdio.receive_terminal()
         {
             self.failure = format!("cannot receive its terminal: {error}").into();
             // Without its master the terminal hangs up, which the first process of a namespace ignores.
             let _ = self.signal(libc::SIGKILL);
         }
         if self.failure.is_empty() {
+            self.open_streams();
             self.state.phase = Phase::Running;
             self.state.started_at = Some(now());
             return Some(true);
@@ -183,13 +185,11 @@ impl Container {
         Some(false)
     }
 
-    fn open_streams(&mut self) -> std::io::Result<()> {
-        self.stdio.receive_terminal()?;
+    fn open_streams(&mut self) {
         for (at, name) in ["stdout", "stderr"].into_iter().enumerate() {
             let lines = Lines::new(name);
             self.streams[at] = self.stdio.outputs[at].take().map(|pipe| Stream { pipe, lines });
         }
-        Ok(())
     }
 
     /// Kills processes that would outlive the container. This is called before its first process is reaped, so that its
@@ -279,6 +279,16 @@ impl Container {
         }
         sys::kill(self.state.pid, signal)
     }
+}
+
+/// Checks that a container's name is a DNS label, since it becomes the name of a directory.
+pub fn check_name(name: &str) -> Result<(), ShimError> {
+    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    if (1..=63).contains(&name.len()) && name.bytes().all(plain) && !name.starts_with('-') {
+        return Ok(());
+    }
+    let message = format!("container name \"{name}\": expected a DNS label, as in \"web-1\"");
+    Err(ShimError::new(ErrorKind::Invalid, message))
 }
 
 fn readable(pipe: &OwnedFd) -> bool {

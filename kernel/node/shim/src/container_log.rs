@@ -66,6 +66,11 @@ impl LogFile {
         self.lost
     }
 
+    /// Closes the file until the next output.
+    pub fn close(&mut self) {
+        self.file = None;
+    }
+
     /// Appends whole lines.
     pub fn append(&mut self, lines: &[u8]) {
         if lines.is_empty() && self.lost == 0 {

@@ -11,11 +11,17 @@ use std::{
     mem::MaybeUninit,
 };
 
+/// Most descriptors of one message.
+pub const MAX: usize = 64;
+
 /// Room for the descriptors of one message, in bytes.
-const SPACE: usize = rustix::cmsg_space!(ScmRights(8));
+const SPACE: usize = rustix::cmsg_space!(ScmRights(MAX));
 
 /// Sends bytes with descriptors, and returns the number of bytes that were sent.
-pub(crate) fn send(socket: impl AsFd, data: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<usize> {
+///
+/// # Errors
+/// Those of `sendmsg`, and if there are too many descriptors.
+pub fn send(socket: impl AsFd, data: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<usize> {
     let mut space = [MaybeUninit::uninit(); SPACE];
     let mut control = SendAncillaryBuffer::new(&mut space);
     if !control.push(SendAncillaryMessage::ScmRights(descriptors)) {

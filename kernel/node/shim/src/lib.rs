@@ -26,6 +26,7 @@ mod files;
 pub mod inherited;
 mod linked_program;
 mod net;
+pub mod parts;
 mod paths;
 pub mod pod;
 mod privileges;

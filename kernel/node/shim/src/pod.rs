@@ -13,6 +13,7 @@ use crate::{
     sys,
 };
 use rustix::{
+    fd::OwnedFd,
     fs::{CWD, Mode, OFlags, openat},
     mount::{MountPropagationFlags, mount_change},
     process::{chdir, getpid, set_child_subreaper, setsid, umask},
@@ -24,7 +25,7 @@ use std::{
     fs,
     io::{self, Write},
     os::unix::net::UnixListener,
-    path::Path,
+    path::{Path, PathBuf},
     process::ExitCode,
 };
 
@@ -57,7 +58,11 @@ pub(crate) fn run_with(dir: &Path, linked: Option<LinkedProgram>) -> ExitCode {
     }
 }
 
-fn begin(dir: &Path, linked: Option<LinkedProgram>) -> Result<Server, SetupError> {
+/// Makes this process independent of its parent. Returns the absolute directory, and its `pod.json`.
+///
+/// # Errors
+/// If the file cannot be read, or the directory has a shim.
+pub fn detach(dir: &Path) -> Result<(PathBuf, PodSpec), SetupError> {
     let dir = dir
         .canonicalize()
         .doing(|| format!("cannot open the pod's directory {}", dir.display()))?;
@@ -71,23 +76,39 @@ fn begin(dir: &Path, linked: Option<LinkedProgram>) -> Result<Server, SetupError
     let _ = setsid();
     inherited::reset_for_pod();
     set_child_subreaper(Some(getpid())).doing(|| "cannot become the subreaper of the pod's processes".to_owned())?;
+    if pod.namespaces {
+        let _ = fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ);
+    }
+    Ok((dir, pod))
+}
+
+fn begin(dir: &Path, linked: Option<LinkedProgram>) -> Result<Server, SetupError> {
+    let (dir, pod) = detach(dir)?;
     let node_mounts = pod.namespaces.then(|| fs::File::open("/proc/self/ns/mnt")).transpose();
     let node_mounts = node_mounts.doing(|| "cannot open the node's mount namespace".to_owned())?;
     if pod.namespaces {
-        let _ = fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ);
         enter_namespaces(&pod)?;
         device::make_shared_memory_dir(&dir)?;
     }
-    // The path of the socket may be longer than a socket address allows, so it is bound by its relative name.
-    chdir(&dir).doing(|| format!("cannot change to {}", dir.display()))?;
-    let listener = listen()?;
-    chdir("/").doing(|| "cannot change to /".to_owned())?;
-    let signals = sys::signal_fd(&[libc::SIGCHLD, libc::SIGTERM, libc::SIGINT, libc::SIGHUP]);
-    let signals = signals.doing(|| "cannot wait for signals".to_owned())?;
+    let (listener, signals) = open_inputs(&dir)?;
     let context = PodContext::new(dir.clone(), pod, linked, node_mounts.map(Into::into));
     let server = Server::new(context, listener, signals).doing(|| "cannot wait for events".to_owned())?;
     announce(&dir)?;
     Ok(server)
+}
+
+/// Returns the listener of `shim.sock`, and a descriptor for the signals of this process.
+///
+/// # Errors
+/// If either cannot be created.
+pub fn open_inputs(dir: &Path) -> Result<(UnixListener, OwnedFd), SetupError> {
+    // The path of the socket may be longer than a socket address allows, so it is bound by its relative name.
+    chdir(dir).doing(|| format!("cannot change to {}", dir.display()))?;
+    let listener = listen()?;
+    chdir("/").doing(|| "cannot change to /".to_owned())?;
+    let signals = sys::signal_fd(&[libc::SIGCHLD, libc::SIGTERM, libc::SIGINT, libc::SIGHUP]);
+    let signals = signals.doing(|| "cannot wait for signals".to_owned())?;
+    Ok((listener, signals))
 }
 
 fn refuse_second(dir: &Path) -> Result<(), SetupError> {
@@ -168,7 +189,10 @@ fn listen() -> Result<UnixListener, SetupError> {
 }
 
 /// Writes `shim.json`, prints its content, and closes stdout, for which the parent waits.
-fn announce(dir: &Path) -> Result<(), SetupError> {
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn announce(dir: &Path) -> Result<(), SetupError> {
     let pid = getpid().as_raw_nonzero().get();
     let start_ticks = process::start_ticks(pid).map_or(0, |(ticks, _)| ticks);
     let info = ShimInfo {

@@ -1,6 +1,6 @@
 //! The shim's event loop: requests, output and signals.
 mod exec;
-mod peer;
+pub mod peer;
 mod requests;
 mod sessions;
 mod stop;
@@ -201,32 +201,13 @@ impl Server {
         let Some(peer) = self.peers.get_mut(&number) else {
             return;
         };
-        if flags.contains(epoll::EventFlags::OUT) {
-            peer.flush();
-        }
-        let lines = if flags.intersects(epoll::EventFlags::IN | epoll::EventFlags::HUP | epoll::EventFlags::ERR) {
-            peer.read()
-        } else {
-            Vec::new()
-        };
-        for line in lines {
+        for line in peer.exchange(flags) {
             if !self.peers.contains_key(&number) {
                 return;
             }
-            match serde_json::from_slice::<Call>(&line) {
+            match peer::parse_call::<Call>(&line) {
                 Ok(call) => self.answer(number, call),
-                Err(error) => {
-                    let id = serde_json::from_slice(&line)
-                        .ok()
-                        .and_then(|call: serde_json::Value| call["id"].as_u64());
-                    let known = if error.to_string().contains("unknown variant") {
-                        ErrorKind::Unsupported
-                    } else {
-                        ErrorKind::Invalid
-                    };
-                    let error = ShimError::new(known, format!("this shim does not understand the request: {error}"));
-                    self.reply(number, id.unwrap_or(0), Err(error));
-                }
+                Err((id, error)) => self.reply(number, id, Err(error)),
             }
         }
         self.settle(number);
@@ -237,15 +218,7 @@ impl Server {
         let Some(peer) = self.peers.get_mut(&number) else {
             return;
         };
-        if peer.gone {
-            return self.disconnect(number);
-        }
-        let flags = if peer.has_output() {
-            epoll::EventFlags::IN | epoll::EventFlags::OUT
-        } else {
-            epoll::EventFlags::IN
-        };
-        if epoll::modify(&self.epoll, &peer.stream, Source::Peer(number).encode(), flags).is_err() {
+        if !peer.watch_again(&self.epoll, Source::Peer(number).encode()) {
             self.disconnect(number);
         }
     }

@@ -58,7 +58,10 @@ pub fn clone_with(
     // SAFETY: all zeroes is a valid `clone_args`, which requests the same as fork.
     let mut args: libc::clone_args = unsafe { mem::zeroed() };
     args.flags = u64::from(namespaces.cast_unsigned());
-    args.exit_signal = u64::from(libc::SIGCHLD.cast_unsigned());
+    // A sibling has the signal of this process.
+    if namespaces & libc::CLONE_PARENT == 0 {
+        args.exit_signal = u64::from(libc::SIGCHLD.cast_unsigned());
+    }
     if let Some(cgroup) = cgroup {
         args.flags |= CLONE_INTO_CGROUP;
         args.cgroup = u64::from(cgroup.as_raw_fd().cast_unsigned());

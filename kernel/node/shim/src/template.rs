@@ -37,7 +37,7 @@ pub const COMMAND: &str = "__template";
 pub const VARIABLE: &CStr = c"SAMPAN_TEMPLATE";
 
 /// Length of an argument that makes room for the command lines of shims and runners, in bytes.
-const TITLE_ROOM: usize = 512;
+pub const TITLE_ROOM: usize = 512;
 
 /// Longest path, in bytes.
 const MAX_PATH: usize = 4096;
@@ -64,7 +64,11 @@ pub fn command(binary: &Path) -> io::Result<(Command, OwnedFd)> {
     Ok((command, own))
 }
 
-fn sockets() -> rustix::io::Result<(OwnedFd, OwnedFd)> {
+/// Creates a pair of non-blocking sockets that keep the bounds of messages.
+///
+/// # Errors
+/// Those of `socketpair`.
+pub fn sockets() -> rustix::io::Result<(OwnedFd, OwnedFd)> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None)
 }

@@ -1,6 +1,9 @@
 //! Outgoing requests: of a workload, by HTTP/1.1 or HTTPS from the pod's network or to another component of its
 //! application; of a filter, to its backend.
 pub(crate) mod proxy;
+mod resolver;
+pub(crate) mod shared;
+mod source;
 pub(crate) mod tls;
 
 use crate::{allowlist::Access, filter::UpstreamSender, host::Settings};
@@ -161,9 +164,11 @@ async fn send(
 }
 
 pub(crate) async fn connect(host: String, port: u16, secure: bool) -> Result<Connection, Error> {
-    let stream = TcpStream::connect((host.as_str(), port))
-        .await
-        .map_err(Error::Connect)?;
+    let stream = match shared::SharedNetwork::get() {
+        Some(network) => Box::pin(network.connect(&host, port)).await,
+        None => TcpStream::connect((host.as_str(), port)).await,
+    };
+    let stream = stream.map_err(Error::Connect)?;
     // Small requests should not wait for more data.
     let _ = stream.set_nodelay(true);
     if secure {

@@ -1,5 +1,5 @@
 //! The engine of workloads: asynchronous calls, and a pool of instances.
-use crate::{error::WorkloadError, pagemap, program::Program, spec::Source};
+use crate::{error::WorkloadError, host::Host, imports, pagemap, program::Program, spec::Source};
 use sampan_sandbox::{
     Compiler, digest_of,
     workload::{self, Budget, Cache, CompileError, CompiledCode, FILTER_MEMORY, Purpose, Ticker},
@@ -10,12 +10,12 @@ use std::{
     io::Read,
     path::{Path, PathBuf},
     pin::pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::Poll,
 };
 use wasmtime::{
     Enabled, Engine, InstanceAllocationStrategy, Module, PoolingAllocationConfig, ResourcesRequired,
-    component::Component,
+    component::{Component, InstancePre, Linker},
 };
 
 /// Limit of a component's file in bytes.
@@ -200,6 +200,8 @@ pub struct WorkloadEngine {
     cache: Cache,
     pool: Pool,
     memory: Budget,
+    /// All interfaces, if they were linked ahead.
+    linker: OnceLock<Linker<Host>>,
 }
 
 impl WorkloadEngine {
@@ -229,7 +231,24 @@ impl WorkloadEngine {
             cache: Cache::new(cache, compiler, pool.purpose),
             pool,
             memory: Budget::of(pool.memory),
+            linker: OnceLock::new(),
         }))
+    }
+
+    /// Creates the engine that the forks of this process use as a [`Spare`](crate::Spare).
+    ///
+    /// # Errors
+    /// As `new`.
+    pub fn for_spares(cache: PathBuf) -> Result<Arc<Self>, WorkloadError> {
+        let engine = Self::new(Some(cache), Pool::of(0))?;
+        let linker = imports::of_any_workload(&engine.engine).map_err(imports::link_error)?;
+        engine.linker.get_or_init(|| linker);
+        Ok(engine)
+    }
+
+    /// Returns None unless the interfaces that were linked ahead are all that a component needs.
+    pub(crate) fn link_ahead(&self, component: &Component) -> Option<InstancePre<Host>> {
+        self.linker.get()?.instantiate_pre(component).ok()
     }
 
     pub(crate) fn engine(&self) -> &Engine {
@@ -280,9 +299,8 @@ impl WorkloadEngine {
         self.load_checked(&read(module)?, digest)
     }
 
-    /// Returns a program for each source. A runner calls this first, in its own process: the engine may be its parent's.
+    /// Returns a program for each source.
     pub(crate) fn load_all(self: &Arc<Self>, sources: &[Source]) -> Result<Vec<Program>, WorkloadError> {
-        pagemap::reopen().map_err(WorkloadError::System)?;
         once_for_each_file(sources, |_, source| self.load(&source.module, source.digest.as_deref()))
     }
 

@@ -1,7 +1,7 @@
 //! The host's side of a workload's instance: WASI, within limits.
 use crate::{
     allowlist::{Access, Allowlist},
-    egress::{Egress, proxy::Proxies},
+    egress::{Egress, proxy::Proxies, shared::SharedNetwork},
     engine::WorkloadEngine,
     error::WorkloadError,
     key_value::Buckets,
@@ -228,17 +228,20 @@ impl Settings {
             .allow_tcp(!self.alone)
             .allow_udp(!self.alone)
             .allow_ip_name_lookup(!self.alone);
-        if let Some(access) = access {
+        let shared = SharedNetwork::get();
+        if access.is_some() || shared.is_some() {
             wasi.socket_addr_check(move |address, usage| {
-                let allowed = match usage {
-                    SocketAddrUse::TcpConnect => access.may_send("tcp", address),
-                    SocketAddrUse::UdpSend => access.may_send("udp", address),
-                    SocketAddrUse::TcpBind
-                    | SocketAddrUse::TcpListen
-                    | SocketAddrUse::TcpAccept
-                    | SocketAddrUse::UdpBind
-                    | SocketAddrUse::UdpReceive => true,
-                };
+                let is_own = shared.is_none_or(|network| network.allows(address, usage));
+                let allowed = is_own
+                    && access.as_ref().is_none_or(|access| match usage {
+                        SocketAddrUse::TcpConnect => access.may_send("tcp", address),
+                        SocketAddrUse::UdpSend => access.may_send("udp", address),
+                        SocketAddrUse::TcpBind
+                        | SocketAddrUse::TcpListen
+                        | SocketAddrUse::TcpAccept
+                        | SocketAddrUse::UdpBind
+                        | SocketAddrUse::UdpReceive => true,
+                    });
                 Box::pin(std::future::ready(allowed))
             });
         } else if !self.alone {

@@ -4,6 +4,7 @@ mod config;
 mod key_value;
 mod logging;
 mod name_lookup;
+mod source_address;
 
 use crate::{error::WorkloadError, host::Host};
 use wasmtime::{Engine, component::Linker};
@@ -31,7 +32,11 @@ const GROUPS: &[Group] = &[
     Group {
         packages: WASI,
         versions: &["0.2"],
-        link: |linker| link_wasi_0_2(linker).and_then(|()| name_lookup::restrict_0_2(linker)),
+        link: |linker| {
+            link_wasi_0_2(linker)?;
+            source_address::bind_0_2(linker)?;
+            name_lookup::restrict_0_2(linker)
+        },
     },
     Group {
         packages: WASI,
@@ -106,6 +111,14 @@ pub(crate) fn of_workload(engine: &Engine, imports: &[&str]) -> wasmtime::Result
     Ok(linker)
 }
 
+/// Returns a linker with all interfaces of workloads.
+pub(crate) fn of_any_workload(engine: &Engine) -> wasmtime::Result<Linker<Host>> {
+    let mut linker = Linker::new(engine);
+    linker.allow_shadowing(true);
+    GROUPS.iter().try_for_each(|group| (group.link)(&mut linker))?;
+    Ok(linker)
+}
+
 /// Returns the linker of filters, which has WASI 0.2 alone.
 pub(crate) fn of_filter(engine: &Engine) -> wasmtime::Result<Linker<Host>> {
     let mut linker = Linker::new(engine);
@@ -129,5 +142,6 @@ fn link_wasi_0_2(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
 fn link_wasi_0_3(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     wasmtime_wasi::p3::add_to_linker(linker)?;
     wasmtime_wasi_http::p3::add_to_linker(linker)?;
+    source_address::bind_0_3(linker)?;
     name_lookup::restrict_0_3(linker)
 }

@@ -20,6 +20,7 @@ mod requests;
 mod route_mounts;
 mod routes;
 mod serve;
+mod spare;
 mod spec;
 mod timing;
 mod user;
@@ -33,7 +34,8 @@ pub use filter::{BoxError, Failed, Filter, FilterBody, FilterLimits, RequestOrig
 pub use host::Mount;
 pub use program::{Kind, Program};
 pub use requests::{DURATION_BOUNDS, RequestCounts};
-pub use spec::{KeyValueSpec, Route, WorkloadSpec};
+pub use spare::Spare;
+pub use spec::{Dormant, KeyValueSpec, Route, WorkloadSpec};
 pub use timing::{Timing, time_commands};
 
 use sampan_sandbox::Compiler;
@@ -51,12 +53,17 @@ pub fn run(spec: WorkloadSpec) -> ExitCode {
 pub fn run_to_code(spec: &WorkloadSpec) -> u8 {
     // Workloads need no more privileges than this process has. Continue if this cannot be set.
     let _ = rustix::thread::set_no_new_privs(true);
+    exit_code(spec, start(spec))
+}
+
+/// Returns the exit code of a workload that has ended, and prints the reason of a failure.
+fn exit_code(spec: &WorkloadSpec, ended: Result<ExitStatus, WorkloadError>) -> u8 {
     let name = if spec.routes.is_empty() {
         spec.module.display().to_string()
     } else {
         "the application".to_owned()
     };
-    match start(spec) {
+    match ended {
         Ok(ExitStatus::Exited(code)) => code,
         Ok(ended) => {
             eprintln!("{name}: {ended}");
@@ -71,6 +78,7 @@ pub fn run_to_code(spec: &WorkloadSpec) -> u8 {
 
 fn start(spec: &WorkloadSpec) -> Result<ExitStatus, WorkloadError> {
     let engine = WorkloadEngine::new(spec.cache.clone(), Pool::of(0))?;
+    pagemap::reopen().map_err(WorkloadError::System)?;
     let programs = engine.load_all(&spec.sources())?;
     egress::tls::trust(spec);
     spec.log_hidden_mounts();

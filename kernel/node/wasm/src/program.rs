@@ -83,14 +83,16 @@ impl Program {
     pub(crate) fn new(engine: &Arc<WorkloadEngine>, component: &Component) -> Result<Self, WorkloadError> {
         let (ty, wasmtime) = (component.component_type(), engine.engine());
         let entry = Entry::of(&ty.exports(wasmtime).map(|(name, _)| name).collect::<Vec<_>>())?;
-        let linker = match engine.pool().purpose {
+        let linker = || match engine.pool().purpose {
             Purpose::Filter => imports::of_filter(wasmtime),
             _ => imports::of_workload(
                 wasmtime,
                 &ty.imports(wasmtime).map(|(name, _)| name).collect::<Vec<_>>(),
             ),
         };
-        let pre = linker.and_then(|linker| linker.instantiate_pre(component));
+        let pre = engine
+            .link_ahead(component)
+            .map_or_else(|| linker()?.instantiate_pre(component), Ok);
         let pre = pre.and_then(|pre| match entry {
             Entry::Service => ServicePre::new(pre).map(Pre::Service),
             Entry::Proxy => ProxyPre::new(pre).map(Pre::Proxy),

@@ -40,13 +40,21 @@ impl Counters {
         self.0[MICROS].fetch_add(u64::try_from(took.as_micros()).unwrap_or(0), Relaxed);
     }
 
+    /// Returns the number of all responses.
+    pub fn responses(&self) -> u64 {
+        self.0[..ERRORS].iter().map(|counter| counter.load(Relaxed)).sum()
+    }
+
     pub fn failed(&self) {
         self.0[ERRORS].fetch_add(1, Relaxed);
     }
 }
 
 /// The file of a running server.
+#[derive(Clone)]
 pub(crate) struct CountsFile {
+    /// The counts of the container's earlier processes.
+    earlier: [u64; COUNTERS],
     file: Arc<File>,
     written: Option<[u64; COUNTERS]>,
 }
@@ -58,12 +66,36 @@ impl CountsFile {
         let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);
         let (file, counts) = (Arc::new(file.ok()?), [0; COUNTERS]);
         let written = write(&file, counts).then_some(counts);
-        Some(CountsFile { file, written })
+        Some(CountsFile {
+            earlier: counts,
+            file,
+            written,
+        })
+    }
+
+    /// As `create`, but the counts of an existing file go on.
+    pub fn resume(path: &Path) -> Option<Self> {
+        let existing = || {
+            let file = Arc::new(OpenOptions::new().read(true).write(true).open(path).ok()?);
+            let RequestCounts(earlier) = RequestCounts::of(&file)?;
+            let written = Some(earlier);
+            Some(CountsFile { earlier, file, written })
+        };
+        existing().or_else(|| Self::create(path))
+    }
+
+    fn total(&self, counters: &Counters) -> [u64; COUNTERS] {
+        std::array::from_fn(|at| self.earlier[at].wrapping_add(counters.0[at].load(Relaxed)))
+    }
+
+    /// Writes the counters of a server that ends, in the calling thread.
+    pub fn finish(self, counters: &Counters) {
+        write(&self.file, self.total(counters));
     }
 
     /// Writes the counters if they have changed. After a failure, as on a full disk, the next call tries again.
     pub async fn update(&mut self, counters: &Counters) {
-        let counts = counters.0.each_ref().map(|counter| counter.load(Relaxed));
+        let counts = self.total(counters);
         if self.written != Some(counts) {
             // A stalled disk must not stop the thread that serves. `spawn_blocking` would panic at the pod's limit of processes.
             let (file, (done, is_written)) = (self.file.clone(), oneshot::channel());
@@ -90,7 +122,10 @@ pub struct RequestCounts([u64; COUNTERS]);
 impl RequestCounts {
     /// Reads the file of a server. Returns `None` if there is none.
     pub fn read(path: &Path) -> Option<Self> {
-        let file = File::open(path).ok()?;
+        Self::of(&File::open(path).ok()?)
+    }
+
+    fn of(file: &File) -> Option<Self> {
         // A read at the moment of a write may get a part of it, which the sum shows.
         (0..3).find_map(|_| {
             let mut bytes = [0; FILE_BYTES];

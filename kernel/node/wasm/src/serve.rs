@@ -2,6 +2,7 @@
 mod connection;
 mod expiring;
 mod handlers;
+mod idle;
 mod late_error;
 mod load;
 mod pools;
@@ -13,12 +14,13 @@ mod turns;
 use crate::{
     command::ExitStatus, error::WorkloadError, program::Program, requests::CountsFile, spec::WorkloadSpec, user,
 };
-use connection::serve;
+use connection::{ended, serve};
 use request::Server;
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, os::fd::OwnedFd, sync::Arc, time::Duration};
 use tokio::{
     net::{TcpListener, TcpStream},
-    signal::unix::{SignalKind, signal},
+    runtime::Runtime,
+    signal::unix::{Signal, SignalKind, signal},
     sync::{Semaphore, watch},
     task::JoinSet,
 };
@@ -33,47 +35,97 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// Default listen address.
 const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 8080);
 
-/// Serves until SIGTERM or SIGINT, then finishes the open requests.
+/// The runtime of a server, with its signal handlers. It has no thread yet.
+pub(crate) struct MainThread {
+    runtime: Runtime,
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+/// Listens and serves.
 ///
 /// # Errors
 /// If it cannot listen.
 pub(crate) fn run(programs: Vec<Program>, spec: &WorkloadSpec) -> Result<ExitStatus, WorkloadError> {
-    let runtime = threads::runtime().map_err(WorkloadError::System)?;
-    let ended = runtime.block_on(async {
-        let (stop, stopped) = watch::channel(());
-        let mut terminate = signal(SignalKind::terminate()).map_err(WorkloadError::System)?;
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(WorkloadError::System)?;
-        let addresses = if spec.listen.is_empty() {
-            &[DEFAULT_LISTEN][..]
-        } else {
-            &spec.listen
-        };
-        let mut listeners = Vec::new();
-        for address in addresses.iter().copied() {
-            let listener = TcpListener::bind(address)
-                .await
-                .map_err(|source| WorkloadError::Listen { address, source })?;
-            listeners.push(listener);
-        }
-        let counts = spec.counts.as_deref().and_then(CountsFile::create);
-        // Ports below 1024 may need a capability.
-        user::switch(spec)?;
-        let server = Server::new(programs, spec)?;
-        tokio::spawn(keep_up(server.clone(), counts));
-        let listen = |listener| listen(listener, server.clone(), stopped.clone());
-        let mut listening: JoinSet<()> = listeners.into_iter().map(listen).collect();
-        tokio::select! {
-            _ = terminate.recv() => (),
-            _ = interrupt.recv() => (),
-        }
-        drop(stop);
-        while listening.join_next().await.is_some() {}
-        // An instance may go on after its response.
-        server.turns.drained().await;
-        Ok(ExitStatus::Exited(0))
-    });
-    runtime.shutdown_background();
-    ended
+    MainThread::new()
+        .map_err(WorkloadError::System)?
+        .serve(programs, spec, None)
+}
+
+async fn bind(spec: &WorkloadSpec) -> Result<Vec<TcpListener>, WorkloadError> {
+    let addresses = if spec.listen.is_empty() {
+        &[DEFAULT_LISTEN][..]
+    } else {
+        &spec.listen
+    };
+    let mut listeners = Vec::new();
+    for address in addresses.iter().copied() {
+        let listener = TcpListener::bind(address).await;
+        listeners.push(listener.map_err(|source| WorkloadError::Listen { address, source })?);
+    }
+    Ok(listeners)
+}
+
+impl MainThread {
+    pub fn new() -> io::Result<Self> {
+        let runtime = threads::runtime()?;
+        let handle = |kind| runtime.block_on(async { signal(kind) });
+        Ok(MainThread {
+            terminate: handle(SignalKind::terminate())?,
+            interrupt: handle(SignalKind::interrupt())?,
+            runtime,
+        })
+    }
+
+    /// Serves until SIGTERM or SIGINT, then finishes the open requests. A dormant server has the listeners of its keeper,
+    /// and also returns when it is idle.
+    pub fn serve(
+        mut self,
+        programs: Vec<Program>,
+        spec: &WorkloadSpec,
+        kept: Option<Vec<OwnedFd>>,
+    ) -> Result<ExitStatus, WorkloadError> {
+        let status = self.runtime.block_on(async {
+            // A change closes the connections that have had a request. The sender's end also closes the listeners.
+            let (stop, stopped) = watch::channel(());
+            let counts = spec.counts.as_deref();
+            let (listeners, counts) = match kept {
+                Some(kept) => {
+                    let listeners = kept.into_iter().map(|one| TcpListener::from_std(one.into()));
+                    let listeners = listeners.collect::<io::Result<Vec<_>>>();
+                    (
+                        listeners.map_err(WorkloadError::System)?,
+                        counts.and_then(CountsFile::resume),
+                    )
+                }
+                None => (bind(spec).await?, counts.and_then(CountsFile::create)),
+            };
+            // Ports below 1024 may need a capability.
+            user::switch(spec)?;
+            let server = Server::new(programs, spec)?;
+            tokio::spawn(keep_up(server.clone(), counts.clone()));
+            let listen = |listener| listen(listener, server.clone(), stopped.clone());
+            let mut listening: JoinSet<()> = listeners.into_iter().map(listen).collect();
+            tokio::select! {
+                _ = self.terminate.recv() => (),
+                _ = self.interrupt.recv() => (),
+                // No task runs after this, so a new connection stays in the listener's queue.
+                () = idle::until_unused(&server, spec.dormant.as_ref(), &stop) => {
+                    if let Some(counts) = counts {
+                        counts.finish(&server.counters);
+                    }
+                    return Ok(ExitStatus::Exited(0));
+                }
+            }
+            drop(stop);
+            while listening.join_next().await.is_some() {}
+            // An instance may go on after its response.
+            server.turns.drained().await;
+            Ok(ExitStatus::Exited(0))
+        });
+        self.runtime.shutdown_background();
+        status
+    }
 }
 
 /// Writes the counts of requests, and releases what the start and the requests have needed. An idle server has no timer.
@@ -91,22 +143,21 @@ async fn keep_up(server: Arc<Server>, mut counts: Option<CountsFile>) {
     }
 }
 
-/// Accepts connections until `stopped` changes, then waits for the open ones.
+/// Accepts connections until `stopped` ends, then waits for the open ones.
 async fn listen(listener: TcpListener, server: Arc<Server>, mut stopped: watch::Receiver<()>) {
     let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
-    let every = stopped.clone();
     loop {
         let next = async {
             let place = places.clone().acquire_owned().await;
             (sampan_http::listen::accept(&listener).await, place)
         };
         tokio::select! {
-            _ = stopped.changed() => break,
+            () = ended(&mut stopped) => break,
             Some(_) = connections.join_next() => (),
             ((stream, _), place) = next => {
                 server.activity.notify_one();
-                let connection = Box::pin(serve(stream, server.clone(), every.clone()));
+                let connection = Box::pin(serve(stream, server.clone(), stopped.clone()));
                 let connection = server.threads.clone().balanced::<()>(connection);
                 connections.spawn(async move {
                     connection.await;
@@ -116,7 +167,7 @@ async fn listen(listener: TcpListener, server: Arc<Server>, mut stopped: watch::
         }
     }
     for stream in queued(listener) {
-        connections.spawn(serve(stream, server.clone(), every.clone()));
+        connections.spawn(serve(stream, server.clone(), stopped.clone()));
     }
     while connections.join_next().await.is_some() {}
 }

@@ -9,11 +9,16 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
-    net::SocketAddr,
-    path::PathBuf,
+    fs::File,
+    io::{self, Read},
+    net::{IpAddr, SocketAddr},
+    path::{Path, PathBuf},
     sync::{Arc, OnceLock},
     time::Duration,
 };
+
+/// Limit of a specification's file in bytes.
+const MAX_FILE: u64 = 4 << 20;
 
 /// Time limit of a request, unless the workload sets one.
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -66,6 +71,20 @@ pub struct WorkloadSpec {
     pub user: Option<u32>,
     /// The file to which a server writes the counts of its requests, each second in which they change.
     pub counts: Option<PathBuf>,
+    /// Set for a server that a keeper runs.
+    pub dormant: Option<Dormant>,
+}
+
+/// The settings of a server that ends when it is idle.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Dormant {
+    /// Time without a request after which it ends, in milliseconds.
+    pub idle_ms: u64,
+    /// The pod's addresses in the network namespace that it shares. Empty: it uses the node's network.
+    pub addresses: Vec<IpAddr>,
+    /// The directory with the pod's `hosts` and `resolv.conf`.
+    pub etc: PathBuf,
 }
 
 /// The database behind `wasi:keyvalue` and Spin's key-value stores.
@@ -127,6 +146,16 @@ fn variables(env: &[String]) -> impl Iterator<Item = (String, String)> {
 }
 
 impl WorkloadSpec {
+    /// Reads a file of JSON.
+    ///
+    /// # Errors
+    /// If it cannot be read, or is invalid.
+    pub fn read(path: &Path) -> io::Result<Self> {
+        let mut text = Vec::with_capacity(8 << 10);
+        File::open(path)?.take(MAX_FILE).read_to_end(&mut text)?;
+        Ok(serde_json::from_slice(&text)?)
+    }
+
     /// Returns the component of each route, or the only one.
     pub(crate) fn sources(&self) -> Vec<Source> {
         let source = |id: Option<&String>, module: &PathBuf, digest: &Option<String>| Source {

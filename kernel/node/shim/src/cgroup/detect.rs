@@ -122,10 +122,11 @@ impl Hierarchy {
         for mount in self.mounts.iter().filter(|mount| !mount.is_privileged()) {
             let _ = mount.make(pod);
         }
+        self.clone_cpusets(pod);
     }
 
     /// Checks for missing controllers: an error if a limit needs one, otherwise warnings.
-    pub(super) fn missing(&self, limits: &Limits) -> Result<Vec<String>, SetupError> {
+    pub fn missing(&self, limits: &Limits) -> Result<Vec<String>, SetupError> {
         let mut warnings = Vec::new();
         for name in CONTROLLERS {
             if self.mounts.iter().any(|mount| mount.controllers.contains(&name)) {

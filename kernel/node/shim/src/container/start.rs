@@ -66,7 +66,6 @@ impl PodContext {
         let hierarchy = self.hierarchy.get_or_init(|| {
             let hierarchy = Hierarchy::detect();
             hierarchy.prepare(name);
-            hierarchy.clone_cpusets(name);
             hierarchy
         });
         Some((name, hierarchy))
@@ -154,14 +153,7 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
     let own = context.dir.join(&spec.name);
     let target = own.join("rootfs");
     fs::create_dir_all(&target).doing(|| format!("cannot make {}", target.display()))?;
-    remove_stale(&own)?;
-
-    let mut container = Container::new(spec);
-    let log = spec
-        .log
-        .as_ref()
-        .map(|log| LogFile::open(log).doing(|| format!("cannot open the log {}", log.path.display())));
-    container.log = log.transpose()?;
+    let mut container = begin_attempt(spec, &own)?;
     let (report_in, report_out) = pipe_with(PipeFlags::CLOEXEC).doing(|| "cannot make a pipe".to_owned())?;
     set_nonblocking(&report_in).doing(|| "cannot set up a pipe".to_owned())?;
     let (stdio, child_stdio) = Stdio::open(&spec.user, spec.stdin, spec.tty)?;
@@ -202,6 +194,18 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
     container.owns_processes = matches!(processes, ProcessNamespace::Own);
     container.launch = Some(report_in);
     container.stdio = stdio;
+    Ok(container)
+}
+
+/// Returns a container without a process, with its log open. `own` is its directory.
+pub(super) fn begin_attempt(spec: &ContainerSpec, own: &Path) -> Result<Container, SetupError> {
+    remove_stale(own)?;
+    let mut container = Container::new(spec);
+    let log = spec
+        .log
+        .as_ref()
+        .map(|log| LogFile::open(log).doing(|| format!("cannot open the log {}", log.path.display())));
+    container.log = log.transpose()?;
     Ok(container)
 }
 

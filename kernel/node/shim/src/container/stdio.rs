@@ -34,7 +34,7 @@ pub struct Stdio {
 
 impl Stdio {
     /// Creates the streams, and returns the shim's ends and the child's.
-    pub(super) fn open(user: &User, stdin: bool, tty: bool) -> Result<(Stdio, [OwnedFd; 3]), SetupError> {
+    pub fn open(user: &User, stdin: bool, tty: bool) -> Result<(Stdio, [OwnedFd; 3]), SetupError> {
         let mut own = Stdio::default();
         let child = if tty {
             own.open_console()

@@ -1,8 +1,10 @@
 //! Non-blocking connection to one client, with one message per line.
 use crate::{
     descriptors,
-    protocol::{MAX_LINE, Message},
+    protocol::{self, MAX_LINE, Message, ShimError},
 };
+use rustix::event::epoll::{self, EventData, EventFlags};
+use serde::{Serialize, de::DeserializeOwned};
 use std::{
     io::{ErrorKind, Read, Write},
     os::{
@@ -14,6 +16,20 @@ use std::{
 /// Limit of pending output in bytes. A client that exceeds it is disconnected; it can connect again and request the
 /// state.
 const MAX_OUTPUT: usize = 4 << 20;
+
+/// Parses a line. An error comes with the number of the call, or with 0.
+pub fn parse_call<T: DeserializeOwned>(line: &[u8]) -> Result<T, (u64, ShimError)> {
+    serde_json::from_slice(line).map_err(|error| {
+        let call: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
+        let kind = if error.to_string().contains("unknown variant") {
+            protocol::ErrorKind::Unsupported
+        } else {
+            protocol::ErrorKind::Invalid
+        };
+        let message = format!("this shim does not understand the request: {error}");
+        (call["id"].as_u64().unwrap_or(0), ShimError::new(kind, message))
+    })
+}
 
 pub struct Peer {
     pub stream: UnixStream,
@@ -35,8 +51,26 @@ impl Peer {
         }
     }
 
+    /// Writes and reads as far as epoll has found possible, and returns the complete lines.
+    pub fn exchange(&mut self, flags: EventFlags) -> Vec<Vec<u8>> {
+        if flags.contains(EventFlags::OUT) {
+            self.flush();
+        }
+        if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
+            return self.read();
+        }
+        Vec::new()
+    }
+
+    /// Watches for writability while output is pending. Returns false if the peer is gone.
+    pub fn watch_again(&self, epoll: impl AsFd, data: EventData) -> bool {
+        let mut flags = EventFlags::IN;
+        flags.set(EventFlags::OUT, self.has_output());
+        !self.gone && epoll::modify(epoll, &self.stream, data, flags).is_ok()
+    }
+
     /// Reads from the socket, and returns the complete lines.
-    pub fn read(&mut self) -> Vec<Vec<u8>> {
+    fn read(&mut self) -> Vec<Vec<u8>> {
         let mut chunk = [0; 16 << 10];
         let mut lines = Vec::new();
         loop {
@@ -59,7 +93,7 @@ impl Peer {
         }
     }
 
-    pub fn send(&mut self, message: &Message) {
+    pub fn send(&mut self, message: &impl Serialize) {
         match serde_json::to_vec(message) {
             Ok(line) => self.output.extend(line.into_iter().chain([b'\n'])),
             Err(error) => eprintln!("cannot write a message: {error}"),

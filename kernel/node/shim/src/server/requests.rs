@@ -7,12 +7,6 @@ use crate::{
 };
 use std::{fs, time::Instant};
 
-/// Returns whether a container's name is a DNS label, since it becomes the name of a directory.
-fn is_name(name: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    (1..=63).contains(&name.len()) && name.bytes().all(plain) && !name.starts_with('-')
-}
-
 impl Server {
     pub(super) fn answer(&mut self, peer: u32, call: Call) {
         let id = call.id;
@@ -67,10 +61,7 @@ impl Server {
     /// Starts a container. The caller is answered when its program runs, unless this fails.
     fn start(&mut self, peer: u32, id: u64, spec: &ContainerSpec, target: Option<&str>) -> Result<(), ShimError> {
         let name = &spec.name;
-        if !is_name(name) {
-            let message = format!("container name \"{name}\": expected a DNS label, as in \"web-1\"");
-            return Err(ShimError::new(ErrorKind::Invalid, message));
-        }
+        container::check_name(name)?;
         if self.closing.is_some() || self.stopping.is_some() {
             return Err(ShimError::new(ErrorKind::Conflict, "this pod is being shut down"));
         }

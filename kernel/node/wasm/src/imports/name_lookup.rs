@@ -1,6 +1,6 @@
 //! Applies the allowed hosts to `wasi:sockets/ip-name-lookup`. Wasmtime has no hook for it, so these functions shadow its
 //! own and call them. The interfaces' versions must be those of Wasmtime.
-use crate::host::Host;
+use crate::{egress::shared::SharedNetwork, host::Host};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use wasmtime::component::{Linker, Resource};
 use wasmtime_wasi::{
@@ -24,30 +24,42 @@ fn v6(segments: (u16, u16, u16, u16, u16, u16, u16, u16)) -> IpAddr {
 }
 
 /// Separates the error codes for the guest from traps.
-fn for_guest<T>(result: Result<T, SocketError>) -> wasmtime::Result<(Result<T, ErrorCode>,)> {
+pub(super) fn for_guest<T>(result: Result<T, SocketError>) -> wasmtime::Result<(Result<T, ErrorCode>,)> {
     match result {
         Ok(value) => Ok((Ok(value),)),
         Err(error) => Ok((Err(error.downcast()?),)),
     }
 }
 
+/// Returns what Wasmtime resolves in place of a name. In a shared network that is its first address, since Wasmtime's
+/// queries would not have the pod's address.
+async fn for_wasmtime(name: &str) -> Option<String> {
+    match SharedNetwork::get() {
+        Some(network) => network.lookup(name).await.ok()?.first().map(IpAddr::to_string),
+        None => Some(name.to_owned()),
+    }
+}
+
 pub(super) fn restrict_0_2(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     let mut interface = linker.instance("wasi:sockets/ip-name-lookup@0.2.12")?;
-    interface.func_wrap(
+    interface.func_wrap_async(
         "resolve-addresses",
         |mut store, (network, name): (Resource<Network>, String)| {
-            let host = store.data_mut();
-            let Some(access) = host.access() else {
-                return for_guest(host.sockets().resolve_addresses(network, name));
-            };
-            if !access.may_resolve(&name) {
-                return Ok((Err(ErrorCode::AccessDenied),));
-            }
-            let stream = host.sockets().resolve_addresses(network, name.clone());
-            if let Ok(stream) = &stream {
-                host.lookups.insert(stream.rep(), name.chars().take(256).collect());
-            }
-            for_guest(stream)
+            Box::new(async move {
+                let access = store.data().access();
+                if access.as_ref().is_some_and(|access| !access.may_resolve(&name)) {
+                    return Ok((Err(ErrorCode::AccessDenied),));
+                }
+                let Some(asked) = for_wasmtime(&name).await else {
+                    return Ok((Err(ErrorCode::NameUnresolvable),));
+                };
+                let host = store.data_mut();
+                let stream = host.sockets().resolve_addresses(network, asked);
+                if let (Some(_), Ok(stream)) = (access, &stream) {
+                    host.lookups.insert(stream.rep(), name.chars().take(256).collect());
+                }
+                for_guest(stream)
+            })
         },
     )?;
     interface.func_wrap(
@@ -75,8 +87,11 @@ pub(super) fn restrict_0_3(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
             if access.as_ref().is_some_and(|access| !access.may_resolve(&name)) {
                 return Ok((Err(ErrorCode::AccessDenied),));
             }
+            let Some(asked) = for_wasmtime(&name).await else {
+                return Ok((Err(ErrorCode::NameUnresolvable),));
+            };
             let sockets = store.with_getter::<WasiSockets>(Host::sockets);
-            let found = WasiSockets::resolve_addresses(&sockets, name.clone()).await?;
+            let found = WasiSockets::resolve_addresses(&sockets, asked).await?;
             if let (Some(access), Ok(addresses)) = (access, &found) {
                 for address in addresses {
                     match *address {

@@ -1,6 +1,7 @@
 //! Serves one connection, by HTTP/1.1 or by HTTP/2 with prior knowledge. If a body fails, the client sees no end of it:
 //! the connection is closed without the last chunk, or the stream is reset.
 use super::{late_error::LateError, request::Server};
+use futures::FutureExt;
 use http_body_util::{BodyExt, Empty};
 use hyper::{
     Request, Response, Version,
@@ -40,20 +41,24 @@ const MAX_HEADER_BYTES: u32 = 64 << 10;
 /// Limit of the requests on a connection of HTTP/2.
 const MAX_STREAMS: u32 = 1024;
 
+/// Waits for the end of the sender.
+pub(super) async fn ended(stopped: &mut watch::Receiver<()>) {
+    while stopped.changed().await.is_ok() {}
+}
+
 /// Serves until the client closes the connection, or until `stopped` changes and the open requests have ended.
 pub(super) async fn serve(stream: TcpStream, server: Arc<Server>, mut stopped: watch::Receiver<()>) {
     // Responses should not wait for more data.
     let _ = stream.set_nodelay(true);
-    let stopping = stopped.clone();
-    let mut closing = pin!(async move {
-        let _ = stopped.changed().await;
-        sleep(LAST_REQUEST_TIMEOUT).await;
-    });
     let first = tokio::select! {
         biased;
         first = timeout(IDLE_TIMEOUT, has_http2_preface(&stream)) => first,
-        () = closing.as_mut() => return,
+        () = ended(&mut stopped).then(|()| sleep(LAST_REQUEST_TIMEOUT)) => return,
     };
+    stopped.mark_unchanged();
+    let stopping = stopped.clone();
+    // `stopped` lasts as long as the connection, which an idle server counts by it.
+    let closing = pin!(stopped.changed().then(|_| sleep(LAST_REQUEST_TIMEOUT)));
     let ended = match first {
         Ok(true) => serve_http2(stream, server, closing).await,
         Ok(false) => serve_http1(stream, server, closing, stopping).await,

@@ -1,0 +1,123 @@
+//! A forked process, from spare to runner. It sends one [`Report`] to its keeper, and gets one [`Assignment`].
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    fd::{AsFd, BorrowedFd, OwnedFd},
+    io::{Errno, ioctl_fionread},
+    process::{self, DumpableBehavior, Pid, Signal},
+    stdio::{dup2_stderr, dup2_stdin, dup2_stdout},
+    thread::{CapabilitySet, set_no_new_privs},
+};
+use sampan_shim::{
+    Limits, START_ERROR_CODE, SeccompFilter, User, descriptors,
+    parts::{self, Cgroup, ErrorContext, SetupError, Stdio},
+};
+use sampan_wasm::{Spare, WorkloadEngine, WorkloadSpec};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{ffi::CString, fs, io, sync::Arc};
+
+/// The pid of a spare, which comes with the pipes from its stdout and stderr; or why there is none.
+pub type Report = Result<i32, String>;
+
+/// What makes a spare the runner of a pod. It comes with the pod's listeners.
+#[derive(Serialize, Deserialize)]
+pub struct Assignment {
+    /// The command line to show. It ends with the file of the workload.
+    pub args: Vec<String>,
+    pub env: Vec<String>,
+    pub user: User,
+    pub capabilities: Vec<String>,
+    pub oom_score_adj: i32,
+    pub limits: Limits,
+}
+
+/// What the template has prepared.
+pub struct Inherited {
+    pub engine: Arc<WorkloadEngine>,
+    pub filter: SeccompFilter,
+    pub keeper: Option<Pid>,
+}
+
+pub fn send(socket: &OwnedFd, message: &impl Serialize, passed: &[OwnedFd]) -> io::Result<()> {
+    let passed: Vec<_> = passed.iter().map(AsFd::as_fd).collect();
+    descriptors::send(socket, &serde_json::to_vec(message)?, &passed).map(drop)
+}
+
+/// Waits for a message. Returns `None` once the other end is closed.
+pub fn receive<T: DeserializeOwned>(socket: BorrowedFd<'_>) -> io::Result<Option<(T, Vec<OwnedFd>)>> {
+    while poll(&mut [PollFd::new(&socket, PollFlags::IN)], None) == Err(Errno::INTR) {}
+    let (mut text, mut passed) = (vec![0; ioctl_fionread(socket)? as usize], Vec::new());
+    match descriptors::receive(socket, &mut text, &mut passed)? {
+        0 => Ok(None),
+        length => Ok(Some((serde_json::from_slice(&text[..length])?, passed))),
+    }
+}
+
+pub fn report_failure(socket: &OwnedFd, SetupError(why): SetupError) {
+    // The keeper may be gone.
+    let _ = send(socket, &Report::Err(why), &[]);
+}
+
+pub fn run(inherited: &Inherited, cgroup: &Cgroup, socket: OwnedFd) -> ! {
+    let spare = prepare(inherited, cgroup, &socket).unwrap_or_else(|error| {
+        report_failure(&socket, error);
+        parts::exit_now(START_ERROR_CODE)
+    });
+    let Ok(Some((assignment, listeners))) = receive(socket.as_fd()) else {
+        parts::exit_now(START_ERROR_CODE)
+    };
+    drop(socket);
+    match confine(inherited, cgroup, &assignment) {
+        Ok(spec) => std::process::exit(spare.serve(&spec, listeners).into()),
+        Err(error) => {
+            eprintln!("cannot wake the pod: {error}");
+            parts::exit_now(START_ERROR_CODE)
+        }
+    }
+}
+
+/// Does all that does not depend on the pod, and reports.
+fn prepare(inherited: &Inherited, cgroup: &Cgroup, socket: &OwnedFd) -> Result<Spare, SetupError> {
+    let entered = cgroup.open_entry().and_then(|entry| entry.enter());
+    entered.doing(|| "cannot enter the cgroup".to_owned())?;
+    process::setsid().doing(|| "cannot create a session".to_owned())?;
+    parts::set_title(&["sampan", crate::COMMAND, "spare"]);
+    let (of_keeper, [input, output, errors]) = Stdio::open(&User::default(), false, false)?;
+    // This also closes the template's socket.
+    let streams = dup2_stdin(input).and(dup2_stdout(output)).and(dup2_stderr(errors));
+    streams.doing(|| "cannot set up the streams".to_owned())?;
+    let spare = Spare::new(inherited.engine.clone()).doing(|| "cannot create the runtime".to_owned())?;
+    if process::geteuid().is_root() {
+        let _ = process::set_dumpable_behavior(DumpableBehavior::NotDumpable);
+    }
+    let filtered = set_no_new_privs(true).and_then(|()| inherited.filter.install());
+    filtered.doing(|| "cannot install the system call filter".to_owned())?;
+    let pipes: Vec<OwnedFd> = of_keeper.outputs.into_iter().flatten().collect();
+    let reported = send(socket, &Report::Ok(process::getpid().as_raw_nonzero().get()), &pipes);
+    reported.doing(|| "cannot report to the keeper".to_owned())?;
+    Ok(spare)
+}
+
+/// Takes on the pod's limits and privileges, and returns its workload.
+fn confine(inherited: &Inherited, cgroup: &Cgroup, pod: &Assignment) -> Result<WorkloadSpec, SetupError> {
+    parts::set_title(&pod.args);
+    cgroup.limit(&pod.limits)?;
+    if process::geteuid().is_root() {
+        let adjusted = fs::write("/proc/self/oom_score_adj", pod.oom_score_adj.to_string());
+        adjusted.doing(|| "cannot set oom_score_adj".to_owned())?;
+        parts::become_user(
+            &pod.user,
+            parts::capability_mask(&pod.capabilities)?,
+            CapabilitySet::empty(),
+        )?;
+    }
+    // Only now, since the kernel clears it when the group changes. A spare ends with its socket.
+    let bound = process::set_parent_process_death_signal(Some(Signal::KILL));
+    bound.doing(|| "cannot set the parent death signal".to_owned())?;
+    if process::getppid() != inherited.keeper {
+        parts::exit_now(START_ERROR_CODE);
+    }
+    let env: Vec<CString> = pod.env.iter().flat_map(|pair| CString::new(pair.as_str())).collect();
+    parts::replace_environment(&env).doing(|| "cannot set the environment".to_owned())?;
+    let file = pod.args.last().map_or("", String::as_str);
+    WorkloadSpec::read(file.as_ref()).doing(|| format!("cannot read {file}"))
+}

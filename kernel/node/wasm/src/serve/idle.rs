@@ -1,0 +1,37 @@
+//! Decides when a dormant server ends. It accepts connections until then, so none waits for others to close.
+//!
+//! Keeps the invariant N21 of `docs/internals/node.md`.
+use super::request::Server;
+use crate::spec::Dormant;
+use std::{
+    future::pending,
+    time::{Duration, Instant},
+};
+use tokio::{sync::watch, time::sleep};
+
+/// It does not divide whole seconds, at which the next request of a client that polls would meet the close of its connection.
+const CHECK_INTERVAL: Duration = Duration::from_millis(370);
+
+/// The idle time of a server that has answered only probes, as after its pod's start.
+const UNUSED_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns once the idle time is over, and no request and no connection is left. A change of `close` closes connections,
+/// each of which has a receiver. This must be polled before the first is accepted.
+pub(super) async fn until_unused(server: &Server, dormant: Option<&Dormant>, close: &watch::Sender<()>) {
+    let Some(dormant) = dormant else {
+        return pending().await;
+    };
+    let (idle, without_connections) = (Duration::from_millis(dormant.idle_ms), close.receiver_count());
+    let (mut responses, mut since, mut timeout) = (0, Instant::now(), idle.min(UNUSED_TIMEOUT));
+    loop {
+        sleep(CHECK_INTERVAL.min(idle)).await;
+        if responses != server.counters.responses() {
+            (responses, since, timeout) = (server.counters.responses(), Instant::now(), idle);
+        } else if since.elapsed() >= timeout && !server.turns.is_any_taken() {
+            if close.receiver_count() == without_connections {
+                return;
+            }
+            close.send_replace(());
+        }
+    }
+}
