@@ -1,7 +1,8 @@
 //! The admission world: changes, accepts or refuses writes before they are stored.
 //!
 //! An [`Admission`] policy names the requests that it reviews. [`Admission::mutate`] adds defaults to their objects or changes
-//! them; [`Admission::validate`] sees the result of all mutations.
+//! them; [`Admission::validate`] sees the result of all mutations. Both can ask for the whole request ([`review`]), and
+//! read other objects ([`cluster`]).
 //!
 //! ```
 //! use sampan_sdk::admission::{Admission, Description, Request, Rule, Verdict, description, writes};
@@ -29,6 +30,9 @@
 //! let verdict = Redundant.validate(&Request::creating("deployments.apps", single));
 //! assert_eq!(verdict, Verdict::deny("use two replicas or more"));
 //! ```
+pub mod cluster;
+pub mod review;
+
 pub use crate::{
     document::Document,
     lifecycle::{Description, description},
@@ -37,6 +41,8 @@ pub use crate::{
 /// The generated bindings, for policies that implement the contract directly.
 #[doc(hidden)]
 pub use world_admission as bindings;
+#[doc(hidden)]
+pub use world_admission_02 as additions;
 
 pub use contract::{Operation, Rule};
 
@@ -44,7 +50,7 @@ use crate::Value;
 use bindings::sampan::admission::types as contract;
 use std::collections::BTreeMap;
 
-/// A policy that reviews writes. Its answers must depend on the request and the configuration alone.
+/// A policy that reviews writes. Its answers must depend only on the request, the configuration and what it reads.
 ///
 /// ```
 /// use sampan_sdk::{admission::*, serde_json::json};
@@ -84,6 +90,12 @@ pub trait Admission: Default + 'static {
 
     /// Returns the requests to review.
     fn rules(&self) -> Vec<Rule>;
+
+    /// Returns what it reads through [`cluster`], which becomes its grants: `pods`, `deployments.apps`, `*.example.com`, `*`,
+    /// or a kind such as `apps/v1/Deployment`.
+    fn reads(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Changes `request.object`. It is called for the rules with `mutates`.
     ///
@@ -270,6 +282,7 @@ macro_rules! export_admission {
         const _: () = {
             use $crate::admission::{
                 Admission,
+                additions::exports::sampan::admission::declaration,
                 bindings::{
                     exports::sampan::{admission::policy, lifecycle::lifecycle},
                     sampan::admission::types,
@@ -310,6 +323,12 @@ macro_rules! export_admission {
                     }
                 }
             }
+            impl declaration::Guest for Export {
+                fn reads() -> Vec<String> {
+                    POLICY.with_borrow(Admission::reads)
+                }
+            }
+    $crate::admission::additions::export_world!(Export with_types_in $crate::admission::additions);
     $crate::admission::bindings::export_world!(Export with_types_in $crate::admission::bindings);
         };
     };

@@ -1,5 +1,7 @@
 //! Tests of policies without a cluster: small clusters and traces for schedulers, golden cases for controllers, and a
 //! node for the plugins that run on nodes.
+#[cfg(all(feature = "admission", not(target_arch = "wasm32")))]
+pub mod admission;
 #[cfg(feature = "controller")]
 mod controller;
 #[cfg(feature = "ipam")]
