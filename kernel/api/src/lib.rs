@@ -6,6 +6,7 @@ pub mod allowed_hosts;
 mod codec;
 pub mod decode;
 pub mod definition;
+pub mod dormant;
 pub mod dual_stack;
 pub mod error;
 pub mod fields;

@@ -29,10 +29,12 @@ pub fn level_of_runtime(version: &str) -> Option<u32> {
 pub enum Handler {
     Containers,
     Both,
+    /// One HTTP component, whose process ends while it is idle.
+    Dormant,
 }
 
 /// The names that other clusters have for such runtimes. Those of runwasi and SpinKube run containers beside modules.
-const HANDLERS: [(&str, Handler); 8] = [
+const HANDLERS: [(&str, Handler); 9] = [
     ("runc", Handler::Containers),
     ("crun", Handler::Both),
     ("wasm", Handler::Both),
@@ -41,6 +43,7 @@ const HANDLERS: [(&str, Handler); 8] = [
     ("wasmer", Handler::Both),
     ("spin", Handler::Both),
     ("spin-v2", Handler::Both),
+    (crate::dormant::HANDLER, Handler::Dormant),
 ];
 
 #[derive(Debug, thiserror::Error)]

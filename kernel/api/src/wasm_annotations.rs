@@ -29,8 +29,12 @@ pub const SQLITE_VOLUME: &str = "wasm.sampan.dev/sqlite-volume";
 /// The volume of the pod with files of SQL, each of which is applied once.
 pub const SQLITE_MIGRATIONS: &str = "wasm.sampan.dev/sqlite-migrations";
 
-const NAMES: [&str; 8] = [
+/// The seconds without a request after which a dormant pod sleeps.
+pub const IDLE_SECONDS: &str = "wasm.sampan.dev/idle-seconds";
+
+const NAMES: &[&str] = &[
     CONCURRENCY,
+    IDLE_SECONDS,
     REQUEST_TIMEOUT,
     REQUESTS_PER_INSTANCE,
     ALLOWED_HOSTS,
@@ -46,12 +50,14 @@ const MAX_CONCURRENCY: u32 = 1000;
 /// One week.
 const MAX_TIMEOUT_SECONDS: u32 = 604_800;
 const MAX_REQUESTS_PER_INSTANCE: u32 = 1_000_000;
+const MAX_IDLE_SECONDS: u32 = 86_400;
 const MAX_HOSTS: usize = 256;
 
 /// The settings of a pod. `None` stands for the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WasmSettings {
     pub concurrency: Option<u32>,
+    pub idle_seconds: Option<u32>,
     pub request_timeout_seconds: Option<u32>,
     pub requests_per_instance: Option<u32>,
     pub allowed_hosts: Option<Vec<String>>,
@@ -99,6 +105,7 @@ impl WasmSettings {
     fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
         match name {
             CONCURRENCY => self.concurrency = Some(number(text, 1..=MAX_CONCURRENCY)?),
+            IDLE_SECONDS => self.idle_seconds = Some(number(text, 1..=MAX_IDLE_SECONDS)?),
             REQUEST_TIMEOUT => self.request_timeout_seconds = Some(number(text, 0..=MAX_TIMEOUT_SECONDS)?),
             REQUESTS_PER_INSTANCE => self.requests_per_instance = Some(number(text, 1..=MAX_REQUESTS_PER_INSTANCE)?),
             ALLOWED_HOSTS => self.allowed_hosts = Some(hosts(text)?),
@@ -156,6 +163,7 @@ mod tests {
         let settings = WasmSettings::parse([
             ("other.example/concurrency", "x"),
             (CONCURRENCY, "100"),
+            (IDLE_SECONDS, "5"),
             (REQUEST_TIMEOUT, "0"),
             (REQUESTS_PER_INSTANCE, "50"),
             (ALLOWED_HOSTS, "https://a.example,\n https://b.example:8443"),
@@ -164,6 +172,7 @@ mod tests {
         let (name, key) = ("redis".to_owned(), "url".to_owned());
         let expected = WasmSettings {
             concurrency: Some(100),
+            idle_seconds: Some(5),
             request_timeout_seconds: Some(0),
             requests_per_instance: Some(50),
             allowed_hosts: Some(vec!["https://a.example".into(), "https://b.example:8443".into()]),
@@ -182,6 +191,7 @@ mod tests {
             (SQLITE_MIGRATIONS, "schema"),
             (CONCURRENCY, "0"),
             (CONCURRENCY, "1001"),
+            (IDLE_SECONDS, "0"),
             (REQUEST_TIMEOUT, "30s"),
             (REQUESTS_PER_INSTANCE, "0"),
             (ALLOWED_HOSTS, "https://a.example:port"),

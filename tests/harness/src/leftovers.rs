@@ -25,10 +25,15 @@ pub fn of_pods(data: &Path, pods: &[Value]) -> Vec<(i32, Vec<i32>)> {
     pods.iter().map(of).collect()
 }
 
-/// Returns the UIDs of the pods in a node's data directory.
+/// Returns the UIDs of the pods in a node's data directory, and the ids of its keepers. Both name cgroups.
 pub fn pods(data: &Path) -> BTreeSet<String> {
-    let pods = fs::read_dir(data.join("node/pods"));
-    let names = pods.into_iter().flatten().flatten().map(|entry| entry.file_name());
+    let dirs = ["node/pods", "node/keepers"].map(|dir| fs::read_dir(data.join(dir)));
+    let names = dirs
+        .into_iter()
+        .flatten()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.file_name());
     names.map(|name| name.to_string_lossy().into_owned()).collect()
 }
 
@@ -43,6 +48,9 @@ pub fn wipe(data: &Path, pods: &BTreeSet<String>) {
     }
     for uid in pods {
         for group in cgroups(uid) {
+            for below in fs::read_dir(&group).into_iter().flatten().flatten() {
+                let _ = fs::remove_dir(below.path());
+            }
             let _ = fs::remove_dir(group);
         }
     }

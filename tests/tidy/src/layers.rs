@@ -68,7 +68,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("data-plane",  "tls sandbox wasm shim overlay node-plugins"),
     ("network",     "api tls sandbox overlay client node-plugins data-plane"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
-    ("agent",       "api tls sandbox wasm shim container devices client network node-plugins storage tunnel"),
+    ("agent",       "api tls sandbox wasm shim keeper container devices client network node-plugins storage tunnel"),
     // cli
     ("nested-build", ""),
     ("builtin",     "api"),

@@ -15,6 +15,7 @@
  * @property {Problem | null} problem
  * @property {Reference} [about] The object of an event.
  * @property {Plugin} [plugin]
+ * @property {string} [dormantOn] The node of a dormant pod whose container runs.
  */
 /** @typedef {{resource: string, namespace?: string, labels?: string, fields?: string}} Source */
 /** @typedef {{source: Source, columns: string[], rows: Map<string, Row>, synced: boolean, error: string}} List */

@@ -1,7 +1,7 @@
 // Charts of the processor time and memory of a node or pod. The cluster keeps no history, so they begin when the view opens.
 import { count, h, quiet, size, update } from "./dom.js";
 /** @import { View } from "./route.js" */
-/** @typedef {{atMs: number, cpuMicros: number | null, memoryBytes: number | null}} Sample */
+/** @typedef {{atMs: number, cpuMicros: number | null, memoryBytes: number | null, asleep: boolean}} Sample */
 /** @typedef {[atMs: number, value: number]} Point */
 
 /** Time between two samples, and the longest time that a chart shows. Milliseconds. */
@@ -57,7 +57,8 @@ export function charts(view, node, pod) {
       // The counter of a container that was restarted has begun again.
       cpu.push([atMs, Math.max(0, cpuMicros - before.cpuMicros) / (atMs - before.atMs)]);
     });
-    update(element, chart("Processor", cpu, (millicores) => `${count(Math.ceil(millicores))}m`), chart("Memory", memory, size));
+    const title = sample.asleep ? "Memory (asleep)" : "Memory";
+    update(element, chart("Processor", cpu, (millicores) => `${count(Math.ceil(millicores))}m`), chart(title, memory, size));
   };
   view.client.poll("usage", { node, pod }, INTERVAL, show, (error) => update(element, quiet(`No charts. ${error}`)));
   return element;

@@ -7,6 +7,9 @@ import { kindOf, link, resourceOf } from "./route.js";
 
 const PAGE = 100;
 
+/** Time between two calls for the pods that sleep. Milliseconds. */
+const ASLEEP_INTERVAL = 2000;
+
 /** Columns whose cells are times. */
 const TIMES = ["AGE", "LAST SEEN", "LAST SCHEDULE"];
 
@@ -27,6 +30,10 @@ export class Table {
   #list;
   #view;
   #rowsPerPage;
+  /** @type {{namespace: string, nodes: string[]} | undefined} The arguments of the next call for the pods that sleep. */
+  #dormant;
+  /** @type {Record<string, boolean | undefined>} By UID. */
+  #asleep = {};
 
   /**
    * @param {View} view
@@ -49,6 +56,7 @@ export class Table {
   /** @param {List} list */
   show(list) {
     this.#list = list;
+    this.#followSleep(list);
     this.#problemsLabel.hidden = list.source.fields === "type=Warning";
     const columns = this.#columns(list);
     this.#sortBy ||= list.source.resource === "events" ? "LAST SEEN" : "";
@@ -72,6 +80,24 @@ export class Table {
     );
   }
 
+  /**
+   * Polls the nodes of dormant pods, since no object changes when a pod sleeps.
+   * @param {List} list
+   */
+  #followSleep({ source, rows }) {
+    const nodes = [...new Set([...rows.values()].flatMap((row) => row.dormantOn ?? []))];
+    if (this.#dormant) {
+      this.#dormant.nodes = nodes;
+    } else if (nodes.length > 0) {
+      this.#dormant = { namespace: source.namespace ?? "", nodes };
+      const show = (/** @type {Record<string, boolean>} */ asleep) => {
+        this.#asleep = asleep;
+        this.#turn(this.#page);
+      };
+      this.#view.client.poll("asleep", this.#dormant, ASLEEP_INTERVAL, show, () => show({}));
+    }
+  }
+
   /** @param {List} list */
   #columns({ source, columns }) {
     /** @type {Column[]} */
@@ -79,6 +105,8 @@ export class Table {
     const isMixed = !source.namespace && kindOf(this.#view, source.resource)?.namespaced;
     if (isMixed) all.unshift({ name: "NAMESPACE", text: (row) => row.namespace });
     if (source.resource !== "events") all.unshift({ name: "NAME", text: (row) => row.name });
+    const asleep = (/** @type {Row} */ row) => (row.dormantOn ? String(this.#asleep[row.uid] ?? "unknown") : "<none>");
+    if (this.#dormant) all.push({ name: "ASLEEP", text: asleep });
     return all;
   }
 

@@ -12,7 +12,7 @@ use crate::{
 use anyhow::{Context, Result, bail};
 use sampan_api::{KindInfo, kinds, rpc};
 use sampan_manifests::custom_kinds;
-use sampan_session::Session;
+use sampan_session::{Session, dormant};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -41,6 +41,10 @@ pub enum Call {
     Usage {
         node: String,
         pod: Option<String>,
+    },
+    Asleep {
+        namespace: String,
+        nodes: Vec<String>,
     },
     Object(Target),
     Describe(Target),
@@ -94,6 +98,7 @@ pub async fn run<C: Commands>(call: Call, session: &Session) -> Result<Response>
         Call::Logs(log) => return streams::logs(log, session).await,
         Call::Context => describe_context(session).await?,
         Call::Usage { node, pod } => usage(node, pod, session).await?,
+        Call::Asleep { namespace, nodes } => Value::from_iter(dormant::list(namespace, nodes, session).await?.asleep),
         Call::Object(target) => objects::details(target.get(session).await?, session).await?,
         Call::Describe(target) => Value::from(C::describe(&target.get(session).await?, session).await?),
         Call::Scale { target, replicas } => {
@@ -139,16 +144,16 @@ async fn usage(node: String, pod: Option<String>, session: &Session) -> Result<V
     let request = rpc::UsageRequest { node, details: false };
     let found = session.once(session.runtime().usage(request)).await?;
     let node = found.nodes.first().context("the node does not answer")?;
-    let (cpu, memory) = match pod {
-        None => (node.cpu_micros, node.memory_bytes),
+    let (cpu, memory, asleep) = match pod {
+        None => (node.cpu_micros, node.memory_bytes, false),
         Some(uid) => {
             let Some(pod) = node.pods.iter().find(|pod| pod.uid == uid) else {
                 return Ok(Value::Null);
             };
             let cpu: Option<u64> = pod.containers.iter().map(|container| container.cpu_micros).sum();
             let memory: Option<u64> = pod.containers.iter().map(|container| container.memory_bytes).sum();
-            (cpu, memory)
+            (cpu, memory, pod.asleep)
         }
     };
-    Ok(json!({"atMs": node.at_ms, "cpuMicros": cpu, "memoryBytes": memory}))
+    Ok(json!({"atMs": node.at_ms, "cpuMicros": cpu, "memoryBytes": memory, "asleep": asleep}))
 }

@@ -66,6 +66,9 @@ pub fn of(doc: &Doc, now: Moment) -> Value {
         "Plugin" => row["plugin"] = plugin(doc),
         _ => {}
     }
+    if let Some(node) = sampan_session::dormant::node_of(doc) {
+        row["dormantOn"] = node.into();
+    }
     row
 }
 

@@ -5,6 +5,7 @@ use sampan_manifests::{
 };
 use sampan_output::Table;
 use sampan_printers::{Moment, columns};
+use std::collections::HashMap;
 
 /// Options of a table of objects.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +21,8 @@ pub struct TableOptions {
     /// Adds a first column with the event type of a watch.
     pub events: bool,
     pub colours: bool,
+    /// The cells of the column ASLEEP by uid. Without any there is no such column.
+    pub asleep: HashMap<String, String>,
 }
 
 /// A table for objects of one kind.
@@ -37,6 +40,7 @@ pub fn for_kind(kind: &sampan_api::KindInfo, table_options: &TableOptions) -> Ta
     } else {
         headers.extend(sampan_kinds::columns(kind, table_options.wide).map(|column| column.name.to_owned()));
     }
+    headers.extend((!table_options.asleep.is_empty()).then(|| "ASLEEP".to_owned()));
     headers.extend(
         table_options
             .label_columns
@@ -68,6 +72,11 @@ pub fn cells(doc: &Doc, event: &str, table_options: &TableOptions, now: Moment) 
                 _ => (column.cell)(&doc.value, now),
             });
         }
+    }
+    if !table_options.asleep.is_empty() {
+        cells.push(columns::or_none(
+            table_options.asleep.get(doc.uid()).map_or("", String::as_str),
+        ));
     }
     let labels = doc.at("/metadata/labels");
     cells.extend(

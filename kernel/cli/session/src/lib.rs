@@ -4,6 +4,7 @@ mod context_selection;
 pub mod context_thread;
 pub mod contexts;
 pub mod discovery;
+pub mod dormant;
 pub mod failure;
 mod global;
 pub mod plugin_upload;

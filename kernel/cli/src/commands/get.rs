@@ -11,7 +11,8 @@ use sampan_formats::{
 use sampan_manifests::doc::Doc;
 use sampan_output::{Table, terminal};
 use sampan_printers::{Moment, jsonpath};
-use sampan_session::{ContextSelection, Session, WatchEvent, failure::ErrorTracker};
+use sampan_session::{ContextSelection, Session, WatchEvent, dormant, failure::ErrorTracker};
+use std::collections::{BTreeSet, HashMap};
 
 const EXAMPLES: &str = "Examples:
   sampan get pods
@@ -123,11 +124,11 @@ pub async fn run(args: &GetArgs, session: &Session) -> Result<()> {
         return errors.finish();
     }
     let single = matches!(targets.as_slice(), [(Target { name: Some(_), .. }, _)]);
-    show(args, &groups, single, session)?;
+    show(args, &groups, single, session).await?;
     errors.finish()
 }
 
-fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, session: &Session) -> Result<()> {
+async fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, session: &Session) -> Result<()> {
     let format = args.output.clone().unwrap_or_default();
     if !format.is_table() {
         let docs: Vec<Doc> = groups
@@ -147,7 +148,10 @@ fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, 
         if !std::mem::take(&mut first) && !merged::is_active() {
             println!();
         }
-        let table_options = args.table_options(&format, groups.len() > 1, kind);
+        let mut table_options = args.table_options(&format, groups.len() > 1, kind);
+        if table_options.wide {
+            table_options.asleep = asleep(docs, session).await;
+        }
         let mut table = listing(kind, docs, &table_options, Moment::now());
         merged::table(&mut table, !args.no_headers, args.sort_keys(docs));
     }
@@ -156,6 +160,28 @@ fn show(args: &GetArgs, groups: &[(&'static KindInfo, Vec<Doc>)], single: bool, 
         terminal::note_no_resources((namespaced && !args.all_namespaces).then_some(session.namespace.as_str()));
     }
     Ok(())
+}
+
+/// Returns whether each running dormant pod sleeps, by its uid.
+async fn asleep(docs: &[Doc], session: &Session) -> HashMap<String, String> {
+    let pods: Vec<&Doc> = docs.iter().filter(|doc| dormant::node_of(doc).is_some()).collect();
+    let namespace = match pods.first().map(|pod| pod.namespace()) {
+        None => return HashMap::new(),
+        Some(first) if pods.iter().all(|pod| pod.namespace() == first) => first,
+        Some(_) => "",
+    };
+    let nodes: BTreeSet<String> = docs.iter().filter_map(dormant::node_of).map(str::to_owned).collect();
+    let found = dormant::list(namespace.to_owned(), Vec::from_iter(nodes), session).await;
+    let found = found.inspect_err(|error| terminal::warn(&format!("cannot tell which pods sleep: {error:#}")));
+    let found = found.unwrap_or_default();
+    terminal::warn_of(&found.problems);
+    let cell = |uid: &str| {
+        found
+            .asleep
+            .get(uid)
+            .map_or_else(|| "<unknown>".to_owned(), bool::to_string)
+    };
+    pods.iter().map(|pod| (pod.uid().to_owned(), cell(pod.uid()))).collect()
 }
 
 impl GetArgs {
@@ -183,6 +209,7 @@ impl GetArgs {
             show_kind: several || self.show_kind,
             events: self.output_watch_events && (self.watch || self.watch_only),
             colours: terminal::colours(),
+            asleep: HashMap::new(),
         }
     }
 }

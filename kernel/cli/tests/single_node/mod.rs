@@ -9,6 +9,7 @@ mod csi_calls;
 mod dashboard;
 mod data_plane;
 mod database;
+mod dormant;
 mod drivers;
 mod full_disk;
 mod host_network;

@@ -4,7 +4,7 @@ use super::{
     scrape::scrape, usage::UsageCache,
 };
 use futures::future::join_all;
-use sampan_api::{ApiError, Key, LabelSelector, Object, Selection, json::FieldValue, kinds};
+use sampan_api::{ApiError, Key, LabelSelector, Object, Selection, dormant, json::FieldValue, kinds};
 use sampan_kinds::horizontal_pod_autoscaler::{is_custom, metric_source, sample_seconds};
 use sampan_node_clients::NodeClients;
 use serde::Serialize;
@@ -109,7 +109,7 @@ impl Sampler<'_> {
             Vec::new()
         });
         pods.retain(|pod| pod.metadata.deletion_timestamp.is_none() && pod.field_value("status")["phase"] == "Running");
-        let readings = join_all(pods.iter().map(|pod| self.read(source, pod, at_ms))).await;
+        let readings = join_all(pods.iter().map(|pod| self.read(metric, pod, at_ms))).await;
         for (pod, reading) in pods.iter().zip(readings) {
             let uid = &pod.metadata.uid;
             let value = reading.and_then(|reading| {
@@ -133,12 +133,18 @@ impl Sampler<'_> {
         measured
     }
 
-    async fn read(&self, source: &Value, pod: &Object, at_ms: u64) -> Result<Reading, ReadError> {
+    async fn read(&self, metric: &Value, pod: &Object, at_ms: u64) -> Result<Reading, ReadError> {
+        let source = metric_source(metric);
         if let Some(resource) = source["name"].as_str() {
             return self
                 .usage
                 .read(self.nodes, pod, resource, source["container"].as_str(), at_ms)
                 .await;
+        }
+        // A sleeper has no load, and a scrape would wake it. Other types of metrics are not about the pod itself.
+        let may_sleep = metric["type"] == "Pods" && dormant::has_handler(&pod.metadata);
+        if may_sleep && self.usage.is_asleep(self.nodes, pod, at_ms).await {
+            return Ok(Reading::Gauge(0.0));
         }
         let metric = &source["metric"];
         let selector = serde_json::from_value(metric["selector"].clone()).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Requests the metrics of a pod through its node's port forwarding, since a server may have no route to pods.
 use super::{ReadError, TIMEOUT, exposition::SeriesSum};
 use http_body_util::BodyExt;
-use sampan_api::{ApiError, Object};
+use sampan_api::{ApiError, Object, dormant};
 use sampan_http::redirect::{Get, GetError, Policy};
 use sampan_node_clients::NodeClients;
 use std::fmt::Display;
@@ -15,6 +15,9 @@ const MAX_REDIRECTS: usize = 10;
 
 const HEADERS: [(&str, &str); 2] = [("accept", "text/plain;version=0.0.4"), ("connection", "close")];
 
+/// A probe does not keep a dormant pod awake.
+const AS_PROBE: [(&str, &str); 3] = [HEADERS[0], HEADERS[1], ("user-agent", "kube-probe/autoscaler")];
+
 /// Passes the pod's metrics to `sum`.
 pub(super) async fn scrape(nodes: &NodeClients, pod: &Object, sum: &mut SeriesSum<'_>) -> Result<(), ReadError> {
     let annotation = |name: &str| pod.metadata.annotations.get(name).map(String::as_str);
@@ -24,7 +27,9 @@ pub(super) async fn scrape(nodes: &NodeClients, pod: &Object, sum: &mut SeriesSu
     let port = annotation("prometheus.io/port").map_or_else(|| declared_port(pod), |port| port.parse().ok());
     let port = port.ok_or(ReadError::NoPort)?;
     let path = annotation("prometheus.io/path").unwrap_or("/metrics");
-    let read = follow(|pipe| nodes.forward_to_pod(pod, port, pipe), port, path, sum);
+    let is_dormant = dormant::has_handler(&pod.metadata);
+    let headers: &[_] = if is_dormant { &AS_PROBE } else { &HEADERS };
+    let read = follow(|pipe| nodes.forward_to_pod(pod, port, pipe), port, path, headers, sum);
     let read = tokio::time::timeout(TIMEOUT, read).await;
     read.map_err(|_| ReadError::Timeout(format!("port {port}")))?
 }
@@ -34,10 +39,11 @@ async fn follow<F: Future<Output = Result<(), ApiError>>>(
     forward: impl Fn(DuplexStream) -> Result<F, ApiError>,
     port: u16,
     path: &str,
+    headers: &[(&str, &str)],
     sum: &mut SeriesSum<'_>,
 ) -> Result<(), ReadError> {
     let url = Url::parse(&format!("http://localhost:{port}/{}", path.trim_start_matches('/'))).map_err(failed)?;
-    let mut get = Get::new(url, &HEADERS, Policy::SameOrigin, MAX_REDIRECTS);
+    let mut get = Get::new(url, headers, Policy::SameOrigin, MAX_REDIRECTS);
     loop {
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
         let forwarding = forward(far)?;
@@ -117,7 +123,7 @@ mod tests {
     async fn redirects_within_the_port_are_followed() {
         for (path, is_read) in [("/metrics", true), ("/away", false), ("/loop", false)] {
             let mut sum = SeriesSum::new("jobs", LabelSelector::default());
-            let read = follow(|pipe| Ok(serve(pipe)), 8080, path, &mut sum).await;
+            let read = follow(|pipe| Ok(serve(pipe)), 8080, path, &HEADERS, &mut sum).await;
             assert_eq!(
                 (read.is_ok(), sum.finish(0).is_ok()),
                 (is_read, is_read),

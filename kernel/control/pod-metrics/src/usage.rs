@@ -27,6 +27,15 @@ impl UsageCache {
         responses.entry(node.to_owned()).or_default().clone()
     }
 
+    /// Returns whether a pod's node says that it sleeps.
+    pub(super) async fn is_asleep(&self, nodes: &NodeClients, pod: &Object, at_ms: u64) -> bool {
+        let (node, _) = placement(pod);
+        let response = self.response(&node, at_ms);
+        let usage = response.get_or_init(|| fetch(nodes, &node)).await;
+        let is_it = |known: &rpc::PodUsage| known.asleep && known.uid == pod.metadata.uid;
+        usage.as_ref().is_ok_and(|node| node.pods.iter().any(is_it))
+    }
+
     /// Reads `cpu` in seconds or `memory` in bytes, of one container or of all containers and sidecars.
     pub(super) async fn read(
         &self,

@@ -295,7 +295,8 @@ fn remove_unused(dir: &Path, most: u64) {
     let whole = entries.flatten().filter_map(|entry| {
         let (path, meta) = (entry.path(), entry.metadata().ok()?);
         let is_code = meta.is_file() && path.extension().is_some_and(|extension| extension == EXTENSION);
-        is_code.then_some((meta.modified().ok()?, meta.len(), path))
+        // A further link pins an entry, whose removal would free nothing.
+        (is_code && meta.nlink() == 1).then_some((meta.modified().ok()?, meta.len(), path))
     });
     let mut whole: Vec<(SystemTime, u64, PathBuf)> = whole.collect();
     whole.sort_unstable_by(|one, other| other.cmp(one));

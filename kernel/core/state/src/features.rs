@@ -87,6 +87,8 @@ pub enum Feature {
     FlowControl,
     /// RuntimeClasses, and pods that name one. A server of level 9 refuses such classes when it applies them.
     RuntimeClasses,
+    /// Pods that sleep while they are idle. A server of level 11 admits fields that they cannot have.
+    DormantPods,
     /// ServiceCIDRs and IPAddresses. A server of level 9 refuses them when it applies them.
     ServiceRanges,
     /// Snapshots of CSI drivers, and the definition of VolumeSnapshot. A server of level 10 takes that for a custom kind, so its
@@ -163,7 +165,7 @@ impl Feature {
             Feature::BidirectionalMounts | Feature::NfsVolumes => 11,
             Feature::WasmSettings | Feature::ContainerRestartPolicies => 11,
             Feature::BlockVolumes => 11,
-            Feature::SeccompProfiles => 12,
+            Feature::SeccompProfiles | Feature::DormantPods => 12,
             Feature::Aggregation | Feature::FlowControl => 10,
             Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::CsiSnapshots => 11,

@@ -5,7 +5,11 @@ use crate::{
     reconcile::{Desired, Millis},
 };
 use sampan_api::dual_stack::{ClusterRanges, RangeError};
-use sampan_network::{DataPlaneProgram, IngressAddresses, NetworkConfig, dns::IpNet, interfaces::PodCidr};
+use sampan_network::{
+    DataPlaneProgram, IngressAddresses, NetworkConfig,
+    dns::IpNet,
+    interfaces::{PodCidr, SharedVethPair},
+};
 use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
 use sampan_storage::StorageConfig;
@@ -151,6 +155,20 @@ impl AgentConfig {
 
     pub(crate) fn pods_dir(&self) -> PathBuf {
         self.data.join("pods")
+    }
+
+    pub(crate) fn keepers_dir(&self) -> PathBuf {
+        self.data.join("keepers")
+    }
+
+    /// Returns the veth pair of a keeper. Without root it has none.
+    pub(crate) fn keeper_veth(&self, id: &str, mtu: u32) -> Option<SharedVethPair> {
+        Some(SharedVethPair {
+            owner: self.data.to_string_lossy().into_owned(),
+            id: id.to_owned(),
+            range: self.cidr().ok().filter(|_| !self.rootless)?,
+            mtu,
+        })
     }
 
     /// Returns the grace period of a pod that is stopped with the node or with the host.

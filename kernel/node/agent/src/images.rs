@@ -2,6 +2,7 @@
 use crate::{
     compiled_images::{CannotRun, Compilation, CompiledImages},
     config::AgentConfig,
+    pinned_code::PinnedCode,
     reconcile,
 };
 use parking_lot::Mutex;
@@ -18,6 +19,7 @@ pub struct Images {
     pub store: Store,
     options: Arc<PullOptions>,
     pub compiled: CompiledImages,
+    pub pinned: Arc<PinnedCode>,
     /// Manifests whose images are already unpacked.
     ready: Arc<Mutex<HashSet<Digest>>>,
     rootless: bool,
@@ -74,6 +76,7 @@ impl Images {
             store,
             options: Arc::new(options),
             compiled: CompiledImages::new(config),
+            pinned: Arc::new(PinnedCode::new(&config.cache)),
             ready: Arc::default(),
             rootless: config.rootless,
             builtin: config.builtin_images,

@@ -24,6 +24,7 @@ mod images;
 mod logs;
 mod metrics;
 mod node;
+mod pinned_code;
 mod pod;
 pub mod pressure;
 mod probing;

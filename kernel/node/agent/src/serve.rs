@@ -275,6 +275,15 @@ impl rpc::runtime_server::Runtime for Service {
         ))
     }
 
+    async fn list_dormant_pods(
+        &self,
+        request: Request<rpc::ListDormantPodsRequest>,
+    ) -> Result<Response<rpc::ListDormantPodsResponse>, Status> {
+        authorization::check(&request)?;
+        let found = usage::dormant_pods(&self.node, &request.get_ref().namespace);
+        Ok(Response::new(found))
+    }
+
     async fn remove_image(
         &self,
         request: Request<rpc::RemoveImageRequest>,

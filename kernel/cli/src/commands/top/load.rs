@@ -6,7 +6,7 @@ use sampan_manifests::doc::{Doc, list, text};
 use sampan_output::terminal::warn_of;
 use sampan_session::Session;
 use serde_json::Value;
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 /// Time between the two samples.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -33,6 +33,7 @@ pub struct PodLoad {
     pub namespace: String,
     pub name: String,
     pub uid: String,
+    pub is_asleep: bool,
     pub containers: Vec<(String, Load)>,
     pub details: Details,
 }
@@ -69,6 +70,7 @@ impl PodLoad {
             namespace: metrics.namespace().to_owned(),
             name: metrics.name().to_owned(),
             uid: String::new(),
+            is_asleep: false,
             containers: containers
                 .map(|one| (text(one, "/name").to_owned(), Load::of_usage(one)))
                 .collect(),
@@ -107,12 +109,15 @@ fn loads(first: &rpc::UsageResponse, second: &rpc::UsageResponse) -> Vec<NodeLoa
     let load = |node: &rpc::NodeUsage| {
         let before = first.nodes.iter().find(|before| before.node == node.node);
         let elapsed = before.map_or(0, |before| node.at_ms.saturating_sub(before.at_ms));
+        let earlier = before.into_iter().flat_map(|node| &node.pods);
+        let earlier: HashMap<_, _> = earlier.map(|pod| (pod.uid.as_str(), pod)).collect();
         let pod = |pod: &rpc::PodUsage| {
-            let before = before.and_then(|node| node.pods.iter().find(|before| before.uid == pod.uid));
+            let before = earlier.get(pod.uid.as_str()).copied();
             PodLoad {
                 namespace: pod.namespace.clone(),
                 name: pod.name.clone(),
                 uid: pod.uid.clone(),
+                is_asleep: pod.asleep,
                 containers: containers(before, pod, elapsed),
                 details: Details::new(before.and_then(|before| before.details), pod.details, elapsed),
             }

@@ -248,6 +248,8 @@ fn pod_table(mut loads: Vec<PodLoad>, args: &PodArgs) -> Table {
     headers.extend(args.containers.then_some("POD"));
     headers.extend(["NAME", "CPU(cores)", "MEMORY(bytes)"]);
     headers.extend(args.shown.is_wide().then_some(details::HEADERS).into_iter().flatten());
+    let has_sleepers = loads.iter().any(|pod| pod.is_asleep);
+    headers.extend(has_sleepers.then_some("ASLEEP"));
     let mut table = Table::new(headers);
     for mut pod in loads {
         let total = (pod.name.clone(), pod.total());
@@ -264,6 +266,7 @@ fn pod_table(mut loads: Vec<PodLoad>, args: &PodArgs) -> Table {
             row.extend(args.containers.then(|| pod.name.clone()));
             row.extend([name, cpu(load), mebibytes(load)]);
             row.extend(args.shown.is_wide().then(|| pod.details.cells()).into_iter().flatten());
+            row.extend(has_sleepers.then(|| pod.is_asleep.to_string()));
             table.row(row);
         }
     }
@@ -305,6 +308,7 @@ mod tests {
             namespace: "default".into(),
             name: name.into(),
             uid: name.into(),
+            is_asleep: false,
             containers,
             details: details::Details::default(),
         }

@@ -2,6 +2,7 @@
 mod columns;
 mod containers;
 mod defaults;
+mod dormant;
 pub mod ephemeral;
 pub mod explicit;
 mod hosts;
@@ -103,11 +104,13 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     wasm::admit(request, pod)?;
     if let Some(stored) = request.stored {
         runtime_class::keep_handler(stored, pod);
+        dormant::admit(request, pod)?;
         drop_shown_policy(stored, pod);
         return service_account::admit_update(key, stored, pod, state);
     }
     service_account::admit(key, pod, state)?;
     runtime_class::admit(key, pod, state)?;
+    dormant::admit(request, pod)?;
     containers::admit(pod, state)?;
     seccomp::admit(pod, state)?;
     volumes::admit(pod, state)?;
@@ -156,12 +159,12 @@ fn changes_fixed_annotations(stored: &Object, next: &Object) -> bool {
     (before.is_some() && before != after) || changes_settings()
 }
 
-/// Returns true if some pod has settings of Wasm containers.
+/// Returns true if some pod has settings of Wasm containers, or is dormant.
 pub fn any_has_wasm_settings(state: &Snapshot) -> bool {
     let pods = Selection::of("pods");
-    state
-        .list(&pods)
-        .any(|(_, pod)| wasm::settings(&pod.metadata).next().is_some())
+    state.list(&pods).any(|(_, pod)| {
+        wasm::settings(&pod.metadata).next().is_some() || sampan_api::dormant::has_handler(&pod.metadata)
+    })
 }
 
 /// Sets the status of a new pod that has passed admission. Clients read its QoS class before any node has reported.

@@ -26,6 +26,7 @@ pub fn validate_template(at: &str, template: &Value, spec: &Value, causes: &mut 
     let annotations = template["metadata"]["annotations"].entries();
     let annotations = annotations.map(|(name, text)| (name.as_str(), text.text()));
     validate(&format!("{at}.metadata"), annotations, spec, causes);
+    super::dormant::validate_template(at, template, spec, causes);
 }
 
 fn validate<'a>(at: &str, annotations: impl Iterator<Item = (&'a str, &'a str)>, spec: &Value, causes: &mut Causes) {

@@ -14,7 +14,7 @@ use sampan_auth::{
 };
 use sampan_node_clients::{Node, NodeClients, no_node};
 use sampan_replica::ReplicaHandle;
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{collections::HashSet, future::Future, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Streaming};
 
@@ -42,6 +42,16 @@ where
     if nodes.is_empty() {
         return Err(no_node());
     }
+    Ok(ask_all(nodes, ask).await)
+}
+
+async fn ask_all<T, F>(
+    nodes: Vec<(String, Result<Node, ApiError>)>,
+    ask: impl Fn(Node) -> F,
+) -> (Vec<(Node, T)>, Vec<rpc::NodeProblem>)
+where
+    F: Future<Output = RpcResult<T>>,
+{
     let asked = nodes.into_iter().map(|(name, node)| {
         let answer = node.map(|node| (node.clone(), ask(node)));
         async move {
@@ -69,7 +79,7 @@ where
             Err(problem) => problems.push(problem),
         }
     }
-    Ok((answers, problems))
+    (answers, problems)
 }
 
 /// Takes a sample of a node's counters, or of those of all nodes if the name is empty.
@@ -233,6 +243,26 @@ impl rpc::runtime_server::Runtime for Runtime {
         }
         let rpc::UsageRequest { node, details } = request.into_inner();
         Ok(Response::new(usage(&self.nodes, &node, details).await?))
+    }
+
+    async fn list_dormant_pods(
+        &self,
+        request: Request<rpc::ListDormantPodsRequest>,
+    ) -> RpcResult<rpc::ListDormantPodsResponse> {
+        let who = caller(&request)?;
+        let mut request = request.into_inner();
+        let pods = Key::new("pods", &request.namespace, "");
+        authorization::check(&who, Verb::List, &pods, &self.replica.snapshot())?;
+        let wanted: HashSet<String> = std::mem::take(&mut request.nodes).into_iter().collect();
+        let mut nodes = self.nodes.each_node("")?;
+        nodes.retain(|(name, _)| wanted.contains(name));
+        let answers = ask_all(nodes, |mut node| {
+            let request = request.clone();
+            async move { node.client.list_dormant_pods(request).await }
+        });
+        let (answers, problems) = answers.await;
+        let asleep = answers.into_iter().flat_map(|(_, answer)| answer.asleep).collect();
+        Ok(Response::new(rpc::ListDormantPodsResponse { asleep, problems }))
     }
 
     async fn remove_image(&self, request: Request<rpc::RemoveImageRequest>) -> RpcResult<rpc::RemoveImageResponse> {

@@ -1,10 +1,11 @@
 //! Keeps the objects that every Kubernetes cluster has: the namespaces `kube-*`, a ServiceAccount `default` in each
-//! namespace, and the Service `kubernetes` with the servers as its endpoints.
+//! namespace, and the Service `kubernetes` with the servers as its endpoints. Also the RuntimeClass of dormant pods.
 use crate::{api_server::admit_controller_plan, membership::availability::is_unavailable};
 use sampan_api::{
-    ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write,
+    ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Selection, Write, dormant,
     dual_stack::{self, ClusterRanges},
     plan::Deletion,
+    runtime_class,
     service_account::DEFAULT_ACCOUNT,
 };
 use sampan_kinds::namespace;
@@ -40,6 +41,7 @@ pub const LOOP: LeaderLoop = LeaderLoop {
         "services",
         "endpoints",
         SLICES,
+        runtime_class::RESOURCE,
         peers::RESOURCE,
         features::RESOURCE,
     ],
@@ -79,6 +81,7 @@ pub fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError>
             writes.push(account(&name)?);
         }
     }
+    writes.extend(dormant_class(state)?);
     let stored = state.get(&Key::new("services", DEFAULT_NAMESPACE, SERVICE));
     if stored.is_none() {
         match service(state) {
@@ -140,6 +143,16 @@ fn create(manifest: &Value) -> Result<Write, ApiError> {
 fn account(namespace: &str) -> Result<Write, ApiError> {
     let metadata = json!({"name": DEFAULT_ACCOUNT, "namespace": namespace});
     create(&json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}))
+}
+
+fn dormant_class(state: &Snapshot) -> Result<Option<Write>, ApiError> {
+    let key = Key::new(runtime_class::RESOURCE, "", dormant::HANDLER);
+    if !features::enabled(state, Feature::DormantPods) || state.get(&key).is_some() {
+        return Ok(None);
+    }
+    let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": dormant::HANDLER},
+        "handler": dormant::HANDLER});
+    create(&class).map(Some)
 }
 
 fn first_address(ranges: &ClusterRanges) -> Ipv4Addr {

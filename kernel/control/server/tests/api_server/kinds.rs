@@ -90,6 +90,39 @@ async fn pods_get_what_their_runtime_class_has() {
 }
 
 #[tokio::test]
+async fn dormant_pods_and_their_templates_are_refused_by_field() {
+    let test = TestServer::start().await;
+    let mut client = test.objects();
+    let class = ("runtimeClassName", json!("wasm-dormant"));
+    client
+        .create(pod_of_class("plain", std::slice::from_ref(&class)))
+        .await
+        .unwrap();
+    let limit = json!({"metadata": {"annotations": {"kubernetes.io/egress-bandwidth": "1M"}}});
+    let limited = client.patch("pods", "plain", PatchType::Merge, limit).await;
+    assert!(wrong_fields(limited.unwrap_err()).contains("egress-bandwidth"));
+
+    let containers = json!([{"name": "a", "image": "a", "ports": [{"containerPort": 53, "protocol": "UDP"}]},
+        {"name": "b", "image": "b"}]);
+    let crowded = pod_of_class(
+        "crowded",
+        &[class, ("containers", containers), ("hostPID", json!(true))],
+    );
+    let mut awake = pod_on("awake", "");
+    awake["metadata"]["annotations"] = json!({"wasm.sampan.dev/idle-seconds": "5"});
+    for (pod, fields) in [
+        (crowded, "spec.containers[1] spec.hostPID spec.containers[0].ports[0]"),
+        (awake, "metadata.annotations[wasm.sampan.dev/idle-seconds]"),
+    ] {
+        let template = json!({"template": {"metadata": pod["metadata"], "spec": pod["spec"]}});
+        let of_template = client.create(object("v1", "PodTemplate", "t", template)).await;
+        assert_eq!(wrong_fields(of_template.unwrap_err()).replace("template.", ""), fields);
+        assert_eq!(wrong_fields(client.create(pod).await.unwrap_err()), fields);
+    }
+    test.stop().await;
+}
+
+#[tokio::test]
 async fn the_ranges_and_addresses_of_services_are_the_real_ones() {
     let ranges = ClusterRanges::read("10.8.0.0/16,fd00:8::/56", "10.9.0.0/20,fd00:9::/112").unwrap();
     let test = TestServer::start_as(|dir| ServerConfig {

@@ -231,6 +231,15 @@ impl rpc::runtime_server::Runtime for Echo {
             problems: Vec::new(),
         }))
     }
+    async fn list_dormant_pods(
+        &self,
+        _: Request<rpc::ListDormantPodsRequest>,
+    ) -> Result<Response<rpc::ListDormantPodsResponse>, Status> {
+        Ok(Response::new(rpc::ListDormantPodsResponse {
+            asleep: [(self.0.to_owned(), true)].into(),
+            problems: Vec::new(),
+        }))
+    }
     async fn usage(&self, _: Request<rpc::UsageRequest>) -> Result<Response<rpc::UsageResponse>, Status> {
         let node = rpc::NodeUsage {
             node: self.0.to_owned(),
@@ -371,6 +380,24 @@ async fn the_network_is_asked_of_nodes() {
     };
     let steps = runtime.trace(request).await.unwrap().into_inner().steps;
     assert_eq!(steps.iter().map(line).collect::<Vec<_>>(), ["0 n2 as the node"]);
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn sleepers_are_asked_of_the_named_nodes() {
+    let bench = TestServer::start().await;
+    for name in ["n1", "n2"] {
+        serve_node(&bench, name, name).await;
+    }
+    register_at(&bench, "n3", ports::reserve().unwrap().port()).await;
+    let mut runtime = RuntimeClient::new(bench.admin());
+    let request = rpc::ListDormantPodsRequest {
+        namespace: "default".to_owned(),
+        nodes: vec!["n1".to_owned(), "n3".to_owned()],
+    };
+    let dormant = runtime.list_dormant_pods(request).await.unwrap().into_inner();
+    assert_eq!(Vec::from_iter(dormant.asleep.into_keys()), ["n1"]);
+    assert_eq!(dormant.problems[0].node, "n3");
     bench.stop().await;
 }
 

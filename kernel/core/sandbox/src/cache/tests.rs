@@ -142,3 +142,13 @@ fn the_least_recently_used_entry_is_removed() {
     assert_eq!([there(0), there(1), there(2)], [false, true, true]);
     drop(in_use);
 }
+
+#[test]
+fn an_entry_with_a_second_link_is_not_evicted() {
+    let dir = tempfile::tempdir().unwrap();
+    let [pinned, other] = ["a.cwasm", "b.cwasm"].map(|name| dir.path().join(name));
+    fs::write(&pinned, "code").and(fs::write(&other, "code")).unwrap();
+    fs::hard_link(&pinned, dir.path().join("pin")).unwrap();
+    remove_unused(dir.path(), 0);
+    assert_eq!([pinned.exists(), other.exists()], [true, false]);
+}

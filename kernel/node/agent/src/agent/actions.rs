@@ -64,10 +64,14 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             index,
             attempt,
             changes_memory_limit,
-        } => drop(tokio::task::spawn_blocking(move || {
-            let result = resize::resize(&node, &desired, index, changes_memory_limit);
+        } => spawn(async move {
+            let result = resize::resize(&node, &desired, index, changes_memory_limit).await;
             node.report(&desired.uid, Report::Resized { index, attempt, result });
-        })),
+        }),
+        Action::UpdateVolumes if desired.is_dormant => spawn(async move {
+            let update = async { Box::pin(volumes::update(node.clone(), desired, ips)).await };
+            node.turns.dormant_volumes.run(update).await;
+        }),
         Action::UpdateVolumes => spawn(volumes::update(node, desired, ips)),
         Action::MeasureStorage => spawn(volumes::measure(node, desired)),
         Action::Forget => forget(&node, entry),

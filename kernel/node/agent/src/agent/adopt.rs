@@ -1,7 +1,7 @@
 //! Adopts the pods of an earlier agent when the agent starts.
 //!
 //! Keeps the invariant N1 of `docs/internals/node.md`.
-use super::{actions, addresses, directory, pod_controller::PodEntry, sandbox};
+use super::{actions, addresses, directory, dormant, pod_controller::PodEntry, sandbox};
 use crate::{
     node::{Node, ipam_pod, record::PodRecord},
     reconcile::{Desired, RestoredContainer, restore},
@@ -24,7 +24,7 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
             PodRecord::read(&node.pod_dir(&uid)).filter(|record| record.pod.metadata.uid.as_deref() == Some(&uid));
         match record {
             Some(record) if is_uid(&uid) => {
-                let desired = Desired::new(Arc::new(record.pod));
+                let desired = Desired::compact(record.pod);
                 let span = desired.span();
                 let mut entry = adopt_one(node, &uid, desired, &record.manifests).instrument(span).await;
                 entry.may_be_avoided = true;
@@ -43,8 +43,9 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
     // Also remove interfaces of incomplete pods and of pods whose shim does not answer: their addresses may be unknown,
     // and be given to other pods.
     let is_known = |uid: &str| pods.get(uid).is_some_and(|pod| pod.link.is_some());
+    let keepers = dormant::sweep(node, is_known).await;
     if !node.config.rootless
-        && let Err(error) = interfaces::sweep(&node.interface_owner(), is_known)
+        && let Err(error) = interfaces::sweep(&node.interface_owner(), |id| is_known(id) || keepers.contains(id))
     {
         tracing::warn!(%error, "cannot remove interfaces of former pods");
     }
@@ -73,11 +74,12 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, desired: Desired, manifests: &[S
     let shim_dir = node.shim_dir(uid);
     // A shim is useless if its pod never got a network.
     let whole = status.pod_ip.as_deref().is_some_and(|ip| !ip.is_empty());
-    let found = match runtime::alive(&shim_dir) {
-        Some(_) if whole => sandbox::connect(node, uid, &shim_dir).await.inspect_err(|error| {
+    let found = if whole && (node.keepers.of(uid).is_some() || runtime::alive(&shim_dir).is_some()) {
+        sandbox::connect(node, uid).await.inspect_err(|error| {
             tracing::warn!(uid, %error, "a pod's shim is alive but does not answer");
-        }),
-        _ => Err(std::io::Error::other("it is gone")),
+        })
+    } else {
+        Err(std::io::Error::other("it is gone"))
     };
     let (link, states) = match found {
         Ok((link, states)) => (Some(link), states),

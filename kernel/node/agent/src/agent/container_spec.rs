@@ -24,6 +24,7 @@ use sampan_shim::{
 use std::{
     collections::BTreeMap,
     fs,
+    net::SocketAddr,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     sync::Arc,
@@ -62,14 +63,14 @@ pub struct ContainerSpecBuilder {
 }
 
 impl ContainerSpecBuilder {
-    /// Returns the spec for the shim. Blocks.
+    /// Returns the spec for the shim, and the addresses at which a Wasm server listens. Blocks.
     ///
     /// # Errors
     /// If something in the pod's spec is unavailable or invalid.
-    pub fn spec(&self, prepared: Prepared) -> Result<ContainerSpec, ConfigError> {
+    pub fn spec(&self, prepared: Prepared) -> Result<(ContainerSpec, Vec<SocketAddr>), ConfigError> {
         let node = &self.node;
         let is_wasm = self.wasm_kind.is_some();
-        crate::pod::runtime_class::check_image(&self.desired.pod, &self.container.name, is_wasm)?;
+        crate::pod::runtime_class::check_image(&self.desired.pod, &self.container.name, self.wasm_kind)?;
         let places = volumes::set_up(&self.desired.pod, &self.facts, &self.sources, &self.volumes_dir()?)?;
         let variables = env::variables(&self.desired.pod, &self.container, &self.facts, &self.sources)?;
         let limits = limits::limits(&self.desired.pod, &self.container, node.identity.memory)?;
@@ -88,14 +89,17 @@ impl ContainerSpecBuilder {
             stop_order: self.stop_order(),
             ..ContainerSpec::default()
         };
-        let mut image = WasmImage::default();
+        let (mut image, manifest) = (WasmImage::default(), prepared.digest());
         let _lease = match prepared {
             Prepared::Container {
                 config,
                 lowers,
                 lease: _lease,
                 ..
-            } => return self.container_spec(base, &config, lowers, &places, &variables, limits),
+            } => {
+                let spec = self.container_spec(base, &config, lowers, &places, &variables, limits)?;
+                return Ok((spec, Vec::new()));
+            }
             Prepared::Wasm {
                 config,
                 module_path,
@@ -118,6 +122,7 @@ impl ContainerSpecBuilder {
         };
         let runner = Runner {
             builder: self,
+            manifest,
             image,
             places: &places,
             variables: &variables,

@@ -6,6 +6,7 @@ mod adopt;
 mod container_spec;
 mod devices;
 mod directory;
+mod dormant;
 mod pod_controller;
 mod removal;
 mod resize;
@@ -34,10 +35,10 @@ use crate::{
     metrics,
     node::{
         Node, counters::Counters, event::AgentEvent, objects, record::RecordWriter, stored_objects::StoredObjects,
-        turns::Turns, view,
+        turns::NodeTurns, view,
     },
     reconcile::{Endpoint, StopCause},
-    runtime::Template,
+    runtime::{Keepers, Template},
     serve,
 };
 use futures::future::OptionFuture;
@@ -185,6 +186,7 @@ impl Agent {
             .map(|network| network.start(&config.network(), &plane, &plugins, &writer, &node_address, &addresses));
         let network = network.transpose().inspect_err(|_| plugins.close());
         let node = Arc::new(Node {
+            keepers: Keepers::find(config.keepers_dir()).await,
             images: Images::new(store, &config),
             token_key: Default::default(),
             devices: devices::of_node(&config, &identity),
@@ -202,8 +204,7 @@ impl Agent {
             runtime_cgroup: config.runtime_cgroup(),
             data_plane_cgroup: config.data_plane_cgroup(),
             template: template(&config),
-            creations: Turns::default(),
-            removals: Turns::default(),
+            turns: NodeTurns::default(),
             apparmor: AppArmor::default(),
             gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
             dns,

@@ -51,7 +51,8 @@ impl PodEntry {
     /// Gives the pod's cgroup the weight of its requests. The shim has created the cgroup once a container runs.
     fn update_weight(&mut self, node: &Node) {
         let runs = self.actual.containers.iter().any(|one| one.state.is_running());
-        let wanted = (runs && !node.config.rootless).then(|| limits::pod_cpu_shares(&self.desired.pod));
+        let has_cgroup = runs && !node.config.rootless && !self.desired.is_dormant;
+        let wanted = has_cgroup.then(|| limits::pod_cpu_shares(&self.desired.pod));
         if let Some(shares) = wanted.filter(|_| wanted != self.cpu_shares) {
             sampan_shim::set_cgroup_weight(&node.cgroup(&self.desired.uid), shares);
         }
@@ -191,7 +192,7 @@ impl PodController {
     }
 
     fn seen(&mut self, pod: Pod) {
-        let desired = Desired::new(Arc::new(pod));
+        let desired = Desired::compact(pod);
         let uid = desired.uid.clone();
         // The uid and the containers' names become file names.
         if !is_uid(&uid) || !desired.containers.iter().all(|spec| is_uid(&spec.name)) {
@@ -272,6 +273,7 @@ impl PodController {
         let to_agent = |wall| self.offsets.wall.to_agent(wall, self.node.clock.now());
         let loss = actions::loss_of(&entry.desired, &event);
         let report = match event {
+            runtime::ShimEvent::Activity => return self.sync_pod(uid),
             runtime::ShimEvent::Closed => {
                 entry.link = None;
                 match entry.actual.sandbox {
@@ -306,6 +308,13 @@ impl PodController {
         if let Some(entry) = self.pods.get_mut(uid) {
             let _span = entry.span.clone().entered();
             tracing::debug!(?report);
+            let report = match report {
+                // The end of its shim or keeper came before this report.
+                Report::SandboxReady { .. } if entry.link.as_ref().is_none_or(ShimClient::is_closed) => {
+                    Report::SandboxLost
+                }
+                report => report,
+            };
             let actions = reconcile::apply_report(&entry.desired, &mut entry.actual, report, now);
             self.perform(uid, actions);
             self.sync_pod(uid);
@@ -319,7 +328,8 @@ impl PodController {
         let _span = entry.span.clone().entered();
         entry.actual.wall = self.offsets.wall;
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
-        let accepted = || runtime::accepted_connections(&self.node.shim_dir(uid));
+        entry.actual.is_asleep = self.node.keepers.is_asleep(uid);
+        let accepted = || accepted_connections(&self.node, &entry.desired);
         entry.actual.count_connections(&entry.desired, now, accepted);
         let was_absent = matches!(entry.actual.sandbox, Sandbox::Absent { .. });
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
@@ -411,8 +421,18 @@ impl PodController {
                 self.node.writer.status(key(desired), object, urgent);
             }
         }
-        entry.shown = Some(status);
+        // A clone has no spare capacity.
+        entry.shown = Some(status.clone());
     }
+}
+
+/// A dormant pod has no network namespace that counts its connections, so its responses count.
+fn accepted_connections(node: &Node, desired: &Desired) -> Option<u64> {
+    if !desired.is_dormant {
+        return runtime::accepted_connections(&node.shim_dir(&desired.uid));
+    }
+    let file = node.request_counts(&desired.uid, &desired.containers.first()?.name);
+    Some(sampan_wasm::RequestCounts::read(&file)?.responses().iter().sum())
 }
 
 fn revision(desired: &Desired) -> u64 {

@@ -1,14 +1,14 @@
 //! Stops the pods of a node whose agent does not run, and removes everything of the node from the machine but its data.
 //!
 //! Keeps the invariant N3 of `docs/internals/node.md`.
-use super::{StartError, actions, adopt, directory, sandbox};
+use super::{StartError, actions, adopt, directory, dormant, sandbox};
 use crate::{
     clock::Clock,
     config::{AgentConfig, sweep_network},
     logs::layout,
     node::{record::PodRecord, stored_objects},
     reconcile::{self, Action, Desired, Report, Sandbox, StopCause},
-    runtime::{self, ShimClient, ShimEvent},
+    runtime::{self, Keepers, ShimEvent},
 };
 use sampan_api::key::is_uid;
 use sampan_container::Store;
@@ -51,13 +51,17 @@ pub async fn remove_node(mut config: AgentConfig) -> Result<(), RemovalError> {
         config.pod_cidr = range;
     }
     let dirs = directory::pod_dirs(&config);
+    let keepers = Keepers::find(config.keepers_dir()).await;
     let stopping = dirs.iter().filter_map(|dir| {
         let desired = Desired::new(Arc::new(PodRecord::read(dir)?.pod));
         let span = desired.span();
-        Some(stop_pod(&config, &store, dir, desired).instrument(span))
+        Some(stop_pod(&config, &store, &keepers, dir, desired).instrument(span))
     });
     futures::future::join_all(stopping).await;
-    let failures = spawn_blocking(move || remove_remains(&config, &dirs)).await;
+    let ids = keepers.ids_on_disk();
+    // Without pods they end with their connections.
+    drop(keepers);
+    let failures = spawn_blocking(move || remove_remains(&config, &ids, &dirs)).await;
     let failures = failures.unwrap_or_else(|error| vec![error.to_string()]);
     if failures.is_empty() {
         Ok(())
@@ -67,12 +71,19 @@ pub async fn remove_node(mut config: AgentConfig) -> Result<(), RemovalError> {
 }
 
 /// Stops the containers of a pod and ends its shim. Returns `None` if the pod has no shim that answers.
-pub async fn stop_pod(config: &AgentConfig, store: &Store, dir: &Path, desired: Desired) -> Option<()> {
+pub async fn stop_pod(
+    config: &AgentConfig,
+    store: &Store,
+    keepers: &Keepers,
+    dir: &Path,
+    desired: Desired,
+) -> Option<()> {
     let (reports, mut inbox) = mpsc::unbounded_channel();
     let (of, sender) = (desired.clone(), reports.clone());
     let on_event = move |event| {
         let report = match event {
             ShimEvent::Event(event) => actions::report_of(&of, &event, |at| at),
+            ShimEvent::Activity => None,
             ShimEvent::Closed => Some(Report::SandboxLost),
         };
         if let Some(report) = report {
@@ -80,7 +91,11 @@ pub async fn stop_pod(config: &AgentConfig, store: &Store, dir: &Path, desired: 
         }
     };
     let shim_dir = dir.join("shim");
-    let connected = timeout(sandbox::SHUTDOWN_TIMEOUT, ShimClient::connect(&shim_dir, on_event)).await;
+    let connected = timeout(
+        sandbox::SHUTDOWN_TIMEOUT,
+        keepers.watch(&desired.uid, &shim_dir, on_event),
+    )
+    .await;
     let (link, states) = connected.ok()?.ok()?;
     let (clock, status) = (Clock::new(), desired.pod.status.clone().unwrap_or_default());
     let survivors = adopt::survivors(&desired, &states);
@@ -111,8 +126,12 @@ pub async fn stop_pod(config: &AgentConfig, store: &Store, dir: &Path, desired: 
 }
 
 /// Goes on after an error, and returns all. Blocks.
-fn remove_remains(config: &AgentConfig, pods: &[PathBuf]) -> Vec<String> {
+fn remove_remains(config: &AgentConfig, keepers: &[String], pods: &[PathBuf]) -> Vec<String> {
     let mut failures = Vec::new();
+    for id in keepers {
+        let removed = dormant::remove_keeper(config, id);
+        failures.extend(removed.err().map(|error| format!("the keeper {id}: {error}")));
+    }
     for dir in pods {
         let removed = remove_pod(config, dir);
         failures.extend(removed.err().map(|error| format!("{}: {error}", dir.display())));

@@ -1,7 +1,7 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
 //!
 //! Keeps the invariant N3 of `docs/internals/node.md`.
-use super::{addresses, tokens};
+use super::{addresses, dormant, tokens};
 use crate::{
     node::{Node, event::AgentEvent, record::PodRecord},
     pod::{ConfigError, runtime_class, volumes},
@@ -15,14 +15,7 @@ use sampan_atomic_file::ignoring;
 use sampan_container::Kind;
 use sampan_network::{ClaimError, NetworkError, dns, interfaces};
 use sampan_shim::{PodSpec, Request};
-use std::{
-    fs, io,
-    net::Ipv4Addr,
-    os::unix::fs::DirBuilderExt,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{fs, io, net::Ipv4Addr, os::unix::fs::DirBuilderExt, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};
 
 /// Longest time that a shim may take to kill its containers.
@@ -30,7 +23,7 @@ pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a sandbox was not created. The message is for users.
 #[derive(Debug, thiserror::Error)]
-enum SandboxError {
+pub enum SandboxError {
     #[error("hostNetwork needs root")]
     HostNetworkNeedsRoot,
     #[error("{}: {}", .0.display(), .1)]
@@ -58,7 +51,9 @@ enum SandboxError {
 /// Creates the sandbox, and reports the result.
 pub async fn create(node: Arc<Node>, desired: Desired) {
     let begun = std::time::Instant::now();
-    let created = node.creations.run(Box::pin(try_create(&node, &desired))).await;
+    // The large future is allocated only once the pod has its turn.
+    let creation = async { Box::pin(try_create(&node, &desired)).await };
+    let created = node.turns.creations.run(creation).await;
     node.counters.operation("run_podsandbox", begun, created.is_ok());
     let report = match created {
         Ok(ips) => Report::SandboxReady { ips },
@@ -82,7 +77,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     } else {
         node.identity.pressure.borrow().admit(&desired.pod)?;
     }
-    runtime_class::handler(&desired.pod)?;
+    runtime_class::check(&desired.pod)?;
     let host_network = desired.is_on_host();
     if host_network && node.config.rootless {
         return Err(SandboxError::HostNetworkNeedsRoot);
@@ -90,7 +85,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     let annotations = desired.pod.metadata.annotations.clone().unwrap_or_default();
     let bandwidth = interfaces::Bandwidth::of(&annotations)?;
     // Another thread creates the namespace during the next steps.
-    let namespace = (!node.config.rootless && !host_network).then(interfaces::create_namespace);
+    let namespace = (!node.config.rootless && !host_network && !desired.is_dormant).then(interfaces::create_namespace);
     let addresses = if host_network {
         node_addresses(node)
     } else {
@@ -110,6 +105,9 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     spawn_blocking(prepare).await.map_err(io::Error::from)??;
     mount_volumes(node, desired).await?;
     let started = async {
+        if desired.is_dormant {
+            return dormant::add(node, desired, addresses).await;
+        }
         let Some(namespace) = namespace else {
             return start_shim(node, desired, None).await;
         };
@@ -120,11 +118,12 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         let namespace = namespace.await?;
         start_with_network(node, desired, namespace, veth).await
     };
-    // The sandbox does not wait for the token, since no server may answer.
+    // The sandbox does not wait for the token, since no server may answer. That of a dormant pod is so quick that it
+    // would cancel most requests, for which a server closes the connection.
     let token = tokens::prefetch(node, desired, addresses.texts()).then(|_| std::future::pending());
     let link = tokio::select! {
         biased;
-        never = token => never,
+        never = token, if !desired.is_dormant => never,
         started = started => started?,
     };
     let uid = uid.clone();
@@ -192,13 +191,16 @@ async fn start_shim(
     let pid = runtime::launch(&node.config.shim, template, &dir, &spec, network)
         .await?
         .pid;
-    // Before the first container, which inherits the shim's cgroup in the hierarchies without controllers.
+    leave_unit(node, pid).await;
+    Ok(connect(node, uid).await.map_err(SandboxError::Connect)?.0)
+}
+
+/// Moves a new shim or keeper out of the agent's cgroup. Its children inherit that in the hierarchies without controllers.
+pub async fn leave_unit(node: &Node, pid: i32) {
     let cgroup = node.runtime_cgroup.clone();
     if let Ok(Err(error)) = spawn_blocking(move || cgroup.add(pid)).await {
         tracing::warn!(%error, "the pod ends with the agent's unit, unless KillMode=process");
     }
-    let connected = connect(node, uid, &dir).await;
-    Ok(connected.map_err(SandboxError::Connect)?.0)
 }
 
 /// Returns whether all images of a pod are on the node, and hold Wasm. For other pods the static shim is smaller, and
@@ -229,20 +231,14 @@ async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), ConfigError
     })
 }
 
-/// Connects to the pod's shim, and forwards its events to the pod controller.
+/// Connects to the pod's shim or keeper, and forwards its events to the pod controller.
 ///
 /// # Errors
 /// If the shim does not answer.
-pub async fn connect(
-    node: &Arc<Node>,
-    uid: &str,
-    dir: &Path,
-) -> io::Result<(ShimClient, Vec<sampan_shim::ContainerState>)> {
+pub async fn connect(node: &Arc<Node>, uid: &str) -> io::Result<(ShimClient, Vec<sampan_shim::ContainerState>)> {
     let (inputs, of) = (node.inputs.clone(), uid.to_owned());
-    ShimClient::connect(dir, move |event| {
-        drop(inputs.send(AgentEvent::ShimEvent { uid: of.clone(), event }))
-    })
-    .await
+    let on_event = move |event| drop(inputs.send(AgentEvent::ShimEvent { uid: of.clone(), event }));
+    node.keepers.watch(uid, &node.shim_dir(uid), on_event).await
 }
 
 /// Returns the node's addresses, which pods with `hostNetwork` have.
@@ -269,7 +265,7 @@ pub async fn remove(node: Arc<Node>, desired: Desired, link: Option<ShimClient>)
     // The exit codes go with the sandbox. An agent that is killed now finds them in the pod's record.
     node.records.barrier().await;
     let begun = std::time::Instant::now();
-    node.removals.run(tear_down(&node, &desired, link)).await;
+    node.turns.removals.run(tear_down(&node, &desired, link)).await;
     addresses::release(node.clone(), desired.uid.clone()).await;
     node.counters.operation("remove_podsandbox", begun, true);
     let dir = node.volumes_dir(&desired.uid);
@@ -282,7 +278,7 @@ pub async fn remove(node: Arc<Node>, desired: Desired, link: Option<ShimClient>)
 
 async fn tear_down(node: &Arc<Node>, desired: &Desired, link: Option<ShimClient>) {
     let uid = &desired.uid;
-    if let Some(link) = link {
+    if let Some(link @ ShimClient::Own(_)) = link {
         let _ = timeout(SHUTDOWN_TIMEOUT, link.call(Request::Shutdown)).await;
     }
     if let Err(error) = clear_remains(node, uid).await {
@@ -297,6 +293,10 @@ async fn tear_down(node: &Arc<Node>, desired: &Desired, link: Option<ShimClient>
 /// Ends the pod's shim with its containers, and removes what is outside of their namespaces. Volumes remain for the
 /// next sandbox.
 pub async fn clear_remains(node: &Arc<Node>, uid: &str) -> io::Result<()> {
+    let keeper = node.keepers.of(uid);
+    if let Some(keeper) = &keeper {
+        dormant::remove(node, uid, keeper).await?;
+    }
     let (node, uid) = (node.clone(), uid.to_owned());
     let work = move || {
         let uid = uid.as_str();
@@ -304,7 +304,7 @@ pub async fn clear_remains(node: &Arc<Node>, uid: &str) -> io::Result<()> {
         if let Some(info) = runtime::alive(&shim_dir) {
             end_shim(info)?;
         }
-        if node.config.rootless {
+        if node.config.rootless || keeper.is_some() {
             return remove_dirs(&node, uid);
         }
         sampan_shim::sweep_cgroups(&node.cgroup(uid))?;

@@ -12,6 +12,7 @@ use crate::{
 use k8s_openapi::api::core::v1::Pod;
 use sampan_container::{Kind, Prepared};
 use sampan_devices::Edits;
+use sampan_keeper::protocol::Request as KeeperRequest;
 use sampan_shim::{ContainerSpec, ErrorKind, Reply, Request};
 use std::{sync::Arc, time::Instant};
 use tokio::task::spawn_blocking;
@@ -26,12 +27,16 @@ pub async fn start(
     attempt: u32,
 ) {
     let (uid, begun) = (desired.uid.clone(), Instant::now());
-    let started = try_start(&node, desired, link, ips, index, attempt).await;
+    let started = try_start(&node, desired, link.clone(), ips, index, attempt).await;
     node.counters.operation("start_container", begun, started.is_ok());
     if let Err(failure) = started {
         if !node.pod_dir(&uid).exists() {
             // The pod was removed before its image was ready, so the image may have been recorded as used afterwards.
             node.images.release(&uid);
+        }
+        // The loss of the sandbox has its own report, and this one would be taken for that of the start in the next.
+        if link.is_some_and(|link| link.is_closed()) {
+            return;
         }
         let report = match failure {
             StartFailure::NotStarted(message) => Report::NotStarted {
@@ -105,7 +110,12 @@ async fn try_start(
         sources,
         wasm_kind,
     };
-    create(&link, builder, prepared, edits, index).await
+    let is_dormant = builder.desired.is_dormant;
+    let created = Box::pin(create(&link, builder, prepared, edits, index));
+    if is_dormant {
+        return node.turns.dormant_starts.run(created).await;
+    }
+    created.await
 }
 
 /// Returns the error of a container that lacks an object. While no server answers its status reaches nobody, so the log
@@ -125,6 +135,10 @@ async fn create(
     edits: Edits,
     index: Index,
 ) -> Result<(), StartFailure> {
+    if link.is_closed() {
+        // The files of the container may be those of the next sandbox by now.
+        return Err(not_created(CallError::Gone).into());
+    }
     let (node, container) = (builder.node.clone(), builder.container.clone());
     let uid = builder.desired.uid.clone();
     let warn = |reason: &'static str, message: String| node.warn(&uid, Some(index), reason, message);
@@ -133,13 +147,20 @@ async fn create(
     }
     let (pod, span) = (builder.desired.pod.clone(), tracing::Span::current());
     // The image lease is released once the spec is built: by then the image is recorded as used by the pod.
-    let mut spec = spawn_blocking(move || span.in_scope(|| builder.spec(prepared)))
+    let (mut spec, listen) = spawn_blocking(move || span.in_scope(|| builder.spec(prepared)))
         .await
         .map_err(not_created)??;
     edits.apply(&mut spec, |name| {
         container.env.iter().flatten().any(|own| own.name == name)
     });
-    match link.call(request(&pod, spec)).await {
+    let started = match link {
+        ShimClient::Own(_) => link.call(request(&pod, spec)).await,
+        ShimClient::Kept { keeper, uid } => {
+            let spec = Box::new(spec);
+            keeper.call(uid, KeeperRequest::Start { spec, listen }).await
+        }
+    };
+    match started {
         Ok(Reply::Started { warnings, .. }) => {
             // The controller exists only once a container has needed it.
             node.data_plane_cgroup.prefer();

@@ -5,6 +5,7 @@ use crate::{
     config::{AgentConfig, sweep_network},
     node::{record::PodRecord, stored_objects},
     reconcile::Desired,
+    runtime::Keepers,
 };
 use futures::future::join_all;
 use sampan_atomic_file::ignoring;
@@ -75,9 +76,13 @@ impl StoppedNode {
         if let Some(range) = directory::last_pod_range(&earlier) {
             earlier.pod_cidr = range;
         }
+        let keepers = Keepers::find(earlier.keepers_dir()).await;
         let pods = self.pods.iter();
         // Without a shim nothing runs, and the next agent kills one that does not answer.
-        join_all(pods.map(|(dir, pod)| stop_pod(&earlier, &self.store, dir, pod.clone()).instrument(pod.span()))).await;
+        join_all(
+            pods.map(|(dir, pod)| stop_pod(&earlier, &self.store, &keepers, dir, pod.clone()).instrument(pod.span())),
+        )
+        .await;
         sweep_network(&earlier);
     }
 }

@@ -16,12 +16,12 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::Container;
 use sampan_atomic_file::{Fsync, ignoring};
-use sampan_container::{ImageConfig, Reference};
+use sampan_container::{Digest, ImageConfig, Reference};
 use sampan_network::dns;
 use sampan_shim::{ContainerSpec, Rootfs, User};
-use sampan_wasm::{KeyValueSpec, Kind, Mount, Proxies, Route, WorkloadSpec};
+use sampan_wasm::{Dormant, KeyValueSpec, Kind, Mount, Proxies, Route, WorkloadSpec};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, Read},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -37,6 +37,8 @@ const DEFAULT_PORT: u16 = 8080;
 const SPIN_PORT: u16 = 80;
 /// User and group of a container with `runAsNonRoot` if neither its pod nor its image names one: an artifact cannot.
 const NOBODY: &str = "65534:65534";
+/// Time without a request after which a dormant pod sleeps, unless it names one.
+const DEFAULT_IDLE_SECONDS: u32 = 10;
 /// Limit in bytes of the spec that the runner reads.
 const MAX_SPEC: usize = 4 << 20;
 
@@ -54,6 +56,7 @@ pub struct WasmImage {
 /// Inputs of a runner's spec.
 pub struct Runner<'a> {
     pub builder: &'a ContainerSpecBuilder,
+    pub manifest: Digest,
     pub image: WasmImage,
     pub places: &'a VolumePaths,
     pub variables: &'a BTreeMap<String, String>,
@@ -61,11 +64,11 @@ pub struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Returns the container spec of the runner. Blocks.
+    /// Returns the container spec of the runner, and the addresses at which it listens. Blocks.
     ///
     /// # Errors
     /// If the pod has a field that a Wasm container cannot honour, or the runner's files cannot be written.
-    pub fn spec(&self, base: ContainerSpec) -> Result<ContainerSpec, ConfigError> {
+    pub fn spec(&self, base: ContainerSpec) -> Result<(ContainerSpec, Vec<SocketAddr>), ConfigError> {
         let ContainerSpecBuilder {
             node,
             desired,
@@ -86,6 +89,9 @@ impl Runner<'_> {
         let mut workload = self.workload(&base, &security, home.as_deref())?;
         workload.user = Some(user.uid).filter(|uid| *uid != 0);
         self.apply_annotations(&mut workload)?;
+        if desired.is_dormant {
+            self.make_dormant(&mut workload)?;
+        }
         workload.proxies = Proxies::from_variables(self.variables);
         let given = workload.give_mounts_to_routes(self.variables);
         given.map_err(|error| ConfigError::config(error.to_string()))?;
@@ -101,7 +107,7 @@ impl Runner<'_> {
         capabilities.extend(workload.user.map(|_| "CAP_SETUID".to_owned()));
         let sampan = fs::canonicalize(&node.config.sampan).unwrap_or_else(|_| node.config.sampan.clone());
         let text = |path: PathBuf| path.to_string_lossy().into_owned();
-        Ok(ContainerSpec {
+        let spec = ContainerSpec {
             rootfs: Rootfs::Host,
             args: vec![text(sampan), "__wasm".to_owned(), "--spec".to_owned(), text(file)],
             env: env::environment(&[], &trust_variables(), &container.name),
@@ -116,7 +122,39 @@ impl Runner<'_> {
             no_new_privileges: true,
             limits: runner_limits(node, &self.limits),
             ..base
-        })
+        };
+        Ok((spec, workload.listen))
+    }
+
+    fn make_dormant(&self, workload: &mut WorkloadSpec) -> Result<(), ConfigError> {
+        let (node, desired) = (&self.builder.node, &self.builder.desired);
+        let idle = pod::wasm::settings(&desired.pod)?.idle_seconds;
+        let own: Vec<IpAddr> = self
+            .builder
+            .facts
+            .pod_ips
+            .iter()
+            .filter_map(|ip| ip.parse().ok())
+            .collect();
+        // A wildcard would take the port from the keeper's other pods.
+        let ports: BTreeSet<u16> = workload.listen.iter().map(SocketAddr::port).collect();
+        let at_each = |port: u16| own.iter().map(move |ip| SocketAddr::new(*ip, port));
+        workload.listen = ports.into_iter().flat_map(at_each).collect();
+        workload.dormant = Some(Dormant {
+            idle_ms: u64::from(idle.unwrap_or(DEFAULT_IDLE_SECONDS)) * 1000,
+            addresses: if node.config.rootless { Vec::new() } else { own },
+            etc: node.etc_dir(&desired.uid),
+        });
+        // Without a digest, each wake would read the module.
+        if workload.digest.is_none() && workload.routes.is_empty() {
+            let module = fs::read(&workload.module).map_err(not_created)?;
+            workload.digest = Some(Digest::of(&module).to_string());
+        }
+        if let Err(error) = node.images.pinned.pin(self.manifest, workload) {
+            let message = format!("cannot pin the compiled code, so a wake may have to compile it: {error}");
+            node.warn(&desired.uid, None, "Degraded", message);
+        }
+        Ok(())
     }
 
     /// Returns the container's user with its home. A node without root has none to switch to.

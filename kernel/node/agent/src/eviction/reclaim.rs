@@ -23,6 +23,9 @@ impl ImageCollector {
             (image.manifest, known.copied().unwrap_or(now))
         };
         self.0 = images.iter().map(last_needed).collect();
+        let (shared, known) = (node.images.clone(), in_use.clone());
+        // A pod may have started meanwhile.
+        let _ = tokio::task::spawn_blocking(move || shared.pinned.retain(|| &known | &shared.used())).await;
         if !is_full() {
             return;
         }

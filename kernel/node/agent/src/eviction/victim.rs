@@ -14,7 +14,10 @@ const MIN_INODES: u64 = 200;
 /// Returns the pod to evict, and the message for it. Blocks.
 pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Option<(Desired, String)> {
     let signal = shortage.signal;
-    let (pod, used) = first(pods.iter().zip(usage(node, pods, signal)), signal)?;
+    let measured = pods.iter().zip(usage(node, pods, signal));
+    // The end of a sleeper frees only its files.
+    let useful = measured.filter(|(pod, _)| signal.is_of_disk() || !node.keepers.is_asleep(&pod.uid));
+    let (pod, used) = first(useful, signal)?;
     let [threshold, available, used, requested] =
         [shortage.threshold, shortage.available, used, request(pod, signal)].map(|amount| signal.quantity(amount));
     let message = format!(
@@ -62,7 +65,9 @@ fn request(desired: &Desired, signal: Signal) -> u64 {
 /// Returns what each pod uses. Without cgroups, memory and processes count as 0.
 fn usage(node: &Node, pods: &[Desired], signal: Signal) -> Vec<u64> {
     let on_disk = pods.iter().map(|pod| node.disk_usage(&pod.uid));
-    let cgroups = pods.iter().map(|pod| node.cgroup(&pod.uid));
+    let cgroups = pods
+        .iter()
+        .map(|pod| node.current_cgroup(&pod.uid, node.cgroup(&pod.uid)));
     let meter = sampan_shim::CgroupMeter::detect();
     match signal {
         Signal::Memory => cgroups.map(|name| meter.usage(&name).memory.unwrap_or(0)).collect(),

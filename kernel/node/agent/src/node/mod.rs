@@ -9,7 +9,7 @@ pub mod view;
 
 use self::{
     counters::Counters, event::AgentEvent, objects::ObjectCache, record::RecordWriter, stored_objects::StoredObjects,
-    turns::Turns, view::PodViews,
+    turns::NodeTurns, view::PodViews,
 };
 use crate::{
     apparmor::AppArmor,
@@ -20,7 +20,7 @@ use crate::{
     logs::layout,
     pod::DownwardApiContext,
     reconcile::{Actual, Desired, Index, PodEvent, Report},
-    runtime::Template,
+    runtime::{Keepers, Template},
 };
 use parking_lot::Mutex;
 use sampan_client::{BatchWriter, ControlPlane};
@@ -32,7 +32,7 @@ use sampan_network::{
     interfaces::{AddressPool, Addresses, Bandwidth, VethPair},
 };
 use sampan_node_plugins::{PluginHost, ipam};
-use sampan_shim::RuntimeCgroup;
+use sampan_shim::{CgroupMeter, CgroupUsage, RuntimeCgroup};
 use sampan_storage::{DiskUsage, Storage, disk_usage};
 use sampan_tls::{Credentials, Renewer};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
@@ -65,9 +65,8 @@ pub struct Node {
     pub runtime_cgroup: RuntimeCgroup,
     pub data_plane_cgroup: RuntimeCgroup,
     pub template: Option<Template>,
-    /// Removals have turns of their own, so that no new pod waits for thousands of them.
-    pub creations: Turns,
-    pub removals: Turns,
+    pub keepers: Keepers,
+    pub turns: NodeTurns,
     pub apparmor: AppArmor,
     /// The node's addresses on the pod network.
     pub gateway: Addresses,
@@ -152,6 +151,25 @@ impl Node {
         format!("{}/{uid}", self.config.cgroup)
     }
 
+    /// Returns the cgroup with the processes of a pod or container: `usual`, or that of a dormant pod's runner.
+    pub fn current_cgroup(&self, uid: &str, usual: String) -> String {
+        let of_runner = self.keepers.activity(uid).and_then(|activity| activity.cgroup);
+        of_runner.unwrap_or(usual)
+    }
+
+    /// Measures the cgroup of a pod or container. The processor time of a dormant pod is that of all its runners.
+    pub fn usage(&self, meter: &CgroupMeter, uid: &str, cgroup: &str) -> CgroupUsage {
+        let Some(activity) = self.keepers.activity(uid).filter(|_| !self.config.rootless) else {
+            return meter.usage(cgroup);
+        };
+        let mut usage = activity.cgroup.map(|name| meter.usage(&name)).unwrap_or_default();
+        if activity.asleep {
+            [usage.cpu_micros, usage.memory, usage.memory_with_caches] = [Some(0); 3];
+        }
+        usage.cpu_micros = usage.cpu_micros.map(|micros| micros + activity.cpu_micros);
+        usage
+    }
+
     /// Returns the name that marks network interfaces as this node's.
     pub fn interface_owner(&self) -> String {
         self.config.data.to_string_lossy().into_owned()
@@ -170,11 +188,13 @@ impl Node {
 
     /// Returns a pod with a network interface, as `sampan-network` expects it.
     pub fn local_pod(&self, desired: &Desired, addresses: Addresses) -> LocalPod {
+        let keeper = self.keepers.of(&desired.uid);
+        let shared = keeper.and_then(|keeper| self.config.keeper_veth(&keeper.id, self.mtu));
         LocalPod {
             uid: desired.uid.clone(),
             namespace: desired.namespace.clone(),
             name: desired.name.clone(),
-            interface: self.veth(&desired.uid, addresses).name(),
+            interface: shared.map_or_else(|| self.veth(&desired.uid, addresses).name(), |veth| veth.name()),
             addresses,
             host_ports: host_ports(&desired.pod),
         }

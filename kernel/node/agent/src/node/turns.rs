@@ -10,6 +10,16 @@ const TURNS: usize = 16;
 /// Work that takes longer continues without a turn, so a pod that waits for a volume or an image does not block others.
 const MAX_TURN: Duration = Duration::from_secs(2);
 
+/// Each sort of work has turns of its own, so that no new pod waits for thousands of removals.
+#[derive(Default)]
+pub struct NodeTurns {
+    pub creations: Turns,
+    pub removals: Turns,
+    /// The first runs of dormant pods, and the updates of their volumes.
+    pub dormant_starts: Turns,
+    pub dormant_volumes: Turns,
+}
+
 pub struct Turns {
     free: Semaphore,
     max_turn: Duration,

@@ -22,6 +22,8 @@ pub struct Actual {
     pub endpoint: Endpoint,
     /// Known only for an endpoint that is being stopped, and that has a network of its own.
     pub accepted: Option<Accepted>,
+    /// Whether it is a dormant pod whose container runs without a process.
+    pub is_asleep: bool,
     /// Set while the pod is being stopped.
     pub stop: Option<Stop>,
     /// The final result. Phase, reason and message no longer change.

@@ -30,6 +30,8 @@ pub struct Desired {
     pub has_api_volumes: bool,
     /// True if it has limits of local storage that the kernel does not enforce.
     pub limits_storage: bool,
+    /// True if its process ends while it is idle.
+    pub is_dormant: bool,
 }
 
 /// Deletion of the pod.
@@ -152,6 +154,15 @@ impl Desired {
         self.deletion == Deletion::Graceful(0) && phase.is_some_and(is_finished)
     }
 
+    /// As [`Desired::new`], for a pod that is kept. Parsed lists have room for four items, of kilobytes each for containers
+    /// and volumes; those of a clone have none to spare.
+    pub fn compact(mut pod: Pod) -> Self {
+        pod.metadata.managed_fields = None;
+        let mut desired = Desired::new(Arc::new(pod.clone()));
+        desired.containers.shrink_to_fit();
+        desired
+    }
+
     /// Reads the desired state from a pod.
     pub fn new(pod: Arc<Pod>) -> Self {
         let spec = pod.spec.clone().unwrap_or_default();
@@ -193,6 +204,7 @@ impl Desired {
             has_api_volumes: spec.volumes.iter().flatten().any(is_from_api)
                 || crate::pod::api_access::automounts(&spec),
             limits_storage: limits_storage(&spec),
+            is_dormant: crate::pod::runtime_class::is_dormant(&pod),
             pod,
         }
     }

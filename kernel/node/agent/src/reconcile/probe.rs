@@ -37,7 +37,13 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
             // Only the startup probe runs until it has succeeded.
             let its_turn = (*kind == ProbeKind::Startup) != container.started;
             let its_turn = its_turn && (!is_stopping || *kind == ProbeKind::Readiness);
-            let Some(probe) = spec.probe(*kind).filter(|_| its_turn && !probing.under_way) else {
+            // A probe wakes a sleeper, so only one that has yet to pass goes on.
+            let has_passed = probing.failures == 0 && (container.ready || *kind == ProbeKind::Liveness);
+            let is_paused = actual.is_asleep && has_passed;
+            let Some(probe) = spec
+                .probe(*kind)
+                .filter(|_| its_turn && !is_paused && !probing.under_way)
+            else {
                 continue;
             };
             if now < probing.due {

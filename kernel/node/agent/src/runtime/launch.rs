@@ -48,6 +48,29 @@ pub async fn launch(
     spec: &PodSpec,
     network: Option<fs::File>,
 ) -> Result<ShimInfo, LaunchError> {
+    prepare(dir, spec).await?;
+    if let Some(template) = template {
+        match template.fork(dir, network.as_ref()).await {
+            Ok(shim) => return ready_or_killed(shim).await,
+            Err(error) => tracing::warn!(%error, "the template does not answer, so a Wasm pod takes more memory"),
+        }
+    }
+    execute(binary, client::command(binary, dir), network).await
+}
+
+/// As [`launch`], for a keeper. `cache` has the compiled code.
+pub async fn launch_keeper(
+    binary: &Path,
+    dir: &Path,
+    cache: &Path,
+    spec: &PodSpec,
+    network: Option<fs::File>,
+) -> Result<ShimInfo, LaunchError> {
+    prepare(dir, spec).await?;
+    execute(binary, sampan_keeper::command(binary, dir, cache), network).await
+}
+
+async fn prepare(dir: &Path, spec: &PodSpec) -> Result<(), LaunchError> {
     let (place, spec) = (dir.to_owned(), spec.clone());
     let written = spawn_blocking(move || write_spec(&place, &spec)).await;
     written
@@ -55,20 +78,21 @@ pub async fn launch(
         .map_err(|source| LaunchError::Write {
             path: dir.to_owned(),
             source,
-        })?;
-    if let Some(template) = template {
-        match template.fork(dir, network.as_ref()).await {
-            Ok(shim) => return ready_or_killed(shim).await,
-            Err(error) => tracing::warn!(%error, "the template does not answer, so a Wasm pod takes more memory"),
-        }
-    }
+        })
+}
+
+async fn execute(
+    binary: &Path,
+    command: io::Result<std::process::Command>,
+    network: Option<fs::File>,
+) -> Result<ShimInfo, LaunchError> {
     let failed = |source| LaunchError::Spawn {
         path: binary.to_owned(),
         source,
     };
     // No code runs between fork and exec, so the start takes equally long for an agent of any size. The shim leaves the
     // session by itself. Its errors go to a file, since a pipe would break when the agent ends.
-    let mut child = Command::from(client::command(binary, dir).map_err(failed)?)
+    let mut child = Command::from(command.map_err(failed)?)
         .stdin(network.map_or_else(Stdio::null, Stdio::from))
         .spawn()
         .map_err(failed)?;

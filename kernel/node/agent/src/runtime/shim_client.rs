@@ -1,9 +1,11 @@
 //! Async client of a shim: matches replies to calls by number, and forwards events in order.
+use super::keeper::Keeper;
+use sampan_keeper::protocol::Request as KeeperRequest;
 use sampan_shim::{Call, ContainerState, Event, MAX_LINE, Message, Outcome, Reply, Request, ShimError};
 use sampan_supervision::spawn_loop;
-use std::{collections::HashMap, io, os::fd::AsRawFd, path::Path};
+use std::{collections::HashMap, io, os::fd::AsRawFd, path::Path, sync::Arc};
 use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::{
         UnixStream,
         unix::{OwnedReadHalf, OwnedWriteHalf},
@@ -19,6 +21,8 @@ const READ_BUFFER: usize = 1024;
 #[derive(Debug)]
 pub enum ShimEvent {
     Event(Event),
+    /// A dormant pod has woken or fallen asleep.
+    Activity,
     /// The connection was closed: the shim is gone.
     Closed,
 }
@@ -33,12 +37,17 @@ pub enum CallError {
     Gone,
 }
 
-type ReplySender = oneshot::Sender<Result<Reply, CallError>>;
+pub(super) type ReplySender = oneshot::Sender<Result<Reply, CallError>>;
 
 /// A connection to a shim. Clones share it; it closes with the last one.
-#[derive(Clone, Debug)]
-pub struct ShimClient {
-    calls: mpsc::UnboundedSender<(Request, ReplySender)>,
+#[derive(Clone)]
+pub enum ShimClient {
+    Own(mpsc::UnboundedSender<(Request, ReplySender)>),
+    /// The keeper of a dormant pod answers for it.
+    Kept {
+        keeper: Arc<Keeper>,
+        uid: String,
+    },
 }
 
 impl ShimClient {
@@ -53,7 +62,6 @@ impl ShimClient {
     ) -> io::Result<(Self, Vec<ContainerState>)> {
         let (reader, writer) = dial(dir).await?.into_split();
         let (calls, receiver) = mpsc::unbounded_channel();
-        let link = ShimClient { calls };
         let conversation = ShimConnection {
             writer,
             receiver,
@@ -66,8 +74,13 @@ impl ShimClient {
                 .run(BufReader::with_capacity(READ_BUFFER, reader))
                 .in_current_span(),
         );
-        match link.call(Request::Watch).await {
-            Ok(Reply::State { containers }) => Ok((link, containers)),
+        ShimClient::Own(calls).watch().await
+    }
+
+    pub(super) async fn watch(self) -> io::Result<(Self, Vec<ContainerState>)> {
+        let answer = self.call(Request::Watch).await;
+        match answer {
+            Ok(Reply::State { containers }) => Ok((self, containers)),
             Ok(_) => Err(io::Error::other("the shim did not answer with its state")),
             Err(error) => Err(io::Error::other(error.to_string())),
         }
@@ -78,10 +91,28 @@ impl ShimClient {
     /// # Errors
     /// The shim's error, or that the shim is gone.
     pub async fn call(&self, request: Request) -> Result<Reply, CallError> {
+        let calls = match self {
+            ShimClient::Own(calls) => calls,
+            ShimClient::Kept { keeper, uid } => return keeper.call(uid, KeeperRequest::Shim(request)).await,
+        };
         let (answer, wait) = oneshot::channel();
-        self.calls.send((request, answer)).map_err(|_| CallError::Gone)?;
+        calls.send((request, answer)).map_err(|_| CallError::Gone)?;
         wait.await.map_err(|_| CallError::Gone)?
     }
+
+    pub fn is_closed(&self) -> bool {
+        match self {
+            ShimClient::Own(calls) => calls.is_closed(),
+            ShimClient::Kept { keeper, .. } => keeper.is_closed(),
+        }
+    }
+}
+
+pub(super) fn reply(caller: ReplySender, result: Outcome) {
+    let _ = caller.send(match result {
+        Outcome::Ok(reply) => Ok(reply),
+        Outcome::Error(error) => Err(error.into()),
+    });
 }
 
 /// Connects to the socket of the shim of `dir`.
@@ -134,10 +165,7 @@ impl ShimConnection {
             Ok(Message::Event(event)) => (self.on_event)(ShimEvent::Event(event)),
             Ok(Message::Reply { id, result }) => {
                 if let Some(answer) = self.waiting.remove(&id) {
-                    let _ = answer.send(match result {
-                        Outcome::Ok(reply) => Ok(reply),
-                        Outcome::Error(error) => Err(error.into()),
-                    });
+                    reply(answer, result);
                 }
             }
             // A newer shim may send messages that this agent does not know.
@@ -147,7 +175,7 @@ impl ShimConnection {
 }
 
 /// Appends to `line` until it is complete. Cancel-safe. Returns false at the end of the stream.
-async fn read_line(reader: &mut BufReader<OwnedReadHalf>, line: &mut Vec<u8>) -> io::Result<bool> {
+pub(super) async fn read_line(reader: &mut (impl AsyncBufRead + Unpin), line: &mut Vec<u8>) -> io::Result<bool> {
     loop {
         let available = reader.fill_buf().await?;
         if available.is_empty() {
@@ -170,7 +198,6 @@ async fn read_line(reader: &mut BufReader<OwnedReadHalf>, line: &mut Vec<u8>) ->
 mod tests {
     use super::*;
     use serde_json::{Value, json};
-    use std::sync::Arc;
 
     #[tokio::test]
     async fn replies_find_their_calls_and_events_keep_their_order() {

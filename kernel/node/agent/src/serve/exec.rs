@@ -68,6 +68,10 @@ async fn open(node: &Node, start: &rpc::ExecStart) -> Result<Session, ApiError> 
     if !container.alive {
         return Err(not_running());
     }
+    if node.keepers.of(&view.uid).is_some() {
+        let message = format!("pod {pod} is dormant, so it has no exec or attach: use `sampan logs -f {pod}`");
+        return Err(ApiError::bad_request(message));
+    }
     let request = request(start, container.name.clone())?;
     let opened = Session::open(&node.shim_dir(&view.uid), request).await;
     opened.map_err(|error| match error {

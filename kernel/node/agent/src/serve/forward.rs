@@ -107,8 +107,9 @@ async fn connect(node: &Arc<Node>, to: &rpc::PortForwardRequest) -> Result<tokio
         .ok_or_else(|| ApiError::not_found(&Key::new("pods", &to.namespace, &to.pod)))?;
     let pod = format!("pod {}/{}", to.namespace, to.pod);
     let not_there = |why: String| ApiError::new(Reason::Unavailable, format!("{pod}: {why}"));
-    // Without a network namespace the pod has a loopback address.
-    let (addresses, namespace) = match &node.network {
+    // A pod without a network namespace of its own is reached from the node.
+    let own_network = node.network.as_ref().filter(|_| node.keepers.of(&view.uid).is_none());
+    let (addresses, namespace) = match own_network {
         None => {
             let address = node.addresses.lock().of(&view.uid);
             let address = address.ok_or_else(|| not_there("it has no address yet".to_owned()))?;

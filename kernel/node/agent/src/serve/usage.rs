@@ -29,6 +29,19 @@ pub async fn sample(node: Arc<Node>, with_details: bool) -> Result<rpc::UsageRes
     })
 }
 
+/// Returns which dormant pods of a namespace sleep; empty stands for all.
+pub fn dormant_pods(node: &Node, wanted: &str) -> rpc::ListDormantPodsResponse {
+    let mut found = rpc::ListDormantPodsResponse::default();
+    for ((namespace, _), view) in node.views.all() {
+        if (wanted.is_empty() || namespace == wanted)
+            && let Some(activity) = node.keepers.activity(&view.uid)
+        {
+            found.asleep.insert(view.uid, activity.asleep);
+        }
+    }
+    found
+}
+
 /// Returns the machine's processor time in microseconds, and its memory in use in bytes.
 pub fn of_machine() -> (Option<u64>, Option<u64>) {
     let file = |path: &str| fs::read_to_string(path).unwrap_or_default();
@@ -61,6 +74,7 @@ fn pods(node: &Node) -> Vec<rpc::PodUsage> {
             pods.push(rpc::PodUsage {
                 namespace,
                 name,
+                asleep: node.keepers.is_asleep(&view.uid),
                 uid: view.uid,
                 containers,
                 details: None,
@@ -73,7 +87,7 @@ fn pods(node: &Node) -> Vec<rpc::PodUsage> {
         for pod in &mut pods {
             let of_pod = node.cgroup(&pod.uid);
             for container in &mut pod.containers {
-                let usage = meter.usage(&format!("{of_pod}/{}", container.name));
+                let usage = node.usage(&meter, &pod.uid, &format!("{of_pod}/{}", container.name));
                 container.cpu_micros = usage.cpu_micros;
                 container.memory_bytes = usage.memory;
             }

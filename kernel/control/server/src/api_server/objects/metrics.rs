@@ -14,7 +14,7 @@ const WINDOW: Duration = Duration::from_millis(500);
 /// Timeout of a node's answer.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Two samples of a node.
+/// Two samples of a node, with their pods sorted by uid.
 struct Samples {
     first: rpc::NodeUsage,
     second: rpc::NodeUsage,
@@ -79,7 +79,9 @@ impl Reader {
     async fn counters(&self, node: &str) -> Result<rpc::NodeUsage, ApiError> {
         let response = tokio::time::timeout(TIMEOUT, runtime::usage(&self.nodes, node, false)).await;
         let late = |_| ApiError::unavailable(format!("node \"{node}\" did not answer within {TIMEOUT:?}"));
-        Ok(response.map_err(late)??.nodes.pop().unwrap_or_default())
+        let mut usage = response.map_err(late)??.nodes.pop().unwrap_or_default();
+        usage.pods.sort_unstable_by(|a, b| a.uid.cmp(&b.uid));
+        Ok(usage)
     }
 }
 
@@ -114,7 +116,10 @@ impl Samples {
     }
 
     fn containers(&self, uid: &str) -> Option<Vec<Value>> {
-        let [before, now] = [&self.first, &self.second].map(|node| node.pods.iter().find(|pod| pod.uid == uid));
+        let [before, now] = [&self.first, &self.second].map(|node| {
+            let found = node.pods.binary_search_by(|pod| pod.uid.as_str().cmp(uid));
+            node.pods.get(found.ok()?)
+        });
         let one = |container: &rpc::ContainerUsage| {
             let earlier = before?.containers.iter().find(|known| known.name == container.name)?;
             let usage = self.usage(earlier.cpu_micros, container.cpu_micros, container.memory_bytes)?;

@@ -260,3 +260,18 @@ fn a_warning_is_a_success_with_an_event() {
     });
     assert!(fixture.condition("Ready") && fixture.has_event("ProbeWarning: Readiness probe warning: moved"));
 }
+
+#[test]
+fn the_probes_of_a_sleeper_pause_once_they_have_passed() {
+    let mut fixture = probed("readinessProbe", http());
+    fixture.actual.is_asleep = true;
+    let ask = run(&mut fixture);
+    assert!(matches!(ask[..], [Action::Probe { .. }]));
+    answer(&mut fixture, ProbeKind::Readiness, true);
+    assert_eq!((fixture.after(60_000), fixture.wake_at), (vec![], None));
+    fixture.actual.is_asleep = false;
+    assert_eq!(fixture.turn(), ask);
+    answer(&mut fixture, ProbeKind::Readiness, false);
+    fixture.actual.is_asleep = true;
+    assert_eq!(fixture.after(10_000), ask, "sleep hides no failure");
+}

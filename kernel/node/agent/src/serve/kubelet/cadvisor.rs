@@ -133,14 +133,15 @@ fn machine() -> Row {
 }
 
 fn row(node: &Node, meter: &CgroupMeter, pod: &Pod<'_>, container: &Container<'_>, now: u64) -> Row {
-    let (desired, cgroup) = (pod.desired, container.cgroup.as_str());
+    let desired = pod.desired;
+    let cgroup = &node.current_cgroup(&desired.uid, container.cgroup.clone());
     let spec = desired.container(container.index);
     let limits = spec.and_then(|spec| limits(&desired.pod, spec, node.identity.memory).ok());
     let quota = limits.and_then(|limits| limits.milli_cpu);
     Row {
         labels: labels(&[
             ("container", container.name),
-            ("id", &format!("/{cgroup}")),
+            ("id", &format!("/{}", container.cgroup)),
             ("image", container.image),
             ("name", container.id),
             ("namespace", &desired.namespace),

@@ -23,6 +23,7 @@ pub fn text(node: &Node, pods: &Pods) -> String {
     operations(&mut page, node);
     certificate(&mut page, node);
     wasm_servers(&mut page, node, pods);
+    dormant_pods(&mut page, node, pods);
     let mut process = Exposition::default();
     sampan_metrics::process::add(&mut process);
     page.text + &process.text()
@@ -130,6 +131,16 @@ fn certificate(page: &mut Page, node: &Node) {
         page.metric(COUNTER, name, "Renewals of the node's certificate that failed.");
         page.add("", node.counters.failed_renewals.load(Ordering::Relaxed) as f64);
     }
+}
+
+fn dormant_pods(page: &mut Page, node: &Node, pods: &Pods) {
+    let all = Vec::from_iter(pods.iter().filter_map(|(pod, _)| node.keepers.activity(&pod.uid)));
+    let asleep = all.iter().filter(|activity| activity.asleep).count();
+    page.metric(GAUGE, "sampan_dormant_pods", "Dormant pods whose container runs.");
+    page.add(&labels(&[("state", "asleep")]), asleep as f64);
+    page.add(&labels(&[("state", "awake")]), (all.len() - asleep) as f64);
+    page.metric(COUNTER, "sampan_dormant_wakes_total", "Wakes of dormant pods.");
+    page.add("", node.keepers.wakes() as f64);
 }
 
 fn wasm_servers(page: &mut Page, node: &Node, pods: &Pods) {

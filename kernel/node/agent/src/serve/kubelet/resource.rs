@@ -9,7 +9,10 @@ pub fn text(node: &Node, pods: &Pods) -> String {
     let (mut of_pods, mut of_containers, mut starts) = (Vec::new(), Vec::new(), Vec::new());
     for pod in sample::running(node, pods, &meter) {
         let (namespace, name) = (("namespace", &*pod.desired.namespace), ("pod", &*pod.desired.name));
-        of_pods.push((labels(&[namespace, name]), meter.usage(&pod.cgroup)));
+        of_pods.push((
+            labels(&[namespace, name]),
+            node.usage(&meter, &pod.desired.uid, &pod.cgroup),
+        ));
         for container in pod.containers {
             of_containers.push((
                 labels(&[("container", container.name), namespace, name]),

@@ -61,7 +61,7 @@ pub fn running<'a>(node: &Node, pods: &'a Pods, meter: &CgroupMeter) -> Vec<Pod<
                 image: &spec.image,
                 id: container.container_id.trim_start_matches("sampan://"),
                 started: actual.wall.of(since),
-                usage: meter.usage(&cgroup),
+                usage: node.usage(meter, &desired.uid, &cgroup),
                 cgroup,
             });
         }

@@ -212,7 +212,7 @@ impl<'a> Summary<'a> {
                 logs,
             });
         }
-        let usage = self.meter.usage(&pod.cgroup);
+        let usage = node.usage(&self.meter, &desired.uid, &pod.cgroup);
         let counters = details.and_then(|details| details.interfaces.of_pod(node, &desired.uid));
         stats::Pod {
             reference: stats::PodReference {

@@ -16,7 +16,7 @@ pub fn add(node: &Node, usage: &mut rpc::NodeUsage) {
     usage.details = Some(details(traffic, disk, &pressure));
     for pod in &mut usage.pods {
         let disk = node.disk_usage(&pod.uid).bytes;
-        let pressure = sampan_shim::cgroup_pressure(&node.cgroup(&pod.uid));
+        let pressure = sampan_shim::cgroup_pressure(&node.current_cgroup(&pod.uid, node.cgroup(&pod.uid)));
         pod.details = Some(details(traffic_of_pod(node, &pod.uid), Some(disk), &pressure));
     }
 }
