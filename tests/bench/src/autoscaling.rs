@@ -70,6 +70,11 @@ pub fn prepare(lab: &Testbed, name: &str, image: &str, address: &str) -> Result<
 
 /// Scales a workload to zero, and returns the milliseconds that a request to it takes then.
 pub fn wake(lab: &Testbed, name: &str, host: &str) -> Result<f64> {
+    scale_to_zero(lab, name)?;
+    lab.host(0).inside(|| time_request(name, (host, 80)))
+}
+
+pub fn scale_to_zero(lab: &Testbed, name: &str) -> Result<()> {
     lab.run(&["scale", &format!("deploy/{name}"), "--replicas=0"])?;
     let pods = ["get", "pods", "-l", &format!("app={name}"), "-o", "name"];
     until("the pods are gone", || {
@@ -77,16 +82,19 @@ pub fn wake(lab: &Testbed, name: &str, host: &str) -> Result<f64> {
     })?;
     // The nodes remove the pods' sandboxes meanwhile.
     std::thread::sleep(Duration::from_millis(300));
-    lab.host(0).inside(|| {
-        let started = Instant::now();
-        let mut stream = TcpStream::connect((host, 80))?;
-        stream.set_read_timeout(Some(Duration::from_secs(40)))?;
-        stream.write_all(format!("GET / HTTP/1.1\r\nHost: {name}.example\r\nConnection: close\r\n\r\n").as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        ensure!(answer.contains("hello from"), "{name} answered: {answer}");
-        Ok(started.elapsed().as_secs_f64() * 1000.0)
-    })
+    Ok(())
+}
+
+/// Returns the milliseconds from the start of a connection to the end of a workload's answer.
+pub fn time_request(name: &str, address: (&str, u16)) -> Result<f64> {
+    let started = Instant::now();
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(Duration::from_secs(40)))?;
+    stream.write_all(format!("GET / HTTP/1.1\r\nHost: {name}.example\r\nConnection: close\r\n\r\n").as_bytes())?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    ensure!(answer.contains("hello from"), "{name} answered: {answer}");
+    Ok(started.elapsed().as_secs_f64() * 1000.0)
 }
 
 pub fn under_load() -> Result<Vec<Figure>> {

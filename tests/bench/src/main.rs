@@ -67,8 +67,8 @@ enum Bench {
     Drivers,
     /// Instantiation and throughput of a Wasm command
     Wasm,
-    /// Memory of running Wasm pods and of workloads without replicas; the first answer, compared with a container; the
-    /// processor time of a request, compared with `wasmtime serve` (needs root)
+    /// Memory of running and sleeping Wasm pods and of workloads without replicas; the first answer, compared with a
+    /// container; the processor time of a request, compared with `wasmtime serve` (needs root)
     WasmDensity,
     /// Time and throughput from a pod's creation to its binding, in the cases of Kubernetes' scheduler_perf
     Scheduler,

@@ -1,5 +1,6 @@
 //! Benchmark of Wasm workloads on one node: the memory of running pods and of workloads without replicas, the first answer
-//! from zero, and the processor time of a request. Each case has a cluster of its own.
+//! from zero, the processor time of a request, and `dormant` pods. Each case has a cluster of its own.
+mod dormant;
 mod usage;
 
 use self::usage::{Memory, cpu_of_pods};
@@ -48,6 +49,9 @@ pub struct DensityOptions {
     /// Number of workloads without replicas (`wasm-density`)
     #[arg(long, default_value_t = 5000)]
     workloads: usize,
+    /// Number of dormant pods, of which at most 200 wake at once (`wasm-density`)
+    #[arg(long, default_value_t = 10_000)]
+    sleepers: usize,
     /// Number of requests whose processor time is measured (`wasm-density`)
     #[arg(long, default_value_t = 50_000)]
     requests: usize,
@@ -58,8 +62,8 @@ pub struct DensityOptions {
 
 pub fn run(case: &str, pods: usize, options: &DensityOptions) -> Result<Vec<Figure>> {
     ensure!(
-        pods > 0 && options.workloads > 0 && options.requests > 0,
-        "--pods, --workloads and --requests must be at least 1"
+        pods > 0 && options.workloads > 0 && options.sleepers > 0 && options.requests > 0,
+        "--pods, --workloads, --sleepers and --requests must be at least 1"
     );
     let wasmtime = options.wasmtime.as_deref().unwrap_or("wasmtime");
     let is_installed = output_of(Command::new(wasmtime).arg("--version")).is_ok();
@@ -76,6 +80,15 @@ pub fn run(case: &str, pods: usize, options: &DensityOptions) -> Result<Vec<Figu
     }
     if "zero".contains(case) {
         figures.extend(without_replicas(options.workloads)?);
+    }
+    if "dormant-answer".contains(case) {
+        figures.extend(dormant::first_answer()?);
+    }
+    if "dormant-memory".contains(case) {
+        figures.extend(dormant::memory(options.sleepers)?);
+    }
+    if "dormant-burst".contains(case) {
+        figures.extend(dormant::burst(options.sleepers.min(dormant::BURST))?);
     }
     // It is last, because the kernel frees the namespaces of its pods for a long time.
     if "running".contains(case) {

@@ -6,8 +6,9 @@ use crate::{
 use anyhow::{Context, Result};
 use std::{collections::BTreeMap, fs};
 
-/// The lines of /proc/meminfo with memory of the kernel that it cannot reclaim, and that no PSS counts.
-const KERNEL: [&str; 4] = ["SUnreclaim:", "KernelStack:", "PageTables:", "Percpu:"];
+/// The lines of /proc/meminfo with memory of the kernel that it cannot reclaim, and that no PSS counts. `Shmem` has the
+/// files of pods' tokens.
+const KERNEL: [&str; 5] = ["SUnreclaim:", "KernelStack:", "PageTables:", "Percpu:", "Shmem:"];
 
 /// Memory in megabytes.
 #[derive(Clone, Copy)]
@@ -56,6 +57,13 @@ impl Memory {
 pub fn cpu_of_pods(lab: &Testbed) -> Result<f64> {
     let ticks: u64 = of_pods(lab)?.into_iter().filter_map(|pid| cpu_ticks(pid).ok()).sum();
     Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
+}
+
+/// Returns the number of the pods' processes that have a user.
+pub fn processes_of_user(lab: &Testbed, user: u32) -> Result<usize> {
+    let line = format!("\nUid:\t{user}\t");
+    let has_user = |pid: &u32| fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|text| text.contains(&line));
+    Ok(of_pods(lab)?.into_iter().filter(has_user).count())
 }
 
 /// Returns the processes that name the node's directory in their arguments, their descendants, and those of the node,
