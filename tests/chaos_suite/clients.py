@@ -1,4 +1,4 @@
-"""The paths on which clients send ten requests a second, and the record of these requests."""
+"""The paths on which clients send requests, and the record of these."""
 
 import asyncio
 import itertools
@@ -6,7 +6,8 @@ import math
 import os
 import ssl
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from . import protocols, workloads
 from .cluster import Cluster, Host
@@ -14,8 +15,8 @@ from .protocols import Address, Failed, Source, Stream, Wrong
 from .system import now
 
 INTERVAL = 0.1
-# A path works after this many answers in a row.
-STREAK = 10
+# A path works after it has answered all requests of this many seconds.
+STREAK = 1
 
 
 @dataclass
@@ -43,6 +44,7 @@ class Route:
     keep_alive: bool = False
     forbidden: bool = False
     needs_secret: bool = False
+    interval: float = INTERVAL
     requests: list[Request] = field(default_factory=list)
 
     def needs(self, host: Host) -> bool:
@@ -54,8 +56,9 @@ class Route:
     def works(self, since: float) -> bool:
         """Says whether the latest requests were answered. Those that still wait after them do not count."""
         latest = itertools.dropwhile(lambda request: request.ended == math.inf, reversed(self.requests))
-        streak = list(itertools.islice(latest, STREAK))
-        return len(streak) == STREAK and all(r.sent >= since and r.ended < math.inf and not r.error for r in streak)
+        length = math.ceil(STREAK / self.interval)
+        streak = list(itertools.islice(latest, length))
+        return len(streak) == length and all(r.sent >= since and r.ended < math.inf and not r.error for r in streak)
 
 
 class Rows:
@@ -129,7 +132,11 @@ class Clients:
             self.forbidden(healthy),
             self.http(f"{h}/balancer", "web", None, healthy, (healthy.address, port)),
             self.http(f"{h}/ingress", "web", None, healthy, (healthy.address, 80)),
+            self.dormant(f"{v}/ingress-dormant", None, victim, (victim.address, 80)),
+            self.dormant(f"{h}/service-dormant", healthy, None, (workloads.DORMANT, port)),
         ]
+        # The processes of dormant pods that have appeared during an answered request.
+        self.woken: set[Path] = set()
         self.loops: list[asyncio.Task[None]] = []
         self.pending: dict[asyncio.Task[None], tuple[Route, Request]] = {}
 
@@ -141,6 +148,22 @@ class Clients:
                 return await protocols.get(stream, app)
 
         return Route(name, send, source, target, balanced=True, needs_secret=tls is not None)
+
+    def dormant(self, name: str, source: Host | None, target: Host | None, address: Address) -> Route:
+        """At this pace a request finds its pod asleep, or just falling asleep."""
+        route = self.http(name, "dormant", source, target, address)
+        hosts = [host for host in self.cluster.hosts if host.name in workloads.PLACEMENT["dormant"]]
+
+        def runners() -> set[Path]:
+            return {found.path for host in hosts for found in host.processes() if found.uid == workloads.DORMANT_USER}
+
+        async def send() -> str:
+            before = runners()
+            pod = await route.send()
+            self.woken |= runners() - before
+            return pod
+
+        return replace(route, send=send, interval=workloads.IDLE_SECONDS)
 
     def dns(self, host: Host) -> Route:
         numbers = itertools.count()
@@ -182,7 +205,7 @@ class Clients:
     async def repeat(self, route: Route) -> None:
         while True:
             # All paths wake at the same time, which costs less processor time.
-            await asyncio.sleep(INTERVAL - now() % INTERVAL)
+            await asyncio.sleep(route.interval - now() % route.interval)
             route.requests.append(Request(now()))
             task = asyncio.create_task(self.request(route, route.requests[-1]))
             self.pending[task] = (route, route.requests[-1])

@@ -187,7 +187,7 @@ async def reboot_offline(trial: Trial) -> None:
 
     async def silent_pods() -> list[str]:
         answered = {r.pod for route in trial.clients.routes for r in route.requests if r.sent > booted}
-        pods = [pod.name for pod in trial.restarted if pod.app in ("web", "api", "client")]
+        pods = [pod.name for pod in trial.restarted if pod.app in ("web", "api", "dormant", "client")]
         return [f"no answer of {name}" for name in pods if name not in answered]
 
     await stop_servers(trial)
@@ -235,8 +235,8 @@ async def drain(trial: Trial) -> None:
 
 
 async def rollout(trial: Trial) -> None:
-    trial.restarted = [pod for pod in trial.before.pods if pod.app in ("web", "api")]
-    await trial.cluster.sampan("rollout", "restart", "deploy/web", "deploy/api")
+    trial.restarted = [pod for pod in trial.before.pods if pod.app in ("web", "api", "dormant")]
+    await trial.cluster.sampan("rollout", "restart", "deploy/web", "deploy/api", "deploy/dormant")
 
 
 async def plugin_swap(trial: Trial) -> None:

@@ -89,7 +89,7 @@ async def wait_for(cluster: Cluster, what: str, missing: Callable[[Health], list
             return [str(error)]
         health = Health(cluster, json.loads(text)["items"])
         for host in cluster.hosts:
-            host.pods |= {pod.run[0] for pod in health.pods_on(host)}
+            host.pods |= {pod.run[0] for pod in health.pods_on(host)} | host.directories("keepers")
         return missing(health)
 
     await until(what, read, timeout, interval=0.7)

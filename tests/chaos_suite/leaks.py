@@ -24,8 +24,11 @@ async def inventory(host: Host) -> set[str]:
 async def surplus(host: Host, state: Health) -> list[str]:
     """Lists what a running node has beyond its pods and one data plane."""
     uids = {pod.run[0] for pod in state.pods_on(host)}
-    found = [f"the directory of the pod {uid}" for uid in host.pod_directories() - uids]
-    found += [f"cgroup {cgroup}" for cgroup in host.cgroups() if cgroup.name not in uids]
+    found = [f"the directory of the pod {uid}" for uid in host.directories("pods") - uids]
+    # A node has at most one dormant pod, which so has a keeper and its interface to itself.
+    if len(keepers := host.directories("keepers")) > 1:
+        found.append(f"{len(keepers)} keepers")
+    found += [f"cgroup {cgroup}" for cgroup in host.cgroups() if cgroup.name not in uids | keepers]
     interfaces = [line for line in await inventory(host) if line.startswith("interface sp")]
     if len(interfaces) != len(uids):
         found.append(f"{len(interfaces)} interfaces for {len(uids)} pods")

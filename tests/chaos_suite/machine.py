@@ -84,7 +84,7 @@ class Machine:
         self.address = f"10.233.0.1{number}"
         self.disk = scratch / self.name
         self.data = self.disk / "data"
-        # The UIDs of all pods that were seen here. Their cgroups are the only part of a machine outside its namespaces.
+        # The IDs of all pods and keepers seen here. Their cgroups are the only part of a machine outside its namespaces.
         self.pods: set[str] = set()
         self._unshare: asyncio.subprocess.Process | None = None
         self._init = 0
@@ -129,7 +129,7 @@ class Machine:
     async def cut_power(self) -> None:
         """No peer hears of the end, and the disk loses what was not synced."""
         await run("ip", "link", "delete", self.name)
-        self.pods |= self.pod_directories()
+        self.pods |= self.directories("pods") | self.directories("keepers")
         descriptor = os.open(self.inside(self.disk), os.O_DIRECTORY)
         try:
             if os.major(os.fstat(descriptor).st_dev) != LOOP_MAJOR:
@@ -143,7 +143,7 @@ class Machine:
         """Ends all processes, and waits until Linux has released the cgroups and the loop device."""
         if self._unshare is None:
             return
-        self.pods |= self.pod_directories()
+        self.pods |= self.directories("pods") | self.directories("keepers")
         self._init = 0
         self._found.clear()
         await end_shell(self._unshare)
@@ -159,9 +159,9 @@ class Machine:
 
         await until(f"{self.name} is off", remaining, 60)
 
-    def pod_directories(self) -> set[str]:
+    def directories(self, kind: str) -> set[str]:
         try:
-            return set(os.listdir(self.inside(self.data / "node/pods")))
+            return set(os.listdir(self.inside(self.data / "node" / kind)))
         except OSError:
             return set()
 

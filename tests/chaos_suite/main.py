@@ -118,7 +118,7 @@ class Run:
         self.violations += [f"seed {self.options.seed}, {self.step}: {violation}" for violation in violations]
 
     async def steps(self) -> None:
-        cluster, rows = self.cluster, Rows()
+        cluster, rows, wakes = self.cluster, Rows(), 0
         self.begin("start")
         await cluster.boot()
         before = await asyncio.gather(*map(leaks.inventory, cluster.hosts))
@@ -139,7 +139,9 @@ class Run:
                 await cluster.save_state(f"after-{number}-{name}")
             if not after:
                 return
-            state = after
+            state, wakes = after, wakes + len(trial.clients.woken)
+        if not wakes:
+            raise Violation("no request has found a dormant pod asleep")
         self.begin("leaks")
         self.report(f"{len(rows.acknowledged)} rows were kept", await leaks.check(cluster, state, before))
 

@@ -93,7 +93,7 @@ async def get_head(stream: Stream, path: str) -> int:
 
 async def get(stream: Stream, app: str) -> str:
     """Returns the name of the pod that has answered."""
-    body = await stream[0].readexactly(await get_head(stream, "/api" if app == "api" else "/"))
+    body = await stream[0].readexactly(await get_head(stream, f"/{app}" if app in ("api", "dormant") else "/"))
     pod = body.decode(errors="replace").removeprefix("hello from the component ").strip()
     if not pod.startswith(f"{app}-"):
         raise Wrong(f"{pod[:60]!r} has answered in place of {app}")

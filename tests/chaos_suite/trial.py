@@ -151,4 +151,5 @@ class Trial:
     def summary(self) -> str:
         counts = [(route, sum(bool(r.error) for r in route.requests)) for route in self.clients.routes]
         failed = [f"{route.name} {count}/{len(route.requests)}" for route, count in counts if count]
-        return ", ".join(failed) or f"0/{sum(len(route.requests) for route in self.clients.routes)}"
+        requests = ", ".join(failed) or f"0/{sum(len(route.requests) for route in self.clients.routes)}"
+        return f"{requests}; {len(self.clients.woken)} wakes"

@@ -1,4 +1,4 @@
-"""The images and objects of the applications: nginx, the demo's Wasm component, and Redis."""
+"""The images and objects of the applications: nginx, the demo's Wasm component (also dormant), and Redis."""
 
 import asyncio
 import random
@@ -13,7 +13,8 @@ PROGRAMS = ["busybox", "nginx", "redis-server"]
 
 # These values are those of workloads.yaml.
 HOST_NAME = "web.test"
-WEB, API, DATABASE = "10.96.0.80", "10.96.0.81", "10.96.0.82"
+WEB, API, DATABASE, DORMANT = "10.96.0.80", "10.96.0.81", "10.96.0.82", "10.96.0.83"
+DORMANT_USER, IDLE_SECONDS = 7777, 1
 SERVICE_PORT, POD_PORT = 8000, 8080
 PASSWORD = "chaos"
 DATABASE_NODE = "m5"
@@ -23,6 +24,7 @@ ALL_NODES = ["m1", "m2", "m3", "m4", "m5"]
 PLACEMENT = {
     "web": ALL_NODES,
     "api": ["m3", "m4", "m5"],
+    "dormant": ["m3", "m4", "m5"],
     "database": [DATABASE_NODE],
     "client": ALL_NODES,
     "denied": ALL_NODES,

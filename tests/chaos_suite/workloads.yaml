@@ -76,6 +76,38 @@ kind: Service
 metadata: {name: api}
 spec: {clusterIP: 10.96.0.81, selector: {app: api}, ports: [{port: 8000, targetPort: 8080}]}
 ---
+# The same component, asleep between requests. The test finds its processes by their user.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: dormant}
+spec:
+  replicas: 3
+  strategy: {rollingUpdate: {maxSurge: 100%, maxUnavailable: 0}}
+  selector: {matchLabels: {app: dormant}}
+  template:
+    metadata: {labels: {app: dormant}, annotations: {wasm.sampan.dev/idle-seconds: "1"}}
+    spec:
+      runtimeClassName: wasm-dormant
+      securityContext: {runAsUser: 7777}
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [m3, m4, m5]}]}]
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: dormant}}, matchLabelKeys: [pod-template-hash]}
+      containers:
+        - name: dormant
+          image: demo/hello:1
+          ports: [{containerPort: 8080}]
+          readinessProbe: {httpGet: {port: 8080}, periodSeconds: 1, timeoutSeconds: 10}
+          lifecycle: {preStop: {sleep: {seconds: PRE_STOP_SECONDS}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: dormant}
+spec: {clusterIP: 10.96.0.83, selector: {app: dormant}, ports: [{port: 8000, targetPort: 8080}]}
+---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata: {name: web}
@@ -87,6 +119,7 @@ spec:
         paths:
           - {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 8000}}}}
           - {path: /api, pathType: Prefix, backend: {service: {name: api, port: {number: 8000}}}}
+          - {path: /dormant, pathType: Prefix, backend: {service: {name: dormant, port: {number: 8000}}}}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

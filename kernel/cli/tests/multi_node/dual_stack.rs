@@ -1,5 +1,6 @@
 //! Tests of a dual-stack cluster: pods have an address of each family, and are reached by both, by address, by Service
 //! and by name, as far as network policies allow it.
+mod dormant;
 mod outside;
 
 use crate::multi_node::{
