@@ -122,6 +122,24 @@ impl Client {
         self.wait_for(&deployment_key(deployment), limit, &what, wanted).await
     }
 
+    /// Waits until a dormant pod has no process.
+    pub async fn wait_asleep(&self, name: &str, limit: Duration) -> Result<()> {
+        let until = Instant::now() + limit;
+        while Instant::now() < until {
+            let usage = self.runtime().usage(rpc::UsageRequest::default()).await?.into_inner();
+            if usage
+                .nodes
+                .iter()
+                .flat_map(|node| &node.pods)
+                .any(|pod| pod.name == name && pod.asleep)
+            {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        bail!("the pod {name} did not fall asleep within {limit:?}")
+    }
+
     /// Loads an image archive onto the node.
     pub async fn load_image(&self, archive: Vec<u8>) -> Result<()> {
         let chunks: Vec<_> = archive

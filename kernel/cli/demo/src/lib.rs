@@ -133,6 +133,7 @@ async fn run_steps(demo: &mut DemoSteps, home: &Path, rootless: bool) -> Result<
     if !rootless {
         demo.service().await?;
     }
+    demo.dormant().await?;
     demo.job().await?;
     demo.swaps().await?;
     demo.hostile().await?;

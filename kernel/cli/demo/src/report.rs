@@ -13,6 +13,7 @@ pub enum Point {
     ContainerAnswers,
     ComponentAnswers,
     ServiceBalances,
+    SleepingPodAnswers,
     JobCompletes,
     NoRequestFails,
     NoPodIsLost,
@@ -37,11 +38,12 @@ pub struct Report {
 }
 
 impl Point {
-    const ALL: [Point; 11] = [
+    const ALL: [Point; 12] = [
         Point::ClusterStarts,
         Point::ContainerAnswers,
         Point::ComponentAnswers,
         Point::ServiceBalances,
+        Point::SleepingPodAnswers,
         Point::JobCompletes,
         Point::NoRequestFails,
         Point::NoPodIsLost,
@@ -57,6 +59,7 @@ impl Point {
             Point::ContainerAnswers => "a Deployment of a native container answers",
             Point::ComponentAnswers => "a Deployment of a Wasm HTTP component answers",
             Point::ServiceBalances => "one Service balances a container and a Wasm component",
+            Point::SleepingPodAnswers => "a sleeping Wasm component wakes and answers",
             Point::JobCompletes => "a Wasm batch job runs to completion",
             Point::NoRequestFails => "no request fails during swaps and scale-ups",
             Point::NoPodIsLost => "no pod is lost",
@@ -192,7 +195,7 @@ mod tests {
         };
         let all = report(&Point::ALL);
         assert_eq!((all.good(), all.verdict().as_str()), (true, "All of it was seen"));
-        let mut ended_early = report(&Point::ALL[..9]);
+        let mut ended_early = report(&Point::ALL[..10]);
         ended_early.check(Point::NothingIsLeft, false, "a mount");
         let expected =
             "NOT seen: a plugin with an endless loop is rolled back automatically; nothing is left on the host";
@@ -201,7 +204,7 @@ mod tests {
         rootless.leave_out(Point::ClusterStarts, "a reason");
         assert_eq!(
             (rootless.good(), rootless.verdict().as_str()),
-            (true, "10 points were seen, and 1 skipped")
+            (true, "11 points were seen, and 1 skipped")
         );
     }
 }

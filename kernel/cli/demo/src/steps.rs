@@ -17,6 +17,7 @@ use tokio::sync::{Mutex, watch};
 const WEB: &str = include_str!("../../../../images/demo/web.yaml");
 const HELLO: &str = include_str!("../../../../images/demo/hello.yaml");
 const FRONTEND: &str = include_str!("../../../../images/demo/front.yaml");
+const DORMANT: &str = include_str!("../../../../images/demo/dormant.yaml");
 const PRIMES: &str = include_str!("../../../../images/demo/primes.yaml");
 
 /// Timeout of a step.
@@ -71,6 +72,10 @@ impl App {
             endpoints,
         }
     }
+}
+
+fn dormant_key() -> Key {
+    Key::new("pods", sampan_api::DEFAULT_NAMESPACE, "dormant-hello")
 }
 
 impl DemoSteps {
@@ -139,6 +144,32 @@ impl DemoSteps {
         if good {
             self.front = Some(watch::channel(vec![front]).1);
         }
+        Ok(())
+    }
+
+    /// Lets a dormant pod fall asleep, and times its first answer.
+    pub async fn dormant(&mut self) -> Result<()> {
+        let (step, key) = (
+            self.report.step("pod dormant-hello: sleep, then a request"),
+            dormant_key(),
+        );
+        self.client.apply(DORMANT).await?;
+        let is_running = |pod: &sampan_api::Object| pod.field_value("status")["phase"] == "Running";
+        self.client.wait_for(&key, STEP_TIMEOUT, "running", is_running).await?;
+        self.client.wait_asleep(&key.name, STEP_TIMEOUT).await?;
+        let status = self.client.get(&key).await?.field_value("status");
+        let address: IpAddr = status["podIP"]
+            .as_str()
+            .context("the dormant pod has no address")?
+            .parse()?;
+        let started = Instant::now();
+        let answer = tokio::time::timeout(STEP_TIMEOUT, get(SocketAddr::new(address, 8080))).await;
+        let took = started.elapsed().as_secs_f64() * 1000.0;
+        let answer = answer.context("the dormant pod does not wake")??;
+        step.done(answer.trim());
+        let seen = format!("it had no process; first answer after {took:.1} ms");
+        self.report
+            .check(Point::SleepingPodAnswers, answer.contains(&*key.name), seen);
         Ok(())
     }
 
@@ -213,6 +244,7 @@ impl DemoSteps {
         self.client
             .delete(&Key::new("jobs.batch", sampan_api::DEFAULT_NAMESPACE, "primes"))
             .await?;
+        self.client.delete(&dormant_key()).await?;
         if self.front.take().is_some() {
             self.client.delete(&service_key("front")).await?;
         }

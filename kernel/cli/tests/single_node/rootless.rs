@@ -58,6 +58,7 @@ fn the_demo_runs_without_root() {
         "skipped",
         "a Deployment of a native container answers",
         "containers need root",
+        "it had no process; first answer after",
         "nothing is left on the host",
     ] {
         assert!(out.contains(words), "{words}: {out}");
