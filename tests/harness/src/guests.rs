@@ -16,9 +16,9 @@ pub fn build(workspace: &str, target: &str, packages: &[&str]) -> PathBuf {
     paths::guests().join(target).join("release")
 }
 
-/// Returns the path of the workload `command`, `http` or `service`.
+/// Returns the path of the workload `command`, `http`, `service` or `spin`.
 pub fn workload(name: &str) -> PathBuf {
-    const PACKAGES: &[&str] = &["guest-command", "guest-http", "guest-service"];
+    const PACKAGES: &[&str] = &["guest-command", "guest-http", "guest-service", "guest-spin"];
     static DIR: LazyLock<PathBuf> = LazyLock::new(|| build("kernel/node/wasm/tests/guests", "wasm32-wasip2", PACKAGES));
     DIR.join(match name {
         "command" => "guest-command.wasm".to_owned(),

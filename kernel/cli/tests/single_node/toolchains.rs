@@ -93,17 +93,20 @@ fn a_c_program_runs_as_a_module_and_as_a_component() {
     assert_eq!(cluster.ok(&format!("get pods -l job-name=bad {code}")), "7");
 
     // The build names an import that workloads cannot use, and so do the node and the pod's status.
-    let odd = cluster.file("odd.c", "void moon(void);\nint main(void) { moon(); return 0; }\n");
-    let wants = "-Wl,--allow-undefined";
+    let odd = cluster.file("odd.c", "int main(void) { return 0; }\n");
+    let wants = "-Wl,--import-memory";
     run("clang", &["--target=wasm32-wasi", "-O1", wants, "-o", &output, &odd]);
     let (build, archive) = (format!("image build {output} -t odd:1"), cluster.file("odd.tar", ""));
     cluster.ok(&format!("{build} --output {archive}"));
     for command in [build, format!("image load {archive}")] {
         let refused = cluster.refused(&command);
-        assert!(refused.contains("cannot run") && refused.contains("moon"), "{refused}");
+        assert!(
+            refused.contains("cannot run") && refused.contains("env::memory"),
+            "{refused}"
+        );
     }
     cluster.feed("apply -f -", &job("odd", "odd:1", "[]"));
-    cluster.until("get pods -l job-name=odd -o json", |pods| pods.contains("moon"));
+    cluster.until("get pods -l job-name=odd -o json", |pods| pods.contains("env::memory"));
     cluster.note();
     cluster.ok("delete jobs --all");
     cluster.finish();

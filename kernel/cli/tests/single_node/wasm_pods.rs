@@ -1,5 +1,6 @@
 //! Tests of pods with components: the fields of their spec, the pods of runwasi, and Spin applications.
 use crate::single_node::{
+    http_applications::{ready, request},
     systemd::Unit,
     toolchains::{REALLOC, component},
     volumes::{apply, until},
@@ -73,12 +74,13 @@ fn a_component_honours_the_spec_of_its_pod() {
                 {"name": "conf", "mountPath": "/etc/level", "subPath": "level"}]})
     };
     let args = ["/greeting", "+/greeting", "/etc/level", "+/dev/termination-log"];
+    let namespace = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
     let user = json!({"runAsUser": 1000, "runAsGroup": 2000, "runAsNonRoot": true});
     let spec = json!({
         "volumes": [{"name": "host", "hostPath": {"path": host}}, {"name": "conf", "configMap": {"name": "conf"}}],
         "initContainers": [container("root", json!({}), &args)],
         "containers": [container("sealed", json!({"readOnlyRootFilesystem": true}), &args),
-            container("user", user, &["/greeting", "+/greeting", "+/host/file"])]});
+            container("user", user, &["/greeting", "+/greeting", "+/host/file", namespace])]});
     apply(&cluster, one_shot_pod("fields", spec));
     let probed = json!({"name": "c", "image": "files:1", "livenessProbe": {"exec": {"command": ["true"]}}});
     apply(&cluster, one_shot_pod("probed", json!({"containers": [probed]})));
@@ -87,7 +89,7 @@ fn a_component_honours_the_spec_of_its_pod() {
     for (name, line) in [
         ("root", "/work ahoy written debug written\n"),
         ("sealed", "/work ahoy refused debug written\n"),
-        ("user", "/work ahoy refused written\n"),
+        ("user", "/work ahoy refused written default\n"),
     ] {
         assert_eq!(cluster.ok(&format!("logs fields -c {name}")), line, "{name}");
     }
@@ -185,6 +187,47 @@ fn the_pods_of_runwasi_and_of_spinkube_run() {
     let address = cluster.ok("get pod shop -o jsonpath={.status.podIP}");
     let answer = get(&format!("{}:80", address.trim()));
     assert!(answer.starts_with("HTTP/1.1 404"), "{answer}");
+    cluster.note();
+    cluster.ok("delete pods --all");
+    cluster.finish();
+}
+
+#[test]
+fn a_spin_application_keeps_its_database_on_a_volume() {
+    if !is_root() || !have(&["curl"]) {
+        return;
+    }
+    let component = fs::read(harness::guests::workload("spin")).unwrap();
+    let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    let lock = json!({"spin_lock_version": 0,
+        "triggers": [{"trigger_type": "http", "trigger_config": {"component": "api", "route": "/..."}}],
+        "components": [{"id": "api", "source": {"digest": Digest::of(&component)}, "metadata": {"databases": ["default"]}}]});
+    let lock = lock.to_string();
+    let layers = [
+        ("wasm.content.layer.v1+wasm", &component[..]),
+        ("fermyon.spin.application.v1+config", lock.as_bytes()),
+    ];
+    load(&cluster, "visits:1", &layers);
+    let schema = cluster.file("1.sql", "CREATE TABLE visits (page);\n");
+    cluster.ok(&format!("create configmap schema --from-file={schema}"));
+    let host = cluster.dir.path().join("private/data");
+    fs::create_dir_all(&host).unwrap();
+    std::os::unix::fs::chown(&host, Some(1000), None).unwrap();
+    fs::set_permissions(host.parent().unwrap(), fs::Permissions::from_mode(0o700)).unwrap();
+    let spec = json!({"containers": [{"name": "app", "image": "visits:1", "securityContext": {"runAsUser": 1000},
+            "readinessProbe": {"httpGet": {"path": "/", "port": 80}, "periodSeconds": 1}}],
+        "volumes": [{"name": "data", "hostPath": {"path": host}}, {"name": "schema", "configMap": {"name": "schema"}}]});
+    for (name, rows) in [("first", "Ok(2)"), ("second", "Ok(4)")] {
+        let mut pod = one_shot_pod(name, spec.clone());
+        pod["metadata"]["annotations"] =
+            json!({"wasm.sampan.dev/sqlite-volume": "data", "wasm.sampan.dev/sqlite-migrations": "schema"});
+        apply(&cluster, pod);
+        assert_eq!(
+            request(&format!("http://{}/sqlite?default", ready(&cluster, name)), &[]),
+            rows
+        );
+    }
+    until(&cluster, "get events", "it traps if it calls one: sampan:guest/absent");
     cluster.note();
     cluster.ok("delete pods --all");
     cluster.finish();

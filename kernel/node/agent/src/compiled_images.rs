@@ -2,8 +2,8 @@
 use crate::config::AgentConfig;
 use parking_lot::Mutex;
 use sampan_container::{Digest, Prepared};
-use sampan_sandbox::Compiler;
-use sampan_wasm::Kind;
+use sampan_sandbox::{Compiler, workload::bounded};
+use sampan_wasm::{Checked, Kind};
 use std::{
     collections::HashMap,
     fs::File,
@@ -27,7 +27,7 @@ pub struct CompiledImages {
     cache: PathBuf,
     compiler: Compiler,
     /// By manifest. A failure is not kept, since the node may be its cause.
-    kinds: Arc<Mutex<HashMap<Digest, Arc<OnceCell<Kind>>>>>,
+    kinds: Arc<Mutex<HashMap<Digest, Arc<OnceCell<Checked>>>>>,
 }
 
 /// Progress of a compilation.
@@ -56,6 +56,11 @@ impl CompiledImages {
 
     pub fn contains(&self, manifest: &Digest) -> bool {
         self.kinds.lock().get(manifest).is_some_and(|kind| kind.initialized())
+    }
+
+    /// Names the imports of a compiled image that nodes lack.
+    pub fn warning(&self, manifest: &Digest) -> Option<String> {
+        self.kinds.lock().get(manifest)?.get()?.warning.clone()
     }
 
     pub fn forget(&self, manifests: &[Digest]) {
@@ -90,41 +95,44 @@ impl CompiledImages {
             Ok::<_, CannotRun>(kind)
         }));
         if let Ok(kind) = timeout(ANNOUNCE_AFTER, &mut kind).await {
-            return kind.copied().map(Some);
+            return kind.map(|checked| Some(checked.kind));
         }
         progress(Compilation::Running);
-        kind.await.copied().map(Some)
+        kind.await.map(|checked| Some(checked.kind))
     }
 
-    /// Returns the kind, and whether the cache lacked a module. Blocks.
-    fn compile_all(&self, modules: &[Module]) -> Result<(Kind, bool), CannotRun> {
+    /// Returns the result of the checks, and whether the cache lacked a module. Blocks.
+    fn compile_all(&self, modules: &[Module]) -> Result<(Checked, bool), CannotRun> {
         let named = |id: &Option<String>, reason: String| match id {
-            Some(id) => CannotRun(format!("component {id:?}: {reason}")),
-            None => CannotRun(reason),
+            Some(id) => format!("component {id:?}: {reason}"),
+            None => reason,
         };
-        let (mut kind, mut has_compiled) = (Kind::Server, false);
+        let (mut kind, mut warnings, mut has_compiled) = (Kind::Server, Vec::new(), false);
         // All are checked first, since that takes a fraction of the time of a compilation.
         for (id, path) in modules {
-            kind = check(path).map_err(|reason| named(id, reason))?;
+            let checked = check(path).map_err(|reason| CannotRun(named(id, reason)))?;
+            kind = checked.kind;
             if id.is_some() && kind != Kind::Server {
-                return Err(named(
+                return Err(CannotRun(named(
                     id,
-                    "it has a route, but exports no handler of wasi:http".to_owned(),
-                ));
+                    "it has a trigger, but exports no handler".to_owned(),
+                )));
             }
+            warnings.extend(checked.warning.map(|warning| named(id, warning)));
         }
         for (id, path) in modules {
             match sampan_wasm::precompile(&self.compiler, path, digest_of(path).as_deref(), &self.cache) {
                 Ok(was_missing) => has_compiled |= was_missing,
                 Err(error) if error.passes() => tracing::warn!(%error, "a Wasm module is compiled when its pod starts"),
-                Err(error) => return Err(named(id, error.to_string())),
+                Err(error) => return Err(CannotRun(named(id, error.to_string()))),
             }
         }
-        Ok((kind, has_compiled))
+        let warning = (!warnings.is_empty()).then(|| bounded(warnings.join("; ")));
+        Ok((Checked { kind, warning }, has_compiled))
     }
 }
 
-fn check(module: &Path) -> Result<Kind, String> {
+fn check(module: &Path) -> Result<Checked, String> {
     let mut bytes = Vec::new();
     let read = File::open(module).and_then(|file| file.take(MAX_MODULE + 1).read_to_end(&mut bytes));
     if read.map_err(|error| format!("{}: {error}", module.display()))? as u64 > MAX_MODULE {

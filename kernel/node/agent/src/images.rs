@@ -331,17 +331,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_import_that_nodes_lack_is_named() {
+    async fn an_import_that_cannot_be_linked_is_named() {
         let (dir, images) = images();
         let path = dir.path().join("odd.wasm");
-        // A module that imports the function `env::moon`, and exports it as `_start`.
-        let module = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x02\x0c\x01\x03env\x04moon\0\0\x07\x0a\x01\x06_start\0\0";
+        // A module that imports the global `env::sun` and the function `env::moon`, which it exports as `_start`.
+        let module = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x02\x17\x02\x03env\x03sun\x03\x7f\0\x03env\x04moon\0\0\
+            \x07\x0a\x01\x06_start\0\0";
         std::fs::write(&path, module).unwrap();
         let (name, source) = ("odd:1".parse().unwrap(), sampan_container::BuildSource::Wasm { path });
         images.store.build(&name, source).await.unwrap();
         let error = images.make_ready(&name).await.unwrap_err().to_string();
         assert!(
-            error.contains("odd:1 is stored, but cannot run") && error.contains("moon"),
+            error.contains("odd:1 is stored, but cannot run") && error.contains("sun"),
             "{error}"
         );
     }

@@ -22,21 +22,24 @@ const MAX_DEPTH: usize = 128;
 const MAX_NAMED: usize = 16;
 /// The entries of `must_understand` that this module reads.
 const UNDERSTOOD: [&str; 2] = ["host_requirements", "component_host_requirements"];
-/// The only host requirement that nodes meet: requests to `COMPONENT.spin.internal`.
-const SERVICE_CHAINING: &str = "local_service_chaining";
+/// The host requirements that nodes meet. A push composes middleware into its component, and leaves the requirement.
+const MET: [&str; 2] = ["local_service_chaining", "middleware"];
 
 /// The settings of a component of a Spin application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SpinComponent {
     pub id: String,
-    /// In Spin's syntax, with the application's base path; at least one. A private route is empty.
+    /// In Spin's syntax, with the application's base path. A private route is empty.
     pub routes: Vec<String>,
+    /// Templates of the address and the channel of each Redis trigger.
+    pub subscriptions: Vec<(String, String)>,
     pub env: BTreeMap<String, String>,
     /// Templates, in which `{{ name }}` stands for a variable of the application.
     pub variables: BTreeMap<String, String>,
     /// Templates of `allowed_outbound_hosts`.
     pub allowed_hosts: Vec<String>,
     pub key_value_stores: Vec<String>,
+    pub databases: Vec<String>,
 }
 
 /// An application that can run.
@@ -44,7 +47,7 @@ pub struct SpinComponent {
 pub(crate) struct Application {
     /// The default of each variable. A variable without one is required.
     pub(crate) variables: BTreeMap<String, Option<String>>,
-    /// The components that have a route.
+    /// The components that have a trigger.
     pub(crate) components: Vec<RoutedComponent>,
 }
 
@@ -61,6 +64,13 @@ pub(crate) enum FileSource {
     Inline(Vec<u8>),
     /// A data layer, or a file in an archive layer.
     Digest(Digest),
+}
+
+/// The triggers of a component, as [`SpinComponent`] has them.
+#[derive(Default)]
+struct Triggers {
+    routes: Vec<String>,
+    subscriptions: Vec<(String, String)>,
 }
 
 #[derive(Deserialize)]
@@ -117,7 +127,6 @@ struct Metadata {
     allowed_outbound_hosts: Vec<String>,
     key_value_stores: Vec<String>,
     databases: Vec<String>,
-    ai_models: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -145,18 +154,20 @@ impl Application {
             let reason = format!("it needs {}, which nodes lack: push it without them", needs.join(", "));
             return Err(ImageError::unsupported("the Spin application", reason));
         }
-        let mut routes = lock.routes()?;
+        let mut triggers = lock.triggers()?;
         let mut components = Vec::new();
         for component in lock.components {
-            if let Some(routes) = routes.remove(&component.id) {
-                components.push(component.with_routes(routes)?);
+            if let Some(triggers) = triggers.remove(&component.id) {
+                components.push(component.with_triggers(triggers)?);
             }
         }
-        if let Some(id) = routes.keys().next() {
-            return Err(malformed(format!("a route leads to {id:?}, which is not a component")));
+        if let Some(id) = triggers.keys().next() {
+            return Err(malformed(format!(
+                "a trigger leads to {id:?}, which is not a component"
+            )));
         }
         if components.is_empty() {
-            return Err(malformed("it has no HTTP trigger"));
+            return Err(malformed("it has no trigger"));
         }
         let variables = lock.variables.into_iter();
         Ok(Self {
@@ -185,15 +196,31 @@ impl Lock {
         needs
     }
 
-    /// Returns the routes by the id of their component.
-    fn routes(&self) -> Result<BTreeMap<String, Vec<String>>> {
-        // Spin 1 and its successors store the base in different places.
-        let bases = ["/triggers/http/base", "/trigger/base"].into_iter();
-        let base = bases.filter_map(|at| self.metadata.pointer(at)).find_map(Value::as_str);
-        let base = base.unwrap_or_default().trim_matches('/');
-        let mut routes: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    /// Returns a setting of all triggers of a type. Spin 1 and its successors store it in different places.
+    fn of_triggers(&self, trigger_type: &str, name: &str) -> Option<&str> {
+        let places = [format!("/triggers/{trigger_type}/{name}"), format!("/trigger/{name}")];
+        places.iter().find_map(|at| self.metadata.pointer(at)?.as_str())
+    }
+
+    /// Returns the triggers by the id of their component.
+    fn triggers(&self) -> Result<BTreeMap<String, Triggers>> {
+        let base = self.of_triggers("http", "base").unwrap_or_default().trim_matches('/');
+        let mut all: BTreeMap<String, Triggers> = BTreeMap::new();
         for trigger in &self.triggers {
             let config = &trigger.trigger_config;
+            if trigger.trigger_type == "redis" {
+                let address = config["address"].as_str().or(self.of_triggers("redis", "address"));
+                let (Some(id), Some(address), Some(channel)) =
+                    (config["component"].as_str(), address, config["channel"].as_str())
+                else {
+                    return Err(malformed(
+                        "a Redis trigger lacks its component, its address or its channel",
+                    ));
+                };
+                let own = all.entry(id.to_owned()).or_default();
+                own.subscriptions.push((address.to_owned(), channel.to_owned()));
+                continue;
+            }
             let route = match config["route"].as_str() {
                 Some(route) => {
                     let path = format!("{base}/{}", route.trim_start_matches('/'));
@@ -204,9 +231,9 @@ impl Lock {
             let (Some(id), Some(route)) = (config["component"].as_str(), route) else {
                 return Err(malformed("an HTTP trigger lacks its component or its route"));
             };
-            routes.entry(id.to_owned()).or_default().push(route);
+            all.entry(id.to_owned()).or_default().routes.push(route);
         }
-        Ok(routes)
+        Ok(all)
     }
 }
 
@@ -214,7 +241,7 @@ impl Trigger {
     fn unmet_need(&self) -> Option<String> {
         let config = &self.trigger_config;
         let executor = config["executor"]["type"].as_str().unwrap_or("http");
-        Some(if self.trigger_type != "http" {
+        Some(if !matches!(self.trigger_type.as_str(), "http" | "redis") {
             format!("the trigger {:?}", self.trigger_type)
         } else if !matches!(executor, "http" | "spin") {
             format!("the executor {executor:?}")
@@ -229,33 +256,30 @@ impl Trigger {
 /// Names the host requirements that are neither optional nor met.
 fn required(requirements: &BTreeMap<String, Value>) -> impl Iterator<Item = String> {
     let required = requirements.iter().filter(|(_, level)| **level != "optional");
-    let unmet = required.filter(|(name, _)| name.as_str() != SERVICE_CHAINING);
+    let unmet = required.filter(|(name, _)| !MET.contains(&name.as_str()));
     unmet.map(|(name, _)| format!("the feature {name:?}"))
 }
 
 impl LockedComponent {
     fn unmet_needs(&self) -> impl Iterator<Item = String> {
-        let databases = self.metadata.databases.iter();
-        let models = self.metadata.ai_models.iter();
         let dependencies = self.dependencies.keys().chain(self.trigger_dependencies.keys());
-        required(&self.host_requirements)
-            .chain(databases.map(|name| format!("the SQLite database {name:?}")))
-            .chain(models.map(|name| format!("the AI model {name:?}")))
-            .chain(dependencies.map(|name| format!("the uncomposed dependency {name:?}")))
+        required(&self.host_requirements).chain(dependencies.map(|name| format!("the uncomposed dependency {name:?}")))
     }
 
-    fn with_routes(self, routes: Vec<String>) -> Result<RoutedComponent> {
+    fn with_triggers(self, triggers: Triggers) -> Result<RoutedComponent> {
         let files = self.files.into_iter().map(LockedFile::checked);
         Ok(RoutedComponent {
             files: files.collect::<Result<_>>()?,
             module: self.source.digest,
             settings: SpinComponent {
                 id: self.id,
-                routes,
+                routes: triggers.routes,
+                subscriptions: triggers.subscriptions,
                 env: self.env,
                 variables: self.config,
                 allowed_hosts: self.metadata.allowed_outbound_hosts,
                 key_value_stores: self.metadata.key_value_stores,
+                databases: self.metadata.databases,
             },
         })
     }
@@ -310,9 +334,25 @@ mod tests {
     fn a_private_route_has_no_path() {
         let application = parse(|lock| {
             lock["triggers"][1]["trigger_config"]["route"] = json!({"private": true});
-            lock["components"][0]["host_requirements"] = json!({SERVICE_CHAINING: "required"});
+            lock["components"][0]["host_requirements"] = json!({"local_service_chaining": "required"});
         });
         assert_eq!(application.unwrap().components[0].settings.routes, ["/api/...", ""]);
+    }
+
+    #[test]
+    fn composed_middleware_needs_nothing() {
+        parse(|lock| lock["components"][0]["host_requirements"] = json!({"middleware": "required"})).unwrap();
+    }
+
+    #[test]
+    fn a_redis_trigger_has_its_own_address_or_that_of_the_application() {
+        let trigger = |address: Value| json!({"trigger_type": "redis", "trigger_config": {"component": "a", "channel": "c", "address": address}});
+        let application = parse(|lock| {
+            lock["metadata"] = json!({"triggers": {"redis": {"address": "all"}}});
+            lock["triggers"] = json!([trigger(json!("own")), trigger(Value::Null)]);
+        });
+        let expected = ["own", "all"].map(|address| (address.to_owned(), "c".to_owned()));
+        assert_eq!(application.unwrap().components[0].settings.subscriptions, expected);
     }
 
     #[test]
@@ -322,13 +362,19 @@ mod tests {
         for (at, field, value, words) in [
             ("", "spin_lock_version", json!(2), "version 2"),
             ("", "must_understand", json!(["wings"]), "\"wings\""),
-            ("", "triggers", json!([]), "no HTTP trigger"),
-            (trigger, "trigger_type", json!("redis"), "trigger \"redis\""),
+            ("", "triggers", json!([]), "no trigger"),
+            (trigger, "trigger_type", json!("cron"), "trigger \"cron\""),
+            (trigger, "trigger_type", json!("redis"), "its channel"),
             (config, "executor", json!({"type": "wagi"}), "executor \"wagi\""),
             (config, "route", json!({"private": false}), "lacks its component or"),
             (config, "static_response", json!({}), "static_response"),
             (config, "component", json!("b"), "\"b\", which is not"),
-            (component, "metadata", json!({"databases": ["db"]}), "SQLite database"),
+            (
+                component,
+                "trigger_dependencies",
+                json!({"middleware": []}),
+                "uncomposed",
+            ),
             (component, "dependencies", json!({"x:y/z": {}}), "\"x:y/z\""),
             (component, "host_requirements", json!({"x": "required"}), "\"x\""),
             (component, "files", file("a/../../b"), "relative path"),

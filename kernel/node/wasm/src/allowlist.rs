@@ -68,6 +68,16 @@ impl Access {
         logged(allowed, format_args!("a request to {scheme}://{host}:{port}"))
     }
 
+    /// As `may_call`, for the application's own routes. As in Spin, both names and both schemes mean the same.
+    pub fn may_call_self(&self, port: u16) -> bool {
+        let ways = [("http", 80), ("https", 443), ("http", port), ("https", port)];
+        let allows =
+            |pattern: &AllowedHost, host| ways.iter().any(|(scheme, port)| pattern.allows(scheme, host, *port));
+        let mut patterns = self.allowlist.of_route.iter().flatten();
+        let allowed = patterns.any(|pattern| allows(pattern, "self") || allows(pattern, "self.alt"));
+        logged(allowed, format_args!("a request to http://self"))
+    }
+
     pub fn may_resolve(&self, name: &str) -> bool {
         // An address resolves to itself, without a query.
         let allowed = name.parse::<IpAddr>().is_ok() || self.allowlist.each_has(|pattern| pattern.matches_host(name));

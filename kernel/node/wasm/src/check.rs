@@ -5,6 +5,7 @@ use crate::{
     host::{Host, Settings},
     imports::{self, link_error},
     program::{Entry, Kind, START},
+    release_candidate::as_release,
 };
 use sampan_sandbox::workload::{Limiter, Purpose, bounded, config};
 use std::sync::Arc;
@@ -18,14 +19,38 @@ use wasmtime::{Engine, Store, component::Component};
 /// Bytes of the header of a module or a component.
 const HEADER_BYTES: usize = 8;
 
+/// A file that can run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checked {
+    pub kind: Kind,
+    /// Names the imports that nodes lack, if there are any.
+    pub warning: Option<String>,
+}
+
+impl Checked {
+    fn new(kind: Kind, missing: &[impl std::borrow::Borrow<str>]) -> Self {
+        let warning = || {
+            format!(
+                "nodes lack some of its imports, and it traps if it calls one: {}",
+                bounded(missing.join(", "))
+            )
+        };
+        Checked {
+            kind,
+            warning: (!missing.is_empty()).then(warning),
+        }
+    }
+}
+
 /// Validates a component or a core module, and compares its imports and exports with what workloads have.
 ///
 /// # Errors
-/// If it cannot run. The error names the feature, or each import, that is missing.
-pub fn check(bytes: &[u8]) -> Result<Kind, WorkloadError> {
+/// If it cannot run. The error names the feature or the import.
+pub fn check(bytes: &[u8]) -> Result<Checked, WorkloadError> {
     if !bytes.starts_with(b"\0asm") {
         return Err(WorkloadError::NotWasm);
     }
+    let bytes = &*as_release(bytes);
     let engine = Engine::new(config(Purpose::Workload).parallel_compilation(false));
     let engine = engine.map_err(|error| WorkloadError::Engine(format!("{error:#}")))?;
     let invalid = |error: BinaryReaderError| WorkloadError::Invalid(bounded(error.to_string()));
@@ -42,19 +67,12 @@ pub fn check(bytes: &[u8]) -> Result<Kind, WorkloadError> {
     }
     let entry = Entry::of(&outline.exports)?;
     let is_missing = |name: &&str| !imports::is_known(name) && has_functions(types.as_ref(), name);
-    refuse_any(outline.imports.iter().copied().filter(is_missing).collect())?;
+    let missing: Vec<&str> = outline.imports.iter().copied().filter(is_missing).collect();
     // The first sections are a component with imports and without code. With it the linker compares functions and types.
     let preamble = Component::new(&engine, &bytes[..outline.preamble_bytes]).map_err(link_error)?;
     let linker = imports::of_workload(&engine, &outline.imports).map_err(link_error)?;
-    linker.instantiate_pre(&preamble).map_err(link_error)?;
-    Ok(entry.kind())
-}
-
-fn refuse_any(missing: Vec<impl std::borrow::Borrow<str>>) -> Result<(), WorkloadError> {
-    if missing.is_empty() {
-        return Ok(());
-    }
-    Err(WorkloadError::Link(bounded(missing.join(", "))))
+    imports::link(linker, &preamble).map_err(link_error)?;
+    Ok(Checked::new(entry.kind(), &missing))
 }
 
 /// Returns false for an interface of types alone, which needs nothing from the host.
@@ -67,7 +85,7 @@ fn has_functions(types: TypesRef<'_>, import: &str) -> bool {
     }
 }
 
-fn check_module(engine: &Engine, types: TypesRef<'_>) -> Result<Kind, WorkloadError> {
+fn check_module(engine: &Engine, types: TypesRef<'_>) -> Result<Checked, WorkloadError> {
     let mut exports = types.core_exports().into_iter().flatten();
     if !exports.any(|(name, entity)| name == START && matches!(entity, EntityType::Func(_))) {
         return Err(WorkloadError::NoStart);
@@ -80,9 +98,15 @@ fn check_module(engine: &Engine, types: TypesRef<'_>) -> Result<Kind, WorkloadEr
     )?;
     let mut store = Store::new(engine, host);
     let imports = types.core_imports().into_iter().flatten();
-    let missing = imports.filter(|(module, name, _)| linker.get(&mut store, module, name).is_err());
-    refuse_any(missing.map(|(module, name, _)| format!("{module}::{name}")).collect())?;
-    Ok(Kind::Command)
+    let mut missing = Vec::new();
+    for (module, name, ty) in imports.filter(|(module, name, _)| linker.get(&mut store, module, name).is_err()) {
+        let name = format!("{module}::{name}");
+        if !matches!(ty, EntityType::Func(_)) {
+            return Err(WorkloadError::Link(bounded(name)));
+        }
+        missing.push(name);
+    }
+    Ok(Checked::new(Kind::Command, &missing))
 }
 
 /// Facts about a file that its types do not have.

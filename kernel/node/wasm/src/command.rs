@@ -144,7 +144,7 @@ async fn call(pre: &Pre, store: &mut Store<Host>) -> wasmtime::Result<Result<(),
                 .run_concurrent(async |store| command.wasi_cli_run().call_run(store).await)
                 .await?
         }
-        Pre::Proxy(_) | Pre::Service(_) => Ok(Err(())),
+        Pre::Proxy(_) | Pre::Service(_) | Pre::Subscriber(_) => Ok(Err(())),
     }
 }
 

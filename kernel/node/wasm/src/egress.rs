@@ -30,6 +30,9 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 /// Timeout of requests for which the workload sets none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The host by which a Spin component reaches the routes of its application.
+pub(crate) const SELF_HOST: &str = "self.alt";
+
 /// Drives a connection while its response is read.
 pub(crate) type Drive = Box<dyn Future<Output = Result<(), Error>> + Send>;
 
@@ -66,6 +69,10 @@ impl Egress {
         })
     }
 
+    pub fn is_in_application(&self) -> bool {
+        matches!(self, Egress::Network(network) if network.application.is_some())
+    }
+
     pub fn access(&self) -> Option<Arc<Access>> {
         match self {
             Egress::Network(network) => network.access.clone(),
@@ -83,17 +90,24 @@ fn destination(uri: &Uri) -> Result<(String, u16, bool), Error> {
 }
 
 impl Network {
-    fn send(&self, request: Request<WasiBody>, options: RequestOptions) -> Result<Sent, Error> {
+    fn send(&self, mut request: Request<WasiBody>, options: RequestOptions) -> Result<Sent, Error> {
+        // For a URL without a host, older SDKs of Spin set the authority `:80` or `:443`.
+        if self.application.is_some() && request.uri().host() == Some("") {
+            let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
+            let own = format!("http://{SELF_HOST}{path}").parse();
+            *request.uri_mut() = own.map_err(|_| Error::HttpRequestUriInvalid)?;
+        }
         let (host, port, secure) = destination(request.uri())?;
         let scheme = if secure { "https" } else { "http" };
         let component = host.strip_suffix(".spin.internal").map(str::to_owned);
-        let is_internal = component.is_some() || matches!(host.as_str(), "self" | "self.alt");
+        let is_internal = component.is_some() || matches!(host.as_str(), "self" | SELF_HOST);
         let application = self
             .application
             .as_ref()
             .filter(|_| is_internal)
             .and_then(Weak::upgrade);
         let allowed = self.access.as_ref().is_none_or(|access| match application {
+            Some(_) if component.is_none() => access.may_call_self(port),
             Some(_) => access.may_call(scheme, &host, port),
             None => access.may_request(scheme, &host, port),
         });

@@ -1,5 +1,7 @@
 //! The engine of workloads: asynchronous calls, and a pool of instances.
-use crate::{error::WorkloadError, host::Host, imports, pagemap, program::Program, spec::Source};
+use crate::{
+    error::WorkloadError, host::Host, imports, pagemap, program::Program, release_candidate::as_release, spec::Source,
+};
 use sampan_sandbox::{
     Compiler, digest_of,
     workload::{self, Budget, Cache, CompileError, CompiledCode, FILTER_MEMORY, Purpose, Ticker},
@@ -315,7 +317,7 @@ impl WorkloadEngine {
             if let Some(component) = source.digest.as_deref().and_then(|digest| self.cached(digest)) {
                 return Program::new(self, &component);
             }
-            let copy = workload::copy_of(loaded[index].handler()?, &self.engine);
+            let copy = workload::copy_of(loaded[index].handler()?.component(), &self.engine);
             Program::new(
                 self,
                 &copy.map_err(|error| WorkloadError::Engine(format!("{error:#}")))?,
@@ -346,7 +348,7 @@ impl WorkloadEngine {
         if is_module {
             return Program::of_module(self, &self.compiled(bytes, &found)?);
         }
-        Program::new(self, &self.compiled(bytes, &found)?)
+        Program::new(self, &self.compiled(&as_release(bytes), &found)?)
     }
 
     fn compiled<C: CompiledCode>(&self, bytes: &[u8], digest: &str) -> Result<C, WorkloadError> {

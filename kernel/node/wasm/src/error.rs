@@ -29,8 +29,10 @@ pub enum WorkloadError {
          wasi:http/handler@0.3 (a server); its exports: {exports}"
     )]
     Kind { exports: String },
-    #[error("it is a command, and a route needs a component that exports a handler of wasi:http")]
+    #[error("it exports no handler of wasi:http, so it cannot serve requests")]
     NoServer,
+    #[error("it has a Redis trigger, but exports neither spin:redis/inbound-redis@3 nor fermyon:spin/inbound-redis")]
+    NoMessageHandler,
     #[error("the component {id}: {source}")]
     Component { id: String, source: Box<WorkloadError> },
     #[error("{0}")]

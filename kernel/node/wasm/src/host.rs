@@ -5,6 +5,7 @@ use crate::{
     engine::WorkloadEngine,
     error::WorkloadError,
     key_value::Buckets,
+    sqlite::Databases,
 };
 use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat2};
 use sampan_sandbox::workload::{Limiter, Ticker};
@@ -72,6 +73,7 @@ pub(crate) struct Settings {
     pub allowlist: Option<Arc<Allowlist>>,
     pub proxies: Option<Arc<Proxies>>,
     pub buckets: Buckets,
+    pub databases: Databases,
 }
 
 /// Data of an instance's store.
@@ -105,6 +107,10 @@ impl Host {
 
     pub fn table(&mut self) -> &mut ResourceTable {
         self.wasi.ctx().table
+    }
+
+    pub fn is_in_application(&self) -> bool {
+        self.way.is_in_application()
     }
 
     /// Returns None if all hosts are allowed.

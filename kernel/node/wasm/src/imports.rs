@@ -3,11 +3,21 @@
 mod config;
 mod key_value;
 mod logging;
+mod missing;
 mod name_lookup;
+pub(crate) mod outbound_redis;
+mod resources;
+mod self_requests;
 mod source_address;
+mod spin_http;
+mod sqlite;
 
 use crate::{error::WorkloadError, host::Host};
-use wasmtime::{Engine, component::Linker};
+use wasmtime::{
+    Engine,
+    component::{Component, InstancePre, Linker},
+};
+use wasmtime_wasi::I32Exit;
 
 /// Interfaces that are linked together.
 struct Group {
@@ -28,6 +38,14 @@ const WASI: &[&str] = &[
     "wasi:sockets",
 ];
 
+/// Interfaces of known packages that no group has.
+const ABSENT: &[&str] = &[
+    "wasi:clocks/timezone",
+    "wasi:http/handler",
+    "wasi:http/incoming-handler",
+    "wasi:keyvalue/watcher",
+];
+
 const GROUPS: &[Group] = &[
     Group {
         packages: WASI,
@@ -35,6 +53,7 @@ const GROUPS: &[Group] = &[
         link: |linker| {
             link_wasi_0_2(linker)?;
             source_address::bind_0_2(linker)?;
+            self_requests::allow_0_2(linker)?;
             name_lookup::restrict_0_2(linker)
         },
     },
@@ -68,12 +87,28 @@ const GROUPS: &[Group] = &[
         versions: &["2", "3"],
         link: key_value::link_spin,
     },
+    Group {
+        packages: &["fermyon:spin/sqlite", "spin:sqlite"],
+        versions: &["", "2", "3"],
+        link: sqlite::link,
+    },
+    Group {
+        packages: &["fermyon:spin/redis", "spin:redis/redis"],
+        versions: &["", "2", "3"],
+        link: outbound_redis::link,
+    },
+    Group {
+        packages: &["fermyon:spin/http"],
+        versions: &[""],
+        link: spin_http::link,
+    },
 ];
 
 /// Splits the name of an import or export into its interface and the part of its version that compatible versions share:
 /// `0.2` for 0.2.6, `2` for 2.1.0, and all of a pre-release.
 pub(crate) fn compatible_version(name: &str) -> (&str, &str) {
     let (interface, version) = name.split_once('@').unwrap_or((name, ""));
+    let version = version.split_once('+').map_or(version, |(version, _build)| version);
     let mut dots = version.match_indices('.').map(|(at, _)| at);
     let end = dots.nth(usize::from(version.starts_with("0.")));
     match end.filter(|_| !version.contains('-')) {
@@ -90,9 +125,17 @@ impl Group {
     }
 }
 
-/// Returns false if no linker has an import's package in its version.
+/// Returns false if no linker has an import's interface in its version.
 pub(crate) fn is_known(import: &str) -> bool {
-    GROUPS.iter().any(|group| group.has(import))
+    GROUPS.iter().any(|group| group.has(import)) && !ABSENT.contains(&compatible_version(import).0)
+}
+
+/// Links a workload's component. The functions of unknown interfaces trap.
+pub(crate) fn link(mut linker: Linker<Host>, component: &Component) -> wasmtime::Result<InstancePre<Host>> {
+    linker.instantiate_pre(component).or_else(|_| {
+        missing::define(&mut linker, component, is_known)?;
+        linker.instantiate_pre(component)
+    })
 }
 
 pub(crate) fn link_error(error: wasmtime::Error) -> WorkloadError {
@@ -131,6 +174,11 @@ pub(crate) fn of_module(engine: &Engine) -> wasmtime::Result<wasmtime::Linker<Ho
     let mut linker = wasmtime::Linker::<Host>::new(engine);
     wasmtime_wasi::p1::add_to_linker_async(&mut linker, |host| &mut host.wasi)?;
     wasmtime_wasi::p0::add_to_linker_async(&mut linker, |host| &mut host.wasi)?;
+    // Wasmtime's own function traps for codes above 125.
+    let exit = |code: i32| -> wasmtime::Result<()> { Err(I32Exit(code).into()) };
+    for module in ["wasi_snapshot_preview1", "wasi_unstable"] {
+        linker.allow_shadowing(true).func_wrap(module, "proc_exit", exit)?;
+    }
     Ok(linker)
 }
 
@@ -143,5 +191,6 @@ fn link_wasi_0_3(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     wasmtime_wasi::p3::add_to_linker(linker)?;
     wasmtime_wasi_http::p3::add_to_linker(linker)?;
     source_address::bind_0_3(linker)?;
+    self_requests::allow_0_3(linker)?;
     name_lookup::restrict_0_3(linker)
 }

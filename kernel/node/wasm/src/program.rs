@@ -7,7 +7,10 @@ use crate::{
 };
 use sampan_sandbox::workload::{Purpose, bounded};
 use std::sync::Arc;
-use wasmtime::{InstancePre, Module, component::Component};
+use wasmtime::{
+    InstancePre, Module,
+    component::{self, Component},
+};
 use wasmtime_wasi::{p2::bindings::CommandPre, p3};
 use wasmtime_wasi_http::{p2::bindings::ProxyPre, p3::bindings::ServicePre};
 
@@ -19,7 +22,7 @@ pub(crate) const START: &str = "_start";
 pub enum Kind {
     /// Runs once: `wasi:cli/run`, or `_start` of a core module.
     Command,
-    /// Handles requests: `wasi:http/incoming-handler` of WASI 0.2, or `wasi:http/handler` of 0.3.
+    /// Handles requests: `wasi:http/incoming-handler` of WASI 0.2, or `wasi:http/handler` of 0.3. Or Spin's Redis messages.
     Server,
 }
 
@@ -28,6 +31,7 @@ pub enum Kind {
 pub(crate) enum Entry {
     Service,
     Proxy,
+    Subscriber,
     AsyncCommand,
     Command,
 }
@@ -38,6 +42,8 @@ impl Entry {
         let known = [
             (("wasi:http/handler", "0.3"), Entry::Service),
             (("wasi:http/incoming-handler", "0.2"), Entry::Proxy),
+            (("spin:redis/inbound-redis", "3"), Entry::Subscriber),
+            (("fermyon:spin/inbound-redis", ""), Entry::Subscriber),
             (("wasi:cli/run", "0.3"), Entry::AsyncCommand),
             (("wasi:cli/run", "0.2"), Entry::Command),
         ];
@@ -53,7 +59,7 @@ impl Entry {
 
     pub fn kind(self) -> Kind {
         match self {
-            Entry::Service | Entry::Proxy => Kind::Server,
+            Entry::Service | Entry::Proxy | Entry::Subscriber => Kind::Server,
             Entry::AsyncCommand | Entry::Command => Kind::Command,
         }
     }
@@ -69,6 +75,8 @@ pub(crate) enum Pre {
     /// A command and a server for WASI 0.3.
     AsyncCommand(p3::bindings::CommandPre<Host>),
     Service(ServicePre<Host>),
+    /// A handler of Redis messages alone.
+    Subscriber(component::InstancePre<Host>),
 }
 
 /// A loaded workload.
@@ -83,19 +91,18 @@ impl Program {
     pub(crate) fn new(engine: &Arc<WorkloadEngine>, component: &Component) -> Result<Self, WorkloadError> {
         let (ty, wasmtime) = (component.component_type(), engine.engine());
         let entry = Entry::of(&ty.exports(wasmtime).map(|(name, _)| name).collect::<Vec<_>>())?;
-        let linker = || match engine.pool().purpose {
-            Purpose::Filter => imports::of_filter(wasmtime),
-            _ => imports::of_workload(
-                wasmtime,
-                &ty.imports(wasmtime).map(|(name, _)| name).collect::<Vec<_>>(),
-            ),
+        let link = || match engine.pool().purpose {
+            Purpose::Filter => imports::of_filter(wasmtime)?.instantiate_pre(component),
+            _ => {
+                let names: Vec<&str> = ty.imports(wasmtime).map(|(name, _)| name).collect();
+                imports::link(imports::of_workload(wasmtime, &names)?, component)
+            }
         };
-        let pre = engine
-            .link_ahead(component)
-            .map_or_else(|| linker()?.instantiate_pre(component), Ok);
+        let pre = engine.link_ahead(component).map_or_else(link, Ok);
         let pre = pre.and_then(|pre| match entry {
             Entry::Service => ServicePre::new(pre).map(Pre::Service),
             Entry::Proxy => ProxyPre::new(pre).map(Pre::Proxy),
+            Entry::Subscriber => Ok(Pre::Subscriber(pre)),
             Entry::AsyncCommand => p3::bindings::CommandPre::new(pre).map(Pre::AsyncCommand),
             Entry::Command => CommandPre::new(pre).map(Pre::Command),
         });
@@ -116,7 +123,10 @@ impl Program {
         {
             return Err(WorkloadError::NoStart);
         }
-        let pre = imports::of_module(engine.engine()).and_then(|linker| linker.instantiate_pre(module));
+        let pre = imports::of_module(engine.engine()).and_then(|mut linker| {
+            linker.define_unknown_imports_as_traps(module)?;
+            linker.instantiate_pre(module)
+        });
         Ok(Program {
             engine: engine.clone(),
             pre: Pre::Module(pre.map_err(link_error)?),
@@ -124,19 +134,24 @@ impl Program {
         })
     }
 
-    /// Returns the component of a server.
-    pub(crate) fn handler(&self) -> Result<&Component, WorkloadError> {
+    /// Returns the linked component of a server.
+    pub(crate) fn handler(&self) -> Result<&component::InstancePre<Host>, WorkloadError> {
         match &self.pre {
-            Pre::Proxy(pre) => Ok(pre.instance_pre().component()),
-            Pre::Service(pre) => Ok(pre.instance_pre().component()),
+            Pre::Proxy(pre) => Ok(pre.instance_pre()),
+            Pre::Service(pre) => Ok(pre.instance_pre()),
+            Pre::Subscriber(pre) => Ok(pre),
             _ => Err(WorkloadError::NoServer),
         }
+    }
+
+    pub(crate) fn serves_http(&self) -> bool {
+        matches!(self.pre, Pre::Proxy(_) | Pre::Service(_))
     }
 
     pub fn kind(&self) -> Kind {
         match self.pre {
             Pre::Module(_) | Pre::Command(_) | Pre::AsyncCommand(_) => Kind::Command,
-            Pre::Proxy(_) | Pre::Service(_) => Kind::Server,
+            Pre::Proxy(_) | Pre::Service(_) | Pre::Subscriber(_) => Kind::Server,
         }
     }
 }

@@ -76,7 +76,8 @@ impl Pattern {
 pub(crate) struct Router {
     /// In the order of precedence.
     patterns: Vec<(usize, Pattern)>,
-    ids: Vec<String>,
+    /// None for a Redis trigger.
+    ids: Vec<Option<String>>,
 }
 
 impl Router {
@@ -92,7 +93,10 @@ impl Router {
         }
         // Of two equal routes the later one wins, as in Spin.
         patterns.sort_by_cached_key(|(index, pattern)| std::cmp::Reverse((pattern.precedence(), *index)));
-        let ids = routes.iter().map(|route| route.id.clone()).collect();
+        let ids = routes
+            .iter()
+            .map(|route| route.subscription.is_none().then(|| route.id.clone()))
+            .collect();
         Ok(Router { patterns, ids })
     }
 
@@ -107,7 +111,10 @@ impl Router {
 
     /// As `route`, for a request to a component by its name, which matches every path.
     pub fn route_to<B>(&self, id: &str, request: &mut Request<B>) -> Option<usize> {
-        let index = self.ids.iter().position(|known| known.eq_ignore_ascii_case(id))?;
+        let index = self
+            .ids
+            .iter()
+            .position(|known| known.as_ref().is_some_and(|known| known.eq_ignore_ascii_case(id)))?;
         set_headers(request, &Pattern::parse("/...")?, None);
         Some(index)
     }

@@ -12,7 +12,8 @@ mod threads;
 mod turns;
 
 use crate::{
-    command::ExitStatus, error::WorkloadError, program::Program, requests::CountsFile, spec::WorkloadSpec, user,
+    command::ExitStatus, error::WorkloadError, program::Program, requests::CountsFile, spec::WorkloadSpec,
+    subscription::Subscriber, user,
 };
 use connection::{ended, serve};
 use request::Server;
@@ -106,6 +107,7 @@ impl MainThread {
             tokio::spawn(keep_up(server.clone(), counts.clone()));
             let listen = |listener| listen(listener, server.clone(), stopped.clone());
             let mut listening: JoinSet<()> = listeners.into_iter().map(listen).collect();
+            subscribe(spec, &server, &stopped, &mut listening)?;
             tokio::select! {
                 _ = self.terminate.recv() => (),
                 _ = self.interrupt.recv() => (),
@@ -126,6 +128,24 @@ impl MainThread {
         self.runtime.shutdown_background();
         status
     }
+}
+
+/// Starts a task for each Redis trigger.
+fn subscribe(
+    spec: &WorkloadSpec,
+    server: &Arc<Server>,
+    stopped: &watch::Receiver<()>,
+    tasks: &mut JoinSet<()>,
+) -> Result<(), WorkloadError> {
+    for (index, route) in spec.routes.iter().enumerate() {
+        if let Some(subscription) = &route.subscription {
+            let subscriber = Subscriber::new(subscription, spec.allowed_hosts.as_deref());
+            let subscriber = subscriber.map_err(|error| spec.sources()[index].named_in(error))?;
+            let server = server.clone();
+            tasks.spawn(subscriber.run(move |payload| server.clone().receive(index, payload), stopped.clone()));
+        }
+    }
+    Ok(())
 }
 
 /// Writes the counts of requests, and releases what the start and the requests have needed. An idle server has no timer.

@@ -5,6 +5,8 @@ use crate::{
     error::WorkloadError,
     host::{Mount, Settings, Stdio},
     key_value::{Backend, Buckets},
+    sqlite::{Databases, Directory, SqliteSpec},
+    subscription::Subscription,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -61,6 +63,8 @@ pub struct WorkloadSpec {
     pub proxies: Option<Proxies>,
     /// None: opening a bucket fails.
     pub key_value: Option<KeyValueSpec>,
+    /// None: opening a database fails.
+    pub sqlite: Option<SqliteSpec>,
     /// Spin's variables. `wasi:config` offers these and `env`.
     pub config: BTreeMap<String, String>,
     /// If there are any, the workload is a Spin application, and `module` is not used.
@@ -97,7 +101,7 @@ pub enum KeyValueSpec {
     Redis(String),
 }
 
-/// A component of a Spin application, with a path at which it serves.
+/// A component of a Spin application, with one of its triggers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Route {
@@ -105,6 +109,8 @@ pub struct Route {
     pub id: String,
     /// `/cart`, `/users/:id` or `/api/...`. Empty: only other components reach it, as `ID.spin.internal`.
     pub path: String,
+    /// A Redis trigger. Such a route has no path, and gets no requests.
+    pub subscription: Option<Subscription>,
     pub module: PathBuf,
     pub digest: Option<String>,
     /// Added to the workload's. Of two variables with one name the workload's wins, as a container's does over its image's.
@@ -117,6 +123,8 @@ pub struct Route {
     pub allowed_hosts: Vec<String>,
     /// The buckets that it may open.
     pub key_value_stores: Vec<String>,
+    /// The SQLite databases that it may open.
+    pub databases: Vec<String>,
 }
 
 /// The file of a component.
@@ -184,10 +192,10 @@ impl WorkloadSpec {
         }
     }
 
-    /// Returns the settings of each source.
+    /// Returns the settings of each source. It applies the migrations, so the process must have its final user.
     ///
     /// # Errors
-    /// If a pattern or a URL is invalid.
+    /// If a pattern or a URL is invalid, or a migration fails.
     pub(crate) fn settings(&self) -> Result<Vec<Arc<Settings>>, WorkloadError> {
         let backend = self.key_value.as_ref().map(|store| match store {
             KeyValueSpec::Directory(directory) => Ok(Backend::in_directory(directory)),
@@ -196,14 +204,24 @@ impl WorkloadSpec {
         let backend = backend
             .transpose()
             .map_err(|error| WorkloadError::Setting(error.to_string()))?;
-        let of = |route| self.settings_of(route, backend.clone()).map(Arc::new);
+        let sqlite = self
+            .sqlite
+            .as_ref()
+            .map(|spec| Directory::prepare(spec, self.memory_limit));
+        let sqlite = sqlite.transpose()?;
+        let of = |route| self.settings_of(route, backend.clone(), sqlite.clone()).map(Arc::new);
         if self.routes.is_empty() {
             return Ok(vec![of(None)?]);
         }
         self.routes.iter().map(Some).map(of).collect()
     }
 
-    fn settings_of(&self, route: Option<&Route>, backend: Option<Backend>) -> Result<Settings, WorkloadError> {
+    fn settings_of(
+        &self,
+        route: Option<&Route>,
+        backend: Option<Backend>,
+        directory: Option<Arc<Directory>>,
+    ) -> Result<Settings, WorkloadError> {
         let file = self.module.file_stem().unwrap_or_default().to_string_lossy();
         let name = route.map(|route| route.id.clone()).or_else(|| self.program.clone());
         let hosts = route.map(|route| &route.allowed_hosts[..]);
@@ -227,6 +245,10 @@ impl WorkloadSpec {
             buckets: Buckets {
                 backend,
                 names: route.map(|route| route.key_value_stores.clone()),
+            },
+            databases: Databases {
+                directory,
+                names: route.map(|route| route.databases.clone()),
             },
         };
         if let Some(route) = route {

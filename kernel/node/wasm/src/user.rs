@@ -37,6 +37,9 @@ pub(crate) fn with_open_directories(spec: &WorkloadSpec) -> Result<WorkloadSpec,
             |error| WorkloadError::Setting(format!("cannot open the key-value store {}: {error}", path.display()));
         *path = path_of(open(&*path, flags, Mode::empty()).map_err(failed)?);
     }
+    if let Some(sqlite) = &mut spec.sqlite {
+        sqlite.directory = path_of(sqlite.open_directory()?);
+    }
     Ok(spec)
 }
 

@@ -157,8 +157,9 @@ impl BuildArgs {
     fn check_wasm(&self) -> Result<()> {
         let shown = self.path.display();
         let bytes = std::fs::read(&self.path).with_context(|| format!("cannot read {shown}"))?;
-        match sampan_wasm::check(&bytes) {
-            Ok(_) => {}
+        match sampan_wasm::check(&bytes).map(|checked| checked.warning) {
+            Ok(None) => {}
+            Ok(Some(warning)) => sampan_output::terminal::warn(&format!("{shown}: {warning}")),
             Err(error) if self.output.is_none() => bail!("{shown} cannot run: {error}"),
             Err(error) => sampan_output::terminal::warn(&format!("{shown} cannot run: {error}")),
         }

@@ -330,7 +330,7 @@ impl ContainerSpecBuilder {
 }
 
 /// Returns a writable mount of a path of the node.
-fn bind(source: PathBuf, target: String) -> Mount {
+pub fn bind(source: PathBuf, target: String) -> Mount {
     Mount {
         target,
         source: Source::Bind(source),

@@ -90,6 +90,14 @@ async fn try_start(
         let prepared = node.images.prepare(&image, &desired.uid).await.map_err(not_created)?;
         let kind = node.images.compiled.compile(&prepared, |_| {}).await;
         let kind = kind.map_err(|error| not_created(format!("image \"{image}\" {error}")))?;
+        if let Some(warning) = node.images.compiled.warning(&prepared.digest()) {
+            node.warn(
+                &desired.uid,
+                Some(index),
+                "MissingImports",
+                format!("image \"{image}\": {warning}"),
+            );
+        }
         Ok::<_, ConfigError>((prepared, kind))
     };
     let (mut tokens, mut sources, (prepared, wasm_kind)) =

@@ -1,7 +1,7 @@
 //! Wasm containers: the pod's shim runs `sampan __wasm`, a separate process for one component.
 use super::{
     container_spec::{self, ContainerSpecBuilder, not_created, shim_limits},
-    wasm_root::{Root, RootAccess, VolumeMount},
+    wasm_root::{Root, RootAccess, VolumeMount, bind_token},
 };
 use crate::{
     compiled_images::digest_of,
@@ -95,9 +95,10 @@ impl Runner<'_> {
         workload.proxies = Proxies::from_variables(self.variables);
         let given = workload.give_mounts_to_routes(self.variables);
         given.map_err(|error| ConfigError::config(error.to_string()))?;
+        let mounts = self.bind_mounts(&mut workload);
         let text = serde_json::to_vec(&workload).map_err(not_created)?;
         if text.len() > MAX_SPEC {
-            let message = "the environment, arguments and routes of a Wasm container are larger than 4 MiB";
+            let message = "the environment, arguments, routes and migrations of a Wasm container are larger than 4 MiB";
             return Err(ConfigError::config(message));
         }
         // The file has Secrets, and gets the mode 0600.
@@ -113,12 +114,7 @@ impl Runner<'_> {
             env: env::environment(&[], &trust_variables(), &container.name),
             user: User { uid: 0, ..user },
             capabilities,
-            // The runner resolves names like every other container of the pod.
-            mounts: if node.config.rootless {
-                Vec::new()
-            } else {
-                self.builder.files(&["hosts", "resolv.conf"]).collect()
-            },
+            mounts,
             no_new_privileges: true,
             limits: runner_limits(node, &self.limits),
             ..base
@@ -127,6 +123,7 @@ impl Runner<'_> {
     }
 
     fn make_dormant(&self, workload: &mut WorkloadSpec) -> Result<(), ConfigError> {
+        spin::check_dormant(&workload.routes)?;
         let (node, desired) = (&self.builder.node, &self.builder.desired);
         let idle = pod::wasm::settings(&desired.pod)?.idle_seconds;
         let own: Vec<IpAddr> = self
@@ -155,6 +152,22 @@ impl Runner<'_> {
             node.warn(&desired.uid, None, "Degraded", message);
         }
         Ok(())
+    }
+
+    fn bind_mounts(&self, workload: &mut WorkloadSpec) -> Vec<sampan_shim::Mount> {
+        let builder = self.builder;
+        if builder.node.config.rootless {
+            return Vec::new();
+        }
+        // The runner resolves names like every other container of the pod.
+        let mut mounts: Vec<_> = builder.files(&["hosts", "resolv.conf"]).collect();
+        if builder.wasm_kind == Some(Kind::Command) {
+            mounts.extend(bind_token(
+                &mut workload.mounts,
+                &builder.node.rootfs_dir(&builder.desired.uid),
+            ));
+        }
+        mounts
     }
 
     /// Returns the container's user with its home. A node without root has none to switch to.
@@ -279,6 +292,7 @@ impl Runner<'_> {
                 .request_timeout_seconds
                 .map(|seconds| u64::from(seconds) * 1000);
         }
+        workload.sqlite = pod::wasm::sqlite(&settings, self.places, &workload.routes)?;
         workload.allowed_hosts = settings.allowed_hosts;
         workload.key_value = Some(match &settings.key_value {
             Some(source) => pod::wasm::key_value(source, self.places, &builder.sources)?,

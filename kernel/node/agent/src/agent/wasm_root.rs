@@ -1,8 +1,9 @@
 //! The root directory of a Wasm container: a copy of its image's files, which lasts for one run as a writable layer does.
 //!
 //! WASI has directories but no mounts, so single files of volumes and that of the termination message are placed in it.
-use super::container_spec::{DEFAULT_MESSAGE_PATH, not_created};
+use super::container_spec::{DEFAULT_MESSAGE_PATH, bind, not_created};
 use crate::pod::{ConfigError, volumes::sub_path, wasm::refused};
+use sampan_api::service_account::MOUNT_PATH;
 use sampan_atomic_file::ignoring;
 use sampan_wasm::Mount;
 use std::{
@@ -39,8 +40,8 @@ pub struct VolumeMount {
 }
 
 impl Root<'_> {
-    /// Creates the root, and returns all directories of the container. The volumes come first, since some programs take
-    /// the first directory for their own. Blocks.
+    /// Creates the root, and returns all directories of the container. `/` comes first, since Go takes the first
+    /// directory as its working directory. Blocks.
     ///
     /// # Errors
     /// If a file cannot be placed.
@@ -88,8 +89,30 @@ impl Root<'_> {
             own.push(directory(dev, "/dev", false));
         }
         mounts.extend(own);
+        mounts.sort_by_key(|mount| mount.guest != "/");
         Ok(mounts)
     }
+}
+
+/// Replaces the token's directory by a bind mount in a root below `roots`, if it can. Some commands expect only the
+/// directories that their user has given them. Blocks.
+pub fn bind_token(mounts: &mut Vec<Mount>, roots: &Path) -> Option<sampan_shim::Mount> {
+    let mut above = mounts
+        .iter()
+        .filter(|mount| Path::new(MOUNT_PATH).starts_with(&mount.guest));
+    let (Some(root), Some(token), None) = (above.next(), above.next(), above.next()) else {
+        return None;
+    };
+    if !root.host.starts_with(roots) || token.guest != MOUNT_PATH || token.volume.is_some() {
+        return None;
+    }
+    let place = sub_path(&root.host, MOUNT_PATH.trim_start_matches('/'))
+        .ok()
+        .filter(|place| place.is_dir())?;
+    let mut bound = bind(token.host.clone(), place.to_str()?.to_owned());
+    bound.readonly = token.readonly;
+    mounts.retain(|mount| mount.guest != MOUNT_PATH);
+    Some(bound)
 }
 
 fn directory(host: &Path, guest: &str, readonly: bool) -> Mount {
@@ -191,7 +214,7 @@ mod tests {
     fn writes_reach_the_termination_message_and_not_the_image() {
         let volumes = [("volume", "/data", false), ("file", "/etc/conf/a", true)];
         let (dir, mounts) = create(RootAccess::Writable, "/tmp/last", &volumes);
-        assert_eq!(guests(&mounts.unwrap()), [("/data", true), ("/", false)]);
+        assert_eq!(guests(&mounts.unwrap()), [("/", false), ("/data", true)]);
         let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
         assert_eq!(["root/etc/app", "root/etc/conf/a"].map(read), ["image/etc/app", "file"]);
         for name in ["root/etc/app", "root/tmp/last"] {
@@ -208,6 +231,21 @@ mod tests {
         assert_eq!(guests(&of(RootAccess::OfRoutes, &[])), [("/dev", false)]);
         let covered = of(RootAccess::Writable, &[("volume", "/", false)]);
         assert_eq!(guests(&covered), [("/", true), ("/dev", false)]);
+    }
+
+    #[test]
+    fn the_token_is_bound_only_into_the_containers_own_root() {
+        let token = ("volume", MOUNT_PATH, false);
+        for (volumes, left) in [
+            (vec![token], 1),
+            (vec![token, ("volume", "/var", false)], 3),
+            (vec![token, ("volume", "/", false)], 3),
+        ] {
+            let (dir, mounts) = create(RootAccess::Writable, DEFAULT_MESSAGE_PATH, &volumes);
+            let mut mounts = mounts.unwrap();
+            let bound = bind_token(&mut mounts, &dir.path().join("root"));
+            assert_eq!((mounts.len(), bound.is_some()), (left, left == 1));
+        }
     }
 
     #[test]

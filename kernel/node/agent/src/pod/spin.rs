@@ -3,7 +3,7 @@ use super::ConfigError;
 use crate::compiled_images::digest_of;
 use sampan_api::allowed_hosts::AllowedHost;
 use sampan_container::PreparedComponent;
-use sampan_wasm::{Mount, Route};
+use sampan_wasm::{Mount, Route, Subscription};
 use std::collections::BTreeMap;
 
 /// Prefix of the environment variables that set an application's variables, whose names follow in upper case.
@@ -23,15 +23,34 @@ pub fn routes(
     let values = values(defaults, environment)?;
     let (mut routes, mut left) = (Vec::new(), MAX_BYTES);
     for component in components {
-        for path in &component.settings.routes {
-            let route = route(component, path, &values, &mut left).map_err(|reason| {
-                let id = &component.settings.id;
-                ConfigError::config(format!("component {id:?} of the Spin application: {reason}"))
-            })?;
+        let settings = &component.settings;
+        let failed = |reason: String| {
+            ConfigError::config(format!("component {:?} of the Spin application: {reason}", settings.id))
+        };
+        for path in &settings.routes {
+            routes.push(route(component, path, &values, &mut left).map_err(failed)?);
+        }
+        for (address, channel) in &settings.subscriptions {
+            let mut route = route(component, "", &values, &mut left).map_err(failed)?;
+            route.subscription = Some(Subscription {
+                address: expand(address, &values, &mut left).map_err(failed)?,
+                channel: expand(channel, &values, &mut left).map_err(failed)?,
+            });
             routes.push(route);
         }
     }
     Ok(routes)
+}
+
+/// # Errors
+/// If the application has a trigger that wakes no dormant pod.
+pub fn check_dormant(routes: &[Route]) -> Result<(), ConfigError> {
+    match routes.iter().find(|route| route.subscription.is_some()) {
+        Some(Route { id, .. }) => Err(ConfigError::config(format!(
+            "the component {id:?} has a Redis trigger, whose messages a dormant pod would miss: leave out runtimeClassName"
+        ))),
+        None => Ok(()),
+    }
 }
 
 type Values<'a> = BTreeMap<&'a str, &'a str>;
@@ -75,12 +94,19 @@ fn route(component: &PreparedComponent, path: &str, values: &Values<'_>, left: &
     for name in &settings.key_value_stores {
         route.key_value_stores.push(spend(name, left)?.to_owned());
     }
+    for name in &settings.databases {
+        route.databases.push(spend(name, left)?.to_owned());
+    }
     for (name, template) in &settings.variables {
         let name = spend(name, left)?.to_owned();
         route.config.insert(name, expand(template, values, left)?);
     }
     for template in &settings.allowed_hosts {
         let pattern = expand(template, values, left)?;
+        // An empty variable stands for a host that is not used, as in Spin.
+        if pattern != *template && matches!(pattern.as_str(), "" | "http://" | "https://") {
+            continue;
+        }
         if pattern.parse::<AllowedHost>().is_err() {
             return Err(format!(
                 "{template:?} in allowed_outbound_hosts is not a pattern of hosts"
@@ -126,12 +152,14 @@ mod tests {
     fn of(template: &str, token: Option<&str>) -> Result<Vec<Route>, ConfigError> {
         let defaults = [
             ("api_token".to_owned(), None),
+            ("optional".to_owned(), Some(String::new())),
             ("host".to_owned(), Some("a.example".to_owned())),
         ];
         let mut component = PreparedComponent::default();
         component.settings.routes = vec!["/a".to_owned(), "/b/...".to_owned()];
         component.settings.variables = [("auth".to_owned(), template.to_owned())].into();
-        component.settings.allowed_hosts = vec!["https://{{ host }}".to_owned()];
+        component.settings.allowed_hosts = vec!["https://{{ host }}".to_owned(), "https://{{ optional }}".to_owned()];
+        component.settings.subscriptions = vec![("redis://{{ host }}".to_owned(), "c".to_owned())];
         let environment = token.map(|token| ("SPIN_VARIABLE_API_TOKEN".to_owned(), token.to_owned()));
         routes(&defaults.into(), &[component], &environment.into_iter().collect())
     }
@@ -139,7 +167,9 @@ mod tests {
     #[test]
     fn variables_come_from_the_environment_or_from_defaults() {
         let routes = of("{{api_token}}@{{ host }}!", Some("{{ host }}")).unwrap();
-        assert_eq!((routes.len(), routes[1].path.as_str()), (2, "/b/..."));
+        assert_eq!((routes.len(), routes[1].path.as_str()), (3, "/b/..."));
+        assert_eq!(routes[2].subscription.as_ref().unwrap().address, "redis://a.example");
+        assert!(check_dormant(&routes).is_err() && check_dormant(&routes[..2]).is_ok());
         assert_eq!(routes[1].config["auth"], "{{ host }}@a.example!");
         assert_eq!(routes[0].allowed_hosts, ["https://a.example"]);
     }

@@ -2,8 +2,9 @@
 //! Servers cannot refuse those fields, since only a node knows the type of an image.
 use super::{ConfigError, Sources, ephemeral, security::SecuritySettings, volumes::VolumePaths};
 use k8s_openapi::api::core::v1::{Container, Pod};
-use sampan_api::wasm_annotations::{KeyValueSource, WasmSettings};
-use sampan_wasm::KeyValueSpec;
+use sampan_api::wasm_annotations::{KeyValueSource, SQLITE_VOLUME, WasmSettings};
+use sampan_wasm::{KeyValueSpec, Migration, Route, SqliteSpec};
+use std::path::PathBuf;
 
 /// The capabilities that affect the calls of WASI.
 const CAPABILITIES: [&str; 4] = [
@@ -116,6 +117,42 @@ pub fn capabilities(security: &SecuritySettings) -> Vec<String> {
         .collect()
 }
 
+/// Returns the directory of a volume, or what it should be.
+fn writable(name: &str, places: &VolumePaths) -> Result<PathBuf, String> {
+    let place = places.get(name);
+    let place = place.filter(|place| !place.from_api && !place.read_only && place.path.is_dir());
+    let place = place.ok_or_else(|| format!("a writable directory as the volume \"{name}\""))?;
+    Ok(place.path.clone())
+}
+
+/// Returns the databases that the annotations name. Blocks.
+///
+/// # Errors
+/// If a volume is unfit, or a component has a database and the pod names no volume.
+pub fn sqlite(
+    settings: &WasmSettings,
+    places: &VolumePaths,
+    routes: &[Route],
+) -> Result<Option<SqliteSpec>, ConfigError> {
+    let unfit = |what: String| ConfigError::config(format!("SQLite needs {what}"));
+    let Some(volume) = &settings.sqlite_volume else {
+        let Some(Route { id, .. }) = routes.iter().find(|route| !route.databases.is_empty()) else {
+            return Ok(None);
+        };
+        return Err(unfit(format!(
+            "a volume for the databases of the component {id:?}: name one in the annotation {SQLITE_VOLUME}, a claim to \
+             keep the data or an emptyDir to lose it with the pod"
+        )));
+    };
+    let (directory, mut migrations) = (writable(volume, places).map_err(unfit)?, Vec::new());
+    if let Some(name) = &settings.sqlite_migrations {
+        let place = places.get(name).filter(|place| place.from_api);
+        let place = place.ok_or_else(|| unfit(format!("a ConfigMap or a Secret as the volume \"{name}\"")))?;
+        migrations = Migration::read_all(&place.path).map_err(|error| ConfigError::config(error.to_string()))?;
+    }
+    Ok(Some(SqliteSpec { directory, migrations }))
+}
+
 /// Returns the key-value store that an annotation names.
 ///
 /// # Errors
@@ -127,12 +164,7 @@ pub fn key_value(
 ) -> Result<KeyValueSpec, ConfigError> {
     let unfit = |what: String| ConfigError::config(format!("the key-value store needs {what}"));
     match source {
-        KeyValueSource::Volume(name) => {
-            let place = places.get(name);
-            let place = place.filter(|place| !place.from_api && !place.read_only && place.path.is_dir());
-            let place = place.ok_or_else(|| unfit(format!("a writable directory as the volume \"{name}\"")))?;
-            Ok(KeyValueSpec::Directory(place.path.clone()))
-        }
+        KeyValueSource::Volume(name) => writable(name, places).map(KeyValueSpec::Directory).map_err(unfit),
         KeyValueSource::Secret { name, key } => {
             let value = sources.secret(name, None)?.and_then(|mut data| data.remove(key));
             let value = value.ok_or_else(|| sources.no_key("Secret", name, key))?;
@@ -159,6 +191,16 @@ mod tests {
         container["name"] = json!("c");
         let pod = PodManifest::unnamed().spec(spec).container(container.clone());
         (pod.parse(), serde_json::from_value(container).unwrap())
+    }
+
+    #[test]
+    fn a_database_needs_a_volume() {
+        let route = Route {
+            databases: vec!["default".to_owned()],
+            ..Route::default()
+        };
+        let error = sqlite(&WasmSettings::default(), &VolumePaths::new(), &[route]).unwrap_err();
+        assert!(error.message.contains(SQLITE_VOLUME), "{error}");
     }
 
     #[test]

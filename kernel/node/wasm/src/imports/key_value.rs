@@ -1,11 +1,10 @@
 //! `wasi:keyvalue` in its two drafts and Spin's key-value stores in two versions, all on the same buckets.
+use super::resources::{define_method, define_resource};
 use crate::{
     host::Host,
     key_value::{Bucket, Change, Error},
 };
-use wasmtime::component::{
-    ComponentType, FutureReader, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType, StreamReader,
-};
+use wasmtime::component::{ComponentType, FutureReader, Lift, Linker, Lower, Resource, StreamReader};
 
 #[derive(ComponentType, Lift, Lower)]
 #[component(variant)]
@@ -70,23 +69,10 @@ enum CasError {
     CasFailed(Resource<Cas>),
 }
 
-/// Defines a function whose first parameter is a bucket. `blocking` is a `func` of WIT, `concurrent` an `async func`.
+/// Defines a function whose first parameter is a bucket.
 macro_rules! define {
-    (blocking $error:ty, $interface:expr, $name:expr, |$bucket:ident $(, $argument:ident: $type:ty)*| $body:expr) => {
-        $interface.func_wrap_async(&$name, |mut store, (handle, $($argument,)*): (Resource<Bucket>, $($type,)*)| {
-            Box::new(async move {
-                let $bucket = store.data_mut().table().get(&handle)?.clone();
-                Ok(($body.await.map_err(<$error>::from),))
-            })
-        })?
-    };
-    (concurrent $error:ty, $interface:expr, $name:expr, |$bucket:ident $(, $argument:ident: $type:ty)*| $body:expr) => {
-        $interface.func_wrap_concurrent(&$name, |store, (handle, $($argument,)*): (Resource<Bucket>, $($type,)*)| {
-            Box::pin(async move {
-                let $bucket = store.with(|mut store| store.data_mut().table().get(&handle).cloned())?;
-                Ok(($body.await.map_err(<$error>::from),))
-            })
-        })?
+    ($how:ident $error:ty, $interface:expr, $name:expr, |$bucket:ident $(, $argument:ident: $type:ty)*| $body:expr) => {
+        define_method!($how $interface, $name, |$bucket: Bucket $(, $argument: $type)*| $body.await.map_err(<$error>::from))
     };
 }
 
@@ -102,13 +88,6 @@ macro_rules! define_bucket {
             bucket.write(vec![(key, Some(value))])
         });
     };
-}
-
-fn define_resource<T: 'static>(interface: &mut LinkerInstance<'_, Host>, name: &str) -> wasmtime::Result<()> {
-    interface.resource(name, ResourceType::host::<T>(), |mut store, number| {
-        store.data_mut().table().delete(Resource::<T>::new_own(number))?;
-        Ok(())
-    })
 }
 
 fn open<E: From<Error>>(host: &mut Host, name: &str) -> wasmtime::Result<(Result<Resource<Bucket>, E>,)> {

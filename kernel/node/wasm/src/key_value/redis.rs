@@ -1,8 +1,6 @@
 //! Buckets in Redis or Valkey. A key is stored as `BUCKET:KEY`. All instances share one connection.
-mod connection;
-
 use super::{Change, Error, PAGE_KEYS, Page};
-use connection::{Access, Server};
+use crate::redis_connection::{Access, Server};
 use redis::{Cmd, FromRedisValue, RedisError, aio::MultiplexedConnection, cmd};
 
 /// Sets a key to the first argument if its value is the second, or if there is neither a value nor a second argument.

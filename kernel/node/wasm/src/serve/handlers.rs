@@ -8,6 +8,7 @@ use crate::{
     egress::{Application, Egress},
     error::WorkloadError,
     host::{Host, Settings},
+    message_handler::MessageHandler,
     program::Pre,
 };
 use bytes::Bytes;
@@ -66,6 +67,15 @@ impl Handlers {
         }
         let failure = ExitStatus::of_handler(called, instance.store.data_mut());
         failure.map_or(Ok(()), |ended| Err(Failure::Ended(ended)))
+    }
+
+    /// Passes a message of Redis to a new instance, and returns the error that it reports.
+    pub async fn handle_message(&self, route: usize, payload: Vec<u8>) -> Result<Option<String>, Failure> {
+        let (settings, slot) = (&self.settings[route], self.pools.reserve(route).await?);
+        let (engine, handler) = (&slot.program.engine, MessageHandler::of(slot.program.handler()?)?);
+        let mut store = settings.store_with(engine, Egress::network(settings, self.application.clone()), || false)?;
+        let called = engine.timed(handler.call(&mut store, payload)).await;
+        called.map_err(|error| Failure::Ended(ExitStatus::of(&error, store.data())))
     }
 
     async fn instantiate(&self, route: usize) -> Result<Instance, Failure> {

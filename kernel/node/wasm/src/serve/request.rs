@@ -5,14 +5,15 @@ use super::{
     pools::Pools,
     reuse::{IdleInstances, MAX_IDLE},
     threads::{Threads, Work},
-    turns::Turns,
+    turns::{Caller, Turns},
 };
 use crate::{
     command::ExitStatus,
     egress::{Application, Responding},
     error::WorkloadError,
     host::AbortOnDrop,
-    program::{Kind, Program},
+    message_handler::MessageHandler,
+    program::Program,
     requests::Counters,
     routes::Router,
     spec::WorkloadSpec,
@@ -67,8 +68,15 @@ impl Server {
     /// If a program is not a server, or a setting is invalid.
     pub fn new(programs: Vec<Program>, spec: &WorkloadSpec) -> Result<Arc<Self>, WorkloadError> {
         let (settings, sources) = (spec.settings()?, spec.sources());
-        for ((program, settings), source) in programs.iter().zip(&settings).zip(&sources) {
-            if program.kind() != Kind::Server {
+        let mut subscribers = 0;
+        for (route, ((program, settings), source)) in programs.iter().zip(&settings).zip(&sources).enumerate() {
+            if spec.routes.get(route).is_some_and(|route| route.subscription.is_some()) {
+                program
+                    .handler()
+                    .and_then(MessageHandler::of)
+                    .map_err(|error| source.named_in(error))?;
+                subscribers += 1;
+            } else if !program.serves_http() {
                 return Err(source.named_in(WorkloadError::NoServer));
             }
             // Fail now, not with the first request, if a mount cannot be opened.
@@ -80,11 +88,16 @@ impl Server {
             .then(|| Router::new(&spec.routes))
             .transpose()?;
         let deadline = spec.request_timeout();
-        let turns = Turns::new(spec.concurrent_requests(), deadline);
+        let turns = Turns::new(spec.concurrent_requests(), router.is_some(), deadline);
         Ok(Arc::new_cyclic(|own: &Weak<Server>| Server {
             handlers: Handlers {
                 settings,
-                pools: Pools::new(programs, sources, spec.cache.clone(), turns.count() + MAX_IDLE),
+                pools: Pools::new(
+                    programs,
+                    sources,
+                    spec.cache.clone(),
+                    turns.count() + subscribers + MAX_IDLE,
+                ),
                 idle: IdleInstances::new(spec.requests_per_instance),
                 application: router.is_some().then(|| own.clone() as Weak<dyn Application>),
             },
@@ -119,6 +132,25 @@ impl Server {
         response
     }
 
+    /// Handles a message of a Redis trigger within the timeout of a request. It takes no turn: a trigger has one at a time.
+    pub async fn receive(self: Arc<Self>, route: usize, payload: Vec<u8>) {
+        let (own, deadline) = (self.clone(), self.deadline.unwrap_or(Duration::MAX));
+        let work: Work<Option<String>> = Box::pin(async move {
+            let handled = timeout(deadline, own.handlers.handle_message(route, payload)).await;
+            let handled = handled.unwrap_or(Err(Failure::Ended(ExitStatus::Late(deadline))));
+            handled.unwrap_or_else(|failure| Some(failure.to_string()))
+        });
+        // In its own task, so that a panic does not end the subscription.
+        if let Ok(Some(Some(failure))) = tokio::spawn(self.threads.clone().moved_if_long(work)).await {
+            eprintln!(
+                "a message for {} failed: {failure}",
+                self.handlers.settings[route].args[0]
+            );
+            self.counters.failed();
+        }
+        self.activity.notify_one();
+    }
+
     async fn route(self: Arc<Self>, mut request: Request<WasiBody>, client: Option<SocketAddr>) -> Response<WasiBody> {
         if make_absolute(&mut request).is_none() {
             return plain(StatusCode::BAD_REQUEST, "the request has no valid Host header");
@@ -128,15 +160,24 @@ impl Server {
             Some(_) if request.uri().path() == SPIN_HEALTH => return plain(StatusCode::OK, "OK"),
             Some(router) => router.route(&mut request, client),
         };
-        self.dispatch(route, request).await
+        let caller = if is_probe(&request) {
+            Caller::Probe
+        } else {
+            Caller::Client
+        };
+        self.dispatch(route, request, caller).await
     }
 
-    async fn dispatch(self: Arc<Self>, route: Option<usize>, request: Request<WasiBody>) -> Response<WasiBody> {
+    async fn dispatch(
+        self: Arc<Self>,
+        route: Option<usize>,
+        request: Request<WasiBody>,
+        caller: Caller,
+    ) -> Response<WasiBody> {
         let Some(route) = route else {
             return plain(StatusCode::NOT_FOUND, "the application has no such route");
         };
-        let is_probe = is_probe(&request);
-        let Some(turn) = self.turns.take(is_probe).await else {
+        let Some(turn) = self.turns.take(caller).await else {
             return plain(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "too many concurrent requests: try again later",
@@ -145,7 +186,7 @@ impl Server {
         self.activity.notify_one();
         let (responder, mut response) = oneshot::channel();
         let mut work: Work<Handled> = Box::pin(self.clone().handle(route, request, responder, turn));
-        if !is_probe {
+        if caller != Caller::Probe {
             let moved = self.threads.clone().moved_if_long(work);
             work = Box::pin(async move { moved.await.flatten() });
         }
@@ -199,7 +240,7 @@ impl Application for Server {
             None => router.route(&mut request, None),
         });
         // Wasmtime cannot run one store within the event loop of another, so the request gets a task.
-        let work: Responding = Box::pin(self.clone().dispatch(route, request));
+        let work: Responding = Box::pin(self.clone().dispatch(route, request, Caller::Component));
         let task = self.threads.spawn(work);
         let abandoned = AbortOnDrop(Some(task.abort_handle()));
         Box::pin(async move {

@@ -56,7 +56,7 @@ fn proposals_run_and_managed_objects_count_as_memory() {
         (module(block, &hoard), 137),
     ] {
         let bytes = wat::parse_str(&text).unwrap();
-        assert_eq!(check(&bytes).unwrap(), Kind::Command);
+        assert_eq!(check(&bytes).unwrap().kind, Kind::Command);
         std::fs::write(file.path(), bytes).unwrap();
         let (code, _, err) = output(&WorkloadSpec {
             module: file.path().to_owned(),
@@ -83,6 +83,53 @@ fn what_fits_into_no_pool_is_refused_when_it_is_compiled() {
     }
 }
 
+fn exit_code(bytes: &[u8]) -> i32 {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), bytes).unwrap();
+    let module = file.path().to_owned();
+    output(&WorkloadSpec {
+        module,
+        ..WorkloadSpec::default()
+    })
+    .0
+}
+
+#[test]
+fn an_exit_code_may_be_above_125() {
+    let import = r#"(import "wasi_snapshot_preview1" "proc_exit" (func (param i32))) (memory (export "memory") 1)"#;
+    for (code, expected) in [(200, 200), (-1, 255)] {
+        let text = module(import, &format!("(call 0 (i32.const {code}))"));
+        assert_eq!(exit_code(&wat::parse_str(text).unwrap()), expected);
+    }
+}
+
+#[test]
+fn the_last_release_candidate_runs() {
+    let text = ASYNC_COMMAND.replace("@0.3.0", "@0.3.0-rc-2026-03-15");
+    assert_eq!(exit_code(&wat::parse_str(text).unwrap()), 1);
+}
+
+#[test]
+fn a_missing_import_is_a_warning_until_it_is_called() {
+    let items = r#"(export "r" (type (sub resource))) (export "f" (func))"#;
+    let names = [
+        "fermyon:spin/llm@2.0.0",
+        "wasi:keyvalue/watcher@0.2.0-draft",
+        "wasi:random/random@0.3.0-rc-2026-01-06",
+    ];
+    let interfaces = names.map(|name| format!(r#"(import "{name}" (instance {items}))"#));
+    let function = r#"(import "env" "moon" (func))"#;
+    for (text, missing, code) in [
+        (command(&interfaces.concat(), "0.2.0"), names.join(", ").as_str(), 0),
+        (module(function, ""), "env::moon", 0),
+        (module(function, "(call 0)"), "env::moon", 134),
+    ] {
+        let bytes = wat::parse_str(&text).unwrap();
+        assert!(check(&bytes).unwrap().warning.unwrap().ends_with(missing), "{text}");
+        assert_eq!(exit_code(&bytes), code, "{text}");
+    }
+}
+
 #[test]
 fn check_agrees_with_the_linker() {
     let import = |name: &str, items: &str| format!(r#"(import "{name}" (instance {items}))"#);
@@ -91,8 +138,9 @@ fn check_agrees_with_the_linker() {
     let bucket = r#"(export "bucket" (type (sub resource)))"#;
     let config = r#"(type $e (variant (case "upstream" string) (case "io" string))) (export "error" (type $error (eq $e)))
         (export "get" (func (param "key" string) (result (result (option string) (error $error)))))"#;
-    let unknown = import("fermyon:spin/llm@2.0.0", other) + &import("wasi:nn/graph@0.2.0", other);
-    let functions = r#"(import "env" "a" (func)) (import "wasi_snapshot_preview1" "b" (func))"#;
+    let both = ["", "-rc-2026-03-15"]
+        .map(|end| import(&format!("wasi:clocks/monotonic-clock@0.3.0{end}"), now))
+        .concat();
     let engine = WorkloadEngine::new(None, Pool::of(1)).unwrap();
     for (text, refusal) in [
         (importing("wasi:clocks/monotonic-clock@0.2.3", now), ""),
@@ -108,29 +156,18 @@ fn check_agrees_with_the_linker() {
             module(r#"(import "wasi_unstable" "sched_yield" (func (result i32)))"#, ""),
             "",
         ),
-        (
-            importing("wasi:clocks/monotonic-clock@0.3.0-rc-2026-01-06", now),
-            "0.3.0-rc-2026-01-06",
-        ),
+        (command(&both, "0.2.0"), ""),
         (importing("wasi:clocks/monotonic-clock@0.2.0", other), "`other`"),
         (importing("wasi:clocks/wall-clock@0.2.0", now), "`now`"),
-        (
-            importing("wasi:keyvalue/watcher@0.2.0-draft", other),
-            "wasi:keyvalue/watcher",
-        ),
-        (importing("acme:store/types", bucket), "acme:store/types"),
-        (
-            command(&unknown, "0.2.0"),
-            "fermyon:spin/llm@2.0.0, wasi:nn/graph@0.2.0",
-        ),
         (command("", "0.2.0-rc-2023-10-18"), "its exports: wasi:cli/run@0.2.0-rc"),
-        (module(functions, ""), "env::a, wasi_snapshot_preview1::b"),
+        (module(r#"(import "env" "a" (memory 1))"#, ""), "env::a"),
         (module("(memory 1 1 shared)", ""), "shared memories"),
         (module("(memory 1 (pagesize 1))", ""), "custom page sizes"),
         ("(module)".to_owned(), "`_start`"),
     ] {
         let bytes = wat::parse_str(&text).unwrap();
-        let checked = check(&bytes).map_err(|error| error.to_string());
+        let checked = check(&bytes).inspect(|checked| assert_eq!(checked.warning, None));
+        let checked = checked.map(|checked| checked.kind).map_err(|error| error.to_string());
         assert_eq!(checked.is_ok(), refusal.is_empty(), "{text}: {checked:?}");
         assert_eq!(
             checked.clone().ok(),
@@ -148,7 +185,7 @@ fn check_agrees_with_the_linker() {
         ("service", Kind::Server),
     ] {
         let bytes = std::fs::read(guests::workload(name)).unwrap();
-        assert_eq!(check(&bytes).unwrap(), kind);
+        assert_eq!(check(&bytes).unwrap().kind, kind);
         assert!(check(&bytes[..bytes.len() / 2]).is_err());
     }
 }

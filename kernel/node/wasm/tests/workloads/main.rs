@@ -9,6 +9,7 @@ mod load;
 mod refused;
 mod servers;
 mod services;
+mod spin;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
 use sampan_wasm::{WorkloadSpec, run_to_code};

@@ -23,8 +23,8 @@ fn errors_say_why_a_file_cannot_be_run() {
         "{err}"
     );
     let wat = |text: &str| wat::parse_str(text).unwrap();
-    let foreign = r#"(component
-        (import "acme:rockets/launch@1.0.0" (instance (export "now" (func))))
+    let mistyped = r#"(component
+        (import "wasi:clocks/wall-clock@0.2.0" (instance (export "now" (func))))
         (core module $m (func (export "run") (result i32) i32.const 0))
         (core instance $c (instantiate $m))
         (func $run (result (result)) (canon lift (core func $c "run")))
@@ -35,12 +35,12 @@ fn errors_say_why_a_file_cannot_be_run() {
         (Vec::new(), "it is not WebAssembly"),
         (wat("(module)"), "without a `_start`"),
         (
-            wat(r#"(module (import "env" "moon" (func)) (func (export "_start")))"#),
+            wat(r#"(module (import "env" "moon" (global i32)) (func (export "_start")))"#),
             "unknown import: `env::moon`",
         ),
         (wat("(component)"), "its exports: none"),
         (b"\0asm\x0d\0\x01\0rubbish".to_vec(), "it cannot be compiled"),
-        (wat(foreign), "acme:rockets/launch@1.0.0"),
+        (wat(mistyped), "wasi:clocks/wall-clock@0.2.0"),
     ] {
         let (code, err) = run(&bytes);
         assert!(code == 126 && err.contains(words), "{words}: {code} {err}");

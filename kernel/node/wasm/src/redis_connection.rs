@@ -1,13 +1,13 @@
-//! The connection to Redis that all instances share. It is replaced when it closes, times out or leads to a replica, since
-//! the URL may name another server by then.
-use crate::{egress, host::AbortOnDrop};
+//! Connections to Redis. The one that all instances share for buckets is replaced when it closes, times out or leads to a
+//! replica, since the URL may name another server by then.
+use crate::{allowlist, egress, host::AbortOnDrop};
 use parking_lot::Mutex;
 use redis::{
     AsyncConnectionConfig, ConnectionAddr, ConnectionInfo, RedisConnectionInfo, RedisError, RedisResult,
     aio::MultiplexedConnection,
 };
 use std::{
-    io,
+    fmt, io,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -22,13 +22,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_IDLE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Access {
+pub(crate) enum Access {
     Read,
     Write,
 }
 
-struct Connection {
-    commands: MultiplexedConnection,
+pub(crate) struct Connection {
+    pub commands: MultiplexedConnection,
     /// Ends when the server closes the connection.
     driver: AbortOnDrop,
     answered: Mutex<Instant>,
@@ -40,7 +40,7 @@ impl Connection {
     }
 }
 
-pub(super) struct Server {
+pub(crate) struct Server {
     host: String,
     port: u16,
     secure: bool,
@@ -102,7 +102,9 @@ impl Server {
                 *current = Arc::default();
             }
         };
-        let connected = used.get_or_init(|| Box::pin(self.connect())).await;
+        let connected = used
+            .get_or_init(|| Box::pin(self.connect(Some(RESPONSE_TIMEOUT))))
+            .await;
         let connection = connected
             .as_ref()
             .inspect_err(|_| discard())
@@ -120,14 +122,39 @@ impl Server {
         result
     }
 
-    async fn connect(&self) -> RedisResult<Connection> {
+    pub fn is_allowed(&self, access: &allowlist::Access) -> bool {
+        access.may_request(if self.secure { "rediss" } else { "redis" }, &self.host, self.port)
+    }
+
+    /// Connects, and sends no command.
+    pub async fn open_stream(&self) -> io::Result<sampan_http::Connection> {
+        let stream = timeout(
+            CONNECT_TIMEOUT,
+            egress::connect(self.host.clone(), self.port, self.secure),
+        )
+        .await?;
+        stream.map_err(|error| match error {
+            Error::Connect(cause) => cause,
+            _ => io::Error::other("TLS failed: the container's log has the cause"),
+        })
+    }
+
+    /// Returns the command with the URL's credentials, or nothing.
+    pub fn authentication(&self) -> Vec<u8> {
+        let command = |password| {
+            redis::cmd("AUTH")
+                .arg(self.settings.username())
+                .arg(password)
+                .get_packed_command()
+        };
+        self.settings.password().map(command).unwrap_or_default()
+    }
+
+    /// Opens a connection that is not shared.
+    pub async fn connect(&self, response_timeout: Option<Duration>) -> RedisResult<Connection> {
         let connecting = async {
-            let stream = egress::connect(self.host.clone(), self.port, self.secure).await;
-            let stream = stream.map_err(|error| match error {
-                Error::Connect(cause) => cause,
-                _ => io::Error::other("TLS failed: the container's log has the cause"),
-            })?;
-            let config = AsyncConnectionConfig::new().set_response_timeout(Some(RESPONSE_TIMEOUT));
+            let stream = self.open_stream().await?;
+            let config = AsyncConnectionConfig::new().set_response_timeout(response_timeout);
             MultiplexedConnection::new_with_config(&self.settings, stream, config).await
         };
         let (commands, driver) = timeout(CONNECT_TIMEOUT, connecting).await.map_err(io::Error::from)??;
@@ -136,6 +163,12 @@ impl Server {
             driver: AbortOnDrop(Some(tokio::spawn(driver).abort_handle())),
             answered: Mutex::new(Instant::now()),
         })
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
     }
 }
 
