@@ -53,6 +53,7 @@ fn main() -> Result<()> {
         .filter_map(|plugin| Some((plugin.name.as_str(), plugin.declaration.as_ref()?)))
         .unzip();
     nested.build_plugins(&[&names[..], OF_COMMANDS].concat())?;
+    nested.build_adapter()?;
     build_workloads(&nested)?;
 
     // Static, so that they start fast and need no root filesystem.

@@ -30,6 +30,9 @@ macro_rules! code {
 /// 64 KiB.
 pub static PRECOMPILED: &[(&str, &[u8], &[u8])] = include!(concat!(env!("OUT_DIR"), "/precompiled.rs"));
 
+/// The core module that `sampan-adapters` links with policies for Kubewarden and OPA.
+pub static POLICY_ADAPTER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/adapter.wasm"));
+
 /// The demo's scheduler with an endless loop.
 pub static ENDLESS_LOOP: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/hostile-loop.wasm"));
 

@@ -64,6 +64,7 @@ fn directories(name: &str) -> Vec<PathBuf> {
         "kopf" | "pytest" => installed("python/bin"),
         // Debian's build cannot discover targets in Kubernetes.
         "prometheus" => installed("prometheus/bin"),
+        "opa" => [installed("opa/bin"), machine].concat(),
         "weed" => installed("seaweedfs/bin"),
         "@kubernetes/client-node" => installed("node/node_modules"),
         "playwright-core" => installed("browser/node_modules"),

@@ -38,6 +38,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("plugin-host", "api state sandbox replica"),
     ("scheduling",  "api state sandbox replica plugin-host"),
     // control
+    ("adapters",    ""),
     ("expressions", "api"),
     ("printers",    "api"),
     ("kinds",       "api state printers"),
@@ -53,7 +54,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("replay",      "api state sandbox scheduling backup"),
     ("flow-control", "api state replica kinds auth custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
-                     keys backup flow-control node-clients pod-metrics tunnel"),
+                     keys backup flow-control node-clients pod-metrics tunnel adapters"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
@@ -84,7 +85,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      node-plugins backup output manifests session"),
     ("formats",     "api printers kinds go-template output manifests"),
-    ("authoring",   "api sandbox replay printers node-plugins builtin output manifests formats"),
+    ("authoring",   "api adapters sandbox replay printers node-plugins builtin output manifests formats"),
     ("demo",        "api container network builtin session daemon"),
     ("sampan",      "api tls replay printers kinds patch shim container wasm keeper data-plane builtin output manifests session \
                      describe dashboard federation kustomize dockerfile daemon formats authoring demo"),

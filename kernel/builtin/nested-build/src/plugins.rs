@@ -1,5 +1,5 @@
 //! Finds the plugins below `plugins/` by their manifests, and builds them into components.
-use crate::{Build, Nested, write_changed};
+use crate::{Build, Nested, copy_changed, write_changed};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use std::{
@@ -7,6 +7,9 @@ use std::{
     path::{Path, PathBuf},
     process::Stdio,
 };
+
+/// The only `cdylib` that is no plugin until it is linked with a policy.
+const ADAPTER: &str = "policy-adapter";
 
 /// A crate below `plugins/` that builds a `cdylib`.
 pub struct Plugin {
@@ -64,7 +67,7 @@ impl Nested {
         for package in workspace.packages {
             let mut types = package.targets.iter().flat_map(|target| &target.crate_types);
             let path = package.manifest_path;
-            if !types.any(|name| name == "cdylib") || !path.starts_with(&folder) {
+            if !types.any(|name| name == "cdylib") || !path.starts_with(&folder) || package.name == ADAPTER {
                 continue;
             }
             let tables = &package.metadata;
@@ -78,6 +81,17 @@ impl Nested {
         }
         plugins.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(plugins)
+    }
+
+    /// Builds the adapter's core module, and writes it to `adapter.wasm` in the output directory.
+    pub fn build_adapter(&self) -> Result<()> {
+        let built = self.run(&Build {
+            workspace: "plugins",
+            packages: &[ADAPTER],
+            target: "wasm32-unknown-unknown",
+            rustflags: "",
+        })?;
+        copy_changed(&built.join("policy_adapter.wasm"), &self.out.join("adapter.wasm"))
     }
 
     /// Builds plugins, and writes the component of each to `NAME.wasm` in the output directory.

@@ -4,6 +4,8 @@ use sampan_output::progress::size;
 use serde_json::Value;
 use std::{fs::File, io::Read, path::Path};
 
+pub use sampan_adapters::is_policy;
+
 /// Maximum size of a component. Bytes.
 const MAX_PLUGIN: u64 = 64 << 20;
 
@@ -39,7 +41,7 @@ fn bytes(path: &Path) -> Result<Vec<u8>> {
 /// compiler.
 pub fn read(path: &Path) -> Result<Vec<u8>> {
     let bytes = bytes(path)?;
-    if !bytes.starts_with(CORE) || !describes_itself(&bytes) {
+    if !bytes.starts_with(CORE) || !describes_itself(&bytes) || is_policy(&bytes) {
         return Ok(bytes);
     }
     let encoded = wit_component::ComponentEncoder::default()
@@ -53,6 +55,23 @@ pub fn read(path: &Path) -> Result<Vec<u8>> {
             path.display()
         )
     })
+}
+
+/// As [`read`], and makes a component of a policy for Kubewarden or OPA, as a server does.
+pub(crate) fn read_adapted(path: &Path) -> Result<Vec<u8>> {
+    let bytes = read(path)?;
+    let adapted = sampan_adapters::adapt(&bytes, sampan_builtin::POLICY_ADAPTER);
+    Ok(adapted.with_context(|| path.display().to_string())?.unwrap_or(bytes))
+}
+
+/// As [`read`], and makes one module of OPA's bundle, since the layer of a plugin's image is Wasm.
+///
+/// # Errors
+/// Also if the bundle is invalid.
+pub fn read_unbundled(path: &Path) -> Result<Vec<u8>> {
+    let bytes = read(path)?;
+    let module = sampan_adapters::unbundle(&bytes).with_context(|| path.display().to_string())?;
+    Ok(module.unwrap_or(bytes))
 }
 
 /// Reads a config from the command line, or from a file.

@@ -87,7 +87,7 @@ pub struct TestArgs {
 /// # Errors
 /// If the plugin cannot be loaded, fails, or returns invalid or unexpected decisions.
 pub fn run(args: &TestArgs) -> Result<()> {
-    let bytes = component::read(&args.file)?;
+    let bytes = component::read_adapted(&args.file)?;
     let config = args.plugin_config.as_deref().map(component::config).transpose()?;
     let (world, component) = Component::load_any(&bytes, config.as_deref().unwrap_or("{}"))?;
     check_flags(args, world)?;

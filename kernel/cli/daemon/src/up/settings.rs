@@ -195,6 +195,7 @@ impl Settings {
         config.compiler = self.compiler.clone();
         config.node_worlds = sampan_node_plugins::WORLDS;
         config.plugin_source = Some(Arc::new(self.plugin_images()));
+        config.policy_adapter = sampan_builtin::POLICY_ADAPTER;
         config.builtin_plugins = sampan_builtin::DECLARED.to_vec();
         config
     }

@@ -142,7 +142,7 @@ struct NameArgs {
   sampan plugin load oci://registry.example/policies/mine:1.0 --replace
   sampan plugin load my-controller.wasm --slot deployment --activate --grant read:secrets")]
 struct LoadArgs {
-    /// Path to the plugin's .wasm file, or oci://IMAGE, which the server pulls
+    /// Path to the plugin's .wasm file, a Kubewarden policy or OPA's bundle; or oci://IMAGE, which the server pulls
     file: PathBuf,
     /// Name of the plugin [default: the name of the file or of the image]
     #[arg(long)]

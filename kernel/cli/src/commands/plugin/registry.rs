@@ -35,7 +35,7 @@ pub struct PushArgs {
 /// If the file is no WebAssembly, or the registry does not accept it.
 pub async fn push(args: PushArgs) -> Result<()> {
     let image: Reference = args.image.strip_prefix(SCHEME).unwrap_or(&args.image).parse()?;
-    let bytes = component::read(&args.file)?;
+    let bytes = component::read_unbundled(&args.file)?;
     // It fails only if a provider is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let options = PullOptions {

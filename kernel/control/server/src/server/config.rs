@@ -87,6 +87,8 @@ pub struct ServerConfig {
     pub node_worlds: &'static [Contract],
     /// Pulls the images of Plugin objects; none: such plugins stay pending.
     pub plugin_source: Option<Arc<dyn PluginSource>>,
+    /// The module that is linked with policies for Kubewarden and OPA; empty: they are refused.
+    pub policy_adapter: &'static [u8],
 }
 
 impl ServerConfig {
@@ -125,6 +127,7 @@ impl ServerConfig {
             compiler: Compiler::default(),
             node_worlds: &[],
             plugin_source: None,
+            policy_adapter: &[],
         }
     }
 

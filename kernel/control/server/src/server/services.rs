@@ -259,6 +259,7 @@ impl Parts<'_> {
             policies: self.policies.clone(),
             engine: self.engine.clone(),
             plugin_source: self.config.plugin_source.clone(),
+            policy_adapter: self.config.policy_adapter,
             events: self.events.clone(),
             serving: self.lifecycle.serving.clone(),
             permits: Default::default(),

@@ -14,13 +14,13 @@ use std::{collections::HashMap, sync::Arc};
 
 /// Has components by the names of their images. Those under `private/` need a pull secret.
 #[derive(Debug, Default)]
-struct Source {
+pub struct Source {
     images: Mutex<HashMap<String, Result<Vec<u8>, PullError>>>,
     requires_signatures: bool,
 }
 
 impl Source {
-    fn set(&self, image: &str, answer: Result<Vec<u8>, PullError>) {
+    pub fn set(&self, image: &str, answer: Result<Vec<u8>, PullError>) {
         self.images.lock().insert(image.to_owned(), answer);
     }
 
@@ -65,7 +65,7 @@ impl PluginSource for Source {
     }
 }
 
-async fn start(source: &Arc<Source>) -> TestServer {
+pub async fn start(source: &Arc<Source>) -> TestServer {
     let source: Arc<dyn PluginSource> = source.clone();
     TestServer::start_as(|dir| ServerConfig {
         plugin_source: Some(source),

@@ -23,6 +23,7 @@ pub fn config(dir: &Path) -> ServerConfig {
         harness::paths::cache(),
         "127.0.0.1:0".parse().unwrap(),
     );
+    config.policy_adapter = sampan_builtin::POLICY_ADAPTER;
     config.node_worlds = sampan_node_plugins::WORLDS;
     config.node_grace = Duration::from_millis(600);
     // The clock stands still, so no node is lost however late a thread is.

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{RegistryCredentials, new_object};
 use bytes::{Bytes, BytesMut};
+use sampan_adapters::AdaptError;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Write, is_name,
     plugin::{self, Mode, PluginSpec, PluginStatus, World, access::check_grant},
@@ -193,11 +194,20 @@ impl Plugins {
         Err(ApiError::new(Reason::Forbidden, message))
     }
 
+    /// Makes a component of a policy for Kubewarden or OPA. Other bytes stay as they are.
+    pub(super) async fn adapt(&self, bytes: Bytes) -> Result<Result<Bytes, AdaptError>, ApiError> {
+        let adapter = self.policy_adapter;
+        let adapt = move || sampan_adapters::adapt(&bytes, adapter).map(|adapted| adapted.map_or(bytes, Bytes::from));
+        self.aside(adapt).await
+    }
+
     pub(super) async fn inspect_stream(
         &self,
         chunks: Streaming<rpc::PluginChunk>,
     ) -> Result<rpc::InspectResponse, ApiError> {
         let Sent { header, bytes, .. } = self.receive(chunks).await?;
+        let adapted = self.adapt(bytes).await?;
+        let bytes = adapted.map_err(|error| ApiError::bad_request(error.to_string()))?;
         let engine = self.engine.clone();
         let found = self.aside(move || engine.inspect(&bytes)).await?;
         let access = found.access_request.unwrap_or_default();
@@ -226,10 +236,15 @@ impl Plugins {
     }
 
     pub(super) async fn load_stream(&self, chunks: Streaming<rpc::PluginChunk>) -> Result<rpc::Object, ApiError> {
-        let sent = self.receive(chunks).await?;
+        let mut sent = self.receive(chunks).await?;
         self.check_origin(&sent)?;
         let (mut spec, world) = spec_of(&sent)?;
         let name = sent.header.name.clone();
+        // A signature and an expected digest are those of the policy, and the spec names the component.
+        let adapted = self.adapt(sent.bytes).await?;
+        sent.bytes = adapted.map_err(|error| invalid(&name, "spec", error.to_string()))?;
+        sent.digest = sampan_state::digest_of(&sent.bytes);
+        spec.digest.clone_from(&sent.digest);
         let key = Key::new(plugin::RESOURCE, "", &name);
         let former = self.may_take_place(&key, &sent)?;
         let agreed = grants::of_former(former.as_deref());

@@ -40,13 +40,14 @@ pub struct Plugins {
     pub policies: Arc<Policies>,
     pub engine: Arc<PluginEngine>,
     pub plugin_source: Option<Arc<dyn PluginSource>>,
+    pub policy_adapter: &'static [u8],
     pub events: EventRecorder,
     /// Ends the recordings.
     pub serving: CancellationToken,
     pub permits: Permits,
 }
 
-send_sync!(Plugins: cluster_name, replica, peers, nodes, policies, engine, plugin_source, events, serving, permits);
+send_sync!(Plugins: cluster_name, replica, peers, nodes, policies, engine, plugin_source, policy_adapter, events, serving, permits);
 
 /// The limits of expensive work.
 pub struct Permits {

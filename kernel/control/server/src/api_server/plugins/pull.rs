@@ -90,7 +90,8 @@ impl Plugins {
         let spec: PluginSpec = object.field("spec")?;
         let credentials = self.credentials(&spec)?;
         let pulled = self.pull(&spec.image, &credentials).await?;
-        let bytes = Bytes::from(pulled.bytes);
+        let adapted = self.adapt(pulled.bytes.into()).await?;
+        let bytes = adapted.map_err(|error| InstallError::Component(error.to_string()))?;
         let (engine, component) = (self.engine.clone(), bytes.clone());
         let (world, config) = (spec.world, spec.config.clone());
         let tested = self.aside(move || engine.load(world, &component, &config, engine.limits(world)));

@@ -1,4 +1,5 @@
 //! Tests of the admission chain.
+mod adapted;
 mod controllers;
 mod extension_servers;
 mod mock;

@@ -1,0 +1,76 @@
+//! Policies that `opa build -t wasm` has compiled, with Kubewarden's metadata or without.
+mod abi;
+mod builtins;
+mod data;
+mod decision;
+mod literal;
+
+use crate::{
+    config::{Config, Metadata, Mode},
+    host::{Verdict, fail},
+};
+use abi::Handle;
+use data::Data;
+use decision::{Convention, Decision};
+use serde_json::json;
+
+pub struct Rego {
+    mode: Mode,
+    entrypoints: Vec<(u32, String)>,
+    /// The input without the request, in JSON.
+    envelope: String,
+    data: Data,
+}
+
+impl Rego {
+    pub fn new(metadata: &Metadata, config: &Config) -> Result<Self, String> {
+        if metadata.mutating {
+            return Err("a policy in Rego cannot be mutating".to_owned());
+        }
+        abi::link_builtins()?;
+        let envelope =
+            json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "parameters": config.settings});
+        let mut policy = Rego {
+            mode: metadata.execution_mode,
+            entrypoints: abi::numbered_entrypoints(),
+            envelope: envelope.to_string(),
+            data: Data::new(metadata, config),
+        };
+        let known = policy.entrypoint_names();
+        policy.entrypoints.retain(|(number, name)| match &config.entrypoint {
+            Some(wanted) => name == wanted,
+            // Kubewarden evaluates only the first.
+            None => policy.mode == Mode::Rego || *number == 0,
+        });
+        if policy.entrypoints.is_empty() {
+            return Err(format!("the policy has no such entrypoint, only {known}"));
+        }
+        Ok(policy)
+    }
+
+    pub fn entrypoint_names(&self) -> String {
+        Vec::from_iter(self.entrypoints.iter().map(|(_, name)| name.as_str())).join(", ")
+    }
+
+    pub fn review(&mut self, request: &str) -> Result<Verdict, String> {
+        let data = self.data.begin_request()?;
+        let (input, request) = (Handle::parse(&self.envelope), Handle::parse(request));
+        // OPA's name and Gatekeeper's: a rule that looked for the other one would accept everything.
+        input.insert(&["request"], request);
+        input.insert(&["review"], request);
+        let mut decision = Decision::default();
+        for (number, name) in &self.entrypoints {
+            let convention = match self.mode {
+                Mode::Gatekeeper => Convention::Deny,
+                _ => Convention::of(name),
+            };
+            if let Err(wrong) = decision.add(name, convention, abi::evaluate(*number, input, data)) {
+                fail(&format!("the value of {name} {wrong}"));
+            }
+        }
+        Ok(Verdict {
+            denial: (!decision.denials.is_empty()).then(|| decision.denials.join(", ")),
+            warnings: decision.warnings,
+        })
+    }
+}
