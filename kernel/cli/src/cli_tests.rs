@@ -60,6 +60,7 @@ fn usual_command_lines_are_parsed() {
         "sampan annotate deploy/web note=x --overwrite",
         "sampan patch deploy/web --type=merge -p {}",
         "sampan plugin load x.wasm --name mine --shadow",
+        "sampan plugin install gatekeeper",
         "sampan plugin load x.wasm --config /x --world network --slot routes --plugin-config {}",
         "sampan plugin load x.wasm --grant read:secrets --yes",
         "sampan plugin logs -f mine --tail=20",

@@ -11,6 +11,7 @@ mod diffs;
 mod draining;
 mod failover;
 mod field_commands;
+mod gatekeeper;
 mod image_builds;
 mod kubernetes_manifests;
 mod lifecycle;

@@ -8,7 +8,7 @@ use std::{
 };
 
 /// YAML that is left out: its file, and a part of the text.
-const LEFT_OUT: [(&str, &str); 7] = [
+const LEFT_OUT: [(&str, &str); 8] = [
     // A client's file of contexts looks like an object, but no server stores it.
     ("docs/reference/cli.md", "kind: Config\n"),
     // The configuration file of the service.
@@ -19,6 +19,8 @@ const LEFT_OUT: [(&str, &str); 7] = [
     ("tests/chaos_suite/workloads.yaml", "kind: Service"),
     // Its level would apply to the other manifests.
     ("docs/reference/admission.md", "kind: PodSecurityConfiguration"),
+    // Its kind needs a controller. `gatekeeper.rs` applies it.
+    ("docs/reference/gatekeeper.md", "\nkind: NeedsLabel"),
     // Prometheus' own files.
     ("examples/monitoring/config/prometheus.yml", "\nscrape_configs:"),
     ("examples/monitoring/config/alerts.yml", "\ngroups:"),
@@ -42,7 +44,7 @@ fn walk(dir: &Path, files: &mut Vec<PathBuf>) {
 
 /// Returns the YAML blocks of a Markdown text. Empty lines stand for the text before each, so that errors name the
 /// right line.
-fn yaml_blocks(text: &str) -> Vec<String> {
+pub fn yaml_blocks(text: &str) -> Vec<String> {
     let begins = |line: &str| {
         let words = line.trim_start().strip_prefix("```").map(str::split_whitespace);
         matches!(words.and_then(|mut words| words.next()), Some("yaml" | "yml"))

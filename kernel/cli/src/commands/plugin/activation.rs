@@ -18,7 +18,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_NAMED: usize = 5;
 
 /// Flags of commands that activate a plugin.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct ActivationArgs {
     /// Return at once, while the plugin that was active before may still be in use
     #[arg(long)]

@@ -3,6 +3,7 @@ mod activation;
 mod consent;
 mod diff;
 mod inspect;
+mod install;
 mod list;
 mod logs;
 mod record;
@@ -68,6 +69,8 @@ enum Verb {
     },
     /// Validate and compile a component, and store it as a plugin
     Load(LoadArgs),
+    /// Install or upgrade optional plugins that come with Sampan, and their kinds
+    Install(install::InstallArgs),
     /// Publish a component in a registry, as an OCI artifact
     Push(registry::PushArgs),
     /// List plugins
@@ -136,7 +139,7 @@ struct NameArgs {
     output: Option<Format>,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = "Examples:
   sampan plugin load my-policy.wasm --name mine --plugin-config '{\"weight\": 3}'
   sampan plugin load oci://registry.example/policies/mine:1.0 --replace
@@ -208,6 +211,7 @@ async fn ask(verb: Verb, global: &Global) -> Result<()> {
         Verb::Record(args) => return record::run(args, session).await,
         Verb::Inspect { file, output } => return inspect::run(&file, output, session).await,
         Verb::Load(args) => return load(args, session).await,
+        Verb::Install(args) => return install::run(args, session).await,
         Verb::List { output } => return list::list(output, session).await,
         Verb::Describe { name } => return list::describe(&name, session).await,
         Verb::Activate { args, waiting } => {

@@ -1,0 +1,115 @@
+//! Enforces Gatekeeper's Constraints with the Rego of their ConstraintTemplates. `docs/reference/gatekeeper.md` says what it
+//! does as Gatekeeper, and what not.
+mod budget;
+mod builtins;
+mod cache;
+mod config;
+mod constraint;
+mod enforce;
+mod inventory;
+mod matching;
+mod program;
+mod references;
+mod syntax;
+mod template;
+mod undefined;
+mod walk;
+
+use config::Config;
+use enforce::Enforcer;
+use sampan_sdk::admission::{Admission, Description, Operation, Request, Rule, Verdict, description};
+use std::cell::RefCell;
+
+/// What Gatekeeper's webhook is registered for, without the subresources that only read.
+const RESOURCES: [&str; 13] = [
+    "*",
+    "*/scale",
+    "nodes/proxy",
+    "pods/attach",
+    "pods/binding",
+    "pods/ephemeralcontainers",
+    "pods/eviction",
+    "pods/exec",
+    "pods/portforward",
+    "pods/proxy",
+    "pods/resize",
+    "services/proxy",
+    "services/status",
+];
+
+const IGNORE_LABEL: &str = "admission.gatekeeper.sh/ignore";
+
+#[derive(Default)]
+pub struct Gatekeeper(RefCell<Enforcer>);
+
+impl Admission for Gatekeeper {
+    fn describe() -> Description {
+        description("gatekeeper", env!("CARGO_PKG_VERSION"), env!("CARGO_PKG_DESCRIPTION"))
+    }
+
+    fn rules(&self) -> Vec<Rule> {
+        vec![Rule {
+            operations: vec![
+                Operation::Create,
+                Operation::Update,
+                Operation::Delete,
+                Operation::Connect,
+            ],
+            resources: RESOURCES.map(str::to_owned).into(),
+            mutates: false,
+        }]
+    }
+
+    fn reads(&self) -> Vec<String> {
+        vec!["*".to_owned()]
+    }
+
+    fn validate(&self, request: &Request) -> Verdict {
+        budget::reset();
+        let verdict = if is_own(request) {
+            check_own(request)
+        } else {
+            check_ignore_label(request).and_then(|()| self.0.borrow_mut().review())
+        };
+        verdict.unwrap_or_else(Verdict::deny)
+    }
+}
+
+sampan_sdk::export_admission!(Gatekeeper);
+
+/// No constraint applies to Gatekeeper's objects and their definitions, so that a bad one can always be changed or deleted.
+fn is_own(request: &Request) -> bool {
+    let is_definition = request.resource == "customresourcedefinitions.apiextensions.k8s.io";
+    let resource = if is_definition {
+        &request.name
+    } else {
+        &request.resource
+    };
+    resource.ends_with(".gatekeeper.sh")
+}
+
+/// Checks what the schemas of Gatekeeper's objects cannot.
+fn check_own(request: &Request) -> Result<Verdict, String> {
+    let keeps_spec = request.operation == Operation::Update && request.object["spec"] == request.old_object["spec"];
+    let warnings = match request.resource.split_once('.') {
+        _ if keeps_spec || request.operation == Operation::Delete => Vec::new(),
+        Some((_, "templates.gatekeeper.sh")) => template::check(&request.object.to_string())?,
+        Some((_, "constraints.gatekeeper.sh")) => constraint::check(&request.object.to_string())?,
+        Some((_, "config.gatekeeper.sh")) if (&*request.namespace, &*request.name) != Config::KEY => {
+            return Err("a Config must have the name \"config\" and the namespace \"gatekeeper-system\"".to_owned());
+        }
+        _ => Vec::new(),
+    };
+    Ok(Verdict { denial: None, warnings })
+}
+
+fn check_ignore_label(request: &Request) -> Result<(), String> {
+    let path = ["metadata", "labels", IGNORE_LABEL];
+    if request.resource == "namespaces" && !request.object.at(&path).is_null() && request.old_object.at(&path).is_null()
+    {
+        return Err(format!(
+            "the label {IGNORE_LABEL} is not supported: exclude the namespace in spec.match of the Config"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,154 @@
+//! `spec.match` of a Constraint: the objects that it applies to.
+use label_selector::Operator;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+type Labels = BTreeMap<String, String>;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Metadata {
+    pub name: String,
+    pub namespace: String,
+    generate_name: String,
+    labels: Labels,
+}
+
+/// The part of an object that is matched.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Header {
+    api_version: String,
+    kind: String,
+    pub metadata: Metadata,
+}
+
+impl Header {
+    pub fn is_namespace(&self) -> bool {
+        self.api_version == "v1" && self.kind == "Namespace"
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Match {
+    source: String,
+    kinds: Vec<Kinds>,
+    scope: String,
+    namespaces: Vec<Wildcard>,
+    excluded_namespaces: Vec<Wildcard>,
+    label_selector: Selector,
+    namespace_selector: Selector,
+    name: Wildcard,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Kinds {
+    api_groups: Vec<String>,
+    kinds: Vec<String>,
+}
+
+impl Match {
+    pub fn check(&self) -> Result<(), String> {
+        if self.source == "Generated" {
+            return Err(
+                "spec.match.source: Generated is not supported, since there are no ExpansionTemplates".to_owned(),
+            );
+        }
+        self.label_selector.check("labelSelector")?;
+        self.namespace_selector.check("namespaceSelector")
+    }
+
+    /// `namespace` is the one that the object is in. The conditions on namespaces apply to a Namespace itself, and hold for all
+    /// other objects outside of namespaces.
+    pub fn matches(&self, object: &Header, namespace: Option<&Metadata>) -> bool {
+        let (is_namespaced, namespace) = if object.is_namespace() {
+            (false, Some(&object.metadata))
+        } else {
+            (namespace.is_some(), namespace)
+        };
+        let other_scope = if is_namespaced { "Cluster" } else { "Namespaced" };
+        self.matches_kind(object)
+            && self.scope != other_scope
+            && namespace.is_none_or(|namespace| self.matches_namespace(namespace))
+            && self.label_selector.matches(&object.metadata.labels)
+            && self.matches_name(&object.metadata)
+    }
+
+    fn matches_kind(&self, object: &Header) -> bool {
+        let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
+        let has = |list: &[String], name: &str| list.is_empty() || list.iter().any(|item| item == name || item == "*");
+        let matches = |entry: &Kinds| has(&entry.kinds, &object.kind) && has(&entry.api_groups, group);
+        self.kinds.is_empty() || self.kinds.iter().any(matches)
+    }
+
+    fn matches_namespace(&self, namespace: &Metadata) -> bool {
+        let is_in = |patterns: &[Wildcard]| patterns.iter().any(|pattern| pattern.matches(&namespace.name));
+        (self.namespaces.is_empty() || is_in(&self.namespaces))
+            && !is_in(&self.excluded_namespaces)
+            && self.namespace_selector.matches(&namespace.labels)
+    }
+
+    fn matches_name(&self, object: &Metadata) -> bool {
+        self.name.0.is_empty()
+            || self.name.matches(&object.name)
+            || (self.name.0.ends_with('*') && self.name.matches(&object.generate_name))
+    }
+}
+
+/// A name that may start or end with `*`.
+#[derive(Default, Deserialize)]
+pub struct Wildcard(String);
+
+impl Wildcard {
+    pub fn matches(&self, name: &str) -> bool {
+        let part = self.0.trim_matches('*');
+        match (self.0.starts_with('*'), self.0.ends_with('*')) {
+            (true, true) => name.contains(part),
+            (true, false) => name.ends_with(part),
+            (false, true) => name.starts_with(part),
+            (false, false) => name == part,
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Selector {
+    match_labels: Labels,
+    match_expressions: Vec<Expression>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Expression {
+    key: String,
+    operator: String,
+    values: Vec<String>,
+}
+
+impl Selector {
+    fn check(&self, field: &str) -> Result<(), String> {
+        for Expression { key, operator, values } in &self.match_expressions {
+            if matches!(operator.as_str(), "In" | "NotIn") == values.is_empty() {
+                let needs = if values.is_empty() { "needs" } else { "takes no" };
+                return Err(format!(
+                    "spec.match.{field}: the operator {operator} of {key:?} {needs} values"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn matches(&self, labels: &Labels) -> bool {
+        let holds = |Expression { key, operator, values }: &Expression| {
+            let operator = Operator::from_name(operator);
+            operator.is_none_or(|operator| operator.holds(labels.get(key), |value| values.contains(value)))
+        };
+        self.match_labels
+            .iter()
+            .all(|(key, value)| labels.get(key) == Some(value))
+            && self.match_expressions.iter().all(holds)
+    }
+}
