@@ -65,7 +65,7 @@ pub struct PluginSpec {
     #[serde(skip_serializing_if = "Value::is_null")]
     pub config: Value,
     /// Grants of a controller, as in `read:secrets`; see [`access`]. Without any, it may read and write everything.
-    /// For a storage driver, see [`mounts`].
+    /// An admission plugin reads only what they list. For a storage driver, see [`mounts`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<String>,
     /// How much a controller may write.

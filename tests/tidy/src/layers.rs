@@ -47,14 +47,15 @@ const IMPORTS: &[(&str, &str)] = &[
     ("auth",        "api tls state replica keys"),
     ("webhooks",    "api tls state replica kinds auth"),
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
-    ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom"),
+    ("admission-plugins", "api sandbox"),
+    ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom admission-plugins"),
     ("node-clients", "api tls tunnel replica webhooks"),
     ("pod-metrics", "api state replica kinds custom node-clients"),
     ("backup",      "api tls state replica keys"),
     ("replay",      "api state sandbox scheduling backup"),
     ("flow-control", "api state replica kinds auth custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
-                     keys backup flow-control node-clients pod-metrics tunnel adapters"),
+                     keys backup flow-control node-clients pod-metrics tunnel adapters admission-plugins"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
@@ -85,7 +86,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      node-plugins backup output manifests session"),
     ("formats",     "api printers kinds go-template output manifests"),
-    ("authoring",   "api adapters sandbox replay printers node-plugins builtin output manifests formats"),
+    ("authoring",   "api adapters admission-plugins sandbox replay printers node-plugins builtin output manifests formats"),
     ("demo",        "api container network builtin session daemon"),
     ("sampan",      "api tls replay printers kinds patch shim container wasm keeper data-plane builtin output manifests session \
                      describe dashboard federation kustomize dockerfile daemon formats authoring demo"),

@@ -1,6 +1,6 @@
-//! Grants of controllers, such as `read:pods` and `write:configmaps`. `*` does not include Secrets, nor writing roles and
-//! bindings or the configuration of admission: these must be named.
-use crate::{definition, kinds, rbac};
+//! Grants of controllers and admission plugins, such as `read:pods` and `write:configmaps`. `*` and `*.GROUP` do not include
+//! Secrets, nor writing roles and bindings or the configuration of admission: these must be named.
+use crate::{definition, is_name, kinds, rbac};
 use std::{collections::BTreeSet, fmt};
 
 const SECRETS: &str = "secrets";
@@ -31,6 +31,16 @@ fn parts(grant: &str) -> Option<(AccessVerb, &str)> {
     }
 }
 
+/// Returns whether a grant is for all resources of a group, as `read:*.example.com` is.
+pub fn is_for_group(grant: &str) -> bool {
+    parts(grant).is_some_and(|(_, resource)| resource.starts_with("*."))
+}
+
+/// Returns whether built-in or custom resources can have a group.
+fn is_group(group: &str) -> bool {
+    is_name(group) && (group.contains('.') || kinds::all().iter().any(|kind| kind.group() == group))
+}
+
 /// A text that no plugin of its world can be granted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GrantError {
@@ -55,7 +65,8 @@ pub fn check_grant(grant: &str) -> Result<(), GrantError> {
     let Some((_, resource)) = parts(grant) else {
         return Err(GrantError::Malformed(grant.to_owned()));
     };
-    if resource == EVERY || kinds::of_resource(resource).is_some() || definition::is_custom_resource(resource) {
+    let is_pattern = resource == EVERY || resource.strip_prefix("*.").is_some_and(is_group);
+    if is_pattern || kinds::of_resource(resource).is_some() || definition::is_custom_resource(resource) {
         return Ok(());
     }
     Err(match kinds::of_name(resource) {
@@ -98,15 +109,25 @@ impl Access {
     /// Reads the grants of a Plugin object. Without any, everything is allowed: the plugin was loaded before there were
     /// grants, or is built in. A grant that cannot be read allows nothing.
     pub fn of(grants: &[String]) -> Self {
+        if grants.is_empty() {
+            Access::default()
+        } else {
+            Access::only(grants)
+        }
+    }
+
+    /// As [`Access::of`], but without any grant nothing is allowed.
+    pub fn only(grants: &[String]) -> Self {
         let granted = grants.iter().filter_map(|grant| parts(grant));
-        let granted = granted.map(|(verb, resource)| (verb, resource.to_owned())).collect();
         Access {
-            granted: (!grants.is_empty()).then_some(granted),
+            granted: Some(granted.map(|(verb, resource)| (verb, resource.to_owned())).collect()),
         }
     }
 
     pub fn allows(&self, verb: AccessVerb, resource: &str) -> bool {
-        let covers = |known: &str| known == resource || (known == EVERY && !must_be_named(verb, resource));
+        let group = resource.split_once('.').map(|(_, group)| group);
+        let includes = |known: &str| known == EVERY || (group.is_some() && known.strip_prefix("*.") == group);
+        let covers = |known: &str| known == resource || (includes(known) && !must_be_named(verb, resource));
         let Some(granted) = &self.granted else { return true };
         granted.iter().any(|(known, of)| *known == verb && covers(of))
     }
@@ -218,6 +239,21 @@ mod tests {
         let request = AccessRequest::new(&[], Some((Vec::new(), texts(&[rbac::ROLE_BINDINGS]))), true);
         assert_eq!(request.granted(&[]), Err(vec![grant.clone()]));
         assert!(Access::of(&request.granted(&[grant]).unwrap()).allows(Write, rbac::ROLE_BINDINGS));
+    }
+
+    #[test]
+    fn a_group_includes_only_its_own_resources_that_need_no_consent() {
+        let group = Access::of(&texts(&[
+            "read:*.example.com",
+            "write:*.rbac.authorization.k8s.io",
+            "read:*.",
+        ]));
+        assert!(group.allows(Read, "widgets.example.com") && !group.allows(Read, "widgets.more.example.com"));
+        assert!(!group.allows(Write, rbac::ROLES) && !group.allows(Read, "secrets") && !group.allows(Read, "*"));
+        let checked =
+            ["read:*.apps", "read:*.example.com", "read:*.aps", "read:*."].map(|one| check_grant(one).is_ok());
+        assert_eq!(checked, [true, true, false, false]);
+        assert!(!Access::only(&[]).allows(Read, "pods"));
     }
 
     #[test]

@@ -22,13 +22,22 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Returns an engine, the parsed config, and the limits, in which worlds differ only by their timeout.
 fn setting(config: &str) -> Result<(Arc<PluginEngine>, Value, Limits)> {
     let config = serde_json::from_str(config).context("the plugin's config is not JSON")?;
-    let engine = PluginEngine::compiled_by(Default::default(), None, sampan_node_plugins::WORLDS)
+    let worlds = [sampan_node_plugins::WORLDS, &[sampan_admission_plugins::CONTRACT]].concat();
+    let engine = PluginEngine::compiled_by(Default::default(), None, &worlds)
         .map_err(|error| anyhow!("this machine cannot run Wasm: {error:#}"))?;
     let limits = Limits {
         deadline: CALL_TIMEOUT,
         ..Limits::default()
     };
     Ok((engine, config, limits))
+}
+
+/// Shows a spinner during a load: a component with an interpreter takes many seconds to compile.
+fn compiling<T>(load: impl FnOnce() -> T) -> T {
+    let spinner = sampan_output::progress::spinner("compiling the plugin");
+    let loaded = load();
+    spinner.finish_and_clear();
+    loaded
 }
 
 /// A compiled component that has accepted its config.
@@ -43,8 +52,7 @@ impl Component {
     /// If it is not a component, implements another world, or has imports.
     pub fn load(bytes: &[u8], config: &str) -> Result<Self> {
         let (engine, config, limits) = setting(config)?;
-        let loaded = engine
-            .load(World::Scheduler, bytes, &config, limits)
+        let loaded = compiling(|| engine.load(World::Scheduler, bytes, &config, limits))
             .context("not a valid scheduler plugin")?;
         Ok(Component { loaded })
     }
@@ -55,7 +63,7 @@ impl Component {
     /// If it is not a component, implements no world, or has other imports.
     pub fn load_any(bytes: &[u8], config: &str) -> Result<(World, Self)> {
         let (engine, config, limits) = setting(config)?;
-        let (world, loaded) = engine.load_any(bytes, &config, limits).context("not a valid plugin")?;
+        let (world, loaded) = compiling(|| engine.load_any(bytes, &config, limits)).context("not a valid plugin")?;
         Ok((world, Component { loaded }))
     }
 

@@ -1,4 +1,6 @@
 //! `plugin test`: tests a plugin without a server: a scheduler on a simulated cluster, any other on a set of objects.
+mod admission;
+mod existing;
 mod nodes;
 mod objects;
 mod servers;
@@ -45,7 +47,8 @@ Examples:
   sampan plugin test my-policy.wasm --nodes 5000 --pods 20000 --seed 7
   sampan plugin test my-policy.wasm --write-trace day.jsonl
   sampan plugin test my-policy.wasm --trace day.jsonl --expect answers.txt
-  sampan plugin test my-controller.wasm -f objects.yaml --answers answers.txt"
+  sampan plugin test my-controller.wasm -f objects.yaml --answers answers.txt
+  sampan plugin test my-admission.wasm -f reviews.yaml --existing cluster.yaml"
 )]
 pub struct TestArgs {
     /// Path to the plugin's .wasm file
@@ -55,7 +58,11 @@ pub struct TestArgs {
     plugin_config: Option<String>,
     #[command(flatten)]
     files: Files,
-    /// Mount type that a storage driver may use (mount:nfs); can be repeated
+    /// File or directory with the objects that an admission plugin can read; can be repeated [default: those of -f]
+    #[arg(long, value_name = "FILE")]
+    existing: Vec<String>,
+    /// Mount type that a storage driver may use (mount:nfs), or what an admission plugin may read beyond what it asks for
+    /// (read:pods); can be repeated
     #[arg(long, value_name = "GRANT")]
     grant: Vec<String>,
     /// Seed of the simulated cluster
@@ -94,6 +101,10 @@ pub fn run(args: &TestArgs) -> Result<()> {
     println!("{} ({})", component.describe(), size(bytes.len() as u64));
     match world {
         World::Scheduler => test_scheduler(args, &component),
+        World::Admission => {
+            let cases = admission::Cases::read(&args.files, &args.existing, &args.grant, component.loaded())?;
+            run_twice(args, component.loaded(), |out| cases.review(component.loaded(), out))
+        }
         _ => test_on_objects(args, world, component.loaded()),
     }
 }
@@ -112,8 +123,12 @@ fn check_flags(args: &TestArgs, world: World) -> Result<()> {
         "a scheduler is not tested on objects: use --trace in place of -f"
     );
     ensure!(
-        world == World::Storage || args.grant.is_empty(),
-        "the plugin is for the world {world}: --grant is for storage drivers"
+        matches!(world, World::Storage | World::Admission) || args.grant.is_empty(),
+        "the plugin is for the world {world}: --grant is for storage drivers and admission plugins"
+    );
+    ensure!(
+        world == World::Admission || args.existing.is_empty(),
+        "the plugin is for the world {world}: --existing is for admission plugins"
     );
     Ok(())
 }
@@ -122,7 +137,6 @@ fn test_on_objects(args: &TestArgs, world: World, loaded: &Loaded) -> Result<()>
     let objects = Arc::new(Objects::read(&args.files)?);
     let once = |out: &mut Transcript| match world {
         World::Controller => servers::controller(loaded, &objects, out),
-        World::Admission => servers::admission(loaded, &objects, out),
         World::Conversion => servers::conversion(loaded, &objects, out),
         World::Network => nodes::network(loaded, &objects, out),
         World::Ingress => nodes::ingress(loaded, &objects, out),
@@ -139,6 +153,11 @@ fn test_on_objects(args: &TestArgs, world: World, loaded: &Loaded) -> Result<()>
             Ok(())
         }
     };
+    run_twice(args, loaded, once)
+}
+
+/// Prints the answers of a run, and compares them with those of another.
+fn run_twice(args: &TestArgs, loaded: &Loaded, once: impl Fn(&mut Transcript) -> Result<()>) -> Result<()> {
     let (mut first, mut second) = (Transcript::default(), Transcript::default());
     let ended = once(&mut first);
     first

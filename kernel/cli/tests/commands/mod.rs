@@ -1,4 +1,5 @@
 //! Tests of `sampan`'s commands against a real control plane without a node.
+mod admission_plugins;
 mod applying;
 mod authority_rotation;
 mod bad_input;

@@ -1,7 +1,9 @@
 //! The steps of the chain, in their order.
 use crate::{
     configuration::{Configuration, ConfigurationCache},
-    mutating_policies, new_pods, plugins, pod_security,
+    mutating_policies, new_pods,
+    plugins::{self, AdmissionPlugins, AdmissionSlots},
+    pod_security,
     request::Request,
     review::Review,
     validating_policies,
@@ -11,7 +13,6 @@ use futures::FutureExt;
 use sampan_api::{ApiError, Write};
 use sampan_custom::Converters;
 use sampan_kinds::{Document, pod::explicit, validate};
-use sampan_plugin_host::{AdmissionPlugins, AdmissionSlots};
 use sampan_replica::ReplicaHandle;
 use sampan_state::{Snapshot, names};
 use sampan_webhooks::WebhookClient;

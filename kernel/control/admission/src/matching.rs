@@ -45,7 +45,7 @@ fn has(list: &[String], wanted: &str) -> bool {
 }
 
 /// Returns whether a pattern such as `pods`, `pods/*` or `*/scale` matches.
-pub fn is_resource(pattern: &str, resource: &str, subresource: &str) -> bool {
+fn is_resource(pattern: &str, resource: &str, subresource: &str) -> bool {
     let (first, second) = pattern.split_once('/').unwrap_or((pattern, ""));
     (first == ALL || first == resource) && (second == ALL || second == subresource)
 }

@@ -1,13 +1,28 @@
 //! The part of the chain that calls plugins of the world `admission`.
 use super::{
     error::StepError,
-    matching::is_resource,
+    plugin_context::context,
     request::{Operation, Request},
     review::{self, Review},
 };
-use sampan_api::{ApiError, Object, Reason};
-use sampan_plugin_host::{AdmissionCall, AdmissionPlugins, AdmissionSlot, AdmissionSlots, computing};
-use sampan_sandbox::admission as contract;
+use sampan_admission_plugins::{self as contract, AdmissionCall, AdmissionPlugin, AdmissionResponse};
+use sampan_api::{ApiError, Object, Reason, plugin::World};
+use sampan_plugin_host::{DifferingDecision, Instances, RequestPlugins, RequestWorld, Slot, Slots, computing};
+use sampan_sandbox::{CallError, Loaded};
+
+pub type AdmissionPlugins = RequestPlugins<Instance>;
+pub type AdmissionSlots = Slots<Instance>;
+
+/// An instance that serves requests.
+pub struct Instance(AdmissionPlugin);
+
+impl RequestWorld for Instance {
+    const WORLD: World = World::Admission;
+
+    fn instantiate(loaded: &Loaded) -> Result<Self, CallError> {
+        AdmissionPlugin::new(loaded).map(Instance)
+    }
+}
 
 impl From<Operation> for contract::Operation {
     fn from(operation: Operation) -> Self {
@@ -20,12 +35,19 @@ impl From<Operation> for contract::Operation {
     }
 }
 
-pub fn matches(rule: &contract::Rule, request: &Request<'_>) -> bool {
-    let names = |pattern: &String| is_resource(pattern, &request.key.resource, request.subresource);
-    rule.operations.contains(&request.operation.into()) && rule.resources.iter().any(names)
+/// Returns whether the rules of a plugin ask for a call.
+pub fn wants(plugin: &Loaded, call: AdmissionCall, request: &Request<'_>) -> bool {
+    contract::rules(plugin).iter().any(|rule| {
+        (rule.mutates || call == AdmissionCall::Validate)
+            && rule.matches(request.operation.into(), &request.key.resource, request.subresource)
+    })
 }
 
-pub fn failure(plugin: &str, why: &str) -> ApiError {
+fn slot_wants(slot: &Slot<Instance>, call: AdmissionCall, request: &Request<'_>) -> bool {
+    slot.members().any(|member| wants(&member.loaded, call, request))
+}
+
+fn failure(plugin: &str, why: &str) -> ApiError {
     ApiError::internal(format!(
         "Internal error occurred: admission plugin {plugin:?} failed: {why}"
     ))
@@ -52,9 +74,11 @@ pub fn input(review: &Review<'_>) -> contract::Request {
 }
 
 pub fn may_match(slots: &AdmissionSlots, request: &Request<'_>) -> bool {
-    slots
-        .as_ref()
-        .is_none_or(|slots| slots.iter().any(|slot| slot.wants(&|rule| matches(rule, request))))
+    slots.as_ref().is_none_or(|slots| {
+        slots
+            .iter()
+            .any(|slot| slot_wants(slot, AdmissionCall::Validate, request))
+    })
 }
 
 pub async fn mutate(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Result<(), ApiError> {
@@ -75,12 +99,7 @@ async fn call_plugins(
 ) -> Result<(), ApiError> {
     let request = review.request;
     let slots = plugins.loaded().await?;
-    let is_wanted = |rule: &contract::Rule| (rule.mutates || call == AdmissionCall::Validate) && matches(rule, request);
-    let slots: Vec<&AdmissionSlot> = slots
-        .iter()
-        .map(|slot| &**slot)
-        .filter(|slot| slot.wants(&is_wanted))
-        .collect();
+    let slots: Vec<_> = slots.iter().filter(|slot| slot_wants(slot, call, request)).collect();
     if slots.is_empty() {
         return Ok(());
     }
@@ -89,21 +108,59 @@ async fn call_plugins(
         let mut given = input(review);
         for slot in slots {
             let name = slot.name();
-            let answer = plugins
-                .ask(slot, call, &given, &is_wanted)
-                .map_err(|error| failure(name, &error.to_string()))?;
+            let answer = ask(plugins, slot, call, review, &given)?;
             answer.warnings.iter().for_each(|warning| review.warn(warning));
             if let Some(why) = answer.denial {
                 let why = format!("admission plugin {name:?} denied the request: {why}");
                 return Err(request.forbidden(Reason::Forbidden, review.name(), &why));
             }
             if let Some(json) = answer.object {
-                let object = review::parsed(&json).map_err(StepError::from);
-                let changed = object.and_then(|object| review.change_to(object));
-                changed.map_err(|error| failure(name, &error.to_string()))?;
+                change(review, &json).map_err(|error| failure(name, &error.to_string()))?;
                 given = input(review);
             }
         }
         Ok(())
     })
+}
+
+/// Takes the object that a plugin has changed.
+pub fn change(review: &mut Review<'_>, json: &serde_json::Value) -> Result<(), StepError> {
+    review.change_to(review::parsed(json)?)
+}
+
+/// Returns the answer of a slot's active plugin. The leader compares that of the shadow with it. Blocks.
+pub fn ask(
+    plugins: &AdmissionPlugins,
+    slot: &Slot<Instance>,
+    call: AdmissionCall,
+    review: &Review<'_>,
+    given: &contract::Request,
+) -> Result<AdmissionResponse, ApiError> {
+    let ask = |plugin: Option<&Instances<Instance>>| {
+        let Some(plugin) = plugin.filter(|plugin| wants(&plugin.member().loaded, call, review.request)) else {
+            return Ok(AdmissionResponse::default());
+        };
+        let context = context(&plugin.member().name, &plugin.member().loaded, review);
+        plugin.call(|instance| instance.0.review(call, given, context))
+    };
+    let answer = plugins.answer(slot, ask, |active, shadow| DifferingDecision {
+        resource: given.resource.clone(),
+        namespace: given.namespace.clone(),
+        name: given.name.clone(),
+        active: summarize(active),
+        candidate: summarize(shadow),
+        ..DifferingDecision::default()
+    });
+    answer.map_err(|error| failure(slot.name(), &error.to_string()))
+}
+
+/// Describes an answer in one line. It names no part of the object, which may be a Secret.
+fn summarize(answer: &Result<AdmissionResponse, CallError>) -> String {
+    match answer {
+        Err(error) => format!("it fails: {error}"),
+        Ok(AdmissionResponse { denial: Some(why), .. }) => format!("deny: {why}"),
+        Ok(AdmissionResponse { object: Some(_), .. }) => "change".to_owned(),
+        Ok(AdmissionResponse { warnings, .. }) if warnings.is_empty() => "allow".to_owned(),
+        Ok(AdmissionResponse { warnings, .. }) => format!("warn: {}", warnings.join("; ")),
+    }
 }

@@ -1,17 +1,17 @@
 //! The step of the chain that calls the plugin of the Pod Security slot, in namespaces with its labels. The defaults of the
 //! PodSecurityConfiguration reach the plugin as labels.
 //!
-//! The admission contract has no state and no audit log, so this step lists the existing pods and writes the annotation.
+//! The admission contract 0.1 has no state and no audit log, so this step lists the existing pods and writes the annotation.
 use super::{
     causes::Causes,
-    plugins::{failure, input, matches},
+    plugins::{self, AdmissionPlugins, input},
     request::{Operation, Request},
     review::Review,
 };
+use sampan_admission_plugins::{self as contract, AdmissionCall, AdmissionResponse};
 use sampan_api::{ApiError, Key, Object, Reason, Selection, json::FieldValue};
 use sampan_kinds::{Document, pod::spec_in, pod_security};
-use sampan_plugin_host::{AdmissionCall, AdmissionPlugins, computing};
-use sampan_sandbox::admission::{self as contract, AdmissionResponse};
+use sampan_plugin_host::computing;
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ const AUDIT: &str = "audit-violations";
 /// Number of existing pods that are checked when a namespace gets a stricter level, as in Kubernetes.
 const MAX_EXISTING_PODS: usize = 3000;
 
-type Ask<'a> = &'a dyn Fn(&contract::Request) -> Result<AdmissionResponse, ApiError>;
+type Ask<'a> = &'a dyn Fn(&Review<'_>, &contract::Request) -> Result<AdmissionResponse, ApiError>;
 
 /// Checks the labels that a write of a namespace sets or changes. Returns whether one of them names a level with rules.
 pub fn check_labels(stored: Option<&Object>, next: &Object, causes: &mut Causes) -> bool {
@@ -136,6 +136,11 @@ impl Configuration {
     }
 }
 
+/// Returns the labels that the slot's plugin sees, or `None` if the request is exempt.
+pub fn labels_for(review: &mut Review<'_>) -> Option<Labels> {
+    Configuration::of(review.state).labels_for(review)
+}
+
 fn enforces(labels: &Labels) -> bool {
     labels.get(ENFORCE).is_some_and(|level| level != "privileged")
 }
@@ -146,10 +151,7 @@ pub fn applies_to(plugins: &AdmissionPlugins, request: &Request<'_>, state: &Sna
     }
     let is_written = matches!(request.operation, Operation::Create | Operation::Update)
         && matches!(request.subresource, "" | "ephemeralcontainers");
-    let is_wanted = || {
-        let slots = plugins.slots();
-        slots.is_none_or(|slots| slots.iter().any(|slot| slot.wants(&|rule| matches(rule, request))))
-    };
+    let is_wanted = || plugins::may_match(&plugins.slots(), request);
     let has_labels = || {
         let namespace = state.get(&Key::new("namespaces", "", &request.key.namespace));
         namespace.is_some_and(|namespace| namespace.metadata.labels.keys().any(|key| key.starts_with(PREFIX)))
@@ -165,7 +167,7 @@ pub async fn validate(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Re
     if !applies_to(plugins, request, review.state) {
         return Ok(());
     }
-    let Some(labels) = Configuration::of(review.state).labels_for(review) else {
+    let Some(labels) = labels_for(review) else {
         return Ok(());
     };
     match ask_plugin(plugins, review, &labels).await {
@@ -191,9 +193,8 @@ async fn ask_plugin(
     let slot = slot.ok_or_else(|| ApiError::unavailable("this server has no plugin for Pod Security"))?;
     let _turn = plugins.turn().await;
     computing(|| {
-        let ask = |given: &contract::Request| {
-            let answer = plugins.ask(slot, AdmissionCall::Validate, given, &|rule| matches(rule, request));
-            answer.map_err(|error| failure(slot.name(), &error.to_string()))
+        let ask = |review: &Review<'_>, given: &contract::Request| {
+            plugins::ask(plugins, slot, AdmissionCall::Validate, review, given)
         };
         let given = contract::Request {
             namespace_labels: labels.clone().into_iter().collect(),
@@ -202,7 +203,7 @@ async fn ask_plugin(
         if request.is_about("namespaces") {
             return warn_of_existing_pods(review, given, &ask).map(|()| None);
         }
-        let answer = ask(&given)?;
+        let answer = ask(review, &given)?;
         for warning in &answer.warnings {
             match warning.split_once(": ") {
                 Some((AUDIT, value)) => review.audit(&format!("{PREFIX}{AUDIT}"), value),
@@ -230,7 +231,10 @@ fn warn_of_existing_pods(review: &mut Review<'_>, update: contract::Request, ask
     for (key, pod) in existing.filter(|(_, pod)| !configuration.exempts_class_of(pod)) {
         given.name = key.name.to_string();
         given.object = Some(String::from_utf8_lossy(&pod.to_json()).into_owned());
-        ask(&given)?.warnings.iter().for_each(|warning| review.warn(warning));
+        ask(review, &given)?
+            .warnings
+            .iter()
+            .for_each(|warning| review.warn(warning));
     }
     Ok(())
 }

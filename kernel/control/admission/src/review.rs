@@ -34,7 +34,8 @@ pub struct Review<'a> {
     pub warnings: Vec<String>,
     pub namespace: Option<Arc<Object>>,
     view: OnceLock<View>,
-    _timer: Timer,
+    attributes_json: OnceLock<Arc<str>>,
+    timer: Timer,
 }
 
 static REVIEW_TIME: Distribution<0> = Distribution::new(
@@ -45,11 +46,13 @@ static REVIEW_TIME: Distribution<0> = Distribution::new(
 );
 
 /// Records the duration of a review when it is dropped, so also after a refusal.
-struct Timer(Instant);
+struct Timer(Option<Instant>);
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        REVIEW_TIME.time([], self.0.elapsed());
+        if let Some(started) = self.0 {
+            REVIEW_TIME.time([], started.elapsed());
+        }
     }
 }
 
@@ -78,12 +81,19 @@ impl<'a> Review<'a> {
             warnings: Vec::new(),
             namespace: state.get(&Key::new("namespaces", "", &request.key.namespace)),
             view: OnceLock::new(),
-            _timer: Timer(Instant::now()),
+            attributes_json: OnceLock::new(),
+            timer: Timer(Some(Instant::now())),
         }
     }
 
+    /// Keeps a review that serves no request out of the metrics.
+    pub fn untimed(mut self) -> Self {
+        self.timer.0 = None;
+        self
+    }
+
     pub fn set_object(&mut self, object: Object) {
-        (self.object, self.view) = (Some(object), OnceLock::new());
+        (self.object, self.view, self.attributes_json) = (Some(object), OnceLock::new(), OnceLock::new());
     }
 
     /// Returns the object, or else the old one.
@@ -161,6 +171,17 @@ impl<'a> Review<'a> {
         converted
             .map(Arc::unwrap_or_clone)
             .ok_or_else(|| ApiError::internal("the conversion returned no object"))
+    }
+
+    /// Returns the AdmissionRequest in JSON, without the objects.
+    pub fn attributes_json(&self) -> &Arc<str> {
+        self.attributes_json.get_or_init(|| {
+            let mut attributes = self.attributes();
+            attributes["uid"] = sampan_state::names::uid(rand::random(), rand::random(), 0)
+                .as_str()
+                .into();
+            attributes.to_string().into()
+        })
     }
 
     fn attributes(&self) -> Value {

@@ -64,6 +64,22 @@ impl KindVersion {
         Ok(objects)
     }
 
+    /// As [`KindVersion::view`], for a caller that cannot wait.
+    ///
+    /// # Errors
+    /// `BadRequest` if the conversion needs a webhook or a plugin.
+    pub fn view_in_place(&self, object: &mut Object) -> Result<(), ApiError> {
+        let (kind, stored) = (&object.kind, &object.api_version);
+        if matches!(self.strategy(), "Webhook" | "Plugin") && *stored != self.api_version() {
+            let message = format!("only a webhook or plugin can convert a {kind} from {stored}: read that version");
+            return Err(ApiError::bad_request(message));
+        }
+        if self.source.metadata.generation > 1 {
+            self.sibling(stored)?.schema().complete(object)?;
+        }
+        self.convert_in_place(object)
+    }
+
     /// Converts an object of this version to the storage version.
     ///
     /// # Errors

@@ -478,7 +478,7 @@ fn plugin_engine(config: &ServerConfig) -> Result<Arc<PluginEngine>, StartError>
     PluginEngine::compiled_by(
         config.compiler.clone(),
         Some(config.cache.join("wasm")),
-        config.node_worlds,
+        &[config.node_worlds, &[sampan_admission_plugins::CONTRACT]].concat(),
     )
     .map_err(|error| StartError::Engine(format!("{error:#}")))
 }

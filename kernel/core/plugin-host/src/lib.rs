@@ -3,7 +3,6 @@
 //! Plugins never run inside the state machine: the leader calls them on a snapshot and replicates their decisions.
 //! [`PluginRegistry`] loads plugins and assigns them to slots. A [`PolicyLoop`] drives the handler of one slot, such as a
 //! [`ControllerLoop`]. Admission and conversion plugins have no loop: requests call them.
-mod admission;
 mod computing;
 mod controllers;
 mod conversion;
@@ -15,11 +14,11 @@ mod slot_instances;
 #[cfg(test)]
 mod tests;
 
-pub use admission::{AdmissionCall, AdmissionPlugins, AdmissionSlot, AdmissionSlots};
 pub use computing::computing;
 pub use controllers::{ControlPlane, ControllerLoop, Documents, ReviewResult, restart_controller};
 pub use conversion::{ConversionError, ConversionPlugins};
 pub use events::EventRecorder;
+pub use on_request::{Instances, RequestPlugins, RequestWorld, Slot, Slots};
 pub use policy_loop::{PolicyHandler, PolicyLoop, reconcile_span};
 pub use registry::{
     DefaultPlugin, LoadFailure, LoadedPlugin, PluginRegistry,

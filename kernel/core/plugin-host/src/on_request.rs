@@ -45,14 +45,14 @@ pub struct Instances<P> {
 }
 
 impl<P: RequestWorld> Instances<P> {
-    pub(super) fn loaded(&self) -> &Loaded {
-        &self.member.loaded
+    pub fn member(&self) -> &LoadedPlugin {
+        &self.member
     }
 
     /// Calls an idle instance or a new one. An instance that fails is dropped.
-    pub(super) fn call<T>(&self, call: impl FnOnce(&mut P) -> Result<T, CallError>) -> Result<T, CallError> {
+    pub fn call<T>(&self, call: impl FnOnce(&mut P) -> Result<T, CallError>) -> Result<T, CallError> {
         let idle = self.idle.lock().pop();
-        let mut instance = idle.map_or_else(|| P::instantiate(self.loaded()), Ok)?;
+        let mut instance = idle.map_or_else(|| P::instantiate(&self.member.loaded), Ok)?;
         let answer = call(&mut instance);
         if answer.is_ok() {
             self.idle.lock().push(instance);
@@ -71,6 +71,11 @@ pub struct Slot<P> {
 impl<P> Slot<P> {
     pub fn is(&self, slot: &str) -> bool {
         self.slot == slot
+    }
+
+    /// Returns the active plugin and the shadow.
+    pub fn members(&self) -> impl Iterator<Item = &LoadedPlugin> {
+        self.active.iter().chain(&self.shadow).map(|plugin| &plugin.member)
     }
 
     /// Returns the name of the active plugin.
@@ -184,7 +189,12 @@ impl<P: RequestWorld> RequestPlugins<P> {
             // The result is read below.
             let _ = tokio::time::timeout(LOAD_TIMEOUT, slots.wait_for(Option::is_some)).await;
         }
-        let message = || format!("this server has not loaded its {} plugins yet: try again", P::WORLD);
+        let message = || {
+            format!(
+                "this server is still compiling or loading its {} plugins: try again",
+                P::WORLD
+            )
+        };
         self.slots().ok_or_else(|| ApiError::unavailable(message()))
     }
 
@@ -195,7 +205,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
 
     /// Returns the answer of a slot's active plugin, which `ask` gets, or `None` if there is none. The leader also asks the
     /// shadow, and keeps what `describe` makes of two answers that differ. Blocks.
-    pub(super) fn answer<T: PartialEq>(
+    pub fn answer<T: PartialEq>(
         &self,
         slot: &Slot<P>,
         ask: impl Fn(Option<&Instances<P>>) -> Result<T, CallError>,

@@ -361,14 +361,14 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_pass_over_replaced_digests_ends_before_it_compiles_and_leaves_admission_its_plugin() {
+    fn a_pass_over_replaced_digests_ends_before_it_compiles_and_leaves_a_slot_its_plugin() {
         let dir = tempfile::tempdir().unwrap();
         let replica = open(dir.path());
         let term = *replica.leadership().borrow();
-        let current = install(&replica, "pod-security", World::Admission, "guard");
+        let current = install(&replica, "spread", World::Scheduler, "guard");
         let set_digest = |digest: &str| {
             let (key, patch) = (
-                Key::new(plugin::RESOURCE, "", "pod-security"),
+                Key::new(plugin::RESOURCE, "", "spread"),
                 json!({"spec": {"digest": digest}}),
             );
             commit_write(&replica, Write::new(key, Operation::Merge(patch)));
@@ -376,7 +376,7 @@ mod tests {
         let events = EventRecorder::start(replica.clone(), "test");
         let registry = PluginRegistry::new(replica.clone(), PluginEngine::new(None).unwrap(), events);
         registry.reconcile(term);
-        let assignment = registry.assignment(World::Admission, "guard");
+        let assignment = registry.assignment(World::Scheduler, "guard");
         // The state lacks this component, so an attempt to compile it would empty the slot and return a failure.
         set_digest("sha256:old");
         let outdated = registry.specs();

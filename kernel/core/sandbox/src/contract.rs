@@ -5,12 +5,21 @@ use crate::{
     CallError, Description, LoadError, Loaded, PluginEngine,
     instance::{self, World},
 };
-use sampan_api::plugin;
+use sampan_api::plugin::{self, access::AccessRequest};
 use std::{any::Any, time::Duration};
 use wasmtime::component::Component;
 
 /// A linked component: the [`World::Pre`] of its world.
 pub type Linked = Box<dyn Any + Send + Sync>;
+
+/// What a plugin says of itself when it is loaded.
+#[derive(Default)]
+pub struct Declaration {
+    pub description: Description,
+    pub access_request: Option<AccessRequest>,
+    /// What only its world understands, such as the rules of an admission plugin.
+    pub details: Option<Box<dyn Any + Send + Sync>>,
+}
 
 /// A version of a world's contract.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +31,7 @@ pub struct Contract {
     /// Processor time of one call.
     pub(crate) deadline: Duration,
     pub(crate) link: fn(&PluginEngine, &Component) -> Result<Linked, LoadError>,
-    pub(crate) describe: fn(&Loaded) -> Result<Description, CallError>,
+    pub(crate) declare: fn(&Loaded) -> Result<Declaration, CallError>,
 }
 
 impl Contract {
@@ -34,7 +43,7 @@ impl Contract {
             allows_import,
             deadline: Duration::from_secs(1),
             link: |_, _| Ok(Box::new(())),
-            describe: |_| Ok(Description::default()),
+            declare: |_| Ok(Declaration::default()),
         }
     }
 
@@ -42,7 +51,7 @@ impl Contract {
     #[must_use]
     pub const fn called_as<W: World>(mut self) -> Self {
         self.link = |engine, component| Ok(Box::new(instance::prepare::<W>(engine, component)?));
-        self.describe = |loaded| loaded.instance::<W>()?.describe();
+        self.declare = |loaded| W::declare(loaded.instance()?);
         self
     }
 

@@ -7,7 +7,7 @@ pub use imports::{Imports, LabelRequirement, Query, SnapshotReader, SnapshotReso
 pub use plan::{ControllerPlan, PolicyEvent};
 
 use crate::{
-    CallError, Description,
+    CallError, Declaration, Description,
     instance::{Data, Instance, World},
     world,
 };
@@ -142,6 +142,17 @@ impl World for ControllerWorld {
 
     fn describe(&self, store: &mut Store<Data<Imports>>) -> wasmtime::Result<Description> {
         World::describe(&self.controller, store)
+    }
+
+    fn declare(instance: Instance<Self>) -> Result<Declaration, CallError> {
+        let mut plugin = ControllerPlugin(instance);
+        let access_request = Some(plugin.access_request()?);
+        plugin.predicates()?;
+        Ok(Declaration {
+            description: plugin.0.describe()?,
+            access_request,
+            details: None,
+        })
     }
 }
 

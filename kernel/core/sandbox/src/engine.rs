@@ -2,8 +2,7 @@
 //!
 //! Keeps the invariant P2 of `docs/internals/plugins.md`.
 use crate::{
-    CallError, Compiler, Contract, Description, Figures, LoadError, Precompiled,
-    admission::{AdmissionPlugin, AdmissionWorld, Rule},
+    CallError, Compiler, Contract, Declaration, Description, Figures, LoadError, Precompiled,
     cache::Cache,
     compiler::{CompileError, Purpose},
     contract::Linked,
@@ -48,12 +47,11 @@ impl Default for Limits {
     }
 }
 
-/// The contracts of the servers' worlds; of a world, the newest version first.
-const CONTRACTS: [Contract; 5] = [
+/// The contracts of this crate's worlds; of a world, the newest version first.
+const CONTRACTS: [Contract; 4] = [
     SchedulerWorld::CONTRACT,
     FormerWorld::CONTRACT,
     ControllerWorld::CONTRACT,
-    AdmissionWorld::CONTRACT,
     ConversionWorld::CONTRACT,
 ];
 
@@ -75,7 +73,7 @@ impl PluginEngine {
         Self::compiled_by(Compiler::default(), cache, &[])
     }
 
-    /// As `new`, with another compiler, and with further worlds than those of servers.
+    /// As `new`, with another compiler, and with further worlds than those of this crate.
     ///
     /// # Errors
     /// As `new`.
@@ -181,29 +179,15 @@ impl PluginEngine {
             config,
             limits,
             counters: Arc::default(),
-            description: Description::default(),
-            access_request: None,
-            admission_rules: Vec::new(),
+            declaration: Declaration::default(),
             log: Arc::default(),
-            imports_logging: inspect::names(self, component).0.iter().any(|name| name == LOGGING),
+            imports: inspect::names(self, component).0,
         };
         let start = |error| match error {
             CallError::Refused(reason) => LoadError::Configuration { reason },
             error => LoadError::Start(error),
         };
-        let described = match contract.world {
-            World::Controller => loaded.controller().and_then(|mut plugin| {
-                loaded.access_request = Some(plugin.access_request()?);
-                plugin.predicates()?;
-                plugin.0.describe()
-            }),
-            World::Admission => loaded.admission().and_then(|mut plugin| {
-                loaded.admission_rules = plugin.rules()?;
-                plugin.instance.describe()
-            }),
-            _ => (contract.describe)(&loaded),
-        };
-        loaded.description = described.map_err(start)?;
+        loaded.declaration = (contract.declare)(&loaded).map_err(start)?;
         // The trial is not a use of the plugin.
         loaded.counters = Arc::default();
         Ok(loaded)
@@ -218,16 +202,14 @@ pub struct Loaded {
     config: String,
     limits: Limits,
     counters: Arc<Mutex<Counters>>,
-    description: Description,
-    access_request: Option<AccessRequest>,
-    admission_rules: Vec<Rule>,
+    declaration: Declaration,
     log: Arc<PluginLog>,
-    imports_logging: bool,
+    imports: Vec<String>,
 }
 
 impl Loaded {
     pub fn description(&self) -> &Description {
-        &self.description
+        &self.declaration.description
     }
 
     /// Returns the processor time that a call has in a cluster.
@@ -240,22 +222,18 @@ impl Loaded {
         self.counters.lock().figures()
     }
 
-    /// Returns what a controller asks to read and write. `None` for plugins of other worlds.
+    /// Returns what the plugin asks to read and write. `None` if its contract gives it no access.
     pub fn access_request(&self) -> Option<&AccessRequest> {
-        self.access_request.as_ref()
+        self.declaration.access_request.as_ref()
     }
 
-    /// Returns the requests that an admission plugin reviews.
-    pub fn admission_rules(&self) -> &[Rule] {
-        &self.admission_rules
+    /// Returns [`Declaration::details`], if they have this type.
+    pub fn details<T: 'static>(&self) -> Option<&T> {
+        self.declaration.details.as_ref()?.downcast_ref()
     }
 
-    /// Creates a configured instance.
-    ///
-    /// # Errors
-    /// If the instance does not start, or the plugin is not an admission plugin.
-    pub fn admission(&self) -> Result<AdmissionPlugin, CallError> {
-        self.instance().map(|instance| AdmissionPlugin { instance })
+    pub fn imports(&self, interface: &str) -> bool {
+        self.imports.iter().any(|name| name == interface)
     }
 
     /// Creates a configured instance.
@@ -272,7 +250,7 @@ impl Loaded {
 
     /// Returns true if the plugin imports `logging` and is no controller. Servers below feature level 11 cannot load it.
     pub fn logs_in_other_world(&self) -> bool {
-        self.imports_logging && self.contract.world != World::Controller
+        self.imports(LOGGING) && self.contract.world != World::Controller
     }
 
     /// Creates a configured instance.

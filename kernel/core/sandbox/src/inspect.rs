@@ -37,7 +37,7 @@ pub struct Inspection {
     pub imports: Vec<String>,
     pub exports: Vec<String>,
     pub description: Description,
-    /// The access that a controller asks for; none for plugins of other worlds.
+    /// The access that the plugin asks for, if its contract gives it any.
     pub access_request: Option<AccessRequest>,
     /// Why the component cannot be loaded; empty if it can.
     pub problems: Vec<String>,
@@ -103,6 +103,11 @@ impl PluginEngine {
 
     /// Inspects a component. It runs only to describe itself, within its world's limits.
     pub fn inspect(self: &std::sync::Arc<Self>, bytes: &[u8]) -> Inspection {
+        self.inspect_configured(bytes, &serde_json::Value::Null)
+    }
+
+    /// As [`PluginEngine::inspect`], with a configuration: the access that a plugin asks for may depend on it.
+    pub fn inspect_configured(self: &std::sync::Arc<Self>, bytes: &[u8], config: &serde_json::Value) -> Inspection {
         let mut inspection = Inspection {
             digest: digest_of(bytes),
             size: bytes.len(),
@@ -121,7 +126,7 @@ impl PluginEngine {
             Err(error) => inspection.problems.push(error.to_string()),
             Ok(contract) => {
                 inspection.world = Some(contract.world);
-                match self.load_component(contract, &component, &serde_json::Value::Null, limits) {
+                match self.load_component(contract, &component, config, limits) {
                     Ok(loaded) => {
                         inspection.description = loaded.description().clone();
                         inspection.access_request = loaded.access_request().cloned();

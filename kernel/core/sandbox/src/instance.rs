@@ -1,6 +1,6 @@
 //! Runs plugin instances within limits. Times and counts calls, and classifies failures.
 use crate::{
-    CallError, Contract, Description, Figures, LoadError,
+    CallError, Contract, Declaration, Description, Figures, LoadError,
     call_timer::CallTimer,
     engine::{Limits, PluginEngine},
     error::bounded,
@@ -40,6 +40,14 @@ pub trait World: Sized {
     fn instantiate(pre: &Self::Pre, store: &mut Store<Data<Self::Imports>>) -> wasmtime::Result<Self>;
     fn configure(&self, store: &mut Store<Data<Self::Imports>>, config: &str) -> wasmtime::Result<Result<(), String>>;
     fn describe(&self, store: &mut Store<Data<Self::Imports>>) -> wasmtime::Result<Description>;
+
+    /// Asks the first instance of a plugin about itself.
+    fn declare(mut instance: Instance<Self>) -> Result<Declaration, CallError> {
+        Ok(Declaration {
+            description: instance.describe()?,
+            ..Declaration::default()
+        })
+    }
 }
 
 /// Implements [`World`] for the generated types in the module `bindings`. `imports` are allowed besides `logging`. A world

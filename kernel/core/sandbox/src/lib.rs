@@ -1,10 +1,9 @@
 //! WebAssembly: policy plugins, which are pure functions without WASI that a thread calls.
 //!
-//! The worlds of servers are here. Another crate adds a world by implementing [`instance::World`], and passes its
-//! [`Contract`] to the engine.
+//! Schedulers, controllers and conversion are here. Another crate adds a world by implementing [`instance::World`], and
+//! passes its [`Contract`] to the engine.
 //!
 //! Workloads run in the crate `sampan-wasm`. They share the compiler, the cache and the limits (`workload`).
-pub mod admission;
 mod breaker;
 mod cache;
 mod call_timer;
@@ -28,9 +27,9 @@ pub mod workload;
 pub use breaker::CircuitBreaker;
 pub use cache::digest_of;
 pub use compiler::{Compiler, compile_for_parent};
-pub use contract::Contract;
+pub use contract::{Contract, Declaration};
 pub use engine::{Limits, Loaded, PluginEngine};
-pub use error::{CallError, InvalidAnswer, LoadError};
+pub use error::{CallError, InvalidAnswer, LoadError, bounded};
 pub use figures::Figures;
 pub use inspect::{Description, Inspection};
 pub use log::{LOGGING, LogLevel, LogLine, PluginLog};

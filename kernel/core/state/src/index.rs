@@ -13,7 +13,7 @@ use crate::{
 };
 use imbl::{HashMap, OrdSet};
 use sampan_api::{Key, Object, definition, quota::Measure, storage};
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 /// The group of webhook configurations, admission policies and their bindings.
 pub const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
@@ -32,6 +32,8 @@ pub struct Index {
     pub(crate) custom_kinds: CustomKinds,
     /// The revision of the last removal of a CustomResourceDefinition. It only saves a search of the events.
     pub(crate) definition_removed_at: u64,
+    /// See [`Snapshot::changed_at`](crate::Snapshot::changed_at).
+    pub(crate) changed_at: HashMap<Cow<'static, str>, u64>,
     pub(crate) grants: Grants,
     /// The number of ResourceQuotas and LimitRanges.
     pub(crate) limits: usize,

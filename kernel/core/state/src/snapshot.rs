@@ -73,7 +73,9 @@ impl Snapshot {
         };
         if object.is_none() && key.resource == definition::RESOURCE {
             self.index.definition_removed_at = self.revision;
+            self.index.changed_at.remove(&*key.name);
         }
+        self.index.changed_at.insert(key.resource.clone(), self.revision);
         let level = self.index.level;
         self.index.change(key, before.as_deref(), object.as_deref());
         if self.index.level != level {
@@ -180,6 +182,12 @@ impl Snapshot {
     /// Returns a marker that two states share (`Arc::ptr_eq`) only if their webhooks, admission policies and bindings are the same.
     pub fn admission_marker(&self) -> &Arc<()> {
         &self.index.admission
+    }
+
+    /// Returns a revision after which no object of a resource has changed, or 0 if there is none. Replicas differ in it: a
+    /// checkpoint counts as a change.
+    pub fn changed_at(&self, resource: &str) -> Revision {
+        self.index.changed_at.get(resource).copied().unwrap_or_default()
     }
 
     /// Returns a blob by its digest (`sha256:…`).

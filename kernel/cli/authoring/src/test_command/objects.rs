@@ -35,7 +35,7 @@ impl Objects {
     }
 
     /// Adds an object, with a uid and a revision as if it were stored.
-    fn insert(&mut self, resource: &str, mut object: Object) {
+    pub fn insert(&mut self, resource: &str, mut object: Object) {
         let (meta, number) = (&mut object.metadata, self.0.len() as u64 + 1);
         if meta.uid.is_empty() {
             meta.uid = format!("00000000-0000-0000-0000-{number:012}");
@@ -66,7 +66,7 @@ impl Objects {
 }
 
 /// Returns the resource by which a plugin knows a kind. A client's name for a custom kind also has the version.
-fn stored_resource(kind: &KindInfo) -> String {
+pub fn stored_resource(kind: &KindInfo) -> String {
     let plural = kind.plural;
     match kind.api_version.split_once('/') {
         Some((group, version)) if kind.resource == format!("{plural}.{version}.{group}") => format!("{plural}.{group}"),

@@ -1,13 +1,12 @@
-//! Calls controllers, admission plugins and conversion plugins as a server does. No answer changes the objects.
+//! Calls controllers and conversion plugins as a server does. No answer changes the objects.
 use super::{
     objects::{DEFINITIONS, Objects, json_of, name_of},
     transcript::Transcript,
 };
 use anyhow::{Result, ensure};
-use sampan_api::{Key, Object, Operation, json::FieldValue, plugin::access::Access};
+use sampan_api::{Operation, json::FieldValue, plugin::access::Access};
 use sampan_sandbox::{
     CallError, Loaded,
-    admission::{self, Request, Rule},
     controller::{ControllerPlan, Mapping},
 };
 use serde_json::Value;
@@ -69,67 +68,6 @@ fn write_plan(about: &str, plan: &ControllerPlan, out: &mut Transcript) {
             about,
             format!("requeue {} after {} ms", name_of(key), after.as_millis()),
         );
-    }
-}
-
-/// Reviews the creation of each object that the plugin's rules name.
-pub fn admission(loaded: &Loaded, objects: &Objects, out: &mut Transcript) -> Result<()> {
-    let mut plugin = loaded.admission()?;
-    let rules = loaded.admission_rules().iter();
-    let rules: Vec<&Rule> = rules
-        .filter(|rule| rule.operations.contains(&admission::Operation::Create))
-        .collect();
-    ensure!(
-        !rules.is_empty(),
-        "the plugin reviews no creation, and only creations are tested"
-    );
-    let resources: Vec<&String> = rules.iter().flat_map(|rule| &rule.resources).collect();
-    for (key, object) in objects.of(&resources)? {
-        let (about, mut request) = (name_of(key), creation(key, object, objects));
-        let is_named = |resource: &String| resource == "*" || *resource == request.resource;
-        if rules
-            .iter()
-            .any(|rule| rule.mutates && rule.resources.iter().any(is_named))
-        {
-            let mutated = out.call(&about, || plugin.mutate(&request))?;
-            if let Some(denial) = mutated.denial {
-                out.line(&about, format!("denied: {denial}"));
-                continue;
-            }
-            if let Some(changed) = mutated.object {
-                out.line(&about, format!("changed to {changed}"));
-                request.object = Some(changed.to_string());
-            }
-        }
-        let verdict = out.call(&about, || plugin.validate(&request))?;
-        for warning in verdict.warnings {
-            out.line(&about, format!("warning: {warning}"));
-        }
-        out.line(
-            &about,
-            verdict
-                .denial
-                .map_or_else(|| "allowed".to_owned(), |why| format!("denied: {why}")),
-        );
-    }
-    Ok(())
-}
-
-fn creation(key: &Key, object: &Object, objects: &Objects) -> Request {
-    let namespace = objects.0.get(&Key::new("namespaces", "", &key.namespace));
-    let labels = namespace.map(|namespace| namespace.metadata.labels.clone());
-    Request {
-        operation: admission::Operation::Create,
-        resource: key.resource.to_string(),
-        subresource: String::new(),
-        namespace: key.namespace.to_string(),
-        name: key.name.to_string(),
-        namespace_labels: labels.unwrap_or_default().into_iter().collect(),
-        user: "developer".to_owned(),
-        groups: vec!["system:authenticated".to_owned()],
-        dry_run: false,
-        object: Some(json_of(object)),
-        old_object: None,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Asks before a controller is loaded that reads or writes Secrets, writes roles or bindings, or wants more than its
+//! Asks before a plugin is loaded that reads or writes Secrets, writes roles or bindings, or wants more than its
 //! version before. Without a terminal, the last is only a warning for an upload.
 use anyhow::{Context, Result, bail};
 use sampan_api::{
@@ -7,12 +7,15 @@ use sampan_api::{
     rpc::PluginHeader,
 };
 use sampan_manifests::doc::{list, plain};
-use sampan_output::terminal;
+use sampan_output::{progress, terminal};
 use sampan_session::{Session, plugin_upload::chunks};
 use std::io::IsTerminal;
 
-/// The export of controllers, without its version. Plugins of other worlds have no grants.
-const CONTROLLER: &[u8] = b"sampan:controller/policy@";
+/// The interfaces of the plugins that ask for grants, without their versions.
+const WITH_GRANTS: [&[u8]; 2] = [b"sampan:controller/policy@", b"sampan:admission/cluster@"];
+
+/// The start of a core module. Its grants are known only once the server has made a component of it.
+const CORE_MODULE: &[u8] = b"\0asm\x01\0\0\0";
 
 /// Returns the grants to load a component with: those of the command line, and those that the user agrees to. With `yes`
 /// nobody is asked. A plugin that is loaded already keeps its grants without a question.
@@ -26,12 +29,15 @@ pub async fn grants(
     yes: bool,
     session: &Session,
 ) -> Result<Vec<String>> {
-    if header.image.is_empty() && !is_controller(component) {
+    if header.image.is_empty() && !may_ask(component) {
         return Ok(grants);
     }
     let mut client = session.plugins();
     let name = &header.name;
-    let found = session.once(client.inspect(chunks(header.clone(), component))).await?;
+    let spinner = progress::spinner(&format!("compiling {name}"));
+    let found = session.once(client.inspect(chunks(header.clone(), component))).await;
+    spinner.finish_and_clear();
+    let found = found?;
     let mut missing = found.grants_to_confirm;
     missing.retain(|grant| !grants.contains(grant));
     let former = former_grants(name, session).await?;
@@ -65,9 +71,10 @@ fn has_terminal() -> bool {
     std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
-/// Reports whether a component is a controller, of any version of the contract.
-fn is_controller(component: &[u8]) -> bool {
-    component.windows(CONTROLLER.len()).any(|window| window == CONTROLLER)
+/// Reports whether a component may ask for grants.
+fn may_ask(component: &[u8]) -> bool {
+    let has = |name: &[u8]| component.windows(name.len()).any(|window| window == name);
+    component.starts_with(CORE_MODULE) || WITH_GRANTS.into_iter().any(has)
 }
 
 /// Asks whether a plugin may have these grants.
@@ -91,12 +98,12 @@ fn question(name: &str, grants: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{is_controller, question};
+    use super::{may_ask, question};
 
     #[test]
     fn controllers_are_known_by_their_export() {
-        assert!(is_controller(b"\0asm sampan:controller/policy@0.1.0 and more"));
-        assert!(!is_controller(b"\0asm sampan:scheduler/policy@0.2.0"));
+        assert!(may_ask(b"\0asm sampan:controller/policy@0.1.0 and more"));
+        assert!(!may_ask(b"\0asm sampan:scheduler/policy@0.2.0"));
     }
 
     #[test]

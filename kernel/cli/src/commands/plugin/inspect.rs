@@ -4,7 +4,10 @@ use anyhow::{Result, bail};
 use sampan_api::rpc::{InspectResponse, PluginHeader};
 use sampan_authoring::component;
 use sampan_formats::Format;
-use sampan_output::{progress::size, tabwriter};
+use sampan_output::{
+    progress::{self, size},
+    tabwriter,
+};
 use sampan_printers::columns::or_none;
 use sampan_session::{Session, plugin_upload::chunks};
 use serde_json::{Value, json};
@@ -15,9 +18,12 @@ use std::path::Path;
 pub async fn run(file: &Path, output: Option<Format>, session: &Session) -> Result<()> {
     let bytes = component::read(file)?;
     let mut client = session.plugins();
+    let spinner = progress::spinner(&format!("compiling {}", file.display()));
     let found = session
         .once(client.inspect(chunks(PluginHeader::default(), &bytes)))
-        .await?;
+        .await;
+    spinner.finish_and_clear();
+    let found = found?;
     print(output.as_ref(), &inspection_value(&found), || inspection(&found))?;
     if found.problems.is_empty() {
         Ok(())

@@ -1,5 +1,6 @@
 //! `plugin`: manages policy plugins, from a new project to a rollback.
 mod activation;
+mod audit;
 mod consent;
 mod diff;
 mod inspect;
@@ -35,6 +36,7 @@ const EXAMPLES: &str = "Examples:
   sampan plugin push my-policy.wasm registry.example/policies/mine:1.0
   sampan plugin shadow mine        # run it beside the active plugin, and drop its decisions
   sampan plugin diff mine          # compare its decisions with the active plugin's
+  sampan plugin audit mine         # the existing objects that an admission plugin would refuse
   sampan plugin record -f noon.rec # record the input and decisions of the active plugin
   sampan plugin replay my-policy.wasm --from noon.rec
   sampan plugin activate mine
@@ -103,6 +105,8 @@ enum Verb {
     Shadow(NameArgs),
     /// Compare a plugin with the active one of its slot
     Diff(diff::DiffArgs),
+    /// List the existing objects that an admission plugin would refuse
+    Audit(audit::AuditArgs),
     /// Record the input and decisions of a scheduler
     Record(record::RecordArgs),
     /// Replay a recording or a snapshot with a scheduler plugin, on this machine
@@ -160,8 +164,8 @@ struct LoadArgs {
     /// Config of the plugin, as JSON or @FILE
     #[arg(long, value_name = "JSON")]
     plugin_config: Option<String>,
-    /// Permission for the plugin: access to a resource for a controller (read:secrets), or a mount type for a storage
-    /// driver (mount:nfs); can be repeated
+    /// Permission for the plugin: access to a resource for a controller or an admission plugin (read:secrets), or a mount
+    /// type for a storage driver (mount:nfs); can be repeated
     #[arg(long, value_name = "GRANT")]
     grant: Vec<String>,
     /// Grant what the component asks for without confirmation
@@ -207,6 +211,7 @@ async fn ask(verb: Verb, global: &Global) -> Result<()> {
     match verb {
         Verb::New(_) | Verb::Test(_) | Verb::Replay(_) | Verb::Push(_) => {}
         Verb::Diff(args) => return diff::run(args, session).await,
+        Verb::Audit(args) => return audit::run(args, session).await,
         Verb::Logs(args) => return logs::run(args, session).await,
         Verb::Record(args) => return record::run(args, session).await,
         Verb::Inspect { file, output } => return inspect::run(&file, output, session).await,
@@ -267,14 +272,14 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
              with --name"
         );
     }
+    source.config = args
+        .plugin_config
+        .as_deref()
+        .map(component::config)
+        .transpose()?
+        .unwrap_or_default();
     let grants = consent::grants(&source, &bytes, args.grant, args.yes, session).await?;
     let header = PluginHeader {
-        config: args
-            .plugin_config
-            .as_deref()
-            .map(component::config)
-            .transpose()?
-            .unwrap_or_default(),
         world: args.world.unwrap_or_default(),
         slot: args.slot.unwrap_or_default(),
         grants,
@@ -287,7 +292,7 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
     } else {
         header.image.clone()
     };
-    let spinner = progress::spinner(&format!("loading {name} ({origin})"));
+    let spinner = progress::spinner(&format!("loading and compiling {name} ({origin})"));
     let mut client = session.plugins();
     let loaded = session.once(client.load(chunks(header, &bytes))).await;
     spinner.finish_and_clear();

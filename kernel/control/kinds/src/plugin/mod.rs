@@ -116,6 +116,17 @@ pub fn require_in_world(state: &Snapshot, world: World, feature: Feature, what: 
     }
 }
 
+/// Checks that all servers understand these grants.
+///
+/// # Errors
+/// As [`features::require`].
+pub fn require_grants(state: &Snapshot, grants: &[String]) -> Result<(), ApiError> {
+    if grants.iter().any(|grant| access::is_for_group(grant)) {
+        features::require(state, Feature::PluginReads)?;
+    }
+    Ok(())
+}
+
 fn check_source(spec: &PluginSpec, state: &Snapshot, causes: &mut Causes) {
     if spec.image.is_empty() && spec.digest.is_empty() {
         causes.add(
@@ -154,6 +165,7 @@ fn admit(request: &Request<'_>, object: &mut Document) -> Result<(), ApiError> {
         require_in_world(state, spec.world, Feature::PluginImages, "the image of a plugin")?;
     }
     features::require_world(state, spec.world)?;
+    require_grants(state, &spec.grants)?;
     let mut causes = Causes::default();
     check_source(&spec, state, &mut causes);
     if let Some(wrong) = spec.wrong_grant() {

@@ -3,14 +3,15 @@
 #[cfg(test)]
 pub(crate) mod tests;
 
+use sampan_admission::AdmissionPlugins;
 use sampan_api::{
     ApiError, Key,
     plugin::{DEFAULT_SCHEDULER, RESOURCE, Runs, World},
     rpc::{self, PluginFigures},
 };
 use sampan_plugin_host::{
-    AdmissionPlugins, ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, DefaultPlugin, EventRecorder,
-    LoadFailure, PluginRegistry, PolicyHandler, PolicyLoop, pause_between_passes,
+    ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, DefaultPlugin, EventRecorder, LoadFailure,
+    PluginRegistry, PolicyHandler, PolicyLoop, pause_between_passes,
 };
 use sampan_replay::{Scenario, SimulationError, SimulationResult, simulate_placement};
 use sampan_replica::{Batch, ReplicaHandle};

@@ -258,6 +258,7 @@ impl Parts<'_> {
             nodes: self.nodes.clone(),
             policies: self.policies.clone(),
             engine: self.engine.clone(),
+            converters: self.admission.converters.clone(),
             plugin_source: self.config.plugin_source.clone(),
             policy_adapter: self.config.policy_adapter,
             events: self.events.clone(),

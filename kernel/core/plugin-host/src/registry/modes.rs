@@ -26,7 +26,9 @@ impl SlotPlugin {
     /// Returns all plugins of a slot.
     pub fn all(state: &Snapshot, world: World, slot: &str) -> Vec<Self> {
         let mut all = Vec::new();
-        for (key, object) in state.list(&Selection::of(plugin::RESOURCE)) {
+        // The admission of each new pod asks for a slot, and should not parse the specs of all plugins.
+        let plugins = Selection::of(plugin::RESOURCE);
+        for (key, object) in state.list(&plugins).filter(|(_, one)| one.may_mention("spec", slot)) {
             let spec = object.field::<PluginSpec>("spec").unwrap_or_default().effective();
             if spec.world == world && spec.slot == slot {
                 all.push(SlotPlugin { key, object, spec });

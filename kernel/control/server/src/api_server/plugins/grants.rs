@@ -43,8 +43,9 @@ pub fn widened(former: &[String], given: &[String], grants: &[String]) -> Vec<St
 
 /// Returns what a pulled component asks for beyond the grants of its manifest. One that declares nothing may get less than the
 /// default grants.
-pub fn missing_in_spec(request: Option<&AccessRequest>, grants: &[String]) -> Vec<String> {
+pub fn missing_in_spec(world: World, request: Option<&AccessRequest>, grants: &[String]) -> Vec<String> {
     match request {
+        Some(request) if world == World::Admission => Access::only(grants).lacks(&request.grants),
         Some(request) if request.is_declared => Access::of(grants).lacks(&request.grants),
         Some(request) => Access::of(grants).lacks(&request.to_confirm()),
         None => Vec::new(),
@@ -91,9 +92,13 @@ mod tests {
         assert_eq!(widened(&former, &texts(&["write:pods"]), &new), [""; 0]);
         assert_eq!(widened(&[], &[], &new), [""; 0], "a first version");
         let declared = AccessRequest::new(&texts(&["pods"]), Some((Vec::new(), texts(&["pods"]))), true);
-        assert_eq!(missing_in_spec(Some(&declared), &former), ["write:pods"]);
+        assert_eq!(
+            missing_in_spec(World::Controller, Some(&declared), &former),
+            ["write:pods"]
+        );
         let silent = AccessRequest::new(&texts(&["pods"]), None, true);
-        assert_eq!(missing_in_spec(Some(&silent), &former), [""; 0]);
+        assert_eq!(missing_in_spec(World::Controller, Some(&silent), &former), [""; 0]);
+        assert_eq!(missing_in_spec(World::Admission, Some(&silent), &[]), silent.grants);
     }
 
     #[test]

@@ -21,6 +21,8 @@ const PULL_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::fro
 /// The first and the longest delay between two questions to the nodes.
 const NODE_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
 const TAG_INTERVAL: Duration = Duration::from_secs(600);
+/// A compilation that ends within this time is not reported.
+const QUIET_COMPILATION: Duration = Duration::from_millis(500);
 /// Maximum length of a message in a status, in characters.
 const MAX_MESSAGE: usize = 1024;
 const TAG_MOVED: &str = "TagMoved";
@@ -55,6 +57,12 @@ pub async fn run(plugins: Arc<Plugins>, closing: CancellationToken) {
 fn is_same_request(started: &Object, now: &Object) -> bool {
     let (started, now) = (&started.metadata, &now.metadata);
     (&started.uid, started.generation, &started.annotations) == (&now.uid, now.generation, &now.annotations)
+}
+
+/// Returns the write that gives a plugin's status a message, unless it has that one.
+fn message_write(key: &Key, plugin: &Object, message: &str) -> Option<Write> {
+    let patch = Operation::MergeStatus(json!({"status": {"message": message}}));
+    (plugin.field_value("status")["message"] != message).then(|| Write::new(key.clone(), patch))
 }
 
 impl Plugins {
@@ -124,17 +132,27 @@ impl Plugins {
                 message: error.to_string().chars().take(MAX_MESSAGE).collect(),
             };
             self.events.warning(key, condition.reason, &condition.message);
-            let message = Operation::MergeStatus(json!({"status": {"message": condition.message}}));
             let writes = |now: &Object| {
-                Some(vec![
-                    condition.write(key, now)?,
-                    Write::new(key.clone(), message.clone()),
-                ])
+                let writes = [condition.write(key, now), message_write(key, now, &condition.message)];
+                Some(Vec::from_iter(writes.into_iter().flatten())).filter(|writes| !writes.is_empty())
             };
             self.report(key, object, writes).await;
             tokio::time::sleep(sampan_backoff::delay(PULL_DELAYS.0, PULL_DELAYS.1, failures)).await;
             failures = failures.saturating_add(1);
         }
+    }
+
+    /// Waits for the compilation of a pulled component. If that takes a while, the plugin's status and an event say so.
+    pub(super) async fn while_compiling<T>(&self, key: &Key, object: &Object, compiling: impl Future<Output = T>) -> T {
+        let mut compiling = std::pin::pin!(compiling);
+        if let Ok(compiled) = tokio::time::timeout(QUIET_COMPILATION, &mut compiling).await {
+            return compiled;
+        }
+        let message = "the image is pulled, and its component is being compiled";
+        self.events.normal(key, "Compiling", message);
+        self.report(key, object, |now| Some(vec![message_write(key, now, message)?]))
+            .await;
+        compiling.await
     }
 
     /// Reports whether the tag of a plugin's image still names the manifest that was pulled. The plugin stays as it is.

@@ -12,7 +12,7 @@ use sampan_api::{
     plugin::{self, Mode, PluginSpec, PluginStatus, World, access::check_grant},
     rpc,
 };
-use sampan_kinds::plugin::require_in_world;
+use sampan_kinds::plugin::{require_grants, require_in_world};
 use sampan_plugin_host::modes::active_condition;
 use sampan_sandbox::{Description, LoadError};
 use sampan_state::features::{self, Feature};
@@ -209,7 +209,9 @@ impl Plugins {
         let adapted = self.adapt(bytes).await?;
         let bytes = adapted.map_err(|error| ApiError::bad_request(error.to_string()))?;
         let engine = self.engine.clone();
-        let found = self.aside(move || engine.inspect(&bytes)).await?;
+        // The load reports a config that is not JSON.
+        let config: Value = serde_json::from_str(&header.config).unwrap_or_default();
+        let found = self.aside(move || engine.inspect_configured(&bytes, &config)).await?;
         let access = found.access_request.unwrap_or_default();
         let former = self
             .replica
@@ -348,6 +350,10 @@ impl Plugins {
         } else {
             spec.grants = grants::granted(name, loaded.access_request(), &spec.grants)?;
         }
+        if world == World::Admission && spec.grants.iter().any(|grant| grant.starts_with("write:")) {
+            return Err(invalid(name, "grants", "an admission plugin can only read"));
+        }
+        require_grants(&state, &spec.grants)?;
         if spec.slot.is_empty() {
             spec.slot = world.slot_of(name).to_owned();
         }

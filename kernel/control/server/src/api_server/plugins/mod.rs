@@ -1,4 +1,5 @@
 //! The gRPC service for plugins: loading, activating and comparing them.
+mod audit;
 mod diff;
 mod fetch;
 mod grants;
@@ -21,6 +22,7 @@ use sampan_api::{
     rpc::{self, plugins_client::PluginsClient},
 };
 use sampan_auth::authorization;
+use sampan_custom::Converters;
 use sampan_node_clients::NodeClients;
 use sampan_plugin_host::EventRecorder;
 use sampan_replica::{ReplicaHandle, peers::Peers};
@@ -39,15 +41,17 @@ pub struct Plugins {
     pub nodes: Arc<NodeClients>,
     pub policies: Arc<Policies>,
     pub engine: Arc<PluginEngine>,
+    pub converters: Converters,
     pub plugin_source: Option<Arc<dyn PluginSource>>,
     pub policy_adapter: &'static [u8],
     pub events: EventRecorder,
-    /// Ends the recordings.
+    /// Ends the recordings and audits.
     pub serving: CancellationToken,
     pub permits: Permits,
 }
 
-send_sync!(Plugins: cluster_name, replica, peers, nodes, policies, engine, plugin_source, policy_adapter, events, serving, permits);
+send_sync!(Plugins: cluster_name, replica, peers, nodes, policies, engine, converters, plugin_source, policy_adapter,
+    events, serving, permits);
 
 /// The limits of expensive work.
 pub struct Permits {
@@ -57,6 +61,8 @@ pub struct Permits {
     placing: Arc<Semaphore>,
     /// Each pull holds a component in memory.
     pulling: Semaphore,
+    /// Each audit uses a core, and holds a snapshot.
+    auditing: Arc<Semaphore>,
 }
 
 /// Size limit of another server's response that is forwarded.
@@ -64,6 +70,9 @@ const MAX_FORWARDED_BYTES: usize = 64 << 20;
 
 /// Maximum number of concurrent pulls.
 const MAX_PULLS: usize = 4;
+
+/// Maximum number of concurrent audits.
+const MAX_AUDITS: usize = 4;
 
 /// Maximum number of events in a plugin's history.
 const HISTORY: usize = 20;
@@ -74,6 +83,7 @@ impl Default for Permits {
             compiling: Arc::new(Semaphore::new(1)),
             placing: Arc::new(Semaphore::new(1)),
             pulling: Semaphore::new(MAX_PULLS),
+            auditing: Arc::new(Semaphore::new(MAX_AUDITS)),
         }
     }
 }
@@ -227,6 +237,14 @@ impl rpc::plugins_server::Plugins for Plugins {
             return PluginsClient::new(leader).logs(request.into_inner()).await;
         }
         Ok(Response::new(self.logs_of(&request.into_inner()).await?))
+    }
+
+    type AuditStream = ResponseStream<rpc::PluginAuditPiece>;
+
+    async fn audit(&self, request: Request<rpc::PluginAuditRequest>) -> RpcResult<Self::AuditStream> {
+        let who = caller(&request)?;
+        authorization::check_admin(&who, "audit plugins")?;
+        Ok(Response::new(self.audit_for(&who, request.into_inner()).await?))
     }
 
     type FetchStream = ResponseStream<rpc::FetchPluginPiece>;

@@ -95,11 +95,12 @@ impl Plugins {
         let (engine, component) = (self.engine.clone(), bytes.clone());
         let (world, config) = (spec.world, spec.config.clone());
         let tested = self.aside(move || engine.load(world, &component, &config, engine.limits(world)));
-        let loaded = tested
+        let loaded = self
+            .while_compiling(key, object, tested)
             .await?
             .map_err(|error| InstallError::Component(error.to_string()))?;
         check_level(&self.replica.snapshot(), world, &loaded)?;
-        let missing = grants::missing_in_spec(loaded.access_request(), &spec.grants);
+        let missing = grants::missing_in_spec(world, loaded.access_request(), &spec.grants);
         if !missing.is_empty() {
             return Err(InstallError::Grants(missing.join(" and ")));
         }

@@ -24,10 +24,10 @@ impl Plugins {
     }
 
     /// Ends a stream when the server stops serving.
-    pub(super) fn until_closing(
+    pub(super) fn until_closing<T: 'static>(
         &self,
-        chunks: impl Stream<Item = Result<RecordingPiece, Status>> + Send + 'static,
-    ) -> ResponseStream<RecordingPiece> {
+        chunks: impl Stream<Item = Result<T, Status>> + Send + 'static,
+    ) -> ResponseStream<T> {
         Box::pin(chunks.take_until(self.serving.clone().cancelled_owned()))
     }
 }

@@ -8,13 +8,16 @@ use sampan_api::{
     plugin::{self, HOLDS_PODS, Mode, PluginSpec, PluginStatus, World},
     time::Timestamp,
 };
-use sampan_kinds::plugin::require_in_world;
+use sampan_kinds::plugin::{require_grants, require_in_world};
 use sampan_plugin_host::{
     BUILTIN,
     modes::{self, PREVIOUS, SlotPlugin},
 };
 use sampan_sandbox::{Description, Loaded};
-use sampan_state::{Snapshot, features::Feature};
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde_json::{Value, json};
 use std::{cell::LazyCell, sync::Arc};
 
@@ -32,7 +35,12 @@ pub fn check_level(state: &Snapshot, world: World, loaded: &Loaded) -> Result<()
     if loaded.logs_in_other_world() {
         require_in_world(state, world, Feature::PluginLogging, "the log of a plugin")?;
     }
-    Ok(())
+    if sampan_admission_plugins::uses_additions(loaded) {
+        features::require(state, Feature::PluginReads)?;
+    }
+    loaded
+        .access_request()
+        .map_or(Ok(()), |request| require_grants(state, &request.grants))
 }
 
 /// Returns the status of a component that has passed its test.

@@ -3,6 +3,8 @@ mod adapted;
 mod controllers;
 mod extension_servers;
 mod mock;
+mod plugin_audit;
+mod plugin_reads;
 mod plugins;
 mod pod_security;
 mod policies;
