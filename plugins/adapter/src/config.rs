@@ -1,4 +1,4 @@
-//! What a policy says of itself, and the plugin's config, which takes precedence.
+//! The policy's metadata, and the plugin's config, which takes precedence.
 use crate::{
     host::cluster,
     scope::{ResourceRule, Selector},
@@ -13,7 +13,7 @@ pub struct Config {
     pub settings: Map<String, Value>,
     rules: Option<Vec<ResourceRule>>,
     mutating: Option<bool>,
-    context_aware_resources: Option<Vec<Kind>>,
+    pub context_aware_resources: Option<Vec<Kind>>,
     host_capabilities: Option<Vec<String>>,
     pub namespace_selector: Selector,
     pub object_selector: Selector,
@@ -64,21 +64,23 @@ pub struct Metadata {
     pub host_capabilities: Vec<String>,
     /// The data of OPA's bundle.
     pub data: Map<String, Value>,
+    /// The keys of `data` for objects of the cluster that are among the strings of a policy in Rego.
+    pub cluster_keys: Vec<String>,
 }
 
 impl Metadata {
-    /// Reads the metadata, and moves the fields of the config into it that replace its own.
-    pub fn parse(json: &[u8], config: &mut Config) -> Result<Self, String> {
+    /// Reads the metadata, with the fields of the config in place of its own.
+    pub fn parse(json: &[u8], config: &Config) -> Result<Self, String> {
         let own: Metadata = serde_json::from_str(&String::from_utf8_lossy(json))
             .map_err(|error| format!("the policy's metadata is invalid: {error}"))?;
         Ok(Metadata {
-            rules: config.rules.take().unwrap_or(own.rules),
+            rules: config.rules.clone().unwrap_or(own.rules),
             mutating: config.mutating.unwrap_or(own.mutating),
             context_aware_resources: config
                 .context_aware_resources
-                .take()
+                .clone()
                 .unwrap_or(own.context_aware_resources),
-            host_capabilities: config.host_capabilities.take().unwrap_or(own.host_capabilities),
+            host_capabilities: config.host_capabilities.clone().unwrap_or(own.host_capabilities),
             ..own
         })
     }

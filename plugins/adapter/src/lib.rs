@@ -83,8 +83,8 @@ impl lifecycle::Guest for Adapter {
     }
 
     fn configure(config: String) -> Result<(), String> {
-        let mut config = Config::parse(&config)?;
-        let metadata = Metadata::parse(&memory::metadata(), &mut config)?;
+        let config = Config::parse(&config)?;
+        let metadata = Metadata::parse(&memory::metadata(), &config)?;
         let policy = match metadata.execution_mode {
             Mode::KubewardenWapc | Mode::Wasi => Policy::Kubewarden(Kubewarden::new(&metadata, &config)?),
             Mode::Opa | Mode::Gatekeeper | Mode::Rego => Policy::Rego(Rego::new(&metadata, &config)?),

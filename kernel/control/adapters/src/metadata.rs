@@ -64,6 +64,15 @@ pub(crate) fn of(policy: &Module<'_>) -> Result<String, AdaptError> {
         .function(export)
         .ok_or_else(|| AdaptError::Export(export.to_owned()))?;
     if export == REGO {
+        // OPA stores each key and string of the rules once, with a NUL after it.
+        let uses = |key: &&str| mentions(policy, &format!("\0{key}\0"));
+        if !["request", "review"].iter().any(uses) && ["kind", "metadata", "spec"].iter().any(uses) {
+            return Err(AdaptError::Input);
+        }
+        metadata.insert(
+            "clusterKeys".to_owned(),
+            ["inventory", "kubernetes"].into_iter().filter(uses).collect(),
+        );
         metadata.insert("data".to_owned(), section(DATA_SECTION, "data.json")?.into());
     } else {
         metadata
@@ -90,13 +99,14 @@ fn choice(
     })
 }
 
+fn mentions(policy: &Module<'_>, text: &str) -> bool {
+    let finder = memchr::memmem::Finder::new(text);
+    policy.data.iter().any(|segment| finder.find(segment.data).is_some())
+}
+
 /// Older policies do not list their capabilities, but the name of an operation is in a module only if its code uses it.
 fn mentioned_capabilities(policy: &Module<'_>) -> Value {
-    let is_mentioned = |(_, operation): &&(&str, &str)| {
-        let finder = memchr::memmem::Finder::new(operation);
-        policy.data.iter().any(|segment| finder.find(segment.data).is_some())
-    };
-    let mentioned = CAPABILITIES.iter().filter(is_mentioned);
+    let mentioned = CAPABILITIES.iter().filter(|(_, operation)| mentions(policy, operation));
     mentioned
         .map(|(namespace, operation)| format!("{namespace}/{operation}"))
         .collect()

@@ -22,6 +22,8 @@ pub struct Data {
     /// Without the objects, in JSON.
     constant: String,
     kinds: Vec<Kind>,
+    /// Where the policy looks for them.
+    keys: Vec<String>,
     heap_start: u32,
     parsed: Option<Parsed>,
 }
@@ -36,17 +38,29 @@ struct Parsed {
 
 impl Data {
     /// What is on the heap by now stays there.
-    pub fn new(metadata: &Metadata, config: &Config) -> Self {
+    pub fn new(metadata: &Metadata, config: &Config) -> Result<Self, String> {
         let mut constant = metadata.data.clone();
         if metadata.execution_mode != Mode::Gatekeeper {
             constant.extend(config.settings.clone());
         }
-        Data {
+        let has_no_kinds = metadata.context_aware_resources.is_empty() && config.context_aware_resources.is_none();
+        if has_no_kinds && let Some(key) = metadata.cluster_keys.iter().find(|key| !constant.contains_key(*key)) {
+            return Err(format!(
+                "the policy seems to read data.{key}, which would be empty: list the kinds in \"contextAwareResources\" of the \
+                 config, or set that to []"
+            ));
+        }
+        Ok(Data {
             constant: Value::Object(constant).to_string(),
             kinds: metadata.context_aware_resources.iter().map(Kind::from).collect(),
+            keys: metadata.cluster_keys.clone(),
             heap_start: opa_heap_ptr_get(),
             parsed: None,
-        }
+        })
+    }
+
+    pub fn without_objects(&self) -> Handle {
+        Handle::parse(&self.constant)
     }
 
     /// Frees the values of the request before, and returns the document. It is parsed anew only if an object has changed.
@@ -60,8 +74,10 @@ impl Data {
             Some(parsed) if parsed.revisions == revisions => parsed,
             _ => {
                 opa_heap_ptr_set(self.heap_start);
-                let document = Handle::parse(&self.constant);
-                self.kinds.iter().try_for_each(|kind| insert_objects(document, kind))?;
+                let document = self.without_objects();
+                self.kinds
+                    .iter()
+                    .try_for_each(|kind| insert_objects(document, &self.keys, kind))?;
                 Parsed {
                     revisions,
                     document,
@@ -74,8 +90,8 @@ impl Data {
     }
 }
 
-/// Puts each object where Gatekeeper has it, and where kube-mgmt has it.
-fn insert_objects(document: Handle, kind: &Kind) -> Result<(), String> {
+/// Puts each object where Gatekeeper has it (`inventory`), or kube-mgmt (`kubernetes`).
+fn insert_objects(document: Handle, keys: &[String], kind: &Kind) -> Result<(), String> {
     let all = Query {
         namespace: String::new(),
         label_selector: String::new(),
@@ -86,13 +102,16 @@ fn insert_objects(document: Handle, kind: &Kind) -> Result<(), String> {
     for json in objects {
         let Object { metadata } =
             serde_json::from_str(&json).map_err(|error| format!("cannot read a {kind}: {error}"))?;
-        let (name, object) = (&metadata.name, Handle::parse(&json));
-        if let Some(namespace) = &metadata.namespace {
-            document.insert(&["inventory", "namespace", namespace, api_version, kind, name], object);
-            document.insert(&["kubernetes", &resource, namespace, name], object);
-        } else {
-            document.insert(&["inventory", "cluster", api_version, kind, name], object);
-            document.insert(&["kubernetes", &resource, name], object);
+        let name = &metadata.name;
+        for key in keys {
+            let path: &[&str] = match (key.as_str(), &metadata.namespace) {
+                ("inventory", Some(namespace)) => &[key, "namespace", namespace, api_version, kind, name],
+                ("inventory", None) => &[key, "cluster", api_version, kind, name],
+                (_, Some(namespace)) => &[key, &resource, namespace, name],
+                (_, None) => &[key, &resource, name],
+            };
+            // The paths cannot share a value, since OPA frees one that is replaced.
+            document.insert(path, Handle::parse(&json));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Reads what `opa_value_dump` writes: JSON without spaces, but with sets, and with keys of any type.
+//! Reads what `opa_value_dump` writes: JSON, but with sets, and with keys of any type.
 use rego_format::Term;
 
 pub fn parse(mut text: &str) -> Option<Term> {
@@ -6,7 +6,9 @@ pub fn parse(mut text: &str) -> Option<Term> {
 }
 
 fn skip(rest: &mut &str, prefix: &str) -> bool {
-    rest.strip_prefix(prefix).map(|after| *rest = after).is_some()
+    rest.strip_prefix(prefix)
+        .map(|after| *rest = after.trim_start())
+        .is_some()
 }
 
 fn term(rest: &mut &str) -> Option<Term> {

@@ -34,7 +34,7 @@ impl Rego {
             mode: metadata.execution_mode,
             entrypoints: abi::numbered_entrypoints(),
             envelope: envelope.to_string(),
-            data: Data::new(metadata, config),
+            data: Data::new(metadata, config)?,
         };
         let known = policy.entrypoint_names();
         policy.entrypoints.retain(|(number, name)| match &config.entrypoint {
@@ -45,6 +45,9 @@ impl Rego {
         if policy.entrypoints.is_empty() {
             return Err(format!("the policy has no such entrypoint, only {known}"));
         }
+        // A whole package has a value for any request, so this finds it before a write does.
+        let is_review = |convention| matches!(convention, Convention::Review);
+        policy.decide("{}", policy.data.without_objects(), is_review)?;
         Ok(policy)
     }
 
@@ -54,6 +57,13 @@ impl Rego {
 
     pub fn review(&mut self, request: &str) -> Result<Verdict, String> {
         let data = self.data.begin_request()?;
+        Ok(self
+            .decide(request, data, |_| true)
+            .unwrap_or_else(|wrong| fail(&wrong)))
+    }
+
+    /// Evaluates the entrypoints with the wanted conventions. The error names one whose value breaks its convention.
+    fn decide(&self, request: &str, data: Handle, is_wanted: fn(Convention) -> bool) -> Result<Verdict, String> {
         let (input, request) = (Handle::parse(&self.envelope), Handle::parse(request));
         // OPA's name and Gatekeeper's: a rule that looked for the other one would accept everything.
         input.insert(&["request"], request);
@@ -64,8 +74,9 @@ impl Rego {
                 Mode::Gatekeeper => Convention::Deny,
                 _ => Convention::of(name),
             };
-            if let Err(wrong) = decision.add(name, convention, abi::evaluate(*number, input, data)) {
-                fail(&format!("the value of {name} {wrong}"));
+            if is_wanted(convention) {
+                let added = decision.add(name, convention, abi::evaluate(*number, input, data));
+                added.map_err(|wrong| format!("the value of {name} {wrong}"))?;
             }
         }
         Ok(Verdict {

@@ -14,9 +14,6 @@ use std::io::IsTerminal;
 /// The interfaces of the plugins that ask for grants, without their versions.
 const WITH_GRANTS: [&[u8]; 2] = [b"sampan:controller/policy@", b"sampan:admission/cluster@"];
 
-/// The start of a core module. Its grants are known only once the server has made a component of it.
-const CORE_MODULE: &[u8] = b"\0asm\x01\0\0\0";
-
 /// Returns the grants to load a component with: those of the command line, and those that the user agrees to. With `yes`
 /// nobody is asked. A plugin that is loaded already keeps its grants without a question.
 ///
@@ -74,7 +71,7 @@ fn has_terminal() -> bool {
 /// Reports whether a component may ask for grants.
 fn may_ask(component: &[u8]) -> bool {
     let has = |name: &[u8]| component.windows(name.len()).any(|window| window == name);
-    component.starts_with(CORE_MODULE) || WITH_GRANTS.into_iter().any(has)
+    sampan_authoring::component::is_policy(component) || WITH_GRANTS.into_iter().any(has)
 }
 
 /// Asks whether a plugin may have these grants.

@@ -115,7 +115,8 @@ async fn a_bundle_in_an_image_decides_with_its_data_and_the_cluster() {
         return;
     }
     let source = Arc::new(Source::default());
-    source.set("policy:1", Ok(bundle(&["deny", "warn", "violation", "allow", "main"])));
+    let policy = bundle(&["deny", "warn", "violation", "allow", "main"]);
+    source.set("policy:1", Ok(policy.clone()));
     let server = plugin_images::start(&source).await;
     let mut client = server.objects();
     let config = json!({"settings": {"limit": 3}, "contextAwareResources": [{"apiVersion": "v1", "kind": "ConfigMap"}],
@@ -124,6 +125,7 @@ async fn a_bundle_in_an_image_decides_with_its_data_and_the_cluster() {
         {"world": "admission", "slot": "rules", "mode": "Active", "image": "policy:1", "config": config, "grants": ["read:configmaps"]}});
     client.apply(plugin).await.unwrap();
     until_active(&server, "rego").await;
+    assert_refused(load(&server, "blind", &policy, json!({})).await, "data.inventory");
     let created = client.create(config_map("a", "long")).await.unwrap();
     assert!(created.warnings.concat().contains("longer than 3"), "{created:?}");
     let expected = String::from_utf8(opa("eval -f raw -d . data.policy.builtins")).unwrap();
@@ -152,12 +154,13 @@ async fn a_result_without_a_convention_differs_in_a_shadow_and_is_rolled_back() 
     if !skips::programs::have(&["opa"]) {
         return;
     }
-    let (server, policy) = (TestServer::start().await, bundle(&["allow", "name"]));
+    let (server, policy) = (TestServer::start().await, bundle(&["allow", "name", "conftest"]));
     let (mut client, mut plugins) = (server.objects(), PluginsClient::new(server.admin()));
     let config = |rule| json!({"entrypoint": rule, "rules": rules(&["CREATE"], &["pods"])});
+    assert_refused(load(&server, "good", &policy, config("x")).await, "only policy/allow, ");
     assert_refused(
-        load(&server, "good", &policy, config("x")).await,
-        "only policy/allow, policy/name",
+        load(&server, "good", &policy, config("policy/conftest")).await,
+        "a rule named deny",
     );
     load(&server, "good", &policy, config("policy/allow")).await.unwrap();
     load(&server, "odd", &policy, config("policy/name")).await.unwrap();
@@ -197,6 +200,7 @@ fn what_cannot_be_linked_is_refused_by_its_cause() {
     module[import + 2] = b'l';
     refused(&module, "imports wapc.__lost_call");
     if skips::programs::have(&["opa"]) {
+        refused(&bundle(&["conftest/deny"]), "neither input.request");
         refused(&opa("build -o /dev/stdout ."), "no policy.wasm");
         refused(&bundle(&["allow"])[..1000], "is no bundle");
     }
