@@ -1,4 +1,6 @@
 //! Benchmark of the admission chain: dry runs of a pod's creation, without policies and with twenty of each sort.
+pub mod rego;
+
 use crate::figure::{Figure, percentile};
 use anyhow::{Context, Result, ensure};
 use cluster::ControlPlane;
@@ -102,6 +104,10 @@ async fn add_plugin(plane: &ControlPlane, number: usize, labels: Value) -> Resul
     let name = &format!("p{number}");
     let bytes = sampan_builtin::component(test_plugins::OTHERS, "guardrails").context("guardrails is built in")?;
     let config = json!({"registries": ["example.com"], "labels": labels}).to_string();
+    activate(plane, name, bytes.to_vec(), config).await
+}
+
+async fn activate(plane: &ControlPlane, name: &str, bytes: Vec<u8>, config: String) -> Result<()> {
     let header = rpc::PluginHeader {
         name: name.to_owned(),
         config,

@@ -81,6 +81,8 @@ enum Bench {
     CustomResources,
     /// Latency of a write with twenty admission plugins, and with twenty policies in CEL
     Admission,
+    /// Time that a Rego policy adds to a write, as a plugin and in a webhook (needs opa)
+    Rego,
     /// Time from a connection to a workload without replicas to its answer (needs root)
     ScaleFromZero,
     /// An autoscaler that follows a load of `ab` from 1 to 10 replicas and back (needs root)
@@ -184,6 +186,7 @@ async fn run() -> anyhow::Result<()> {
             scheduler::scale::run(nodes, args.pods.unwrap_or(scheduler::scale::PODS)).await?
         }
         Bench::Admission => admission::run().await?,
+        Bench::Rego => admission::rego::run().await?,
         Bench::Controllers => controllers::run().await?,
         Bench::CustomResources => custom_resources::run().await?,
         Bench::ScaleFromZero => tokio::task::spawn_blocking(autoscaling::from_zero).await??,

@@ -43,6 +43,7 @@ impl ControlPlane {
         let mut config = ServerConfig::new(home.path().join("server"), cache.to_owned(), listen);
         config.compiler = compiler();
         config.node_worlds = sampan_node_plugins::WORLDS;
+        config.policy_adapter = sampan_builtin::POLICY_ADAPTER;
         config.builtin_plugins = sampan_builtin::DECLARED.to_vec();
         let server = Server::start(config).await.expect("the server starts");
         ControlPlane { server, _home: home }
