@@ -15,9 +15,9 @@ use std::{
 const WORK_FACTOR: u8 = 18;
 const MAX_WORK_FACTOR: u8 = 22;
 
-/// A public key, or a passphrase.
+/// A public key with its text, or a passphrase without one.
 #[derive(Clone)]
-pub struct Recipient(Arc<dyn age::Recipient + Send + Sync>);
+pub struct Recipient(Arc<dyn age::Recipient + Send + Sync>, String);
 
 impl fmt::Debug for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -31,8 +31,9 @@ impl FromStr for Recipient {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim();
         #[allow(deprecated)] // The `age-keygen` of most distributions makes no other keys.
-        let classic = x25519::Recipient::from_str(text).map(|key| Recipient(Arc::new(key)));
-        let key = classic.or_else(|_| pq::Recipient::from_str(text).map(|key| Recipient(Arc::new(key))));
+        let classic = x25519::Recipient::from_str(text).map(|key| Recipient(Arc::new(key), text.to_owned()));
+        let key =
+            classic.or_else(|_| pq::Recipient::from_str(text).map(|key| Recipient(Arc::new(key), text.to_owned())));
         key.map_err(
             |_| "expected a public key as `age-keygen` prints it (age1…); keys of SSH and of plugins are not supported",
         )
@@ -60,7 +61,7 @@ impl Recipient {
     pub fn of_passphrase_file(path: &Path) -> Result<Self, BackupError> {
         let mut recipient = scrypt::Recipient::new(read_passphrase(path)?);
         recipient.set_work_factor(WORK_FACTOR);
-        Ok(Recipient(Arc::new(recipient)))
+        Ok(Recipient(Arc::new(recipient), String::new()))
     }
 }
 
@@ -85,6 +86,12 @@ impl Encryption {
     /// Returns `None` without a recipient.
     pub fn new(recipients: Vec<Recipient>, with_keys: bool) -> Option<Self> {
         (!recipients.is_empty()).then_some(Encryption { recipients, with_keys })
+    }
+
+    /// Returns the public settings as text.
+    pub(crate) fn settings(&self) -> String {
+        let recipients = Vec::from_iter(self.recipients.iter().map(|recipient| recipient.1.as_str()));
+        format!("recipients={} keys={}", recipients.join(","), self.with_keys)
     }
 
     pub(crate) fn encrypt<W: Write>(&self, out: W) -> io::Result<stream::StreamWriter<W>> {

@@ -317,7 +317,13 @@ impl Client {
         let result = timeout(limit, step).await;
         let result = result.map_err(|_| self.failed(format!("no answer within {limit:?}")))?;
         // The URL has the signature.
-        result.map_err(|error| self.failed(sampan_tls::origin(&error.without_url())))
+        result.map_err(|error| {
+            let mut reason = sampan_tls::origin(&error.without_url());
+            if reason.contains("UnknownIssuer") {
+                reason.push_str(": give the certificate of its authority with --s3-ca");
+            }
+            self.failed(reason)
+        })
     }
 
     fn failed(&self, reason: String) -> BackupError {

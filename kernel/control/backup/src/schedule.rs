@@ -2,13 +2,18 @@
 //! keeps the newest few, and reports how that went.
 //!
 //! Keeps the invariant B2 of `docs/internals/backup.md`.
-use crate::{BackupError, ClusterKeys, Encoder, Encryption, Target, target::UNFINISHED};
+use crate::{
+    BackupError, ClusterKeys, Encoder, Encryption, Target,
+    error::{io_error, read_text},
+    target::{UNFINISHED, blocking},
+};
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use parking_lot::Mutex;
 use sampan_api::rpc::ScheduledSnapshots;
 use sampan_metrics::{Exposition, Labels, Value::Gauge};
 use sampan_replica::{ReplicaHandle, peers::LocalMember};
 use sampan_state::encode_checkpoint;
+use sampan_tls::files::write_private;
 use std::{io::Write, path::PathBuf, sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -21,6 +26,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 
 /// File extension of snapshots in all forms: users' scripts look for it.
 const EXTENSION: &str = "snap";
+
+/// File in the server's directory with the name and the settings of the last snapshot, which does not show its recipients.
+const LAST: &str = "last-snapshot";
 
 /// Format of the time in a file name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
@@ -59,8 +67,9 @@ pub struct Snapshots {
     schedule: SnapshotSchedule,
     /// The server's directory, with the cluster's keys.
     data: PathBuf,
-    /// The part of the files' names before the time.
+    /// The parts of the files' names before and after the time.
     prefix: String,
+    suffix: String,
     started: Timestamp,
     last_good: Mutex<Option<Timestamp>>,
     /// Why the last attempt failed; empty if it did not.
@@ -70,15 +79,18 @@ pub struct Snapshots {
 impl Snapshots {
     pub fn new(schedule: SnapshotSchedule, data: PathBuf, cluster_name: &str, own: &LocalMember) -> Arc<Self> {
         let id = own.cluster.rsplit('-').next().unwrap_or_default();
-        let prefix = match schedule.target {
-            Target::Directory(_) => format!("{cluster_name}-"),
-            // Servers, a drill and a cluster's successor share a bucket, and none may remove the snapshots of another.
-            Target::S3(..) => format!("{cluster_name}-{id:.8}-{}-", own.name),
+        // Servers, a drill and clusters of one name share a place, and none may remove the snapshots of another.
+        let owner = format!("-{id:.8}-{}", own.name);
+        let (prefix, suffix) = match schedule.target {
+            // Scripts take the last of `NAME-*.snap` for the newest, also among the files of earlier versions.
+            Target::Directory(_) => (format!("{cluster_name}-"), owner),
+            Target::S3(..) => (format!("{cluster_name}{owner}-"), String::new()),
         };
         Arc::new(Snapshots {
             schedule,
             data,
             prefix,
+            suffix,
             started: Timestamp::now(),
             last_good: Mutex::default(),
             failure: Mutex::default(),
@@ -102,7 +114,9 @@ impl Snapshots {
                 .unwrap_or_default()
                 .pop()
                 .map(|(time, _)| time);
-            let newest = newest.filter(|time| *time <= self.started);
+            let path = self.data.join(LAST);
+            let last = blocking(move || read_text(&path)).await.unwrap_or_default();
+            let newest = newest.filter(|time| *time <= self.started && last == self.record(*time));
             *self.last_good.lock() = newest;
             if newest.is_none_or(|time| next_due(every, time) <= self.started) {
                 // Nothing is removed here: this may be an empty cluster that was started in place of a restore.
@@ -157,6 +171,11 @@ impl Snapshots {
         let name = self.name(now, EXTENSION);
         self.schedule.target.put(&name, write).await?;
         tracing::info!(name, place = %self.schedule.target, "took a snapshot");
+        let (path, record) = (self.data.join(LAST), self.record(now));
+        let recorded = blocking(move || write_private(&path, record.as_bytes()).map_err(io_error(&path))).await;
+        if let Err(error) = recorded {
+            tracing::warn!(%error, "cannot record the snapshot, so the next start takes another");
+        }
         self.failure.lock().clear();
         *self.last_good.lock() = Some(now);
         Ok(())
@@ -175,13 +194,19 @@ impl Snapshots {
     }
 
     fn name(&self, time: Timestamp, extension: &str) -> String {
-        format!("{}{}.{extension}", self.prefix, time.strftime(TIME))
+        format!("{}{}{}.{extension}", self.prefix, time.strftime(TIME), self.suffix)
+    }
+
+    /// Returns the content of [`LAST`] for a snapshot with the current settings.
+    fn record(&self, time: Timestamp) -> String {
+        let settings = self.schedule.encryption.as_ref().map(Encryption::settings);
+        format!("{} {}\n", self.name(time, EXTENSION), settings.unwrap_or_default())
     }
 
     /// Returns the times and names of this server's files with an extension, oldest first.
     async fn stored(&self, extension: &str) -> Result<Vec<(Timestamp, String)>, BackupError> {
         let with_time = |name: String| {
-            let (time, _) = name.strip_prefix(&self.prefix)?.split_once('.')?;
+            let (time, _) = name.strip_prefix(&self.prefix)?.split_once(['.', '-'])?;
             let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
             (name == self.name(time, extension)).then_some((time, name))
         };

@@ -84,7 +84,7 @@ async fn client(prefix: s3::Location, config: s3::Config) -> Result<s3::Client, 
     blocking(move || s3::Client::new(prefix, &config)).await
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, BackupError> {
     let result = tokio::task::spawn_blocking(work).await;

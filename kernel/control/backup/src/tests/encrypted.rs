@@ -6,7 +6,7 @@ const KEYS: &[u8] = br#"{"ca.crt": "certificate", "ca.key": "private"}"#;
 
 /// Writes a private key as an editor on Windows would, and returns its recipient.
 #[allow(deprecated)] // As in `encryption.rs`.
-fn new_key(path: &Path) -> Recipient {
+pub(super) fn new_key(path: &Path) -> Recipient {
     let key = x25519::Identity::generate();
     fs::write(
         path,

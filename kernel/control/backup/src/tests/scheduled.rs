@@ -9,12 +9,12 @@ fn time(text: &str) -> Timestamp {
     format!("2020-11-{text}Z").parse().unwrap()
 }
 
-fn snapshots(dir: &Path) -> Arc<Snapshots> {
+fn snapshots(dir: &Path, data: &Path, encryption: Option<Encryption>) -> Arc<Snapshots> {
     let schedule = SnapshotSchedule {
         every: Duration::from_secs(365 * 86_400),
         keep: 2,
         target: Target::Directory(dir.to_owned()),
-        encryption: None,
+        encryption,
     };
     let own = peers::LocalMember {
         cluster: "lab-1".to_owned(),
@@ -22,7 +22,7 @@ fn snapshots(dir: &Path) -> Arc<Snapshots> {
         member: 1,
         address: String::new(),
     };
-    Snapshots::new(schedule, PathBuf::new(), "lab", &own)
+    Snapshots::new(schedule, data.to_owned(), "lab", &own)
 }
 
 #[test]
@@ -42,19 +42,23 @@ async fn the_newest_are_kept_and_other_files_are_left_alone() {
     let replica = ReplicaHandle::open(&ReplicaConfig::first_member(data.path(), "lab-1")).unwrap();
     let others = [
         "lab-by-hand.snap",
-        "lab-20200101T000000Z.snap.gz",
+        // Of an earlier version, another cluster, and another server.
+        "lab-20200101T000000Z.snap",
+        "lab-20200101T000000Z-2-s1.snap",
+        "lab-20200101T000000Z-1-s2.snap",
+        "lab-20200101T000000Z-1-s1.snap.gz",
         "lab-2-20200101T000000Z.snap",
     ];
-    for name in others.iter().chain(&["lab-20201125T055900Z.tmp"]) {
+    for name in others.iter().chain(&["lab-20201125T055900Z-1-s1.tmp"]) {
         fs::write(dir.path().join(name), "mine").unwrap();
     }
-    let snapshots = snapshots(dir.path());
+    let snapshots = snapshots(dir.path(), data.path(), None);
     // The clock is set back before the last one.
     for now in [5, 6, 7, 1].map(|minute| time(&format!("25T06:0{minute}:00"))) {
         snapshots.take(&replica, now).await.unwrap();
         snapshots.remove_old(now).await.unwrap();
     }
-    for path in [7, 1].map(|minute| dir.path().join(format!("lab-20201125T060{minute}00Z.snap"))) {
+    for path in [7, 1].map(|minute| dir.path().join(format!("lab-20201125T060{minute}00Z-1-s1.snap"))) {
         assert_eq!(inspect(&path).unwrap().cluster, "lab-1");
         zstd::decode_all(&fs::read(path).unwrap()[..]).unwrap();
     }
@@ -69,7 +73,7 @@ async fn a_failure_is_reported_until_a_retry_succeeds_and_the_age_outlives_a_res
     let replica = ReplicaHandle::open(&ReplicaConfig::first_member(&dir.path().join("server"), "lab-1")).unwrap();
     let place = dir.path().join("unmounted");
     let start = || {
-        let snapshots = snapshots(&place);
+        let snapshots = snapshots(&place, dir.path(), None);
         tokio::spawn(snapshots.clone().run(replica.clone(), CancellationToken::new()));
         snapshots
     };
@@ -86,4 +90,22 @@ async fn a_failure_is_reported_until_a_retry_succeeds_and_the_age_outlives_a_res
     replica.shutdown().await;
     let second = start();
     waits::until_async!(second.status().age_seconds.is_some(), within limit, every 20 ms, "no age");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_with_a_new_recipient_takes_a_snapshot() {
+    let data = tempfile::tempdir().unwrap();
+    let replica = ReplicaHandle::open(&ReplicaConfig::first_member(data.path(), "lab-1")).unwrap();
+    let to_new_key = || Encryption::new(vec![super::encrypted::new_key(&data.path().join("key"))], false);
+    for before in [None, to_new_key()] {
+        let dir = tempfile::tempdir().unwrap();
+        let earlier = Timestamp::now() - Duration::from_secs(2);
+        let first = snapshots(dir.path(), data.path(), before);
+        first.take(&replica, earlier).await.unwrap();
+        let second = snapshots(dir.path(), data.path(), to_new_key());
+        tokio::spawn(second.clone().run(replica.clone(), CancellationToken::new()));
+        waits::until_async!(second.status().age_seconds.is_some(), within Duration::from_secs(60), every 20 ms, "no age");
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 2);
+    }
+    replica.shutdown().await;
 }
