@@ -106,6 +106,12 @@ impl DiskKeys {
         self.keys.current() == Some(KeyId::of(secret))
     }
 
+    /// Returns whether the next start would not find the key in use.
+    pub(crate) fn is_key_lost(&self) -> bool {
+        let has_it = |secrets: Vec<Vec<u8>>| secrets.iter().any(|secret| self.is_current(secret));
+        self.keys.current().is_some() && !key_file::read(&self.file).is_ok_and(has_it)
+    }
+
     fn has_old_files(&self, dir: &Path) -> Result<bool, KeyError> {
         Ok(state_files(dir)?
             .iter()

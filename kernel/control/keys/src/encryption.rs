@@ -21,6 +21,9 @@ const NO_CHECKPOINT: &str = "the server cannot write a checkpoint: free room on 
 /// Delays between two steps.
 const DELAYS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(3));
 
+/// Interval of the check that the key file still has the key.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// `status.encryption` of a Member.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -104,6 +107,18 @@ impl Encryption {
         Ok(!status.rewriting && status.problem.is_none())
     }
 
+    /// Only a server that still runs can replace a lost key, so the loss must be reported before a restart.
+    async fn until_key_is_lost(&self) {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let disk = self.disk.clone().lock_owned().await;
+            let is_lost = tokio::task::spawn_blocking(move || disk.is_key_lost()).await;
+            if is_lost.unwrap_or(true) {
+                return;
+            }
+        }
+    }
+
     /// Runs until the server closes.
     pub async fn keep(self: Arc<Self>, closing: CancellationToken) {
         let mut delays = DELAYS;
@@ -114,9 +129,11 @@ impl Encryption {
                 let stepped = stepped.inspect_err(|error| tracing::debug!(%error, "cannot report the encryption now"));
                 if stepped.unwrap_or(false) {
                     delays.reset();
-                    self.replica
-                        .changed_since(state, &[peers::RESOURCE, features::RESOURCE])
-                        .await;
+                    let resources = [peers::RESOURCE, features::RESOURCE];
+                    tokio::select! {
+                        () = self.replica.changed_since(state, &resources) => {}
+                        () = self.until_key_is_lost() => {}
+                    }
                 } else {
                     tokio::time::sleep(delays.failed()).await;
                 }

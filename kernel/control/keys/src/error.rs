@@ -28,6 +28,8 @@ pub enum KeyError {
     #[error("{} is the key file of another server, whose next rotation erases the key: name a new file with \
              --encryption-key-file", .0.display())]
     OfAnother(PathBuf),
+    #[error("the directory of {} does not exist: mount its disk, or create it", .0.display())]
+    NoDirectory(PathBuf),
     #[error("{} no longer has the key in use, so this server could not start again: put the key back, or run `sampan \
              secrets-encrypt rotate-keys`", .0.display())]
     Gone(PathBuf),

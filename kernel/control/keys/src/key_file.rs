@@ -43,7 +43,10 @@ pub fn read(path: &Path) -> Result<Vec<Vec<u8>>, KeyError> {
 /// Checks that a key file can be read, or that the directory for a new one exists.
 pub fn check(path: &Path) -> Result<(), KeyError> {
     read(path)?;
-    path.with_file_name(".").metadata().map(drop).map_err(io_error(path))
+    if !path.with_file_name(".").try_exists().map_err(io_error(path))? {
+        return Err(KeyError::NoDirectory(path.to_owned()));
+    }
+    Ok(())
 }
 
 /// Returns the comment by which the server in a directory knows the file that it has written.

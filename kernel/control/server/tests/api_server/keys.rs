@@ -137,9 +137,11 @@ async fn a_rotated_or_missing_key_is_named_and_changes_nothing() {
     fs::write(&file, new).unwrap();
     bench.restart().await.unwrap();
 
-    // A server that still runs recovers from the loss.
-    fs::remove_file(&file).unwrap();
+    // A server that still runs notices the loss, and recovers from it.
     encrypt(&bench, false).await;
+    until(&bench, is_done).await;
+    assert_kept_and_hidden(&bench).await;
+    fs::remove_file(&file).unwrap();
     until(&bench, |status| status["problem"].is_string()).await;
     encrypt(&bench, true).await;
     until(&bench, is_done).await;
