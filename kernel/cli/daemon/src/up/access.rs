@@ -91,8 +91,12 @@ fn read_policy(path: &Path) -> Result<Policy> {
     let [document] = documents.as_slice() else {
         bail!("{name}: expected one Policy of audit.k8s.io/v1")
     };
-    Policy::from_value(&document.value)
-        .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))
+    let policy = Policy::from_value(&document.value)
+        .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))?;
+    for warning in policy.warnings() {
+        terminal::warn(&format!("{name}: {warning}"));
+    }
+    Ok(policy)
 }
 
 impl AccessArgs {

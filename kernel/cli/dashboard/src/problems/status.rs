@@ -32,11 +32,7 @@ pub fn of(doc: &Doc) -> Option<Problem> {
             "CustomResourceDefinition" => with_status(doc, &["NamesAccepted", "Established"], "False"),
             "Plugin" => plugin(doc),
             "Cluster" => rotation(doc),
-            "Member" => doc
-                .at("/status/encryption/problem")
-                .as_str()
-                .filter(|why| !why.is_empty())
-                .map(|why| Problem::wrong("EncryptionFailed", why)),
+            "Member" => member(doc),
             "Event" if doc.text("/type") == "Warning" => {
                 let (reason, message) = (doc.text("/reason"), doc.text("/message"));
                 Some(Problem::new(Level::Wrong, reason, message, last_seen(&doc.value)))
@@ -55,6 +51,15 @@ pub fn of_custom(object: &Value) -> Option<Problem> {
     let refusal = all(&["Accepted", "Programmed", "Synced", "Healthy"]).find(|found| found["status"] == "False");
     let found = failure.or(unmet).or(refusal);
     deletion(object).or_else(|| found.map(|found| Problem::of_condition(found).at(Level::Waiting)))
+}
+
+fn member(member: &Doc) -> Option<Problem> {
+    let problem = |field: &str, reason: &str| {
+        let why = member.text(field);
+        (!why.is_empty()).then(|| Problem::wrong(reason, why))
+    };
+    problem("/status/encryption/problem", "EncryptionFailed")
+        .or_else(|| problem("/status/auditProblem", "AuditLogFailed"))
 }
 
 fn rotation(cluster: &Doc) -> Option<Problem> {

@@ -1,11 +1,11 @@
 //! Appends the lines of the audit log to its file, on a thread of its own, so that a slow disk delays no call.
-use super::Policy;
+use super::{AuditStatus, Policy};
 use sampan_metrics::Counter;
 use serde_json::Value;
 use std::{
     fs::{self, File},
     io::{self, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::{Arc, mpsc},
     thread::JoinHandle,
@@ -33,6 +33,7 @@ pub struct AuditConfig {
 pub struct AuditLog {
     writer: Option<(Queue, JoinHandle<()>)>,
     pub(super) policy: Option<Policy>,
+    pub status: AuditStatus,
 }
 
 struct Queue {
@@ -65,6 +66,8 @@ impl AuditLog {
         remove_expired(&config);
         let policy = config.policy.take();
         let (queue, lines) = Queue::open();
+        let status = AuditStatus::default();
+        let problem = status.0.clone();
         let writer = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
             let mut has_failed = false;
             for (line, _permit) in lines {
@@ -76,11 +79,16 @@ impl AuditLog {
                     }
                 }
                 has_failed = result.is_err();
+                let path = config.path.display();
+                *problem.lock() = result
+                    .err()
+                    .map(|error| format!("cannot write the audit log {path}: {error}"));
             }
         })?;
         Ok(AuditLog {
             writer: Some((queue, writer)),
             policy,
+            status,
         })
     }
 
@@ -150,13 +158,15 @@ fn remove_expired(config: &AuditConfig) {
 }
 
 fn append(file: &mut File, config: &AuditConfig, line: &str) -> io::Result<()> {
+    let inode = |meta: fs::Metadata| (meta.dev(), meta.ino());
+    // The file may have been removed or moved.
+    if config.path.metadata().ok().map(inode) != Some(inode(file.metadata()?)) {
+        *file = open(&config.path)?;
+    }
     let mut length = file.metadata()?.len();
     if length > 0 && length + line.len() as u64 > config.max_bytes {
-        // It is missing if it was moved already, and opening the next one has failed.
-        if config.path.try_exists()? {
-            rotate(config)?;
-            remove_expired(config);
-        }
+        rotate(config)?;
+        remove_expired(config);
         *file = open(&config.path)?;
         length = 0;
     }

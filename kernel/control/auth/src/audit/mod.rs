@@ -3,9 +3,11 @@
 mod bodies;
 mod file;
 mod policy;
+mod status;
 
 pub use file::{AuditConfig, AuditLog};
 pub use policy::{Policy, PolicyError};
+pub use status::AuditStatus;
 
 use crate::{pki::Identity, random_id::random_id};
 use bodies::{Bodies, Body};

@@ -4,6 +4,10 @@ use sampan_api::json::FieldValue;
 use serde::Deserialize;
 use serde_json::Value;
 
+/// The verbs of resources, and the methods of URLs.
+const VERBS: &str = "get list watch create update patch delete deletecollection proxy impersonate bind escalate approve sign \
+                     attest use post put head options";
+
 /// Why a document is not a valid policy.
 #[derive(Debug, thiserror::Error)]
 #[error("{field}: {message}")]
@@ -96,6 +100,27 @@ impl Policy {
             })?;
         }
         Ok(policy)
+    }
+
+    /// Returns the likely misspellings. They are no errors, since Kubernetes accepts them.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        for (at, rule) in self.rules.iter().enumerate() {
+            for verb in &rule.verbs {
+                // The verb of a call without an object is its gRPC method.
+                if rule.urls.is_empty() && !VERBS.split(' ').any(|known| known == verb.as_str()) {
+                    found.push(format!("rules[{at}].verbs: {verb:?} is no known verb"));
+                }
+            }
+            for name in rule.resources.iter().flat_map(|of| &of.resources) {
+                if name.contains(char::is_uppercase) {
+                    found.push(format!(
+                        "rules[{at}].resources: {name:?} matches nothing: use the plural in lower case"
+                    ));
+                }
+            }
+        }
+        found
     }
 
     /// Returns `None` for an action that is not logged. `target` is an `objectRef`, or the path of a URL.
@@ -235,6 +260,14 @@ mod tests {
                 .map(|target| u8::from(policy.detail(Some(&who), "get", target).is_some()));
             assert_eq!(logged, expected, "{policy:?}");
         }
+    }
+
+    #[test]
+    fn misspellings_get_a_warning() {
+        let rule = json!({"verbs": ["get", "craete"], "resources": [{"resources": ["pods/*", "Secret"]}]});
+        let found = policy(rule).unwrap().warnings();
+        assert_eq!(found.len(), 2);
+        assert!(found[0].contains("craete") && found[1].contains("Secret"), "{found:?}");
     }
 
     #[test]

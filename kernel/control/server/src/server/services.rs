@@ -144,7 +144,9 @@ impl Parts<'_> {
         let (replica, closing) = (|| self.replica.clone(), || self.lifecycle.closing.clone());
         let (generation, data) = (self.authority.generation.clone(), self.config.data.clone());
         let snapshots = services.cluster.status.snapshots.clone();
+        let audit = steps.audit.as_ref().map(|log| log.status.clone());
         let mut tasks = vec![
+            spawn_loop(audit.unwrap_or_default().report(replica(), closing())),
             spawn_loop(revocation::enforce(
                 replica(),
                 steps.credentials.clone(),

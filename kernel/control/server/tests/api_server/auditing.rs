@@ -178,3 +178,20 @@ async fn a_policy_adds_objects_but_no_credentials() {
     assert_eq!(Value::from_iter(facts), expected);
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn a_removed_log_is_created_again_and_a_failure_is_reported() {
+    let bench = start(1 << 20).await;
+    let path = bench.dir.path().join("audit.log");
+    // A link to a directory cannot be opened, and replaces the file in one step.
+    let link = bench.dir.path().join("link");
+    std::os::unix::fs::symlink(bench.dir.path(), &link).unwrap();
+    fs::rename(link, &path).unwrap();
+    let fails = |member: &Value| member["status"]["auditProblem"].is_string();
+    bench.objects().until("members.sampan.dev", "server", fails).await;
+    fs::remove_file(&path).unwrap();
+    let works = |member: &Value| !fails(member);
+    bench.objects().until("members.sampan.dev", "server", works).await;
+    text_with(&path, "members").await;
+    bench.stop().await;
+}
