@@ -4,14 +4,14 @@ use crate::{
     rest::{self, Client},
 };
 use anyhow::Result;
-use federation_model::{NAMESPACE, account_name, items, text};
-use serde_json::Value;
+use federation_model::{NAMESPACE, TOKEN_SECONDS, account_name, items, text, token_path};
+use serde_json::{Value, json};
 
 /// The account that all workers of version 0.3 share.
 const SHARED_ACCOUNT: &str = "worker";
 
-/// Gives a hub the rights in a member that the spec of its ManagedCluster needs, and no others.
-pub async fn grant(member: &Client, hub_id: &str, spec: &Value) -> Result<()> {
+/// Gives a hub the rights in a member that the spec of its ManagedCluster needs, and no others. Returns its role.
+pub async fn grant(member: &Client, hub_id: &str, spec: &Value) -> Result<Value> {
     let role = member.apply(&objects::member_role(hub_id, spec)).await?;
     let mut wanted = Vec::from(objects::member_account(&role));
     let namespaces = Vec::from_iter(items(&spec["namespaces"]).iter().map(text));
@@ -31,7 +31,18 @@ pub async fn grant(member: &Client, hub_id: &str, spec: &Value) -> Result<()> {
     for former in Vec::from_iter(granted.filter(|namespace| !namespaces.contains(namespace))) {
         remove(member, &objects::namespace_rights(&role, former, spec)).await?;
     }
-    Ok(())
+    Ok(role)
+}
+
+/// Returns a new token for the role of [`grant`]. Earlier ones end, since they have the uid of the account that it replaces.
+pub async fn replace_token(member: &Client, hub_id: &str, role: &Value) -> Result<String> {
+    let [account, _] = objects::member_account(role);
+    member.delete(&rest::path(&account)).await?;
+    member.apply(&account).await?;
+    let spec = json!({"expirationSeconds": TOKEN_SECONDS});
+    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
+    let issued = member.post(&token_path(hub_id), &request).await?;
+    Ok(text(&issued["status"]["token"]).to_owned())
 }
 
 /// Removes the shared account from a hub once no worker has it.

@@ -8,8 +8,8 @@ use crate::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use federation_model::{
-    API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, TOKEN_SECONDS, account_name, api_path, is_joined_for, items,
-    needs_replacement, object_id, text, token_path, worker_name,
+    API_VERSION, CLUSTER, FINALIZER, NAMESPACE, RETAINS, account_name, api_path, is_joined_for, items,
+    needs_replacement, object_id, text, worker_name,
 };
 use sampan_manifests::{doc::condition, manifest};
 use sampan_output::terminal;
@@ -117,6 +117,11 @@ impl Hub {
             spec["allow"] = json!(settings.allow);
         }
         if let Some(namespaces) = settings.namespaces {
+            if namespaces.iter().any(|namespace| namespace == "kube-system") {
+                terminal::warn(
+                    "with the namespace kube-system, the hub's token is worth as much as an administrator's",
+                );
+            }
             spec["namespaces"] = json!(namespaces);
         }
         self.check_namespaces(&name, &spec).await?;
@@ -212,10 +217,7 @@ impl Hub {
     ) -> Result<()> {
         let Prepared { cluster, proxy } = prepared;
         self.client.apply(&objects::namespace(NAMESPACE)).await?;
-        accounts::grant(member, &self.id, &cluster["spec"]).await?;
-        let spec = json!({"expirationSeconds": TOKEN_SECONDS});
-        let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
-        let issued = member.post(&token_path(&self.id), &request).await?;
+        let role = accounts::grant(member, &self.id, &cluster["spec"]).await?;
         let path = rest::path(cluster);
         // A merge keeps the labels that are not given again. Without them, policies would take their objects away.
         let stored = match self.client.find(&path).await? {
@@ -228,13 +230,15 @@ impl Hub {
         for object in objects::worker_account(&stored, level >= SEPARATE_WORKS_LEVEL) {
             self.client.apply(&object).await?;
         }
+        // This comes late, so that a join that is refused leaves the worker a valid token.
+        let token = accounts::replace_token(member, &self.id, &role).await?;
         let worker = Worker {
             image,
             proxy,
             hub_id: &self.id,
             hub_url: &self.client.endpoint.url,
             ca_pem: &member.endpoint.ca_pem,
-            token: text(&issued["status"]["token"]),
+            token: &token,
         };
         let secret = self.client.apply(&worker.secret(&stored)).await?;
         self.client.apply(&worker.deployment(&stored, &secret)).await?;

@@ -287,6 +287,8 @@ fn limit_namespaces(clusters: &Clusters) {
     clusters.until_status(&["outside", "west: it is not joined for the namespace kube-system"]);
     assert!(!clusters.ok(HUB, "get works -A -o name").contains("outside"));
     clusters.ok(HUB, "delete pp outside -n kube-system");
+    // Between two tokens, west may have been silent.
+    clusters.until_status(&["greeter", "9/9", "east=3/3,north=3/3,west=3/3"]);
 }
 
 fn fail_over_and_return(clusters: &Clusters) {
@@ -438,7 +440,15 @@ fn name_causes(clusters: &Clusters) {
     assert!(warnings().contains("version: the worker of north."), "{}", warnings());
     waits::until!(let status = clusters.ok(HUB, "status"); status.contains("worker-north: Outdated"),
         within TIMEOUT, every 200 ms, "{status}");
+    let accounts = || {
+        clusters.ok(
+            NORTH,
+            "get serviceaccounts -n kube-system -o jsonpath={.items[*].metadata.uid}",
+        )
+    };
+    let before = accounts();
     clusters.ok(HUB, "federation join north");
+    assert_ne!(accounts(), before, "the account of the earlier tokens stays");
     assert_eq!(warnings(), "");
     assert!(!clusters.ok(HUB, "status").contains("Outdated"));
     clusters.until_status(&["north", "Ready", "region=eu"]);
