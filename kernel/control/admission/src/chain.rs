@@ -2,7 +2,7 @@
 use crate::{
     configuration::{Configuration, ConfigurationCache},
     mutating_policies, new_pods,
-    plugins::{self, AdmissionPlugins, AdmissionSlots},
+    plugins::{self, AdmissionPlugins},
     pod_security,
     request::Request,
     review::Review,
@@ -40,7 +40,6 @@ pub struct Chain<'a> {
     pub(crate) state: &'a Snapshot,
     /// Read on its first use, which an exempt request does not reach.
     configuration: OnceLock<Arc<Configuration>>,
-    plugins: AdmissionSlots,
 }
 
 impl Admission {
@@ -49,7 +48,6 @@ impl Admission {
             admission: self,
             state,
             configuration: OnceLock::new(),
-            plugins: self.plugins.slots(),
         }
     }
 }
@@ -132,7 +130,7 @@ impl Chain<'_> {
     }
 
     fn is_configured_for(&self, request: &Request<'_>) -> bool {
-        self.configuration().may_match(request) || plugins::may_match(&self.plugins, request)
+        self.configuration().may_match(request) || plugins::may_match(&self.admission.plugins.slots(), request)
     }
 
     pub(crate) async fn mutate(&self, review: &mut Review<'_>) -> Result<(), ApiError> {

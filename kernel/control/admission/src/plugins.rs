@@ -18,6 +18,7 @@ pub struct Instance(AdmissionPlugin);
 
 impl RequestWorld for Instance {
     const WORLD: World = World::Admission;
+    const NEEDS_ALL_SLOTS: bool = true;
 
     fn instantiate(loaded: &Loaded) -> Result<Self, CallError> {
         AdmissionPlugin::new(loaded).map(Instance)

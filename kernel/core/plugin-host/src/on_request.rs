@@ -23,7 +23,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 /// Number of requests that call the plugins of a world at once, and so the most instances of each.
 const MAX_CONCURRENT: usize = 8;
 
-/// The time for which a request waits for the plugins of a server that has just started.
+/// The time for which a request waits for plugins that are not loaded yet.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The slots in the order of their names; `None` until the active plugins are loaded.
@@ -32,6 +32,9 @@ pub type Slots<P> = Option<Arc<[Arc<Slot<P>>]>>;
 /// An instance of a plugin that requests call.
 pub trait RequestWorld: Sized {
     const WORLD: World;
+
+    /// Whether a request must pass all slots, and so waits for each whose first active plugin is not loaded yet.
+    const NEEDS_ALL_SLOTS: bool = false;
 
     /// # Errors
     /// If the instance does not start.
@@ -92,6 +95,8 @@ pub struct RequestPlugins<P> {
     registry: Arc<PluginRegistry>,
     events: EventRecorder,
     slots: watch::Sender<Slots<P>>,
+    /// The revision of the Plugin objects, and the slots in which they name an active plugin.
+    active_slots: Mutex<(u64, Vec<String>)>,
     turns: Semaphore,
 }
 
@@ -109,6 +114,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
             registry: registry.clone(),
             events: events.of("plugins"),
             slots: watch::Sender::new(None),
+            active_slots: Mutex::default(),
             turns: Semaphore::new(MAX_CONCURRENT),
         };
         plugins
@@ -118,14 +124,17 @@ impl<P: RequestWorld> RequestPlugins<P> {
     }
 
     fn wanted_slots(&self) -> Vec<String> {
-        let mut slots = self.registry.wanted_slots(P::WORLD);
+        self.own(self.registry.wanted_slots(P::WORLD))
+    }
+
+    fn own(&self, mut slots: Vec<String>) -> Vec<String> {
         slots.retain(|slot| self.registry.default_slots(P::WORLD).any(|default| default == slot) == self.has_defaults);
         slots
     }
 
     /// Adopts the registry's assignments. A slot whose new plugin is not loaded keeps the one that it has.
     pub fn adopt(&self, term: Option<u64>) {
-        let (before, state) = (self.slots(), self.replica.snapshot());
+        let (before, state) = (self.slots.borrow().clone(), self.replica.snapshot());
         let (mut slots, mut deciding) = (Vec::new(), Vec::new());
         for slot in self.wanted_slots() {
             let assigned = self.registry.assignment(P::WORLD, &slot).borrow().clone();
@@ -176,7 +185,20 @@ impl<P: RequestWorld> RequestPlugins<P> {
     }
 
     pub fn slots(&self) -> Slots<P> {
-        self.slots.borrow().clone()
+        let slots = self.slots.borrow().clone();
+        slots.filter(|slots| !P::NEEDS_ALL_SLOTS || self.are_complete(slots))
+    }
+
+    /// The state is ahead of the slots while a plugin is compiled, as on a server that joins.
+    fn are_complete(&self, slots: &[Arc<Slot<P>>]) -> bool {
+        let revision = self.replica.snapshot().changed_at(plugin::RESOURCE);
+        let mut active = self.active_slots.lock();
+        if active.0 != revision {
+            *active = (revision, self.own(self.registry.active_slots(P::WORLD)));
+        }
+        // Both are sorted.
+        let mut filled = slots.iter().filter(|slot| slot.active.is_some());
+        active.1.iter().all(|name| filled.any(|slot| slot.is(name)))
     }
 
     /// Waits until the plugins are loaded.
@@ -184,11 +206,13 @@ impl<P: RequestWorld> RequestPlugins<P> {
     /// # Errors
     /// `Unavailable` if that takes too long.
     pub async fn loaded(&self) -> Result<Arc<[Arc<Slot<P>>]>, ApiError> {
-        if self.slots.borrow().is_none() {
-            let mut slots = self.slots.subscribe();
-            // The result is read below.
-            let _ = tokio::time::timeout(LOAD_TIMEOUT, slots.wait_for(Option::is_some)).await;
+        if let Some(slots) = self.slots() {
+            return Ok(slots);
         }
+        let mut adopted = self.slots.subscribe();
+        let complete = async { while self.slots().is_none() && adopted.changed().await.is_ok() {} };
+        // The result is read below.
+        let _ = tokio::time::timeout(LOAD_TIMEOUT, complete).await;
         let message = || {
             format!(
                 "this server is still compiling or loading its {} plugins: try again",

@@ -28,7 +28,7 @@ use sampan_replica::ReplicaHandle;
 use sampan_sandbox::{CircuitBreaker, Loaded, PluginEngine};
 use sampan_state::Snapshot;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -144,6 +144,13 @@ impl PluginRegistry {
         slots.sort();
         slots.dedup();
         slots
+    }
+
+    /// Returns the slots of a world in which the state has an active plugin, sorted.
+    pub(crate) fn active_slots(&self, world: World) -> Vec<String> {
+        let specs = self.specs().into_iter().map(|(_, spec)| spec);
+        let active = specs.filter(|spec| spec.world == world && spec.mode == Mode::Active);
+        Vec::from_iter(BTreeSet::from_iter(active.map(|spec| spec.slot)))
     }
 
     /// Returns the plugins that servers run, according to the state.
@@ -359,6 +366,34 @@ mod tests {
     use crate::tests::{commit_write, install, open};
     use sampan_api::{Operation, Write};
     use serde_json::json;
+
+    #[test]
+    fn requests_wait_for_an_active_plugin_that_arrives_after_the_start() {
+        struct Guard;
+        impl crate::RequestWorld for Guard {
+            const WORLD: World = World::Scheduler;
+            const NEEDS_ALL_SLOTS: bool = true;
+
+            fn instantiate(_: &Loaded) -> Result<Self, sampan_sandbox::CallError> {
+                Ok(Guard)
+            }
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let replica = open(dir.path());
+        let events = EventRecorder::start(replica.clone(), "test");
+        let registry = Arc::new(PluginRegistry::new(
+            replica.clone(),
+            PluginEngine::new(None).unwrap(),
+            events.clone(),
+        ));
+        let plugins = crate::RequestPlugins::<Guard>::new(false, &replica, &registry, &events);
+        assert!(plugins.slots().is_some());
+        install(&replica, "spread", World::Scheduler, "guard");
+        assert!(plugins.slots().is_none());
+        registry.reconcile(None);
+        plugins.adopt(None);
+        assert_eq!(plugins.slots().unwrap().len(), 1);
+    }
 
     #[test]
     fn a_pass_over_replaced_digests_ends_before_it_compiles_and_leaves_a_slot_its_plugin() {
