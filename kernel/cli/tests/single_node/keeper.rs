@@ -203,13 +203,14 @@ fn sleep_loses_no_request() {
         waits::until!(!has_cgroup(&format!("{cgroup}/1")), within TIMEOUT, every 10 ms, "a sleeper has a cgroup");
     }
 
-    // More wake than there are spares. Each answer ends when its idle runner closes the connection.
+    // More wake than there are spares.
     let sent: Vec<TcpStream> = addresses
         .iter()
         .map(|to| send(*to, "/env", "connection: keep-alive"))
         .collect();
     for (pod, stream) in pods.iter().zip(sent) {
-        assert!(answer(stream).contains(pod), "{pod}");
+        let text = answer(stream);
+        assert!(text.contains(pod) && text.contains("connection: close"), "{text}");
     }
 
     // Connections arrive at all stages of falling asleep.
@@ -230,8 +231,17 @@ fn sleep_loses_no_request() {
     );
 
     let probed = keeper.start("probed", 3_600_000);
-    assert!(answer(send(probed, "/hello", "connection: close\r\nuser-agent: kube-probe/1")).contains("hello"));
+    // The answer ends when the idle runner closes the connection.
+    assert!(answer(send(probed, "/hello", "user-agent: kube-probe/1")).contains("hello"));
     keeper.asleep("probed");
+
+    // A body that arrives after its response leaves the connection usable.
+    let mut kept = send(probed, "/hello", "content-length: 1");
+    kept.peek(&mut [0]).unwrap();
+    assert!(get(probed, "/hello").contains("hello"));
+    let next = b"xGET /hello HTTP/1.1\r\nhost: pod\r\nconnection: close\r\n\r\n";
+    kept.write_all(next).unwrap();
+    assert_eq!(answer(kept).matches("200 OK").count(), 2);
 
     keeper.agent = None;
     for pod in pods.iter().map(String::as_str).chain(["probed"]) {

@@ -10,6 +10,7 @@ mod request;
 mod reuse;
 mod threads;
 mod turns;
+mod unread_body;
 
 use crate::{
     command::ExitStatus, error::WorkloadError, program::Program, requests::CountsFile, spec::WorkloadSpec,

@@ -1,11 +1,11 @@
 //! Serves one connection, by HTTP/1.1 or by HTTP/2 with prior knowledge. If a body fails, the client sees no end of it:
 //! the connection is closed without the last chunk, or the stream is reset.
-use super::{late_error::LateError, request::Server};
+use super::{late_error::LateError, request::Server, unread_body::DiscardOnDrop};
 use futures::FutureExt;
 use http_body_util::{BodyExt, Empty};
 use hyper::{
     Request, Response, Version,
-    body::Incoming,
+    body::{Body, Bytes, Incoming},
     header::{CONNECTION, HeaderValue},
     service::service_fn,
 };
@@ -75,7 +75,7 @@ fn client_of(stream: &TcpStream) -> Option<SocketAddr> {
     Some(SocketAddr::new(address.ip().to_canonical(), address.port()))
 }
 
-fn for_wasi(request: Request<Incoming>) -> Request<WasiBody> {
+fn for_wasi(request: Request<impl Body<Data = Bytes, Error = hyper::Error> + Send + 'static>) -> Request<WasiBody> {
     request.map(|body| body.map_err(Error::from).boxed_unsync())
 }
 
@@ -88,8 +88,9 @@ async fn serve_http1(
     let (client, has_no_chunks) = (client_of(&stream), AtomicBool::new(false));
     let service = service_fn(|request: Request<Incoming>| async {
         has_no_chunks.store(request.version() == Version::HTTP_10, Ordering::Relaxed);
+        let request = DiscardOnDrop::wrap(request);
         let mut response = server.clone().respond(for_wasi(request), client).await;
-        if stopping.has_changed().unwrap_or(true) {
+        if !server.keeps_alive || stopping.has_changed().unwrap_or(true) {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }
@@ -114,7 +115,7 @@ async fn serve_http2(
     closing: Pin<&mut impl Future<Output = ()>>,
 ) -> hyper::Result<()> {
     let (client, threads) = (client_of(&stream), server.threads.clone());
-    let service = service_fn(move |request| {
+    let service = service_fn(move |request: Request<Incoming>| {
         let responding = server.clone().respond(for_wasi(request), client);
         async { Ok::<_, Infallible>(trailers_only(responding.await)) }
     });

@@ -50,6 +50,8 @@ type Handled = Option<Result<(), Failure>>;
 
 /// A running server.
 pub(super) struct Server {
+    /// False if each response of HTTP/1 ends its connection.
+    pub keeps_alive: bool,
     /// None: one component handles all requests.
     router: Option<Router>,
     handlers: Handlers,
@@ -90,6 +92,7 @@ impl Server {
         let deadline = spec.request_timeout();
         let turns = Turns::new(spec.concurrent_requests(), router.is_some(), deadline);
         Ok(Arc::new_cyclic(|own: &Weak<Server>| Server {
+            keeps_alive: super::idle::keeps_alive(spec.dormant.as_ref()),
             handlers: Handlers {
                 settings,
                 pools: Pools::new(
