@@ -82,3 +82,15 @@ fn a_policy_is_tested_on_reviews_and_audited_before_it_is_active() {
     );
     assert!(stage.refused("plugin audit deployment").contains("not admission"));
 }
+
+#[test]
+fn a_replacement_is_no_shadow_and_says_that_it_drops_the_config() {
+    let stage = TestServer::new();
+    let plugin = stage.file("mine.wasm", "");
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-admission-02").unwrap();
+    std::fs::write(&plugin, bytes).unwrap();
+    let load = format!("plugin load {plugin} --replace");
+    stage.ok(&format!(r#"{load} --activate --plugin-config {{"call":"warn"}}"#));
+    assert!(stage.refused(&format!("{load} --shadow")).contains("--slot mine"));
+    assert!(stage.run(&load).err.contains(r#"'{"call":"warn"}'"#));
+}

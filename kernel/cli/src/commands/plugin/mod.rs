@@ -262,6 +262,26 @@ fn print_result(args: &NameArgs, doc: &Doc, done: &str) -> Result<()> {
     .print_result(doc, &done)
 }
 
+/// A replacement takes effect at once, with the config of the command line.
+async fn check_replacement(new: &PluginHeader, is_shadow: bool, session: &Session) -> Result<()> {
+    let (name, key) = (
+        &new.name,
+        sampan_api::Key::new(sampan_api::plugin::RESOURCE, "", &new.name),
+    );
+    let Some(old) = session.find(&key).await? else {
+        return Ok(());
+    };
+    let (slot, config) = (old.text("/spec/slot"), old.at("/spec/config"));
+    if is_shadow && old.text("/spec/mode") == "Active" && old.value["spec"]["rolledBack"] != true {
+        bail!("{name} is active, and so would its replacement be: give a shadow another --name, and --slot {slot}");
+    }
+    if new.config.is_empty() && config.as_object().is_some_and(|fields| !fields.is_empty()) {
+        let warning = format!("{name} loses its config: to keep it, repeat this with --plugin-config '{config}'");
+        sampan_output::terminal::warn(&warning);
+    }
+    Ok(())
+}
+
 async fn load(args: LoadArgs, session: &Session) -> Result<()> {
     let (mut source, bytes) = registry::upload_of(&args.file).await?;
     source.name = args.name.unwrap_or(source.name);
@@ -272,12 +292,12 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
              with --name"
         );
     }
-    source.config = args
-        .plugin_config
-        .as_deref()
-        .map(component::config)
-        .transpose()?
-        .unwrap_or_default();
+    if let Some(config) = &args.plugin_config {
+        source.config = component::config(config)?;
+    }
+    if args.replace {
+        check_replacement(&source, args.shadow, session).await?;
+    }
     let grants = consent::grants(&source, &bytes, args.grant, args.yes, session).await?;
     let header = PluginHeader {
         world: args.world.unwrap_or_default(),
