@@ -39,6 +39,18 @@ impl Rule {
     }
 }
 
+/// Returns a resource of the rules if none of theirs can exist. Some may not, since foreign rules pair all groups with all
+/// resources.
+pub fn unknown_resource(rules: &[Rule]) -> Option<&str> {
+    let mut names = rules
+        .iter()
+        .flat_map(|rule| &rule.resources)
+        .map(|pattern| split(pattern, '/').0);
+    let can_exist =
+        |name: &str| name.contains('*') || kinds::of_resource(name).is_some() || definition::is_custom_resource(name);
+    names.clone().next().filter(|_| !names.any(can_exist))
+}
+
 fn split(text: &str, separator: char) -> (&str, &str) {
     text.split_once(separator).unwrap_or((text, ""))
 }
@@ -99,6 +111,23 @@ mod tests {
             assert_eq!(found, expected, "{pattern}");
             assert!(!rule.matches(Operation::Update, "pods", ""));
         }
+    }
+
+    #[test]
+    fn rules_must_name_a_resource_that_can_exist() {
+        let passes = |names: &str| {
+            let rule = Rule {
+                operations: Vec::new(),
+                resources: names.split(' ').map(str::to_owned).collect(),
+                mutates: false,
+            };
+            unknown_resource(&[rule]).is_none()
+        };
+        assert_eq!(
+            ["pods.apps pods/exec", "*.", "widgets.example.com"].map(passes),
+            [true; 3]
+        );
+        assert_eq!(["configmap", "ConfigMap", "pods.v1 pods.apps"].map(passes), [false; 3]);
     }
 
     #[test]

@@ -103,6 +103,12 @@ impl World for AdmissionWorld {
         if items.sum::<usize>() + reads.len() > MAX_ITEMS {
             return Err(guarded.invalid(format!("its rules and reads have more than {MAX_ITEMS} items")));
         }
+        // A plugin of contract 0.1 loads as it always has.
+        if let Some(name) = declaration::unknown_resource(&rules).filter(|_| world.reads_cluster) {
+            return Err(guarded.invalid(format!(
+                "its rules match nothing: {name:.300} is not among `sampan api-resources -o name`"
+            )));
+        }
         let request = declaration::access_request(&reads).map_err(|wrong| guarded.invalid(wrong))?;
         Ok(Declaration {
             access_request: world.reads_cluster.then_some(request),
