@@ -71,14 +71,16 @@ impl Constraint {
 pub fn check(json: &str) -> Result<Vec<String>, String> {
     let Constraint { spec, .. } = parse(json)?;
     spec.r#match.check()?;
+    let mut warnings = spec.r#match.warnings();
     match (
         spec.enforcement_action == Action::Scoped,
         spec.scoped_enforcement_actions.is_empty(),
     ) {
-        (true, true) => Err("the enforcementAction \"scoped\" needs spec.scopedEnforcementActions".to_owned()),
-        (false, false) => Ok(vec![
-            "spec.scopedEnforcementActions counts only with the enforcementAction \"scoped\"".to_owned(),
-        ]),
-        _ => Ok(Vec::new()),
+        (true, true) => return Err("the enforcementAction \"scoped\" needs spec.scopedEnforcementActions".to_owned()),
+        (false, false) => {
+            warnings.push("spec.scopedEnforcementActions counts only with the enforcementAction \"scoped\"".to_owned())
+        }
+        _ => {}
     }
+    Ok(warnings)
 }

@@ -77,7 +77,7 @@ impl Admission for Gatekeeper {
 
 sampan_sdk::export_admission!(Gatekeeper);
 
-/// No constraint applies to Gatekeeper's objects and their definitions, so that a bad one can always be changed or deleted.
+/// No constraint applies to Gatekeeper's objects, definitions and namespace, so that none blocks its repair or an upgrade.
 fn is_own(request: &Request) -> bool {
     let is_definition = request.resource == "customresourcedefinitions.apiextensions.k8s.io";
     let resource = if is_definition {
@@ -85,7 +85,7 @@ fn is_own(request: &Request) -> bool {
     } else {
         &request.resource
     };
-    resource.ends_with(".gatekeeper.sh")
+    resource.ends_with(".gatekeeper.sh") || (resource == "namespaces" && request.name == Config::KEY.0)
 }
 
 /// Checks what the schemas of Gatekeeper's objects cannot.

@@ -60,6 +60,22 @@ impl Match {
         self.namespace_selector.check("namespaceSelector")
     }
 
+    /// Returns the likely mistakes in `kinds`, which Gatekeeper accepts too.
+    pub fn warnings(&self) -> Vec<String> {
+        let kinds = self
+            .kinds
+            .iter()
+            .flat_map(|entry| &entry.kinds)
+            .filter(|kind| kind.starts_with(char::is_lowercase));
+        let groups = self
+            .kinds
+            .iter()
+            .flat_map(|entry| &entry.api_groups)
+            .filter(|group| matches!(group.as_str(), "v1" | "core") || group.contains('/'));
+        let warning = |name| format!("spec.match.kinds: {name:?} matches nothing: pods, for example, are Pod in \"\"");
+        kinds.chain(groups).map(warning).collect()
+    }
+
     /// `namespace` is the one that the object is in. The conditions on namespaces apply to a Namespace itself, and hold for all
     /// other objects outside of namespaces.
     pub fn matches(&self, object: &Header, namespace: Option<&Metadata>) -> bool {

@@ -308,3 +308,13 @@ fn a_failing_template_counts_as_a_violation_of_its_own_constraints() {
         );
     }
 }
+
+#[test]
+fn misspelled_kinds_get_warnings_and_no_constraint_blocks_an_installation() {
+    let kinds = json!([{"apiGroups": ["v1", ""], "kinds": ["pods", "Namespace"]}]);
+    let objects = policy("A", always(), json!({"match": {"kinds": kinds}}));
+    let verdict = review_of("a.constraints.gatekeeper.sh", creation(&objects[1], Vec::new()));
+    assert_eq!(verdict.warnings.len(), 2);
+    let own = object("v1", "Namespace", "", "gatekeeper-system", json!({}));
+    assert_eq!(review_of("namespaces", creation(&own, objects)), Verdict::allow());
+}
