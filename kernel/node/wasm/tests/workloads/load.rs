@@ -140,7 +140,7 @@ fn a_route_to_a_command_is_refused_by_name() {
         ..cached("command")
     });
     assert!(
-        code == 126 && err.contains("the component tool: it is a command"),
+        code == 126 && err.contains("the component tool: it exports no handler of wasi:http"),
         "{err}"
     );
 }
