@@ -33,7 +33,7 @@ pub type Slots<P> = Option<Arc<[Arc<Slot<P>>]>>;
 pub trait RequestWorld: Sized {
     const WORLD: World;
 
-    /// Whether a request must pass all slots, and so waits for each whose first active plugin is not loaded yet.
+    /// If true, a request waits until the server has loaded the first active plugin of each slot.
     const NEEDS_ALL_SLOTS: bool = false;
 
     /// # Errors

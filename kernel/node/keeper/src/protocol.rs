@@ -58,7 +58,7 @@ pub enum Message {
     Pods(Vec<String>),
 }
 
-/// Whether a running container has a process, and what it has used since its start.
+/// The sleep state of a running container, and its usage since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Activity {

@@ -37,7 +37,7 @@ struct Parsed {
 }
 
 impl Data {
-    /// What is on the heap by now stays there.
+    /// Records the end of the policy's heap. Requests free only the values above it.
     pub fn new(metadata: &Metadata, config: &Config) -> Result<Self, String> {
         let mut constant = metadata.data.clone();
         if metadata.execution_mode != Mode::Gatekeeper {

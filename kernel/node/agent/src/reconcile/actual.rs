@@ -22,7 +22,7 @@ pub struct Actual {
     pub endpoint: Endpoint,
     /// Known only for an endpoint that is being stopped, and that has a network of its own.
     pub accepted: Option<Accepted>,
-    /// Whether it is a dormant pod whose container runs without a process.
+    /// The pod is dormant, and its running container has no process.
     pub is_asleep: bool,
     /// Set while the pod is being stopped.
     pub stop: Option<Stop>,
