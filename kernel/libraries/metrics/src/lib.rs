@@ -22,12 +22,13 @@ pub struct Histogram {
 }
 
 impl Histogram {
+    /// `counts` are not cumulative, and end with that of the values above all bounds.
+    pub fn of(bounds: &'static [f64], counts: Vec<u64>, sum: f64) -> Self {
+        Histogram { bounds, counts, sum }
+    }
+
     fn new(bounds: &'static [f64]) -> Self {
-        Histogram {
-            bounds,
-            counts: vec![0; bounds.len() + 1],
-            sum: 0.0,
-        }
+        Histogram::of(bounds, vec![0; bounds.len() + 1], 0.0)
     }
 
     fn observe(&mut self, value: f64) {
