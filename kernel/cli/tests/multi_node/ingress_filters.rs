@@ -5,7 +5,8 @@ use crate::multi_node::{
     group::{Group, NODES, with_group},
     nodes::{ended_on, until},
 };
-use harness::{network::ip, tools::have};
+use harness::{leftovers, network::ip, tools::have};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::{
     io::{Read, Write},
@@ -76,7 +77,7 @@ fn an_ingress_filter_checks_requests_and_is_swapped_under_load() {
         group.ok(0, &format!("apply -f {}", file.display()));
         let [host, other] = NODES;
         until(group, "the Ingress without a filter is served", || {
-            status(host, "open.example", "/", "") == 200
+            NODES.iter().all(|host| status(*host, "open.example", "/", "") == 200)
         })
         .await;
         assert_eq!(
@@ -127,12 +128,25 @@ fn an_ingress_filter_checks_requests_and_is_swapped_under_load() {
         );
 
         swapped_under_requests(group, host, &load).await;
-        assert_eq!(status(other, "open.example", "/", ""), 200);
+        activation_waits_for_the_data_plane(group, other);
         group.ok(0, "delete ingress gated open");
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web");
         ended_on(group, &NODES).await;
     });
+}
+
+fn activation_waits_for_the_data_plane(group: &Group, host: usize) {
+    let processes = leftovers::data_plane(&group.data(host));
+    let send = |signal| {
+        for pid in &processes {
+            kill_process(Pid::from_raw(*pid).unwrap(), signal).unwrap();
+        }
+    };
+    send(Signal::STOP);
+    let done = group.run(0, "plugin activate gate-2 --timeout 2s");
+    send(Signal::CONT);
+    assert!(done.err.contains("do not use it yet"), "{done:?}");
 }
 
 /// No request fails while a filter is replaced and rolled back, and one that loops does not slow down Ingresses without
@@ -145,7 +159,7 @@ async fn swapped_under_requests(group: &Group, host: usize, load: &dyn Fn(&str, 
     };
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            while !stop.load(Ordering::Relaxed) {
+            while done + failed.len() < 20 || !stop.load(Ordering::Relaxed) {
                 // The first filter accepts any token, the second only another one: both answers are valid.
                 match status(host, "gated.example", "/", TOKEN) {
                     200 | 401 => done += 1,
@@ -153,23 +167,14 @@ async fn swapped_under_requests(group: &Group, host: usize, load: &dyn Fn(&str, 
                 }
             }
         });
-        let wait = |is: bool| {
-            for _ in 0..300 {
-                if sealed(is) {
-                    return true;
-                }
-                std::thread::sleep(Duration::from_millis(100));
-            }
-            false
-        };
         load("gate-2", r#"{"TOKEN":"another"}"#);
-        let taken = wait(true);
+        let taken = sealed(true);
         group.ok(0, "plugin rollback gate-2");
-        let back = wait(false);
+        let back = sealed(false);
         stop.store(true, Ordering::Relaxed);
         assert!(taken && back, "replaced: {taken}, rolled back: {back}");
     });
-    assert!(done > 20 && failed.is_empty(), "{done} done, failed with {failed:?}");
+    assert!(failed.is_empty(), "{done} done, failed with {failed:?}");
 
     let alone = slowest(host);
     std::thread::scope(|scope| {
@@ -178,7 +183,9 @@ async fn swapped_under_requests(group: &Group, host: usize, load: &dyn Fn(&str, 
             .collect();
         let beside = slowest(host);
         println!("slowest request without a filter: {alone:?}, and {beside:?} while four filters loop");
-        assert!(loops.into_iter().all(|asked| asked.join().unwrap() == 504));
+        loops
+            .into_iter()
+            .for_each(|asked| assert_eq!(asked.join().unwrap(), 504));
     });
 }
 

@@ -13,6 +13,8 @@ pub(crate) enum Question {
     Metrics,
     /// The answer is empty, and comes when the ingress has no connection left, or after a timeout.
     IngressClosed,
+    /// The answer is empty, and follows the changes that were sent before.
+    Applied,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -35,6 +35,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time in which the ingress completes its requests, and says so.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Time after which the supervisor has replaced a worker that is stuck.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Events that wait for the agent. The worker repeats those that matter.
 const MAX_EVENTS: usize = 256;
 
@@ -236,6 +239,11 @@ impl DataPlane {
     /// Blocks until the connections of the removed sockets of the ingress have completed their requests, or for a time.
     pub fn wait_for_ingress(&self) {
         self.ask::<()>(Question::IngressClosed, CLOSE_TIMEOUT);
+    }
+
+    /// Blocks until the worker has applied all commits, or has ended: the next one applies them before it serves.
+    pub fn wait_until_applied(&self) {
+        self.ask::<()>(Question::Applied, APPLY_TIMEOUT);
     }
 
     fn ask<T: DeserializeOwned>(&self, question: Question, timeout: Duration) -> Option<T> {

@@ -226,6 +226,7 @@ impl Worker {
         };
         match question {
             Question::Overlay => self.reporter.answer(number, self.overlay.status()),
+            Question::Applied => self.reporter.answer(number, ()),
             Question::Metrics => {
                 let mut exposition = Exposition::default();
                 self.dns.server().add_metrics(&mut exposition);

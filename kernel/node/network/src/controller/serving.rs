@@ -93,6 +93,7 @@ impl NetworkController {
             self.node_ports.publish(are_known, &mut self.changes);
         }
         self.data_plane.commit(std::mem::take(&mut self.changes));
+        self.filter_plugins.committed();
     }
 
     /// Replaces the data plane of an earlier build, once this one's has all that it needs.

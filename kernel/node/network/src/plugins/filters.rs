@@ -12,19 +12,24 @@ use sampan_data_plane::{
     ingress::filter_runtime,
     tables::{FilterSettings, Filters},
 };
-use sampan_node_plugins::{Assignments, LoadError, ObjectChange, ObjectIndex, PluginHost};
+use sampan_node_plugins::{Assignments, LoadError, ObjectChange, ObjectIndex, Plugin, PluginHost};
 use sampan_sandbox::Compiler;
 use std::{
     collections::{BTreeSet, HashSet},
     os::fd::OwnedFd,
     path::PathBuf,
+    sync::Arc,
 };
+use tokio::sync::watch;
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 
 pub struct FilterPlugins {
     /// The slots whose filters the data plane has.
     published: BTreeSet<String>,
+    /// The filters of the rows that are not committed yet, and of those that were committed last.
+    uncommitted: Vec<Arc<Plugin>>,
+    committed: watch::Sender<Vec<Arc<Plugin>>>,
     /// The plugins or the Ingresses have changed.
     pub stale: bool,
     /// Ingresses whose missing filter was reported: the Ingress' uid, and the name of the filter.
@@ -40,8 +45,17 @@ pub fn report_failure(assignments: &Assignments, slot: &str, why: &str) {
     }
 }
 
+/// Confirms filters once the worker has loaded them, so that the first request after an activation meets the new filter.
+async fn confirm_loaded(data_plane: DataPlane, mut committed: watch::Receiver<Vec<Arc<Plugin>>>) {
+    while committed.changed().await.is_ok() {
+        let (plugins, data_plane) = (committed.borrow_and_update().clone(), data_plane.clone());
+        let _ = tokio::task::spawn_blocking(move || data_plane.wait_until_applied()).await;
+        plugins.iter().for_each(|plugin| plugin.confirm());
+    }
+}
+
 impl FilterPlugins {
-    /// Starts with the filters of the data plane, and gives the host their compiler.
+    /// Starts with the filters of the data plane, and gives the host their compiler. Must be called within a tokio runtime.
     pub fn new(
         host: &PluginHost,
         data_plane: &DataPlane,
@@ -59,7 +73,11 @@ impl FilterPlugins {
                 ))
             })
         });
+        let committed = watch::Sender::default();
+        sampan_supervision::spawn_loop(confirm_loaded(data_plane.clone(), committed.subscribe()));
         FilterPlugins {
+            uncommitted: Vec::new(),
+            committed,
             published: data_plane.rows::<Filters>().into_iter().map(|(slot, _)| slot).collect(),
             stale: false,
             missed: HashSet::new(),
@@ -97,7 +115,7 @@ impl FilterPlugins {
             let (digest, config) = (plugin.spec.digest.clone(), plugin.spec.config.clone());
             changes.set_with::<Filters>(slot, &FilterSettings { digest, config }, code);
             self.published.insert(slot.clone());
-            plugin.confirm();
+            self.uncommitted.push(plugin.clone());
         }
         for (key, ingress) in objects.of(INGRESSES) {
             let Some(name) = ingress.metadata.annotations.get(network_annotations::ingress::FILTER) else {
@@ -113,6 +131,13 @@ impl FilterPlugins {
         if !self.missed.is_empty() {
             let existing: HashSet<&str> = objects.of(INGRESSES).map(|(_, one)| &*one.metadata.uid).collect();
             self.missed.retain(|(uid, _)| existing.contains(&**uid));
+        }
+    }
+
+    /// Must be called after the changes of [`FilterPlugins::reconcile`] were committed.
+    pub fn committed(&mut self) {
+        if !self.uncommitted.is_empty() {
+            self.committed.send_replace(std::mem::take(&mut self.uncommitted));
         }
     }
 
