@@ -1,4 +1,4 @@
-//! The ingress world: how requests from outside the cluster are routed.
+//! The ingress world 0.1: hosts and paths. New plugins use [`ingress_02`](crate::ingress_02).
 //!
 //! [`Ingress`] works like [`Network`](crate::network::Network), with the same rule: `desired` depends only on the key
 //! and the view, and `touched` returns every key whose result may have changed.

@@ -38,6 +38,8 @@ mod document;
 mod index;
 #[cfg(feature = "ingress")]
 pub mod ingress;
+#[cfg(feature = "ingress")]
+pub mod ingress_02;
 #[cfg(feature = "ipam")]
 pub mod ipam;
 mod lifecycle;

@@ -88,6 +88,10 @@ pub trait Policy: Default + 'static {
     /// # Errors
     /// Returns a message for the operator if the config is invalid.
     fn configure(&mut self, config: &Value) -> Result<(), String>;
+    /// Returns true if the policy keeps the object itself.
+    fn receive(&mut self, _delta: &Delta, _view: &View, _keys: &mut BTreeSet<Self::Key>) -> bool {
+        false
+    }
     fn touched(&self, change: &Change<'_>, view: &View, keys: &mut BTreeSet<Self::Key>);
     fn desired(&self, key: &Self::Key, view: &View) -> Vec<Self::Entry>;
 }
@@ -95,7 +99,7 @@ pub trait Policy: Default + 'static {
 /// Defines the wrapper that implements [`Policy`] for all types with the trait `$trait` of a world. Each world needs
 /// its own wrapper, since two blanket implementations would overlap.
 macro_rules! policy {
-    ($wrapper:ident, $trait:ident) => {
+    ($wrapper:ident, $trait:ident $(, $receive:ident)?) => {
         #[doc(hidden)]
         #[derive(Default)]
         pub struct $wrapper<P>(P);
@@ -107,6 +111,10 @@ macro_rules! policy {
             fn configure(&mut self, config: &$crate::Value) -> Result<(), String> {
                 self.0.configure(config)
             }
+
+            $(fn $receive(&mut self, delta: &Delta, view: &View, keys: &mut BTreeSet<P::Key>) -> bool {
+                self.0.$receive(delta, view, keys)
+            })?
 
             fn touched(
                 &self,
@@ -128,6 +136,9 @@ pub(crate) use policy;
 type EntryKey<P> = <<P as Policy>::Entry as TableEntry>::Key;
 type Op<P> = <<P as Policy>::Entry as TableEntry>::Op;
 
+/// Boxed, since most keys have one entry, and a node of the tree has room for eleven.
+type Entries<P> = BTreeMap<EntryKey<P>, Box<<P as Policy>::Entry>>;
+
 /// Adapts a policy to its contract.
 ///
 /// `claims` is the inverse of `desired`: it lists a key under an entry key exactly if `desired` has that entry for the key.
@@ -136,7 +147,7 @@ pub struct Planner<P: Policy> {
     policy: P,
     view: View,
     /// The entries of each key.
-    desired: BTreeMap<P::Key, BTreeMap<EntryKey<P>, P::Entry>>,
+    desired: BTreeMap<P::Key, Entries<P>>,
     /// The keys that return an entry with the same entry key. The entry of the first is used, regardless of which came
     /// first.
     claims: BTreeMap<EntryKey<P>, BTreeSet<P::Key>>,
@@ -179,6 +190,9 @@ impl<P: Policy> Planner<P> {
     pub fn plan(&mut self, deltas: Vec<Delta>) -> Vec<Op<P>> {
         let mut touched = BTreeSet::new();
         for delta in deltas {
+            if self.policy.receive(&delta, &self.view, &mut touched) {
+                continue;
+            }
             let policy = &self.policy;
             self.view
                 .apply(delta, &mut |view, change| policy.touched(change, view, &mut touched));
@@ -198,7 +212,7 @@ impl<P: Policy> Planner<P> {
     /// Recomputes the entries of a key. Records in `before` the former state of each entry that has changed.
     fn decide(&mut self, key: P::Key, before: &mut BTreeMap<EntryKey<P>, Option<P::Entry>>) {
         let wanted = self.policy.desired(&key, &self.view);
-        let wanted: BTreeMap<EntryKey<P>, P::Entry> = wanted.into_iter().map(|entry| (entry.key(), entry)).collect();
+        let wanted: Entries<P> = wanted.into_iter().map(|entry| (entry.key(), Box::new(entry))).collect();
         let was = self.desired.get(&key);
         let differs = |entry: &&EntryKey<P>| was.and_then(|was| was.get(*entry)) != wanted.get(*entry);
         let changed = was
@@ -233,7 +247,7 @@ impl<P: Policy> Planner<P> {
     /// Returns the entry that is used for an entry key.
     fn entry(&self, key: &EntryKey<P>) -> Option<&P::Entry> {
         let first = self.claims.get(key)?.first()?;
-        self.desired.get(first)?.get(key)
+        self.desired.get(first)?.get(key).map(Box::as_ref)
     }
 }
 
@@ -242,11 +256,14 @@ impl<P: Policy> Planner<P> {
 #[macro_export]
 macro_rules! export_on_nodes {
     ($policy:ty, $world:ident, $trait:ident) => {
+        $crate::export_on_nodes!($policy, $world, $trait, $world);
+    };
+    ($policy:ty, $world:ident, $trait:ident, $package:ident) => {
         #[cfg(target_arch = "wasm32")]
         const _: () = {
             use $crate::$world::{
                 Delta, Identity, Op, Planner, Table,
-                bindings::exports::sampan::{lifecycle::lifecycle, $world::policy},
+                bindings::exports::sampan::{lifecycle::lifecycle, $package::policy},
             };
             std::thread_local! {
                 static PLANNER: std::cell::RefCell<Planner<$policy>> = Default::default();

@@ -18,10 +18,10 @@ pub mod storage;
 pub use controller::{golden, object};
 #[cfg(feature = "ipam")]
 pub use ipam::Addresses;
-#[cfg(feature = "ingress")]
-pub use network::Routing;
 #[cfg(feature = "network")]
 pub use network::{Datapath, FakeNode, network_node};
+#[cfg(feature = "ingress")]
+pub use network::{Routing, Routing02};
 #[cfg(feature = "scheduler")]
 pub use placing::{cluster, node, pod};
 pub use rng::Rng;

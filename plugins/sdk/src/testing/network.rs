@@ -13,6 +13,10 @@ pub type Datapath<N> = FakeNode<OfNetwork<N>>;
 #[cfg(feature = "ingress")]
 pub type Routing<I> = FakeNode<crate::ingress::OfIngress<I>>;
 
+/// A node that runs an ingress plugin of the contract 0.2.
+#[cfg(feature = "ingress")]
+pub type Routing02<I> = FakeNode<crate::ingress_02::OfIngress<I>>;
+
 /// A node that runs a plugin.
 ///
 /// ```
@@ -56,6 +60,16 @@ fn resource(kind: &str) -> &'static str {
         "NetworkPolicy" => "networkpolicies.networking.k8s.io",
         "Ingress" => "ingresses.networking.k8s.io",
         "IngressClass" => "ingressclasses.networking.k8s.io",
+        "GatewayClass" => "gatewayclasses.gateway.networking.k8s.io",
+        "Gateway" => "gateways.gateway.networking.k8s.io",
+        "ListenerSet" => "listenersets.gateway.networking.k8s.io",
+        "HTTPRoute" => "httproutes.gateway.networking.k8s.io",
+        "GRPCRoute" => "grpcroutes.gateway.networking.k8s.io",
+        "TLSRoute" => "tlsroutes.gateway.networking.k8s.io",
+        "TCPRoute" => "tcproutes.gateway.networking.k8s.io",
+        "UDPRoute" => "udproutes.gateway.networking.k8s.io",
+        "ReferenceGrant" => "referencegrants.gateway.networking.k8s.io",
+        "BackendTLSPolicy" => "backendtlspolicies.gateway.networking.k8s.io",
         other => panic!("unknown kind {other}"),
     }
 }
