@@ -1,8 +1,6 @@
 //! The policy's metadata, and the plugin's config, which takes precedence.
-use crate::{
-    host::cluster,
-    scope::{ResourceRule, Selector},
-};
+use crate::{host::cluster, scope::ResourceRule};
+use label_selector::Selector;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

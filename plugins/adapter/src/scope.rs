@@ -1,9 +1,8 @@
 //! The requests that a policy reviews, by the rules and selectors of Kubernetes' webhooks.
 use crate::host::{Operation, Request, Rule};
-use label_selector::{Operator, Requirement};
+use label_selector::Selector;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
-use std::collections::BTreeMap;
 
 const OPERATIONS: [(&str, Operation); 4] = [
     ("CREATE", Operation::Create),
@@ -63,58 +62,18 @@ impl ResourceRule {
     }
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub struct Selector {
-    match_labels: BTreeMap<String, String>,
-    match_expressions: Vec<Expression>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Expression {
-    key: String,
-    operator: String,
-    #[serde(default)]
-    values: Vec<String>,
-}
-
-struct Requirements(Vec<Requirement<Vec<String>>>);
-
-impl Requirements {
-    fn of(selector: Selector) -> Result<Self, String> {
-        let mut all = Vec::new();
-        for (key, value) in selector.match_labels {
-            let (operator, values) = (Operator::In, vec![value]);
-            all.push(Requirement { key, operator, values });
-        }
-        for Expression { key, operator, values } in selector.match_expressions {
-            let unknown = || format!("\"{operator}\" is no operator: expected In, NotIn, Exists or DoesNotExist");
-            let operator = Operator::from_name(&operator).ok_or_else(unknown)?;
-            all.push(Requirement { key, operator, values });
-        }
-        Ok(Requirements(all))
-    }
-
-    fn hold<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
-        self.0.iter().all(|Requirement { key, operator, values }| {
-            operator.holds(label(key), |value| values.iter().any(|listed| listed == value))
-        })
-    }
-
-    fn hold_for_new_or_old(&self, request: &Request) -> bool {
-        let holds = |json: &String| {
-            let object = serde_json::from_str::<Value>(json).ok();
-            object.is_none_or(|object| self.hold(|key| object["metadata"]["labels"][key].as_str()))
-        };
-        self.0.is_empty() || request.object.iter().chain(&request.old_object).any(holds)
-    }
+fn selects_new_or_old(selector: &Selector, request: &Request) -> bool {
+    let selects = |json: &String| {
+        let object = serde_json::from_str::<Value>(json).ok();
+        object.is_none_or(|object| selector.matches(|key| object["metadata"]["labels"][key].as_str()))
+    };
+    selector.is_empty() || request.object.iter().chain(&request.old_object).any(selects)
 }
 
 pub struct Scope {
     rules: Vec<ResourceRule>,
-    namespaces: Requirements,
-    objects: Requirements,
+    namespaces: Selector,
+    objects: Selector,
 }
 
 impl Scope {
@@ -126,10 +85,14 @@ impl Scope {
             ));
         }
         rules.iter().try_for_each(ResourceRule::check)?;
+        namespaces
+            .check()
+            .and(objects.check())
+            .map_err(|error| error.to_string())?;
         Ok(Scope {
             rules,
-            namespaces: Requirements::of(namespaces)?,
-            objects: Requirements::of(objects)?,
+            namespaces,
+            objects,
         })
     }
 
@@ -146,10 +109,10 @@ impl Scope {
     pub fn contains(&self, request: &Request) -> bool {
         let label = |key: &str| Some(request.namespace_labels.iter().find(|label| label.0 == key)?.1.as_str());
         let is_in_namespaces = if request.resource == "namespaces" {
-            self.namespaces.hold_for_new_or_old(request)
+            selects_new_or_old(&self.namespaces, request)
         } else {
-            request.namespace.is_empty() || self.namespaces.hold(label)
+            request.namespace.is_empty() || self.namespaces.matches(label)
         };
-        is_in_namespaces && self.objects.hold_for_new_or_old(request)
+        is_in_namespaces && selects_new_or_old(&self.objects, request)
     }
 }

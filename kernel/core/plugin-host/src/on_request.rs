@@ -4,13 +4,12 @@ use crate::{
     registry::{
         LoadedPlugin, PluginRegistry,
         comparison::{DifferingDecision, Side},
-        modes::SlotPlugin,
     },
 };
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key,
-    plugin::{self, Mode, World},
+    plugin::{self, World},
 };
 use sampan_replica::ReplicaHandle;
 use sampan_sandbox::{CallError, Loaded};
@@ -134,7 +133,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
 
     /// Adopts the registry's assignments. A slot whose new plugin is not loaded keeps the one that it has.
     pub fn adopt(&self, term: Option<u64>) {
-        let (before, state) = (self.slots.borrow().clone(), self.replica.snapshot());
+        let (before, active) = (self.slots.borrow().clone(), self.registry.active_slots(P::WORLD));
         let (mut slots, mut deciding) = (Vec::new(), Vec::new());
         for slot in self.wanted_slots() {
             let assigned = self.registry.assignment(P::WORLD, &slot).borrow().clone();
@@ -142,12 +141,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
                 .iter()
                 .flat_map(|slots| slots.iter())
                 .find(|known| known.slot == slot);
-            let has_active = || {
-                SlotPlugin::all(&state, P::WORLD, &slot)
-                    .iter()
-                    .any(|plugin| plugin.spec.mode == Mode::Active)
-            };
-            if assigned.active.is_none() && (self.has_defaults || has_active()) {
+            if assigned.active.is_none() && (self.has_defaults || active.contains(&slot)) {
                 if before.is_none() {
                     return;
                 }

@@ -97,7 +97,7 @@ fn insert_objects(document: Handle, keys: &[String], kind: &Kind) -> Result<(), 
         label_selector: String::new(),
         field_selector: String::new(),
     };
-    let (objects, resource) = (cluster::list(kind, &all)?, plural(&kind.kind));
+    let (objects, resource) = (cluster::list(kind, &all)?, resource_name::plural(&kind.kind));
     let Kind { api_version, kind } = kind;
     for json in objects {
         let Object { metadata } =
@@ -115,15 +115,4 @@ fn insert_objects(document: Handle, keys: &[String], kind: &Kind) -> Result<(), 
         }
     }
     Ok(())
-}
-
-/// Returns the regular plural of a kind, since the contract does not name its resource.
-fn plural(kind: &str) -> String {
-    let name = kind.to_ascii_lowercase();
-    match name.strip_suffix('y') {
-        Some(stem) if !stem.ends_with(['a', 'e', 'o', 'u']) => format!("{stem}ies"),
-        _ if name == "endpoints" => name,
-        _ if ["s", "x", "ch", "sh"].iter().any(|end| name.ends_with(end)) => name + "es",
-        _ => name + "s",
-    }
 }

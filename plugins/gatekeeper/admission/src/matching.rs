@@ -1,9 +1,7 @@
 //! `spec.match` of a Constraint: the objects that it applies to.
-use label_selector::Operator;
+use label_selector::Selector;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-
-type Labels = BTreeMap<String, String>;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -11,7 +9,13 @@ pub struct Metadata {
     pub name: String,
     pub namespace: String,
     generate_name: String,
-    labels: Labels,
+    labels: BTreeMap<String, String>,
+}
+
+impl Metadata {
+    fn is_selected_by(&self, selector: &Selector) -> bool {
+        selector.matches(|key| self.labels.get(key).map(String::as_str))
+    }
 }
 
 /// The part of an object that is matched.
@@ -56,8 +60,9 @@ impl Match {
                 "spec.match.source: Generated is not supported, since there are no ExpansionTemplates".to_owned(),
             );
         }
-        self.label_selector.check("labelSelector")?;
-        self.namespace_selector.check("namespaceSelector")
+        let check = |field, selector: &Selector| selector.check().map_err(|why| format!("spec.match.{field}: {why}"));
+        check("labelSelector", &self.label_selector)?;
+        check("namespaceSelector", &self.namespace_selector)
     }
 
     /// Returns the likely mistakes in `kinds`, which Gatekeeper accepts too.
@@ -88,7 +93,7 @@ impl Match {
         self.matches_kind(object)
             && self.scope != other_scope
             && namespace.is_none_or(|namespace| self.matches_namespace(namespace))
-            && self.label_selector.matches(&object.metadata.labels)
+            && object.metadata.is_selected_by(&self.label_selector)
             && self.matches_name(&object.metadata)
     }
 
@@ -103,7 +108,7 @@ impl Match {
         let is_in = |patterns: &[Wildcard]| patterns.iter().any(|pattern| pattern.matches(&namespace.name));
         (self.namespaces.is_empty() || is_in(&self.namespaces))
             && !is_in(&self.excluded_namespaces)
-            && self.namespace_selector.matches(&namespace.labels)
+            && namespace.is_selected_by(&self.namespace_selector)
     }
 
     fn matches_name(&self, object: &Metadata) -> bool {
@@ -126,45 +131,5 @@ impl Wildcard {
             (false, true) => name.starts_with(part),
             (false, false) => name == part,
         }
-    }
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Selector {
-    match_labels: Labels,
-    match_expressions: Vec<Expression>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Expression {
-    key: String,
-    operator: String,
-    values: Vec<String>,
-}
-
-impl Selector {
-    fn check(&self, field: &str) -> Result<(), String> {
-        for Expression { key, operator, values } in &self.match_expressions {
-            if matches!(operator.as_str(), "In" | "NotIn") == values.is_empty() {
-                let needs = if values.is_empty() { "needs" } else { "takes no" };
-                return Err(format!(
-                    "spec.match.{field}: the operator {operator} of {key:?} {needs} values"
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    fn matches(&self, labels: &Labels) -> bool {
-        let holds = |Expression { key, operator, values }: &Expression| {
-            let operator = Operator::from_name(operator);
-            operator.is_none_or(|operator| operator.holds(labels.get(key), |value| values.contains(value)))
-        };
-        self.match_labels
-            .iter()
-            .all(|(key, value)| labels.get(key) == Some(value))
-            && self.match_expressions.iter().all(holds)
     }
 }

@@ -2,10 +2,14 @@
 //!
 //! Callers hold labels as maps, as JSON or as symbols, so [`Operator::holds`] takes the value of one label and allocates
 //! nothing.
+mod selector;
+
+pub use selector::{ExpressionError, Selector};
+
 use std::fmt;
 
 /// How a requirement tests a label.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 pub enum Operator {
     In,
     /// Also holds if the label is absent.

@@ -18,19 +18,9 @@ pub fn resource_of(api_version: &str, kind: &str) -> Result<(String, Option<bool
         (Ok(known), _) => Ok((stored_resource(known), Some(known.namespaced))),
         (Err(_), Some(known)) if !group.is_empty() => Ok((format!("{}.{group}", known.plural), Some(known.namespaced))),
         (Err(_), None) if group.contains('.') || api_version.contains("beta") => {
-            Ok((format!("{}.{group}", plural(kind)), None))
+            Ok((format!("{}.{group}", resource_name::plural(kind)), None))
         }
         (Err(error), _) => Err(error),
-    }
-}
-
-/// Guesses the plural of a kind that has no definition.
-fn plural(kind: &str) -> String {
-    let name = kind.to_lowercase();
-    match name.strip_suffix('y') {
-        Some(stem) if !stem.ends_with(['a', 'e', 'o', 'u']) => format!("{stem}ies"),
-        _ if name.ends_with('s') => format!("{name}es"),
-        _ => format!("{name}s"),
     }
 }
 

@@ -262,6 +262,11 @@ fn print_result(args: &NameArgs, doc: &Doc, done: &str) -> Result<()> {
     .print_result(doc, &done)
 }
 
+/// A plugin with an image keeps the mode of its manifest through a rollback.
+fn is_active(plugin: &Doc) -> bool {
+    plugin.text("/spec/mode") == "Active" && plugin.value["spec"]["rolledBack"] != true
+}
+
 /// A replacement takes effect at once, with the config of the command line.
 async fn check_replacement(new: &PluginHeader, is_shadow: bool, session: &Session) -> Result<()> {
     let (name, key) = (
@@ -272,11 +277,12 @@ async fn check_replacement(new: &PluginHeader, is_shadow: bool, session: &Sessio
         return Ok(());
     };
     let (slot, config) = (old.text("/spec/slot"), old.at("/spec/config"));
-    if is_shadow && old.text("/spec/mode") == "Active" && old.value["spec"]["rolledBack"] != true {
+    if is_shadow && is_active(&old) {
         bail!("{name} is active, and so would its replacement be: give a shadow another --name, and --slot {slot}");
     }
     if new.config.is_empty() && config.as_object().is_some_and(|fields| !fields.is_empty()) {
-        let warning = format!("{name} loses its config: to keep it, repeat this with --plugin-config '{config}'");
+        let config = shlex::try_quote(&config.to_string())?.into_owned();
+        let warning = format!("{name} loses its config: to keep it, repeat this with --plugin-config {config}");
         sampan_output::terminal::warn(&warning);
     }
     Ok(())
@@ -336,7 +342,7 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
         done = "loaded and shadowing";
     }
     let mut doc = Doc::from_message(&object)?;
-    if doc.text("/spec/mode") == "Active" && doc.value["spec"]["rolledBack"] != true {
+    if is_active(&doc) {
         let waited = args.waiting.wait(doc, session).await;
         doc = waited.context("the plugin was loaded and activated")?;
     }
