@@ -194,7 +194,7 @@ impl Reader {
 /// Returns an object in JSON without `metadata.managedFields`, which is often half of it.
 pub fn without_managers(mut object: Object) -> String {
     object.metadata.managed_fields = Default::default();
-    String::from_utf8_lossy(&object.to_json()).into_owned()
+    String::from_utf8(object.to_json()).unwrap_or_default()
 }
 
 fn stored_kinds() -> impl Iterator<Item = &'static KindInfo> {

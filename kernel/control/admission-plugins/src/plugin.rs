@@ -32,6 +32,12 @@ impl AdmissionPlugin {
         loaded.instance().map(AdmissionPlugin)
     }
 
+    /// Has the thread of a long call run `hook` every few milliseconds.
+    pub fn with_tick_hook(mut self, hook: fn()) -> Self {
+        self.0.guarded.store.data_mut().at_tick = hook;
+        self
+    }
+
     /// Reviews a request. [`needs_context`](crate::needs_context) says whether the context may be left out.
     ///
     /// # Errors

@@ -4,6 +4,7 @@ use super::{
     causes::Causes,
     matching::ALL,
     mutating_policies::Mutations,
+    new_pods::NewPods,
     pod_security,
     policies::{Binding, BoundPolicy, Policy},
     request::Request,
@@ -99,6 +100,7 @@ pub struct ConfigurationCache {
     mutating_bindings: Compiled<Binding>,
     validating_bindings: Compiled<Binding>,
     last: Mutex<Option<Marked>>,
+    pub(super) new_pods: NewPods,
 }
 
 impl ConfigurationCache {

@@ -3,12 +3,14 @@
 //!
 //! `chain` calls the steps, and a step sees only the `review` of one request and its own configuration.
 mod actions;
+mod attributes;
 mod causes;
 mod chain;
 mod configuration;
 mod error;
 mod expressions;
 mod kinds;
+mod long_calls;
 mod matching;
 mod mutating_policies;
 mod new_pods;

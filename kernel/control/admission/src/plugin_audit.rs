@@ -1,6 +1,6 @@
 //! `plugin audit`: shows a plugin the objects of one state as if they were created, and collects its objections.
 use super::{
-    new_pods,
+    new_pods::{self, NewPods},
     plugin_context::context,
     plugins::{change, input, wants},
     pod_security::{self, POD_SECURITY_SLOT},
@@ -46,6 +46,7 @@ pub struct PluginAudit {
     instance: Option<AdmissionPlugin>,
     state: Snapshot,
     converters: Converters,
+    new_pods: NewPods,
     objects: std::vec::IntoIter<(Key, Arc<Object>)>,
     /// The numbers so far, without findings. `None` after the last piece.
     progress: Option<PluginAuditPiece>,
@@ -85,6 +86,7 @@ impl PluginAudit {
             instance: None,
             state,
             converters,
+            new_pods: NewPods::default(),
             objects: objects.into_iter(),
             findings: 0,
             failures: 0,
@@ -117,7 +119,7 @@ impl PluginAudit {
     fn review(&mut self, key: &Key, object: &Object) -> Result<AdmissionResponse, CallError> {
         let (request, mut document) = (Request::create(&AUDITOR, key, true), Document::from(object));
         if new_pods::creates_pod(&request) {
-            new_pods::complete(&request, &mut document, &self.state);
+            self.new_pods.complete(&request, &mut document, &self.state);
         }
         let mut review = Review::new(&self.converters, &self.state, &request, Some(document.into_object())).untimed();
         let instance = self

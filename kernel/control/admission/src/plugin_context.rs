@@ -1,5 +1,5 @@
 //! The context of a plugin of contract 0.2: the whole request, and the state that the request is reviewed on.
-use super::review::Review;
+use super::{long_calls::release_worker, review::Review};
 use sampan_admission_plugins::{Cluster, Context, ServedKind, needs_context};
 use sampan_api::{
     ApiError, Key, Object, Selection,
@@ -13,6 +13,9 @@ use sampan_sandbox::Loaded;
 use sampan_state::{CustomKind, Snapshot};
 use serde::Deserialize;
 use std::sync::Arc;
+
+/// A list takes some milliseconds for this many objects, and no tick interrupts the host.
+const LONG_LIST: usize = 1000;
 
 /// Returns the context for a call of the plugin `name`, if it needs one.
 pub fn context(name: &str, plugin: &Loaded, review: &Review<'_>) -> Option<Context> {
@@ -58,7 +61,12 @@ impl Cluster for State {
     }
 
     fn list<'a>(&'a self, selection: &'a Selection) -> Box<dyn Iterator<Item = Arc<Object>> + 'a> {
-        Box::new(self.0.list(selection).map(|(_, object)| object))
+        Box::new(self.0.list(selection).zip(1_usize..).map(|((_, object), count)| {
+            if count.is_multiple_of(LONG_LIST) {
+                release_worker();
+            }
+            object
+        }))
     }
 
     fn convert(&self, object: &mut Object, kind: &ServedKind) -> Result<(), ApiError> {

@@ -1,6 +1,7 @@
 //! The part of the chain that calls plugins of the world `admission`.
 use super::{
     error::StepError,
+    long_calls::release_worker,
     plugin_context::context,
     request::{Operation, Request},
     review::{self, Review},
@@ -21,7 +22,8 @@ impl RequestWorld for Instance {
     const NEEDS_ALL_SLOTS: bool = true;
 
     fn instantiate(loaded: &Loaded) -> Result<Self, CallError> {
-        AdmissionPlugin::new(loaded).map(Instance)
+        let plugin = computing(|| AdmissionPlugin::new(loaded))?;
+        Ok(Instance(plugin.with_tick_hook(release_worker)))
     }
 }
 
@@ -55,7 +57,7 @@ fn failure(plugin: &str, why: &str) -> ApiError {
 }
 
 pub fn input(review: &Review<'_>) -> contract::Request {
-    let json = |object: &Object| String::from_utf8_lossy(&object.to_json()).into_owned();
+    let json = |object: &Object| String::from_utf8(object.to_json()).unwrap_or_default();
     let (request, namespace) = (review.request, review.namespace.iter());
     contract::Request {
         operation: request.operation.into(),
@@ -105,23 +107,21 @@ async fn call_plugins(
         return Ok(());
     }
     let _turn = plugins.turn().await;
-    computing(|| {
-        let mut given = input(review);
-        for slot in slots {
-            let name = slot.name();
-            let answer = ask(plugins, slot, call, review, &given)?;
-            answer.warnings.iter().for_each(|warning| review.warn(warning));
-            if let Some(why) = answer.denial {
-                let why = format!("admission plugin {name:?} denied the request: {why}");
-                return Err(request.forbidden(Reason::Forbidden, review.name(), &why));
-            }
-            if let Some(json) = answer.object {
-                change(review, &json).map_err(|error| failure(name, &error.to_string()))?;
-                given = input(review);
-            }
+    let mut given = input(review);
+    for slot in slots {
+        let name = slot.name();
+        let answer = ask(plugins, slot, call, review, &given)?;
+        answer.warnings.iter().for_each(|warning| review.warn(warning));
+        if let Some(why) = answer.denial {
+            let why = format!("admission plugin {name:?} denied the request: {why}");
+            return Err(request.forbidden(Reason::Forbidden, review.name(), &why));
         }
-        Ok(())
-    })
+        if let Some(json) = answer.object {
+            change(review, &json).map_err(|error| failure(name, &error.to_string()))?;
+            given = input(review);
+        }
+    }
+    Ok(())
 }
 
 /// Takes the object that a plugin has changed.

@@ -192,26 +192,24 @@ async fn ask_plugin(
     let slot = slots.iter().find(|slot| slot.is(POD_SECURITY_SLOT));
     let slot = slot.ok_or_else(|| ApiError::unavailable("this server has no plugin for Pod Security"))?;
     let _turn = plugins.turn().await;
-    computing(|| {
-        let ask = |review: &Review<'_>, given: &contract::Request| {
-            plugins::ask(plugins, slot, AdmissionCall::Validate, review, given)
-        };
-        let given = contract::Request {
-            namespace_labels: labels.clone().into_iter().collect(),
-            ..input(review)
-        };
-        if request.is_about("namespaces") {
-            return warn_of_existing_pods(review, given, &ask).map(|()| None);
+    let ask = |review: &Review<'_>, given: &contract::Request| {
+        plugins::ask(plugins, slot, AdmissionCall::Validate, review, given)
+    };
+    let given = contract::Request {
+        namespace_labels: labels.clone().into_iter().collect(),
+        ..input(review)
+    };
+    if request.is_about("namespaces") {
+        return computing(|| warn_of_existing_pods(review, given, &ask)).map(|()| None);
+    }
+    let answer = ask(review, &given)?;
+    for warning in &answer.warnings {
+        match warning.split_once(": ") {
+            Some((AUDIT, value)) => review.audit(&format!("{PREFIX}{AUDIT}"), value),
+            _ => review.warn(warning),
         }
-        let answer = ask(review, &given)?;
-        for warning in &answer.warnings {
-            match warning.split_once(": ") {
-                Some((AUDIT, value)) => review.audit(&format!("{PREFIX}{AUDIT}"), value),
-                _ => review.warn(warning),
-            }
-        }
-        Ok(answer.denial)
-    })
+    }
+    Ok(answer.denial)
 }
 
 /// Shows the plugin each pod of an updated namespace, as the subresource `pods` and with the namespace's new labels.

@@ -1,5 +1,6 @@
 //! A request on its way through the chain: its objects as JSON, their changes, and the warnings so far.
 use super::{
+    attributes::{Attributes, Kind, Resource},
     error::StepError,
     request::{Operation, Request},
 };
@@ -129,7 +130,7 @@ impl<'a> Review<'a> {
     /// Returns the request in its own version, or in another one of its resource.
     pub async fn view(&self, version: Option<&str>) -> Result<Cow<'_, View>, ApiError> {
         let own = self.view.get_or_init(|| View {
-            request: self.attributes(),
+            request: json!(self.attributes()),
             object: self.object.as_ref().map(Object::to_value).unwrap_or_default(),
             old: self.request.old.map(Object::to_value).unwrap_or_default(),
         });
@@ -176,33 +177,47 @@ impl<'a> Review<'a> {
     /// Returns the AdmissionRequest in JSON, without the objects.
     pub fn attributes_json(&self) -> &Arc<str> {
         self.attributes_json.get_or_init(|| {
-            let mut attributes = self.attributes();
-            attributes["uid"] = sampan_state::names::uid(rand::random(), rand::random(), 0)
-                .as_str()
-                .into();
-            attributes.to_string().into()
+            let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
+            let attributes = Attributes {
+                uid: Some(uid.as_str()),
+                ..self.attributes()
+            };
+            serde_json::to_string(&attributes).unwrap_or_default().into()
         })
     }
 
-    fn attributes(&self) -> Value {
+    fn attributes(&self) -> Attributes<'_> {
         let (request, (resource, group)) = (self.request, self.request.resource());
         let (api_version, kind) = self
             .subject()
             .map_or(("", ""), |object| (&object.api_version, &object.kind));
-        let (kind_group, kind_version) = group_and_version(api_version);
-        let kind = json!({"group": kind_group, "version": kind_version, "kind": kind});
-        let resource = json!({"group": group, "version": self.version(), "resource": resource});
+        let resource = Resource {
+            group,
+            version: self.version(),
+            resource,
+        };
+        let (group, version) = group_and_version(api_version);
+        let kind = Kind { group, version, kind };
         let namespace = if request.is_about("namespaces") {
             self.name()
         } else {
             &request.key.namespace
         };
-        json!({
-            "kind": kind, "resource": resource, "subResource": request.subresource,
-            "requestKind": kind, "requestResource": resource, "requestSubResource": request.subresource,
-            "name": self.name(), "namespace": namespace, "operation": request.operation.as_str(),
-            "userInfo": request.who.user_info(), "dryRun": request.dry_run, "options": request.options(),
-        })
+        Attributes {
+            uid: None,
+            kind,
+            resource: resource.clone(),
+            sub_resource: request.subresource,
+            request_kind: kind,
+            request_resource: resource,
+            request_sub_resource: request.subresource,
+            name: self.name(),
+            namespace,
+            operation: request.operation.as_str(),
+            user_info: request.who.user_info(),
+            dry_run: request.dry_run,
+            options: request.options(),
+        }
     }
 
     /// Takes the result of a mutation, which is in the version of its view.

@@ -22,6 +22,8 @@ const ANSWER_TOO_LARGE: &str = "fuel allocated for hostcalls";
 pub struct Data<T> {
     pub limiter: Limiter,
     timer: CallTimer,
+    /// Runs on the thread of a call at each tick that the call meets.
+    pub at_tick: fn(),
     pub lines: PendingLines,
     pub imports: T,
 }
@@ -166,7 +168,7 @@ impl<W: World> Instance<W> {
 pub struct LimitedStore<T: 'static> {
     engine: Arc<PluginEngine>,
     pub store: Store<Data<T>>,
-    limits: Limits,
+    pub limits: Limits,
     counters: InstanceCounters,
     log: Option<Arc<PluginLog>>,
     poisoned: bool,
@@ -177,13 +179,17 @@ impl<T: 'static> LimitedStore<T> {
         let data = Data {
             limiter: Limiter::new(limits.memory),
             timer: CallTimer::start(limits.deadline),
+            at_tick: || {},
             lines: PendingLines::default(),
             imports,
         };
         let mut store = Store::new(engine.engine(), data);
         store.limiter(|data| &mut data.limiter);
         store.set_hostcall_fuel(limits.answer);
-        store.epoch_deadline_callback(|mut store| Ok(store.data_mut().timer.at_tick()));
+        store.epoch_deadline_callback(|mut store| {
+            (store.data().at_tick)();
+            Ok(store.data_mut().timer.at_tick())
+        });
         LimitedStore {
             engine: engine.clone(),
             store,

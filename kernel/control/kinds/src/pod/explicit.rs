@@ -5,7 +5,7 @@ use super::service_account::{self, push};
 use crate::{Document, FieldValue, Request};
 use sampan_api::{ApiError, Key, service_account::DEFAULT_ACCOUNT};
 use sampan_state::{Snapshot, priority::PREEMPTS, would_admit};
-use serde_json::{Value, json};
+use serde_json::{Value, json, value::RawValue};
 
 /// The taints that a pod tolerates for a while by default.
 const TOLERATED: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
@@ -36,15 +36,20 @@ pub fn complete(key: &Key, pod: &mut Document, state: &Snapshot, toleration_seco
     // A mutation may still bring the pod within its limits, so refusals wait until the write is applied. Only the status, which
     // is not taken, depends on the time.
     let _ = would_admit(state, key, &mut admitted, 0);
-    let mut spec = admitted.field_value("spec");
-    if spec["priorityClassName"].text().is_empty() {
-        for (field, value) in [("priority", json!(0)), ("preemptionPolicy", json!(PREEMPTS))] {
-            if spec[field].is_null() {
-                spec[field] = value;
-            }
-        }
+    // Without classes and LimitRanges the text stays, and need not be parsed again.
+    if admitted.fields.get("spec").map(RawValue::get) != pod.raw("spec").map(RawValue::get) {
+        pod.set("spec", admitted.field_value("spec"));
     }
-    pod.set("spec", spec);
+    if pod["spec"]["priorityClassName"].text().is_empty() {
+        pod.update("spec", |spec| {
+            for (field, value) in [("priority", json!(0)), ("preemptionPolicy", json!(PREEMPTS))] {
+                if spec[field].is_null() {
+                    spec[field] = value;
+                }
+            }
+            true
+        });
+    }
     pod.metadata.labels = admitted.metadata.labels;
 }
 

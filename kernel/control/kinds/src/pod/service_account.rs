@@ -204,6 +204,6 @@ pub(super) fn push(object: &mut Value, field: &str, item: Value) {
     let Value::Object(fields) = object else { return };
     match fields.entry(field).or_insert(Value::Null) {
         Value::Array(items) => items.push(item),
-        other => *other = json!([item]),
+        other => *other = Value::Array(vec![item]),
     }
 }
