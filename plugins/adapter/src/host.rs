@@ -25,7 +25,7 @@ pub use bindings::sampan::{
     controller0_2_0::logging::{Level, log},
 };
 
-/// Ends the call as a failure of the plugin, which refuses the write and counts towards a rollback. The server reports the last
+/// Ends the call as a failure of the plugin, which refuses the write and may count towards a rollback. The server reports the last
 /// logged error as the cause.
 pub fn fail(cause: &str) -> ! {
     log(Level::Error, cause);

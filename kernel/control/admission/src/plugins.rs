@@ -8,6 +8,7 @@ use super::{
 };
 use sampan_admission_plugins::{self as contract, AdmissionCall, AdmissionPlugin, AdmissionResponse};
 use sampan_api::{ApiError, Object, Reason, plugin::World};
+use sampan_auth::authorization::is_admin;
 use sampan_plugin_host::{DifferingDecision, Instances, RequestPlugins, RequestWorld, Slot, Slots, computing};
 use sampan_sandbox::{CallError, Loaded};
 
@@ -144,7 +145,11 @@ pub fn ask(
         let context = context(&plugin.member().name, &plugin.member().loaded, review);
         plugin.call(|instance| instance.0.review(call, given, context))
     };
-    let answer = plugins.answer(slot, ask, |active, shadow| DifferingDecision {
+    // The last good policy may be laxer, so only a user who could roll back by a command can do so by failures. Controllers write
+    // what any user's template says.
+    let request = review.request;
+    let may_roll_back = || !request.dry_run && !request.by_controller && is_admin(request.who, review.state);
+    let answer = plugins.answer(slot, may_roll_back, ask, |active, shadow| DifferingDecision {
         resource: given.resource.clone(),
         namespace: given.namespace.clone(),
         name: given.name.clone(),

@@ -74,7 +74,7 @@ impl ConversionPlugins {
                 ..DifferingDecision::default()
             }
         };
-        self.answer(slot, ask, describe)
+        self.answer(slot, || true, ask, describe)
             .map_err(|error| ConversionError(error.to_string()))?
     }
 }

@@ -222,10 +222,12 @@ impl<P: RequestWorld> RequestPlugins<P> {
     }
 
     /// Returns the answer of a slot's active plugin, which `ask` gets, or `None` if there is none. The leader also asks the
-    /// shadow, and keeps what `describe` makes of two answers that differ. Blocks.
+    /// shadow, and keeps what `describe` makes of two answers that differ. A failure of the active plugin counts towards its
+    /// rollback only if `may_roll_back` agrees. Blocks.
     pub fn answer<T: PartialEq>(
         &self,
         slot: &Slot<P>,
+        may_roll_back: impl FnOnce() -> bool,
         ask: impl Fn(Option<&Instances<P>>) -> Result<T, CallError>,
         describe: impl FnOnce(&Result<T, CallError>, &Result<T, CallError>) -> DifferingDecision,
     ) -> Result<T, CallError> {
@@ -243,7 +245,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
         if let (Err(error), Some(active)) = (&answer, &slot.active) {
             // Without a last good plugin the failing one stays active: a user who can make it fail must not be able to switch
             // it off.
-            self.failed(&active.member, error, slot.has_last_good);
+            self.failed(&active.member, error, slot.has_last_good && may_roll_back());
         }
         if let Some((shadow, term)) = slot
             .shadow

@@ -1,7 +1,7 @@
 //! Plugins of the world `admission`.
 use super::assert_refused;
-use crate::test_server::{TestServer, config_map, pod_on, written};
-use sampan_api::rpc::{self, plugins_client::PluginsClient};
+use crate::test_server::{Client, TestServer, config_map, pod_on, written};
+use sampan_api::rpc::{self, objects_client::ObjectsClient, plugins_client::PluginsClient};
 use serde_json::{Value, json};
 
 pub fn named(name: &str) -> rpc::PluginRequest {
@@ -103,8 +103,22 @@ async fn a_plugin_decides_is_shadowed_and_outlasts_a_restart() {
     server.stop().await;
 }
 
+/// Returns the client of a user who may only create ConfigMaps.
+async fn writer(server: &TestServer) -> Client {
+    let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "ann"},
+        "rules": [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["create"]}]});
+    let binding = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
+        "metadata": {"name": "ann"}, "subjects": [{"kind": "User", "name": "ann"}],
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "ann"}});
+    for object in [role, binding] {
+        server.objects().create(object).await.unwrap();
+    }
+    let pair = server.server().authority().issue_client("ann", "devs").unwrap();
+    Client(ObjectsClient::new(server.channel(Some(&pair))))
+}
+
 #[tokio::test]
-async fn a_failure_refuses_the_write_and_rolls_back_only_to_another_plugin() {
+async fn a_failure_refuses_the_write_and_only_an_administrator_rolls_back_to_another_plugin() {
     let server = TestServer::start().await;
     let mut client = server.objects();
     load(&server, "hostile", None).await;
@@ -122,6 +136,17 @@ async fn a_failure_refuses_the_write_and_rolls_back_only_to_another_plugin() {
     load(&server, "good", Some(json!({}))).await;
     activate(&server, "good").await;
     activate(&server, "hostile").await;
+    let mut writer = writer(&server).await;
+    let dry_run = rpc::CreateRequest {
+        json: config_map("trap", "v").to_string().into(),
+        dry_run: true,
+        ..Default::default()
+    };
+    // These failures do not count, so the plugin still decides below.
+    for _ in 0..20 {
+        assert_refused(writer.create(config_map("trap", "v")).await, "trapped");
+        assert_refused(client.0.create(dry_run.clone()).await.map_err(Into::into), "trapped");
+    }
     for _ in 0..3 {
         assert_refused(
             client.create(config_map("trap", "v")).await,
