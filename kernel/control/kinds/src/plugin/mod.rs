@@ -151,6 +151,12 @@ fn check_source(spec: &PluginSpec, state: &Snapshot, causes: &mut Causes) {
     }
 }
 
+/// Returns why a plugin of this world cannot use one of these grants to write.
+pub fn wrong_write_grant<'a>(world: World, grants: impl IntoIterator<Item = &'a String>) -> Option<String> {
+    let grant = grants.into_iter().find(|grant| grant.starts_with("write:"))?;
+    (world == World::Admission).then(|| format!("\"{grant}\" cannot be granted: an admission plugin can only read"))
+}
+
 /// Validates a Plugin object: it must name an image or uploaded bytes. A controller without grants gets the default ones if it is
 /// new or has an image, since an empty list stands for everything.
 ///
@@ -169,6 +175,15 @@ fn admit(request: &Request<'_>, object: &mut Document) -> Result<(), ApiError> {
     let mut causes = Causes::default();
     check_source(&spec, state, &mut causes);
     if let Some(wrong) = spec.wrong_grant() {
+        causes.add("spec.grants", wrong);
+    }
+    // Earlier builds have stored such grants, and these objects must stay writable.
+    let is_stored = |grant: &str| {
+        request
+            .stored
+            .is_some_and(|stored| stored["spec"]["grants"].strings().any(|known| known == grant))
+    };
+    if let Some(wrong) = wrong_write_grant(spec.world, spec.grants.iter().filter(|grant| !is_stored(grant))) {
         causes.add("spec.grants", wrong);
     }
     if spec.world == World::Controller && spec.grants.is_empty() {

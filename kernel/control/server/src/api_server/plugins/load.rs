@@ -12,7 +12,7 @@ use sampan_api::{
     plugin::{self, Mode, PluginSpec, PluginStatus, World, access::check_grant},
     rpc,
 };
-use sampan_kinds::plugin::{require_grants, require_in_world};
+use sampan_kinds::plugin::{require_grants, require_in_world, wrong_write_grant};
 use sampan_plugin_host::modes::active_condition;
 use sampan_sandbox::{Description, LoadError};
 use sampan_state::features::{self, Feature};
@@ -350,8 +350,8 @@ impl Plugins {
         } else {
             spec.grants = grants::granted(name, loaded.access_request(), &spec.grants)?;
         }
-        if world == World::Admission && spec.grants.iter().any(|grant| grant.starts_with("write:")) {
-            return Err(invalid(name, "grants", "an admission plugin can only read"));
+        if let Some(wrong) = wrong_write_grant(world, &spec.grants) {
+            return Err(invalid(name, "grants", wrong));
         }
         require_grants(&state, &spec.grants)?;
         if spec.slot.is_empty() {

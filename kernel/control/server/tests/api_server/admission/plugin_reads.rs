@@ -199,5 +199,8 @@ async fn a_load_needs_the_level_and_consent_to_secrets() {
     let early = json!({"at-start": "kinds"});
     assert_refused(load(&server, "a", early, &[]).await, "only in mutate and validate");
     load(&server, "a", secrets, &["read:secrets"]).await.unwrap();
+    let (mut client, patch) = (server.objects(), json!({"spec": {"grants": ["write:pods"]}}));
+    let patched = client.patch(plugin::RESOURCE, "a", rpc::PatchType::Merge, patch).await;
+    assert_refused(patched, "can only read");
     server.stop().await;
 }
