@@ -47,6 +47,11 @@ pub fn validate(payload: &[u8], host_call: fn(&str, &str, &str, &[u8]) -> CallRe
             "list_resources_all",
             json!({"api_version": "v1", "kind": "Secret"}),
         )?,
+        "twin" => {
+            let query = json!({"api_version": "v1", "kind": "ConfigMap", "field_selector": "metadata.name=twin"});
+            let list: Value = serde_json::from_slice(&ask("kubernetes", "list_resources_all", query)?)?;
+            format!("{} other", list["items"].as_array().map_or(0, Vec::len)).into_bytes()
+        }
         _ => {
             let query = json!({"api_version": "v1", "kind": "Namespace", "name": request.namespace});
             let namespace: Value = serde_json::from_slice(&ask("kubernetes", "get_resource", query)?)?;

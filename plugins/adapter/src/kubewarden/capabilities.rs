@@ -1,5 +1,5 @@
 //! Kubewarden's host capabilities: the log, and reads of the cluster, which the server checks against the plugin's grants.
-use crate::host::{Level, cluster, fail, log};
+use crate::host::{Level, cluster, fail, log, review};
 use serde_json::{Value, json};
 use std::cell::Cell;
 
@@ -67,6 +67,17 @@ fn log_event(event: Value) {
     log(level, &line);
 }
 
+/// An audit presents a stored object as a creation, which a policy would find in conflict with the stored one.
+fn without_audited(mut objects: Vec<String>) -> Vec<String> {
+    let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_default();
+    if review::is_audit()
+        && let Some(uid) = parse(&review::admission_request())["object"]["metadata"]["uid"].as_str()
+    {
+        objects.retain(|json| !json.contains(uid) || parse(json)["metadata"]["uid"] != uid);
+    }
+    objects
+}
+
 fn read(operation: &str, payload: &Value) -> Result<String, String> {
     let text = |name: &str| payload[name].as_str().unwrap_or_default().to_owned();
     let kind = cluster::Kind {
@@ -88,7 +99,7 @@ fn read(operation: &str, payload: &Value) -> Result<String, String> {
                 label_selector: text("label_selector"),
                 field_selector: text("field_selector"),
             };
-            let items = cluster::list(&kind, &query)?.join(",");
+            let items = without_audited(cluster::list(&kind, &query)?).join(",");
             let (version, list) = (json!(kind.api_version), json!(kind.kind + "List"));
             Ok(format!(
                 r#"{{"apiVersion":{version},"kind":{list},"metadata":{{}},"items":[{items}]}}"#

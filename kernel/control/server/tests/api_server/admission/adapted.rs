@@ -1,6 +1,7 @@
 //! Policies for Kubewarden and OPA as plugins. Each module takes seconds to compile, so a test configures one in several ways.
 use super::{
     assert_refused, namespace,
+    plugin_audit::audit,
     plugins::{activate, named, until_active},
     rules, with, within,
 };
@@ -19,7 +20,7 @@ use std::{fs, sync::Arc, time::Duration};
 fn annotated(file: &str, more: Value) -> Vec<u8> {
     let built = harness::guests::build("tests/kubewarden-policy", "wasm32-wasip1", &[]);
     let metadata = json!({"protocolVersion": "v1", "mutating": true, "rules": rules(&["CREATE"], &["configmaps"]),
-        "contextAwareResources": [{"apiVersion": "v1", "kind": "Namespace"}]});
+        "contextAwareResources": [{"apiVersion": "v1", "kind": "Namespace"}, {"apiVersion": "v1", "kind": "ConfigMap"}]});
     let section = format!("\x16io.kubewarden.metadata{}", with(metadata, more));
     let header = vec![0, section.len() as u8 | 0x80, (section.len() >> 7) as u8];
     [fs::read(built.join(file)).unwrap(), header, section.into_bytes()].concat()
@@ -73,8 +74,13 @@ async fn a_kubewarden_policy_reads_mutates_and_starts_each_call_afresh() {
         }
         let config = json!({"settings": {"label": "team"}, "hostCapabilities": []});
         load(&server, "teams", &policy, config.clone()).await.unwrap();
-        activate(&server, "teams").await;
         client.create(namespace("shop", json!({"team": "red"}))).await.unwrap();
+        for namespace in ["default", "shop"] {
+            client.create(within(namespace, config_map("twin", "v"))).await.unwrap();
+        }
+        let (findings, _) = audit(server.admin(), "teams", "shop").await.unwrap();
+        assert_eq!(findings, ["twin denied 1 other"]);
+        activate(&server, "teams").await;
         let created = client.create(within("shop", config_map("a", "v"))).await.unwrap();
         assert_eq!(written(&created)["metadata"]["labels"]["team"], "red");
         client.create(pod_on("unreviewed", "")).await.unwrap();

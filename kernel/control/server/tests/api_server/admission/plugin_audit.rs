@@ -15,7 +15,7 @@ use serde_json::json;
 use tonic::transport::Channel;
 
 /// Returns the findings as lines, and the last piece.
-async fn audit(channel: Channel, name: &str, namespace: &str) -> Result<(Vec<String>, PluginAuditPiece), ApiError> {
+pub async fn audit(channel: Channel, name: &str, namespace: &str) -> Result<(Vec<String>, PluginAuditPiece), ApiError> {
     let request = PluginAuditRequest {
         name: name.to_owned(),
         namespace: namespace.to_owned(),
