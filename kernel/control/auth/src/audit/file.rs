@@ -67,7 +67,7 @@ impl AuditLog {
         let policy = config.policy.take();
         let (queue, lines) = Queue::open();
         let status = AuditStatus::default();
-        let problem = status.0.clone();
+        let problem = status.clone();
         let writer = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
             let mut has_failed = false;
             for (line, _permit) in lines {
@@ -80,9 +80,11 @@ impl AuditLog {
                 }
                 has_failed = result.is_err();
                 let path = config.path.display();
-                *problem.lock() = result
-                    .err()
-                    .map(|error| format!("cannot write the audit log {path}: {error}"));
+                problem.set(
+                    result
+                        .err()
+                        .map(|error| format!("cannot write the audit log {path}: {error}")),
+                );
             }
         })?;
         Ok(AuditLog {

@@ -1,10 +1,13 @@
 //! Reports in `status.auditProblem` of a server's Member why its audit log cannot be written.
-use parking_lot::Mutex;
 use sampan_api::{Operation, Write};
 use sampan_replica::{ReplicaHandle, peers};
-use sampan_state::features::{self, Feature};
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
 use serde_json::json;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// Time between two reports, so that a disk that fails now and then causes few writes.
@@ -12,29 +15,43 @@ const INTERVAL: Duration = Duration::from_secs(3);
 
 /// Why the last line was not written.
 #[derive(Clone, Default)]
-pub struct AuditStatus(pub(super) Arc<Mutex<Option<String>>>);
+pub struct AuditStatus(watch::Sender<Option<String>>);
 
 impl AuditStatus {
-    /// Runs until the server closes. A server without an audit log needs it too, to remove an earlier problem.
-    pub async fn report(self, replica: ReplicaHandle, closing: CancellationToken) {
-        while closing
-            .run_until_cancelled(tokio::time::sleep(INTERVAL))
-            .await
-            .is_some()
-        {
-            let Some(write) = self.update(&replica) else { continue };
-            if let Some(Err(error)) = closing.run_until_cancelled(replica.commit_one(write.into())).await {
-                tracing::debug!(%error, "cannot report the state of the audit log now");
-            }
+    pub(super) fn set(&self, problem: Option<String>) {
+        if *self.0.borrow() != problem {
+            self.0.send_replace(problem);
         }
     }
 
-    fn update(&self, replica: &ReplicaHandle) -> Option<Write> {
-        let (state, problem) = (replica.snapshot(), self.0.lock().clone());
-        let (key, member) = peers::member(&state, replica.status().member)?;
+    /// Runs until the server closes. A server without an audit log needs it too, to remove an earlier problem.
+    pub async fn report(self, replica: ReplicaHandle, closing: CancellationToken) {
+        let mut problem = self.0.subscribe();
+        let reporting = async {
+            loop {
+                let state = replica.snapshot();
+                if let Some(write) = self.update(&state, replica.status().member) {
+                    drop(state);
+                    if let Err(error) = replica.commit_one(write.into()).await {
+                        tracing::debug!(%error, "cannot report the state of the audit log now");
+                    }
+                } else {
+                    tokio::select! {
+                        _ = problem.changed() => {}
+                        () = replica.changed_since(state, &[peers::RESOURCE, features::RESOURCE]) => {}
+                    }
+                }
+                tokio::time::sleep(INTERVAL).await;
+            }
+        };
+        closing.run_until_cancelled(reporting).await;
+    }
+
+    fn update(&self, state: &Snapshot, member: u64) -> Option<Write> {
+        let ((key, member), problem) = (peers::member(state, member)?, self.0.borrow().clone());
         let has_changed = member.field_value("status")["auditProblem"].as_str() != problem.as_deref();
         // Servers below the level of that feature do not know the field.
-        (has_changed && features::enabled(&state, Feature::Keys)).then(|| {
+        (has_changed && features::enabled(state, Feature::Keys)).then(|| {
             Write::new(
                 key,
                 Operation::MergeStatus(json!({"status": {"auditProblem": problem}})),
