@@ -39,6 +39,8 @@ pub struct Group {
     machines: Vec<Machine>,
     /// The build of machines that are added later.
     build: Build,
+    /// The compiler of servers that start later.
+    pub compiler: sampan_sandbox::Compiler,
     /// The address ranges with which the cluster is created.
     ranges: Option<ClusterRanges>,
     home: tempfile::TempDir,
@@ -71,6 +73,7 @@ impl Group {
         let mut group = Group {
             machines: Vec::new(),
             build,
+            compiler: crate::compiler(),
             ranges,
             home,
             admin: Default::default(),
@@ -112,12 +115,11 @@ impl Group {
 
     async fn try_start(&self, number: usize, enrolled: Option<Enrolled>, alone: bool) -> Result<Server, StartError> {
         let machine = &self.machines[number];
-        let cache = self.home.path().join("cache");
-        let mut config = ServerConfig::new(machine.dir.join("server"), cache, machine.listen);
+        let mut config = ServerConfig::new(machine.dir.join("server"), self.cache(), machine.listen);
         config.name = format!("s{number}");
         config.ranges = self.ranges.filter(|_| enrolled.is_none());
         config.enrolled = enrolled;
-        config.compiler = crate::compiler();
+        config.compiler = self.compiler.clone();
         config.node_worlds = sampan_node_plugins::WORLDS;
         config.alone = alone;
         config.build = machine.build.clone();
@@ -262,6 +264,11 @@ impl Group {
         let started = self.try_start(number, enrolled, false).await;
         self.machines[number].server = Some(started.map_err(|error| error.to_string())?);
         Ok(())
+    }
+
+    /// Returns the directory of compiled code, which all machines share.
+    pub fn cache(&self) -> PathBuf {
+        self.home.path().join("cache")
     }
 
     /// Returns the directory of a machine.

@@ -1,4 +1,5 @@
 //! Tests of groups of servers.
+mod admission;
 mod keys;
 mod leader_connection;
 mod members;
