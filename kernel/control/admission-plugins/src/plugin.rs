@@ -1,9 +1,13 @@
 //! Calls an instance of a plugin, and checks its answers.
-use crate::{Context, Request, imports::Imports, world::AdmissionWorld};
+use crate::{Context, Request, declaration::CLUSTER, imports::Imports, world::AdmissionWorld};
 use sampan_sandbox::{CallError, Loaded, bounded, instance::Instance};
 use serde_json::Value;
+use std::time::Duration;
 
 const MAX_WARNINGS: usize = 16;
+
+/// The processor time for a review by a plugin that can read the cluster, since its work grows with the cluster.
+const READER_DEADLINE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdmissionCall {
@@ -29,7 +33,11 @@ impl AdmissionPlugin {
     /// # Errors
     /// If the instance does not start, or the plugin is of another world.
     pub fn new(loaded: &Loaded) -> Result<Self, CallError> {
-        loaded.instance().map(AdmissionPlugin)
+        let mut plugin = AdmissionPlugin(loaded.instance()?);
+        if loaded.imports(CLUSTER) {
+            plugin.0.guarded.limits.deadline = READER_DEADLINE;
+        }
+        Ok(plugin)
     }
 
     /// Has the thread of a long call run `hook` every few milliseconds.

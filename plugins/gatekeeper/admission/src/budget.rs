@@ -14,17 +14,28 @@ use std::{
     time::Duration,
 };
 
-/// Units of work for one request. A unit is about a nanosecond, of the 200 ms that a call has.
-const LIMIT: u64 = 100_000_000;
+/// The work for one request in milliseconds, of the 3 s that a call has.
+pub const DEFAULT_MILLIS: u64 = 1000;
+pub const MAX_MILLIS: u64 = 2500;
+
+/// Units of work. A unit is about a nanosecond.
 const STEP: u64 = 100;
 const ALLOCATION: u64 = 100;
 
+/// Limit of the allocated blocks by their [`weight`], within the 256 MiB of an instance. A list of 32 MiB arrives unchecked.
+const MAX_HELD: u64 = 192 << 20;
+
 thread_local! {
+    static LIMIT: Cell<u64> = const { Cell::new(0) };
     static SPENT: Cell<u64> = const { Cell::new(0) };
+    static HELD: Cell<u64> = const { Cell::new(0) };
+    static WAS_FULL: Cell<bool> = const { Cell::new(false) };
 }
 
-pub fn reset() {
+pub fn reset(millis: u64) {
+    LIMIT.set(millis * 1_000_000);
     SPENT.set(0);
+    WAS_FULL.set(false);
 }
 
 pub fn charge(units: u64) {
@@ -32,12 +43,21 @@ pub fn charge(units: u64) {
 }
 
 pub fn is_spent() -> bool {
-    SPENT.get() > LIMIT
+    SPENT.get() > LIMIT.get()
+}
+
+/// Returns whether this request has reached the limit of memory, which also spends the budget.
+pub fn was_full() -> bool {
+    WAS_FULL.get()
 }
 
 pub fn check() -> Result<(), String> {
+    if was_full() {
+        return Err("the plugin's budget of memory is spent: let the templates read or build less".to_owned());
+    }
     if is_spent() {
-        return Err("the request's budget of work is spent: try again, or narrow the constraints".to_owned());
+        let advice = "try again, narrow the constraints, or raise budgetMillis in the plugin's config";
+        return Err(format!("the request's budget of work is spent: {advice}"));
     }
     Ok(())
 }
@@ -58,23 +78,32 @@ impl TimeSource for Meter {
     /// The time stands still until the budget is spent.
     fn now(&self) -> Option<Duration> {
         charge(STEP);
-        Some(Duration::from_nanos(SPENT.get().saturating_sub(LIMIT)))
+        Some(Duration::from_nanos(SPENT.get().saturating_sub(LIMIT.get())))
     }
+}
+
+/// Returns the bytes of a block with its header. A large one counts more: it misses the processor's caches, and leaves gaps as it grows.
+fn weight(layout: Layout) -> u64 {
+    let bytes = layout.size() as u64;
+    if bytes < 64 << 10 { bytes + 8 } else { 4 * bytes }
 }
 
 #[global_allocator]
 static ALLOCATOR: Meter = Meter;
 
-// SAFETY: each call goes to `System` unchanged, and `charge` neither allocates nor panics.
+// SAFETY: each call goes to `System` unchanged, and the counting neither allocates nor panics.
 unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let bytes = layout.size() as u64;
-        // Large blocks miss the processor's caches, and make the memory grow.
-        charge(ALLOCATION + if bytes < 64 << 10 { bytes } else { 3 * bytes });
+        charge(ALLOCATION + weight(layout));
+        HELD.set(HELD.get() + weight(layout));
+        if HELD.get() > MAX_HELD && !WAS_FULL.replace(true) {
+            charge(LIMIT.get());
+        }
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        HELD.set(HELD.get().saturating_sub(weight(layout)));
         unsafe { System.dealloc(pointer, layout) }
     }
 }

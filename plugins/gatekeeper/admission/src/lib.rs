@@ -15,6 +15,7 @@ mod template;
 mod undefined;
 mod walk;
 
+use budget::{DEFAULT_MILLIS, MAX_MILLIS};
 use config::Config;
 use enforce::Enforcer;
 use sampan_sdk::admission::{Admission, Description, Operation, Request, Rule, Verdict, description};
@@ -40,11 +41,24 @@ const RESOURCES: [&str; 13] = [
 const IGNORE_LABEL: &str = "admission.gatekeeper.sh/ignore";
 
 #[derive(Default)]
-pub struct Gatekeeper(RefCell<Enforcer>);
+pub struct Gatekeeper {
+    enforcer: RefCell<Enforcer>,
+    budget_millis: Option<u64>,
+}
 
 impl Admission for Gatekeeper {
     fn describe() -> Description {
         description("gatekeeper", env!("CARGO_PKG_VERSION"), env!("CARGO_PKG_DESCRIPTION"))
+    }
+
+    fn configure(&mut self, config: &serde_json::Value) -> Result<(), String> {
+        sampan_sdk::check_keys(config, &["budgetMillis"])?;
+        if let Some(given) = config.get("budgetMillis") {
+            let millis = given.as_u64().filter(|millis| (1..=MAX_MILLIS).contains(millis));
+            self.budget_millis =
+                Some(millis.ok_or_else(|| format!("budgetMillis must be a number from 1 to {MAX_MILLIS}"))?);
+        }
+        Ok(())
     }
 
     fn rules(&self) -> Vec<Rule> {
@@ -65,12 +79,16 @@ impl Admission for Gatekeeper {
     }
 
     fn validate(&self, request: &Request) -> Verdict {
-        budget::reset();
+        budget::reset(self.budget_millis.unwrap_or(DEFAULT_MILLIS));
         let verdict = if is_own(request) {
             check_own(request)
         } else {
-            check_ignore_label(request).and_then(|()| self.0.borrow_mut().review())
+            check_ignore_label(request).and_then(|()| self.enforcer.borrow_mut().review())
         };
+        if budget::was_full() {
+            // A full cache would also fail the requests that do not need it.
+            self.enforcer.take();
+        }
         verdict.unwrap_or_else(Verdict::deny)
     }
 }

@@ -75,7 +75,11 @@ fn creation(object: &Value, mut objects: Vec<Value>) -> FakeReview {
 
 /// A test has one instance, so each review also shows that its caches follow the cluster.
 fn review_of(resource: &str, fake: FakeReview) -> Verdict {
-    thread_local!(static PLUGIN: Gatekeeper = Gatekeeper::default());
+    thread_local!(static PLUGIN: Gatekeeper = {
+        let mut plugin = Gatekeeper::default();
+        plugin.configure(&json!({"budgetMillis": 20})).unwrap();
+        plugin
+    });
     let request = Request::creating(resource, fake.request["object"].clone());
     fake.install();
     PLUGIN.with(|plugin| plugin.validate(&request))
@@ -317,4 +321,25 @@ fn misspelled_kinds_get_warnings_and_no_constraint_blocks_an_installation() {
     assert_eq!(verdict.warnings.len(), 2);
     let own = object("v1", "Namespace", "", "gatekeeper-system", json!({}));
     assert_eq!(review_of("namespaces", creation(&own, objects)), Verdict::allow());
+}
+
+#[test]
+fn the_default_budget_covers_thousands_of_objects_and_ends_before_the_memory() {
+    let plugin = Gatekeeper::default();
+    let denial = |body: &str, others: Vec<Value>| {
+        creation(&pod(), [policy("A", rule(body), json!({})), others].concat()).install();
+        plugin
+            .validate(&Request::creating("pods", pod()))
+            .denial
+            .unwrap_or_default()
+    };
+    let large = denial(
+        "n := numbers.range(1, 100000); msg := [array.concat(n, n) | n[_]]",
+        Vec::new(),
+    );
+    assert!(large.contains("budget of memory"), "{large}");
+    let service = |name: String| object("v1", "Service", "shop", &name, json!({"selector": {"app": name}}));
+    let services = (0..5000).map(|number| service(format!("web-{number}")));
+    let same = "data.inventory.namespace[_].v1.Service[msg].spec.selector == input.review.object.metadata.labels";
+    assert_eq!(denial(same, services.collect()), "[a] web-1");
 }
