@@ -2,6 +2,7 @@
 pub mod component;
 pub mod figures;
 mod harness;
+pub mod package;
 pub mod project;
 pub mod replay;
 pub mod test_command;

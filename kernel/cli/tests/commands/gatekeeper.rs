@@ -24,10 +24,8 @@ fn templates_and_constraints_are_enforced_after_one_command() {
         return;
     }
     let server = TestServer::new();
-    server.ok(&format!(
-        "plugin install {}/gatekeeper --timeout 5m",
-        paths::guests().display()
-    ));
+    let install = format!("plugin install {}/gatekeeper --timeout 5m", paths::guests().display());
+    server.ok(&install);
     let apply = |text: &str| format!("apply -f {}", server.file("object.yaml", text));
     let create_template = |name: &str, text: &str| {
         server.ok(&apply(text));
@@ -69,4 +67,15 @@ fn templates_and_constraints_are_enforced_after_one_command() {
     server.ok("delete constrainttemplate endless needslabel");
     server.ok("create namespace shop");
     server.until("get crd -o name", |out| !out.contains(".constraints."));
+
+    let spec = || server.ok("get plugin gatekeeper -o jsonpath={.spec}");
+    assert!(spec().contains(r#""read:*""#));
+    let patch = server.file(
+        "patch.yaml",
+        "spec: {grants: ['read:services'], config: {budgetMillis: 77}}",
+    );
+    server.ok(&format!("patch plugin gatekeeper --type merge --patch-file {patch}"));
+    server.ok(&install);
+    let kept = spec();
+    assert!(!kept.contains(r#""read:*""#) && kept.contains("budgetMillis"), "{kept}");
 }

@@ -74,8 +74,11 @@ impl Admission for Gatekeeper {
         }]
     }
 
+    /// `gatekeeper.grants` has the grant for the inventory, so that an operator can withdraw it.
     fn reads(&self) -> Vec<String> {
-        vec!["*".to_owned()]
+        ["config", "constraints", "syncset", "templates"]
+            .map(|group| format!("*.{group}.gatekeeper.sh"))
+            .into()
     }
 
     fn validate(&self, request: &Request) -> Verdict {

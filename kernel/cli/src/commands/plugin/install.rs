@@ -1,14 +1,15 @@
 //! `plugin install`: applies the `manifests.yaml` of a directory, and activates each of its `.wasm` files.
-use super::{ActivationArgs, LoadArgs, WriteArgs, load};
+//!
+//! A new plugin also gets the grants in its file `NAME.grants`. An installed one keeps its grants and its config.
+use super::{ActivationArgs, LoadArgs, WriteArgs, load, registry::name_of};
 use crate::commands::apply::write_each;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use sampan_api::{Key, plugin};
+use sampan_authoring::package;
 use sampan_manifests::manifest::Files;
 use sampan_session::{Session, WriteOptions};
-use std::{
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
-};
+use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -22,11 +23,7 @@ pub struct InstallArgs {
 }
 
 pub async fn run(args: InstallArgs, session: &Session) -> Result<()> {
-    let directory = if args.name.contains('/') {
-        built(Path::new(&args.name))?
-    } else {
-        packaged(&args.name)?
-    };
+    let directory = package::directory(&args.name)?;
     let entries = directory
         .read_dir()
         .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
@@ -43,7 +40,20 @@ pub async fn run(args: InstallArgs, session: &Session) -> Result<()> {
     })
     .await?;
     for file in components {
+        let name = name_of(&file.file_stem().unwrap_or_default().to_string_lossy());
+        let (grant, plugin_config) = match session.find(&Key::new(plugin::RESOURCE, "", &name)).await? {
+            Some(installed) => (
+                Vec::new(),
+                installed.value["spec"]
+                    .get("config")
+                    .filter(|config| config.is_object())
+                    .map(ToString::to_string),
+            ),
+            None => (package::first_grants(&file)?, None),
+        };
         let plugin = LoadArgs {
+            grant,
+            plugin_config,
             file,
             replace: true,
             activate: true,
@@ -53,32 +63,4 @@ pub async fn run(args: InstallArgs, session: &Session) -> Result<()> {
         load(plugin, session).await.context("the installation is incomplete")?;
     }
     Ok(())
-}
-
-/// The Debian package and the tarball have `share` beside `bin`.
-fn packaged(name: &str) -> Result<PathBuf> {
-    let binary = std::env::current_exe().context("cannot find this program's file")?;
-    let all = binary
-        .ancestors()
-        .nth(2)
-        .unwrap_or(Path::new("/"))
-        .join("share/sampan/plugins");
-    ensure!(
-        all.join(name).is_dir(),
-        "{} has no plugin \"{name}\": in a clone, name its directory, as in `sampan plugin install plugins/gatekeeper`",
-        all.display()
-    );
-    Ok(all.join(name))
-}
-
-/// Returns the directory that the script `build` prints, or without a script the given one.
-fn built(directory: &Path) -> Result<PathBuf> {
-    let script = directory.join("build");
-    if !script.is_file() {
-        return Ok(directory.to_owned());
-    }
-    let output = Command::new(&script).stderr(Stdio::inherit()).output();
-    let output = output.with_context(|| format!("cannot run {}", script.display()))?;
-    ensure!(output.status.success(), "{} failed: see above", script.display());
-    Ok(String::from_utf8_lossy(&output.stdout).trim_end().into())
 }

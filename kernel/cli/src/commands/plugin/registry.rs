@@ -58,7 +58,6 @@ pub async fn push(args: PushArgs) -> Result<()> {
 /// # Errors
 /// If the file or the credentials cannot be read, or the image's name is invalid.
 pub async fn upload_of(file: &Path) -> Result<(PluginHeader, Vec<u8>)> {
-    let name_of = |stem: &str| stem.replace('_', "-").to_lowercase();
     let Some(image) = file.to_str().and_then(|text| text.strip_prefix(SCHEME)) else {
         let header = PluginHeader {
             name: name_of(&file.file_stem().unwrap_or_default().to_string_lossy()),
@@ -75,4 +74,9 @@ pub async fn upload_of(file: &Path) -> Result<(PluginHeader, Vec<u8>)> {
         ..PluginHeader::default()
     };
     Ok((header, Vec::new()))
+}
+
+/// Returns the default name of a plugin, from the stem of its file or the end of its repository.
+pub fn name_of(stem: &str) -> String {
+    stem.replace('_', "-").to_lowercase()
 }
