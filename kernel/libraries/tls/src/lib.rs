@@ -39,6 +39,6 @@ pub use renewal::{RenewalError, RenewalRequests, Renewer, keep_fresh, renewer};
 pub use request::Request;
 pub use revocation::{Lineage, Revocation, Revocations};
 pub use socket::Socket;
-pub use trusting::{authorities_in, machine_authorities, trusting};
+pub use trusting::{AlternativeName, authorities_in, machine_authorities, trusting, trusting_names};
 pub use unverified::unverified;
 pub use verify_error::{CertificateRejected, RejectReason, alert, is_issuer_refused, origin, refused};

@@ -11,7 +11,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject};
 use std::sync::Arc;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// Returns the certificates of a PEM text, up to the first that is damaged.
 pub fn authorities_in(pem: &[u8]) -> Vec<CertificateDer<'static>> {
@@ -30,11 +30,48 @@ pub fn machine_authorities() -> Vec<CertificateDer<'static>> {
 /// # Errors
 /// If the TLS library supports no protocol version.
 pub fn trusting(authorities: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Error> {
+    trusting_names(authorities, Vec::new())
+}
+
+/// A subject alternative name of a certificate.
+#[derive(Debug)]
+pub enum AlternativeName {
+    Dns(String),
+    Uri(String),
+}
+
+impl AlternativeName {
+    fn is_in(&self, certificate: &[u8], parsed: &ParsedCertificate<'_>) -> bool {
+        let literal = match self {
+            AlternativeName::Dns(name) => match ServerName::try_from(name.as_str()) {
+                Ok(name) => return verify_server_name(parsed, &name).is_ok(),
+                // A wildcard matches only itself.
+                Err(_) => GeneralName::DNSName(name),
+            },
+            AlternativeName::Uri(uri) => GeneralName::URI(uri),
+        };
+        let Ok((_, certificate)) = X509Certificate::from_der(certificate) else {
+            return false;
+        };
+        let names = certificate.subject_alternative_name().ok().flatten();
+        names.is_some_and(|names| names.value.general_names.contains(&literal))
+    }
+}
+
+/// Like [`trusting`]. If there are `names`, the certificate needs one of them in place of the server's name.
+///
+/// # Errors
+/// As [`trusting`].
+pub fn trusting_names(
+    authorities: Vec<CertificateDer<'static>>,
+    names: Vec<AlternativeName>,
+) -> Result<ClientConfig, Error> {
     let (provider, mut roots) = (provider(), RootCertStore::empty());
     roots.add_parsable_certificates(authorities.iter().cloned());
     let verifier = Verifier {
         roots,
         authorities,
+        names,
         algorithms: provider.signature_verification_algorithms,
     };
     Ok(ClientConfig::builder_with_provider(provider)
@@ -48,6 +85,7 @@ pub fn trusting(authorities: Vec<CertificateDer<'static>>) -> Result<ClientConfi
 struct Verifier {
     roots: RootCertStore,
     authorities: Vec<CertificateDer<'static>>,
+    names: Vec<AlternativeName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -83,7 +121,11 @@ impl ServerCertVerifier for Verifier {
         } else {
             verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)?;
         }
-        verify_server_name(&parsed, name)?;
+        if self.names.is_empty() {
+            verify_server_name(&parsed, name)?;
+        } else if !self.names.iter().any(|name| name.is_in(own, &parsed)) {
+            return Err(CertificateError::NotValidForName.into());
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -131,6 +173,7 @@ mod tests {
         let verifier = Verifier {
             roots: RootCertStore::empty(),
             authorities: vec![good.clone(), old.clone(), early.clone(), client.clone()],
+            names: Vec::new(),
             algorithms: provider().signature_verification_algorithms,
         };
         let accepts = |own: &CertificateDer<'_>, name: &'static str| {
