@@ -12,7 +12,7 @@ pub struct UnsupportedKind {
     pub instead: &'static str,
 }
 
-const INGRESS: &str = "use an Ingress, or install the CustomResourceDefinitions of the Gateway API and a controller";
+const INGRESS: &str = "use an Ingress, or install the CustomResourceDefinitions of the Gateway API";
 
 const SNAPSHOTTER: &str =
     "storage plugins need none; for a CSI driver, install the CustomResourceDefinitions of its snapshot controller";
