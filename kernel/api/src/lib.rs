@@ -12,6 +12,7 @@ pub mod error;
 pub mod fields;
 pub mod image;
 pub mod ingress_annotations;
+pub mod ingress_references;
 pub mod json;
 pub mod key;
 pub mod kinds;

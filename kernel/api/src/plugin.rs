@@ -17,6 +17,9 @@ pub const DEFAULT_SCHEDULER: &str = "default-scheduler";
 /// Annotation of a scheduler. With the value `true`, it is not rolled back for leaving pods waiting.
 pub const HOLDS_PODS: &str = "sampan.dev/holds-pods";
 
+/// The export of ingress plugins with the contract 0.2.
+pub const INGRESS_POLICY: &str = "sampan:ingress/policy@0.2.0";
+
 /// The slot of IPAM plugins.
 pub const IPAM: &str = "ipam";
 

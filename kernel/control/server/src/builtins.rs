@@ -7,9 +7,10 @@ use crate::{cluster_object::Build, new_object};
 use bytes::Bytes;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
-    plugin::{self, BuiltinPlugin, Mode, PluginSpec, PluginStatus},
+    plugin::{self, BuiltinPlugin, Mode, PluginSpec, PluginStatus, World},
     time::Timestamp,
 };
+use sampan_kinds::agent_level::require_on_nodes;
 use sampan_plugin_host::{BUILTIN, DefaultPlugin, EventRecorder};
 use sampan_replica::{ReplicaHandle, leads, peers};
 use sampan_sandbox::{PluginEngine, Precompiled};
@@ -87,11 +88,18 @@ fn outdated(
                 let object = new_plugin(builtin, digest, mode_in(state, builtin))?;
                 Some(Plan::from(Write::new(key, Operation::Create(object))))
             }
+            Some(_) if builtin.world == World::Ingress && has_older_agents(state) => None,
             Some(stored) => newer(&key, &stored, builtin, digest),
         };
         outdated.extend(plan.map(|plan| (*builtin, plan)));
     }
     Ok(outdated)
+}
+
+/// Returns whether an agent could not load this build's ingress plugin. All nodes keep the stored one until then.
+fn has_older_agents(state: &Snapshot) -> bool {
+    let feature = Feature::IngressRoutes;
+    features::enabled(state, feature) && require_on_nodes(state, feature, "").is_err()
 }
 
 /// Returns the stored configuration of a plugin; null if it has none.
@@ -124,7 +132,9 @@ pub async fn keep(
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
+            let waits_for_agents = has_older_agents(&state);
             tokio::select! {
+                () = tokio::time::sleep(RETRY_DELAY), if waits_for_agents => {}
                 () = replica.changed_since(state, &[peers::RESOURCE, features::RESOURCE]) => {}
                 gone = leadership.changed() => if gone.is_err() { return },
             }
@@ -308,6 +318,25 @@ mod tests {
             (sampan_admission::POD_SECURITY_SLOT, true)
         );
         assert_eq!(declared("volume-shared").unwrap().grants, [plugin::mounts::NFS]);
+    }
+
+    #[test]
+    fn the_ingress_plugin_is_updated_once_no_agent_is_older() {
+        let builtins = ["ingress", "service"].map(|name| declared(name).unwrap());
+        for (agent, expected) in [("sampan://0.1.0+level.11", 1), ("sampan://0.4.0+level.12", 2)] {
+            let status = json!({"nodeInfo": {"containerRuntimeVersion": agent}});
+            let node = new_object("nodes", "n1").unwrap().with_field("status", &status);
+            let cluster = new_object(features::RESOURCE, &features::key().name).unwrap();
+            let cluster = cluster.with_field("status", &json!({"level": 12}));
+            let stored = builtins.map(|builtin| new_plugin(&builtin, "", Mode::Active).unwrap());
+            let mut state = Snapshot::default();
+            for object in [cluster, node].into_iter().chain(stored) {
+                let create = Write::new(object.key().unwrap(), Operation::Create(object));
+                state = state.after(&create.into(), 0).unwrap();
+            }
+            let digests = ["new".to_owned(), "new".to_owned()];
+            assert_eq!(plans(&state, &builtins, &digests).unwrap().len(), expected);
+        }
     }
 
     /// In a cluster of a build without `scheduler`, the active plugin stays active.

@@ -232,6 +232,10 @@ impl Loaded {
         self.declaration.details.as_ref()?.downcast_ref()
     }
 
+    pub fn implements(&self, policy: &str) -> bool {
+        self.contract.policy == policy
+    }
+
     pub fn imports(&self, interface: &str) -> bool {
         self.imports.iter().any(|name| name == interface)
     }

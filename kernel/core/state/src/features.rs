@@ -141,6 +141,8 @@ pub enum Feature {
     PluginLogging,
     /// The admission contract 0.2, and grants for a group. A server of level 11 cannot load such a plugin, or allows it nothing.
     PluginReads,
+    /// The ingress contract 0.2. A server or an agent of level 11 cannot load such a plugin.
+    IngressRoutes,
     /// Objects without the zeros that Go leaves out. To a server of level 11 the same manifest changes such an object, which
     /// replaces its pods or is refused.
     OmittedZeros,
@@ -186,7 +188,7 @@ impl Feature {
             Feature::Resize => crate::RESIZE_LEVEL,
             Feature::Sidecars => crate::SIDECARS_LEVEL,
             Feature::Defaults => 7,
-            Feature::Keys | Feature::PluginReads => 12,
+            Feature::Keys | Feature::PluginReads | Feature::IngressRoutes => 12,
             Feature::Workloads => crate::CORDON_LEVEL,
             Feature::Retention => crate::RETENTION_LEVEL,
             Feature::DefaultPlugins | Feature::PluginImages | Feature::PluginLogging => 11,

@@ -10,18 +10,20 @@ use crate::{
         zone::{NodeFacts, RecordFacts, ServiceFacts, SliceFacts},
     },
     held::HeldService,
-    ingress::Host,
 };
 use ipnet::IpNet;
 use sampan_node_plugins::{
-    ingress::{HostName, Pool, Secret},
+    ingress::{Authority, HostKey, ListenerProtocol, Pool, Reference, Route, RouteKey, VirtualHost},
     network::Protocol,
 };
 use sampan_overlay::{Peer, ranges_as_text};
 use sampan_tls::{KeyPair, Revocations};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
 macro_rules! tables {
     ($($(#[$doc:meta])* $table:ident $name:literal: $key:ty => $value:ty;)*) => {$(
@@ -69,12 +71,12 @@ tables! {
     IngressSockets "ingress-sockets": SocketAddr => bool;
     /// By name.
     Pools "pools": String => Pool;
-    /// The routes of each host.
-    Hosts "hosts": HostName => Host;
-    /// The Secret with the certificate of each host.
-    HostSecrets "host-secrets": HostName => Secret;
-    /// None: the Secret has no usable certificate. One without a row was not read yet.
-    Certificates "certificates": Secret => Option<Pem>;
+    /// With a socket of another listener than that for Ingresses.
+    ListenerSockets "listener-sockets": (SocketAddr, Protocol) => ListenerSocket;
+    Routes "routes": RouteKey => Box<Route>;
+    Hosts "virtual-hosts": HostKey => VirtualHost;
+    /// None: the source has no usable data. One without a row was not read yet.
+    Credentials "credentials": CredentialSource => Option<Credential>;
     /// By slot, with a file of the filter's machine code.
     Filters "filters": String => FilterSettings;
     /// The Services that a request can wake, as `default/web`.
@@ -119,6 +121,49 @@ pub struct ProcessSettings {
     /// The inode of its network namespace.
     pub namespace: u64,
 }
+
+/// The listener that a socket belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListenerSocket {
+    pub listener: String,
+    pub protocol: ListenerProtocol,
+    /// The port that clients know.
+    pub port: u16,
+}
+
+impl ListenerSocket {
+    pub fn for_ingresses(port: u16, is_https: bool) -> Self {
+        let protocol = if is_https {
+            ListenerProtocol::Tls
+        } else {
+            ListenerProtocol::Http
+        };
+        ListenerSocket {
+            listener: String::new(),
+            protocol,
+            port,
+        }
+    }
+}
+
+/// A Secret or a ConfigMap, and the use that the proxy has for it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CredentialSource {
+    Certificate(Reference),
+    Authority(Authority),
+    Users { secret: Reference, key_per_user: bool },
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Credential {
+    Certificate(Pem),
+    /// In PEM.
+    Authority(String),
+    Users(Users),
+}
+
+/// The hash of each user's password.
+pub type Users = BTreeMap<String, String>;
 
 /// A certificate and its key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

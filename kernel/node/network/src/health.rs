@@ -17,13 +17,13 @@ pub enum Part {
     Upgrade,
     Plugins,
     Peers,
-    IngressPaths,
     Endpoints,
     PolicyRules,
     /// The queue for connections to workloads without replicas.
     Waking,
     /// The ingress at the addresses of the second IP family.
     IngressFamily,
+    Gateways,
     Port(SocketAddr),
 }
 
@@ -52,7 +52,6 @@ impl NetworkHealth {
         let reason = match problems.clone().next()?.0 {
             // The plugin `load-balancer` reads this reason.
             Part::Ingress => "IngressUnavailable",
-            Part::IngressPaths => "TooManyPaths",
             Part::Endpoints => "TooManyEndpoints",
             Part::PolicyRules => "TooManyRules",
             Part::Waking => "WakingUnavailable",

@@ -1,12 +1,8 @@
 //! Support for the tests of several modules.
-use crate::{
-    dns::CLUSTER_DOMAIN,
-    ingress::{options::IngressOptions, rows},
-};
-use sampan_data_plane::{DataPlane, ingress::Table, tables::Settings};
-use sampan_node_plugins::{
-    ingress::Routing,
-    network::{Address, Backend, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Protocol, Scope},
+use crate::dns::CLUSTER_DOMAIN;
+use sampan_data_plane::{DataPlane, tables::Settings};
+use sampan_node_plugins::network::{
+    Address, Backend, Destination, Entry, Fallback, Frontend, FrontendKey, Pool, Protocol, Scope,
 };
 use sampan_tls::{Credentials, KeyPair};
 use std::{ops::Deref, sync::Arc, time::Duration};
@@ -58,13 +54,6 @@ impl Drop for TestDataPlane {
     fn drop(&mut self) {
         self.data_plane.stop();
     }
-}
-
-/// Returns the table that the proxy makes of the rows of these routes.
-pub fn proxy_table(routing: &Routing, options: &IngressOptions) -> Table {
-    let mut table = Table::default();
-    table.change(rows::of(rows::all_entries(routing, options), options));
-    table
 }
 
 /// Returns the frontend of `default/web:http` with so many backends.

@@ -1,10 +1,9 @@
 //! The node's own knowledge of the cluster's addresses: the bounds that plans of plugins are checked against.
 use crate::{
-    ObjectChange,
-    ingress::{self, Secret},
+    ObjectChange, ingress,
     network::{Address, Bounds, NodeBounds, PodKey, Range, ranges_of},
 };
-use sampan_api::{Key, Object, dual_stack::DualStackRange, json::FieldValue, ranges};
+use sampan_api::{Key, Object, dual_stack::DualStackRange, ingress_references, json::FieldValue, ranges};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -19,8 +18,8 @@ pub struct ClusterBounds {
     /// The addresses of each load balancer.
     balancers: BTreeMap<Key, Vec<Address>>,
     ingress: ingress::Bounds,
-    /// The Secrets that each Ingress names.
-    secrets: BTreeMap<Key, Vec<Secret>>,
+    /// The Secrets and ConfigMaps that each object names for the proxy.
+    references: BTreeMap<Key, Vec<Key>>,
 }
 
 impl ClusterBounds {
@@ -58,13 +57,24 @@ impl ClusterBounds {
             "nodes" => self.node(&change.key, object),
             "services" => self.service(&change.key, object),
             "pods" => self.pod(&change.key, object),
-            "ingresses.networking.k8s.io" => {
-                let secrets = object.map(|object| secrets_of(&change.key, object)).unwrap_or_default();
-                if replaced(&mut self.secrets, &change.key, secrets) {
-                    self.ingress.secrets = self.secrets.values().flatten().cloned().collect();
-                }
-            }
+            resource if ingress_references::RESOURCES.contains(&resource) => self.referrer(&change.key, object),
             _ => {}
+        }
+    }
+
+    fn referrer(&mut self, key: &Key, object: Option<&Object>) {
+        let counts = &mut self.ingress.references;
+        for named in self.references.remove(key).unwrap_or_default() {
+            if let Some(count @ 2..) = counts.remove(&named) {
+                counts.insert(named, count - 1);
+            }
+        }
+        for (named, _) in object
+            .into_iter()
+            .flat_map(|object| ingress_references::of(key, object))
+        {
+            *counts.entry(named.clone()).or_default() += 1;
+            self.references.entry(key.clone()).or_default().push(named);
         }
     }
 
@@ -133,19 +143,6 @@ fn replaced<T: PartialEq>(known: &mut BTreeMap<Key, Vec<T>>, key: &Key, values: 
         known.insert(key.clone(), values)
     };
     before.as_ref() != known.get(key)
-}
-
-/// Returns the Secrets that an Ingress names for TLS.
-fn secrets_of(key: &Key, ingress: &Object) -> Vec<Secret> {
-    let spec = ingress.field_value("spec");
-    let names = spec["tls"].items().iter();
-    let secret = |tls: &serde_json::Value| {
-        Some(Secret {
-            namespace: key.namespace.to_string(),
-            name: tls["secretName"].as_str()?.to_owned(),
-        })
-    };
-    names.filter_map(secret).collect()
 }
 
 /// Returns the range that consists of one address.

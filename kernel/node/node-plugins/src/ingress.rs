@@ -1,44 +1,53 @@
-//! Plugins of the world `ingress`.
+//! Plugins of the world `ingress`. The node uses the types of the contract 0.2.
 mod bounds;
 mod check;
+#[path = "../../../../plugins/worlds/ingress-0.2/src/constructors.rs"]
+mod constructors;
+mod plugin;
 mod routing;
+pub mod v1;
 
 pub use bounds::Bounds;
-pub use check::{MAX_ROUTES, check};
+pub use check::may_be_backend;
+pub use plugin::IngressPlugin;
 pub use routing::Routing;
 
 use crate::tables::planner;
+use bindings::sampan::ingress::types;
+use check::check;
 use sampan_sandbox::world;
 
 pub(crate) mod bindings {
     #![allow(missing_docs, clippy::all, rust_2018_idioms)]
     wasmtime::component::bindgen!({
-        path: ["../../../wit/lifecycle", "../../../wit/network", "../../../wit/ingress"],
+        path: ["../../../wit/lifecycle", "../../../wit/network", "../../../wit/ingress/0.2"],
         world: "sampan:ingress/ingress",
         additional_derives: [PartialEq, Eq, PartialOrd, Ord, Hash, Clone, serde::Serialize, serde::Deserialize],
         with: { "sampan:network/types": crate::network::bindings::sampan::network::types },
     });
 }
 
-pub use bindings::sampan::ingress::types::{
-    Backend, Certificate, Entry, EntryKey, HostName, Op, Path, Pool, Protocol, Route, Secret, Table, VirtualHost,
-};
+pub use types::*;
 
 pub(crate) use bindings::Ingress as IngressWorld;
+
+/// Limits of one call. The first plan has all routes of the cluster, each of more than a kilobyte.
+const DEADLINE_MS: u64 = 5000;
+pub(crate) const MAX_ANSWER_BYTES: usize = 128 << 20;
 
 world!(
     Ingress,
     IngressPre,
-    policy: "sampan:ingress/policy@0.1.0",
-    imports: ["sampan:ingress/types@0.1.0", "sampan:network/types@0.1.0"],
-    deadline_ms: 1000
+    policy: sampan_api::plugin::INGRESS_POLICY,
+    imports: ["sampan:ingress/types@0.2.0", "sampan:network/types@0.1.0"],
+    deadline_ms: DEADLINE_MS
 );
 
 planner!(
-    /// An instance of an ingress plugin; its operations add up to a [`Routing`].
-    IngressPlugin,
+    /// An instance of a plugin of the contract 0.2.
+    Instance,
     Ingress,
     sampan_ingress_policy,
     ingress,
-    [Hosts, Pools, Certificates]
+    [Listeners, Hosts, Routes, Pools]
 );

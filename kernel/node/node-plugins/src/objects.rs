@@ -28,9 +28,14 @@ impl ObjectIndex {
     /// Applies an event of a resource, and returns the resulting changes.
     pub fn take(&mut self, resource: &str, change: WatchEvent) -> Vec<ObjectChange> {
         let known = self.by_resource.entry(resource.to_owned()).or_default();
+        // `Object::key` knows no custom kinds.
+        let key_of = |object: &Object| {
+            let custom = |_| Key::new(resource, &object.metadata.namespace, &object.metadata.name);
+            object.key().unwrap_or_else(custom)
+        };
         match change {
             WatchEvent::Applied(object) => {
-                let Ok(key) = object.key() else { return Vec::new() };
+                let key = key_of(&object);
                 let before = known.objects.insert(key.clone(), object.clone());
                 // A revision comes again with more or fewer fields when the node's rights have changed.
                 let same = before.is_some_and(|before| {
@@ -45,8 +50,8 @@ impl ObjectIndex {
                     }]
                 }
             }
-            WatchEvent::Deleted(object) => match object.key() {
-                Ok(key) if known.objects.remove(&key).is_some() => vec![ObjectChange { key, object: None }],
+            WatchEvent::Deleted(object) => match key_of(&object) {
+                key if known.objects.remove(&key).is_some() => vec![ObjectChange { key, object: None }],
                 _ => Vec::new(),
             },
             WatchEvent::Synced(uids) => {

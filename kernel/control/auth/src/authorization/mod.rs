@@ -4,6 +4,7 @@ mod content;
 mod escalation;
 mod node_restriction;
 mod nodes;
+mod proxy_reads;
 mod reads;
 pub mod request_info;
 pub mod roles;

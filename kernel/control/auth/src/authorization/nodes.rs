@@ -1,9 +1,8 @@
 //! The fixed rights of node agents: those of Kubernetes' Node authorizer, and what the network and volumes need.
-//!
-//! Keeps the invariant I2 of `docs/internals/networking.md`.
-use super::Verb;
+use super::{Verb, proxy_reads};
 use sampan_api::{
-    Key, Object, Revision, Selection, json::FieldValue, plugin, pod_model::references, storage, wasm_annotations,
+    Key, Object, Revision, Selection, ingress_references, json::FieldValue, plugin, pod_model::references, storage,
+    wasm_annotations,
 };
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -34,8 +33,8 @@ enum ObjectScope {
     NamedByOwnVolumes,
     /// VolumeAttachments to its node.
     OwnAttachments,
-    /// TLS Secrets named by Ingresses, since each node serves all Ingresses.
-    NamedByIngresses,
+    /// Secrets and ConfigMaps named by Ingresses and the Gateway API.
+    ForProxy,
 }
 
 /// The resources that a plugin of the network may watch beyond those that all agents read.
@@ -71,7 +70,7 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     (READ, &["configmaps"], ObjectScope::DnsSettings),
     (READ, &["secrets", "configmaps"], ObjectScope::NamedByOwnPods),
     (READ, &["nodes"], ObjectScope::OwnNode),
-    (&[Verb::Get], &["secrets"], ObjectScope::NamedByIngresses),
+    (&[Verb::Get], &["secrets", "configmaps"], ObjectScope::ForProxy),
     (
         &[Verb::Create, Verb::Update, Verb::Patch, Verb::UpdateStatus],
         &["nodes"],
@@ -138,6 +137,7 @@ pub fn allows(node: &str, verb: Verb, key: &Key, state: &Snapshot) -> bool {
     let applies = |verbs: &[Verb], resources: &[&str]| verbs.contains(&verb) && resources.contains(&&*key.resource);
     let mut rules = AGENTS.iter().filter(|(verbs, resources, _)| applies(verbs, resources));
     rules.any(|(_, _, which)| is_among(*which, node, key, state))
+        || (READ.contains(&verb) && ingress_references::is_of_gateway_api(&key.resource))
 }
 
 fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool {
@@ -173,14 +173,7 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
             !key.name.is_empty() && claims.any(|claim| volume_needs(&claim, key, state))
         }
         ObjectScope::OwnAttachments => state.get(key).is_none_or(|attachment| bound_to(&attachment, node)),
-        // Other types of Secrets are not readable through an Ingress.
-        ObjectScope::NamedByIngresses => {
-            let is_certificate = |secret: std::sync::Arc<Object>| secret.field_value("type") == "kubernetes.io/tls";
-            state.get(key).is_none_or(is_certificate)
-                && beside("ingresses.networking.k8s.io", &|ingress| {
-                    shows_secret(ingress, &key.name)
-                })
-        }
+        ObjectScope::ForProxy => proxy_reads::allows(key, state),
     }
 }
 
@@ -248,12 +241,6 @@ fn names_secret(pod: &Object, name: &str) -> bool {
         .map(|volume| &volume["csi"]["nodePublishSecretRef"]);
     let mut named = spec["imagePullSecrets"].items().iter().chain(of_drivers);
     named.any(|secret| secret["name"] == *name) || references::secrets(&spec).any(|secret| secret == name)
-}
-
-/// Returns whether an Ingress names a Secret for TLS.
-fn shows_secret(ingress: &Object, name: &str) -> bool {
-    let spec = ingress.field_value("spec");
-    spec["tls"].items().iter().any(|one| one["secretName"] == *name)
 }
 
 #[cfg(test)]
@@ -334,13 +321,5 @@ mod tests {
         let reads = |node, namespace, name| allows(node, Verb::Get, &Key::new("secrets", namespace, name), &state);
         assert!(reads("n1", "x", "stage"));
         assert!(!reads("n2", "x", "stage") && !reads("n1", "a", "stage") && !reads("n1", "x", "attach"));
-    }
-
-    #[test]
-    fn an_ingress_shows_its_secrets() {
-        let spec = serde_json::json!({"tls": [{"hosts": ["a.example"]}, {"secretName": "s"}]});
-        let ingress = Object::default().with_field("spec", &spec);
-        assert!(shows_secret(&ingress, "s") && !shows_secret(&ingress, "t"));
-        assert!(!shows_secret(&Object::default(), "s"));
     }
 }

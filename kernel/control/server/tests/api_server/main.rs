@@ -29,6 +29,7 @@ mod plugin_settings;
 mod plugins;
 mod pod_gc;
 mod pod_sources;
+mod proxy_reads;
 mod request_spans;
 mod resizing;
 mod revoking;

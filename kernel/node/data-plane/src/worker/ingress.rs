@@ -4,16 +4,20 @@ use crate::{
     Changes, Event, Table,
     held::{HeldService, HeldServices, Holds},
     ingress::{Ingress, IngressConfig, IngressListener, TableChange, filter_runtime::LoadedFilters},
-    tables::{self, Certificates, Filters, HostSecrets, Hosts, IngressSockets, Pools, Settings},
+    tables::{
+        self, Credential, CredentialSource, Credentials, Filters, Hosts, IngressSockets, ListenerSocket,
+        ListenerSockets, Pools, Routes, Settings,
+    },
 };
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
+use sampan_node_plugins::network::Protocol;
+use std::{collections::BTreeMap, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 
 pub struct IngressService {
     ingress: Ingress,
     filters: Arc<LoadedFilters>,
     held: Arc<HeldServices>,
     holds: Holds,
-    listeners: BTreeMap<SocketAddr, IngressListener>,
+    listeners: BTreeMap<(SocketAddr, Protocol), IngressListener>,
 }
 
 fn changes_of<T: Table>(
@@ -59,11 +63,8 @@ impl IngressService {
                 self.ingress.close();
             }
         }
-        for (secret, pair) in changes.values::<Certificates>() {
-            match pair {
-                Some(pair) => self.ingress.set_certificate(secret, pair.map(Into::into).as_ref()),
-                None => self.ingress.forget_certificate(&secret),
-            }
+        for (source, row) in changes.values::<Credentials>() {
+            self.set_credential(source, row);
         }
         // A request must be held before its pool is empty, and may go on only once the pool has its backend.
         let held = changes.values::<tables::HeldServices>();
@@ -71,12 +72,30 @@ impl IngressService {
         self.hold(asleep);
         let routes = changes_of::<Pools>(changes, TableChange::Pool)
             .chain(changes_of::<Hosts>(changes, TableChange::Host))
-            .chain(changes_of::<HostSecrets>(changes, TableChange::Secret));
+            .chain(changes_of::<Routes>(changes, TableChange::Route));
         let routes = Vec::from_iter(routes);
         if !routes.is_empty() {
             self.ingress.change(routes);
         }
         self.hold(others);
+    }
+
+    fn set_credential(&mut self, source: CredentialSource, row: Option<Option<Credential>>) {
+        use CredentialSource::{Authority, Certificate, Users};
+        let (ingress, is_read) = (&mut self.ingress, row.is_some());
+        match (source, row.flatten()) {
+            (Certificate(secret), Some(Credential::Certificate(pem))) => {
+                ingress.set_certificate(secret, Some(&pem.into()))
+            }
+            (Certificate(secret), _) if is_read => ingress.set_certificate(secret, None),
+            (Certificate(secret), _) => ingress.forget_certificate(&secret),
+            (Authority(authority), Some(Credential::Authority(pem))) => ingress.set_authority(authority, Some(&pem)),
+            (Authority(authority), _) => ingress.set_authority(authority, None),
+            (Users { secret, key_per_user }, Some(Credential::Users(users))) => {
+                ingress.set_users(secret, key_per_user, Some(users))
+            }
+            (Users { secret, key_per_user }, _) => ingress.set_users(secret, key_per_user, None),
+        }
     }
 
     fn hold(&mut self, services: Vec<(String, Option<HeldService>)>) {
@@ -88,14 +107,23 @@ impl IngressService {
 
     pub fn apply_sockets(&mut self, changes: &Changes) {
         for (address, entry) in changes.of::<IngressSockets>() {
-            self.listeners.remove(&address);
-            let Some((is_https, socket)) = entry.and_then(|entry| Some((entry.value, entry.descriptor?))) else {
-                continue;
-            };
-            match self.ingress.listen(&socket, is_https) {
-                Ok(listener) => drop(self.listeners.insert(address, listener)),
-                Err(error) => sampan_supervision::fail(format!("cannot serve Ingresses on {address}: {error}")),
-            }
+            let row = |is_https| ListenerSocket::for_ingresses(address.port(), is_https);
+            self.listen(
+                (address, Protocol::Tcp),
+                entry.and_then(|entry| Some((row(entry.value), entry.descriptor?))),
+            );
+        }
+        for (key, entry) in changes.of::<ListenerSockets>() {
+            self.listen(key, entry.and_then(|entry| Some((entry.value, entry.descriptor?))));
+        }
+    }
+
+    fn listen(&mut self, key: (SocketAddr, Protocol), socket: Option<(ListenerSocket, Arc<OwnedFd>)>) {
+        self.listeners.remove(&key);
+        let Some((row, socket)) = socket else { return };
+        match self.ingress.listen(&socket, &row) {
+            Ok(listener) => drop(self.listeners.insert(key, listener)),
+            Err(error) => sampan_supervision::fail(format!("the proxy cannot serve on {}: {error}", key.0)),
         }
     }
 

@@ -190,6 +190,12 @@ impl PluginComparer {
     ) -> Result<ComparisonInputs<P>, ComparisonError> {
         for resource in std::mem::take(&mut inputs.unknown) {
             let listed = self.plane.list(rpc::Selection::of(&resource)).await;
+            let is_undefined = listed
+                .as_ref()
+                .is_err_and(|error| error.reason == sampan_api::Reason::NotFound);
+            if is_undefined && sampan_api::ingress_references::is_of_gateway_api(&resource) {
+                continue;
+            }
             let listed = listed.map_err(|error| ComparisonError::List {
                 resource: resource.clone(),
                 why: error.message,

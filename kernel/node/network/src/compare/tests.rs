@@ -2,7 +2,7 @@
 use super::*;
 use sampan_api::rpc::{EntryDiff, TableDiff};
 use sampan_node_plugins::{
-    ingress::{self, Backend, HostName, Path, Pool, Protocol, Route, Routing, VirtualHost},
+    ingress::{self, Action, Backend, Forward, HostName, Path, Pool, Route, RouteKey, Routing},
     network::{self, Entry, Fallback, Frontend, FrontendKey, PeerSet, PodKey, PodRules, Range, Rule, Scope},
 };
 use std::net::IpAddr;
@@ -186,38 +186,31 @@ fn words_are_bounded_and_stay_on_their_line() {
     assert!(!then.chars().any(char::is_control) && then.len() < 300, "{then}");
 }
 
-fn host(routes: &[(&str, &str)]) -> ingress::Entry {
-    let route = |(path, pool): &(&str, &str)| Route {
-        path: Path::Prefix((*path).to_owned()),
-        pool: (*pool).to_owned(),
-        rewrite: None,
-        filter: None,
-    };
-    ingress::Entry::Host(VirtualHost {
-        host: HostName::Exact("shop.example".into()),
-        routes: routes.iter().map(route).collect(),
-        otherwise: None,
-    })
+fn cart(pool: &str, allowed: &str) -> ingress::Entry {
+    let key = RouteKey::new("", HostName::Exact("shop.example".into()), "cart");
+    let mut route = Route::new(key, Path::Prefix("/".into()), Action::Forward(Forward::to(pool)));
+    route.access.allowed = Range::parse(allowed).map(|range| vec![range]);
+    ingress::Entry::Route(route)
 }
 
 #[test]
-fn of_routes_of_hosts_their_order_counts() {
-    let pool = ingress::Entry::Pool(Pool {
-        name: "a".into(),
-        protocol: Protocol::Http1,
-        backends: vec![Backend {
-            address: address("fd00::1"),
-            port: 80,
-            weight: 1,
-        }],
-    });
-    let now = Routing::with([pool.clone(), host(&[("/", "a"), ("/x", "b")])]);
-    let then = Routing::with([pool, host(&[("/x", "b"), ("/", "a")])]);
+fn a_route_shows_the_fields_that_differ() {
+    let backend = Backend {
+        address: address("fd00::1"),
+        port: 80,
+        weight: 1,
+    };
+    let pool = ingress::Entry::Pool(Pool::new("a", vec![backend]));
+    let now = Routing::with([pool.clone(), cart("a", "10.0.0.0/8")]);
+    let then = Routing::with([pool, cart("b", "")]);
     let difference = super::difference::<IngressPlugin>(&now, &then, &Peers::default(), 9);
-    assert_eq!(counts(&difference), ["hosts 1→1 +0 -0 ~1", "pools 1→1 +0 -0 ~0"]);
+    assert_eq!(counts(&difference), ["routes 1→1 +0 -0 ~1", "pools 1→1 +0 -0 ~0"]);
     assert_eq!(
         changed_rows(&difference),
-        ["~routes of host shop.example: 1. under / → a, 2. under /x → b | 1. under /x → b, 2. under / → a"]
+        [
+            "~route cart of host shop.example: access allowed 10.0.0.0/8, action forward targets pool a | \
+             action forward targets pool b"
+        ]
     );
     let difference = super::difference::<IngressPlugin>(&Routing::default(), &now, &Peers::default(), 9);
     assert!(

@@ -127,11 +127,7 @@ mod tests {
             port: 80,
             weight: 1,
         };
-        let pool = ingress::Entry::Pool(ingress::Pool {
-            name: "default/web:http".to_owned(),
-            protocol: ingress::Protocol::Http1,
-            backends: vec![backend; MAX_BACKENDS],
-        });
+        let pool = ingress::Entry::Pool(ingress::Pool::new("default/web:http", vec![backend; MAX_BACKENDS]));
         let key = pool.key();
         assert!(after(limits, &[], &[ingress::Op::Set(pool)]).starts_with(expected));
         assert_eq!(after(limits, &[], &[ingress::Op::Remove(key)]), "");

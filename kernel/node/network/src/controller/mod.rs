@@ -15,11 +15,7 @@ use crate::{
     health::{HealthReporter, Part},
     host_network::HostNetwork,
     host_ports,
-    ingress::{
-        options::IngressOptions,
-        ports::IngressPorts,
-        server::{IngressListeners, IngressRoutes},
-    },
+    ingress::{gateway_sockets::GatewaySockets, ports::IngressPorts, routes::IngressRoutes, server::IngressListeners},
     interfaces::Addresses,
     listening::ListenerOwner,
     local_pod::LocalPod,
@@ -36,7 +32,7 @@ use host_port_conflicts::HostPortConflicts;
 use limits::ReachedLimits;
 use pacing::Pacing;
 pub use parts::ControllerParts;
-use sampan_api::plugin::World;
+use sampan_api::{ingress_references, plugin::World};
 use sampan_client::BatchWriter;
 use sampan_data_plane::{AvoidedAddresses, Changes, DataPlane, Event, tables::StartingPods};
 use sampan_node_plugins::{
@@ -125,7 +121,7 @@ pub struct NetworkController {
     pub node_address: NodeAddress,
     pub ingress_routes: IngressRoutes,
     pub ingress_listeners: IngressListeners,
-    pub ingress_options: IngressOptions,
+    pub gateway_sockets: GatewaySockets,
     pub ingress_ports: IngressPorts,
     pub filter_plugins: FilterPlugins,
     /// The ingress must be given the whole routing table again, even if nothing has changed.
@@ -187,6 +183,7 @@ impl NetworkController {
                 self.ingresses.due(),
                 self.ipam.slot.lock().due(),
                 self.ingress_listeners.due(),
+                self.gateway_sockets.due(),
                 self.node_ports.due(),
                 self.host_network.due(),
                 self.ingress_ports.due(),
@@ -261,7 +258,9 @@ impl NetworkController {
                     self.node_ports.checks.update(&change);
                     self.waking.update(&change);
                     self.isolation.update(&change);
-                    self.ingress_options.update(&change);
+                }
+                if ingress_references::RESOURCES.contains(&resource.as_str()) {
+                    self.ingress_routes.references_changed();
                 }
             }
             ControllerEvent::Plugin(PluginEvent::Assigned(assignments)) => {
@@ -293,6 +292,7 @@ impl NetworkController {
             }
             ControllerEvent::CloseIngress(done) => {
                 self.ingress_listeners.close(&mut self.changes);
+                self.gateway_sockets.close(&mut self.changes);
                 self.publish();
                 let _ = done.send(());
             }

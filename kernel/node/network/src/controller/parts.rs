@@ -6,11 +6,7 @@ use crate::{
     dns::DnsNames,
     health::HealthReporter,
     host_network::HostNetwork,
-    ingress::{
-        options::IngressOptions,
-        ports::IngressPorts,
-        server::{IngressListeners, IngressRoutes},
-    },
+    ingress::{gateway_sockets::GatewaySockets, ports::IngressPorts, routes::IngressRoutes, server::IngressListeners},
     interfaces::PodCidr,
     node_ports::{HealthChecks, LoopbackPorts, NodePorts},
     plugins::{
@@ -85,7 +81,7 @@ impl ControllerParts<'_> {
             avoidance: Avoidance::default(),
             node_ports: NodePorts::new(loopback, checks, data_plane, health),
             host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
-            ingress_options: IngressOptions::resuming(restored.options),
+            gateway_sockets: GatewaySockets::new(range.gateway().iter().collect()),
             ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
             slots: restored.slots,
             ingresses: restored.ingresses,

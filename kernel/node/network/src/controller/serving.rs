@@ -1,17 +1,16 @@
 //! Turns the plans of a round into rows of the data plane.
 use super::NetworkController;
-use crate::{
-    health::Part, ingress::rows::ChangedEntries, listening::ListenerOwner, objects::endpoints, plugins::filters,
-};
+use crate::{health::Part, listening::ListenerOwner, objects::endpoints, plugins::filters};
+use sampan_api::ingress_references::INGRESSES;
 use sampan_data_plane::{
     Event,
-    tables::{Hosts, IngressSockets, Peers, StartingPods},
+    tables::{IngressSockets, ListenerSockets, Peers, Routes, StartingPods},
 };
 use sampan_node_plugins::{
-    ingress::{Entry, EntryKey, HostName, Op, Routing},
+    ingress::{Entry, Op, Routing},
     tables::TableEntry,
 };
-use std::time::Duration;
+use std::{cell::LazyCell, time::Duration};
 
 /// Time after the list of Services in which the servers learn which pods are not ready, and all nodes learn it of them.
 /// From then on the EndpointSlices decide alone, since a Service may publish such pods.
@@ -21,28 +20,22 @@ impl NetworkController {
     /// Gives the ingress the routes that these operations change. Returns whether there are any.
     fn update_routes(&mut self, ops: &[Op]) -> bool {
         let routings = || self.ingresses.sums().map(|(_, routing)| routing);
-        let hosts = self.ingress_options.take_changed_hosts();
-        let (options, changes) = (&self.ingress_options, &mut self.changes);
         if std::mem::take(&mut self.resuming) {
-            self.ingress_routes.set(&Routing::sum(routings()), options, changes);
+            self.ingress_routes
+                .set(routings().flat_map(Routing::entries), &mut self.changes);
             return true;
         }
-        let keys = ops
-            .iter()
-            .map(Entry::key_of)
-            .chain(hosts.into_iter().map(EntryKey::Host));
-        let current = |key: EntryKey| (key.clone(), routings().filter_map(|routing| routing.get(&key)).last());
-        let changed: ChangedEntries<'_> = keys.map(current).collect();
-        let has_changed = !changed.is_empty();
-        self.ingress_routes.change(changed, options, changes);
-        has_changed
+        for key in ops.iter().map(Entry::key_of) {
+            let entry = routings().filter_map(|routing| routing.get(&key)).last();
+            self.ingress_routes.change(key, entry, &mut self.changes);
+        }
+        !ops.is_empty()
     }
 
     /// Gives the ingress its routes, and the ports that nobody else holds.
     pub(super) fn serve_ingresses(&mut self, ops: &[Op]) {
         // Without a stored file, as after a full disk, the routes of the previous agent are the best that there are.
-        let has_no_routes = self.resuming && self.ingress_options.are_unknown() && !self.ingress_routes.has_hosts();
-        if has_no_routes && !self.data_plane.is_empty::<Hosts>() {
+        if !self.persister.knows_routes() && !self.data_plane.is_empty::<Routes>() {
             return;
         }
         let before = self.ingress_ports.held().cloned();
@@ -53,6 +46,8 @@ impl NetworkController {
         }
         if self.ingress_ports.are_wanted() {
             self.informers.want("pods");
+            // The Secrets of stored routes are read even if no plugin runs.
+            self.informers.want(INGRESSES);
         }
         let held = self.ingress_ports.settle(&self.objects);
         let addresses = Vec::from_iter(held.iter().map(|(address, _)| *address));
@@ -62,19 +57,16 @@ impl NetworkController {
         self.listeners.set(ListenerOwner::Ingress, held);
         let failure = self.ingress_listeners.failure(&self.ingress_ports.withheld());
         self.health.set(Part::Ingress, failure);
-        self.health.set(Part::IngressPaths, self.ingress_options.excess());
+        self.gateway_sockets
+            .listen(&self.ingress_routes.listeners, &self.data_plane, &mut self.changes);
+        self.health.set(Part::Gateways, self.gateway_sockets.failure());
         self.health
             .set(Part::IngressFamily, self.ingress_listeners.second_failure());
         if before.is_some() && before.as_ref() != self.ingress_ports.held() {
             self.persister.decided();
         }
-        let routings = || self.ingresses.sums().map(|(_, routing)| routing);
-        let is_served =
-            |host: &HostName| routings().any(|routing| routing.get(&EntryKey::Host(host.clone())).is_some());
-        for event in self
-            .ingress_ports
-            .events(&self.objects, &self.ingress_options, is_served)
-        {
+        let hosts = LazyCell::new(|| self.ingress_routes.hosts());
+        for event in self.ingress_ports.events(&self.objects, |host| hosts.contains(host)) {
             self.writer.event(event);
         }
     }
@@ -93,6 +85,7 @@ impl NetworkController {
             self.node_ports.publish(are_known, &mut self.changes);
         }
         self.data_plane.commit(std::mem::take(&mut self.changes));
+        self.ingress_routes.want_credentials(self.cluster_bounds.ingress());
         self.filter_plugins.committed();
     }
 
@@ -111,8 +104,10 @@ impl NetworkController {
         }
     }
 
-    /// Returns whether the data plane serves neither peers nor Ingresses.
+    /// Returns whether the data plane serves no peer, Ingress or Gateway.
     pub(super) fn serves_only_pods(&self) -> bool {
-        self.data_plane.is_empty::<Peers>() && self.data_plane.is_empty::<IngressSockets>()
+        self.data_plane.is_empty::<Peers>()
+            && self.data_plane.is_empty::<IngressSockets>()
+            && self.data_plane.is_empty::<ListenerSockets>()
     }
 }

@@ -9,17 +9,11 @@ use std::time::{Duration, Instant};
 const PLAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl NetworkController {
-    /// Stores the restrictions among the plugins' operations, with the options and the pods that belong to them.
+    /// Stores the restrictions among the plugins' operations, with the pods that belong to them.
     pub(super) fn store_plans(&mut self, datapath: &[network::Op], routing: &[ingress::Op]) {
         self.persister.planned(datapath, routing);
-        if self.ingresses.is_current(ingress::Table::Hosts) {
-            if self.ingress_options.are_unknown() {
-                self.resuming = true;
-                self.persister.decided();
-            }
-            for ingress in self.ingress_options.settle(&self.objects) {
-                self.persister.options_changed(ingress);
-            }
+        if self.ingresses.is_current(ingress::Table::Routes) {
+            self.persister.routes_planned();
         }
         let has_rules = self.slots.is_current(network::Table::Policies);
         if has_rules {
@@ -63,7 +57,6 @@ impl NetworkController {
             slots: &self.slots,
             ingresses: &self.ingresses,
             peers: &self.peers,
-            options: &self.ingress_options,
             isolation: &self.isolation,
         };
         self.persister.store(&state, || ReservedPorts {

@@ -1,10 +1,8 @@
-//! The agent's part of the ingress: which ports it has, the options of its routes, and its certificates. The proxy is in the
-//! data plane.
-mod annotated;
-mod certificates;
-pub mod options;
+//! The agent's part of the ingress: its ports and sockets, the rows of its routes, and the data of the Secrets that these name.
+//! The proxy is in the data plane.
+mod credentials;
+pub(crate) mod gateway_sockets;
 pub(crate) mod ports;
-pub mod rows;
+pub(crate) mod routes;
 pub(crate) mod server;
-#[cfg(test)]
-mod table_tests;
+mod sources;

@@ -7,16 +7,15 @@
 //! Keeps the invariant N13 of `docs/internals/networking.md`.
 mod occupied;
 
-use super::options::IngressOptions;
 use crate::{config::IngressAddresses, datapath::Listener, host_ports, local_pod::HostPort};
 use k8s_openapi::api::core::v1::Pod;
 use occupied::OccupiedPorts;
-use sampan_api::{Key, Object, json::FieldValue, pod_model};
+use sampan_api::{Key, Object, ingress_references::INGRESSES, json::FieldValue, pod_model};
 use sampan_client::{NodeEvent, ObjectReference};
 use sampan_data_plane::sockets;
 use sampan_node_plugins::{
     ObjectChange, ObjectIndex,
-    ingress::HostName,
+    ingress::{HostName, v1},
     network::{Bounds, PodKey, Protocol},
 };
 use serde_json::Value;
@@ -217,12 +216,7 @@ impl IngressPorts {
     }
 
     /// Returns the new warnings for the Ingresses of the hosts that are served.
-    pub fn events(
-        &mut self,
-        objects: &ObjectIndex,
-        ingresses: &IngressOptions,
-        is_served: impl Fn(&HostName) -> bool,
-    ) -> Vec<NodeEvent> {
+    pub fn events(&mut self, objects: &ObjectIndex, is_served: impl Fn(&HostName) -> bool) -> Vec<NodeEvent> {
         if !std::mem::take(&mut self.stale) {
             return Vec::new();
         }
@@ -235,8 +229,10 @@ impl IngressPorts {
                  (--ingress-http, --ingress-https)",
                 holder.namespace, holder.name
             );
-            for key in ingresses.with_host(&is_served) {
-                let Some(ingress) = objects.get(key) else { continue };
+            for (key, ingress) in objects
+                .of(INGRESSES)
+                .filter(|(_, ingress)| hosts(ingress).iter().any(&is_served))
+            {
                 let report = (ingress.metadata.uid.clone(), message.clone());
                 events.extend((!before.contains(&report)).then(|| event(key, &report)));
                 self.reported.insert(report);
@@ -244,6 +240,14 @@ impl IngressPorts {
         }
         events
     }
+}
+
+fn hosts(ingress: &Object) -> Vec<HostName> {
+    let spec = ingress.field_value("spec");
+    let of_rules = items(&spec["rules"]).map(|rule| v1::HostName::of_rule(rule["host"].text()).converted());
+    of_rules
+        .chain(spec["defaultBackend"].is_object().then_some(HostName::Any))
+        .collect()
 }
 
 fn event(key: &Key, (uid, message): &(String, String)) -> NodeEvent {

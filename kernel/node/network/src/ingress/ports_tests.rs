@@ -11,7 +11,6 @@ struct Node {
     ports: IngressPorts,
     objects: ObjectIndex,
     bounds: ClusterBounds,
-    ingresses: IngressOptions,
     now: Instant,
     /// Another program listens on port 80.
     is_in_use: bool,
@@ -35,7 +34,6 @@ impl Node {
             ports,
             objects: ObjectIndex::default(),
             bounds: ClusterBounds::new("here", DualStackRange::of_v4(ranges::SERVICES)),
-            ingresses: IngressOptions::default(),
             now: Instant::now(),
             is_in_use: false,
             revision: 0,
@@ -74,8 +72,6 @@ impl Node {
             .take(&object.key().unwrap().resource, event(Box::new(object)))
         {
             self.bounds.update(&change);
-            self.ingresses.update(&change);
-            self.ingresses.settle(&self.objects);
             self.ports.update(&change, self.bounds.bounds());
         }
     }
@@ -332,7 +328,7 @@ fn each_served_ingress_is_warned_once() {
         node.ports.want(sockets());
         node.held();
         let is_served = |host: &HostName| *host == HostName::Exact("served".to_owned());
-        node.ports.events(&node.objects, &node.ingresses, is_served)
+        node.ports.events(&node.objects, is_served)
     };
     let [event] = &events()[..] else {
         panic!("not one event")

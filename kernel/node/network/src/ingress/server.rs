@@ -1,22 +1,6 @@
-//! Gives the data plane the routes of the ingress, and its sockets while an Ingress names a host.
-use super::{
-    certificates::IngressCertificates,
-    options::IngressOptions,
-    rows::{self, ChangedEntries},
-};
-use crate::{
-    NodeAddress,
-    config::{IngressAddresses, NetworkConfig},
-};
-use sampan_client::ControlPlane;
-use sampan_data_plane::{
-    Changes, DataPlane,
-    ingress::TableChange,
-    sockets,
-    tables::{HostSecrets, Hosts, IngressSockets, Pools},
-};
-use sampan_node_plugins::ingress::{HostName, Routing, Secret};
-use sampan_supervision::spawn_loop;
+//! Gives the data plane the sockets for Ingresses, while one names a host.
+use crate::{NodeAddress, config::IngressAddresses};
+use sampan_data_plane::{Changes, DataPlane, sockets, tables::IngressSockets};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -24,8 +8,6 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::watch;
-use tokio_util::task::AbortOnDropHandle;
 
 /// Delay before an address that could not be bound is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -157,72 +139,6 @@ impl IngressListeners {
     pub fn close(&mut self, changes: &mut Changes) {
         self.is_closed = true;
         self.listen(&[], changes);
-    }
-}
-
-/// The routes of the ingress.
-pub struct IngressRoutes {
-    hosts: BTreeSet<HostName>,
-    secrets: BTreeMap<HostName, Secret>,
-    wanted_secrets: watch::Sender<Option<BTreeSet<Secret>>>,
-    _certificates: AbortOnDropHandle<()>,
-}
-
-impl IngressRoutes {
-    /// Must be called within a tokio runtime.
-    pub fn new(config: &NetworkConfig, plane: &ControlPlane, data_plane: &DataPlane) -> Self {
-        let (wanted_secrets, wanted) = watch::channel(None);
-        let certificates = IngressCertificates::restore(config, data_plane);
-        IngressRoutes {
-            hosts: BTreeSet::new(),
-            secrets: BTreeMap::new(),
-            wanted_secrets,
-            _certificates: AbortOnDropHandle::new(spawn_loop(certificates.follow(plane.clone(), wanted))),
-        }
-    }
-
-    pub fn has_hosts(&self) -> bool {
-        !self.hosts.is_empty()
-    }
-
-    /// Replaces the whole routing table.
-    pub fn set(&mut self, routing: &Routing, options: &IngressOptions, changes: &mut Changes) {
-        changes.clear::<Pools>();
-        changes.clear::<Hosts>();
-        changes.clear::<HostSecrets>();
-        (self.hosts, self.secrets) = Default::default();
-        self.change(rows::all_entries(routing, options), options, changes);
-        self.want_secrets();
-    }
-
-    /// Changes entries of the routing table.
-    pub fn change(&mut self, changed: ChangedEntries<'_>, options: &IngressOptions, changes: &mut Changes) {
-        let mut has_other_secrets = false;
-        for row in rows::of(changed, options) {
-            match row {
-                TableChange::Pool(name, pool) => changes.set::<Pools>(&name, pool.as_ref()),
-                TableChange::Host(name, host) => {
-                    changes.set::<Hosts>(&name, host.as_ref());
-                    self.hosts.remove(&name);
-                    self.hosts.extend(host.map(|_| name));
-                }
-                TableChange::Secret(host, secret) => {
-                    changes.set::<HostSecrets>(&host, secret.as_ref());
-                    self.secrets.remove(&host);
-                    self.secrets.extend(secret.map(|secret| (host, secret)));
-                    has_other_secrets = true;
-                }
-            }
-        }
-        if has_other_secrets {
-            self.want_secrets();
-        }
-    }
-
-    fn want_secrets(&self) {
-        let secrets = Some(self.secrets.values().cloned().collect());
-        self.wanted_secrets
-            .send_if_modified(|known| std::mem::replace(known, secrets) != *known);
     }
 }
 

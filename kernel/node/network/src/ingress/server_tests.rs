@@ -1,12 +1,12 @@
 //! Tests of opening and closing the sockets of the ingress.
 use super::*;
 use crate::{
-    ingress::ports::IngressPorts,
+    ingress::{ports::IngressPorts, routes::IngressRoutes},
     testing::{TIMEOUT, TestDataPlane},
 };
 use sampan_node_plugins::{
     ObjectIndex,
-    ingress::{Backend, Certificate, Entry, EntryKey, Pool, Protocol, VirtualHost},
+    ingress::{Action, Backend, Entry, Forward, HostName, Path, Pool, Route, RouteKey},
 };
 use std::{
     io::{Read, Write},
@@ -31,35 +31,22 @@ fn commit<T>(data_plane: &TestDataPlane, change: impl FnOnce(&mut Changes) -> T)
 }
 
 /// Returns routes with these entries, whose Secrets are never fetched.
-fn routes(data_plane: &TestDataPlane, entries: impl IntoIterator<Item = Entry>) -> IngressRoutes {
-    let mut routes = IngressRoutes {
-        hosts: BTreeSet::new(),
-        secrets: BTreeMap::new(),
-        wanted_secrets: watch::channel(None).0,
-        _certificates: AbortOnDropHandle::new(tokio::spawn(async {})),
-    };
-    let (routing, options) = (Routing::with(entries), IngressOptions::default());
-    commit(data_plane, |changes| routes.set(&routing, &options, changes));
+fn routes(data_plane: &TestDataPlane, entries: [Entry; 2]) -> IngressRoutes {
+    let mut routes = IngressRoutes::default();
+    commit(data_plane, |changes| routes.set(&entries, changes));
     routes
 }
 
 /// Returns the entries that lead all hosts to a backend.
 fn all_to(to: SocketAddr) -> [Entry; 2] {
-    let pool = Pool {
-        name: "web".to_owned(),
-        protocol: Protocol::Http1,
-        backends: vec![Backend {
-            address: to.ip().into(),
-            port: to.port(),
-            weight: 1,
-        }],
+    let backend = Backend {
+        address: to.ip().into(),
+        port: to.port(),
+        weight: 1,
     };
-    let host = VirtualHost {
-        host: HostName::Any,
-        routes: Vec::new(),
-        otherwise: Some("web".to_owned()),
-    };
-    [Entry::Pool(pool), Entry::Host(host)]
+    let key = RouteKey::new("", HostName::Any, "all");
+    let route = Route::new(key, Path::Prefix("/".into()), Action::Forward(Forward::to("web")));
+    [Entry::Pool(Pool::new("web", vec![backend])), Entry::Route(route)]
 }
 
 #[test]
@@ -124,33 +111,9 @@ async fn the_socket_closes_with_the_last_ingress_also_after_a_restart() {
         serve(&routes);
         assert_eq!(TcpListener::bind(at).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
-    let removed = [(EntryKey::Host(HostName::Any), None)];
-    routes.change(removed.into(), &IngressOptions::default(), &mut Changes::default());
+    routes.change(all_to(at)[1].key(), None, &mut Changes::default());
     serve(&routes);
     waits::until!(TcpListener::bind(at).is_ok(), within TIMEOUT, every 5 ms, "the port stays taken");
-}
-
-#[tokio::test]
-async fn the_secrets_of_the_hosts_are_wanted() {
-    let secret = |name: &str| Secret {
-        namespace: "default".to_owned(),
-        name: name.to_owned(),
-    };
-    let host = |name: &str| HostName::Exact(name.to_owned());
-    let entries = [("a", "shop"), ("b", "shop"), ("c", "blog")].map(|(name, of)| {
-        Entry::Certificate(Certificate {
-            host: host(name),
-            secret: secret(of),
-        })
-    });
-    let mut routes = routes(&TestDataPlane::start(), entries);
-    assert_eq!(
-        *routes.wanted_secrets.borrow(),
-        Some(["blog", "shop"].map(secret).into())
-    );
-    let removed = ["a", "c"].map(|name| (EntryKey::Certificate(host(name)), None));
-    routes.change(removed.into(), &IngressOptions::default(), &mut Changes::default());
-    assert_eq!(*routes.wanted_secrets.borrow(), Some([secret("shop")].into()));
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The changes since the network's file was written, as one line of JSON each. A line costs what has changed, so it can be
 //! written before a restriction takes effect.
 use super::isolation::StoredIsolation;
-use crate::ingress::options::StoredOptions;
 use sampan_node_plugins::{
     ingress, network,
     tables::{Planner, Slots, TableEntry, Tables},
@@ -26,7 +25,6 @@ pub struct Record {
     pub id: u64,
     pub datapath: Changes<network::Entry>,
     pub routing: Changes<ingress::Entry>,
-    pub options: StoredOptions,
     pub isolation: Option<StoredIsolation>,
 }
 

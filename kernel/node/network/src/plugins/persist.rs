@@ -8,14 +8,9 @@ use super::{
     journal::{self, Journal, Record},
     peers::Peers,
 };
-use crate::{
-    datapath::Listener,
-    ingress::options::{IngressOptions, StoredOptions},
-    json_file,
-};
-use sampan_api::Key;
+use crate::{datapath::Listener, json_file};
 use sampan_node_plugins::{
-    ingress::{self, IngressPlugin},
+    ingress::{self, IngressPlugin, v1},
     network::{Entry, EntryKey, NetworkPlugin, Op},
     tables::{Slots, TableEntry},
 };
@@ -39,15 +34,17 @@ struct PersistedNetwork {
     version: u32,
     /// By slot.
     datapaths: BTreeMap<String, Vec<Entry>>,
-    #[serde(default)]
-    routings: BTreeMap<String, Vec<ingress::Entry>>,
+    /// The routes of an agent before 0.4.
+    #[serde(default, skip_serializing)]
+    routings: BTreeMap<String, Vec<v1::Entry>>,
     /// The overlay's port, by node.
     ports: BTreeMap<String, u16>,
     #[serde(default)]
     reserved: ReservedPorts,
     /// A random number that the journal's records repeat. An older agent writes none of the last three fields.
     id: Option<u64>,
-    options: Option<StoredOptions>,
+    /// By slot. None: no plugin has planned the routes yet.
+    routes: Option<BTreeMap<String, Vec<ingress::Entry>>>,
     #[serde(default)]
     isolation: StoredIsolation,
 }
@@ -68,7 +65,7 @@ pub struct Restored {
     pub ingresses: Slots<IngressPlugin>,
     pub peers: Peers,
     pub reserved: ReservedPorts,
-    pub options: Option<StoredOptions>,
+    knows_routes: bool,
     pub isolation: StoredIsolation,
 }
 
@@ -77,12 +74,22 @@ pub struct Current<'a> {
     pub slots: &'a Slots<NetworkPlugin>,
     pub ingresses: &'a Slots<IngressPlugin>,
     pub peers: &'a Peers,
-    pub options: &'a IngressOptions,
     pub isolation: &'a Isolation,
 }
 
 fn journal_of(path: &Path) -> PathBuf {
     path.with_extension("journal")
+}
+
+/// Converts the routes that an agent before 0.4 has stored for a slot. Their restrictions are unknown, so they only keep the ports.
+fn unavailable((slot, entries): (String, Vec<v1::Entry>)) -> (String, Vec<ingress::Entry>) {
+    let mut entries = v1::converted(entries, &[]);
+    for entry in &mut entries {
+        if let ingress::Entry::Route(route) = entry {
+            route.action = ingress::Action::respond(503, "this node has not read the Ingresses since its upgrade");
+        }
+    }
+    (slot, entries)
 }
 
 fn read(path: &Path) -> io::Result<Restored> {
@@ -95,17 +102,18 @@ fn read(path: &Path) -> io::Result<Restored> {
     for record in records.into_iter().flatten() {
         datapath.extend(record.datapath);
         routing.extend(record.routing);
-        if let Some(options) = &mut file.options {
-            options.extend(record.options);
-        }
         file.isolation = record.isolation.unwrap_or(file.isolation);
     }
     Ok(Restored {
         slots: journal::replay(file.datapaths, datapath),
-        ingresses: journal::replay(file.routings, routing),
+        knows_routes: file.routes.is_some() || !file.routings.is_empty(),
+        ingresses: journal::replay(
+            file.routes
+                .unwrap_or_else(|| file.routings.into_iter().map(unavailable).collect()),
+            routing,
+        ),
         peers: Peers::resuming(file.ports),
         reserved: file.reserved,
-        options: file.options,
         isolation: file.isolation,
     })
 }
@@ -126,7 +134,6 @@ enum Urgency {
 struct Unsaved {
     datapath: BTreeSet<EntryKey>,
     routing: BTreeSet<ingress::EntryKey>,
-    options: BTreeSet<Key>,
     isolation: bool,
     urgency: Urgency,
 }
@@ -139,6 +146,7 @@ pub struct NetworkPersister {
     unsaved: Unsaved,
     /// The rules of the pods are known, from the file or from the plugins. No file is written before.
     knows_rules: bool,
+    knows_routes: bool,
     /// A start would use the file.
     has_file: bool,
 }
@@ -158,12 +166,23 @@ impl NetworkPersister {
             journal: None,
             unsaved: Unsaved::default(),
             knows_rules: restored.is_ok(),
+            knows_routes: restored.as_ref().is_ok_and(|restored| restored.knows_routes),
         };
         (persister, restored.unwrap_or_default())
     }
 
     pub fn knows_rules(&self) -> bool {
         self.knows_rules
+    }
+
+    pub fn knows_routes(&self) -> bool {
+        self.knows_routes
+    }
+
+    pub fn routes_planned(&mut self) {
+        if !std::mem::replace(&mut self.knows_routes, true) {
+            self.decided();
+        }
     }
 
     pub fn has_file(&self) -> bool {
@@ -209,10 +228,10 @@ impl NetworkPersister {
         }
         for op in routing {
             let key = ingress::Entry::key_of(op);
-            self.raise(if matches!(key, ingress::EntryKey::Host(_)) {
-                Urgency::Synced
-            } else {
+            self.raise(if matches!(key, ingress::EntryKey::Pool(_)) {
                 Urgency::Written
+            } else {
+                Urgency::Synced
             });
             self.unsaved.routing.insert(key);
         }
@@ -223,11 +242,6 @@ impl NetworkPersister {
         if !self.unsaved.datapath.is_empty() || !self.unsaved.routing.is_empty() {
             self.raise(Urgency::Synced);
         }
-    }
-
-    pub fn options_changed(&mut self, ingress: Key) {
-        self.unsaved.options.insert(ingress);
-        self.raise(Urgency::Synced);
     }
 
     pub fn isolation_changed(&mut self) {
@@ -267,7 +281,6 @@ impl NetworkPersister {
             id: journal.id,
             datapath: journal::changes(unsaved.datapath, state.slots),
             routing: journal::changes(unsaved.routing, state.ingresses),
-            options: state.options.stored(&unsaved.options),
             isolation: unsaved.isolation.then(|| state.isolation.stored()),
         };
         self.journal = journal
@@ -287,11 +300,11 @@ impl NetworkPersister {
         let persisted = PersistedNetwork {
             version: VERSION,
             datapaths: datapaths.collect(),
-            routings: routings.collect(),
+            routings: BTreeMap::new(),
+            routes: self.knows_routes.then(|| routings.collect()),
             ports: state.peers.ports().clone(),
             reserved,
             id: Some(id),
-            options: (!state.options.are_unknown()).then(|| state.options.stored(state.options.keys())),
             isolation: state.isolation.stored(),
         };
         json_file::write(&self.path, &persisted)?;

@@ -8,15 +8,18 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use sampan_api::Object;
 use sampan_data_plane::{
     ingress::{Ingress, IngressConfig, IngressListener, TableChange},
     sockets,
+    tables::ListenerSocket,
 };
 use sampan_metrics::Exposition;
-use sampan_network::ingress::{options::IngressOptions, rows};
 use sampan_node_plugins::ingress::{
-    Backend as Entry, Certificate, Entry as TableEntry, EntryKey, HostName, Path, Pool, Protocol, Route, Routing,
-    Secret, VirtualHost,
+    self, EntryKey, ListenerProtocol, Reference,
+    v1::{
+        self, Backend as Entry, Certificate, Entry as TableEntry, HostName, Path, Pool, Protocol, Route, VirtualHost,
+    },
 };
 use std::{
     convert::Infallible,
@@ -52,14 +55,29 @@ pub fn config() -> IngressConfig {
 #[derive(Default)]
 pub struct Table {
     keys: Vec<EntryKey>,
-    rows: Vec<TableChange>,
+    pub rows: Vec<TableChange>,
+}
+
+impl Table {
+    pub fn of(entries: impl IntoIterator<Item = ingress::Entry>) -> Self {
+        let mut table = Table::default();
+        for entry in entries {
+            table.keys.push(entry.key());
+            table.rows.push(match entry {
+                ingress::Entry::Pool(pool) => TableChange::Pool(pool.name.clone(), Some(pool)),
+                ingress::Entry::Route(route) => TableChange::Route(route.key.clone(), Some(route.into())),
+                ingress::Entry::Host(host) => TableChange::Host(host.key.clone(), Some(host)),
+                ingress::Entry::Listener(_) => continue,
+            });
+        }
+        table
+    }
 }
 
 /// The proxy with its sockets.
 pub struct TestIngress {
     pub proxy: Ingress,
-    /// Each with whether it serves HTTPS.
-    listeners: Vec<(IngressListener, OwnedFd, bool)>,
+    listeners: Vec<(IngressListener, OwnedFd, ListenerSocket)>,
     /// The keys of the current table.
     keys: Vec<EntryKey>,
 }
@@ -78,41 +96,67 @@ impl TestIngress {
     /// Adds a socket for HTTP and one for HTTPS.
     pub fn listen(&mut self, address: SocketAddr) {
         for is_https in [false, true] {
-            self.serve(sockets::listen(address).unwrap(), is_https);
+            let socket = sockets::listen(address).unwrap();
+            let port = sockets::local_address(&socket).unwrap().port();
+            self.serve(socket, ListenerSocket::for_ingresses(port, is_https));
         }
     }
 
-    fn serve(&mut self, socket: OwnedFd, is_https: bool) {
-        let listener = self.proxy.listen(&socket, is_https).unwrap();
-        self.listeners.push((listener, socket, is_https));
+    /// Adds a socket for a listener whose clients know the port 80, or 443 with TLS.
+    pub fn listen_as(&mut self, listener: &str, protocol: ListenerProtocol) -> SocketAddr {
+        let socket = match protocol {
+            ListenerProtocol::Udp => sockets::bind_early(local(), sampan_node_plugins::network::Protocol::Udp).unwrap(),
+            _ => sockets::listen(local()).unwrap(),
+        };
+        let address = sockets::local_address(&socket).unwrap();
+        let port = if protocol == ListenerProtocol::Tls { 443 } else { 80 };
+        self.serve(
+            socket,
+            ListenerSocket {
+                listener: listener.to_owned(),
+                protocol,
+                port,
+            },
+        );
+        address
     }
 
-    fn addresses(&self, of_https: bool) -> Vec<SocketAddr> {
-        let listeners = self.listeners.iter().filter(|(.., is_https)| *is_https == of_https);
+    fn serve(&mut self, socket: OwnedFd, row: ListenerSocket) {
+        let listener = self.proxy.listen(&socket, &row).unwrap();
+        self.listeners.push((listener, socket, row));
+    }
+
+    fn addresses(&self, protocol: ListenerProtocol) -> Vec<SocketAddr> {
+        let listeners = self.listeners.iter().filter(|(.., row)| row.protocol == protocol);
         Vec::from_iter(listeners.map(|(_, socket, _)| sockets::local_address(socket).unwrap()))
     }
 
     pub fn http_addresses(&self) -> Vec<SocketAddr> {
-        self.addresses(false)
+        self.addresses(ListenerProtocol::Http)
     }
 
     pub fn https_addresses(&self) -> Vec<SocketAddr> {
-        self.addresses(true)
+        self.addresses(ListenerProtocol::Tls)
     }
 
     /// Replaces the table in one change.
     pub fn set_table(&mut self, table: Table) {
         let before = std::mem::replace(&mut self.keys, table.keys);
         let removed = before.into_iter().filter(|key| !self.keys.contains(key));
-        let removals = rows::of(removed.map(|key| (key, None)).collect(), &IngressOptions::default());
+        let removals = removed.filter_map(|key| match key {
+            EntryKey::Pool(name) => Some(TableChange::Pool(name, None)),
+            EntryKey::Route(key) => Some(TableChange::Route(key, None)),
+            EntryKey::Host(key) => Some(TableChange::Host(key, None)),
+            EntryKey::Listener(_) => None,
+        });
         self.proxy.change(table.rows.into_iter().chain(removals));
     }
 
     /// Starts a successor on the same sockets, and leaves new connections to it.
     pub fn hand_over(&mut self, table: Table) -> TestIngress {
         let mut successor = TestIngress::without_sockets(config(), table);
-        for (listener, socket, is_https) in self.listeners.drain(..) {
-            successor.serve(socket, is_https);
+        for (listener, socket, row) in self.listeners.drain(..) {
+            successor.serve(socket, row);
             listener.hand_over();
         }
         successor
@@ -256,22 +300,18 @@ impl Backend {
     }
 }
 
-pub fn host(text: &str) -> HostName {
-    match text.strip_prefix("*.") {
-        _ if text.is_empty() => HostName::Any,
-        Some(parent) => HostName::Wildcard(parent.to_owned()),
-        None => HostName::Exact(text.to_owned()),
-    }
+pub fn host(text: &str) -> ingress::HostName {
+    HostName::of_rule(text).converted()
 }
 
-pub fn secret(name: &str) -> Secret {
-    Secret {
+pub fn secret(name: &str) -> Reference {
+    Reference {
         namespace: "default".to_owned(),
         name: name.to_owned(),
     }
 }
 
-/// Builds a routing table.
+/// Builds a routing table as a plugin of the contract 0.1 does.
 #[derive(Default)]
 pub struct TableBuilder(Vec<TableEntry>);
 
@@ -299,7 +339,7 @@ impl TableBuilder {
 
     pub fn routes(mut self, name: &str, routes: Vec<Route>) -> Self {
         self.0.push(TableEntry::Host(VirtualHost {
-            host: host(name),
+            host: HostName::of_rule(name),
             routes,
             otherwise: None,
         }));
@@ -308,23 +348,21 @@ impl TableBuilder {
 
     pub fn certificate(mut self, name: &str, of: &str) -> Self {
         self.0.push(TableEntry::Certificate(Certificate {
-            host: host(name),
-            secret: secret(of),
+            host: HostName::of_rule(name),
+            secret: v1::Secret {
+                namespace: "default".to_owned(),
+                name: of.to_owned(),
+            },
         }));
         self
     }
 
-    pub fn with_options(self, options: &IngressOptions) -> Table {
-        let routing = Routing::with(self.0);
-        let entries = rows::all_entries(&routing, options);
-        Table {
-            keys: entries.keys().cloned().collect(),
-            rows: rows::of(entries, options),
-        }
+    pub fn with_objects(self, objects: &[Object]) -> Table {
+        Table::of(v1::converted(self.0, objects))
     }
 
     pub fn done(self) -> Table {
-        self.with_options(&IngressOptions::default())
+        self.with_objects(&[])
     }
 }
 

@@ -5,6 +5,7 @@ mod hostile;
 mod options;
 mod reloads;
 mod repeats;
+mod restrictions;
 mod routing;
 mod secure;
 mod streams;

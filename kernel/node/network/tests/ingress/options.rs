@@ -2,7 +2,6 @@
 use crate::ingress::fixtures::{Backend, Table, TableBuilder, TestIngress, config, full, get, raw, start};
 use http::Response;
 use sampan_api::Object;
-use sampan_network::ingress::options::IngressOptions;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -13,12 +12,10 @@ fn table(backend: &Backend, annotations: Value) -> Table {
         "metadata": {"name": "cart", "namespace": "default", "annotations": annotations},
         "spec": {"rules": [{"host": "shop.example", "http": {"paths": [path]}}]}});
     let ingress = Object::from_value(&ingress).unwrap();
-    let mut options = IngressOptions::default();
-    assert!(options.set(&ingress.key().unwrap(), Some(&ingress)));
     TableBuilder::default()
         .pool("web", &[(backend.address, 1)])
         .host("shop.example", &[("/cart", "web"), ("/", "web")])
-        .with_options(&options)
+        .with_objects(&[ingress])
 }
 
 async fn cart(ingress: &TestIngress, headers: &str) -> String {

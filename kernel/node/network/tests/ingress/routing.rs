@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use sampan_data_plane::ingress::{Body, Filters, Onward};
-use sampan_node_plugins::ingress::{Path, Route};
+use sampan_node_plugins::ingress::v1::{Path, Route};
 use sampan_wasm::RequestOrigin;
 use std::sync::Arc;
 use tokio::{

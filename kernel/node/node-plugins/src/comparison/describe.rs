@@ -1,8 +1,9 @@
 //! Describes entries as lists of facts, so that only the facts that differ can be shown.
 use crate::{
-    ingress::{self, Path},
+    ingress,
     network::{self, Fallback, Pool, Protocol, Rule, Scope},
 };
+use serde_json::{Value, json};
 use std::net::SocketAddr;
 
 /// Maximum number of facts shown for an entry, and maximum length of a fact in bytes.
@@ -137,35 +138,47 @@ impl Describe for ingress::Entry {
             ingress::Entry::Pool(pool) => {
                 let protocol = match pool.protocol {
                     ingress::Protocol::Http1 => "HTTP/1.1",
-                    ingress::Protocol::H2c => "HTTP/2",
+                    ingress::Protocol::Http2 => "HTTP/2",
                 };
                 let backends = pool.backends.iter().map(|backend| {
                     let to = SocketAddr::new(backend.address.into(), backend.port);
                     format!("→ {to} weight {}", backend.weight)
                 });
-                [protocol.to_owned()].into_iter().chain(backends).collect()
+                let others = fields("", &json!({"dns": pool.dns, "tls": pool.tls}));
+                [protocol.to_owned()]
+                    .into_iter()
+                    .chain(others)
+                    .chain(backends)
+                    .collect()
             }
-            ingress::Entry::Host(host) => {
-                // The order of routes matters, so it is shown.
-                let routes = (1..).zip(&host.routes).map(|(number, route)| route_fact(number, route));
-                let otherwise = host.otherwise.iter().map(|pool| format!("else {pool}"));
-                routes.chain(otherwise).collect()
-            }
-            ingress::Entry::Certificate(certificate) => {
-                let secret = &certificate.secret;
-                vec![format!("Secret {}/{}", secret.namespace, secret.name)]
-            }
+            ingress::Entry::Route(route) => fields("", &json!(route)),
+            ingress::Entry::Host(host) => fields("", &json!(host)),
+            ingress::Entry::Listener(listener) => fields("", &json!(listener)),
         }
     }
 }
 
-fn route_fact(number: usize, route: &ingress::Route) -> String {
-    let path = match &route.path {
-        Path::Exact(path) => format!("exactly {path}"),
-        Path::Prefix(path) => format!("under {path}"),
-    };
-    let filter = route.filter.as_ref().map(|name| format!(" through {name}"));
-    let rewrite = route.rewrite.as_ref().map(|path| format!(" as {path}"));
-    let (filter, rewrite) = (filter.unwrap_or_default(), rewrite.unwrap_or_default());
-    format!("{number}. {path} → {}{filter}{rewrite}", route.pool)
+impl Describe for ingress::v1::Entry {
+    fn facts(&self) -> Vec<String> {
+        fields("", &json!(self))
+    }
+}
+
+/// Returns the fields that are set, each after the names that lead to it: `path prefix /cart`.
+fn fields(names: &str, value: &Value) -> Vec<String> {
+    match value {
+        Value::Null | Value::Bool(false) => Vec::new(),
+        Value::Array(items) => items.iter().flat_map(|item| fields(names, item)).collect(),
+        Value::Object(members) => match serde_json::from_value::<network::Range>(value.clone()) {
+            Ok(range) => vec![format!("{names}{range}")],
+            Err(_) => {
+                let members = members.iter().filter(|(name, _)| *name != "key");
+                members
+                    .flat_map(|(name, member)| fields(&format!("{names}{} ", name.to_lowercase()), member))
+                    .collect()
+            }
+        },
+        Value::String(text) => vec![format!("{names}{text}")],
+        other => vec![format!("{names}{other}")],
+    }
 }

@@ -102,7 +102,10 @@ impl PluginHost {
         let PluginSpec {
             world, digest, config, ..
         } = plugin.spec.clone();
-        let (engine, limits) = (self.engine.clone(), self.engine.limits(world));
+        let (engine, mut limits) = (self.engine.clone(), self.engine.limits(world));
+        if world == sampan_api::plugin::World::Ingress {
+            limits.answer = crate::ingress::MAX_ANSWER_BYTES;
+        }
         let bytes = match engine.precompiled().wasm(&digest) {
             Some(built_in) => Cow::Borrowed(built_in),
             None => Cow::Owned(

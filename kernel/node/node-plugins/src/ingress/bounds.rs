@@ -1,17 +1,17 @@
 //! The node's own knowledge of the cluster, against which ingress plans are checked.
-use super::Secret;
 use crate::network::{Address, NodeBounds, Range};
-use std::collections::{BTreeMap, BTreeSet};
+use sampan_api::Key;
+use std::collections::BTreeMap;
 
 /// Limits of a node's routing table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bounds {
-    /// All nodes by name. Backends are at addresses of their pods, or of the nodes for pods with `hostNetwork`.
+    /// All nodes by name. With the contract 0.1, backends are at addresses of nodes or their pods.
     pub nodes: BTreeMap<String, NodeBounds>,
     /// Ranges of the Services' cluster IPs.
     pub service_ranges: Vec<Range>,
-    /// The Secrets that Ingress objects name for TLS.
-    pub secrets: BTreeSet<Secret>,
+    /// The Secrets and ConfigMaps that Ingresses and the Gateway API refer to, and how often. No number is 0.
+    pub references: BTreeMap<Key, usize>,
 }
 
 /// The addresses that backends may have: disjoint intervals in ascending order.

@@ -1,63 +1,65 @@
-//! Checks ingress plans: no request leaves the cluster's addresses, and only Secrets that an Ingress names are served.
+//! Checks ingress plans, before any operation is applied.
 //!
-//! A plan is checked as a whole, against the node's own knowledge and its routing table, before any operation is
-//! applied.
+//! A refusal stops the changes of all tenants, so only what endangers the node is refused. The proxy answers for a route with
+//! any other mistake.
 //!
 //! Keeps the invariant I2 of `docs/internals/networking.md`.
-use super::{
-    Bounds, Certificate, Entry, EntryKey, HostName, Op, Path, Pool, Route, Routing, Table, VirtualHost,
-    bounds::AddressRanges,
-};
+use super::{Bounds, Entry, HostName, Listener, Op, Path, Pool, Route, Routing, Table};
 use crate::tables::{EntriesAfterPlan, short};
-use sampan_api::is_name;
+use sampan_api::{is_name, ranges::NODE_PORTS};
 use sampan_sandbox::{InvalidAnswer, invalid};
+use std::net::IpAddr;
 
-/// Limits of the backends in a pool and of the routes of a host.
-const MAX_BACKENDS: usize = 10_000;
-pub const MAX_ROUTES: usize = 10_000;
+pub const MAX_BACKENDS: usize = 10_000;
 
-/// Limits of a pool's name and of a path, in bytes. Request heads are limited, so longer paths never match.
-const MAX_NAME_BYTES: usize = 1024;
-const MAX_PATH_BYTES: usize = 16 << 10;
+/// Limits of a name and of a path, in bytes. Request heads are limited, so longer paths never match.
+pub const MAX_NAME_BYTES: usize = 1024;
+pub const MAX_PATH_BYTES: usize = 16 << 10;
+
+/// Returns whether the proxy may connect to an address. The others lead to services that trust the node itself.
+pub fn may_be_backend(address: IpAddr) -> bool {
+    let is_local = match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4_mapped().is_some(),
+    };
+    !(is_local || address.is_loopback() || address.is_multicast() || address.is_unspecified())
+}
 
 /// Checks a plan of a plugin that fills these tables.
 ///
 /// # Errors
 /// The first refused operation, and why.
-pub fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, routing: &Routing) -> Result<(), InvalidAnswer> {
-    let reach = AddressRanges::of(bounds);
-    let after = EntriesAfterPlan::of(ops, tables, routing, |entry| match entry {
-        Entry::Pool(pool) => check_pool(pool, &reach),
-        Entry::Host(host) => check_virtual_host(host),
-        Entry::Certificate(certificate) => check_certificate(certificate, bounds),
-    })?;
-    let is_pool = |key: &EntryKey| matches!(key, EntryKey::Pool(_));
-    after.check_references(routing, is_pool, |entry| {
-        let Entry::Host(host) = entry else {
-            return Vec::new();
-        };
-        let routed = host.routes.iter().map(|route| &route.pool);
-        let named = routed.chain(&host.otherwise);
-        named.map(|pool| EntryKey::Pool(pool.clone())).collect()
-    })
+pub fn check(ops: &[Op], tables: &[Table], _: &Bounds, routing: &Routing) -> Result<(), InvalidAnswer> {
+    let check_entry = |entry: &Entry| match entry {
+        Entry::Pool(pool) => check_pool(pool),
+        Entry::Route(route) => check_route(route),
+        Entry::Host(host) => check_host(&host.key.name).and(check_names(&[&host.key.listener, &host.group], 0)),
+        Entry::Listener(listener) => check_listener(listener),
+    };
+    EntriesAfterPlan::of(ops, tables, routing, check_entry).map(drop)
 }
 
-fn check_pool(pool: &Pool, reach: &AddressRanges) -> Result<(), InvalidAnswer> {
-    if pool.name.is_empty() || pool.name.len() > MAX_NAME_BYTES {
-        let length = pool.name.len();
-        return Err(invalid!(
-            "a name has 1 to {MAX_NAME_BYTES} bytes, and this one {length}"
-        ));
+pub fn check_names(names: &[&str], least: usize) -> Result<(), InvalidAnswer> {
+    let mut lengths = names.iter().map(|name| name.len());
+    match lengths.find(|length| !(least..=MAX_NAME_BYTES).contains(length)) {
+        Some(length) => Err(invalid!(
+            "a name has {least} to {MAX_NAME_BYTES} bytes, and this one {length}"
+        )),
+        None => Ok(()),
     }
+}
+
+fn check_pool(pool: &Pool) -> Result<(), InvalidAnswer> {
+    check_names(&[&pool.name], 1)?;
     if pool.backends.len() > MAX_BACKENDS {
         let count = pool.backends.len();
         return Err(invalid!("{count} backends: {MAX_BACKENDS} are the limit"));
     }
     for backend in &pool.backends {
         let address = backend.address;
-        if !reach.covers(address) {
+        if !may_be_backend(address.into()) {
             return Err(invalid!(
-                "the backend {address} is not the address of a pod or a Service"
+                "the backend {address} has a loopback, link-local, multicast or unspecified address"
             ));
         }
         if backend.port == 0 {
@@ -67,55 +69,77 @@ fn check_pool(pool: &Pool, reach: &AddressRanges) -> Result<(), InvalidAnswer> {
     Ok(())
 }
 
-fn check_host(host: &HostName) -> Result<(), InvalidAnswer> {
+pub fn check_host(host: &HostName) -> Result<(), InvalidAnswer> {
     match host {
-        HostName::Exact(name) | HostName::Wildcard(name) if !is_name(name) => {
+        HostName::Exact(name) | HostName::Wildcard(name) | HostName::Suffix(name) if !is_name(name) => {
             Err(invalid!("\"{}\" is not a host name", short(name)))
         }
         _ => Ok(()),
     }
 }
 
-fn check_virtual_host(host: &VirtualHost) -> Result<(), InvalidAnswer> {
-    check_host(&host.host)?;
-    if host.routes.len() > MAX_ROUTES {
-        let count = host.routes.len();
-        return Err(invalid!("{count} routes: {MAX_ROUTES} are the limit"));
-    }
-    host.routes.iter().try_for_each(check_route)
-}
-
-fn check_route(route: &Route) -> Result<(), InvalidAnswer> {
-    let (Path::Exact(path) | Path::Prefix(path)) = &route.path;
+pub fn check_path(path: &str) -> Result<(), InvalidAnswer> {
     if !path.starts_with('/') || path.len() > MAX_PATH_BYTES {
         return Err(invalid!(
             "\"{}\" is not a path: it must begin with / and have at most {MAX_PATH_BYTES} bytes",
             short(path)
         ));
     }
-    // The rewritten path becomes part of a request.
-    let is_valid_rewrite = |text: &str| {
-        let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#');
-        text.starts_with('/') && text.len() <= MAX_PATH_BYTES && text.bytes().all(plain)
-    };
-    if let Some(rewrite) = route.rewrite.as_ref().filter(|text| !is_valid_rewrite(text)) {
-        return Err(invalid!("\"{}\" cannot be the path of a request", short(rewrite)));
-    }
-    if let Some(filter) = route.filter.as_ref().filter(|name| !is_name(name)) {
-        return Err(invalid!("\"{}\" is not the name of a filter", short(filter)));
-    }
     Ok(())
 }
 
-fn check_certificate(certificate: &Certificate, bounds: &Bounds) -> Result<(), InvalidAnswer> {
-    check_host(&certificate.host)?;
-    let secret = &certificate.secret;
-    if !bounds.secrets.contains(secret) {
-        let (namespace, name) = (short(&secret.namespace), short(&secret.name));
-        return Err(invalid!("no Ingress names the Secret {namespace}/{name}"));
+fn check_route(route: &Route) -> Result<(), InvalidAnswer> {
+    check_host(&route.key.host)?;
+    check_names(&[&route.key.group, &route.key.id, &route.name], 0)?;
+    match &route.path {
+        Path::Exact(path) | Path::Prefix(path) => check_path(path),
+        Path::Regex(_) => Ok(()),
     }
-    Ok(())
+}
+
+fn check_listener(listener: &Listener) -> Result<(), InvalidAnswer> {
+    if !NODE_PORTS.contains(&listener.node_port) {
+        return Err(invalid!("{} is not a node port", listener.node_port));
+    }
+    check_names(&[&listener.name], 1)
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+    use crate::ingress::{Backend, ListenerProtocol};
+
+    fn passes(entry: Entry) -> bool {
+        let tables = [Table::Pools, Table::Listeners];
+        check(&[Op::Set(entry)], &tables, &Bounds::default(), &Routing::default()).is_ok()
+    }
+
+    #[test]
+    fn a_backend_may_be_outside_the_cluster_but_not_local_to_the_node() {
+        let local = "127.0.0.2 169.254.7.7 0.0.0.0 224.0.0.1 ::1 :: fe80::1 ff02::1 ::ffff:127.0.0.1";
+        for (addresses, expected) in [("192.0.2.7 2001:db8::7", true), (local, false)] {
+            for text in addresses.split(' ') {
+                let address = text.parse::<IpAddr>().unwrap().into();
+                let backend = Backend {
+                    address,
+                    port: 80,
+                    weight: 1,
+                };
+                assert_eq!(passes(Entry::Pool(Pool::new("web", vec![backend]))), expected, "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_listener_has_a_name_and_a_node_port() {
+        for (name, node_port, expected) in [("a", 30_000, true), ("a", 53, false), ("", 30_000, false)] {
+            let listener = Listener {
+                name: name.to_owned(),
+                node_port,
+                port: 80,
+                protocol: ListenerProtocol::Http,
+            };
+            assert_eq!(passes(Entry::Listener(listener)), expected, "{name} {node_port}");
+        }
+    }
+}

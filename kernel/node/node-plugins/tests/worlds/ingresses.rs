@@ -3,12 +3,12 @@
 use crate::{ENGINE, component};
 use sampan_api::plugin::World;
 use sampan_node_plugins::{
-    ingress::{Bounds, EntryKey, HostName, IngressPlugin, Op, Routing, Table},
+    ingress::{Action, Bounds, Entry, EntryKey, HostName, IngressPlugin, Op, RouteKey, Routing, Table},
     network::{Delta, Identity, Key, NetworkPlugin, NodeBounds, Object, Range},
     tables::Planner,
 };
 use sampan_sandbox::{CallError, Limits, Loaded};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
 static INGRESS: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-ingress"));
@@ -71,9 +71,16 @@ fn changed(name: &str) -> Delta {
 #[test]
 fn it_says_what_it_wants_and_its_answers_add_up() {
     let mut plugin = IngressPlugin::new(&loaded("")).unwrap();
-    assert_eq!(plugin.watches().unwrap(), ["ingresses.networking.k8s.io"]);
+    assert_eq!(
+        plugin.watches().unwrap(),
+        [
+            "ingresses.networking.k8s.io",
+            "ingressclasses.networking.k8s.io",
+            "services"
+        ]
+    );
     let filled = plugin.start(&identity("here")).unwrap();
-    assert_eq!(filled, [Table::Pools, Table::Hosts, Table::Certificates]);
+    assert_eq!(filled, [Table::Pools, Table::Routes, Table::Hosts]);
     let mut routing = Routing::default();
     plugin
         .plan(&[changed("a.x"), changed("b.x")], &bounds(), &mut routing)
@@ -82,14 +89,42 @@ fn it_says_what_it_wants_and_its_answers_add_up() {
     let ops = plugin
         .plan(&[Delta::Gone(key("a.x"))], &bounds(), &mut routing)
         .unwrap();
-    assert!(matches!(ops[..], [Op::Set(_), Op::Remove(_)]));
-    assert_eq!(routing.count(Table::Hosts), 1);
+    assert!(matches!(ops[..], [Op::Remove(_)]));
+    assert_eq!(routing.count(Table::Routes), 1);
     assert!(
         routing
-            .get(&EntryKey::Host(HostName::Exact("b.x".to_owned())))
+            .get(&EntryKey::Route(RouteKey::new(
+                "",
+                HostName::Exact("b.x".to_owned()),
+                "1"
+            )))
             .is_some()
     );
     assert_eq!(plugin.figures().traps, 0);
+}
+
+#[test]
+fn a_restriction_closes_the_routes_of_the_first_contract_while_it_is_there() {
+    let (mut plugin, mut routing) = (plugin(""), Routing::default());
+    for (annotation, expected) in [
+        ("note", true),
+        ("nginx.ingress.kubernetes.io/auth-tls-secret", false),
+        ("note", true),
+    ] {
+        let json =
+            json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "spec": {"rules": [{"host": "a.x"}]},
+            "metadata": {"namespace": "default", "name": "a.x", "annotations": {annotation: "ca"}}})
+            .to_string();
+        let delta = Delta::Changed(Object { key: key("a.x"), json });
+        plugin.plan(&[delta], &bounds(), &mut routing).unwrap();
+        let first = routing.get(&EntryKey::Route(RouteKey::new(
+            "",
+            HostName::Exact("a.x".to_owned()),
+            "1",
+        )));
+        let forwards = matches!(first, Some(Entry::Route(route)) if matches!(route.action, Action::Forward(_)));
+        assert_eq!(forwards, expected, "{annotation}");
+    }
 }
 
 #[test]

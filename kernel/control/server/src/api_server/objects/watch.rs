@@ -14,7 +14,9 @@ use crate::{ResponseStream, api_server::request_span};
 use encoding::Queued;
 use futures::{FutureExt, TryStreamExt, future::OptionFuture};
 use queue::Queue;
-use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, plugin, rpc};
+use sampan_api::{
+    ApiError, Key, Object, Reason, Revision, Selection, ingress_references::is_of_gateway_api, plugin, rpc,
+};
 use sampan_auth::{
     authorization::{self, Verb, View},
     pki::{Identity, MASTERS},
@@ -40,7 +42,13 @@ impl Reader {
         who: &Identity,
         request: &rpc::WatchRequest,
     ) -> Result<ResponseStream<rpc::WatchEvent>, ApiError> {
-        let (selection, custom) = self.kinds.resolve_selection(request.selection.as_ref()).await?;
+        let (selection, custom) = match request.selection.as_ref() {
+            // A node gets these objects as they are stored, so its watch needs no definition and outlasts one.
+            Some(asked) if who.node().is_some() && !who.is_rest && is_of_gateway_api(&asked.resource) => {
+                (Selection::try_from(asked)?, None)
+            }
+            asked => self.kinds.resolve_selection(asked).await?,
+        };
         request_span::record_selection(&selection);
         self.replica.barrier().await?;
         let state = self.replica.snapshot();

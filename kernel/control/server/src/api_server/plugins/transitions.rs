@@ -35,6 +35,9 @@ pub fn check_level(state: &Snapshot, world: World, loaded: &Loaded) -> Result<()
     if loaded.logs_in_other_world() {
         require_in_world(state, world, Feature::PluginLogging, "the log of a plugin")?;
     }
+    if loaded.implements(sampan_api::plugin::INGRESS_POLICY) {
+        require_in_world(state, world, Feature::IngressRoutes, "the ingress contract 0.2")?;
+    }
     if sampan_admission_plugins::uses_additions(loaded) {
         features::require(state, Feature::PluginReads)?;
     }

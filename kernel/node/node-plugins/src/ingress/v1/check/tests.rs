@@ -1,7 +1,10 @@
 //! Tests each limit at its edge.
 use super::*;
 use crate::{
-    ingress::{Backend, Protocol, Secret},
+    ingress::{
+        check::MAX_PATH_BYTES,
+        v1::{Backend, HostName, Protocol, Secret},
+    },
     network::{Address, NodeBounds, Range},
 };
 
@@ -34,7 +37,7 @@ fn bounds() -> Bounds {
     Bounds {
         nodes: nodes.map(|(name, node)| (name.to_owned(), node)).into(),
         service_ranges: vec![range("10.96.0.0/12")],
-        secrets: [secret("tls")].into(),
+        references: [(Key::new("secrets", "shop", "tls"), 1)].into(),
     }
 }
 
@@ -159,7 +162,7 @@ fn hosts_and_paths_must_be_valid() {
         HostName::Wildcard("example.com".to_owned()),
         HostName::Any,
     ] {
-        assert_eq!(verdict(host(good.clone(), vec![prefix("/")])), Ok(()), "{good}");
+        assert_eq!(verdict(host(good.clone(), vec![prefix("/")])), Ok(()), "{good:?}");
         assert_eq!(verdict(certificate(good, "tls")), Ok(()));
     }
     for bad in ["", "Shop.example", "a..b", "*.example", "a:80", "a/b", "example."] {

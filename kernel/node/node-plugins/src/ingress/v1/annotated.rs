@@ -1,23 +1,22 @@
-//! Reads the routes of one Ingress, and the annotations that the proxy itself acts on.
-use super::options::{RouteKey, route_key};
+//! Reads the routes of one Ingress, and the annotations that the contract 0.1 has no fields for.
+use super::{
+    HostName, Path,
+    options::{RouteKey, route_key},
+};
+use crate::ObjectIndex;
 use network_annotations::{Meaning, ingress};
 use sampan_api::{
     Key, Object,
     ingress_annotations::{SSL_REDIRECT, TIMEOUT, timeout},
     json::FieldValue,
 };
-use sampan_data_plane::ingress::{Access, ClosedPrefix, Exception, RouteOptions};
-use sampan_node_plugins::{
-    ObjectIndex,
-    ingress::{HostName, Path},
-};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::time::Duration;
 
 pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
 
-/// An Ingress, as the proxy needs it and the node stores it.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+/// The routes of an Ingress, and their options.
+#[derive(Clone, PartialEq)]
 pub struct Annotated {
     /// Its class is not Sampan's, so only a plugin of the user can have made routes of it.
     pub is_foreign: bool,
@@ -27,6 +26,33 @@ pub struct Annotated {
     /// The filter for its default backend, which the contract of plugins has no field for.
     pub filter: Option<String>,
     pub closed: Vec<(HostName, ClosedPrefix)>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+pub struct RouteOptions {
+    pub is_closed: bool,
+    pub redirects: bool,
+    /// The time for which a backend may be silent.
+    pub timeout: Option<Duration>,
+}
+
+/// Paths beyond its routes that a restriction covers with its own controller. Other rules must not serve them.
+#[derive(Clone, PartialEq)]
+pub struct ClosedPrefix {
+    /// Compared as text, in any case.
+    pub text: String,
+    /// Longer routes are closed, too.
+    pub covers_routes: bool,
+    pub unless: Option<Exception>,
+}
+
+/// The requests that a closed prefix lets pass.
+#[derive(Clone, PartialEq)]
+pub enum Exception {
+    /// Their route has this filter.
+    Filtered(String),
+    /// They use HTTPS. The others are redirected.
+    Encrypted,
 }
 
 const WHOLE_HOST: ClosedPrefix = ClosedPrefix {
@@ -53,7 +79,7 @@ fn prefix_of(path: &Value) -> Option<ClosedPrefix> {
     })
 }
 
-/// Returns the annotations of an Ingress or a Service whose restrictions the proxy cannot enforce.
+/// Returns the annotations of an Ingress or a Service whose restrictions this contract cannot express.
 pub fn restrictions(object: &Object) -> impl Iterator<Item = &str> {
     let all = object.metadata.annotations.iter();
     all.filter_map(|(key, value)| (ingress::meaning(key, value) == Meaning::Restriction).then_some(key.as_str()))
@@ -98,11 +124,7 @@ impl Annotated {
             created_ms: created_ms(object),
             routes: routes(&spec),
             options: RouteOptions {
-                access: if restrictions.is_empty() {
-                    Access::Open
-                } else {
-                    Access::Closed
-                },
+                is_closed: !restrictions.is_empty(),
                 redirects,
                 timeout: [TIMEOUT, ingress::NGINX_TIMEOUT]
                     .into_iter()
@@ -178,10 +200,5 @@ fn patterns(spec: &Value, exception: &Exception, is_master: bool) -> Vec<(HostNa
 }
 
 fn host_name(rule: &Value) -> HostName {
-    let text = rule["host"].text();
-    match text.strip_prefix("*.") {
-        Some(domain) => HostName::Wildcard(domain.to_owned()),
-        None if text.is_empty() => HostName::Any,
-        None => HostName::Exact(text.to_owned()),
-    }
+    HostName::of_rule(rule["host"].text())
 }

@@ -1,9 +1,11 @@
-//! Tests which requests the annotations of Ingresses close.
-use super::*;
-use crate::testing::proxy_table;
-use sampan_client::WatchEvent;
+//! Tests which requests the annotations of Ingresses close under a plugin of the contract 0.1.
+use crate::ingress::fixtures;
+use sampan_api::Object;
 use sampan_data_plane::ingress::Table;
-use sampan_node_plugins::ingress::{Entry, Pool, Protocol, Routing};
+use sampan_node_plugins::ingress::{
+    Action,
+    v1::{self, Entry, HostName, Path, Route, VirtualHost},
+};
 use serde_json::{Value, json};
 
 const LOGIN: &str = "nginx.ingress.kubernetes.io/auth-url";
@@ -16,19 +18,37 @@ fn ingress(name: &str, annotation: &str, kind: &str, path: &str) -> Value {
         "status": {"loadBalancer": {"ingress": [{"ports": 7}]}}})
 }
 
-/// Returns the options of these objects, as a node has them after a restart.
-fn options(all: &[Value]) -> IngressOptions {
-    let (mut options, mut objects) = (IngressOptions::default(), ObjectIndex::default());
-    for object in all.iter().map(|json| Object::from_value(json).unwrap()) {
-        let changes = objects.take(&object.key().unwrap().resource, WatchEvent::Applied(object.into()));
-        changes.iter().for_each(|change| options.update(change));
-        options.settle(&objects);
+fn proxy_table(hosts: Vec<Entry>, objects: &[Value]) -> Table {
+    let objects = Vec::from_iter(objects.iter().map(|json| Object::from_value(json).unwrap()));
+    let mut table = Table::default();
+    for row in fixtures::Table::of(v1::converted(hosts, &objects)).rows {
+        table.change(row);
     }
-    IngressOptions::resuming(serde_json::from_value(json!(options.stored(options.keys()))).unwrap())
+    table
+}
+
+#[derive(Debug, PartialEq)]
+enum Verdict {
+    Open,
+    Filtered,
+    Redirected,
+    Closed,
+}
+
+fn verdict(table: &Table, host: &str, path: &str) -> Verdict {
+    let (head, ()) = http::Request::get(path).body(()).unwrap().into_parts();
+    let found = table.lookup("", host, &head).unwrap();
+    match found.route.entry.action {
+        Action::Respond(_) => Verdict::Closed,
+        _ if found.https_only => Verdict::Redirected,
+        _ if found.is_ambiguous => Verdict::Closed,
+        _ if found.route.entry.access.filter.is_some() => Verdict::Filtered,
+        _ => Verdict::Open,
+    }
 }
 
 /// Returns a table with these prefixes for the host `shop`, and a default backend for all hosts. `/cart` has a filter.
-fn table(options: &IngressOptions, prefixes: &[&str]) -> Table {
+fn table(objects: &[Value], prefixes: &[&str]) -> Table {
     let route = |path: &&str| Route {
         path: Path::Prefix((*path).to_owned()),
         pool: "web".into(),
@@ -42,29 +62,12 @@ fn table(options: &IngressOptions, prefixes: &[&str]) -> Table {
             otherwise: Some("web".into()),
         })
     };
-    let pool = Entry::Pool(Pool {
-        name: "web".into(),
-        protocol: Protocol::Http1,
-        backends: Vec::new(),
-    });
     let shop = host(HostName::Exact("shop".into()), prefixes.iter().map(route).collect());
-    proxy_table(&Routing::with([pool, shop, host(HostName::Any, Vec::new())]), options)
+    proxy_table(vec![shop, host(HostName::Any, Vec::new())], objects)
 }
 
 fn is_open(table: &Table, path: &str) -> bool {
-    table.find("shop", path).unwrap().options.access == Access::Open
-}
-
-#[test]
-fn a_host_with_too_many_paths_is_named() {
-    let mut large = ingress("large", "note", "Prefix", "/");
-    let paths = (0..10_000).map(|number| json!({"path": format!("/{number}"), "pathType": "Prefix"}));
-    large["spec"]["rules"][0]["http"]["paths"] = paths.collect();
-    assert_eq!(options(std::slice::from_ref(&large)).excess(), None);
-    let mut options = options(&[large, ingress("more", "note", "Prefix", "/more")]);
-    assert!(options.excess().unwrap().contains("shop have more than 10000 paths"));
-    options.set(&Key::new(RESOURCE, "a", "more"), None);
-    assert_eq!(options.excess(), None);
+    verdict(table, "shop", path) != Verdict::Closed
 }
 
 #[test]
@@ -91,11 +94,11 @@ fn a_closed_path_is_served_by_no_other_rule() {
         (LOGIN, "Prefix", "/", "/ /x", "/cart"),
         ("nginx.org/server-snippets", "Prefix", "/admin", "/ /cart", ""),
     ] {
-        let options = options(&[
+        let objects = [
             ingress("a", "none", "Prefix", "/"),
             ingress("b", annotation, kind, path),
-        ]);
-        let table = table(&options, &["/admin/public", "/cart", path, "/"]);
+        ];
+        let table = table(&objects, &["/admin/public", "/cart", path, "/"]);
         for (requests, expected) in [(closed, false), (open, true)] {
             for request in requests.split_whitespace() {
                 assert_eq!(is_open(&table, request), expected, "{path}: {request}");
@@ -106,18 +109,18 @@ fn a_closed_path_is_served_by_no_other_rule() {
 
 #[test]
 fn a_default_backend_has_the_restrictions_and_the_filter_of_its_ingress() {
-    let table = |annotation| table(&options(&[ingress("a", annotation, "Prefix", "/a")]), &[]);
+    let table = |annotation| table(&[ingress("a", annotation, "Prefix", "/a")], &[]);
     for host in ["shop", "other"] {
-        assert_eq!(table(LOGIN).find(host, "/").unwrap().options.access, Access::Closed);
+        assert_eq!(verdict(&table(LOGIN), host, "/"), Verdict::Closed);
         assert_eq!(
-            table("ingress.sampan.dev/filter").find(host, "/").unwrap().filter,
-            Some("gate")
+            verdict(&table("ingress.sampan.dev/filter"), host, "/"),
+            Verdict::Filtered
         );
     }
 }
 
-/// Returns the options of a request. Each of `routed` is a host with a prefix, or with a default backend if that is empty.
-fn requested(ingress: Value, routed: &[(HostName, &str)], host: &str, path: &str) -> RouteOptions {
+/// Returns the verdict about a request. Each of `routed` is a host with a prefix, or with a default backend if that is empty.
+fn requested(ingress: Value, routed: &[(HostName, &str)], host: &str, path: &str) -> Verdict {
     let hosts = routed.iter().map(|(host, prefix)| {
         let route = Route {
             path: Path::Prefix((*prefix).to_owned()),
@@ -131,29 +134,23 @@ fn requested(ingress: Value, routed: &[(HostName, &str)], host: &str, path: &str
             otherwise: prefix.is_empty().then(|| "web".into()),
         })
     });
-    let pool = Entry::Pool(Pool {
-        name: "web".into(),
-        protocol: Protocol::Http1,
-        backends: Vec::new(),
-    });
-    let table = proxy_table(&Routing::with([pool].into_iter().chain(hosts)), &options(&[ingress]));
-    table.find(host, path).unwrap().options
+    verdict(&proxy_table(hosts.collect(), &[ingress]), host, path)
 }
 
 #[test]
 fn a_rule_for_all_hosts_does_not_bypass_the_restrictions_of_a_default_backend() {
     let routed = [(HostName::Exact("shop".into()), ""), (HostName::Any, "/")];
     for (annotation, expected) in [
-        ("none", (Access::Open, false)),
-        (LOGIN, (Access::Closed, false)),
-        ("ingress.sampan.dev/filter", (Access::Closed, false)),
-        ("nginx.ingress.kubernetes.io/ssl-redirect", (Access::Open, true)),
+        ("none", Verdict::Open),
+        (LOGIN, Verdict::Closed),
+        ("ingress.sampan.dev/filter", Verdict::Filtered),
+        ("nginx.ingress.kubernetes.io/ssl-redirect", Verdict::Redirected),
     ] {
         let mut ingress = ingress("a", annotation, "Prefix", "/");
         ingress["spec"]["rules"] = json!([{"host": "shop"}]);
         let found = requested(ingress.clone(), &routed, "shop", "/x");
-        assert_eq!((found.access, found.redirects), expected, "{annotation}");
-        assert_eq!(requested(ingress, &routed, "other", "/x"), RouteOptions::default());
+        assert_eq!(found, expected, "{annotation}");
+        assert_eq!(requested(ingress, &routed, "other", "/x"), Verdict::Open);
     }
 }
 
@@ -161,8 +158,8 @@ fn a_rule_for_all_hosts_does_not_bypass_the_restrictions_of_a_default_backend() 
 fn a_host_without_routes_can_be_closed() {
     let mut ingress = ingress("a", "nginx.org/server-snippets", "Prefix", "/");
     ingress["spec"] = json!({"rules": [{"host": "shop"}]});
-    let access = |host| requested(ingress.clone(), &[(HostName::Any, "/")], host, "/").access;
-    assert_eq!(["shop", "other"].map(access), [Access::Closed, Access::Open]);
+    let access = |host| requested(ingress.clone(), &[(HostName::Any, "/")], host, "/");
+    assert_eq!(["shop", "other"].map(access), [Verdict::Closed, Verdict::Open]);
 }
 
 #[test]
@@ -175,7 +172,7 @@ fn the_rules_of_an_exact_host_go_before_a_closed_wildcard() {
         (HostName::Exact("partial.t".into()), "/public"),
         (HostName::Any, "/"),
     ];
-    let is_open = |host| requested(ingress.clone(), &routed, host, "/secret").access == Access::Open;
+    let is_open = |host| requested(ingress.clone(), &routed, host, "/secret") == Verdict::Open;
     assert_eq!(["own.t", "partial.t", "other.t"].map(is_open), [true, false, false]);
 }
 
@@ -187,8 +184,8 @@ fn a_redirect_needs_no_tls_in_the_same_ingress() {
         "ngnix.ingres.kubernetes.io",
     ] {
         let login = ingress("a", &format!("{domain}/ssl-redirect"), "Prefix", "/login");
-        let table = table(&options(&[login]), &["/login", "/"]);
-        let redirects = |path| table.find("shop", path).unwrap().options.redirects;
+        let table = table(&[login], &["/login", "/"]);
+        let redirects = |path| verdict(&table, "shop", path) == Verdict::Redirected;
         assert_eq!(
             ["/login", "//login", "/%6cogin", "/"].map(redirects),
             [true, true, true, false],
@@ -205,9 +202,9 @@ fn a_pattern_that_needs_https_is_redirected_by_any_rule() {
         "Prefix",
         "/login(/|$)(.*)",
     );
-    let table = table(&options(&[ingress("a", "none", "Prefix", "/"), login]), &["/"]);
+    let table = table(&[ingress("a", "none", "Prefix", "/"), login], &["/"]);
     assert_eq!(
-        ["/login/", "/"].map(|path| table.find("shop", path).unwrap().options.redirects),
+        ["/login/", "/"].map(|path| verdict(&table, "shop", path) == Verdict::Redirected),
         [true, false]
     );
 }
@@ -218,16 +215,12 @@ fn the_annotations_of_a_master_apply_to_its_minions() {
         let mut master = ingress("master", annotation, "Prefix", "/");
         master["metadata"]["annotations"]["nginx.org/mergeable-ingress-type"] = json!("master");
         master["spec"] = json!({"rules": [{"host": "shop"}]});
-        let table = table(
-            &options(&[master, ingress("minion", "none", "Prefix", "/tea")]),
-            &["/tea"],
-        );
-        let options = table.find("shop", "/tea").unwrap().options;
-        (options.access, options.redirects)
+        let table = table(&[master, ingress("minion", "none", "Prefix", "/tea")], &["/tea"]);
+        verdict(&table, "shop", "/tea")
     };
-    assert_eq!(found("none"), (Access::Open, false));
-    assert_eq!(found("nginx.org/basic-auth-secret"), (Access::Closed, false));
-    assert_eq!(found("nginx.org/redirect-to-https"), (Access::Open, true));
+    assert_eq!(found("none"), Verdict::Open);
+    assert_eq!(found("nginx.org/basic-auth-secret"), Verdict::Closed);
+    assert_eq!(found("nginx.org/redirect-to-https"), Verdict::Redirected);
 }
 
 #[test]
@@ -245,15 +238,7 @@ fn later_classes_and_services_count() {
         (class("sampan.dev/ingress"), false),
         (service, false),
     ] {
-        let options = options(&[theirs.clone(), ours.clone(), later]);
-        assert_eq!(is_open(&table(&options, &["/"]), "/"), expected);
+        let objects = [theirs.clone(), ours.clone(), later];
+        assert_eq!(is_open(&table(&objects, &["/"]), "/"), expected);
     }
-}
-
-#[test]
-fn routes_that_were_stored_without_options_wait_for_them() {
-    let mut options = IngressOptions::resuming(None);
-    assert!(!is_open(&table(&options, &["/"]), "/"));
-    options.settle(&ObjectIndex::default());
-    assert!(is_open(&table(&options, &["/"]), "/"));
 }

@@ -1,0 +1,71 @@
+//! The Secrets and ConfigMaps that all nodes may read, since each serves all Ingresses and Gateways.
+//!
+//! Keeps the invariant I2 of `docs/internals/networking.md`.
+use sampan_api::{
+    Key, Object, Selection,
+    ingress_references::{self, Content, GATEWAY_GROUP, GATEWAYS, LISTENER_SETS},
+    json::FieldValue,
+};
+use sampan_state::Snapshot;
+use serde_json::Value;
+
+const GRANTS: &str = "referencegrants.gateway.networking.k8s.io";
+const TLS: &str = "kubernetes.io/tls";
+
+/// Returns whether an object that may refer to a Secret or a ConfigMap does so.
+pub fn allows(key: &Key, state: &Snapshot) -> bool {
+    if key.name.is_empty() || key.namespace.is_empty() {
+        return false;
+    }
+    let stored = state.get(key);
+    let is_meant =
+        |(named, content): (Key, Content)| named == *key && stored.as_ref().is_none_or(|stored| has(stored, content));
+    let beside = ingress_references::RESOURCES.map(|resource| Selection::within(resource, &key.namespace));
+    beside.into_iter().chain(granted(key, state)).any(|selection| {
+        let mut referrers = state.list(&selection).filter(|(_, object)| may_name(object, &key.name));
+        referrers.any(|(own, object)| ingress_references::of(&own, &object).into_iter().any(is_meant))
+    })
+}
+
+/// Spares the parsing of most objects.
+fn may_name(object: &Object, name: &str) -> bool {
+    object.may_mention("spec", name) || object.metadata.annotations.values().any(|value| value.contains(name))
+}
+
+/// A reference opens no object that has another purpose, such as the token of a ServiceAccount with its `ca.crt`.
+fn has(object: &Object, content: Content) -> bool {
+    let has_key = |name: &str| !object.field_value("data")[name].is_null();
+    match (content, object.field_value("type").text()) {
+        (Content::Certificate, TLS) | (Content::Passwords, "" | "Opaque") => true,
+        (Content::Authority, "" | "Opaque" | TLS) => has_key("ca.crt"),
+        (Content::PasswordFile, "" | "Opaque") => has_key("auth"),
+        _ => false,
+    }
+}
+
+/// Returns the objects of other namespaces that ReferenceGrants allow to refer to a key.
+fn granted(key: &Key, state: &Snapshot) -> Vec<Selection> {
+    let kind = if key.resource == "secrets" {
+        "Secret"
+    } else {
+        "ConfigMap"
+    };
+    let covers = |to: &Value| {
+        to["group"] == "" && to["kind"] == kind && to["name"].as_str().is_none_or(|name| *name == *key.name)
+    };
+    let referrers = |from: &Value| {
+        let resource = match (from["group"].text(), from["kind"].text()) {
+            (GATEWAY_GROUP, "Gateway") => GATEWAYS,
+            (GATEWAY_GROUP, "ListenerSet") => LISTENER_SETS,
+            _ => return None,
+        };
+        let namespace = from["namespace"].as_str().filter(|name| !name.is_empty())?;
+        Some(Selection::within(resource, namespace))
+    };
+    let grants = Selection::within(GRANTS, &key.namespace);
+    let specs = state.list(&grants).map(|(_, grant)| grant.field_value("spec"));
+    let covering = specs.filter(|spec| spec["to"].items().iter().any(covers));
+    covering
+        .flat_map(|spec| Vec::from_iter(spec["from"].items().iter().filter_map(referrers)))
+        .collect()
+}
