@@ -65,6 +65,7 @@ objects! {
         cluster_ips: Vec<String>,
         #[serde(rename = "externalIPs")]
         external_ips: Vec<String>,
+        external_name: String,
         ports: Vec<ServicePort>,
         session_affinity: String,
         session_affinity_config: AffinityConfig,
