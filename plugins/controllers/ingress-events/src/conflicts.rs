@@ -60,7 +60,7 @@ impl Conflicts {
     }
 }
 
-fn routes(ingress: &Object) -> BTreeSet<Route> {
+pub fn routes(ingress: &Object) -> BTreeSet<Route> {
     let mut routes = BTreeSet::new();
     for rule in items(&ingress.spec()["rules"]) {
         let host = rule["host"].as_str().unwrap_or_default();

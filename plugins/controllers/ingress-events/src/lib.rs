@@ -4,6 +4,7 @@
 mod conflicts;
 mod endpoints;
 mod problems;
+mod settings;
 
 use conflicts::Conflicts;
 use problems::{CLASSES, Certificates, Problem};
@@ -39,6 +40,8 @@ pub struct IngressEvents {
     /// A fresh instance, like a new leader, reports the persisting problems again.
     checked: RefCell<BTreeMap<Key, Checked>>,
     conflicts: RefCell<Conflicts>,
+    /// The checks of canaries, which depend on the other Ingresses of their namespace.
+    canaries: RefCell<BTreeSet<Key>>,
 }
 
 impl Controller for IngressEvents {
@@ -62,7 +65,7 @@ impl Controller for IngressEvents {
 
     fn access() -> Option<Access> {
         Some(Access {
-            reads: &["nodes"],
+            reads: &[],
             writes: &[],
         })
     }
@@ -82,7 +85,17 @@ impl Controller for IngressEvents {
                 }
             }
             CHECKS => self.check(&mut plan, key, snapshot, now_ms),
-            INGRESSES => plan.requeue_after(&Key::new(CHECKS, &key.namespace, &key.name), DEBOUNCE_MS),
+            INGRESSES => {
+                plan.requeue_after(&Key::new(CHECKS, &key.namespace, &key.name), DEBOUNCE_MS);
+                for canary in self
+                    .canaries
+                    .borrow()
+                    .iter()
+                    .filter(|one| one.namespace == key.namespace)
+                {
+                    plan.requeue_after(canary, DEBOUNCE_MS);
+                }
+            }
             CLASSES => {
                 for namespace in keys(Query::all(INGRESSES))
                     .map(|key| key.namespace)
@@ -105,8 +118,14 @@ impl IngressEvents {
         let class = ingress
             .as_ref()
             .map_or(Ok(false), |one| problems::check_class(one, snapshot));
+        let settings = ingress.as_ref().map(settings::of).unwrap_or_default();
+        match settings.canary {
+            Some(_) => self.canaries.borrow_mut().insert(key.clone()),
+            None => self.canaries.borrow_mut().remove(key),
+        };
+        let has_routes = class == Ok(true) && settings.canary.is_none();
         let mut conflicts = self.conflicts.borrow_mut();
-        for other in conflicts.set(key, ingress.as_ref().filter(|_| class == Ok(true))) {
+        for other in conflicts.set(key, ingress.as_ref().filter(|_| has_routes)) {
             plan.requeue_after(&other, 0);
         }
         let Some(ingress) = ingress else {
@@ -115,7 +134,7 @@ impl IngressEvents {
         };
         let Checked { reported, certificates } = all.entry(key.clone()).or_default();
         let mut problems = match class {
-            Ok(true) => problems::of(&ingress, snapshot, certificates),
+            Ok(true) => problems::of(&ingress, &settings, snapshot, certificates),
             other => Vec::from_iter(other.err()),
         };
         problems.extend(conflicts.of(key));
@@ -197,9 +216,8 @@ mod tests {
         let (controller, mut objects) = (IngressEvents::default(), [named("a"), named("b"), service]);
         let found = events(&controller, &objects, 0).join("\n");
         let conflict = "h/a/*/ is served by the older Ingress default/a";
-        let counts =
-            ["PathUnsupported", "ServiceUnsupported", "PathConflict", conflict].map(|text| found.matches(text).count());
-        assert_eq!(counts, [2, 2, 1, 1], "{found}");
+        let counts = ["PathUnsupported", "Service", "PathConflict", conflict].map(|text| found.matches(text).count());
+        assert_eq!(counts, [2, 0, 1, 1], "{found}");
         objects[0].json["spec"]["rules"][0]["host"] = json!("other");
         let found = events(&controller, &objects, 1);
         assert!(
@@ -222,22 +240,38 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_outside_of_the_cluster_is_reported() {
-        let node = json!({"spec": {"podCIDRs": ["10.42.1.0/24"]},
-            "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});
-        for (address, is_reported) in [
-            ("10.42.1.9", false),
-            ("192.0.2.1", false),
-            ("192.0.2.2", true),
-            ("10.42.0.9", true),
-        ] {
+    fn a_canary_needs_a_main_ingress_with_its_restrictions() {
+        let named = |name: &str, annotations: &[(&str, &str)]| {
+            let mut one = object(
+                INGRESSES,
+                name,
+                json!({"rules": [{"http": {"paths": [{"path": "/"}]}}]}),
+            );
+            for (key, value) in annotations {
+                one.json["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{key}")] = json!(value);
+            }
+            one
+        };
+        let found = |objects: &[Object]| events(&IngressEvents::default(), objects, 0).concat();
+        let all = [("canary", "true"), ("auth-type", "basic"), ("auth-secret", "users")];
+        assert_eq!(found(&[named("a", &all[..1]), named("b", &[])]), "");
+        assert!(found(&[named("a", &all[..1])]).contains("no other Ingress"));
+        let stricter = found(&[named("a", &all), named("b", &[])]);
+        assert!(
+            stricter.contains("differ") && stricter.contains("\"users\" not found"),
+            "{stricter}"
+        );
+    }
+
+    #[test]
+    fn an_endpoint_with_a_forbidden_address_is_reported() {
+        for (address, is_reported) in [("192.0.2.2", false), ("127.0.0.2", true), ("fe80::1", true)] {
             let mut slice = object(endpoints::SLICES, "web-1", Value::Null);
             slice.json["metadata"]["labels"] = json!({"kubernetes.io/service-name": "web"});
             slice.json["endpoints"] = json!([{"addresses": [address]}]);
             let objects = [
                 ingress("sampan", &json!({"number": 80})),
                 object("services", "web", json!({"ports": [{"port": 80}]})),
-                Object::new(Key::new("nodes", "", "n1"), 1, node.clone()),
                 slice,
             ];
             let found = events(&IngressEvents::default(), &objects, 0).concat();

@@ -1,7 +1,9 @@
 //! Finds what keeps an Ingress from being served.
+use crate::settings;
 use network_annotations::{
     Meaning,
     ingress::{self as annotations, CONTROLLER, Class, OWN_CLASS},
+    nginx::Settings,
 };
 use sampan_sdk::{
     Value,
@@ -44,40 +46,30 @@ pub fn check_class(ingress: &Object, snapshot: &dyn Snapshot) -> Result<bool, Pr
 }
 
 /// Returns the problems of a served Ingress, and updates the results for its Secrets.
-pub fn of(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certificates) -> Vec<Problem> {
-    let mut problems = Vec::from_iter(restrictions(ingress, ""));
-    problems.extend(paths(ingress).find(|path| annotations::is_pattern(path)).map(|path| Problem {
-        reason: "PathUnsupported",
-        message: format!(
-            "the path {} is compared as text, not as a pattern, and with a filter its requests get status 403: use a Prefix",
-            path["path"]
-        ),
-    }));
+pub fn of(
+    ingress: &Object,
+    settings: &Settings,
+    snapshot: &dyn Snapshot,
+    certificates: &mut Certificates,
+) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(settings::restrictions(settings));
+    problems.extend(settings::missing_secrets(ingress, settings, snapshot));
+    problems.extend(paths(ingress).find_map(|path| settings::of_path(path, settings)));
+    problems.extend(settings::of_canary(ingress, settings, snapshot));
     problems.extend(of_resources(ingress));
     problems.extend(of_secrets(ingress, snapshot, certificates));
     problems.extend(of_services(ingress, snapshot));
-    let ignored = Vec::from_iter(keys_with(Meaning::NoEffect, ingress).take(MAX_PROBLEMS));
-    problems.extend((!ignored.is_empty()).then(|| Problem {
-        reason: "AnnotationIgnored",
-        message: format!(
-            "annotations of another controller have no effect: {}",
-            ignored.join(", ")
-        ),
-    }));
+    problems.extend(settings::ignored(settings));
     problems.truncate(MAX_PROBLEMS);
     problems
 }
 
-fn keys_with(meaning: Meaning, object: &Object) -> impl Iterator<Item = &str> {
-    let all = network_annotations::of(&object.json);
-    all.filter_map(move |(key, value)| (annotations::meaning(key, value) == meaning).then_some(key))
-}
-
-/// Returns the restrictions of an Ingress or of a Service behind it. `place` begins each message.
-fn restrictions(object: &Object, place: &str) -> impl Iterator<Item = Problem> {
-    keys_with(Meaning::Restriction, object).map(move |key| Problem {
+fn restrictions(service: &Object) -> impl Iterator<Item = Problem> {
+    let all = network_annotations::of(&service.json);
+    let restricting = all.filter(|(key, value)| annotations::meaning(key, value) == Meaning::Restriction);
+    restricting.map(|(key, _)| Problem {
         reason: "RestrictionUnsupported",
-        message: format!("{place}{}", annotations::refusal(key)),
+        message: format!("Service \"{}\": {}", service.name(), annotations::refusal(key)),
     })
 }
 
@@ -115,8 +107,8 @@ fn class_missing(ingress: &Object, name: &str, classes: &[Object]) -> Problem {
     let is_private = ["internal", "private", "tailscale", "vpn"]
         .iter()
         .any(|word| name.contains(word));
-    let then = match restrictions(ingress, ". Then ").next() {
-        Some(problem) => problem.message,
+    let then = match settings::restrictions(&settings::of(ingress)).next() {
+        Some(problem) => format!(". Then {}", problem.message),
         None if is_private => ". Then it is not private: every client that reaches a node is served".to_owned(),
         None => String::new(),
     };
@@ -174,15 +166,12 @@ fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
         let is_wanted = |port: &Value| port[field] == wanted && port["protocol"].as_str().unwrap_or("TCP") == "TCP";
         let service = snapshot.get(&Key::new("services", &ingress.key.namespace, name));
         if let Some(service) = &service {
-            problems.extend(restrictions(service, &format!("Service \"{name}\": ")));
-            problems.extend(crate::endpoints::outside(service, snapshot));
+            problems.extend(restrictions(service));
+            problems.extend(crate::endpoints::forbidden(service, snapshot));
         }
         let (reason, what) = match service {
             None => ("ServiceMissing", "not found".to_owned()),
-            Some(service) if service.spec()["type"] == "ExternalName" => (
-                "ServiceUnsupported",
-                "is an ExternalName, which has no endpoints: name the Service of its pods, or run a proxy to that host in a pod".to_owned(),
-            ),
+            Some(service) if service.spec()["type"] == "ExternalName" && field == "port" => continue,
             Some(service) if items(&service.spec()["ports"]).any(is_wanted) => continue,
             Some(_) => ("ServicePortMissing", format!("has no TCP port {wanted}")),
         };

@@ -2,6 +2,7 @@
 //! its own spelling and adds new ones.
 use crate::{Meaning, admits_all, has_any, is_off, is_within, list};
 use serde_json::Value;
+use std::net::IpAddr;
 
 /// The characters that make a path a pattern for other controllers.
 pub const OPERATORS: &str = "*?{+([|^$\\";
@@ -23,6 +24,9 @@ pub const MERGEABLE: &str = "nginx.org/mergeable-ingress-type";
 const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
 
 pub const NGINX_TIMEOUT: &str = "nginx.ingress.kubernetes.io/proxy-read-timeout";
+
+/// The cause for which most annotations have no effect.
+pub const FOR_ANOTHER: &str = "it is for another ingress controller";
 
 /// The domains of ingress controllers. Those of ingress-nginx, Traefik, ALB and Azure's gateway are below the first.
 #[rustfmt::skip]
@@ -86,11 +90,11 @@ fn name_of(key: &str) -> Option<&str> {
     (is_known || is_distinct() || is_misspelt()).then_some(name)
 }
 
-fn resembles(text: &str, known: &str) -> bool {
+pub(crate) fn resembles(text: &str, known: &str) -> bool {
     text.len().abs_diff(known.len()) <= 2 && strsim::osa_distance(text, known) <= 2
 }
 
-/// Returns the meaning of an annotation of an Ingress, or of a Service behind one.
+/// Returns the meaning of an annotation of an Ingress, or of a Service behind one, that [`nginx`](crate::nginx) has not read.
 pub fn meaning(key: &str, value: &str) -> Meaning {
     if [FILTER, CLASS, NGINX_TIMEOUT].contains(&key) || needs_https(key, value) {
         return Meaning::Accepted;
@@ -142,14 +146,57 @@ pub fn needs_https(key: &str, value: &str) -> bool {
 
 /// Returns whether a path of a rule was written as a wildcard or a regular expression, which Sampan compares as text.
 pub fn is_pattern(path: &Value) -> bool {
-    let operators = if path["pathType"] == "ImplementationSpecific" {
+    let text = |field: &str| path[field].as_str().unwrap_or_default();
+    has_operators(text("pathType"), text("path"))
+}
+
+/// As [`is_pattern`], for the type and the text of a path.
+pub fn has_operators(path_type: &str, text: &str) -> bool {
+    let operators = if path_type == "ImplementationSpecific" {
         OPERATORS
     } else {
         "*("
     };
-    path["path"]
-        .as_str()
-        .is_some_and(|text| text.contains(|letter| operators.contains(letter)))
+    text.contains(|letter| operators.contains(letter))
+}
+
+/// Returns the text with which all paths begin that a pattern matches.
+pub fn literal_prefix(pattern: &str) -> &str {
+    let Some(operator) = pattern.find(|letter| OPERATORS.contains(letter)) else {
+        return pattern;
+    };
+    let (text, rest) = pattern.split_at(pattern.find('.').map_or(operator, |dot| dot.min(operator)));
+    if rest.split('(').next().is_some_and(|outer| outer.contains('|')) {
+        ""
+    } else if rest.starts_with(['*', '?', '{']) {
+        text.strip_suffix(|_| true).unwrap_or(text)
+    } else {
+        text
+    }
+}
+
+/// Returns the regular expression for all paths that begin with a text, in any case.
+pub fn prefix_regex(text: &str) -> String {
+    // A shorter text matches more, and its expression is sure to compile.
+    let start = String::from_iter(text.chars().take_while(char::is_ascii).take(256));
+    format!("(?i){}.*", regex_syntax::escape(&start))
+}
+
+/// Returns whether a text is a DNS name in lower case.
+pub fn is_host_name(text: &str) -> bool {
+    let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_label =
+        |label: &str| !label.is_empty() && label.bytes().all(inner) && !label.starts_with('-') && !label.ends_with('-');
+    text.len() <= 253 && text.split('.').all(is_label)
+}
+
+/// Returns whether the proxy connects to an address. The others would lead to a node itself, or to its cloud's metadata.
+pub fn may_be_backend(address: IpAddr) -> bool {
+    let is_special = match address {
+        IpAddr::V4(address) => address.is_link_local() || address.is_broadcast() || address.octets()[0] == 0,
+        IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4().is_some(),
+    };
+    !(is_special || address.is_loopback() || address.is_multicast())
 }
 
 /// Returns whether a restriction is for whole hosts, and so also for the paths of other Ingresses.
@@ -163,12 +210,16 @@ pub fn covers_hosts(key: &str) -> bool {
 
 /// Returns the consequence of a restriction and the remedy, for warnings and events.
 pub fn refusal(key: &str) -> String {
-    let whose = if covers_hosts(key) { "hosts" } else { "paths" };
     format!(
-        "requests to the {whose} of the Ingress get status 403, because Sampan cannot enforce the annotation {key}, which may \
-         restrict access: replace it with a filter ({FILTER}), use the class of a controller that enforces it, or remove it \
-         to admit everyone"
+        "{}, which may restrict access: replace it with a filter ({FILTER}), use the class of a controller that enforces \
+         it, or remove it to admit everyone",
+        consequence(key)
     )
+}
+
+pub(crate) fn consequence(key: &str) -> String {
+    let whose = if covers_hosts(key) { "hosts" } else { "paths" };
+    format!("requests to the {whose} of the Ingress get status 403, because Sampan cannot enforce the annotation {key}")
 }
 
 /// The fields of an IngressClass that decide about its Ingresses.

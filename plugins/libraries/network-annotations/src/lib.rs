@@ -9,6 +9,7 @@
 //! assert_eq!(ingress::meaning("cert-manager.io/issuer", "ca"), Meaning::Accepted);
 //! ```
 pub mod ingress;
+pub mod nginx;
 pub mod service;
 
 use serde_json::Value;

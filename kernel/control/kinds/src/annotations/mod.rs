@@ -6,8 +6,8 @@ mod unenforced;
 
 use crate::{Document, FieldValue, pod::template_path};
 use known::{ANY, APPARMOR, OF_INTERFACE, OWN, POD_SECURITY, RESTRICTING, WITHOUT_EFFECT};
-use network_annotations::{Meaning, ingress, service};
-use sampan_api::{Selection, ingress_annotations::timeout, kinds::nearest, meta::LAST_APPLIED, wasm_annotations};
+use network_annotations::{Meaning, ingress, nginx, service};
+use sampan_api::{Selection, kinds::nearest, meta::LAST_APPLIED, wasm_annotations};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -28,6 +28,11 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
     }
     let of_mesh = |key: &str, value: &str| no_effect(&unenforced::of_mesh(key, value, state)?);
     let is_served = kind == "Ingress" && may_be_served(object, state);
+    let problems = if is_served {
+        ingress_problems(object)
+    } else {
+        Vec::new()
+    };
     for (key, value) in object
         .metadata
         .annotations
@@ -35,7 +40,9 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
         .filter(|(key, _)| *key != LAST_APPLIED)
     {
         let specific = match kind {
-            "Ingress" if is_served => of_ingress(key, value).or_else(|| without_tls(&object["spec"], key, value)),
+            "Ingress" if is_served => {
+                of_ingress(&problems, key, value).or_else(|| without_tls(&object["spec"], key, value))
+            }
             "Service" => of_service(&object["spec"], key, value, state),
             "Pod" if is_of_pods(key) => of_pod(&object["spec"], key),
             _ => None,
@@ -188,21 +195,21 @@ fn may_be_served(object: &Document, state: &Snapshot) -> bool {
     ) != Some(false)
 }
 
-fn of_ingress(key: &str, value: &str) -> Option<String> {
+fn ingress_problems(object: &Document) -> Vec<nginx::Problem> {
+    let rules = nginx::Rules::of(&object.metadata.namespace, &object["spec"]);
+    let annotations = object.metadata.annotations.iter();
+    nginx::Settings::read(annotations.map(|(key, value)| (key.as_str(), value.as_str())), &rules).problems
+}
+
+fn of_ingress(problems: &[nginx::Problem], key: &str, value: &str) -> Option<String> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#".contains(&byte);
-    match ingress::meaning(key, value) {
-        Meaning::Restriction => Some(ingress::refusal(key)),
-        Meaning::NoEffect if key.contains("rewrite") || key.ends_with("use-regex") => no_effect(
-            "paths are no regular expressions, and ingress.sampan.dev/rewrite replaces the prefix that matched",
-        ),
-        Meaning::NoEffect => no_effect("it is for another ingress controller"),
-        Meaning::Accepted if key == ingress::NGINX_TIMEOUT => no_effect(&timeout(value).err()?.to_string()),
-        Meaning::Accepted
-            if key == "ingress.sampan.dev/rewrite" && !(value.starts_with('/') && value.bytes().all(is_plain)) =>
-        {
+    match problems.iter().find(|problem| problem.key == key) {
+        Some(problem) if problem.closes => Some(problem.message.clone()),
+        Some(problem) => no_effect(&problem.message),
+        None if key == "ingress.sampan.dev/rewrite" && !(value.starts_with('/') && value.bytes().all(is_plain)) => {
             no_effect("expected a path that begins with /, without spaces, ? and #")
         }
-        Meaning::Accepted => None,
+        None => None,
     }
 }
 
@@ -231,7 +238,7 @@ fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<
                 ingress::refusal(key)
             ));
         }
-        Meaning::NoEffect if !has_other_controller() => return of_ingress(key, value),
+        Meaning::NoEffect if !has_other_controller() => return no_effect(ingress::FOR_ANOTHER),
         _ => {}
     }
     if spec["type"] != "LoadBalancer" {

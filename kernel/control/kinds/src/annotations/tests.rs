@@ -24,10 +24,10 @@ fn warned(object: Value, state: &Snapshot) -> String {
 /// The kind, the annotation, its value, and a word of the warning; `-` for no warning.
 const CASES: &str = "\
 Ingress nginx.ingress.kubernetes.io/auth-type basic 403
-Ingress nginx.ingress.kubernetes.io/auth-url http://login 403
-Ingress nginx.ingress.kubernetes.io/whitelist-source-range 192.0.2.0/24 403
-Ingress nginx.ingress.kubernetes.io/allowlist-source-range 192.0.2.0/24 403
-Ingress nginx.ingress.kubernetes.io/denylist-source-range 0.0.0.0/0 403
+Ingress nginx.ingress.kubernetes.io/auth-url http://login -
+Ingress nginx.ingress.kubernetes.io/whitelist-source-range 192.0.2.0/24 -
+Ingress nginx.ingress.kubernetes.io/allowlist-source-range 192.0.2.0/42 403
+Ingress nginx.ingress.kubernetes.io/denylist-source-range 0.0.0.0/0 -
 Ingress nginx.ingress.kubernetes.io/auth-tls-verify-client on hosts
 Ingress nginx.ingress.kubernetes.io/server-snippet deny hosts
 Ingress traefik.ingress.kubernetes.io/router.middlewares login 403
@@ -65,7 +65,7 @@ Ingress zalando.org/aws-load-balancer-scheme internal 403
 Ingress appgw.ingress.kubernetes.io/appgw-ssl-profile mtls hosts
 Ingress haproxy.org/cr-backend acls 403
 Ingress konghq.com/override routes 403
-Ingress nginx.ingress.kubernetes.io/limit-whitelist 192.0.2.0/24 effect
+Ingress nginx.ingress.kubernetes.io/limit-whitelist office effect
 Ingress networking.gke.io/v1beta1.FrontendConfig https -
 Service projectcalico.org/loadBalancerIPs [] spec.loadBalancerIP
 Service service.beta.kubernetes.io/azure-load-balancer-ipv4 192.0.2.1 spec.loadBalancerIP
@@ -79,7 +79,7 @@ Pod cluster-autoscaler.kubernetes.io/safe-to-evict false PodDisruptionBudget
 Ingress ingres.sampan.dev/fitler gate 403
 Ingress ingress.sampan.dev/rewirte / mean
 Ingress ingress.sampan.dev/rewrite v2 path
-Ingress nginx.ingress.kubernetes.io/rewrite-target /$2 ingress.sampan.dev/rewrite
+Ingress nginx.ingress.kubernetes.io/rewrite-target /$2 -
 Ingress nginx.ingress.kubernetes.io/proxy-read-timeout 1m seconds
 Ingress projectcontour.io/num-retries 3 effect
 Ingress traefik.ingress.kubernetes.io/router.entrypoints websecure -
