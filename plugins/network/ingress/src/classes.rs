@@ -1,7 +1,7 @@
 //! Selects the Ingresses that this plugin handles: those whose class names its controller, and those without a class if the
 //! default class names it.
 use sampan_sdk::{
-    ingress::{NamespacedName, View},
+    ingress_02::{NamespacedName, View},
     network::{Ingress, IngressClass},
 };
 

@@ -4,21 +4,36 @@
 //! that leaves a choice to the implementation: if two Ingresses define the same host and path, the older one wins. If
 //! no path matches, the default backend of the oldest Ingress with rules for the host is used, then that of the oldest
 //! for all hosts.
+mod access;
+mod actions;
+mod canaries;
 mod classes;
 mod hosts;
+mod parsed;
 mod pools;
+mod routes;
+mod served;
 
-use sampan_sdk::ingress::{Change, Description, Entry, Ingress as Policy, NamespacedName, Table, View, description};
-use std::collections::BTreeSet;
+use sampan_sdk::ingress_02::{
+    Change, Description, Entry, HostName, Ingress as Policy, NamespacedName, Table, View, description,
+};
+use served::Served;
+use std::{cell::RefCell, collections::BTreeSet};
 
 #[derive(Default)]
-pub struct Ingress;
+pub struct Ingress {
+    /// It follows from the view.
+    served: RefCell<Served>,
+}
 
 /// The unit that entries are computed for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
-    /// A host as written in an Ingress: a name, a wildcard, or the empty string for all hosts.
-    Host(String),
+    /// The routes of an Ingress.
+    Ingress(NamespacedName),
+    /// The TLS of a host.
+    Host(HostName),
+    /// The pools that Ingresses make of a Service.
     Service(NamespacedName),
 }
 
@@ -36,57 +51,28 @@ impl Policy for Ingress {
             "ingressclasses.networking.k8s.io",
             "services",
             "endpointslices.discovery.k8s.io",
-            "nodes",
         ]
     }
 
     fn tables() -> &'static [Table] {
-        &[Table::Pools, Table::Hosts, Table::Certificates]
+        &[Table::Pools, Table::Routes, Table::Hosts]
     }
 
     fn touched(&self, change: &Change<'_>, view: &View, keys: &mut BTreeSet<Key>) {
-        match change {
-            Change::Ingress(pair) => {
-                for ingress in pair.both() {
-                    keys.extend(ingress.hosts().into_iter().map(|host| Key::Host(host.to_owned())));
-                    let services = ingress.services().into_iter();
-                    keys.extend(
-                        services.map(|service| Key::Service(NamespacedName::new(&pair.name.namespace, service))),
-                    );
-                    // This pool is computed from all Ingresses of the namespace.
-                    if ingress.backends().any(|backend| backend.service.is_none()) {
-                        keys.insert(Key::Service(NamespacedName::new(&pair.name.namespace, pools::NOBODY)));
-                    }
-                }
-            }
-            Change::IngressClass(_) => {
-                keys.extend(view.hosts().cloned().map(Key::Host));
-                keys.extend(view.services_of_ingresses().cloned().map(Key::Service));
-                let namespaces = view.ingresses.keys().map(|name| &name.namespace);
-                keys.extend(namespaces.map(|namespace| Key::Service(NamespacedName::new(namespace, pools::NOBODY))));
-            }
-            Change::Service(pair) => drop(keys.insert(Key::Service(pair.name.clone()))),
-            Change::EndpointSlice(pair) => {
-                let services = pair.both().filter_map(|slice| slice.service());
-                let services = services.map(|service| NamespacedName::new(&pair.name.namespace, service));
-                keys.extend(services.map(Key::Service));
-            }
-            Change::Node(pair) => {
-                let ranges = |node: Option<&sampan_sdk::network::Node>| node.map(|node| node.address_ranges());
-                if ranges(pair.before) != ranges(pair.after) {
-                    keys.extend(view.services_of_ingresses().cloned().map(Key::Service));
-                }
-            }
-            _ => {}
-        }
+        self.served.borrow_mut().update(change, view, keys);
     }
 
     fn desired(&self, key: &Key, view: &View) -> Vec<Entry> {
+        let served = &*self.served.borrow();
         match key {
-            Key::Host(host) => hosts::of(host, view),
-            Key::Service(service) => pools::of(service, view),
+            Key::Ingress(name) => routes::of(name, served, view),
+            Key::Host(host) => hosts::of(host, served, view),
+            Key::Service(service) => served
+                .pools_of(service)
+                .map(|key| Entry::Pool(key.pool(view)))
+                .collect(),
         }
     }
 }
 
-sampan_sdk::export_ingress!(Ingress);
+sampan_sdk::export_ingress_02!(Ingress);

@@ -1,13 +1,16 @@
-//! Computes the backends of Services: the endpoints that receive connections, if their addresses belong to the cluster.
-use crate::classes::is_ours;
-use sampan_sdk::{
-    ingress::{Backend, Entry, NamespacedName, Pool, Protocol, View},
-    network::{Endpoints, Family, IngressBackend, IngressPort, ServicePort, TrafficPolicy, Transport},
+//! Computes the backends of Services, and of servers that are named by DNS.
+use network_annotations::{
+    ingress::{is_host_name, may_be_backend},
+    nginx::{self, Upstream},
 };
-use std::collections::BTreeMap;
-
-/// Stands for backends that are not Services, which are not supported. No Service has this name.
-pub const NOBODY: &str = "";
+use sampan_sdk::{
+    ingress_02::{
+        Authority, Backend, BackendTls, DnsBackend, NamespacedName, Pool, Protocol, Reference, ServerValidation, View,
+        address,
+    },
+    network::{Endpoints, Family, IngressBackend, ServicePort, TrafficPolicy, Transport},
+};
+use std::fmt;
 
 /// The `appProtocol` of Service ports that use HTTP/2 without TLS.
 const H2C: &str = "kubernetes.io/h2c";
@@ -15,96 +18,137 @@ const H2C: &str = "kubernetes.io/h2c";
 /// The kernel's limit of backends per pool.
 const MAX_BACKENDS: usize = 10_000;
 
-/// Returns the name of the pool of a backend.
-pub fn name(namespace: &str, backend: &IngressBackend) -> String {
-    match &backend.service {
-        None => format!("{namespace}/"),
-        Some(service) if service.port.name.is_empty() => {
-            format!("{namespace}/{}:{}", service.name, service.port.number)
-        }
-        Some(service) => format!("{namespace}/{}:{}", service.name, service.port.name),
-    }
+/// A way in which Ingresses use a port of a Service. It is displayed as the name of its pool.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PoolKey {
+    /// The name is empty if the backend is not a Service, which is not supported.
+    pub service: NamespacedName,
+    /// A name or a number.
+    pub port: String,
+    pub upstream: Upstream,
 }
 
-/// Returns the pools of a Service: one for each way in which Ingresses refer to one of its ports.
-pub fn of(service: &NamespacedName, view: &View) -> Vec<Entry> {
-    let mut pools = BTreeMap::new();
-    if service.name == NOBODY {
-        let within = view
-            .ingresses
-            .iter()
-            .filter(|(name, _)| name.namespace == service.namespace);
-        let mut backends = within
-            .filter(|(_, ingress)| is_ours(ingress, view))
-            .flat_map(|(_, ingress)| ingress.backends());
-        if let Some(backend) = backends.find(|backend| backend.service.is_none()) {
-            let name = name(&service.namespace, backend);
-            pools.insert(name.clone(), empty_pool(name));
+impl PoolKey {
+    pub fn new(namespace: &str, backend: &IngressBackend, upstream: &Upstream) -> Self {
+        let service = backend.service.clone().unwrap_or_default();
+        PoolKey {
+            service: NamespacedName::new(namespace, &service.name),
+            port: if service.port.name.is_empty() {
+                service.port.number.to_string()
+            } else {
+                service.port.name
+            },
+            upstream: upstream.clone(),
         }
     }
-    let ours = view
-        .ingresses_for_service(service)
-        .filter(|(_, ingress)| is_ours(ingress, view));
-    for backend in ours.flat_map(|(_, ingress)| ingress.backends()) {
-        let Some(named) = backend.service.as_ref().filter(|named| named.name == service.name) else {
-            continue;
+
+    /// Returns the key for the same port with another protocol.
+    pub fn with(&self, upstream: Upstream) -> Self {
+        PoolKey {
+            upstream,
+            ..self.clone()
+        }
+    }
+
+    pub fn pool(&self, view: &View) -> Pool {
+        let (name, number) = (self.to_string(), self.port.parse().ok());
+        let spec = view.services.get(&self.service).map(|service| &service.spec);
+        let is_meant = |port: &&ServicePort| {
+            port.protocol == Transport::default() && (Some(port.port) == number || port.name == self.port)
         };
-        let name = name(&service.namespace, backend);
-        pools
-            .entry(name.clone())
-            .or_insert_with(|| pool(name, service, &named.port, view));
+        let port = spec.and_then(|spec| spec.ports.iter().find(is_meant));
+        let mut pool = match spec.filter(|spec| spec.kind == "ExternalName") {
+            Some(spec) => external(
+                &name,
+                &spec.external_name,
+                port.map(|port| port.port).or(number).unwrap_or(0),
+            ),
+            None => Pool::new(
+                &name,
+                port.map(|port| backends(&self.service, port, view)).unwrap_or_default(),
+            ),
+        };
+        if self.upstream.is_http2 || port.is_some_and(|port| port.app_protocol == H2C) {
+            pool.protocol = Protocol::Http2;
+        }
+        pool.tls = self.upstream.tls.as_ref().map(|tls| self.tls(tls, pool.dns.as_ref()));
+        pool
     }
-    pools.into_values().map(Entry::Pool).collect()
+
+    fn tls(&self, tls: &nginx::BackendTls, dns: Option<&DnsBackend>) -> BackendTls {
+        let NamespacedName { namespace, name } = &self.service;
+        let secret = tls.secret.clone().map(|name| Reference {
+            namespace: namespace.clone(),
+            name,
+        });
+        let named = tls.name.clone().or_else(|| Some(dns?.name.clone()));
+        BackendTls {
+            server_name: named.or_else(|| {
+                tls.verifies
+                    .then(|| format!("{name}.{namespace}.svc"))
+                    .filter(|name| is_host_name(name))
+            }),
+            validation: tls.verifies.then(|| ServerValidation {
+                authorities: vec![secret.clone().map_or(Authority::System, Authority::Secret)],
+                names: Vec::new(),
+            }),
+            client_certificate: secret,
+        }
+    }
 }
 
-fn empty_pool(name: String) -> Pool {
-    Pool {
-        name,
-        protocol: Protocol::Http1,
-        backends: Vec::new(),
+impl fmt::Display for PoolKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let version = if self.upstream.is_http2 { "+h2" } else { "" };
+        write!(f, "{}:{}{version}", self.service, self.port)?;
+        let Some(tls) = &self.upstream.tls else { return Ok(()) };
+        f.write_str(if tls.verifies { "+tls+verify" } else { "+tls" })?;
+        tls.name.iter().try_for_each(|name| write!(f, "+name={name}"))?;
+        tls.secret.iter().try_for_each(|secret| write!(f, "+secret={secret}"))
     }
 }
 
-fn pool(name: String, service: &NamespacedName, port: &IngressPort, view: &View) -> Pool {
-    let ports = view
-        .services
-        .get(service)
-        .into_iter()
-        .flat_map(|known| &known.spec.ports);
-    let is_meant = |known: &&ServicePort| {
-        known.protocol == Transport::default()
-            && match port.name.as_str() {
-                "" => known.port == port.number,
-                text => known.name == text,
-            }
-    };
-    let Some(port) = ports.into_iter().find(is_meant) else {
-        return empty_pool(name);
-    };
+/// Returns the pool of a server's name or address. It is empty if the kernel would refuse that.
+pub fn external(name: &str, host: &str, port: u16) -> Pool {
+    let (mut pool, host) = (Pool::new(name, Vec::new()), host.trim_matches(['[', ']', '.']));
+    match address(host) {
+        Some(address) => pool.backends.extend(
+            Some(Backend {
+                address,
+                port,
+                weight: 1,
+            })
+            .filter(is_allowed),
+        ),
+        None => {
+            pool.dns = (port != 0 && is_host_name(host)).then(|| DnsBackend {
+                name: host.to_owned(),
+                port,
+            })
+        }
+    }
+    pool
+}
+
+fn is_allowed(backend: &Backend) -> bool {
+    backend.port != 0 && may_be_backend(backend.address.into())
+}
+
+/// Returns the endpoints of a port that receive connections: those of IPv4, or else those of IPv6.
+pub fn backends(service: &NamespacedName, port: &ServicePort, view: &View) -> Vec<Backend> {
     let of_family = |family| {
         let endpoints = Endpoints::of(view, service, port, family);
-        // Endpoints outside of the cluster are ignored, so that users cannot direct the proxy to arbitrary addresses.
-        let chosen = endpoints
-            .chosen(TrafficPolicy::Cluster)
-            .filter(|one| view.is_within_nodes(one.address));
-        let backends = chosen.filter(|one| one.port != 0).map(|one| Backend {
+        let backends = endpoints.chosen(TrafficPolicy::Cluster).map(|one| Backend {
             address: one.address,
             port: one.port,
             weight: 1,
         });
-        backends.take(MAX_BACKENDS).collect::<Vec<_>>()
+        backends.filter(is_allowed).take(MAX_BACKENDS).collect::<Vec<_>>()
     };
-    let mut backends = of_family(Family::V4);
+    let backends = of_family(Family::V4);
     if backends.is_empty() {
-        backends = of_family(Family::V6);
-    }
-    let protocol = match port.app_protocol.as_str() {
-        H2C => Protocol::H2c,
-        _ => Protocol::Http1,
-    };
-    Pool {
-        name,
-        protocol,
-        backends,
+        of_family(Family::V6)
+    } else {
+        backends
     }
 }

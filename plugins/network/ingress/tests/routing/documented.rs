@@ -131,12 +131,15 @@ fn annotations_rewrite_and_filter() {
     let with = |annotations: Value| {
         let mut web = ingress("web", 2020, &[rule("", &[("Prefix", "/api", "web")])]);
         web["metadata"]["annotations"] = annotations;
-        let route = hosts(&routing(&[web]))[0].routes[0].clone();
-        (route.rewrite, route.filter)
+        let route = routes(&routing(&[web])).remove(0);
+        (forward(&route).path.clone(), route.access.filter)
     };
     assert_eq!(with(Value::Null), (None, None));
     let both = json!({"ingress.sampan.dev/rewrite": "/v2", "ingress.sampan.dev/filter": "limits"});
-    assert_eq!(with(both), (Some("/v2".to_owned()), Some("limits".to_owned())));
+    assert_eq!(
+        with(both),
+        (Some(PathRewrite::Prefix("/v2".to_owned())), Some("limits".to_owned()))
+    );
     // The kernel would refuse these values. They must neither invalidate the plan nor disable the filter.
     let bad = json!({"ingress.sampan.dev/rewrite": "v2?", "ingress.sampan.dev/filter": "../x"});
     assert_eq!(with(bad), (None, Some("no-name".to_owned())));
@@ -162,7 +165,6 @@ fn invalid_routes_are_left_out() {
         ingress("web", 2020, &rules),
         ingress("long", 2020, &[rule("a.example", &[("Exact", &long, "bad")])]),
     ]);
-    let found = hosts(&routing);
-    assert_eq!((found.len(), found[0].routes.len()), (1, 1));
+    assert_eq!(routes(&routing).len(), 1);
     assert_eq!(service_for(&routing, "a.example", "/x"), "good");
 }

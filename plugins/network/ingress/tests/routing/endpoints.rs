@@ -1,6 +1,6 @@
 //! Tests the backends of Services.
 use super::*;
-use sampan_sdk::ingress::{Op, Protocol};
+use sampan_sdk::ingress_02::{Op, Protocol};
 
 /// Returns `address:port …` for the backends of the only pool.
 fn backends(routing: &Routing<Ingress>) -> Vec<String> {
@@ -37,30 +37,29 @@ fn endpoints_answer_and_are_followed() {
     assert!(routing.entries().is_empty());
 }
 
-/// An EndpointSlice must not direct requests out of the cluster, nor disable other endpoints.
+/// An EndpointSlice must not direct requests to the node itself, nor disable other endpoints.
 #[test]
-fn addresses_that_are_none_of_the_cluster_are_left_out() {
-    let all = [
-        "10.244.1.7",
-        "169.254.169.254",
-        "127.0.0.1",
-        "8.8.8.8",
-        "192.0.2.2",
-        "10.244.3.1",
-    ];
-    let mut routing = routing(&[web(), service("web", &http()), slice("s", "web", &all)]);
-    assert_eq!(backends(&routing), ["10.244.1.7:8080", "192.0.2.2:8080"]);
-    // The pod range of a new node is accepted, and is removed with the node.
-    routing.apply(&[network_node("third", "10.244.3.0/24", "192.0.2.3")]);
-    assert_eq!(backends(&routing).len(), 3);
-    // If two nodes have the same range, it is accepted until both are gone.
-    routing.apply(&[network_node("twin", "10.244.3.0/24", "192.0.2.1")]);
-    routing.delete("Node", "", "twin");
-    assert_eq!(backends(&routing).len(), 3);
-    routing.delete("Node", "", "third");
-    routing.delete("Node", "", "there");
-    assert_eq!(backends(&routing), ["10.244.1.7:8080"]);
-    routing.assert_matches_fresh_instance();
+fn local_addresses_are_left_out() {
+    let all = ["10.244.1.7", "169.254.0.1", "127.0.0.1", "0.0.0.0", "198.51.100.9"];
+    let routing = routing(&[web(), service("web", &http()), slice("s", "web", &all)]);
+    assert_eq!(backends(&routing), ["10.244.1.7:8080", "198.51.100.9:8080"]);
+}
+
+#[test]
+fn an_external_name_needs_no_ports() {
+    for (name, dns, addresses) in [
+        ("nas.test.", Some("nas.test"), 0),
+        ("198.51.100.9", None, 1),
+        ("127.0.0.1", None, 0),
+    ] {
+        let mut alias = service("web", &json!([]));
+        alias["spec"] = json!({"type": "ExternalName", "externalName": name});
+        let pool = pools(&routing(&[web(), alias])).remove(0);
+        assert_eq!(
+            (pool.dns.map(|dns| dns.name).as_deref(), pool.backends.len()),
+            (dns, addresses)
+        );
+    }
 }
 
 /// A dual-stack Service is reached by IPv4. IPv6 is used only if it has no IPv4 endpoints.
@@ -77,11 +76,7 @@ fn endpoints_of_ipv6_answer_where_there_are_no_others() {
     only["spec"]["clusterIP"] = json!("fd96::10");
     only["spec"]["clusterIPs"] = json!(["fd96::10"]);
     only["spec"]["ipFamilies"] = json!(["IPv6"]);
-    let mut of_v6 = slice(
-        "six",
-        "web",
-        &["fd00:244:0:1::7", "2001:db8::2", "fd00:244:0:9::7", "::1"],
-    );
+    let mut of_v6 = slice("six", "web", &["fd00:244:0:1::7", "2001:db8::2", "fe80::7", "::1"]);
     of_v6["addressType"] = json!("IPv6");
     let mut routing = routing(&[dual("here", 1), dual("there", 2), web(), only, of_v6]);
     assert_eq!(backends(&routing), ["2001:db8::2:8080", "fd00:244:0:1::7:8080"]);
@@ -109,8 +104,8 @@ fn ports_are_named_or_numbered_and_of_tcp() {
     let one = |port: u16| vec![format!("10.244.1.7:{port}")];
     assert_eq!(told(json!({"number": 53})), (one(5301), Protocol::Http1));
     assert_eq!(told(json!({"name": "dns-tcp"})), (one(5301), Protocol::Http1));
-    assert_eq!(told(json!({"name": "grpc"})), (one(9001), Protocol::H2c));
-    assert_eq!(told(json!({"number": 9000})), (one(9001), Protocol::H2c));
+    assert_eq!(told(json!({"name": "grpc"})), (one(9001), Protocol::Http2));
+    assert_eq!(told(json!({"number": 9000})), (one(9001), Protocol::Http2));
     assert_eq!(told(json!({"name": "dns"})), (Vec::new(), Protocol::Http1));
     assert_eq!(told(json!({"number": 8080})), (Vec::new(), Protocol::Http1));
 }
@@ -136,8 +131,11 @@ fn each_way_of_naming_is_a_pool() {
             .map(|pool| format!("{} {}", pool.name, pool.backends.len()))
             .collect()
     };
-    assert_eq!(told(&routing), ["default/ 0", "default/web:80 1", "default/web:http 1"]);
-    assert_eq!(answers(&hosts(&routing), "", "/c"), Some("default/".to_owned()));
+    assert_eq!(
+        told(&routing),
+        ["default/:0 0", "default/web:80 1", "default/web:http 1"]
+    );
+    assert_eq!(service_for(&routing, "", "/c"), ":0");
     routing.delete("Ingress", "default", "web");
     assert!(routing.entries().is_empty(), "{:?}", routing.entries());
 }

@@ -1,4 +1,5 @@
 //! Tests the ingress plugin: which pool receives a request, evaluated by the rules of the contract.
+mod annotations;
 mod classes;
 mod documented;
 mod endpoints;
@@ -7,9 +8,9 @@ mod random;
 use ingress::Ingress;
 use sampan_sdk::{
     Value,
-    ingress::{Entry, HostName, Path, Pool, VirtualHost},
+    ingress_02::{Access, Action, Entry, Forward, HostName, Path, PathRewrite, Pool, Route, TlsMode, VirtualHost},
     serde_json::json,
-    testing::{Routing, network_node},
+    testing::{Routing02 as Routing, network_node},
 };
 
 /// Paths of a rule: the type, the path, and the Service.
@@ -31,6 +32,19 @@ fn rule(host: &str, paths: Paths<'_>) -> Value {
 fn ingress(name: &str, year: usize, rules: &[Value]) -> Value {
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "spec": {"rules": rules},
         "metadata": {"name": name, "namespace": "default", "creationTimestamp": format!("{year}-01-01T00:00:00Z")}})
+}
+
+/// Adds `name=value name=value`. A name without a domain is one of ingress-nginx.
+fn annotated(mut object: Value, annotations: &str) -> Value {
+    for (name, value) in annotations.split(' ').filter_map(|pair| pair.split_once('=')) {
+        let prefix = if name.contains('/') {
+            ""
+        } else {
+            network_annotations::nginx::PREFIX
+        };
+        object["metadata"]["annotations"][format!("{prefix}{name}")] = json!(value);
+    }
+    object
 }
 
 fn service(name: &str, ports: &Value) -> Value {
@@ -59,13 +73,22 @@ fn routing(objects: &[Value]) -> Routing<Ingress> {
     routing
 }
 
-fn hosts(routing: &Routing<Ingress>) -> Vec<VirtualHost> {
+/// Returns the routes in order of precedence.
+fn routes(routing: &Routing<Ingress>) -> Vec<Route> {
     let entries = routing.entries().into_iter();
-    let hosts = entries.filter_map(|entry| match entry {
-        Entry::Host(host) => Some(host),
+    let mut routes = Vec::from_iter(entries.filter_map(|entry| match entry {
+        Entry::Route(route) => Some(route),
         _ => None,
-    });
-    hosts.collect()
+    }));
+    routes.sort_by_cached_key(|route| (route.fallback, route.key.host.clone(), route.order.clone()));
+    routes
+}
+
+fn forward(route: &Route) -> &Forward {
+    let Action::Forward(forward) = &route.action else {
+        panic!("{route:?}")
+    };
+    forward
 }
 
 fn pools(routing: &Routing<Ingress>) -> Vec<Pool> {
@@ -81,7 +104,11 @@ fn pools(routing: &Routing<Ingress>) -> Vec<Pool> {
 fn certificates(routing: &Routing<Ingress>) -> Vec<String> {
     let entries = routing.entries().into_iter();
     let certificates = entries.filter_map(|entry| match entry {
-        Entry::Certificate(certificate) => Some(format!("{:?} {}", certificate.host, certificate.secret.name)),
+        Entry::Host(VirtualHost {
+            key,
+            tls: Some(TlsMode::Https(tls)),
+            ..
+        }) => Some(format!("{:?} {}", key.name, tls.certificates[0].name)),
         _ => None,
     });
     certificates.collect()
@@ -90,6 +117,9 @@ fn certificates(routing: &Routing<Ingress>) -> Vec<String> {
 fn path_matches(path: &Path, asked: &str) -> bool {
     match path {
         Path::Exact(path) => path == asked,
+        Path::Regex(regex) => regex_lite::Regex::new(&format!("^(?:{regex})$"))
+            .unwrap()
+            .is_match(asked),
         Path::Prefix(prefix) => {
             let elements = |text: &str| text.split('/').skip(1).map(str::to_owned).collect::<Vec<_>>();
             let prefix = elements(prefix.trim_end_matches('/'));
@@ -98,27 +128,26 @@ fn path_matches(path: &Path, asked: &str) -> bool {
     }
 }
 
-/// Returns the pool for a request. This implements the contract literally.
-fn answers(hosts: &[VirtualHost], name: &str, path: &str) -> Option<String> {
+/// Returns the route for a request. This implements the contract literally.
+fn route_for(routing: &Routing<Ingress>, name: &str, path: &str) -> Option<Route> {
     let parent = name.split_once('.').map_or("", |(_, parent)| parent);
-    let order = [
+    let hosts = [
         HostName::Exact(name.to_owned()),
         HostName::Wildcard(parent.to_owned()),
         HostName::Any,
     ];
-    let chosen = || {
-        order
-            .iter()
-            .filter_map(|host| hosts.iter().find(|known| known.host == *host))
-    };
-    let route = chosen().find_map(|host| host.routes.iter().find(|route| path_matches(&route.path, path)));
-    let otherwise = || chosen().find_map(|host| host.otherwise.clone());
-    route.map(|route| route.pool.clone()).or_else(otherwise)
+    let mut routes = routes(routing).into_iter();
+    routes.find(|route| hosts.contains(&route.key.host) && path_matches(&route.path, path))
 }
 
-/// Returns the Service that receives a request.
+/// Returns the Service that receives a request, or the status that it gets.
 fn service_for(routing: &Routing<Ingress>, name: &str, path: &str) -> String {
-    let pool = answers(&hosts(routing), name, path);
-    let pool = pool.map(|pool| pool.trim_start_matches("default/").trim_end_matches(":80").to_owned());
-    pool.unwrap_or_else(|| "none".to_owned())
+    let Some(route) = route_for(routing, name, path) else {
+        return "none".to_owned();
+    };
+    if let Action::Respond(response) = &route.action {
+        return response.status.to_string();
+    }
+    let pool = forward(&route).targets[0].pool.as_ref().unwrap();
+    pool.trim_start_matches("default/").trim_end_matches(":80").to_owned()
 }

@@ -6,6 +6,16 @@ const HOSTS: &[&str] = &["", "a.x", "b.x", "*.x", "*.a.x", "x", "c.a.x"];
 const PATHS: &[&str] = &["/", "/a", "/a/", "/a/b", "/a/b/", "/ab", "/a/b/c"];
 const ASKED: &[&str] = &["/", "/a", "/a/", "/a/b", "/a/b/", "/a/b/c/d", "/ab", "/b", "/abc"];
 
+/// Most of these affect other Ingresses.
+const ANNOTATIONS: &[&str] = &[
+    "",
+    "backend-protocol=HTTPS",
+    "canary=true canary-weight=5",
+    "auth-tls-secret=ca",
+    "ssl-passthrough=true",
+    "nginx.org/mergeable-ingress-type=master ssl-redirect=true",
+];
+
 /// A path of an Ingress.
 #[derive(Clone, Debug)]
 struct Said {
@@ -121,7 +131,13 @@ fn changes_add_up_to_the_whole() {
             0..4 => ("Ingress", random_ingress(&mut rng, &format!("i{number}"))),
             4..6 => {
                 let ports = json!([{"name": rng.one(&["http", "web"]), "port": rng.one(&[80, 81])}]);
-                ("Service", service(&format!("s{number}"), &ports))
+                (
+                    "Service",
+                    annotated(
+                        service(&format!("s{number}"), &ports),
+                        rng.one(&["", "", "konghq.com/plugins=login"]),
+                    ),
+                )
             }
             6..8 => {
                 let all = ["10.244.1.1", "10.244.2.1", "10.244.3.1", "192.0.2.3", "8.8.8.8"];
@@ -154,7 +170,7 @@ fn changes_add_up_to_the_whole() {
             there.insert(known, Value::Null);
             routing.apply(&[object]);
         }
-        if step % 10 == 0 {
+        if step % 3 == 0 {
             routing.assert_matches_fresh_instance();
         }
         named_pools_are_there(&routing);
@@ -181,14 +197,16 @@ fn random_ingress(rng: &mut Rng, name: &str) -> Value {
     if rng.chance(30) {
         object["spec"]["ingressClassName"] = json!(rng.one(&["sampan", "edge"]));
     }
-    object
+    annotated(object, rng.one(ANNOTATIONS))
 }
 
-/// The kernel refuses routes to pools that do not exist.
 fn named_pools_are_there(routing: &Routing<Ingress>) {
     let names: Vec<String> = pools(routing).into_iter().map(|pool| pool.name).collect();
-    for host in hosts(routing) {
-        for pool in host.routes.iter().map(|route| &route.pool).chain(&host.otherwise) {
+    for route in routes(routing)
+        .iter()
+        .filter(|route| matches!(route.action, Action::Forward(_)))
+    {
+        for pool in forward(route).targets.iter().flat_map(|target| &target.pool) {
             assert!(names.contains(pool), "{pool} of {names:?}");
         }
     }

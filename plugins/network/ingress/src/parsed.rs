@@ -1,0 +1,213 @@
+//! An Ingress with its annotations read and its paths converted.
+use crate::pools::PoolKey;
+use network_annotations::{
+    ingress::{FILTER, MERGEABLE, has_operators, is_host_name, literal_prefix, needs_https},
+    nginx::{Access, Rules, Settings, Upstream, path_regex},
+};
+use sampan_sdk::{
+    ingress_02::{HostName, NamespacedName, Path, Reference},
+    network::{Ingress, IngressBackend, IngressPath},
+};
+use std::collections::BTreeSet;
+
+/// The annotation whose value replaces the matched part of the path.
+const REWRITE: &str = "ingress.sampan.dev/rewrite";
+const SSL_REDIRECT: &str = "ingress.sampan.dev/ssl-redirect";
+const TIMEOUT: &str = "ingress.sampan.dev/timeout-seconds";
+
+/// The kernel's limit: the proxy accepts no longer paths.
+const MAX_PATH_BYTES: usize = 16 << 10;
+
+/// The beginnings of the path and of the Service with which cert-manager answers an HTTP-01 challenge.
+const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
+const CHALLENGE_SERVICE: &str = "cm-acme-http-solver-";
+
+pub struct Parsed {
+    pub name: NamespacedName,
+    /// The digits of the time, which sort as it does.
+    pub created: u64,
+    pub settings: Settings,
+    pub filter: Option<String>,
+    pub https_only: bool,
+    pub prefix_rewrite: Option<String>,
+    /// Its annotations apply to all Ingresses of its hosts.
+    pub is_master: bool,
+    /// The hosts that it has rules for.
+    pub hosts: BTreeSet<HostName>,
+    /// Hosts with the names of their Secrets.
+    pub certificates: Vec<(HostName, String)>,
+    pub rules: Vec<Rule>,
+}
+
+/// A path of a host, or its default backend.
+pub struct Rule {
+    pub host: HostName,
+    /// The path as it is written.
+    pub text: String,
+    pub path: Path,
+    pub kind: Kind,
+    pub pool: PoolKey,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Kind {
+    Plain,
+    /// Other controllers also match `/admin.php` with `/admin`.
+    ImplementationSpecific,
+    /// It is written as a pattern, and compared as text.
+    Pattern,
+    Challenge,
+    Default,
+}
+
+impl Parsed {
+    pub fn new(name: &NamespacedName, ingress: &Ingress) -> Self {
+        let (spec, annotations) = (&ingress.spec, &ingress.metadata.annotations);
+        let all = || annotations.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let paths = spec.rules.iter().flat_map(|rule| &rule.http.paths);
+        let rules = Rules {
+            namespace: &name.namespace,
+            hosts: spec.rules.iter().map(|rule| rule.host.as_str()).collect(),
+            paths: paths.count(),
+        };
+        let mut settings = Settings::read(all(), &rules);
+        let timeout = annotations.get(TIMEOUT).and_then(|text| text.parse().ok());
+        settings.timeout_seconds = timeout.or(settings.timeout_seconds);
+        let is_path = |text: &&String| {
+            let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#');
+            text.starts_with('/') && text.len() <= MAX_PATH_BYTES && text.bytes().all(plain)
+        };
+        // An invalid name must not disable the filter. No filter has this name, so requests are answered with 503.
+        let slot = |text: &String| {
+            if is_host_name(text) {
+                text.clone()
+            } else {
+                "no-name".to_owned()
+            }
+        };
+        let digits = ingress.metadata.creation_timestamp.chars().filter(char::is_ascii_digit);
+        let mut parsed = Parsed {
+            name: name.clone(),
+            created: String::from_iter(digits).parse().unwrap_or(0),
+            settings,
+            filter: annotations.get(FILTER).map(slot),
+            https_only: match annotations.get(SSL_REDIRECT) {
+                Some(value) => value == "true",
+                None => all().any(|(key, value)| needs_https(key, value)),
+            },
+            prefix_rewrite: annotations.get(REWRITE).filter(is_path).cloned(),
+            is_master: annotations.get(MERGEABLE).is_some_and(|role| role == "master"),
+            hosts: rules.hosts.iter().copied().filter_map(host_name).collect(),
+            certificates: ingress
+                .tls()
+                .filter_map(|(host, secret)| Some((host_name(host)?, secret.to_owned())))
+                .collect(),
+            rules: Vec::new(),
+        };
+        if spec.rules.is_empty() && spec.default_backend.is_some() {
+            parsed.hosts.insert(HostName::Any);
+        }
+        parsed.rules = parsed.rules_of(ingress);
+        parsed
+    }
+
+    fn rules_of(&self, ingress: &Ingress) -> Vec<Rule> {
+        let mut rules = Vec::new();
+        for rule in &ingress.spec.rules {
+            let paths = rule.http.paths.iter();
+            rules.extend(paths.filter_map(|path| self.rule(host_name(&rule.host)?, path)));
+        }
+        if let Some(backend) = &ingress.spec.default_backend {
+            rules.extend(self.hosts.union(&[HostName::Any].into()).map(|host| Rule {
+                host: host.clone(),
+                text: String::new(),
+                path: all_paths(),
+                kind: Kind::Default,
+                pool: self.pool(backend),
+            }));
+        }
+        rules
+    }
+
+    fn pool(&self, backend: &IngressBackend) -> PoolKey {
+        PoolKey::new(&self.name.namespace, backend, &self.settings.upstream)
+    }
+
+    /// Converts a path; `None` if it is invalid. A trailing slash of a prefix has no meaning.
+    fn rule(&self, host: HostName, written: &IngressPath) -> Option<Rule> {
+        let text = if written.path.is_empty() { "/" } else { &written.path };
+        let prefix = || match text.trim_end_matches('/') {
+            "" => all_paths(),
+            elements => Path::Prefix(elements.to_owned()),
+        };
+        let (mut path, mut kind) = match written.path_type.as_str() {
+            _ if !text.starts_with('/') || text.len() > MAX_PATH_BYTES => return None,
+            "Exact" => (Path::Exact(text.to_owned()), Kind::Plain),
+            "Prefix" => (prefix(), Kind::Plain),
+            "ImplementationSpecific" => (prefix(), Kind::ImplementationSpecific),
+            _ => return None,
+        };
+        let mut pool = self.pool(&written.backend);
+        let stays_literal =
+            literal_prefix(text) == text && (written.path_type == "Exact" || self.prefix_rewrite.is_some());
+        if text.starts_with(CHALLENGE_PATH) && pool.service.name.starts_with(CHALLENGE_SERVICE) {
+            (path, kind, pool.upstream) = (Path::Exact(text.to_owned()), Kind::Challenge, Upstream::default());
+        } else if self.settings.uses_regex && !stays_literal {
+            (path, kind) = path_regex(text).map_or((path, Kind::Pattern), |regex| (Path::Regex(regex), Kind::Plain));
+        } else if has_operators(&written.path_type, text) {
+            kind = Kind::Pattern;
+        }
+        Some(Rule {
+            host,
+            text: text.to_owned(),
+            path,
+            kind,
+            pool,
+        })
+    }
+
+    /// Returns whether ingress-nginx's annotations keep some clients out.
+    pub fn is_restricted(&self) -> bool {
+        self.settings.access != Access::default()
+    }
+
+    /// Returns the beginnings of paths that its filter and its redirect to HTTPS are meant for, although other rules match them.
+    pub fn covered_prefixes<'a>(&'a self, host: &HostName) -> Vec<&'a str> {
+        if self.filter.is_none() && !self.https_only {
+            return Vec::new();
+        }
+        let patterns = self
+            .rules
+            .iter()
+            .filter(|rule| rule.kind == Kind::Pattern && rule.host == *host);
+        let prefixes = patterns.map(|rule| literal_prefix(&rule.text));
+        prefixes.chain(self.is_master.then_some("")).collect()
+    }
+
+    /// Returns whether it changes the routes of other Ingresses, or the TLS of the host.
+    pub fn affects(&self, host: &HostName) -> bool {
+        let Settings { access, canary, .. } = &self.settings;
+        canary.is_some() || access.clients.is_some() || access.passthrough || !self.covered_prefixes(host).is_empty()
+    }
+
+    pub fn secret(&self, name: &str) -> Reference {
+        Reference {
+            namespace: self.name.namespace.clone(),
+            name: name.to_owned(),
+        }
+    }
+}
+
+/// Parses the host of an Ingress; `None` if it is invalid.
+pub fn host_name(text: &str) -> Option<HostName> {
+    let name = |name: &str| is_host_name(name).then(|| name.to_owned());
+    match text.strip_prefix("*.") {
+        _ if text.is_empty() => Some(HostName::Any),
+        Some(domain) => name(domain).map(HostName::Wildcard),
+        None => name(text).map(HostName::Exact),
+    }
+}
+
+pub fn all_paths() -> Path {
+    Path::Prefix("/".to_owned())
+}

@@ -1,0 +1,271 @@
+//! Computes the routes of an Ingress, and those that keep other rules from serving what it restricts.
+//!
+//! Keeps the invariant I8 of `docs/internals/networking.md`.
+use crate::{
+    access::{self, Closure},
+    actions, canaries,
+    parsed::{Kind, Parsed, Rule, all_paths, host_name},
+    served::Served,
+};
+use network_annotations::ingress::{literal_prefix, prefix_regex};
+use sampan_sdk::ingress_02::{
+    Access, Action, Entry, Forward, HostName, NamespacedName, Path, Redirect, Route, RouteKey, View,
+};
+use std::collections::BTreeMap;
+
+/// A rule with more covered prefixes below it is closed as a whole, so that routes do not multiply.
+const MAX_CLOSED_PREFIXES: usize = 16;
+
+/// The precedence among the routes of a host. Within a stage the longer path goes first, then a closed route, then the older.
+#[derive(Clone, Copy)]
+enum Stage {
+    Challenge,
+    Closure,
+    AppRoot,
+    Exact,
+    Prefix,
+    Default,
+    /// The default backend for all hosts of an Ingress that names some.
+    ForeignDefault,
+    /// Requests that would otherwise reach the rules of wider hosts.
+    Rest,
+}
+
+/// Builds the entries of one Ingress for one host.
+struct Builder<'a> {
+    ingress: &'a Parsed,
+    host: &'a HostName,
+    view: &'a View,
+    closure: Option<Closure>,
+    access: Access,
+    affecting: Vec<&'a Parsed>,
+    /// The [covered prefixes](Parsed::covered_prefixes) of all Ingresses.
+    covered: Vec<(&'a str, &'a Parsed)>,
+    entries: &'a mut Vec<Entry>,
+}
+
+pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
+    let mut entries = Vec::new();
+    let Some(ingress) = served.ingresses.get(name) else {
+        return entries;
+    };
+    let closure = access::closure(ingress, view);
+    let mut by_host = BTreeMap::from_iter(ingress.hosts.iter().map(|host| (host, Vec::new())));
+    for rule in &ingress.rules {
+        by_host.entry(&rule.host).or_default().push(rule);
+    }
+    // The main Ingress has the routes of a canary.
+    let has_routes = ingress.settings.canary.is_none() || closure.is_some();
+    for (host, rules) in by_host {
+        // Without rules for the host, it is not computed again when these change.
+        let affecting = Vec::from_iter(served.affecting.of(host).filter(|_| !rules.is_empty()));
+        let covered = affecting
+            .iter()
+            .flat_map(|one| one.covered_prefixes(host).into_iter().map(|prefix| (prefix, *one)));
+        let (access, pool) = if closure.is_none() {
+            access::of(ingress, host, &affecting)
+        } else {
+            Default::default()
+        };
+        entries.extend(pool.map(Entry::Pool));
+        let mut builder = Builder {
+            ingress,
+            host,
+            view,
+            closure,
+            access,
+            covered: covered.collect(),
+            affecting,
+            entries: &mut entries,
+        };
+        for (number, rule) in rules.into_iter().enumerate() {
+            let id = format!("{number:05}");
+            if rule.kind == Kind::Challenge {
+                builder.challenge(&id, rule);
+            } else if has_routes {
+                builder.rule(&id, rule);
+                builder.close_beyond(&format!("{id} beyond"), rule);
+            }
+        }
+        if has_routes && ingress.hosts.contains(host) {
+            builder.close_rest();
+            builder.redirects();
+        }
+    }
+    entries
+}
+
+/// Returns a route for all paths and clients, which goes before every stage.
+pub fn blank(ingress: &Parsed, host: &HostName, id: &str, action: Action) -> Route {
+    let NamespacedName { namespace, name } = &ingress.name;
+    // With spaces the ids sort as the names do.
+    let key = RouteKey::new("", host.clone(), &format!("{namespace} {name} {id}"));
+    Route {
+        name: format!("Ingress/{namespace}/{name}"),
+        ..Route::new(key, all_paths(), action)
+    }
+}
+
+fn closed() -> Action {
+    Action::respond(
+        403,
+        "the Ingress of this path has a restriction that cannot be enforced: see its events",
+    )
+}
+
+fn beginning_with(text: &str) -> Path {
+    if text.len() <= 1 {
+        all_paths()
+    } else {
+        Path::Regex(prefix_regex(text))
+    }
+}
+
+fn starts_with(text: &str, start: &str) -> bool {
+    text.get(..start.len())
+        .is_some_and(|own| own.eq_ignore_ascii_case(start))
+}
+
+impl Builder<'_> {
+    /// Returns a route that answers 403.
+    fn route(&self, id: &str, stage: Stage, length: usize, path: Path) -> Route {
+        Route {
+            order: vec![
+                stage as u64,
+                u64::from(u32::MAX) - length as u64,
+                self.closure.is_none().into(),
+                self.ingress.created,
+            ],
+            path,
+            ..blank(self.ingress, self.host, id, closed())
+        }
+    }
+
+    fn add(&mut self, route: Route) {
+        self.entries.push(Entry::Route(route));
+    }
+
+    /// The certificate authority comes by plain HTTP, from any address, and does not log in.
+    fn challenge(&mut self, id: &str, rule: &Rule) {
+        self.add(Route {
+            action: Action::Forward(Forward::to(&rule.pool.to_string())),
+            ..self.route(id, Stage::Challenge, 0, rule.path.clone())
+        });
+    }
+
+    fn rule(&mut self, id: &str, rule: &Rule) {
+        let is_for_all = *self.host == HostName::Any;
+        let stage = match (rule.kind, &rule.path) {
+            (Kind::Default, _) if is_for_all && self.ingress.hosts.iter().any(|host| host != self.host) => {
+                Stage::ForeignDefault
+            }
+            (Kind::Default, _) => Stage::Default,
+            (_, Path::Exact(_)) => Stage::Exact,
+            _ => Stage::Prefix,
+        };
+        let mut route = self.route(id, stage, rule.text.trim_end_matches('/').len(), rule.path.clone());
+        // The rules of wider hosts must not bypass the restrictions of a default backend.
+        let is_open = self.closure.is_none() && self.access == Access::default();
+        route.fallback = rule.kind == Kind::Default && (is_open || is_for_all);
+        route.access = self.access.clone();
+        if self.closure.is_some() || !self.obey_covered(&mut route, rule) {
+            return self.add(route);
+        }
+        route.key.id += " open";
+        route.limits = access::limits(&self.ingress.settings.limits);
+        actions::apply(&mut route, self.ingress, rule);
+        let Some((canary, pool)) = canaries::find(self.ingress, rule, &self.affecting, self.view) else {
+            return self.add(route);
+        };
+        let routes = canaries::divide(&route, canary, &pool.name);
+        self.entries
+            .extend(routes.into_iter().map(Entry::Route).chain([Entry::Pool(pool)]));
+    }
+
+    /// Applies the filters and redirects of the covered prefixes that a rule overlaps. Returns false if it stays closed.
+    fn obey_covered(&mut self, route: &mut Route, rule: &Rule) -> bool {
+        let (own, is_exact) = (
+            literal_prefix(&rule.text).trim_end_matches('/'),
+            matches!(rule.path, Path::Exact(_)),
+        );
+        let mut unfiltered = Vec::new();
+        for (prefix, other) in &self.covered {
+            let is_within = starts_with(&rule.text, prefix);
+            if is_within || (!is_exact && starts_with(prefix, own)) {
+                route.access.https_only |= other.https_only;
+                if other.filter.is_some() && other.filter != route.access.filter {
+                    unfiltered.push((!is_within).then_some(*prefix));
+                }
+            }
+        }
+        let Some(prefixes) = Option::<Vec<_>>::from_iter(unfiltered).filter(|all| all.len() <= MAX_CLOSED_PREFIXES)
+        else {
+            return false;
+        };
+        for (number, prefix) in prefixes.into_iter().enumerate() {
+            let mut closed = route.clone();
+            // It sorts before the open route.
+            closed.key.id += &format!(" closed {number}");
+            closed.path = beginning_with(prefix);
+            self.add(closed);
+        }
+        true
+    }
+
+    /// Closes the paths that a restricted rule matches only with its own controller.
+    fn close_beyond(&mut self, id: &str, rule: &Rule) {
+        if self.closure.is_none() && !self.ingress.is_restricted() {
+            return;
+        }
+        let (prefix, length) = (literal_prefix(&rule.text), rule.text.trim_end_matches('/').len());
+        if prefix != rule.text && (rule.kind == Kind::Pattern || self.closure.is_some()) {
+            self.add(self.route(id, Stage::Closure, 0, beginning_with(prefix)));
+        } else if rule.kind == Kind::ImplementationSpecific && length > 0 {
+            let mut route = self.route(id, Stage::Prefix, length, beginning_with(prefix));
+            // It goes right after the route of the rule.
+            route.order.push(0);
+            self.add(route);
+        }
+    }
+
+    /// Closes the whole host, or what would reach wider hosts without its restrictions.
+    fn close_rest(&mut self) {
+        if self.closure == Some(Closure::Hosts) {
+            self.add(self.route("host", Stage::Closure, 0, all_paths()));
+        }
+        for (number, prefix) in self.ingress.covered_prefixes(self.host).into_iter().enumerate() {
+            self.add(self.route(&format!("covered {number}"), Stage::Rest, 0, beginning_with(prefix)));
+        }
+        if self.ingress.settings.access.clients.is_some() && *self.host != HostName::Any {
+            self.add(Route {
+                action: Action::respond(404, "no Ingress rule matches this host and path"),
+                ..self.route("rest", Stage::Rest, 0, all_paths())
+            });
+        }
+    }
+
+    /// Adds the redirects that are for a host, not for a path.
+    fn redirects(&mut self) {
+        let settings = &self.ingress.settings;
+        if let (Some(path), None) = (&settings.app_root, self.closure) {
+            let mut route = self.route("root", Stage::AppRoot, 0, Path::Exact("/".to_owned()));
+            actions::redirect_to(&mut route, 302, path);
+            self.add(route);
+        }
+        if let (true, HostName::Exact(name)) = (settings.redirects_www, self.host)
+            && let Some(other) = host_name(name.strip_prefix("www.").unwrap_or(&format!("www.{name}")))
+            && !self.ingress.hosts.contains(&other)
+        {
+            let mut route = self.route("www", Stage::Rest, 0, all_paths());
+            route.key.host = other;
+            route.action = Action::Redirect(Redirect {
+                status: 308,
+                scheme: None,
+                host: Some(name.clone()),
+                port: None,
+                path: None,
+            });
+            self.add(route);
+        }
+    }
+}

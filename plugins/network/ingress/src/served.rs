@@ -1,0 +1,146 @@
+//! The Ingresses of Sampan's classes, with the indexes by which a change touches only what depends on it.
+use crate::{Key, access, classes::is_ours, parsed::Parsed, pools::PoolKey};
+use sampan_sdk::{
+    ingress_02::{Change, HostName, NamespacedName, View},
+    network::Service,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
+
+/// The Ingresses with each key, by age and name. No inner map is empty.
+pub struct Index<K>(BTreeMap<K, BTreeMap<(u64, NamespacedName), Rc<Parsed>>>);
+
+impl<K> Default for Index<K> {
+    fn default() -> Self {
+        Index(BTreeMap::new())
+    }
+}
+
+impl<K: Ord + Clone> Index<K> {
+    /// Returns the oldest first.
+    pub fn of<'a>(&'a self, key: &K) -> impl Iterator<Item = &'a Parsed> + use<'a, K> {
+        self.0.get(key).into_iter().flat_map(BTreeMap::values).map(Rc::as_ref)
+    }
+
+    fn set(&mut self, key: &K, ingress: &Rc<Parsed>, is_present: bool) {
+        let rank = (ingress.created, ingress.name.clone());
+        let ingresses = self.0.entry(key.clone()).or_default();
+        if is_present {
+            ingresses.insert(rank, ingress.clone());
+        } else {
+            ingresses.remove(&rank);
+        }
+        if ingresses.is_empty() {
+            self.0.remove(key);
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Served {
+    pub ingresses: BTreeMap<NamespacedName, Rc<Parsed>>,
+    pub by_certificate: Index<HostName>,
+    /// Those that [affect](Parsed::affects) each host.
+    pub affecting: Index<HostName>,
+    by_host: Index<HostName>,
+    by_pool: Index<PoolKey>,
+    /// Canaries and Ingresses with passthrough: the keys of others return their pools.
+    by_service: Index<NamespacedName>,
+}
+
+impl Served {
+    /// Follows a change, and adds the keys that it touches.
+    pub fn update(&mut self, change: &Change<'_>, view: &View, keys: &mut BTreeSet<Key>) {
+        match change {
+            Change::Ingress(pair) if pair.before != pair.after => self.read(pair.name, view, keys),
+            Change::IngressClass(_) => {
+                for (name, ingress) in &view.ingresses {
+                    if is_ours(ingress, view) != self.ingresses.contains_key(name) {
+                        self.read(name, view, keys);
+                    }
+                }
+            }
+            Change::Service(pair) => {
+                self.touch_service(pair.name.clone(), keys);
+                let closure = |service: Option<&Service>| service.and_then(access::closure_by);
+                if closure(pair.before) != closure(pair.after) {
+                    for ingress in self.pools_of(pair.name).flat_map(|pool| self.by_pool.of(pool)) {
+                        self.touch(ingress, keys);
+                    }
+                }
+            }
+            Change::EndpointSlice(pair) => {
+                for service in pair.both().filter_map(|slice| slice.service()) {
+                    self.touch_service(NamespacedName::new(&pair.name.namespace, service), keys);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the pools that Ingresses make of a Service.
+    pub fn pools_of<'a>(&'a self, service: &'a NamespacedName) -> impl Iterator<Item = &'a PoolKey> {
+        let first = PoolKey {
+            service: service.clone(),
+            ..PoolKey::default()
+        };
+        let pools = self.by_pool.0.range(first..).map(|(pool, _)| pool);
+        pools.take_while(move |pool| pool.service == *service)
+    }
+
+    fn read(&mut self, name: &NamespacedName, view: &View, keys: &mut BTreeSet<Key>) {
+        if let Some(before) = self.ingresses.remove(name) {
+            self.index(&before, false);
+            self.touch(&before, keys);
+        }
+        if let Some(ingress) = view.ingresses.get(name).filter(|ingress| is_ours(ingress, view)) {
+            let after = Rc::new(Parsed::new(name, ingress));
+            self.index(&after, true);
+            self.touch(&after, keys);
+            self.ingresses.insert(name.clone(), after);
+        }
+    }
+
+    fn index(&mut self, ingress: &Rc<Parsed>, is_present: bool) {
+        for (host, _) in &ingress.certificates {
+            self.by_certificate.set(host, ingress, is_present);
+        }
+        for host in ingress.hosts.iter().filter(|host| ingress.affects(host)) {
+            self.affecting.set(host, ingress, is_present);
+        }
+        for rule in &ingress.rules {
+            self.by_host.set(&rule.host, ingress, is_present);
+            self.by_pool.set(&rule.pool, ingress, is_present);
+            if ingress.settings.canary.is_some() || ingress.settings.access.passthrough {
+                self.by_service.set(&rule.pool.service, ingress, is_present);
+            }
+        }
+    }
+
+    fn touch(&self, ingress: &Parsed, keys: &mut BTreeSet<Key>) {
+        keys.insert(Key::Ingress(ingress.name.clone()));
+        keys.extend(ingress.rules.iter().map(|rule| Key::Service(rule.pool.service.clone())));
+        for host in ingress.hosts.iter().filter(|host| ingress.affects(host)) {
+            keys.insert(Key::Host(host.clone()));
+            keys.extend(self.by_host.of(host).map(|other| Key::Ingress(other.name.clone())));
+        }
+        keys.extend(ingress.certificates.iter().map(|(host, _)| Key::Host(host.clone())));
+        // A host that validates clients may have the certificate of a wider one.
+        if ingress
+            .certificates
+            .iter()
+            .any(|(host, _)| !matches!(host, HostName::Exact(_)))
+        {
+            keys.extend(self.affecting.0.keys().cloned().map(Key::Host));
+        }
+    }
+
+    fn touch_service(&self, service: NamespacedName, keys: &mut BTreeSet<Key>) {
+        for ingress in self.by_service.of(&service) {
+            self.touch(ingress, keys);
+        }
+        keys.insert(Key::Service(service));
+    }
+}

@@ -1,0 +1,166 @@
+//! Tests the routes that ingress-nginx's annotations result in.
+use super::*;
+
+const SPECIFIC: &str = "ImplementationSpecific";
+const LOGIN: &str = "auth-url=http://login.test/check";
+const SNIPPET: &str = "configuration-snippet=x";
+
+/// Returns an Ingress for one path of `shop.test`, whose Service has its name.
+fn shop(name: &str, kind: &str, path: &str, annotations: &str) -> Value {
+    annotated(
+        ingress(name, 2020, &[rule("shop.test", &[(kind, path, name)])]),
+        annotations,
+    )
+}
+
+fn route_at(routing: &Routing<Ingress>, path: &str) -> Route {
+    route_for(routing, "shop.test", path).unwrap()
+}
+
+#[test]
+fn a_restricted_path_is_served_by_no_other_rule() {
+    let regex = format!("{LOGIN} use-regex=true");
+    for (annotations, kind, path, expected) in [
+        (SNIPPET, "Prefix", "/admin", "/admin/x=403 /admins=a /admin/public=b"),
+        (SNIPPET, "Prefix", "/", "/=403 /admin/public=b"),
+        ("server-snippet=x", "Prefix", "/x", "/=403 /admin/public=403"),
+        (
+            LOGIN,
+            SPECIFIC,
+            "/admin",
+            "/admin/x=z /admin.php=403 /Admin=403 /admin/public=b",
+        ),
+        (LOGIN, SPECIFIC, "/admins?(/|$)", "/admin=403 /admin/public=403 /=a"),
+        (
+            &regex,
+            SPECIFIC,
+            "/admins?(/|$)(.*)",
+            "/ADMIN=z /admin/public=z /adminx=a",
+        ),
+        (&regex, SPECIFIC, "/admin(?!x)", "/admin=403 /=a"),
+        (
+            "ingress.sampan.dev/filter=gate",
+            SPECIFIC,
+            "/ad.*",
+            "/ads=403 /admin/public=403 /adm=c /=a",
+        ),
+    ] {
+        let routing = routing(&[
+            shop("a", "Prefix", "/", ""),
+            shop("b", "Prefix", "/admin/public", ""),
+            shop("c", "Prefix", "/adm", "ingress.sampan.dev/filter=gate"),
+            shop("z", kind, path, annotations),
+        ]);
+        for (asked, answer) in expected.split(' ').map(|pair| pair.split_once('=').unwrap()) {
+            assert_eq!(
+                service_for(&routing, "shop.test", asked),
+                answer,
+                "{annotations} {path}: {asked}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_wider_host_does_not_bypass_a_default_backend_or_a_service() {
+    let mut own = shop("web", "Prefix", "/x", LOGIN);
+    own["spec"]["defaultBackend"] = backend("web");
+    let mut routing = routing(&[own, ingress("any", 2019, &[rule("", &[("Prefix", "/", "any")])])]);
+    assert!(route_at(&routing, "/").access.external.is_some());
+    routing.apply(&[annotated(service("web", &json!([])), "konghq.com/plugins=login")]);
+    assert_eq!(
+        ["shop.test", "other"].map(|host| service_for(&routing, host, "/")),
+        ["403", "any"]
+    );
+}
+
+#[test]
+fn a_challenge_is_answered_beside_redirects_and_logins() {
+    let (path, solver) = ("/.well-known/acme-challenge/token", "cm-acme-http-solver-x");
+    let all = format!("{LOGIN} ssl-redirect=true auth-tls-secret=ca backend-protocol=HTTPS rewrite-target=/");
+    for annotations in ["whitelist-source-range=0.0.0.0/0,::/0", &all] {
+        let routing = routing(&[
+            shop("web", "Prefix", "/", &all),
+            shop(solver, SPECIFIC, path, annotations),
+        ]);
+        let route = route_at(&routing, path);
+        assert_eq!(route.access, Access::default());
+        assert_eq!(
+            route.action,
+            Action::Forward(Forward::to(&format!("default/{solver}:80")))
+        );
+    }
+    assert!(
+        route_at(&routing(&[shop("web", "Exact", path, &all)]), path)
+            .access
+            .external
+            .is_some()
+    );
+}
+
+#[test]
+fn client_certificates_are_for_the_whole_host() {
+    let mut wide = ingress("wide", 2020, &[]);
+    wide["spec"]["tls"] = json!([{"hosts": ["*.test"], "secretName": "wide"}]);
+    let mut routing = routing(&[shop("a", "Prefix", "/", "ssl-passthrough=true")]);
+    assert_eq!(routes(&routing)[0].path, Path::Regex(String::new()));
+    routing.apply(&[shop("b", "Prefix", "/b", "auth-tls-secret=default/ca")]);
+    routing.apply(&[wide]);
+    assert!(route_at(&routing, "/").access.client_certificate.unwrap().required);
+    assert_eq!(certificates(&routing)[0], "HostName::Exact(\"shop.test\") wide");
+}
+
+#[test]
+fn a_canary_has_the_restrictions_and_the_protocol_of_its_main_route() {
+    let canary = |more: &str| {
+        shop(
+            "new",
+            "Prefix",
+            "/",
+            &format!("canary=true canary-weight=30 canary-by-cookie=c {more}"),
+        )
+    };
+    let shares = |routing: &Routing<Ingress>| {
+        let of_route = |route: &Route| {
+            assert!(route.access.external.is_some());
+            let targets = forward(route).targets.iter();
+            String::from_iter(targets.map(|one| format!("{}={};", &one.pool.as_ref().unwrap()[8..], one.weight)))
+        };
+        Vec::from_iter(routes(routing).iter().map(of_route))
+    };
+    let mut routing = routing(&[canary(""), service("new", &json!([{"name": "http", "port": 80}]))]);
+    assert!(shares(&routing).is_empty());
+    routing.apply(&[shop("web", "Prefix", "/", &format!("{LOGIN} backend-protocol=GRPC"))]);
+    assert_eq!(shares(&routing), ["web:80+h2=1;"], "it has no endpoints");
+    routing.apply(&[slice("new", "new", &["10.244.1.7"])]);
+    assert_eq!(
+        shares(&routing),
+        ["new:80+h2=100;", "web:80+h2=100;", "web:80+h2=70;new:80+h2=30;"]
+    );
+    routing.apply(&[canary("whitelist-source-range=192.0.2.1")]);
+    assert_eq!(shares(&routing), ["web:80+h2=1;"]);
+}
+
+#[test]
+fn a_target_replaces_the_whole_path_unless_it_is_that_of_the_rule() {
+    let rewrite = |path, target| {
+        let routing = routing(&[shop("web", SPECIFIC, path, &format!("rewrite-target={target}"))]);
+        forward(&route_at(&routing, "/app/x")).path.clone()
+    };
+    assert_eq!(
+        rewrite("/app(/|$)(.*)", "/$2"),
+        Some(PathRewrite::Captures("/$2".to_owned()))
+    );
+    assert_eq!(rewrite("/", "/"), None);
+}
+
+#[test]
+fn all_origins_get_no_credentials() {
+    let allows = |annotations| {
+        route_at(&routing(&[shop("web", "Prefix", "/", annotations)]), "/")
+            .cors
+            .unwrap()
+            .credentials
+    };
+    assert!(!allows("enable-cors=true") && allows("enable-cors=true cors-allow-origin=https://a.test"));
+}
