@@ -105,7 +105,14 @@ fn files(name: &str, world: World, language: Language) -> Result<Vec<(String, St
     let put_in = |text: &str| {
         text.replace("LOADING\n", &loading)
             .replace("WORLD", world.as_str())
-            .replace("@VERSION", if world == World::Scheduler { "@0.2.0" } else { "@0.1.0" })
+            .replace(
+                "@VERSION",
+                if matches!(world, World::Scheduler | World::Ingress) {
+                    "@0.2.0"
+                } else {
+                    "@0.1.0"
+                },
+            )
             .replace("policy-name", name)
             .replace("policy_name", &name.replace('-', "_"))
             .replace("PolicyName", &camel(name))

@@ -9,7 +9,7 @@ fn expected_answer(world: &str) -> &'static str {
     match world {
         "controller" => r#"patch the status of namespaces shop {"status":{"pods":2}}"#,
         "network" => r#""peer":"node-2""#,
-        "ingress" => "routes of host web.shop.apps.example.com",
+        "ingress" => "of host web.shop.apps.example.com",
         "ipam" => "pods shop/web-2: 10.42.0.3",
         "storage" => "expand of pvc-standard: 2147483648",
         "admission" => r#""team":"sales""#,

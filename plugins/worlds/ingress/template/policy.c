@@ -17,7 +17,7 @@ void exports_sampan_ingress_policy_watches(ingress_list_string_t *ret) {
 void exports_sampan_ingress_policy_tables(exports_sampan_ingress_policy_list_table_t *ret) {
     CLEAR(ret);
     *PUSH(ret) = SAMPAN_INGRESS_TYPES_TABLE_POOLS;
-    *PUSH(ret) = SAMPAN_INGRESS_TYPES_TABLE_HOSTS;
+    *PUSH(ret) = SAMPAN_INGRESS_TYPES_TABLE_ROUTES;
 }
 
 bool exports_sampan_ingress_policy_start(sampan_network_types_identity_t *me, string_t *err) {
@@ -31,8 +31,10 @@ static sampan_ingress_types_op_t *push_op(ops_t *ops, uint8_t tag) {
     return op;
 }
 
-static sampan_ingress_types_host_name_t exactly(string_t name) {
-    return (sampan_ingress_types_host_name_t){.tag = SAMPAN_INGRESS_TYPES_HOST_NAME_EXACT, .val.exact = copy(name)};
+// The group stays empty: that is the one of the node's ports 80 and 443.
+static sampan_ingress_types_route_key_t route_key(string_t name) {
+    return (sampan_ingress_types_route_key_t){
+        .host = {.tag = SAMPAN_INGRESS_TYPES_HOST_NAME_EXACT, .val.exact = copy(name)}, .id = copy(name)};
 }
 
 // Only an entry that was set may be removed.
@@ -40,8 +42,8 @@ static void remove_host(string_t name, ops_t *ops) {
     for (size_t i = 0; i < hosts.len; i++) {
         if (!equal(hosts.ptr[i], name)) continue;
         sampan_ingress_types_entry_key_t *key = &push_op(ops, SAMPAN_INGRESS_TYPES_OP_REMOVE)->val.remove;
-        key->tag = SAMPAN_INGRESS_TYPES_ENTRY_KEY_HOST;
-        key->val.host = exactly(name);
+        key->tag = SAMPAN_INGRESS_TYPES_ENTRY_KEY_ROUTE;
+        key->val.route = route_key(name);
         key = &push_op(ops, SAMPAN_INGRESS_TYPES_OP_REMOVE)->val.remove;
         key->tag = SAMPAN_INGRESS_TYPES_ENTRY_KEY_POOL;
         key->val.pool = hosts.ptr[i];
@@ -67,12 +69,15 @@ static void set_host(string_t name, string_t service, ops_t *ops) {
         .address = {.tag = SAMPAN_NETWORK_TYPES_ADDRESS_V4, .val.v4 = address}, .port = (uint16_t)port, .weight = 1};
 
     entry = &push_op(ops, SAMPAN_INGRESS_TYPES_OP_SET)->val.set;
-    entry->tag = SAMPAN_INGRESS_TYPES_ENTRY_HOST;
-    entry->val.host.host = exactly(name);
-    sampan_ingress_types_route_t *route = PUSH(&entry->val.host.routes);
+    entry->tag = SAMPAN_INGRESS_TYPES_ENTRY_ROUTE;
+    sampan_ingress_types_route_t *route = &entry->val.route;
+    route->key = route_key(name);
+    route->name = copy(name);
     route->path.tag = SAMPAN_INGRESS_TYPES_PATH_PREFIX;
     route->path.val.prefix = copy(text("/"));
-    route->pool = copy(name);
+    route->action.tag = SAMPAN_INGRESS_TYPES_ACTION_FORWARD;
+    *PUSH(&route->action.val.forward.targets) =
+        (sampan_ingress_types_target_t){.pool = {.is_some = true, .val = copy(name)}, .weight = 1};
 }
 
 bool exports_sampan_ingress_policy_plan(exports_sampan_ingress_policy_list_delta_t *deltas, ops_t *ret, string_t *err) {

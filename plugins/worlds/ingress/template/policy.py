@@ -24,12 +24,44 @@ def backend_of(service: network.Object) -> wit.Backend | None:
         return None
 
 
+def route_to(key: wit.RouteKey, pool: str) -> wit.Route:
+    """Returns a route that passes all requests to a pool, unchanged."""
+    target = wit.Target(pool, weight=1, redirect=None, host=None, path=None, request_headers=[], response_headers=[])
+    timeouts = wit.Timeouts(request_ms=None, attempt_ms=None, idle_ms=None)
+    forward = wit.Forward(
+        [target], host=None, path=None, request_headers=[], mirrors=[], timeouts=timeouts, retry=None, affinity=None
+    )
+    everyone = wit.Access(
+        https_only=False,
+        allowed=None,
+        denied=[],
+        client_certificate=None,
+        basic=None,
+        external=None,
+        satisfy_any=False,
+        filter=None,
+    )
+    return wit.Route(
+        key,
+        name=pool,
+        fallback=False,
+        order=[],
+        path=wit.Path_Prefix("/"),
+        conditions=[],
+        access=everyone,
+        limits=wit.Limits(body_bytes=None, rates=[], connections=None, exempt=[]),
+        cors=None,
+        action=wit.Action_Forward(forward),
+        response_headers=[],
+    )
+
+
 class Policy(exports.Policy):
     def watches(self) -> list[str]:
         return ["services"]
 
     def tables(self) -> list[wit.Table]:
-        return [wit.Table.POOLS, wit.Table.HOSTS]
+        return [wit.Table.POOLS, wit.Table.ROUTES]
 
     def start(self, me: network.Identity) -> None:
         self.hosts: set[str] = set()
@@ -40,13 +72,13 @@ class Policy(exports.Policy):
         for delta in deltas:
             key = delta.value.key if isinstance(delta, network.Delta_Changed) else delta.value
             name = f"{key.name}.{key.namespace}.{DOMAIN}"
-            host = wit.HostName_Exact(name)
+            # The node's ports 80 and 443 use the group with the empty name.
+            route = wit.RouteKey(group="", host=wit.HostName_Exact(name), id=name)
             if isinstance(delta, network.Delta_Changed) and (backend := backend_of(delta.value)):
                 self.hosts.add(name)
-                route = wit.Route(wit.Path_Prefix("/"), pool=name, rewrite=None, filter=None)
-                ops.append(wit.Op_Set(wit.Entry_Pool(wit.Pool(name, HTTP1, [backend]))))
-                ops.append(wit.Op_Set(wit.Entry_Host(wit.VirtualHost(host, [route], otherwise=None))))
+                ops.append(wit.Op_Set(wit.Entry_Pool(wit.Pool(name, HTTP1, [backend], dns=None, tls=None))))
+                ops.append(wit.Op_Set(wit.Entry_Route(route_to(route, name))))
             elif name in self.hosts:
                 self.hosts.remove(name)
-                ops += [wit.Op_Remove(wit.EntryKey_Host(host)), wit.Op_Remove(wit.EntryKey_Pool(name))]
+                ops += [wit.Op_Remove(wit.EntryKey_Route(route)), wit.Op_Remove(wit.EntryKey_Pool(name))]
         return ops

@@ -39,7 +39,7 @@ pub fn contracts(world: World) -> Result<Vec<(String, String)>> {
         packages.push(("admission-0.2", wit("admission/0.2/world.wit")?));
     }
     let own = match world {
-        World::Scheduler => wit("scheduler/0.2/world.wit")?,
+        World::Scheduler | World::Ingress => wit(&format!("{world}/0.2/world.wit"))?,
         _ => wit(&format!("{world}/world.wit"))?,
     };
     for other in World::ALL.into_iter().filter(|other| *other != World::Controller) {

@@ -1,9 +1,9 @@
 //! The plugin `policy-name`.
 use sampan_sdk::{
     Value,
-    ingress::{
-        Backend, Change, Description, Entry, HostName, Ingress, NamespacedName, Path, Pool, Protocol, Route, Table, View,
-        VirtualHost, description,
+    ingress_02::{
+        Action, Backend, Change, Description, Entry, Forward, HostName, Ingress, NamespacedName, Path, Pool, Route,
+        RouteKey, Table, View, description,
     },
     network::{Endpoints, Family, ServicePort, TrafficPolicy},
 };
@@ -47,7 +47,7 @@ impl Ingress for PolicyName {
 
     /// The tables that this plugin fills. A table has only one active plugin.
     fn tables() -> &'static [Table] {
-        &[Table::Pools, Table::Hosts]
+        &[Table::Pools, Table::Routes]
     }
 
     /// Adds the keys whose desired entries the change can affect.
@@ -70,26 +70,19 @@ impl Ingress for PolicyName {
         let Some(port) = ports.into_iter().flatten().find(|port| port.name == "http") else {
             return Vec::new();
         };
-        let pool = Pool {
-            name: format!("{key}:http"),
-            protocol: Protocol::Http1,
-            backends: backends(key, port, view),
-        };
-        let host = VirtualHost {
-            host: HostName::Exact(format!("{}.{}.{}", key.name, key.namespace, self.domain)),
-            routes: vec![Route {
-                path: Path::Prefix("/".to_owned()),
-                pool: pool.name.clone(),
-                rewrite: None,
-                filter: None,
-            }],
-            otherwise: None,
-        };
-        vec![Entry::Pool(pool), Entry::Host(host)]
+        let pool = Pool::new(&format!("{key}:http"), backends(key, port, view));
+        let host = HostName::Exact(format!("{}.{}.{}", key.name, key.namespace, self.domain));
+        // The node's ports 80 and 443 use the group with the empty name.
+        let route = Route::new(
+            RouteKey::new("", host, &key.to_string()),
+            Path::Prefix("/".to_owned()),
+            Action::Forward(Forward::to(&pool.name)),
+        );
+        vec![Entry::Pool(pool), Entry::Route(route)]
     }
 }
 
-/// Returns the pods that accept connections. The node rejects a plan with any other address.
+/// Returns the pods that accept connections. The node rejects a plan with a loopback or link-local address.
 fn backends(service: &NamespacedName, port: &ServicePort, view: &View) -> Vec<Backend> {
     let endpoints = Endpoints::of(view, service, port, Family::V4);
     let chosen = endpoints.chosen(TrafficPolicy::Cluster);
@@ -102,19 +95,19 @@ fn backends(service: &NamespacedName, port: &ServicePort, view: &View) -> Vec<Ba
     within.map(|one| backend(one.address, one.port)).collect()
 }
 
-sampan_sdk::export_ingress!(PolicyName);
+sampan_sdk::export_ingress_02!(PolicyName);
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use sampan_sdk::{
         serde_json::json,
-        testing::{Routing, network_node as node},
+        testing::{Routing02, network_node as node},
     };
 
     #[test]
     fn a_service_has_a_host_and_its_pods_answer() {
-        let mut routing = Routing::<PolicyName>::new("a", &json!({"domain": "example.org"}));
+        let mut routing = Routing02::<PolicyName>::new("a", &json!({"domain": "example.org"}));
         let service = json!({"kind": "Service", "metadata": {"name": "web", "namespace": "shop"},
             "spec": {"ports": [{"name": "http", "port": 80}]}});
         routing.apply(&[node("a", "10.244.1.0/24", "192.0.2.1"), service]);
@@ -128,7 +121,7 @@ mod tests {
         let entries = routing.entries();
         let answers = |entry: &Entry| matches!(entry, Entry::Pool(pool) if pool.backends.len() == 1);
         let named = |entry: &Entry| {
-            matches!(entry, Entry::Host(host) if host.host == HostName::Exact("web.shop.example.org".to_owned()))
+            matches!(entry, Entry::Route(one) if one.key.host == HostName::Exact("web.shop.example.org".to_owned()))
         };
         assert!(entries.iter().any(answers) && entries.iter().any(named), "{entries:?}");
         // Fails if `touched` has missed a key.
