@@ -1,113 +1,71 @@
-//! Allocates addresses of the pool to Services: one per address family, each to one Service.
-use crate::{LoadBalancer, addresses, age, families, others, pool, requests};
+//! Allocates addresses of the pools to Services: one for each address family.
+use crate::{
+    LoadBalancer, addresses, age, families, nodes, others,
+    pools::{DEFAULT, Pool},
+    ranges, requests, sharing,
+};
+use network_annotations::service::{OWN_ADDRESSES, POOL, is_private};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan, Snapshot},
 };
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 /// The object with the cluster's address ranges, and the ranges that apply if it does not define them.
 const CLUSTER: (&str, &str) = ("clusters.sampan.dev", "cluster");
 const USUAL: [(&str, &str); 2] = [("pods", "10.42.0.0/16"), ("services", "10.96.0.0/12")];
 
+/// The addresses that a Service cannot get, each with its user.
+type Taken = BTreeMap<IpAddr, String>;
+
 impl LoadBalancer {
-    /// Returns for each family the Service's present address, the requested one, or the first free one.
-    pub fn of_pool(
-        &self,
-        plan: &mut Plan,
-        service: &Object,
-        known: &BTreeSet<IpAddr>,
-        snapshot: &dyn Snapshot,
-    ) -> Result<BTreeSet<IpAddr>, String> {
-        let others = others(service, snapshot);
-        let taken = taken(service, known, &others);
-        let requested = others.iter().flat_map(requests::addresses);
-        let reserved = &taken | &requested.filter_map(|(_, text)| text.parse().ok()).collect();
-        let families = families(service);
-        let mut asked = Vec::new();
-        for (source, text) in requests::addresses(service) {
-            match self.asked((source, text), &families, &taken, &asked) {
-                Ok(address) => asked.push(address),
-                // An annotation may be left from another cluster, so it takes no working address away.
-                Err(why) if source != requests::FIELD && !known.is_empty() => {
-                    plan.warning(service, "AllocationFailed", why)
-                }
-                Err(why) => return Err(why),
-            }
-        }
-        let (mut given, mut missing) = (BTreeSet::new(), Vec::new());
-        for is_v6 in families {
-            let of_family = |address: &&IpAddr| address.is_ipv6() == is_v6;
-            let fits = |address: &&IpAddr| self.pool.contains(**address) && !taken.contains(*address);
-            let asked = asked.iter().find(of_family);
-            let has = asked.or_else(|| known.iter().filter(of_family).find(fits));
-            match has.copied().or_else(|| self.pool.free(is_v6, &reserved)) {
-                Some(address) => drop(given.insert(address)),
-                None => missing.push(is_v6),
-            }
-        }
-        let why: Vec<String> = missing.iter().map(|is_v6| self.lacks(*is_v6)).collect();
-        if given.is_empty() {
-            return Err(why.join("; "));
-        }
-        // With `PreferDualStack`, one family is enough.
-        let is_content = service.spec()["ipFamilyPolicy"] != "RequireDualStack";
-        let is_owed = |is_v6: &bool| !is_content || self.pool.has(*is_v6);
-        if missing.iter().any(is_owed) {
-            plan.warning(service, "AllocationFailed", why.join("; "));
-        }
-        Ok(given)
+    pub fn pool_of(&self, address: IpAddr) -> Option<&Pool> {
+        self.pools.iter().find(|pool| pool.ranges.contains(address))
     }
 
-    /// Checks an address that a Service requests after the `earlier` ones.
-    fn asked(
-        &self,
-        (source, asked): (&str, &str),
-        families: &[bool],
-        taken: &BTreeSet<IpAddr>,
-        earlier: &[IpAddr],
-    ) -> Result<IpAddr, String> {
-        let said = format!("{source} {asked}");
-        let address: IpAddr = asked.parse().map_err(|_| format!("{said} is not an IP address"))?;
-        if !families.contains(&address.is_ipv6()) {
-            let family = pool::family(address.is_ipv6());
-            return Err(format!(
-                "{said} is of {family}, and ipFamilies of the Service has none of it"
-            ));
+    /// Returns the pools that may give a Service addresses. Without any it gets those of the nodes.
+    pub fn pools_for(&self, service: &Object) -> Vec<&Pool> {
+        let name = sharing::annotation(service, &POOL);
+        let named = Vec::from_iter(self.pools.iter().filter(|pool| name == Some(&pool.name)));
+        if !named.is_empty() {
+            return named;
         }
-        if earlier
-            .iter()
-            .any(|other| *other != address && other.is_ipv6() == address.is_ipv6())
-        {
-            return Err(format!("{said} is a second address of its family: request only one"));
-        }
-        match (self.pool.contains(address), taken.contains(&address)) {
-            (false, _) => Err(format!("{said} is not in the pool of load balancers")),
-            (true, true) => Err(format!("{said} is used by another Service")),
-            (true, false) => Ok(address),
-        }
+        let wanted = &requests::parsed(service) | &addresses(service);
+        let fits = |pool: &&Pool| pool.is_automatic || wanted.iter().any(|address| pool.ranges.contains(*address));
+        self.pools.iter().filter(fits).collect()
     }
 
-    /// Returns why no address of a family is available.
-    fn lacks(&self, is_v6: bool) -> String {
-        let family = pool::family(is_v6);
-        if self.pool.has(is_v6) {
-            format!("no address of {family} is free in the pool of load balancers: delete Services, or enlarge it")
-        } else {
-            format!(
-                "the pool of load balancers has no range of {family}, which ipFamilies of the Service has: add one to pool, \
-                 in the configuration of the plugin load-balancer"
-            )
+    /// Checks the pool that a Service names. The name may be left from another cluster, so it takes no working address away,
+    /// and is ignored while no pool has a name, unless it says that the address is to be private.
+    pub fn check_pool_name(&self, plan: &mut Plan, service: &Object) -> Result<(), String> {
+        let is_unknown = |name: &&str| self.pools.iter().all(|pool| pool.name != *name);
+        let Some(name) = sharing::annotation(service, &POOL).filter(is_unknown) else {
+            return Ok(());
+        };
+        let why =
+            format!("there is no pool \"{name}\": add it to pools, in the configuration of the plugin load-balancer");
+        let has_names = self.pools.iter().any(|pool| pool.name != DEFAULT);
+        if is_private(name) || (has_names && addresses(service).is_empty()) {
+            return Err(why);
         }
+        plan.warning(service, "AllocationFailed", why);
+        Ok(())
     }
 
-    /// Checks that the pool does not overlap with the ranges of pods and Services.
+    /// Checks that no pool overlaps with the ranges of pods and Services.
     pub fn check_no_overlap(&self, snapshot: &dyn Snapshot) -> Result<(), String> {
         let cluster = snapshot.get(&Key::new(CLUSTER.0, "", CLUSTER.1));
         let said = cluster.map_or(Value::Null, |cluster| cluster.status()["ranges"].clone());
         for (of, usual) in USUAL {
             let ranges = said[of].as_str().unwrap_or(usual);
-            if let Some((own, theirs)) = self.pool.clash(ranges.split(',').map(str::trim)) {
+            let clash = self
+                .pools
+                .iter()
+                .find_map(|pool| pool.ranges.clash(ranges.split(',').map(str::trim)));
+            if let Some((own, theirs)) = clash {
                 return Err(format!(
                     "pool, in the configuration of the plugin load-balancer: \"{own}\" overlaps with {theirs}, which the \
                      cluster gives to {of}: choose a range that is apart"
@@ -118,14 +76,132 @@ impl LoadBalancer {
     }
 }
 
-/// Returns the addresses of other Services. If two Services got the same address at the same time, the older one keeps
-/// it.
-fn taken(service: &Object, known: &BTreeSet<IpAddr>, others: &[Object]) -> BTreeSet<IpAddr> {
-    let mut taken = BTreeSet::new();
+/// Returns for each family the requested address, the Service's present one, one that it may share, or the first free one.
+pub fn allocate(
+    plan: &mut Plan,
+    service: &Object,
+    pools: &[&Pool],
+    snapshot: &dyn Snapshot,
+) -> Result<BTreeSet<IpAddr>, String> {
+    let (others, known, families) = (others(service, snapshot), addresses(service), families(service));
+    let mut taken = taken(service, &known, &others);
+    let announced = Vec::from_iter(pools.iter().copied().filter(|pool| pool.is_announced));
+    if !announced.is_empty() {
+        let of_nodes = nodes::all_addresses(snapshot)
+            .into_iter()
+            .filter(|address| contains(&announced, *address));
+        taken.extend(of_nodes.map(|address| (address, "a node".to_owned())));
+    }
+    for other in others.iter().filter(|other| !addresses(other).is_disjoint(&known)) {
+        if age(other) > age(service) && sharing::obstacle(service, other).is_some() {
+            plan.requeue_after(&other.key, 0);
+        }
+    }
+    let mut preferred = Vec::new();
+    for (source, text) in requests::addresses(service) {
+        let asked = check_request(text, pools, &families, &taken, &preferred);
+        match asked.map_err(|why| format!("{source} {text} {why}")) {
+            Ok(address) => preferred.push(address),
+            // An annotation may be left from another cluster, so it takes no working address away.
+            Err(why) if ![requests::FIELD, OWN_ADDRESSES].contains(&source) && !known.is_empty() => {
+                plan.warning(service, "AllocationFailed", why)
+            }
+            Err(why) => return Err(why),
+        }
+    }
+    let partners = others
+        .iter()
+        .filter(|other| sharing::obstacle(service, other).is_none());
+    preferred.extend(known.into_iter().chain(partners.flat_map(addresses)));
+    preferred.retain(|address| contains(pools, *address) && !taken.contains_key(address));
+    let reserved = taken
+        .into_keys()
+        .chain(others.iter().flat_map(requests::parsed))
+        .collect();
+    let (mut given, mut missing) = (BTreeSet::new(), Vec::new());
+    for is_v6 in families {
+        let has = preferred.iter().copied().find(|address| address.is_ipv6() == is_v6);
+        match has.or_else(|| pools.iter().find_map(|pool| pool.free(is_v6, &reserved))) {
+            Some(address) => drop(given.insert(address)),
+            None => missing.push(is_v6),
+        }
+    }
+    let why = Vec::from_iter(missing.iter().map(|is_v6| lacks(pools, *is_v6))).join("; ");
+    if given.is_empty() {
+        return Err(why);
+    }
+    // With `PreferDualStack`, one family is enough.
+    let needs_all = service.spec()["ipFamilyPolicy"] == "RequireDualStack";
+    if missing.iter().any(|is_v6| needs_all || has_family(pools, *is_v6)) {
+        plan.warning(service, "AllocationFailed", why);
+    }
+    Ok(given)
+}
+
+fn contains(pools: &[&Pool], address: IpAddr) -> bool {
+    pools.iter().any(|pool| pool.ranges.contains(address))
+}
+
+pub fn has_family(pools: &[&Pool], is_v6: bool) -> bool {
+    pools.iter().any(|pool| pool.ranges.has(is_v6))
+}
+
+/// Checks an address that a Service requests after the `earlier` ones.
+fn check_request(
+    text: &str,
+    pools: &[&Pool],
+    families: &[bool],
+    taken: &Taken,
+    earlier: &[IpAddr],
+) -> Result<IpAddr, String> {
+    let address: IpAddr = text.parse().map_err(|_| "is not an IP address")?;
+    let is_v6 = address.is_ipv6();
+    if !families.contains(&is_v6) {
+        let family = ranges::family(is_v6);
+        return Err(format!("is of {family}, and ipFamilies of the Service has none of it"));
+    }
+    if earlier
+        .iter()
+        .any(|other| *other != address && other.is_ipv6() == is_v6)
+    {
+        return Err("is a second address of its family: request only one".to_owned());
+    }
+    if !contains(pools, address) {
+        return Err("is not in the pool of load balancers".to_owned());
+    }
+    taken
+        .get(&address)
+        .map_or(Ok(address), |user| Err(format!("is used by {user}")))
+}
+
+/// Returns why no address of a family is available.
+fn lacks(pools: &[&Pool], is_v6: bool) -> String {
+    let family = ranges::family(is_v6);
+    if has_family(pools, is_v6) {
+        format!("no address of {family} is free in the pool of load balancers: delete Services, or enlarge it")
+    } else {
+        format!(
+            "the pool of load balancers has no range of {family}, which ipFamilies of the Service has: add one to pool, \
+             in the configuration of the plugin load-balancer"
+        )
+    }
+}
+
+/// Returns the addresses that other Services do not share with this one. If two have such an address, the older keeps it.
+fn taken(service: &Object, known: &BTreeSet<IpAddr>, others: &[Object]) -> Taken {
+    let mut taken = Taken::new();
     for other in others {
+        let Some(why) = sharing::obstacle(service, other) else {
+            continue;
+        };
         let came_first = age(other) < age(service);
-        let all = addresses(other).into_iter();
-        taken.extend(all.filter(|address| came_first || !known.contains(address)));
+        let theirs = addresses(other)
+            .into_iter()
+            .filter(|address| came_first || !known.contains(address));
+        taken.extend(theirs.map(|address| (address, format!("another Service: {why}"))));
     }
     taken
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,11 +2,11 @@
 //!
 //! Nodes serve a Service at the addresses of its status, and clients remember addresses for a while. So the status names
 //! these addresses in a condition, which the nodes read too.
-use sampan_sdk::{Value, controller::Object, serde_json::json, time};
+use sampan_sdk::controller::Object;
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// The type of the condition. Its message is the addresses, separated by commas.
-const CONDITION: &str = "sampan.dev/CordonedAddresses";
+pub const CONDITION: &str = "sampan.dev/CordonedAddresses";
 
 /// The addresses of the nodes that serve a Service or an Ingress.
 #[derive(Default)]
@@ -41,25 +41,6 @@ pub fn recorded(service: &Object) -> BTreeSet<IpAddr> {
     let message = service.condition(CONDITION).and_then(|found| found["message"].as_str());
     let texts = message.unwrap_or_default().split(',');
     texts.filter_map(|text| text.parse().ok()).collect()
-}
-
-/// Extends the patch of a Service's status so that it records exactly these addresses.
-pub fn record(patch: &mut Value, service: &Object, addresses: &BTreeSet<IpAddr>, now_ms: u64) {
-    if recorded(service) == *addresses {
-        return;
-    }
-    // A merge patch replaces the whole list.
-    let before = patch.get("conditions").unwrap_or(&service.status()["conditions"]);
-    let mut conditions = before.as_array().cloned().unwrap_or_default();
-    conditions.retain(|condition| condition["type"] != CONDITION);
-    if !addresses.is_empty() {
-        let message = Vec::from_iter(addresses.iter().map(ToString::to_string)).join(",");
-        conditions.push(
-            json!({"type": CONDITION, "status": "True", "reason": "StillServed", "message": message,
-            "lastTransitionTime": time::format(now_ms)}),
-        );
-    }
-    patch["conditions"] = json!((!conditions.is_empty()).then_some(conditions));
 }
 
 #[cfg(test)]

@@ -2,14 +2,20 @@
 //! plugin `ingress` selects Ingresses by the same rules.
 use crate::{address_of, cordons::NodeAddresses, takes_traffic};
 use network_annotations::ingress::{CLASS, Class, is_served};
+use network_annotations::service::{PROXY, PROXY_INGRESS};
 use sampan_sdk::{
     Value,
-    controller::{Object, Plan, Query, Snapshot},
+    controller::{Key, Object, Plan, Query, Snapshot},
     serde_json::json,
 };
 
 pub const RESOURCE: &str = "ingresses.networking.k8s.io";
 pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
+
+/// Returns the Service whose addresses Ingresses show in place of the nodes'.
+pub fn service() -> Key {
+    Key::new("services", "kube-system", "ingress")
+}
 
 /// Reconciles all Ingresses again.
 pub fn wake(plan: &mut Plan, snapshot: &dyn Snapshot) {
@@ -23,6 +29,23 @@ pub fn ingress(plan: &mut Plan, ingress: &Object, snapshot: &dyn Snapshot) {
     if !is_ours(ingress, snapshot) {
         return;
     }
+    let wanted = of_service(snapshot).unwrap_or_else(|| of_nodes(snapshot));
+    let known = ingress.status()["loadBalancer"]["ingress"].as_array();
+    if known.map_or(&[][..], Vec::as_slice) != wanted {
+        plan.patch_status(ingress, json!({"loadBalancer": {"ingress": wanted}}));
+    }
+}
+
+fn of_service(snapshot: &dyn Snapshot) -> Option<Vec<Value>> {
+    let service = snapshot.get(&service())?;
+    let mut listed = service.status()["loadBalancer"]["ingress"].as_array()?.clone();
+    for fields in listed.iter_mut().filter_map(Value::as_object_mut) {
+        fields.retain(|name, _| name == "ip" || name == "hostname");
+    }
+    (service.annotation(PROXY) == Some(PROXY_INGRESS) && !listed.is_empty()).then_some(listed)
+}
+
+fn of_nodes(snapshot: &dyn Snapshot) -> Vec<Value> {
     let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.unschedulable", "status"]));
     let is_closed = |node: &Object| {
         node.condition("NetworkDegraded")
@@ -33,15 +56,8 @@ pub fn ingress(plan: &mut Plan, ingress: &Object, snapshot: &dyn Snapshot) {
         let own = [false, true].into_iter().filter_map(|is_v6| address_of(node, is_v6));
         own.for_each(|address| addresses.insert(node, address));
     }
-    let wanted: Vec<Value> = addresses
-        .listed()
-        .iter()
-        .map(|address| json!({"ip": address.to_string()}))
-        .collect();
-    let known = ingress.status()["loadBalancer"]["ingress"].as_array();
-    if known.map_or(&[][..], Vec::as_slice) != wanted {
-        plan.patch_status(ingress, json!({"loadBalancer": {"ingress": wanted}}));
-    }
+    let listed = addresses.listed().into_iter();
+    listed.map(|address| json!({"ip": address.to_string()})).collect()
 }
 
 /// Returns whether the nodes serve any Ingress.

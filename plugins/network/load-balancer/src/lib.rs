@@ -1,20 +1,26 @@
 //! The controller `load-balancer`: assigns addresses to Services of the type LoadBalancer. Every node serves them.
 //!
 //! By default these are addresses of nodes, as in k3s: of all ready nodes, or, with `externalTrafficPolicy: Local`, of
-//! those that run an endpoint. With `{"pool": ["192.0.2.0/28", "2001:db8:0:7::/64"]}` each Service gets an address of
-//! the pool. The network must route the pool to the nodes, since no node announces these addresses by ARP or neighbour
-//! discovery. A Service gets an address for each of its address families that the pool has.
+//! those that run an endpoint. With `{"pools": {"lan": {"addresses": ["192.0.2.16/28"], "announce": true}}}` each Service
+//! gets an address of a pool, for each of its address families that the pool has. The network must route a pool to the
+//! nodes, unless they announce it.
 //!
-//! Ingresses get the nodes' addresses in either case. A cordoned node is listed only if no other is left.
+//! Ingresses get the nodes' addresses, or those of a Service for their proxy. A cordoned node is listed only if no other is left.
 mod allocation;
+mod conditions;
 mod cordons;
+mod foreign;
 mod holders;
 mod ingresses;
 mod nodes;
-mod pool;
+mod pools;
+mod ranges;
 mod requests;
+mod sharing;
 
-use pool::Pool;
+use conditions::Conditions;
+use network_annotations::service::{EXCLUDED_NODE, PROXY, PROXY_INGRESS};
+use pools::Pool;
 use sampan_sdk::{
     Value, check_keys,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
@@ -25,12 +31,11 @@ use std::{collections::BTreeSet, net::IpAddr};
 /// The resource of EndpointSlices.
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 
-/// The label of nodes that receive no traffic from outside the cluster.
-const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-
 #[derive(Default)]
 pub struct LoadBalancer {
-    pool: Pool,
+    pools: Vec<Pool>,
+    /// Services without a `loadBalancerClass` are left to another controller.
+    requires_class: bool,
 }
 
 impl Controller for LoadBalancer {
@@ -40,18 +45,9 @@ impl Controller for LoadBalancer {
     }
 
     fn configure(&mut self, config: &Value) -> Result<(), String> {
-        check_keys(config, &["pool"])?;
-        let ranges = &config["pool"];
-        let texts: Option<Vec<&str>> = match ranges {
-            Value::Null => Some(Vec::new()),
-            ranges => ranges
-                .as_array()
-                .and_then(|all| all.iter().map(Value::as_str).collect()),
-        };
-        let texts = texts.ok_or_else(|| {
-            format!("pool is {ranges}: expected a list of ranges, as in [\"192.0.2.0/28\", \"2001:db8:0:7::/64\"]")
-        })?;
-        self.pool = Pool::parse(texts)?;
+        check_keys(config, &["pool", "pools", "requireClass"])?;
+        self.requires_class = pools::flag(config, "requireClass", false)?;
+        self.pools = pools::parse(config)?;
         Ok(())
     }
 
@@ -92,104 +88,91 @@ impl Controller for LoadBalancer {
         } else {
             self.wake_waiting(&mut plan, key, snapshot);
         }
+        if *key == ingresses::service() {
+            ingresses::wake(&mut plan, snapshot);
+        }
         Ok(plan)
     }
 }
 
 impl LoadBalancer {
     fn service(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot, now_ms: u64) {
-        let class = service.spec()["loadBalancerClass"].as_str().unwrap_or_default();
-        let known = addresses(service);
         nodes::check_asked(plan, service, snapshot);
         holders::check_external(plan, service, snapshot);
-        let (recorded, mut held, mut cordoned) = (holders::recorded(service), BTreeSet::new(), BTreeSet::new());
-        if service.spec()["type"] != "LoadBalancer" {
-            // The Service had the type LoadBalancer before.
-            if !known.is_empty() || !recorded.is_empty() {
-                let mut status = holders::record(service, &held, now_ms);
-                cordons::record(&mut status, service, &cordoned, now_ms);
-                status["loadBalancer"] = json!({"ingress": null});
-                plan.patch_status(service, status);
-                self.wake_waiting(plan, &service.key, snapshot);
-            }
-            return;
+        if service.spec()["type"] != "LoadBalancer" || self.is_foreign(service, snapshot) {
+            return self.release(plan, service, snapshot, now_ms);
         }
-        if !network_annotations::service::is_served(class) {
-            return;
-        }
-        let refusal = requests::refusal(service);
-        if let (None, Err(why)) = (&refusal, self.check_no_overlap(snapshot)) {
+        if let (None, Err(why)) = (requests::refusal(service), self.check_no_overlap(snapshot)) {
             // Present addresses are kept until the configuration is corrected.
             return plan.warning(service, "AllocationFailed", why);
         }
-        let wanted = if let Some(why) = refusal {
-            Err(why)
-        } else if self.pool.is_empty() {
-            nodes::addresses(plan, service, &mut held, snapshot).map(|given| {
-                requests::check_without_pool(plan, service, &given.all);
-                cordoned = &given.all - &given.listed();
-                given.listed()
-            })
-        } else {
-            self.of_pool(plan, service, &known, snapshot)
-        };
-        if wanted.as_ref() != Ok(&known) {
-            self.check_foreign(plan, service, snapshot);
+        let (known, mut conditions) = (addresses(service), Conditions::default());
+        let wanted = self.choose(plan, service, &mut conditions, snapshot);
+        let given = wanted.clone().unwrap_or_default();
+        if given != known {
+            self.warn_of_replacement(plan, service, snapshot);
         }
-        let gives_back = match &wanted {
-            // A port of the Service may have become free. Its former ports are not recorded, so this is always assumed.
-            Ok(wanted) if *wanted == known => self.pool.is_empty() && !known.is_empty(),
-            Ok(wanted) => !known.is_subset(wanted),
-            Err(_) => !known.is_empty(),
-        };
-        if gives_back || !recorded.is_subset(&held) {
+        if let Err(why) = &wanted {
+            plan.warning(service, "AllocationFailed", why.clone());
+        }
+        // A port beside others' may have become free. The former ports are not always recorded, so this is assumed.
+        let shares = self.pools_for(service).is_empty() || sharing::has_key(service);
+        let frees_port = shares && given == known && !self.waits(service);
+        if frees_port || !known.is_subset(&given) || !holders::recorded(service).is_subset(&conditions.held) {
             self.wake_waiting(plan, &service.key, snapshot);
         }
-        let mut status = holders::record(service, &held, now_ms);
-        cordons::record(&mut status, service, &cordoned, now_ms);
-        match wanted {
-            Ok(wanted) if wanted == known => {}
-            Ok(wanted) => {
-                let one = |address: &IpAddr| json!({"ip": address.to_string(), "ipMode": "VIP"});
-                let ingress: Vec<Value> = wanted.iter().map(one).collect();
-                status["loadBalancer"] = json!({"ingress": ingress});
-                plan.normal(service, "UpdatedLoadBalancer", update_message(&wanted));
-            }
-            Err(why) => {
-                plan.warning(service, "AllocationFailed", why);
-                if !known.is_empty() {
-                    status["loadBalancer"] = json!({"ingress": null});
-                }
+        if service.annotation(PROXY).is_some() && (given.is_empty() || !requests::parsed(service).is_subset(&given)) {
+            let cause = plan.events.last().map(|event| event.message.clone());
+            conditions.pending = cause.unwrap_or_else(|| update_message(&given));
+        }
+        let mut status = conditions.patch(service, now_ms);
+        if given != known {
+            let one = |address: &IpAddr| json!({"ip": address.to_string(), "ipMode": "VIP"});
+            status["loadBalancer"] = json!({"ingress": wanted.is_ok().then(|| Vec::from_iter(given.iter().map(one)))});
+            if wanted.is_ok() {
+                plan.normal(service, "UpdatedLoadBalancer", update_message(&given));
             }
         }
         plan.patch_status(service, status);
     }
-}
 
-impl LoadBalancer {
-    /// Emits an event if the status has an address that is neither of the pool nor of a node, and is thus replaced.
-    fn check_foreign(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
-        let mut foreign = addresses(service);
-        foreign.retain(|address| !self.pool.contains(*address));
-        if foreign.is_empty() {
-            return;
+    /// Returns the addresses of a load balancer, or why it gets none.
+    fn choose(
+        &self,
+        plan: &mut Plan,
+        service: &Object,
+        conditions: &mut Conditions,
+        snapshot: &dyn Snapshot,
+    ) -> Result<BTreeSet<IpAddr>, String> {
+        requests::refusal(service).map_or(Ok(()), Err)?;
+        self.check_pool_name(plan, service)?;
+        let pools = self.pools_for(service);
+        if !pools.is_empty() {
+            let given = allocation::allocate(plan, service, &pools, snapshot)?;
+            let is_announced = |address: &&IpAddr| self.pool_of(**address).is_some_and(|pool| pool.is_announced);
+            conditions.announced.extend(given.iter().filter(is_announced));
+            return Ok(given);
         }
-        let count = foreign.len();
-        for node in snapshot.list(&Query::all("nodes").only(&["status.addresses"])) {
-            let own = node.status()["addresses"].as_array();
-            foreign.retain(|address| {
-                !own.into_iter()
-                    .flatten()
-                    .any(|own| own["address"] == address.to_string())
-            });
-        }
-        // Beside addresses of nodes, an unknown one is that of a node that was deleted.
-        if let Some(address) = foreign.first().filter(|_| foreign.len() == count) {
-            let message = format!(
-                "{address} is removed from the status, since it is neither of the pool nor of a node: if another controller is \
-                 to serve the Service, set its spec.loadBalancerClass"
+        if service.annotation(PROXY) == Some(PROXY_INGRESS) {
+            return Err(
+                "an address for Ingresses needs a pool in the configuration of the plugin load-balancer".to_owned(),
             );
-            plan.warning(service, "AddressReplaced", message);
+        }
+        let given = nodes::addresses(plan, service, &mut conditions.held, snapshot)?;
+        requests::check_without_pool(plan, service, &given.all);
+        conditions.cordoned = &given.all - &given.listed();
+        Ok(given.listed())
+    }
+
+    /// Removes the plugin's conditions from a Service that it does not serve, and the addresses from a former load balancer.
+    fn release(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot, now_ms: u64) {
+        let mut status = Conditions::default().patch(service, now_ms);
+        if service.spec()["type"] != "LoadBalancer" && !addresses(service).is_empty() {
+            status["loadBalancer"] = json!({"ingress": null});
+        }
+        if status != json!({}) {
+            plan.patch_status(service, status);
+            self.wake_waiting(plan, &service.key, snapshot);
         }
     }
 
@@ -203,15 +186,12 @@ impl LoadBalancer {
         }
     }
 
-    /// Returns whether a Service lacks an address: it has none, not a requested one, or not one for each of its families that the pool has.
+    /// Returns whether a Service lacks an address: it has none, not a requested one, or not one for each of its families that its pools have.
     fn waits(&self, service: &Object) -> bool {
-        let known = addresses(service);
-        let lacks = |is_v6: &bool| self.pool.has(*is_v6) && !known.iter().any(|address| address.is_ipv6() == *is_v6);
-        let is_missing = |(_, text): (&str, &str)| {
-            text.parse()
-                .is_ok_and(|asked| self.pool.contains(asked) && !known.contains(&asked))
-        };
-        known.is_empty() || requests::addresses(service).any(is_missing) || families(service).iter().any(lacks)
+        let (known, pools) = (addresses(service), self.pools_for(service));
+        let lacks = |is_v6| allocation::has_family(&pools, is_v6) && known.iter().all(|one| one.is_ipv6() != is_v6);
+        let is_missing = |asked: &IpAddr| self.pool_of(*asked).is_some() && !known.contains(asked);
+        known.is_empty() || requests::parsed(service).iter().any(is_missing) || families(service).into_iter().any(lacks)
     }
 }
 
@@ -246,7 +226,7 @@ fn load_balancers() -> Query {
 
 /// Returns the other Services of the type LoadBalancer.
 fn others(service: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
-    let all = load_balancers().only(&["metadata", "spec.type", "spec.ports", "spec.loadBalancerIP", "status"]);
+    let all = load_balancers().only(&["metadata", "spec", "status"]);
     let mut all = snapshot.list(&all);
     all.retain(|other| other.key != service.key);
     all
@@ -261,7 +241,7 @@ fn age(service: &Object) -> (String, String, String) {
 
 /// Returns whether a node receives traffic from outside the cluster.
 fn takes_traffic(node: &Object) -> bool {
-    node.has_condition("Ready", "True") && !node.labels().contains_key(EXCLUDED)
+    node.has_condition("Ready", "True") && !node.labels().contains_key(EXCLUDED_NODE)
 }
 
 /// Returns the address at which a node is reached from outside the cluster: the external one if it has one, otherwise
@@ -338,6 +318,14 @@ mod tests {
                 json!({"pool": "192.0.2.0/28"}),
                 "pool is \"192.0.2.0/28\": expected a list",
             ),
+            (json!({"pools": []}), "pools is []: expected a map"),
+            (json!({"pools": {"a": {}}}), "pools.a: addresses is missing"),
+            (json!({"pools": {"a": {"anounce": true}}}), "pools.a: unknown key"),
+            (
+                json!({"pool": ["192.0.2.0/28"], "pools": {"a": {"addresses": ["192.0.2.1"]}}}),
+                "pools.a overlaps",
+            ),
+            (json!({"requireClass": "yes"}), "expected true or false"),
             (json!({"pool": [7]}), "pool is [7]: expected a list"),
             (
                 json!({"pool": ["192.0.2.0/28", "fd00::/48"]}),
@@ -354,7 +342,7 @@ mod tests {
         for config in [json!({}), json!({"pool": null}), json!({"pool": []})] {
             let mut plugin = LoadBalancer::default();
             plugin.configure(&config).unwrap();
-            assert!(plugin.pool.is_empty(), "{config}");
+            assert!(plugin.pools.is_empty(), "{config}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Assigns the nodes' own addresses. A port of the nodes belongs to one Service, or to the node itself if it listens on
 //! it.
 use crate::{SLICES, address_of, cordons::NodeAddresses, families, holders, takes_traffic};
+use network_annotations::service::PROXY;
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Query, Snapshot},
@@ -29,7 +30,7 @@ pub fn addresses(
     let (kept, conflict) = holders::check(plan, service, &nodes, snapshot);
     *held = kept;
     conflict.map_or(Ok(()), Err)?;
-    let local = service.spec()["externalTrafficPolicy"] == "Local";
+    let local = service.spec()["externalTrafficPolicy"] == "Local" && service.annotation(PROXY).is_none();
     let with_endpoints = if local {
         endpoints_nodes(service, snapshot)
     } else {
@@ -58,6 +59,15 @@ pub fn addresses(
         *held = wanted;
     }
     Ok(given)
+}
+
+pub fn all_addresses(snapshot: &dyn Snapshot) -> BTreeSet<IpAddr> {
+    let nodes = snapshot.list(&Query::all("nodes").only(&["status.addresses"]));
+    let all = nodes
+        .iter()
+        .filter_map(|node| node.status()["addresses"].as_array())
+        .flatten();
+    all.filter_map(|own| own["address"].as_str()?.parse().ok()).collect()
 }
 
 /// Returns a message if other machines cannot reach a node, since it is on the loopback. Any other address of it is for

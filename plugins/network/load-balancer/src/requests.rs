@@ -13,6 +13,11 @@ pub fn addresses(service: &Object) -> impl Iterator<Item = (&'static str, &str)>
     all.flat_map(|(source, value)| list(value.unwrap_or_default()).map(move |text| (source, text)))
 }
 
+/// Returns the valid ones of the requested addresses.
+pub fn parsed(service: &Object) -> BTreeSet<IpAddr> {
+    addresses(service).filter_map(|(_, text)| text.parse().ok()).collect()
+}
+
 /// Returns a message if a Service must get no address.
 pub fn refusal(service: &Object) -> Option<String> {
     let mut all = network_annotations::of(&service.json);
@@ -47,7 +52,7 @@ mod tests {
     /// and warnings.
     fn reconcile(pool: &[&str], annotations: Value, before: &str) -> (String, String) {
         let service = |name: &str, annotations: Value, ip: &str| {
-            json!({"apiVersion": "v1", "kind": "Service", "status": {"loadBalancer": {"ingress": [{"ip": ip}]}},
+            json!({"apiVersion": "v1", "kind": "Service", "status": {"loadBalancer": {"ingress": [{"ip": ip, "ipMode": "VIP"}]}},
                 "metadata": {"name": name, "namespace": "default", "annotations": annotations},
                 "spec": {"type": "LoadBalancer", "ipFamilies": ["IPv4", "IPv6"]}})
         };

@@ -105,7 +105,8 @@ fn check_range(stored: &Object, next: &Object) -> Result<(), ApiError> {
     Err(ApiError::invalid(message, vec![Cause::new("spec.podCIDR", why)]))
 }
 
-fn is_reserved(label: &str) -> bool {
+/// Returns whether only others may set a label of a Node.
+pub fn is_reserved(label: &str) -> bool {
     let prefix = label.split_once('/').map_or("", |(prefix, _)| prefix);
     let is_in = |domain: &str| {
         prefix

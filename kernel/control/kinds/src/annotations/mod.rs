@@ -241,9 +241,12 @@ fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<
         Meaning::NoEffect if !has_other_controller() => return no_effect(ingress::FOR_ANOTHER),
         _ => {}
     }
+    if key == service::PROXY {
+        let is_known = [service::PROXY_GATEWAY, service::PROXY_INGRESS].contains(&value);
+        return no_effect("expected ingress or gateway").filter(|_| !is_known);
+    }
     if spec["type"] != "LoadBalancer" {
-        let needs_balancer = key == service::SOURCE_RANGES || service::ADDRESSES.contains(&key);
-        return no_effect("it needs the type LoadBalancer").filter(|_| needs_balancer);
+        return no_effect("it needs the type LoadBalancer").filter(|_| service::is_honoured(key));
     }
     match service::meaning(key, value) {
         _ if !service::is_served(spec["loadBalancerClass"].text()) => None,

@@ -1,8 +1,5 @@
 //! The ranges of addresses for Services: `192.0.2.0/28`, `192.0.2.16-192.0.2.31`, `2001:db8:0:7::/64`.
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The maximum number of IPv4 addresses in a pool.
 const MOST: u128 = 1 << 16;
@@ -24,7 +21,7 @@ const NEVER: [&str; 7] = [
 
 /// The ranges of a pool, in the order in which they are used.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pool(Vec<Range>);
+pub struct Ranges(Vec<Range>);
 
 /// A range of one address family, with its first and last address as numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,9 +46,9 @@ impl Range {
         self.is_v6 == other.is_v6 && self.first <= other.last && other.first <= self.last
     }
 
-    fn free(&self, taken: &BTreeSet<IpAddr>) -> Option<IpAddr> {
+    fn free(&self, is_taken: impl Fn(&IpAddr) -> bool) -> Option<IpAddr> {
         let all = (self.first..=self.last).map(|number| address(self.is_v6, number));
-        all.into_iter().find(|address| !taken.contains(address))
+        all.into_iter().find(|address| !is_taken(address))
     }
 }
 
@@ -79,19 +76,19 @@ fn address(is_v6: bool, number: u128) -> IpAddr {
     }
 }
 
-impl Pool {
-    /// Parses the ranges.
+impl Ranges {
+    /// Parses the ranges in a field of the configuration.
     ///
     /// # Errors
     /// Returns which range is invalid, and what is expected.
-    pub fn parse<'a>(ranges: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
-        let read = |(at, text): (usize, &'a str)| range(text).map_err(|why| format!("pool[{at}]: \"{text}\" {why}"));
+    pub fn parse<'a>(field: &str, ranges: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
+        let read = |(at, text): (usize, &'a str)| range(text).map_err(|why| format!("{field}[{at}]: \"{text}\" {why}"));
         let ranges: Vec<Range> = ranges.into_iter().enumerate().map(read).collect::<Result<_, _>>()?;
         let size: u128 = ranges.iter().filter(|range| !range.is_v6).map(Range::size).sum();
         if size > MOST {
-            return Err(format!("pool has {size} IPv4 addresses: the limit is {MOST}"));
+            return Err(format!("{field} has {size} IPv4 addresses: the limit is {MOST}"));
         }
-        Ok(Pool(ranges))
+        Ok(Ranges(ranges))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -108,9 +105,13 @@ impl Pool {
     }
 
     /// Returns the first free address of a family.
-    pub fn free(&self, is_v6: bool, taken: &BTreeSet<IpAddr>) -> Option<IpAddr> {
+    pub fn free(&self, is_v6: bool, is_taken: impl Fn(&IpAddr) -> bool) -> Option<IpAddr> {
         let mut ranges = self.0.iter().filter(|range| range.is_v6 == is_v6);
-        ranges.find_map(|range| range.free(taken))
+        ranges.find_map(|range| range.free(&is_taken))
+    }
+
+    pub fn overlaps(&self, other: &Ranges) -> bool {
+        self.0.iter().any(|own| other.0.iter().any(|range| range.overlaps(own)))
     }
 
     /// Returns the first range that overlaps with one of `others` (such as `10.96.0.0/12`), and the latter.
@@ -201,11 +202,12 @@ fn no_prefix(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     /// Returns all addresses of a small pool, in order.
-    fn all(pool: &Pool, is_v6: bool) -> Vec<String> {
+    fn all(pool: &Ranges, is_v6: bool) -> Vec<String> {
         let (mut taken, mut given) = (BTreeSet::new(), Vec::new());
-        while let Some(free) = pool.free(is_v6, &taken) {
+        while let Some(free) = pool.free(is_v6, |one| taken.contains(one)) {
             assert!(pool.contains(free));
             taken.insert(free);
             given.push(free.to_string());
@@ -215,7 +217,7 @@ mod tests {
 
     #[test]
     fn ranges_are_read() {
-        let pool = Pool::parse(["198.51.100.1-198.51.100.2", "192.0.2.8/30", "203.0.113.9"]).unwrap();
+        let pool = Ranges::parse("pool", ["198.51.100.1-198.51.100.2", "192.0.2.8/30", "203.0.113.9"]).unwrap();
         assert_eq!(
             all(&pool, false),
             [
@@ -243,7 +245,7 @@ mod tests {
             "fd00::1",
             "fd00::8/127",
         ];
-        let pool = Pool::parse(texts).unwrap();
+        let pool = Ranges::parse("pool", texts).unwrap();
         assert_eq!(all(&pool, false), ["192.0.2.8", "192.0.2.9"]);
         assert_eq!(
             all(&pool, true),
@@ -259,9 +261,12 @@ mod tests {
             ]
         );
         // The size of a range must not affect the speed.
-        let large = Pool::parse(["2001:db8:0:7::/64"]).unwrap();
-        let taken = BTreeSet::from(["2001:db8:0:7::1", "2001:db8:0:7::2"].map(|text| text.parse().unwrap()));
-        assert_eq!(large.free(true, &taken), Some("2001:db8:0:7::3".parse().unwrap()));
+        let large = Ranges::parse("pool", ["2001:db8:0:7::/64"]).unwrap();
+        let taken = BTreeSet::<IpAddr>::from(["2001:db8:0:7::1", "2001:db8:0:7::2"].map(|text| text.parse().unwrap()));
+        assert_eq!(
+            large.free(true, |one| taken.contains(one)),
+            Some("2001:db8:0:7::3".parse().unwrap())
+        );
         assert!(large.contains("2001:db8:0:7:ffff:ffff:ffff:ffff".parse().unwrap()));
         assert!(!large.contains("2001:db8:0:8::".parse().unwrap()));
     }
@@ -289,13 +294,13 @@ mod tests {
             ("::ffff:192.0.2.1", "cannot be routed"),
             ("223.255.255.255-224.0.0.0", "cannot be routed"),
         ] {
-            let error = Pool::parse(["192.0.2.1", wrong]).unwrap_err();
+            let error = Ranges::parse("pool", ["192.0.2.1", wrong]).unwrap_err();
             assert!(
                 error.starts_with(&format!("pool[1]: \"{wrong}\" ")) && error.contains(said),
                 "{error}"
             );
         }
-        let many = Pool::parse(["192.0.0.0/16", "198.51.100.1"]).unwrap_err();
+        let many = Ranges::parse("pool", ["192.0.0.0/16", "198.51.100.1"]).unwrap_err();
         assert!(
             many.contains("pool has 65537 IPv4 addresses: the limit is 65536"),
             "{many}"
@@ -304,7 +309,7 @@ mod tests {
 
     #[test]
     fn an_overlap_with_other_addresses_is_found() {
-        let pool = Pool::parse(["192.0.2.8/30", "fd42::7:0/112"]).unwrap();
+        let pool = Ranges::parse("pool", ["192.0.2.8/30", "fd42::7:0/112"]).unwrap();
         for (others, clash) in [
             (&["10.96.0.0/12", "fd96::/112"][..], None),
             (&["10.96.0.0/12", "fd42::/64"], Some(("fd42::7:0/112", "fd42::/64"))),

@@ -1,0 +1,45 @@
+//! The conditions by which the plugin tells nodes and other controllers about a Service.
+use crate::{cordons, holders, nodes::Port};
+use network_annotations::service::{ANNOUNCED, PENDING};
+use sampan_sdk::{Value, controller::Object, serde_json::json, time};
+use std::{collections::BTreeSet, net::IpAddr};
+
+#[derive(Default)]
+pub struct Conditions {
+    /// The ports of the nodes that the Service holds.
+    pub held: BTreeSet<Port>,
+    pub cordoned: BTreeSet<IpAddr>,
+    pub announced: BTreeSet<IpAddr>,
+    /// The reason why an address is missing.
+    pub pending: String,
+}
+
+impl Conditions {
+    /// Returns the patch of a status that has exactly these of the plugin's conditions.
+    pub fn patch(&self, service: &Object, now_ms: u64) -> Value {
+        let listed = |addresses: &BTreeSet<IpAddr>| Vec::from_iter(addresses.iter().map(IpAddr::to_string)).join(",");
+        let mut patch = holders::record(service, &self.held, now_ms);
+        for (kind, reason, message) in [
+            (cordons::CONDITION, "StillServed", listed(&self.cordoned)),
+            (ANNOUNCED, "Allocated", listed(&self.announced)),
+            (PENDING, "AllocationFailed", self.pending.clone()),
+        ] {
+            let known = service.condition(kind).and_then(|found| found["message"].as_str());
+            if known.unwrap_or_default() == message {
+                continue;
+            }
+            // A merge patch replaces the whole list.
+            let before = patch.get("conditions").unwrap_or(&service.status()["conditions"]);
+            let mut all = before.as_array().cloned().unwrap_or_default();
+            all.retain(|condition| condition["type"] != kind);
+            if !message.is_empty() {
+                all.push(
+                    json!({"type": kind, "status": "True", "reason": reason, "message": message,
+                    "lastTransitionTime": time::format(now_ms)}),
+                );
+            }
+            patch["conditions"] = json!((!all.is_empty()).then_some(all));
+        }
+        patch
+    }
+}

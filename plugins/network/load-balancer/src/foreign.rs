@@ -1,0 +1,55 @@
+//! Recognises the Services that another load balancer serves, such as a cloud's or MetalLB.
+use crate::{LoadBalancer, addresses, nodes, sharing};
+use network_annotations::service::{SERVED_BY_OTHER, is_served};
+use sampan_sdk::controller::{Object, Plan, Snapshot};
+use std::net::IpAddr;
+
+/// The finalizer that a cloud-controller-manager adds before it creates a load balancer.
+const CLOUD_FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
+
+impl LoadBalancer {
+    /// Returns whether a Service's addresses are for another controller to write.
+    pub fn is_foreign(&self, service: &Object, snapshot: &dyn Snapshot) -> bool {
+        let class = service.spec()["loadBalancerClass"].as_str().unwrap_or_default();
+        if !class.is_empty() {
+            return !is_served(class);
+        }
+        let listed = || {
+            service.status()["loadBalancer"]["ingress"]
+                .as_array()
+                .into_iter()
+                .flatten()
+        };
+        let mut finalizers = service.json["metadata"]["finalizers"].as_array().into_iter().flatten();
+        // This plugin writes no other mode. A mark alone may have come with a manifest from another cluster.
+        let is_marked = listed().any(|one| one["ipMode"] != "VIP")
+            || finalizers.any(|one| one == CLOUD_FINALIZER)
+            || sharing::annotation(service, &SERVED_BY_OTHER).is_some();
+        self.requires_class
+            || listed().any(|one| one["hostname"].is_string())
+            || (is_marked && self.unknown_address(service, snapshot).is_some())
+    }
+
+    /// Returns an address of the status that is neither of a pool nor of a node.
+    fn unknown_address(&self, service: &Object, snapshot: &dyn Snapshot) -> Option<IpAddr> {
+        let mut unknown = addresses(service);
+        unknown.retain(|address| self.pool_of(*address).is_none());
+        // Beside addresses of nodes, an unknown one is that of a node that was deleted.
+        unknown
+            .first()
+            .copied()
+            .filter(|_| nodes::all_addresses(snapshot).is_disjoint(&unknown))
+    }
+
+    /// Emits an event if the address that is being replaced may be another controller's.
+    pub fn warn_of_replacement(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
+        if let Some(address) = self.unknown_address(service, snapshot) {
+            let message = format!(
+                "{address} is removed from the status, since it is neither of the pool nor of a node: if another controller is \
+                 to serve the Service, set its spec.loadBalancerClass, or requireClass in the configuration of the plugin \
+                 load-balancer"
+            );
+            plan.warning(service, "AddressReplaced", message);
+        }
+    }
+}
