@@ -84,7 +84,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("kustomize",   "api patch output manifests"),
     ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
-                     node-plugins backup output manifests session"),
+                     kinds node-plugins backup output manifests session"),
     ("formats",     "api printers kinds go-template output manifests"),
     ("authoring",   "api adapters admission-plugins sandbox replay printers node-plugins builtin output manifests formats"),
     ("demo",        "api container network builtin session daemon"),

@@ -70,14 +70,16 @@ fn the_demo_runs_without_root() {
 #[test]
 fn a_cluster_runs_without_root() {
     let Some(dir) = home() else { return };
+    let ingress = ports::reserve().unwrap();
     let mut up = sampan(dir.path(), &["up", "--listen", "127.0.0.1:0", "--stop-pods"])
+        .args(["--ingress-https=0", &format!("--ingress-http={}", ingress.port())])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(up.stdout.take().unwrap()).lines();
     let first = lines.next().expect("it prints that it is ready").unwrap();
     std::thread::spawn(move || lines.for_each(drop));
-    let ended = std::panic::catch_unwind(|| live(dir.path(), &first));
+    let ended = std::panic::catch_unwind(|| live(dir.path(), &first, &ingress.to_string()));
     run("kill", &["-TERM", &up.id().to_string()]);
     let code = up.wait().unwrap().code();
     ended.unwrap_or_else(|cause| std::panic::resume_unwind(cause));
@@ -92,8 +94,8 @@ fn a_cluster_runs_without_root() {
     assert!(done.status.code() == Some(1) && err.contains("--data-dir"), "{err}");
 }
 
-/// Checks that Wasm workloads run without root, and that a container's pod says why it does not.
-fn live(dir: &Path, first: &str) {
+/// Checks that Wasm workloads run without root, also behind an Ingress, and that a container's pod says why it does not.
+fn live(dir: &Path, first: &str, ingress: &str) {
     assert!(
         first.contains("is ready on https://127.0.0.1:") && first.contains("no root: Wasm workloads only"),
         "{first}"
@@ -115,6 +117,14 @@ fn live(dir: &Path, first: &str) {
     ok(&["apply", "-f", &path("job.yaml")]);
     ok(&["wait", "--for=condition=complete", "job/primes", "--timeout=60s"]);
     assert!(ok(&["logs", "job/primes"]).contains("168 primes below 1000"));
+
+    fs::write(path("hello.wasm"), sampan_builtin::HELLO).unwrap();
+    ok(&["image", "build", &path("hello.wasm"), "-t", "hello:1"]);
+    ok(&["create", "deployment", "hello", "--image=hello:1", "--port=8080"]);
+    ok(&["expose", "deployment", "hello", "--port=8080"]);
+    ok(&["create", "ingress", "hello", "--rule=/*=hello:8080"]);
+    waits::until!(let answer = harness::cluster::get(ingress); answer.contains("hello from"),
+        within harness::test_server::TIMEOUT, every 200 ms, "{answer}");
 
     fs::create_dir_all(path("root")).unwrap();
     fs::write(path("root/program"), "").unwrap();

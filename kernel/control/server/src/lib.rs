@@ -11,6 +11,7 @@ mod plugin_source;
 mod plugin_supervisor;
 mod server;
 mod service_addresses;
+mod shared_address;
 mod signing_requests;
 mod storage_classes;
 mod transport_threads;

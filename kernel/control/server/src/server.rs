@@ -151,7 +151,8 @@ impl Server {
         let closing = CancellationToken::new();
         let members = membership::keep(replica.clone(), peers.clone(), closing.clone());
         let renewer = certificate.renewer().clone();
-        let tasks = [spawn_loop(members), spawn_loop(certificate.keep(closing.clone()))];
+        let renewals = certificate.keep(replica.clone(), closing.clone());
+        let tasks = [spawn_loop(members), spawn_loop(renewals)];
         if bootstraps(&replica, &config) {
             create_first_objects(&replica, &config, &peers, &authenticator.accounts, &keys, &encryption).await?;
         }

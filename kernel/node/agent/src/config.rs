@@ -80,6 +80,9 @@ pub struct AgentConfig {
     pub overlay: SocketAddr,
     /// Addresses for Ingresses.
     pub ingress: IngressAddresses,
+    /// Ranges of the machine's further addresses for Ingresses. Empty: all.
+    pub ingress_ranges: Vec<IpNet>,
+    pub registration: Registration,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
     /// Loopback address that serves metrics for Prometheus. `None`: none are served.
@@ -103,6 +106,16 @@ pub struct AgentConfig {
     pub cgroup: String,
     /// Longest grace period of pods that are stopped with the node or with the host.
     pub shutdown_grace: Duration,
+}
+
+/// The operator's additions to the `Node` object.
+#[derive(Clone, Debug, Default)]
+pub struct Registration {
+    pub labels: Vec<(String, String)>,
+    /// Only the first registration sets them, so a controller can remove them.
+    pub taints: Vec<serde_json::Value>,
+    pub provider_id: Option<String>,
+    pub external_addresses: Vec<IpAddr>,
 }
 
 impl AgentConfig {
@@ -139,6 +152,8 @@ impl AgentConfig {
             address: None,
             overlay: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             ingress: IngressAddresses::default(),
+            ingress_ranges: Vec::new(),
+            registration: Registration::default(),
             trusted_proxies: Vec::new(),
             metrics: None,
             control_plane: false,
@@ -204,15 +219,19 @@ impl AgentConfig {
 
     /// Returns the configuration of the network of pods.
     pub(crate) fn network(&self) -> NetworkConfig {
+        // A worker changes its user, which needs root.
+        let program = self.data_plane.clone().filter(|_| !self.rootless);
         NetworkConfig {
             name: self.name.clone(),
             data: self.data.clone(),
             cache: self.cache.clone(),
             compiler: self.compiler.clone(),
-            data_plane: self.data_plane.clone().map(|binary| self.data_plane_program(binary)),
+            data_plane: program.map(|binary| self.data_plane_program(binary)),
             ranges: self.ranges,
             overlay: self.overlay,
             ingress: self.ingress.clone(),
+            ingress_ranges: self.ingress_ranges.clone(),
+            is_rootless: self.rootless,
             trusted_proxies: self.trusted_proxies.clone(),
             stores_secrets: self.stores_secrets,
         }

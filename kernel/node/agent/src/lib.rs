@@ -33,7 +33,7 @@ mod runtime;
 mod serve;
 
 pub use agent::{Agent, RemovalError, StartError, StoppedNode, last_pod_range, remove_node};
-pub use config::{AgentConfig, sweep_network};
+pub use config::{AgentConfig, Registration, sweep_network};
 pub use control::{UNREACHABLE_ADVICE, known_servers};
 pub use pod::sysctls::{NotNamespaced, SysctlPattern};
 pub use sampan_shim::{ControllerState, cgroup_controllers};

@@ -23,6 +23,10 @@ impl ObjectReference {
         Self::new("v1", "Pod", [namespace, name, uid])
     }
 
+    pub fn service(key: &Key, uid: &str) -> Self {
+        Self::new("v1", "Service", [&*key.namespace, &*key.name, uid])
+    }
+
     pub fn ingress(key: &Key, uid: &str) -> Self {
         Self::new("networking.k8s.io/v1", "Ingress", [&*key.namespace, &*key.name, uid])
     }

@@ -8,6 +8,7 @@
 //! The agent opens the sockets, and writes them and all else as rows of [`tables`] through a [`DataPlane`]. The
 //! [`supervisor`] keeps the rows without reading them, and forks a `worker` that has them, again whenever one ends.
 //! `frame` is the protocol between the three.
+pub mod announcer;
 mod avoided;
 mod client;
 mod counters;

@@ -38,6 +38,8 @@ pub enum Event {
     },
     /// The overlay's thread has ended, perhaps because its interface was removed.
     OverlayEnded,
+    /// This node has begun to answer for an address.
+    Announced(IpAddr),
 }
 
 /// The state of the worker.

@@ -5,6 +5,7 @@
 //! a new name.
 use crate::{
     Table,
+    announcer::Announcement,
     dns::{
         Forwarding,
         zone::{NodeFacts, RecordFacts, ServiceFacts, SliceFacts},
@@ -83,6 +84,12 @@ tables! {
     HeldServices "held-services": String => HeldService;
     /// With a listener.
     Ports "ports": SocketAddr => PortTarget;
+    /// The addresses of load balancers that are on this node's links.
+    Announcements "announcements": IpAddr => Announcement;
+    /// By the index of an interface and an EtherType, with a packet socket.
+    LinkSockets "link-sockets": (u32, u16) => ();
+    /// The agent changes it each second while there are announcements.
+    AgentHeartbeat "agent-heartbeat": () => u64;
 }
 
 /// The settings of a node's data plane.

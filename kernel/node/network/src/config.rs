@@ -22,6 +22,10 @@ pub struct NetworkConfig {
     pub overlay: SocketAddr,
     /// Addresses on which the node serves Ingresses.
     pub ingress: IngressAddresses,
+    /// The ingress also listens at the machine's other addresses in these ranges; without any, at all.
+    pub ingress_ranges: Vec<IpNet>,
+    /// Only the ingress runs, for pods at addresses of the loopback.
+    pub is_rootless: bool,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
     /// If true, the node stores the certificates and keys of Ingresses on disk. It reads them when it starts and reaches

@@ -29,6 +29,8 @@ const REFUSAL_GRACE: Duration = Duration::from_secs(5);
 
 /// The network's resources on this machine. Parts that could not be set up are missing, reported, and tried again.
 pub struct HostNetwork {
+    /// No part is ever set up.
+    pub is_rootless: bool,
     pub overlay: OverlaySetup,
     data_plane: DataPlane,
     kernel: Option<KernelDatapath>,
@@ -56,6 +58,7 @@ impl HostNetwork {
     pub fn start(config: &NetworkConfig, range: PodCidr, data_plane: &DataPlane, health: HealthReporter) -> Self {
         let owner = config.data.to_string_lossy();
         let mut network = HostNetwork {
+            is_rootless: config.is_rootless,
             firewall: firewall(&owner, range),
             overlay: OverlaySetup::new(config, range, data_plane),
             data_plane: data_plane.clone(),
@@ -68,15 +71,16 @@ impl HostNetwork {
             retry: Some(Instant::now()),
             refused_since: None,
         };
-        network.start_missing();
-        network.firewall.allow();
+        if network.start_missing() {
+            network.firewall.allow();
+        }
         network
     }
 
     /// Sets up the parts that are missing, if an attempt is due. Returns whether it was: the datapath may then need its
     /// listeners again.
     pub fn start_missing(&mut self) -> bool {
-        if self.retry.take_if(|at| *at <= Instant::now()).is_none() {
+        if self.retry.take_if(|at| *at <= Instant::now()).is_none() || self.is_rootless {
             return false;
         }
         if !self.overlay.is_up() {
@@ -215,6 +219,9 @@ impl HostNetwork {
 
     /// Moves the overlay to another address of this machine.
     pub fn moved(&mut self, address: IpAddr) {
+        if self.is_rootless {
+            return;
+        }
         self.overlay.moved(address);
         if !self.overlay.is_up() {
             self.retry = Some(Instant::now());
@@ -228,6 +235,9 @@ impl HostNetwork {
 
     /// Checks whether other programs have changed our resources, and repairs them.
     pub fn verify(&mut self) {
+        if self.is_rootless {
+            return;
+        }
         self.firewall.allow();
         self.verify_overlay();
         match self.kernel.as_mut().map(KernelDatapath::repair) {

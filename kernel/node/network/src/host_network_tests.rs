@@ -26,6 +26,8 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter, &DataPlane) +
             },
             overlay: "127.0.0.1:0".parse().unwrap(),
             ingress: Default::default(),
+            ingress_ranges: Vec::new(),
+            is_rootless: false,
             trusted_proxies: Vec::new(),
             stores_secrets: false,
         };

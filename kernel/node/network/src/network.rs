@@ -54,6 +54,9 @@ const FIRST_PLUGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time that a pod of a namespace with NetworkPolicies waits in addition, before its sandbox fails.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Time in which other nodes take the announced addresses of this one.
+const HANDOVER_TIME: Duration = Duration::from_secs(1);
+
 /// Why the network cannot start, or cannot serve a pod.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
@@ -170,8 +173,10 @@ impl PreparedNetwork {
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
         let (ready_pods, dns_names) = (subscribers.ready_pods.subscribe(), subscribers.dns.clone());
         let informers = Informers::start(plane.clone(), subscribers, writer);
-        self.add_sockets(&node_address.listening);
-        forward_assignments(plugin_host, inputs.clone());
+        if !config.is_rootless {
+            self.add_sockets(&node_address.listening);
+        }
+        forward_assignments(plugin_host, config, inputs.clone());
         let parts = ControllerParts {
             config,
             plane,
@@ -243,8 +248,13 @@ fn forward_reports(data_plane: &DataPlane, health: HealthReporter, inputs: Sende
 }
 
 /// Lets the host load the network's plugins, and forwards their slots to the network controller.
-fn forward_assignments(host: &Arc<PluginHost>, inputs: Sender<ControllerEvent>) {
-    let mut assignments = host.follow(&[&controller::WORLDS[..], &[World::Filter]].concat());
+fn forward_assignments(host: &Arc<PluginHost>, config: &NetworkConfig, inputs: Sender<ControllerEvent>) {
+    let worlds: &[World] = if config.is_rootless {
+        &[World::Ingress]
+    } else {
+        &controller::WORLDS
+    };
+    let mut assignments = host.follow(&[worlds, &[World::Filter]].concat());
     spawn_loop(async move {
         loop {
             let event = ControllerEvent::Plugin(PluginEvent::Assigned(assignments.borrow_and_update().clone()));
@@ -396,8 +406,11 @@ impl Network {
         self.ready_pods.clone()
     }
 
-    /// Stops serving Ingresses. Returns when the current requests are complete, or after a timeout.
+    /// Hands announced addresses over, and stops serving Ingresses. Returns when the current requests are complete, or after a timeout.
     pub async fn close_ingress(&self) {
+        if self.ask(ControllerEvent::Leave).await {
+            tokio::time::sleep(HANDOVER_TIME).await;
+        }
         self.ask(ControllerEvent::CloseIngress).await;
         self.ask_data_plane(|data_plane, _| data_plane.wait_for_ingress()).await;
     }

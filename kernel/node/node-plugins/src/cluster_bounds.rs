@@ -41,6 +41,13 @@ impl ClusterBounds {
         }
     }
 
+    /// Sets whether the node runs without root.
+    #[must_use]
+    pub fn rootless(mut self, is_rootless: bool) -> Self {
+        self.ingress.is_rootless = is_rootless;
+        self
+    }
+
     /// Returns the bounds for the ingress' routing table.
     pub fn ingress(&self) -> &ingress::Bounds {
         &self.ingress

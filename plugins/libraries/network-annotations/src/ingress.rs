@@ -199,6 +199,11 @@ pub fn may_be_backend(address: IpAddr) -> bool {
     !(is_special || address.is_loopback() || address.is_multicast())
 }
 
+/// Returns whether a pod of a node without root may have an address: one of the loopback beyond 127.0.0.0/16.
+pub fn is_rootless_pod(address: IpAddr) -> bool {
+    matches!(address, IpAddr::V4(v4) if matches!(v4.octets(), [127, 1..=255, ..]))
+}
+
 /// Returns whether a restriction is for whole hosts, and so also for the paths of other Ingresses.
 pub fn covers_hosts(key: &str) -> bool {
     #[rustfmt::skip]

@@ -1,6 +1,6 @@
 //! Computes the backends of Services, and of servers that are named by DNS.
 use network_annotations::{
-    ingress::{is_host_name, may_be_backend},
+    ingress::{is_host_name, is_rootless_pod, may_be_backend},
     nginx::{self, Upstream},
 };
 use sampan_sdk::{
@@ -136,6 +136,8 @@ fn is_allowed(backend: &Backend) -> bool {
 
 /// Returns the endpoints of a port that receive connections: those of IPv4, or else those of IPv6.
 pub fn backends(service: &NamespacedName, port: &ServicePort, view: &View) -> Vec<Backend> {
+    // A node without root has no range for pods.
+    let is_own = |one: &Backend| view.pod_ranges.is_empty() && one.port != 0 && is_rootless_pod(one.address.into());
     let of_family = |family| {
         let endpoints = Endpoints::of(view, service, port, family);
         let backends = endpoints.chosen(TrafficPolicy::Cluster).map(|one| Backend {
@@ -143,7 +145,10 @@ pub fn backends(service: &NamespacedName, port: &ServicePort, view: &View) -> Ve
             port: one.port,
             weight: 1,
         });
-        backends.filter(is_allowed).take(MAX_BACKENDS).collect::<Vec<_>>()
+        backends
+            .filter(|one| is_allowed(one) || is_own(one))
+            .take(MAX_BACKENDS)
+            .collect::<Vec<_>>()
     };
     let backends = of_family(Family::V4);
     if backends.is_empty() {

@@ -1,7 +1,7 @@
 //! Flags of `up`, which `join` also has.
 use super::{
     Settings, access::AccessArgs, data_dir, kube_api::KubeApi, plugin_images::read_keys, ranges,
-    saved_flags::SavedFlags, snapshots::ScheduleArgs,
+    registration::RegistrationArgs, saved_flags::SavedFlags, snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;
 use anyhow::Result;
@@ -116,12 +116,16 @@ pub struct UpArgs {
     /// server the same keys
     #[arg(long, value_name = "FILE")]
     plugin_key: Vec<PathBuf>,
-    /// Port of the node for HTTP to Ingresses, opened once there is an Ingress; 0 disables it
-    #[arg(long, value_name = "PORT", default_value_t = 80)]
-    ingress_http: u16,
-    /// Port of the node for HTTPS to Ingresses; 0 disables it
-    #[arg(long, value_name = "PORT", default_value_t = 443)]
-    ingress_https: u16,
+    /// Port of the node for HTTP to Ingresses, opened once there is an Ingress; 0 disables it [default: 80, without root 9080]
+    #[arg(long, value_name = "PORT")]
+    ingress_http: Option<u16>,
+    /// Port of the node for HTTPS to Ingresses; 0 disables it [default: 443, without root 9443]
+    #[arg(long, value_name = "PORT")]
+    ingress_https: Option<u16>,
+    /// Ranges of the machine's addresses at which Ingresses answer besides the node's own [default: all, without root the
+    /// loopback]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    ingress_addresses: Vec<IpNet>,
     /// Ranges of proxies in front of the Ingresses, whose X-Forwarded-* headers are passed on
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     ingress_trusted_proxies: Vec<IpNet>,
@@ -139,6 +143,8 @@ pub struct UpArgs {
     /// Disk usage above which unused pulled images are removed [default: 85, and only while less than 5Gi are free]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     image_gc_high_threshold: Option<u8>,
+    #[command(flatten)]
+    registration: RegistrationArgs,
     /// Use rootless mode, which runs only Wasm workloads, even when started as root
     #[arg(long)]
     rootless: bool,
@@ -246,6 +252,7 @@ impl UpArgs {
         let flags = given.or(saved_flags(&data)?);
         let cluster_name = flags.cluster_name.clone().or(restored.cluster_name);
         let rootless = self.rootless || !rustix::process::geteuid().is_root();
+        let (http, https) = if rootless { (9080, 9443) } else { (80, 443) };
         let system = |dir| data_dir::system_dir(dir, &data, rootless);
         Ok(Settings {
             log_dir: flags.log_dir.clone().or(system(data_dir::SYSTEM_LOG_DIR)),
@@ -270,7 +277,9 @@ impl UpArgs {
             registry_auth: self.registry_auth,
             plugin_keys: read_keys(&self.plugin_key)?,
             rootless,
-            ingress_ports: (self.ingress_http, self.ingress_https),
+            ingress_ports: (self.ingress_http.unwrap_or(http), self.ingress_https.unwrap_or(https)),
+            ingress_ranges: self.ingress_addresses,
+            registration: self.registration.into(),
             trusted_proxies: self.ingress_trusted_proxies,
             metrics: self.metrics,
             pressure: PressureConfig {

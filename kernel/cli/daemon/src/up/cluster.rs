@@ -40,6 +40,8 @@ pub struct Cluster {
     /// Ranges of the node's pods.
     pod_cidr: String,
     rootless: bool,
+    /// The line that says where Ingresses answer.
+    ingress: Option<String>,
 }
 
 impl Cluster {
@@ -109,6 +111,7 @@ impl Cluster {
             unready: OnceLock::new(),
             server: Some(server),
             agent: None,
+            ingress: settings.describe_ingress(),
             node: settings.name.clone(),
             pod_cidr: settings.pod_cidr.clone(),
             rootless: settings.rootless,
@@ -165,6 +168,7 @@ impl Cluster {
             access,
             reached: OnceLock::new(),
             unready: OnceLock::new(),
+            ingress: settings.describe_ingress(),
             node: settings.name,
             pod_cidr: settings.pod_cidr,
             rootless: settings.rootless,
@@ -320,6 +324,10 @@ impl Cluster {
             "this machine reaches Services at their cluster IPs, and node ports at {address} or any other of its \
              addresses, by TCP also at localhost"
         ))
+    }
+
+    pub(super) fn describe_ingress(&self) -> Option<&str> {
+        self.ingress.as_deref()
     }
 
     /// Stops the agent and the server. Pods keep running unless `stop_pods` is set.

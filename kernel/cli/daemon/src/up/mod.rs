@@ -21,6 +21,7 @@ mod purge;
 mod quorum;
 mod ranges;
 mod readiness;
+mod registration;
 mod rejoin;
 mod saved_flags;
 mod servers;
@@ -167,6 +168,9 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
     }
     if let Some(services) = cluster.describe_services() {
         print_line(&services);
+    }
+    if let Some(ingress) = cluster.describe_ingress() {
+        print_line(ingress);
     }
     notify::ready();
     Ok(())

@@ -2,7 +2,7 @@
 use super::{data_dir, kube_api::KubeApi, plugin_images::PluginImages, saved_flags::SavedFlags};
 use crate::compile;
 use anyhow::{Context, Result};
-use sampan_agent::{AgentConfig, SysctlPattern, pressure::PressureConfig};
+use sampan_agent::{AgentConfig, Registration, SysctlPattern, pressure::PressureConfig};
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_backup::schedule::SnapshotSchedule;
 use sampan_container::{Auth, PublicKey, PullOptions};
@@ -63,6 +63,9 @@ pub struct Settings {
     pub rootless: bool,
     /// Ports of the node for HTTP and HTTPS to Ingresses; 0 disables them.
     pub ingress_ports: (u16, u16),
+    /// Ranges of the machine's further addresses for Ingresses. Empty: the default.
+    pub ingress_ranges: Vec<IpNet>,
+    pub registration: Registration,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
     /// Address of the node's Prometheus metrics.
@@ -127,6 +130,8 @@ impl Settings {
             plugin_keys: Vec::new(),
             rootless: !rustix::process::geteuid().is_root(),
             ingress_ports: (0, 0),
+            ingress_ranges: Vec::new(),
+            registration: Registration::default(),
             trusted_proxies: Vec::new(),
             metrics: None,
             pressure: PressureConfig::default(),
@@ -255,6 +260,11 @@ impl Settings {
         config.ranges = self.ranges.unwrap_or_default();
         config.cgroup.clone_from(&self.cgroup);
         config.trusted_proxies.clone_from(&self.trusted_proxies);
+        config.ingress_ranges.clone_from(&self.ingress_ranges);
+        if self.rootless && self.ingress_ranges.is_empty() {
+            config.ingress_ranges.push(IpAddr::from(Ipv4Addr::LOCALHOST).into());
+        }
+        config.registration = self.registration.clone();
         config.rootless = self.rootless;
         config.shutdown_grace = self.shutdown_grace;
         config.compiler = self.compiler.clone();
@@ -280,6 +290,22 @@ impl Settings {
         if let Some(Err(error)) = saved {
             terminal::warn(&format!("the next start needs the same flags again: {error:#}"));
         }
+    }
+
+    /// Returns a line that says where Ingresses answer, if they do.
+    pub(super) fn describe_ingress(&self) -> Option<String> {
+        let (host, others) = match (self.ingress_ranges.is_empty(), self.rootless) {
+            (true, true) => ("localhost", ""),
+            (true, false) => ("localhost", ", and at this machine's other addresses"),
+            (false, _) => (
+                "ADDRESS",
+                ", for the node's address and those within --ingress-addresses",
+            ),
+        };
+        let ports = [("http", self.ingress_ports.0), ("https", self.ingress_ports.1)];
+        let open = ports.iter().filter(|(_, port)| *port > 0 && self.agent);
+        let urls = Vec::from_iter(open.map(|(scheme, port)| format!("{scheme}://{host}:{port}")));
+        (!urls.is_empty()).then(|| format!("Ingresses answer at {}{others}", urls.join(" and ")))
     }
 
     /// Returns the addresses on which a node at `address` accepts requests to Ingresses.

@@ -136,7 +136,9 @@ fn protected_in_node(stored: Option<&Object>, next: &Object, is_of_server: bool)
         let (old, new) = (taints(stored), taints(next));
         let is_kept =
             |(old, new): (&[String; 4], &[String; 4])| old == new || (old[3].is_empty() && old[..3] == new[..3]);
-        old.len() == new.len() && old.iter().zip(&new).all(is_kept)
+        // A join creates the Node that a kubelet would create, with taints of its choice.
+        let adds = old.len() < new.len() && stored.field_value("status")["nodeInfo"].is_null();
+        (old.len() == new.len() || adds) && old.iter().zip(&new).all(is_kept)
     };
     first_changed([
         ("taints", !stored.is_none_or(keeps_taints)),

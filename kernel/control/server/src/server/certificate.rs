@@ -1,6 +1,7 @@
 //! This server's own certificate, issued at the start by the cluster's authority and renewed in time.
-use crate::StartError;
+use crate::{StartError, shared_address};
 use sampan_auth::pki::Authority;
+use sampan_replica::ReplicaHandle;
 use sampan_tls::{Credentials, RenewalRequests, Renewer, keep_fresh, renewer};
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 use tokio_util::sync::CancellationToken;
@@ -42,12 +43,30 @@ impl OwnCertificate {
         &self.renewer
     }
 
-    /// Renews the certificate whenever it is due, until the server closes.
-    pub async fn keep(self, closing: CancellationToken) {
-        let issue = || async { self.authority.issue_server(&self.name, &self.names) };
-        closing
-            .run_until_cancelled(keep_fresh(self.credentials.clone(), self.renewal_requests, issue))
-            .await;
+    /// Renews the certificate whenever it is due, or the servers get another shared address, until the server closes.
+    pub async fn keep(self, replica: ReplicaHandle, closing: CancellationToken) {
+        let issue = || async {
+            let mut names = self.names.clone();
+            names.extend(shared_address::of(&replica.snapshot()).map(|shared| shared.ip().to_string()));
+            self.authority.issue_server(&self.name, &names)
+        };
+        tokio::select! {
+            () = keep_fresh(self.credentials.clone(), self.renewal_requests, issue) => {}
+            () = follow_shared_address(&replica, &self.renewer) => {}
+            () = closing.cancelled() => {}
+        }
+    }
+}
+
+async fn follow_shared_address(replica: &ReplicaHandle, renewer: &Renewer) {
+    let mut named = None;
+    loop {
+        let state = replica.snapshot();
+        let shared = shared_address::of(&state);
+        if shared != named && renewer.now().await.is_ok() {
+            named = shared;
+        }
+        replica.changed_since(state, &["services"]).await;
     }
 }
 

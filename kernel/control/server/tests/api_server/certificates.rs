@@ -2,7 +2,7 @@
 use crate::test_server::{TestServer, config, config_map, selection};
 use futures::StreamExt;
 use sampan_api::{
-    ApiError, Reason,
+    ApiError, Key, Operation, Reason, Write,
     rpc::{self, certificates_client::CertificatesClient},
 };
 use sampan_auth::pki::MASTERS;
@@ -165,5 +165,25 @@ async fn an_unreachable_holder_is_listed_with_the_reason() {
         node.der.is_empty() && node.problem.contains("node \"away\""),
         "{node:?}"
     );
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn an_announced_address_of_the_servers_is_in_certificates_and_kubeconfigs() {
+    let bench = TestServer::start().await;
+    bench.objects().until("svc", "kubernetes", |_| true).await;
+    let condition = serde_json::json!({"type": network_annotations::service::ANNOUNCED, "message": "192.0.2.9"});
+    let patch = Operation::MergeStatus(serde_json::json!({"status": {"conditions": [condition]}}));
+    let write = Write::new(Key::new("services", "default", "kubernetes"), patch);
+    bench.server().replica().commit_one(write.into()).await.unwrap();
+    let served = bench.objects().0.discover(rpc::DiscoverRequest::default()).await;
+    assert_eq!(served.unwrap().into_inner().kube_api, "192.0.2.9:443");
+    let authority = bench.server().authority();
+    let credentials = Credentials::new(&authority.ca_pem(), &authority.issue_admin().unwrap()).unwrap();
+    let mut dialer = credentials
+        .dialer(Tcp(bench.server().local_addr().to_string()), "192.0.2.9")
+        .unwrap();
+    waits::until_async!(let error = dialer.call("http://any".parse().unwrap()).await.err(); error.is_none(),
+        within TIMEOUT, every 20 ms, "{error:?}");
     bench.stop().await;
 }

@@ -202,6 +202,10 @@ async fn only_the_node_in_a_server_sets_its_role_and_its_range() {
             (json!({"metadata": {"finalizers": ["example.com/stay"]}}), forbidden),
             (json!({"spec": {"taints": null}}), forbidden),
             (
+                json!({"spec": {"taints": [{"key": "b", "effect": "NoSchedule"}, {"key": "c", "effect": "NoSchedule"}]}}),
+                forbidden,
+            ),
+            (
                 label("node-role.kubernetes.io/control-plane"),
                 forbidden.filter(|_| !runs_agent),
             ),

@@ -10,6 +10,7 @@ mod dormant;
 mod pod_controller;
 mod removal;
 mod resize;
+mod rootless_ingress;
 mod sandbox;
 mod source_watches;
 mod start;
@@ -393,6 +394,7 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
     let mut tasks = vec![
         spawn_loop(eviction::monitor(node.clone())),
         spawn_loop(monitor_disk(config.data.clone(), node.identity.readiness.clone())),
+        spawn_loop(rootless_ingress::serve(node.clone())),
         spawn_loop(follow_trust(node.clone())),
         spawn_loop(follow_until_deleted(node.clone(), ready)),
         spawn_loop(node_address.clone().follow(plane.clone())),

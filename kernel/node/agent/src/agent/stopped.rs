@@ -18,11 +18,12 @@ use std::{
 use tracing::Instrument;
 
 /// The files in which an agent stores the state of its cluster, for a start without servers.
-const CLUSTER_FILES: [&str; 6] = [
+const CLUSTER_FILES: [&str; 7] = [
     "servers",
     "revocations.json",
     "network.json",
     "network.journal",
+    "announced.json",
     "dns.json",
     "certificates.json",
 ];

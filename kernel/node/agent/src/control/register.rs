@@ -7,9 +7,17 @@ use super::{
     readiness::Readiness,
     warnings::{MISSED_ROTATION, Outage, RANGE_ADVICE, UNREACHABLE_ADVICE, warn_of_deletion},
 };
-use crate::{clock::Clock, config::AgentConfig, host::proc_value, pressure::Conditions};
+use crate::{
+    clock::Clock,
+    config::{AgentConfig, Registration},
+    host::proc_value,
+    pressure::Conditions,
+};
 use futures::future::OptionFuture;
-use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, kinds, pod_model::conditions, rpc, time::Timestamp};
+use sampan_api::{
+    ApiError, Key, Object, Operation, Reason, Write, json::FieldValue, kinds, pod_model::conditions, rpc,
+    time::Timestamp,
+};
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_devices::Counts;
 use sampan_network::{NetworkHealth, NodeAddress, PreparedNetwork, interfaces::PodCidr};
@@ -30,6 +38,7 @@ const MAX_ATTEMPTS: u32 = 5;
 pub struct NodeInfo {
     pub name: String,
     pub labels: Value,
+    registration: Registration,
     /// One range per IP family, separated by a comma.
     pub pod_cidr: String,
     /// The status without conditions.
@@ -101,14 +110,6 @@ impl NodeInfo {
                 "systemUUID": read("/sys/class/dmi/id/product_uuid"),
             },
         });
-        let mut labels = json!({
-            "kubernetes.io/hostname": config.name,
-            "kubernetes.io/os": "linux",
-            "kubernetes.io/arch": architecture,
-        });
-        if config.control_plane {
-            labels["node-role.kubernetes.io/control-plane"] = "true".into();
-        }
         let pod_cidr = if config.rootless {
             String::new()
         } else {
@@ -117,7 +118,8 @@ impl NodeInfo {
         let clock = Arc::new(Clock::new());
         NodeInfo {
             name: config.name.clone(),
-            labels,
+            labels: labels(config, &architecture),
+            registration: config.registration.clone(),
             pod_cidr,
             status,
             network: network.map(PreparedNetwork::health),
@@ -142,6 +144,8 @@ impl NodeInfo {
         let internal = |address: &IpAddr| json!({"type": "InternalIP", "address": address.to_string()});
         // Prometheus and metrics-server take the first.
         let mut addresses: Vec<Value> = self.for_pods.iter().chain(&node_address.all()).map(internal).collect();
+        let external = self.registration.external_addresses.iter();
+        addresses.extend(external.map(|address| json!({"type": "ExternalIP", "address": address})));
         addresses.push(json!({"type": "Hostname", "address": self.name}));
         moved.status["addresses"] = addresses.into();
         moved.status["daemonEndpoints"]["ports"] = node_address.listening.ports();
@@ -206,13 +210,39 @@ impl NodeInfo {
         status
     }
 
-    fn spec(&self) -> Value {
-        if self.pod_cidr.is_empty() {
-            return json!({});
+    fn spec(&self, stored: &Object) -> Value {
+        let mut spec = json!({});
+        if !self.pod_cidr.is_empty() {
+            let all: Vec<&str> = self.pod_cidr.split(',').map(str::trim).collect();
+            spec = json!({"podCIDR": all[0], "podCIDRs": all});
         }
-        let all: Vec<&str> = self.pod_cidr.split(',').map(str::trim).collect();
-        json!({"podCIDR": all[0], "podCIDRs": all})
+        if let Some(id) = &self.registration.provider_id {
+            spec["providerID"] = json!(id);
+        }
+        // The object that a join has created has no `nodeInfo` until the first registration.
+        if !self.registration.taints.is_empty() && stored.field_value("status")["nodeInfo"].is_null() {
+            let before = stored.field_value("spec");
+            let before = before["taints"].items();
+            let is_new = |own: &&Value| before.iter().all(|one| one["key"] != own["key"]);
+            spec["taints"] = before
+                .iter()
+                .chain(self.registration.taints.iter().filter(is_new))
+                .cloned()
+                .collect();
+        }
+        spec
     }
+}
+
+fn labels(config: &AgentConfig, architecture: &str) -> Value {
+    let mut labels = Value::from_iter(config.registration.labels.clone());
+    labels["kubernetes.io/hostname"] = json!(config.name);
+    labels["kubernetes.io/os"] = json!("linux");
+    labels["kubernetes.io/arch"] = json!(architecture);
+    if config.control_plane {
+        labels["node-role.kubernetes.io/control-plane"] = "true".into();
+    }
+    labels
 }
 
 fn read(path: &str) -> String {
@@ -250,7 +280,7 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
     )];
     object.metadata.annotations = annotations.into_iter().collect();
     let metadata = json!({"labels": identity.labels, "annotations": object.metadata.annotations});
-    object.set_field("spec", &identity.spec());
+    object.set_field("spec", &identity.spec(&Object::default()));
     object.set_field("status", &status);
     let mut is_new = false;
     if identity.uid.get().is_none() {
@@ -263,7 +293,6 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
             Err(error) => return Err(error.into()),
         }
     }
-    let merge = Operation::Merge(json!({"metadata": metadata, "spec": identity.spec()}));
     let mut attempts = 1;
     loop {
         // The watch may lag behind, whereas this read returns the current object.
@@ -274,8 +303,10 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
         if is_new {
             return Ok(());
         }
-        let status = with_other_conditions(status.clone(), &found.field_value("status"));
-        let writes = [merge.clone(), Operation::MergeStatus(json!({"status": status}))];
+        let stored = found.field_value("status");
+        let status = with_other_addresses(with_other_conditions(status.clone(), &stored), &stored);
+        let merge = Operation::Merge(json!({"metadata": metadata, "spec": identity.spec(&found)}));
+        let writes = [merge, Operation::MergeStatus(json!({"status": status}))];
         let writes =
             writes.map(|operation| Write::new(identity.key(), operation).expecting(found.metadata.resource_version));
         match plane.commit(Vec::from(writes)).await {
@@ -283,6 +314,17 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
             result => return Ok(result?),
         }
     }
+}
+
+/// Adds the stored addresses of other types to a status, such as the `ExternalIP` of a cloud's controller.
+fn with_other_addresses(mut status: Value, stored: &Value) -> Value {
+    let own = status["addresses"].items();
+    let others = stored["addresses"]
+        .items()
+        .iter()
+        .filter(|one| own.iter().all(|own| own["type"] != one["type"]));
+    status["addresses"] = own.iter().chain(others).cloned().collect();
+    status
 }
 
 /// Adds the stored conditions of other types to a status, such as those of a problem detector. The conditions that follow
@@ -456,6 +498,20 @@ mod tests {
         assert_eq!(status.daemon_endpoints.unwrap().kubelet_endpoint.unwrap().port, 4711);
         assert_eq!(status.addresses.unwrap()[0].address, "127.0.0.1");
         assert!(!status.node_info.unwrap().os_image.is_empty());
+    }
+
+    #[test]
+    fn the_work_of_a_clouds_controller_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = AgentConfig::new(dir.path().to_owned(), "n1", "https://127.0.0.1:1");
+        config.registration.taints.push(json!({"key": "b"}));
+        let identity = NodeInfo::detect(&config, "127.0.0.1:4711".parse().unwrap(), None);
+        let joined = Object::default().with_field("spec", &json!({"taints": [{"key": "a"}]}));
+        assert_eq!(identity.spec(&joined)["taints"], json!([{"key": "a"}, {"key": "b"}]));
+        assert!(identity.spec(&joined.with_field("status", &identity.status))["taints"].is_null());
+        let stored = json!({"addresses": [{"type": "InternalIP"}, {"type": "ExternalIP"}]});
+        let status = with_other_addresses(identity.status, &stored);
+        assert_eq!(status["addresses"].items()[2..], [json!({"type": "ExternalIP"})]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod overlay;
 
 use crate::{
     Changes, Event,
+    announcer::Announcer,
     frame::{self, Frame, FrameReader},
     ports::Ports,
     process,
@@ -78,6 +79,7 @@ struct Worker {
     dns: DnsService,
     ingress: IngressService,
     ports: Ports,
+    announcer: Announcer,
     /// The listeners and connections of the DNS server and the ports.
     tasks: TaskTracker,
     state: State,
@@ -136,6 +138,7 @@ impl Worker {
             dns: DnsService::new(&settings, tasks.clone())?,
             ingress: IngressService::new(&settings, &reporter),
             ports: Ports::new(tasks.clone()),
+            announcer: Announcer::new(&reporter),
             settings,
             reporter,
             inputs,
@@ -167,6 +170,9 @@ impl Worker {
                 Err(RecvTimeoutError::Timeout) => {}
             }
             self.state.problem = self.overlay.settle();
+            let silent = self.state.silent.as_ref().map_or(0, Vec::len);
+            self.announcer
+                .set_isolated(silent > 0 && silent >= self.overlay.peer_count());
             if self.reported.as_ref().is_some_and(|known| *known != self.state) {
                 self.report();
             }
@@ -192,6 +198,7 @@ impl Worker {
             Frame::Question(text) => self.answer(&text),
             Frame::Proceed if !self.is_retired => {
                 self.overlay.proceed();
+                self.announcer.proceed();
                 self.state.problem = self.overlay.settle();
                 self.report();
             }
@@ -216,6 +223,7 @@ impl Worker {
             self.overlay.apply(changes);
             self.dns.apply(changes);
             self.ports.apply(changes);
+            self.announcer.apply(changes);
         }
     }
 
@@ -246,6 +254,7 @@ impl Worker {
     fn retire(&mut self) {
         (self.is_retired, self.reported) = (true, None);
         self.overlay.retire();
+        self.announcer.retire();
         self.reporter.send(&Frame::Retired);
         self.dns.retire();
         self.ports.retire();

@@ -115,6 +115,10 @@ impl OverlayService {
         }
     }
 
+    pub fn peer_count(&self) -> usize {
+        self.peers.len()
+    }
+
     pub fn proceed(&mut self) {
         self.next_start = Some(Instant::now());
     }

@@ -10,6 +10,7 @@ mod storing;
 
 use crate::{
     NodeAddress, Teardown,
+    addresses::{announced::AnnouncedAddresses, derived::DerivedObjects, machine::MachineAddresses},
     avoidance::Avoidance,
     dns::DnsNames,
     health::{HealthReporter, Part},
@@ -36,7 +37,7 @@ use sampan_api::{ingress_references, plugin::World};
 use sampan_client::BatchWriter;
 use sampan_data_plane::{AvoidedAddresses, Changes, DataPlane, Event, tables::StartingPods};
 use sampan_node_plugins::{
-    Assignments, ClusterBounds, ObjectIndex, PluginHost,
+    Assignments, ClusterBounds, ObjectChange, ObjectIndex, PluginHost,
     ingress::IngressPlugin,
     network::{Datapath, FrontendKey, Identity, NetworkPlugin, Op, Range, Table},
     tables::Slots,
@@ -87,6 +88,10 @@ pub enum ControllerEvent {
     Listens(FrontendKey, SocketAddr),
     /// The machine's address has changed to this one.
     Moved(IpAddr),
+    /// An interface of the machine has gained or lost an address.
+    MachineAddresses,
+    /// Other nodes must take the announced addresses. The sender learns whether there are any.
+    Leave(oneshot::Sender<bool>),
     /// All existing pods are known. The sender is notified when the first datapath is applied.
     Adopted(oneshot::Sender<()>),
     /// The ingress must close for good. The sender is notified when the data plane knows that.
@@ -119,6 +124,9 @@ pub struct NetworkController {
     pub changes: Changes,
     pub avoidance: Avoidance,
     pub node_address: NodeAddress,
+    pub machine: MachineAddresses,
+    pub derived: DerivedObjects,
+    pub announced: AnnouncedAddresses,
     pub ingress_routes: IngressRoutes,
     pub ingress_listeners: IngressListeners,
     pub gateway_sockets: GatewaySockets,
@@ -156,6 +164,7 @@ pub struct NetworkController {
 impl NetworkController {
     /// Starts the thread, which runs until it receives [`ControllerEvent::Stop`], or all senders are dropped.
     pub fn spawn(mut self) -> io::Result<JoinHandle<()>> {
+        self.follow_addresses();
         // The node's first report must list the stored ports of the ingress, or a waiting load balancer would get them.
         self.serve_ingresses(&[]);
         self.publish();
@@ -177,18 +186,7 @@ impl NetworkController {
             } else {
                 look
             };
-            let deadlines = [
-                self.persister.due(),
-                self.slots.due(),
-                self.ingresses.due(),
-                self.ipam.slot.lock().due(),
-                self.ingress_listeners.due(),
-                self.gateway_sockets.due(),
-                self.node_ports.due(),
-                self.host_network.due(),
-                self.ingress_ports.due(),
-            ];
-            let wake = deadlines.into_iter().flatten().fold(wake, Instant::min);
+            let wake = self.next_round(wake);
             let first = self.inputs.recv_timeout(wake.saturating_duration_since(Instant::now()));
             if matches!(first, Err(RecvTimeoutError::Disconnected)) {
                 return;
@@ -228,6 +226,7 @@ impl NetworkController {
             self.settle(&ops);
             self.waking.release();
             self.publish();
+            self.announce();
             self.upgrade();
             self.health.set(Part::Waking, self.waking.failure().cloned());
             if let Some(began) = began {
@@ -243,21 +242,33 @@ impl NetworkController {
         }
     }
 
+    /// Returns the time at which a part has work to do, or else `latest`.
+    fn next_round(&self, latest: Instant) -> Instant {
+        let deadlines = [
+            self.persister.due(),
+            self.slots.due(),
+            self.ingresses.due(),
+            self.ipam.slot.lock().due(),
+            self.ingress_listeners.due(),
+            self.gateway_sockets.due(),
+            self.node_ports.due(),
+            self.host_network.due(),
+            self.ingress_ports.due(),
+            self.announced.due(),
+        ];
+        deadlines.into_iter().flatten().fold(latest, Instant::min)
+    }
+
     fn take(&mut self, input: ControllerEvent) {
         match input {
             ControllerEvent::Plugin(PluginEvent::Revision { resource, events }) => {
-                let changes = events.into_iter().flat_map(|event| self.objects.take(&resource, event));
-                for change in changes.collect::<Vec<_>>() {
-                    self.cluster_bounds.update(&change);
-                    self.machine_ports.update(&change, self.cluster_bounds.bounds());
-                    self.ingress_ports.update(&change, self.cluster_bounds.bounds());
-                    self.peers.update(&change);
-                    self.slots.update(&change);
-                    self.ingresses.update(&change);
-                    self.filter_plugins.update(&change);
-                    self.node_ports.checks.update(&change);
-                    self.waking.update(&change);
-                    self.isolation.update(&change);
+                let changes = events
+                    .into_iter()
+                    .flat_map(|event| self.derived.take(&resource, event, &mut self.objects));
+                let changes = changes.collect();
+                self.update(changes);
+                if resource == "nodes" {
+                    self.follow_addresses();
                 }
                 if ingress_references::RESOURCES.contains(&resource.as_str()) {
                     self.ingress_routes.references_changed();
@@ -286,6 +297,11 @@ impl NetworkController {
                 self.ingress_listeners.moved(address);
                 self.resuming = true;
             }
+            ControllerEvent::MachineAddresses => {
+                self.machine.read();
+                self.follow_addresses();
+            }
+            ControllerEvent::Leave(answer) => drop(answer.send(self.announced.leave())),
             ControllerEvent::Adopted(done) => {
                 self.adopting = false;
                 self.adopted = Some(done);
@@ -299,6 +315,30 @@ impl NetworkController {
             ControllerEvent::DataPlane(event) => self.take_report(event),
             ControllerEvent::Plugin(PluginEvent::Failed) | ControllerEvent::Avoided(_) | ControllerEvent::Stop(_) => {}
         }
+    }
+
+    fn update(&mut self, changes: Vec<ObjectChange>) {
+        for change in changes {
+            self.cluster_bounds.update(&change);
+            self.machine_ports.update(&change, self.cluster_bounds.bounds());
+            self.ingress_ports.update(&change, self.cluster_bounds.bounds());
+            self.peers.update(&change);
+            self.slots.update(&change);
+            self.ingresses.update(&change);
+            self.filter_plugins.update(&change);
+            self.node_ports.checks.update(&change);
+            self.waking.update(&change);
+            self.isolation.update(&change);
+            self.announced.update(&change);
+        }
+    }
+
+    /// Follows a change of the machine's addresses, or of those in the Node.
+    fn follow_addresses(&mut self) {
+        let addresses = self.machine.all();
+        self.ingress_listeners.further.set_machine(&addresses);
+        let changes = self.derived.set_addresses(&addresses, &mut self.objects);
+        self.update(changes);
     }
 
     fn metrics(&mut self) -> NetworkMetrics {

@@ -2,6 +2,9 @@
 use super::{ControllerEvent, NetworkController, host_port_conflicts::HostPortConflicts, limits::ReachedLimits};
 use crate::{
     NetworkConfig, NodeAddress,
+    addresses::{
+        announced::AnnouncedAddresses, derived::DerivedObjects, further::FurtherAddresses, machine::MachineAddresses,
+    },
     avoidance::Avoidance,
     dns::DnsNames,
     health::HealthReporter,
@@ -47,18 +50,9 @@ impl ControllerParts<'_> {
         informers: Informers,
         (inputs, receiver): (Sender<ControllerEvent>, Receiver<ControllerEvent>),
     ) -> NetworkController {
-        let ControllerParts {
-            config,
-            plane,
-            plugin_host,
-            writer,
-            node_address,
-            data_plane,
-            range,
-            health,
-            ipam,
-            dns_names,
-        } = self;
+        let (config, plane, plugin_host, writer) = (self.config, self.plane, self.plugin_host, self.writer);
+        let (node_address, data_plane, range, health) = (self.node_address, self.data_plane, self.range, self.health);
+        let changed = inputs.clone();
         let (persister, restored) = NetworkPersister::open(config.data.join("network.json"));
         if restored.slots.sums().next().is_some() {
             health.establish();
@@ -68,12 +62,14 @@ impl ControllerParts<'_> {
         let stored = restored.slots.sums().flat_map(|(_, datapath)| datapath.entries());
         let loopback = LoopbackPorts::new(range.gateway(), &config.ingress, stored);
         let checks = HealthChecks::new(&config.name, config.ranges.is_dual());
+        let mut ingress_listeners = IngressListeners::new(&config.ingress, data_plane);
+        ingress_listeners.further = FurtherAddresses::new(config, range);
         NetworkController {
             me: identity(config, range),
             cluster: ranges_of(config.ranges.pods),
             inputs: receiver,
             objects: ObjectIndex::default(),
-            cluster_bounds: ClusterBounds::new(&config.name, config.ranges.services),
+            cluster_bounds: ClusterBounds::new(&config.name, config.ranges.services).rootless(config.is_rootless),
             plugin_host: plugin_host.clone(),
             assignments: Arc::default(),
             data_plane: data_plane.clone(),
@@ -85,16 +81,19 @@ impl ControllerParts<'_> {
             ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
             slots: restored.slots,
             ingresses: restored.ingresses,
-            ipam,
+            ipam: self.ipam,
             ingress_routes: IngressRoutes::new(config, plane, data_plane),
-            ingress_listeners: IngressListeners::new(&config.ingress, data_plane),
+            ingress_listeners,
             node_address: node_address.clone(),
+            machine: MachineAddresses::follow(move || drop(changed.send(ControllerEvent::MachineAddresses))),
+            derived: DerivedObjects::new(&config.name, host_network.gateways(), &config.ingress),
+            announced: AnnouncedAddresses::restore(&config.name, &config.data, data_plane),
             waking: waking(plane, inputs),
             filter_plugins,
             resuming: true,
             host_ports: Datapath::default(),
             informers,
-            dns_names,
+            dns_names: self.dns_names,
             host_network,
             peers: restored.peers,
             persister,
@@ -123,7 +122,11 @@ fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {
 fn identity(config: &NetworkConfig, range: PodCidr) -> Identity {
     Identity {
         node: config.name.clone(),
-        pod_ranges: ranges_of(range.ranges()),
+        pod_ranges: if config.is_rootless {
+            Vec::new()
+        } else {
+            ranges_of(range.ranges())
+        },
         service_ranges: ranges_of(config.ranges.services),
     }
 }

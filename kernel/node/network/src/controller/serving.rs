@@ -81,12 +81,20 @@ impl NetworkController {
             self.changes.clear::<StartingPods>();
         }
         // The host ports are those of the pods.
-        if !self.adopting {
+        if !self.adopting && !self.host_network.is_rootless {
             self.node_ports.publish(are_known, &mut self.changes);
         }
         self.data_plane.commit(std::mem::take(&mut self.changes));
         self.ingress_routes.want_credentials(self.cluster_bounds.ingress());
         self.filter_plugins.committed();
+    }
+
+    /// Makes the node a candidate for announced addresses, once its datapath serves them.
+    pub(super) fn announce(&mut self) {
+        if !self.adopting && !self.host_network.is_rootless && self.health.is_established() {
+            let events = self.announced.publish(&self.objects, &self.machine.networks);
+            events.into_iter().for_each(|event| self.writer.event(event));
+        }
     }
 
     /// Replaces the data plane of an earlier build, once this one's has all that it needs.
@@ -100,6 +108,10 @@ impl NetworkController {
         match event {
             Event::Wake { namespace, autoscaler } => self.waking.wake(namespace, autoscaler),
             Event::FilterFailed { slot, why } => filters::report_failure(&self.assignments, &slot, &why),
+            Event::Announced(address) => {
+                let events = self.announced.won(address);
+                events.into_iter().for_each(|event| self.writer.event(event));
+            }
             Event::OverlayEnded => self.host_network.verify_overlay(),
         }
     }

@@ -1,8 +1,8 @@
 //! Gives the data plane the sockets for Ingresses, while one names a host.
-use crate::{NodeAddress, config::IngressAddresses};
+use crate::{NodeAddress, addresses::further::FurtherAddresses, config::IngressAddresses};
 use sampan_data_plane::{Changes, DataPlane, sockets, tables::IngressSockets};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map},
     io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -36,6 +36,7 @@ impl IngressAddresses {
 pub struct IngressListeners {
     /// At the node's first address.
     places: IngressAddresses,
+    pub(crate) further: FurtherAddresses,
     /// The sockets that the data plane has, each with whether it serves HTTPS.
     open: BTreeMap<SocketAddr, bool>,
     failed: BTreeMap<SocketAddr, io::Error>,
@@ -60,12 +61,15 @@ impl IngressListeners {
         [all.http, all.https].concat()
     }
 
-    /// Opens these addresses, and closes all others. Returns the ports that another socket has at the node's first address.
+    /// Opens these addresses, and their ports at the further ones, and closes all others. Returns the ports that another socket
+    /// has at the node's first address.
     pub fn listen(&mut self, wanted: &[SocketAddr], changes: &mut Changes) -> Vec<u16> {
         let wanted = if self.is_closed { &[] } else { wanted };
+        let further = self.further.beside(wanted);
         let is_https = |address: &SocketAddr| self.places.https.iter().any(|at| at.port() == address.port());
-        let is_kept =
-            |address: &SocketAddr, was_https: &bool| wanted.contains(address) && *was_https == is_https(address);
+        let is_kept = |address: &SocketAddr, was_https: &bool| {
+            (wanted.contains(address) || further.contains(address)) && *was_https == is_https(address)
+        };
         let mut closed = Vec::new();
         for (address, _) in self
             .open
@@ -95,6 +99,15 @@ impl IngressListeners {
                     self.failed.insert(address, error);
                     self.retry.get_or_insert_with(|| Instant::now() + RETRY_DELAY);
                 }
+            }
+        }
+        // A port that fails at the node's own address is another program's.
+        let has_failed = |port: u16| self.failed.keys().any(|at| at.port() == port && self.places.has(*at));
+        for address in further.into_iter().filter(|address| !has_failed(address.port())) {
+            if let btree_map::Entry::Vacant(place) = self.open.entry(address)
+                && let Some(socket) = self.further.listen(address)
+            {
+                changes.set_with::<IngressSockets>(&address, place.insert(is_https(&address)), Arc::new(socket));
             }
         }
         taken

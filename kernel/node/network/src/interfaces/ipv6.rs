@@ -103,7 +103,7 @@ pub fn beside(address: IpAddr) -> Option<IpAddr> {
 }
 
 /// Returns the machine's address in a message. If that has `Local`, its `Address` may be the peer's.
-fn own_address(message: &AddressMessage) -> Option<IpAddr> {
+pub fn own_address(message: &AddressMessage) -> Option<IpAddr> {
     let mut found = None;
     for attribute in &message.attributes {
         match attribute {

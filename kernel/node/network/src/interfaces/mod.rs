@@ -20,6 +20,7 @@ pub use address::{AddressPool, AddressPoolExhausted, Addresses, PodCidr, Unusabl
 pub use bandwidth::{Bandwidth, InvalidBandwidth};
 pub use error::InterfaceError;
 pub use gateway::Gateway;
+pub(crate) use ipv6::own_address;
 pub use ipv6::{NoIpv6, available as has_ipv6, beside};
 pub use namespace::{create_namespace, enter_new_namespace};
 pub use overlap::{OverlapError, check_overlap as check_host_overlap, check_service_range};

@@ -5,7 +5,7 @@ use rtnetlink::{
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
         address::{AddressAttribute, AddressFlags, AddressMessage, AddressScope},
-        link::{LinkAttribute, LinkFlags, LinkMessage},
+        link::{LinkAttribute, LinkFlags, LinkLayerType, LinkMessage},
         neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState},
         route::RouteType,
     },
@@ -138,6 +138,22 @@ impl Netlink {
     pub(crate) fn index_and_alias_of(&mut self, name: &str) -> io::Result<(u32, Option<String>)> {
         let link = self.link(name)?;
         Ok((link.header.index, alias_of(link)))
+    }
+
+    /// Returns the hardware address of an interface, if that is Ethernet and uses ARP.
+    pub(crate) fn mac_of(&mut self, index: u32) -> io::Result<Option<[u8; 6]>> {
+        let mut link = LinkMessage::default();
+        link.header.index = index;
+        let mut answers = self.exchange(RouteNetlinkMessage::GetLink(link), NLM_F_ACK)?;
+        let Some(RouteNetlinkMessage::NewLink(link)) = answers.pop() else {
+            return Ok(None);
+        };
+        let has_arp =
+            link.header.link_layer_type == LinkLayerType::Ether && !link.header.flags.contains(LinkFlags::Noarp);
+        Ok(link.attributes.into_iter().find_map(|attribute| match attribute {
+            LinkAttribute::Address(mac) if has_arp => mac.try_into().ok(),
+            _ => None,
+        }))
     }
 
     /// Returns the MTU of an interface, if it has one.

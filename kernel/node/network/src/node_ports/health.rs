@@ -8,11 +8,16 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+/// The port of kube-proxy's `/healthz`, at which clouds check nodes for the traffic policy `Cluster`.
+pub const NODE_HEALTH_PORT: u16 = 10256;
+
 pub struct HealthChecks {
     node: String,
     /// The unspecified address; that of IPv6 accepts both families.
     address: IpAddr,
     by_service: BTreeMap<Key, HealthCheck>,
+    /// The Services of the type LoadBalancer.
+    balancers: BTreeSet<Key>,
     /// The namespaces whose endpoints must be counted again.
     uncounted: BTreeSet<String>,
     has_changed: bool,
@@ -34,6 +39,7 @@ impl HealthChecks {
                 Ipv4Addr::UNSPECIFIED.into()
             },
             by_service: BTreeMap::new(),
+            balancers: BTreeSet::new(),
             uncounted: BTreeSet::new(),
             has_changed: false,
         }
@@ -43,10 +49,16 @@ impl HealthChecks {
     pub fn update(&mut self, ObjectChange { key, object }: &ObjectChange) {
         match &*key.resource {
             "services" => {
-                let number = object
+                let spec = object
                     .as_ref()
-                    .and_then(|service| service.field_value("spec")["healthCheckNodePort"].as_u64());
-                match number.map(u16::try_from) {
+                    .map(|service| service.field_value("spec"))
+                    .unwrap_or_default();
+                self.has_changed |= if spec["type"] == "LoadBalancer" {
+                    self.balancers.insert(key.clone())
+                } else {
+                    self.balancers.remove(key)
+                };
+                match spec["healthCheckNodePort"].as_u64().map(u16::try_from) {
                     Some(Ok(number @ 1..)) => self.by_service.entry(key.clone()).or_default().number = number,
                     _ => self.has_changed |= self.by_service.remove(key).is_some(),
                 }
@@ -72,25 +84,28 @@ impl HealthChecks {
     }
 
     pub(super) fn wanted(&self) -> impl Iterator<Item = (SocketAddr, PortTarget)> {
-        self.by_service.iter().map(|(service, check)| {
+        let healthy = PortTarget::HealthCheck {
+            namespace: String::new(),
+            name: String::new(),
+            endpoints: 1,
+        };
+        let of_node = (SocketAddr::new(self.address, NODE_HEALTH_PORT), healthy);
+        let of_services = self.by_service.iter().map(|(service, check)| {
             let target = PortTarget::HealthCheck {
                 namespace: service.namespace.to_string(),
                 name: service.name.to_string(),
                 endpoints: check.endpoints,
             };
             (SocketAddr::new(self.address, check.number), target)
-        })
+        });
+        of_services.chain((!self.balancers.is_empty()).then_some(of_node))
     }
 }
 
 /// Returns the number of a Service's ready endpoints on a node, in the family that has most.
 fn count(node: &str, service: &Key, objects: &ObjectIndex) -> usize {
-    let slices = objects.of(endpoints::RESOURCE).filter(|(key, slice)| {
-        let owner = || slice.metadata.labels.get(endpoints::SERVICE_NAME);
-        key.namespace == service.namespace && owner().is_some_and(|owner| **owner == *service.name)
-    });
     let mut by_family: BTreeMap<String, BTreeSet<Vec<String>>> = BTreeMap::new();
-    for (_, slice) in slices {
+    for slice in endpoints::slices_of(service, objects) {
         let all = endpoints::of(slice).into_iter().flatten();
         let here = all.filter(|endpoint| endpoint.node_name.as_deref() == Some(node) && is_ready(endpoint));
         by_family

@@ -95,6 +95,15 @@ impl NodePorts {
     fn listen(&mut self, address: SocketAddr) -> Option<Arc<OwnedFd>> {
         let socket = sockets::listen(address);
         let has_failed = self.failed.remove(&address);
+        // No object asks for this port, and another node of the machine may have it.
+        if has_failed
+            && address.port() == health::NODE_HEALTH_PORT
+            && let Err(error) = &socket
+        {
+            tracing::warn!(%address, %error, "cannot listen for the health checks of load balancers");
+            self.failed.insert(address);
+            return None;
+        }
         if socket.is_err() {
             self.failed.insert(address);
             self.retry.get_or_insert_with(|| Instant::now() + RETRY_DELAY);

@@ -4,6 +4,7 @@ use k8s_openapi::api::{core::v1::ObjectReference, discovery::v1::EndpointConditi
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::WatchEvent;
+use sampan_node_plugins::ObjectIndex;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::watch;
@@ -28,6 +29,17 @@ pub struct Endpoint {
 /// Returns the endpoints of an EndpointSlice.
 pub fn of(slice: &Object) -> Result<Vec<Endpoint>, ApiError> {
     slice.field("endpoints")
+}
+
+/// Returns the EndpointSlices of a Service.
+pub fn slices_of<'a>(service: &'a Key, objects: &'a ObjectIndex) -> impl Iterator<Item = &'a Object> {
+    let near = objects
+        .of(RESOURCE)
+        .filter(|(key, _)| key.namespace == service.namespace);
+    near.map(|(_, slice)| slice).filter(|slice| {
+        let owner = slice.metadata.labels.get(SERVICE_NAME);
+        owner.is_some_and(|owner| **owner == *service.name)
+    })
 }
 
 /// The uids of ready pods, each with the number of slices that list it. Copies are cheap.

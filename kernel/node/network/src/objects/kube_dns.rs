@@ -4,7 +4,7 @@
 //! objects, and every network plugin, also an older one, serves the Service like any other.
 use super::endpoints;
 use crate::dns::PORT;
-use sampan_api::{Object, json::FieldValue};
+use sampan_api::{Key, Object, json::FieldValue};
 use sampan_client::WatchEvent;
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +17,7 @@ pub const NAME: &str = "kube-dns";
 const LABEL: &str = "sampan.dev/node-dns";
 
 /// The uid of the node's own slices.
-const UID: &str = "node-dns";
+const UID: &str = "this-node";
 
 /// Returns the Service after an event of the Services, if the event concerns it: `Some(None)` if it does not lead to the
 /// node's DNS server.
@@ -55,10 +55,10 @@ pub fn addresses(events: &[WatchEvent]) -> Option<Vec<SocketAddr>> {
     Some(all)
 }
 
-/// The endpoint of the Service on this node.
+/// This node as the endpoint of Services.
 pub struct NodeEndpoint {
     pub node: String,
-    /// The addresses of the DNS server, one for each family.
+    /// Its addresses towards its pods, one for each family.
     pub addresses: Vec<IpAddr>,
 }
 
@@ -77,28 +77,32 @@ impl NodeEndpoint {
         let Some(service) = events.iter().rev().find_map(after) else {
             return Vec::new();
         };
-        let addresses = self.addresses.iter();
-        addresses.filter_map(|address| self.slice(*address, service)).collect()
+        let port = |port: &Value| json!({"name": port["name"].text(), "protocol": port["protocol"], "port": PORT});
+        let service = service.map(|service| (service, ports(&service.field_value("spec")).map(port).collect()));
+        self.slices_of(&Key::new("services", NAMESPACE, NAME), service)
     }
 
-    fn slice(&self, address: IpAddr, service: Option<&Object>) -> Option<WatchEvent> {
-        let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
-        let spec = service.map(|service| service.field_value("spec")).unwrap_or_default();
-        let port = |port: &Value| json!({"name": port["name"].text(), "protocol": port["protocol"], "port": PORT});
-        let name = format!("{NAME}.{UID}.{}", family.to_ascii_lowercase());
-        let slice = json!({
-            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
-            "metadata": {"name": name, "namespace": NAMESPACE, "uid": UID, "labels": {endpoints::SERVICE_NAME: NAME}},
-            "addressType": family,
-            "endpoints": [{"addresses": [address], "conditions": {"ready": true}, "nodeName": self.node}],
-            "ports": Vec::from_iter(ports(&spec).map(port)),
-        });
-        let mut slice = Box::new(Object::from_value(&slice).ok()?);
-        let Some(service) = service else {
-            return Some(WatchEvent::Deleted(slice));
+    /// Returns the events that make this node the endpoint of a Service, with these ports of a slice, or else end that.
+    pub fn slices_of(&self, key: &Key, service: Option<(&Object, Vec<Value>)>) -> Vec<WatchEvent> {
+        let slice = |address: &IpAddr| {
+            let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
+            let name = format!("{}.{UID}.{}", key.name, family.to_ascii_lowercase());
+            let slice = json!({
+                "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+                "metadata": {"name": name, "namespace": &*key.namespace, "uid": UID,
+                    "labels": {endpoints::SERVICE_NAME: &*key.name}},
+                "addressType": family,
+                "endpoints": [{"addresses": [address], "conditions": {"ready": true}, "nodeName": self.node}],
+                "ports": service.as_ref().map(|(_, ports)| ports),
+            });
+            let mut slice = Box::new(Object::from_value(&slice).ok()?);
+            let Some((service, _)) = &service else {
+                return Some(WatchEvent::Deleted(slice));
+            };
+            slice.metadata.resource_version = service.metadata.resource_version;
+            Some(WatchEvent::Applied(slice))
         };
-        slice.metadata.resource_version = service.metadata.resource_version;
-        Some(WatchEvent::Applied(slice))
+        self.addresses.iter().filter_map(slice).collect()
     }
 }
 

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 /// Limits of a node's routing table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bounds {
+    /// This node's pods have loopback addresses, beyond 127.0.0.0/16.
+    pub is_rootless: bool,
     /// All nodes by name. With the contract 0.1, backends are at addresses of nodes or their pods.
     pub nodes: BTreeMap<String, NodeBounds>,
     /// Ranges of the Services' cluster IPs.

@@ -6,9 +6,9 @@
 //! Keeps the invariant I2 of `docs/internals/networking.md`.
 use super::{Bounds, Entry, HostName, Listener, Op, Path, Pool, Route, Routing, Table};
 use crate::tables::{EntriesAfterPlan, short};
+use network_annotations::ingress::is_rootless_pod;
 use sampan_api::{is_name, ranges::NODE_PORTS};
 use sampan_sandbox::{InvalidAnswer, invalid};
-use std::net::IpAddr;
 
 pub const MAX_BACKENDS: usize = 10_000;
 
@@ -29,9 +29,9 @@ pub fn may_be_backend(address: IpAddr) -> bool {
 ///
 /// # Errors
 /// The first refused operation, and why.
-pub fn check(ops: &[Op], tables: &[Table], _: &Bounds, routing: &Routing) -> Result<(), InvalidAnswer> {
+pub fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, routing: &Routing) -> Result<(), InvalidAnswer> {
     let check_entry = |entry: &Entry| match entry {
-        Entry::Pool(pool) => check_pool(pool),
+        Entry::Pool(pool) => check_pool(pool, bounds),
         Entry::Route(route) => check_route(route),
         Entry::Host(host) => check_host(&host.key.name).and(check_names(&[&host.key.listener, &host.group], 0)),
         Entry::Listener(listener) => check_listener(listener),
@@ -49,7 +49,7 @@ pub fn check_names(names: &[&str], least: usize) -> Result<(), InvalidAnswer> {
     }
 }
 
-fn check_pool(pool: &Pool) -> Result<(), InvalidAnswer> {
+fn check_pool(pool: &Pool, bounds: &Bounds) -> Result<(), InvalidAnswer> {
     check_names(&[&pool.name], 1)?;
     if pool.backends.len() > MAX_BACKENDS {
         let count = pool.backends.len();
@@ -57,7 +57,7 @@ fn check_pool(pool: &Pool) -> Result<(), InvalidAnswer> {
     }
     for backend in &pool.backends {
         let address = backend.address;
-        if !may_be_backend(address.into()) {
+        if !(may_be_backend(address.into()) || (bounds.is_rootless && is_rootless_pod(address.into()))) {
             return Err(invalid!(
                 "the backend {address} has a loopback, link-local, multicast or unspecified address"
             ));
@@ -119,7 +119,7 @@ mod tests {
         let local = "127.0.0.2 169.254.7.7 0.0.0.0 224.0.0.1 ::1 :: fe80::1 ff02::1 ::ffff:127.0.0.1";
         for (addresses, expected) in [("192.0.2.7 2001:db8::7", true), (local, false)] {
             for text in addresses.split(' ') {
-                let address = text.parse::<IpAddr>().unwrap().into();
+                let address = text.parse::<std::net::IpAddr>().unwrap().into();
                 let backend = Backend {
                     address,
                     port: 80,

@@ -1,5 +1,5 @@
 //! The call `Discover`: lists the kinds that this server serves.
-use crate::api_server::aggregation::ExtensionResources;
+use crate::{api_server::aggregation::ExtensionResources, shared_address};
 use sampan_api::{ApiError, definition, json::FieldValue, kinds, rpc};
 use sampan_auth::{authorization, pki::Identity};
 use sampan_replica::ReplicaHandle;
@@ -33,7 +33,7 @@ impl Discovery {
                 .map(rpc::Kind::from)
                 .chain(custom_kinds(request, &state))
                 .collect(),
-            kube_api: self.kube_api.clone(),
+            kube_api: shared_address::of(&state).map_or_else(|| self.kube_api.clone(), |shared| shared.to_string()),
             api_services: self.extensions.describe(&request.api_version, &state),
         })
     }

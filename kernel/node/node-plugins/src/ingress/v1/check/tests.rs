@@ -35,6 +35,7 @@ fn bounds() -> Bounds {
         ("there", node(&["10.244.2.0/24"], "192.0.2.2")),
     ];
     Bounds {
+        is_rootless: false,
         nodes: nodes.map(|(name, node)| (name.to_owned(), node)).into(),
         service_ranges: vec![range("10.96.0.0/12")],
         references: [(Key::new("secrets", "shop", "tls"), 1)].into(),

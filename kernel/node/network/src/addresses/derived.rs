@@ -1,0 +1,141 @@
+//! Adds what differs on each node to the node's own copy of the objects, so that every network plugin, also an older one,
+//! serves it: the proxy as the endpoint of its Services, and the addresses at which NAT delivers to a load balancer.
+use crate::{
+    IngressAddresses,
+    objects::{endpoints, kube_dns::NodeEndpoint},
+};
+use network_annotations::service::{PROXY, PROXY_GATEWAY, PROXY_INGRESS};
+use sampan_api::{Key, Object, json::FieldValue};
+use sampan_client::WatchEvent;
+use sampan_node_plugins::{ObjectChange, ObjectIndex};
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+pub struct DerivedObjects {
+    endpoint: NodeEndpoint,
+    ingress: IngressAddresses,
+    /// The Services whose endpoint is the proxy.
+    proxied: BTreeSet<Key>,
+    /// The load balancers, as the servers have them.
+    balancers: BTreeMap<Key, Box<Object>>,
+    /// Pairs of an address that this node shows, and one at which its packets may arrive.
+    translations: Vec<(IpAddr, IpAddr)>,
+}
+
+impl DerivedObjects {
+    pub fn new(node: &str, gateways: Vec<IpAddr>, ingress: &IngressAddresses) -> Self {
+        DerivedObjects {
+            endpoint: NodeEndpoint {
+                node: node.to_owned(),
+                addresses: gateways,
+            },
+            ingress: ingress.clone(),
+            proxied: BTreeSet::new(),
+            balancers: BTreeMap::new(),
+            translations: Vec::new(),
+        }
+    }
+
+    /// Applies an event of a resource to the objects, with all that follows from it. Returns their changes.
+    pub fn take(&mut self, resource: &str, event: WatchEvent, objects: &mut ObjectIndex) -> Vec<ObjectChange> {
+        let (mut changes, mut derived) = (objects.take(resource, event), Vec::new());
+        for ObjectChange { key, object } in changes.iter().filter(|_| resource == "services") {
+            let ports = object
+                .as_deref()
+                .and_then(|service| Some((service, self.proxy_ports(service)?)));
+            if self.proxied.remove(key) || ports.is_some() {
+                self.proxied.extend(ports.is_some().then(|| key.clone()));
+                let slices = self.endpoint.slices_of(key, ports).into_iter();
+                derived.extend(slices.flat_map(|slice| objects.take(endpoints::RESOURCE, slice)));
+            }
+            self.balancers.remove(key);
+            if let Some(service) = object
+                .as_ref()
+                .filter(|service| service.may_mention("status", "ingress"))
+            {
+                self.balancers.insert(key.clone(), service.clone());
+                derived.extend(objects.take(resource, self.behind_nat(service)));
+            }
+        }
+        changes.extend(derived);
+        changes
+    }
+
+    /// Follows the addresses of this node's object and of the machine. Returns the changes of the objects.
+    pub fn set_addresses(&mut self, machine: &[IpAddr], objects: &mut ObjectIndex) -> Vec<ObjectChange> {
+        let node = objects.get(&Key::new("nodes", "", &self.endpoint.node));
+        let translations = node.map(|node| translations(node, machine)).unwrap_or_default();
+        if std::mem::replace(&mut self.translations, translations) == self.translations {
+            return Vec::new();
+        }
+        let services = self.balancers.values().map(|service| self.behind_nat(service));
+        services.flat_map(|service| objects.take("services", service)).collect()
+    }
+
+    /// Returns the ports of the EndpointSlice of a Service that leads to the proxy. No Service reaches another port of the node.
+    fn proxy_ports(&self, service: &Object) -> Option<Vec<Value>> {
+        let kind = service.metadata.annotations.get(PROXY)?.as_str();
+        let one = |port: &Value| {
+            let leads_to = |number: u16, name: &str| {
+                port["protocol"] == "TCP" && (port["targetPort"] == number || port["targetPort"] == name)
+            };
+            let number = match kind {
+                PROXY_GATEWAY => port["nodePort"].as_u64()?,
+                PROXY_INGRESS if leads_to(80, "http") => self.ingress.http.first()?.port().into(),
+                PROXY_INGRESS if leads_to(443, "https") => self.ingress.https.first()?.port().into(),
+                _ => return None,
+            };
+            Some(json!({"name": port["name"].text(), "protocol": port["protocol"], "port": number}))
+        };
+        Some(
+            service.field_value("spec")["ports"]
+                .items()
+                .iter()
+                .filter_map(one)
+                .collect(),
+        )
+    }
+
+    fn behind_nat(&self, service: &Object) -> WatchEvent {
+        let (mut service, mut status) = (Box::new(service.clone()), service.field_value("status"));
+        let mut listed = status["loadBalancer"]["ingress"].items().to_vec();
+        let shown = parsed(listed.iter().map(|one| &one["ip"]));
+        let own = self.translations.iter().filter(|(public, _)| shown.contains(public));
+        let added = &BTreeSet::from_iter(own.map(|(_, private)| *private)) - &shown;
+        if !added.is_empty() {
+            listed.extend(added.iter().map(|address| json!({"ip": address, "ipMode": "VIP"})));
+            status["loadBalancer"]["ingress"] = listed.into();
+            service.set_field("status", &status);
+        }
+        WatchEvent::Applied(service)
+    }
+}
+
+fn parsed<'a>(texts: impl Iterator<Item = &'a Value>) -> BTreeSet<IpAddr> {
+    texts.filter_map(|text| text.as_str()?.parse().ok()).collect()
+}
+
+/// Pairs each address of a node that the machine lacks with those that it has: the node's, or else all.
+fn translations(node: &Object, machine: &[IpAddr]) -> Vec<(IpAddr, IpAddr)> {
+    let shown = parsed(
+        node.field_value("status")["addresses"]
+            .items()
+            .iter()
+            .map(|one| &one["address"]),
+    );
+    let mut pairs = Vec::new();
+    for public in shown.iter().filter(|address| !machine.contains(address)) {
+        let own = machine
+            .iter()
+            .filter(|own| own.is_ipv4() == public.is_ipv4() && !own.is_loopback());
+        let knows_own = own.clone().any(|own| shown.contains(own));
+        pairs.extend(
+            own.filter(|own| !knows_own || shown.contains(*own))
+                .map(|own| (*public, *own)),
+        );
+    }
+    pairs
+}
