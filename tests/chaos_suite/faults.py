@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Literal
 
-from . import health, protocols, workloads
+from . import announced, health, protocols, workloads
 from .clients import Route
 from .cluster import Host
 from .health import Health
@@ -224,6 +224,10 @@ async def freeze_disk(trial: Trial) -> None:
 
 async def drain(trial: Trial) -> None:
     victim, cluster = trial.victim, trial.cluster
+
+    async def still_held() -> list[str]:
+        return [f"clients ask {victim.name}"] * (announced.holder(cluster) is victim)
+
     trial.restarted = [pod for pod in trial.before.pods_on(victim) if pod.app not in ("client", "denied")]
     # The database has no other node.
     trial.allow(lambda route: route.target is victim and route.name.endswith("/database"))
@@ -231,6 +235,7 @@ async def drain(trial: Trial) -> None:
     with trial.checking():
         what = "the drained node has left the addresses"
         await health.wait_for(cluster, what, lambda state: state.listings(victim), trial.timeout(5))
+        await until("another node announces the address", still_held, trial.timeout(1))
     await cluster.sampan("uncordon", victim.name)
 
 
@@ -326,7 +331,8 @@ async def rotate_token_key(trial: Trial) -> None:
 @dataclass(frozen=True)
 class Fault:
     run: Callable[[Trial], Awaitable[None]]
-    victims: Literal["all", "servers", "nodes"] = "all"
+    # The holder is the machine that announces an address, which then has clients.
+    victims: Literal["all", "servers", "nodes", "holder"] = "all"
     # The machines that may count as healthy. One whose agent is stopped avoids no dead node.
     healthy: Literal["all", "nodes"] = "all"
 
@@ -352,4 +358,6 @@ FAULTS = {
     "rotate-authority": Fault(rotate_authority),
     "rollout": Fault(rollout),
     "plugin-swap": Fault(plugin_swap),
+    "reboot-holder": Fault(reboot, "holder"),
+    "drain-holder": Fault(drain, "holder"),
 }

@@ -82,6 +82,7 @@ class Machine:
         self.number = number
         self.name = f"m{number}"
         self.address = f"10.233.0.1{number}"
+        self.mac = f"02:00:00:00:00:1{number}"
         self.disk = scratch / self.name
         self.data = self.disk / "data"
         # The IDs of all pods and keepers seen here. Their cgroups are the only part of a machine outside its namespaces.
@@ -107,7 +108,7 @@ class Machine:
         namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child"]
         self._unshare, pid = await start_shell("unshare", *namespaces, "bash", "-ec", INIT, "init", self.disk)
         self._init = int(pid)
-        peer = f"name eth0 address 02:00:00:00:00:1{self.number} netns {self._init}"
+        peer = f"name eth0 address {self.mac} netns {self._init}"
         await run("ip", "-batch", "-", stdin=f"link add {self.name} up master br0 type veth peer {peer}\n")
         lines = f"link set lo up\naddress add {self.address}/24 dev eth0\nlink set eth0 up\n"
         await run(*self.enter(), "ip", "-batch", "-", stdin=f"{lines}route add default via {GATEWAY}\n")

@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import health, leaks, protocols, workloads
+from . import announced, health, leaks, protocols, workloads
 from .clients import Rows
 from .cluster import Cluster, Host
 from .faults import FAULTS, Fault, nothing
@@ -66,7 +66,7 @@ def parse_options() -> Options:
 
 def victims(fault: Fault) -> list[str]:
     names = workloads.ALL_NODES
-    return {"all": names, "servers": names[:3], "nodes": names[3:]}[fault.victims]
+    return {"all": names, "servers": names[:3], "nodes": names[3:], "holder": ["holder"]}[fault.victims]
 
 
 def schedule(options: Options) -> Iterator[tuple[str, Fault, str]]:
@@ -128,11 +128,13 @@ class Run:
         await forbid(cluster)
         self.report(f"{len(state.pods)} pods on {len(cluster.hosts)} machines", [])
         for number, (name, fault, machine) in enumerate(schedule(self.options)):
-            self.begin(f"{number:2} {name}:{machine}")
-            victim = next(host for host in cluster.hosts if host.name == machine)
+            holder = await announced.deploy(cluster) if machine == "holder" else None
+            victim = holder or next(host for host in cluster.hosts if host.name == machine)
+            self.begin(f"{number:2} {name}:{victim.name}")
             others = [host for host in cluster.hosts if host is not victim]
             others = [host for host in others if fault.healthy == "all" or host not in cluster.servers]
             trial = Trial(cluster, rows, state, victim, others, random.Random(f"{self.options.seed} {number}"))
+            trial.clients.routes += announced.routes(cluster) if holder else []
             after = await trial.run(fault.run)
             self.report(trial.summary(), trial.violations)
             if trial.violations:
