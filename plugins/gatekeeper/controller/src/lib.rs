@@ -2,12 +2,18 @@
 //! deletion removes the definition and the constraints.
 mod schema;
 
-use sampan_sdk::controller::{Access, Controller, Description, Key, Object, Plan, Snapshot, Watch, description};
+use sampan_sdk::{
+    controller::{Access, Controller, Description, Key, Object, Plan, Snapshot, Watch, description},
+    time,
+};
 use serde_json::{Value, json};
 
 const TEMPLATES: &str = "constrainttemplates.templates.gatekeeper.sh";
 const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 const GROUP: &str = "constraints.gatekeeper.sh";
+
+/// A deleted definition stays away this long. `kubectl delete` waits forever if an object is replaced before its watch begins.
+const ABSENCE_MS: u64 = 3000;
 
 #[derive(Default)]
 pub struct Templates;
@@ -32,14 +38,31 @@ impl Controller for Templates {
         })
     }
 
-    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
+    fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
         let Some(template) = snapshot.get(key).filter(|template| !template.is_deleting()) else {
             return Ok(plan);
         };
         let name = format!("{}.{GROUP}", template.name());
         let mut wanted = definition(&name, &template);
+        let returns_at = template.status()["recreateAt"]
+            .as_str()
+            .and_then(time::parse)
+            .unwrap_or_default();
         match snapshot.get(&Key::new(DEFINITIONS, "", &name)) {
+            None if template.status()["created"] == true => {
+                plan.patch_status(
+                    &template,
+                    json!({"created": false, "recreateAt": time::format(now_ms + ABSENCE_MS)}),
+                );
+                plan.warning(
+                    &template,
+                    "DefinitionDeleted",
+                    format!("{name} was deleted with its constraints, and is created again"),
+                );
+                plan.requeue_after(key, ABSENCE_MS);
+            }
+            None if now_ms < returns_at => plan.requeue_after(key, returns_at - now_ms),
             None => plan.create(DEFINITIONS, "", wanted),
             Some(stored) if stored.is_deleting() => plan.requeue_after(key, 1000),
             Some(stored) => {
@@ -97,5 +120,29 @@ fn status(template: &Object, definition: &Object) -> Value {
     {
         entry["errors"] = json!([{"code": "create_error", "message": refusal["message"]}]);
     }
-    json!({"created": definition.has_condition("Established", "True"), "byPod": [entry]})
+    json!({"created": definition.has_condition("Established", "True"), "recreateAt": null, "byPod": [entry]})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_sdk::controller::FakeSnapshot;
+
+    #[test]
+    fn a_new_definition_comes_at_once_and_a_deleted_one_after_a_while() {
+        for (was_created, expected) in [(false, [true; 3]), (true, [false, false, true])] {
+            let template = json!({"apiVersion": "templates.gatekeeper.sh/v1", "kind": "ConstraintTemplate",
+                "metadata": {"name": "a", "uid": "a"}, "status": {"created": was_created}});
+            let key = Key::new(TEMPLATES, "", "a");
+            let mut state = FakeSnapshot::new(vec![Object::new(key.clone(), 1, template)]);
+            let exists = [0, ABSENCE_MS - 1, ABSENCE_MS].map(|now_ms| {
+                let plan = Templates.reconcile(&key, &state, now_ms).unwrap();
+                state.apply(&plan);
+                state
+                    .get(&Key::new(DEFINITIONS, "", "a.constraints.gatekeeper.sh"))
+                    .is_some()
+            });
+            assert_eq!(exists, expected);
+        }
+    }
 }
