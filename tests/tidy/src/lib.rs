@@ -173,12 +173,8 @@ pub fn unchecked_programs(root: &Path, files: &[(PathBuf, String)]) -> Vec<Strin
 
 /// Returns the kernel's files that set up hyper's connections themselves, and so may lack the limits of `sampan-http`.
 pub fn bare_hyper(root: &Path, files: &[(PathBuf, String)]) -> Vec<String> {
-    /// The Ingress proxy keeps its own pools of connections, on unboxed sockets.
-    const ALLOWED: [&str; 3] = [
-        "libraries/http",
-        "node/data-plane/src/ingress/h2c.rs",
-        "node/data-plane/src/ingress/upstream.rs",
-    ];
+    /// The Ingress proxy keeps its own pools of connections.
+    const ALLOWED: [&str; 2] = ["libraries/http", "node/data-plane/src/ingress/http2.rs"];
     let is_checked = |inner: &Path| {
         !inner.to_string_lossy().contains("tests") && !ALLOWED.iter().any(|allowed| inner.starts_with(allowed))
     };

@@ -2,7 +2,7 @@
 #![allow(unsafe_code)] // fork(2), close_range(2), and SO_PEERCRED with a pid that may be 0, have no safe wrappers.
 use rustix::{
     event::{PollFd, PollFlags, poll},
-    process::{DumpableBehavior, Gid, Pid, PidfdFlags, Signal, Uid},
+    process::{DumpableBehavior, Gid, Pid, PidfdFlags, Resource, Signal, Uid},
     thread::{self, CapabilitySet, CapabilitySets},
 };
 use std::{
@@ -49,6 +49,10 @@ pub unsafe fn fork() -> io::Result<Option<Pid>> {
 pub fn confine(parent: Pid) -> io::Result<()> {
     // Without the capability the overlay runs at the usual priority.
     let _ = rustix::process::setpriority_process(None, NICE);
+    // A shell's soft limit of 1,024 descriptors would allow the ingress 200 connections.
+    let mut descriptors = rustix::process::getrlimit(Resource::Nofile);
+    descriptors.current = descriptors.maximum;
+    let _ = rustix::process::setrlimit(Resource::Nofile, descriptors);
     thread::set_no_new_privs(true)?;
     let (user, group) = (Uid::from_raw(WORKER_ID), Gid::from_raw(WORKER_ID));
     thread::set_thread_groups(&[])?;

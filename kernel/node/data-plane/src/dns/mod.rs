@@ -8,6 +8,7 @@ mod forward;
 mod message;
 mod metrics;
 mod resolv;
+mod resolver;
 mod responder;
 mod server;
 #[cfg(test)]
@@ -16,6 +17,7 @@ pub mod zone;
 
 pub use forward::{Forwarding, NameServer, Upstream};
 pub use resolv::ResolvConf;
+pub use resolver::Resolver;
 
 use crate::sockets;
 use forward::Forwarder;
@@ -46,6 +48,7 @@ pub struct DnsConfig {
 /// The DNS server.
 pub struct Dns {
     responder: Arc<Responder>,
+    domain: String,
     tasks: TaskTracker,
 }
 
@@ -56,7 +59,7 @@ impl Dns {
     /// If the domain is invalid.
     pub fn new(config: DnsConfig, tasks: TaskTracker) -> Result<Dns, InvalidDomain> {
         let zone = Zone::new(ZoneSettings {
-            domain: config.domain,
+            domain: config.domain.clone(),
             ranges: config.ranges,
             servers: config.addresses.iter().map(SocketAddr::ip).collect(),
         })?;
@@ -66,7 +69,11 @@ impl Dns {
             forwarder: Arc::new(Forwarder::new(config.upstream, config.addresses, metrics.clone())),
             metrics,
         });
-        Ok(Dns { responder, tasks })
+        Ok(Dns {
+            responder,
+            domain: config.domain,
+            tasks,
+        })
     }
 
     /// Reads the queries of a socket until the handle is dropped. Must be called within a tokio runtime.
@@ -82,6 +89,10 @@ impl Dns {
             let serving = server::serve_tcp(sockets::tcp(socket)?, responder, tasks);
             self.tasks.spawn(supervised(serving))
         }))
+    }
+
+    pub fn resolver(&self) -> Resolver {
+        resolver::of(self.responder.clone(), self.domain.clone())
     }
 
     /// Locks the names for changes.

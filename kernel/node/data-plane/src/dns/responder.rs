@@ -9,7 +9,7 @@ use super::{
 };
 use hickory_proto::{
     op::ResponseCode,
-    rr::{Record, RecordType},
+    rr::{Name, Record, RecordType},
 };
 use parking_lot::RwLock;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Responder {
                 };
             }
         };
-        match self.own(&request) {
+        match self.own(request.name().clone(), request.question()) {
             Ok(reply) => ResponseAction::Send(self.encode(&request, reply)),
             Err(onward) => match self.forwarder.cached(&onward.question) {
                 Some(cached) => ResponseAction::Send(self.encode(&request, onward.with(cached))),
@@ -72,6 +72,18 @@ impl Responder {
         self.encode(&request, reply)
     }
 
+    /// Answers a question of this process. None: no upstream server has answered.
+    pub async fn resolve(&self, question: Question) -> Option<Reply> {
+        match self.own(question.name.clone(), question) {
+            Ok(reply) => Some(reply),
+            Err(onward) => self
+                .forwarder
+                .resolve(onward.question.clone())
+                .await
+                .map(|answer| onward.with(answer)),
+        }
+    }
+
     fn encode(&self, request: &Request, reply: Reply) -> Vec<u8> {
         if !reply.authoritative {
             self.metrics.count(DnsCounter::Forwarded);
@@ -83,11 +95,9 @@ impl Responder {
         bytes
     }
 
-    /// Answers from the zone, and follows aliases within it.
-    fn own(&self, request: &Request) -> Result<Reply, PendingQuery> {
+    /// Answers from the zone, and follows aliases within it. `name` is that of the question, as the client spelled it.
+    fn own(&self, mut name: Name, mut question: Question) -> Result<Reply, PendingQuery> {
         let zone = self.zone.read();
-        let mut question = request.question();
-        let mut name = request.name().clone();
         let mut answers = Vec::new();
         for _ in 0..MAX_ALIASES {
             let mut reply = Reply {

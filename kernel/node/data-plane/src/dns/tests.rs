@@ -321,3 +321,17 @@ fn no_answer_of_others_does_harm() {
     }
     assert!(read > 100, "seed {seed}: few were answers at all");
 }
+
+#[tokio::test]
+async fn the_resolver_follows_aliases_and_tells_unknown_names_from_failures() {
+    let resolve = resolver::of(Arc::new(responder()), "cluster.local".to_owned());
+    for name in [
+        "to-web.prod.svc.cluster.local",
+        "WEB.prod.svc.cluster.local.",
+        "web.prod.svc",
+    ] {
+        assert_eq!(resolve(name).await, Some(vec![[10, 96, 0, 10].into()]), "{name}");
+    }
+    assert_eq!(resolve("none.prod.svc").await, Some(Vec::new()));
+    assert_eq!(resolve("a.prod.svc").await, None);
+}

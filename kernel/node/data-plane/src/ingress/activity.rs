@@ -1,8 +1,7 @@
 //! Idle timeouts: they are counted from the last progress, so that slow transfers can continue.
 use std::{
-    future::Future,
     io,
-    pin::{Pin, pin},
+    pin::Pin,
     sync::Arc,
     sync::atomic::{AtomicU64, Ordering},
     task::{Context, Poll},
@@ -38,6 +37,10 @@ impl ActivityTimer {
         self.last.store(since, Ordering::Relaxed);
     }
 
+    pub fn last(&self) -> Instant {
+        self.start + Duration::from_millis(self.last.load(Ordering::Relaxed))
+    }
+
     /// Raises all limits above this time, so that a connection outlasts the timeout of its request.
     pub fn outlast(&self, time: Duration) {
         self.min_idle_seconds.fetch_max(time.as_secs() + 1, Ordering::Relaxed);
@@ -47,20 +50,11 @@ impl ActivityTimer {
     pub async fn idle_for(&self, limit: Duration) {
         loop {
             let limit = limit.max(Duration::from_secs(self.min_idle_seconds.load(Ordering::Relaxed)));
-            let due = self.start + Duration::from_millis(self.last.load(Ordering::Relaxed)) + limit;
+            let due = self.last() + limit;
             if due <= Instant::now() {
                 return;
             }
             sleep_until(due).await;
-        }
-    }
-
-    /// Returns the output of a future; None if there is no progress for `limit`.
-    pub async fn within<F: Future>(&self, limit: Duration, future: F) -> Option<F::Output> {
-        let future = pin!(future);
-        tokio::select! {
-            output = future => Some(output),
-            () = self.idle_for(limit) => None,
         }
     }
 }
@@ -107,6 +101,10 @@ impl AsyncWrite for TrackedStream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        // send(2) costs less than writev(2), which rustls would use for one record.
+        if let [only] = slices {
+            return self.poll_write(cx, only);
+        }
         let result = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
         self.wrote(result)
     }

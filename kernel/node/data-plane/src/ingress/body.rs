@@ -1,58 +1,65 @@
 //! Bodies of requests and responses: short texts of the proxy, or streams that are passed on without buffering.
-use super::{activity::ActivityTimer, h2c::StreamPermit};
+use super::{activity::ActivityTimer, http1::ResponseBody};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use sampan_wasm::{BoxError, FilterBody};
 use std::{
+    fmt,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
 };
 
 /// The body of a request or a response.
-#[derive(Debug)]
 pub struct Body {
     content: Content,
     /// Records each piece as progress.
     activity: Option<Arc<ActivityTimer>>,
-    _stream: Option<StreamPermit>,
+    held: Option<Box<dyn Send>>,
 }
 
-#[derive(Debug)]
 enum Content {
     Own(Option<Bytes>),
     Passed(Incoming),
+    /// From a backend of HTTP/1.1.
+    Received(ResponseBody),
     /// From a filter, or to one.
     Filtered(FilterBody),
 }
 
 impl Body {
+    fn new(content: Content) -> Self {
+        Body {
+            content,
+            activity: None,
+            held: None,
+        }
+    }
+
     pub fn empty() -> Self {
-        Body::of("")
+        Body::new(Content::Own(None))
     }
 
     pub fn of(text: impl Into<String>) -> Self {
-        let text = text.into();
-        Body {
-            content: Content::Own((!text.is_empty()).then(|| text.into())),
-            activity: None,
-            _stream: None,
-        }
+        Body::whole(text.into().into())
+    }
+
+    pub fn whole(bytes: Bytes) -> Self {
+        Body::new(Content::Own((!bytes.is_empty()).then_some(bytes)))
+    }
+
+    pub fn passed(incoming: Incoming) -> Self {
+        Body::new(Content::Passed(incoming))
+    }
+
+    pub(super) fn received(body: ResponseBody) -> Self {
+        Body::new(Content::Received(body))
     }
 
     /// Creates a body from one that goes to a filter or comes from it.
     pub fn filtered(body: FilterBody) -> Self {
-        Body {
-            content: Content::Filtered(body),
-            activity: None,
-            _stream: None,
-        }
-    }
-
-    /// Keeps a stream of HTTP/2 counted until the body is dropped.
-    pub(super) fn on_stream(self, _stream: Option<StreamPermit>) -> Self {
-        Body { _stream, ..self }
+        Body::new(Content::Filtered(body))
     }
 
     /// Converts the body to the type that filters use.
@@ -60,13 +67,21 @@ impl Body {
         self.boxed_unsync()
     }
 
-    /// Creates a body from a received one. Each piece that is passed on counts as progress.
-    pub fn passed(incoming: Incoming, activity: Option<Arc<ActivityTimer>>) -> Self {
-        Body {
-            content: Content::Passed(incoming),
-            activity,
-            _stream: None,
-        }
+    /// Keeps a permit until the body is dropped.
+    pub(super) fn holding(mut self, permit: impl Send + 'static) -> Self {
+        self.held = Some(Box::new((self.held.take(), permit)));
+        self
+    }
+
+    /// Returns a timer for which each piece that is passed on counts as progress.
+    pub(super) fn track(&mut self) -> Arc<ActivityTimer> {
+        self.activity.get_or_insert_with(ActivityTimer::now).clone()
+    }
+}
+
+impl fmt::Debug for Body {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Body").field(&self.size_hint()).finish()
     }
 }
 
@@ -75,23 +90,23 @@ impl HttpBody for Body {
     type Error = BoxError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        match &mut self.content {
+        let frame = match &mut self.content {
             Content::Own(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Content::Passed(incoming) => {
-                let frame = Pin::new(incoming).poll_frame(cx);
-                if let (Poll::Ready(_), Some(activity)) = (&frame, &self.activity) {
-                    activity.moved();
-                }
-                frame.map_err(BoxError::from)
-            }
+            Content::Passed(incoming) => Pin::new(incoming).poll_frame(cx).map_err(BoxError::from),
+            Content::Received(body) => body.poll_frame(cx).map_err(BoxError::from).map(Result::transpose),
             Content::Filtered(body) => Pin::new(body).poll_frame(cx),
+        };
+        if let (Poll::Ready(_), Some(activity)) = (&frame, &self.activity) {
+            activity.moved();
         }
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
         match &self.content {
             Content::Own(bytes) => bytes.is_none(),
             Content::Passed(incoming) => incoming.is_end_stream(),
+            Content::Received(body) => body.length() == Some(0),
             Content::Filtered(body) => body.is_end_stream(),
         }
     }
@@ -100,6 +115,7 @@ impl HttpBody for Body {
         match &self.content {
             Content::Own(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
             Content::Passed(incoming) => incoming.size_hint(),
+            Content::Received(body) => body.length().map(SizeHint::with_exact).unwrap_or_default(),
             Content::Filtered(body) => body.size_hint(),
         }
     }

@@ -1,99 +1,95 @@
-//! TLS certificates, by the Secrets that contain them. Each handshake uses the current certificate.
+//! Certificates and authorities, by the Secrets and ConfigMaps that contain them. Each handshake uses the current ones.
 //!
 //! Keeps the invariant I3 of `docs/internals/networking.md`.
-use super::proxy::Proxy;
-use rustls::{
-    ServerConfig,
-    server::{Acceptor, ClientHello, ResolvesServerCert},
-    sign::CertifiedKey,
-};
-use sampan_node_plugins::ingress::Secret;
+use rustls::{pki_types::CertificateDer, sign::CertifiedKey};
+use sampan_node_plugins::ingress::{Authority, Reference};
 use sampan_tls::KeyPair;
 use std::{
     collections::HashMap,
-    fmt, io,
-    sync::{Arc, Weak},
-    time::{Duration, Instant},
+    sync::{Arc, LazyLock},
+    time::Duration,
 };
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
+use tokio::{sync::watch, time::timeout};
 
-const SECRET_TIMEOUT: Duration = Duration::from_secs(1);
-const SECRET_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Time for which a handshake waits for a Secret or a ConfigMap, which arrives after the row that names it.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The certificates that the agent has read. None: the Secret has no usable one.
-pub type CertifiedKeys = HashMap<Secret, Option<Arc<CertifiedKey>>>;
+static SYSTEM_AUTHORITIES: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(sampan_tls::machine_authorities);
 
-/// Selects the current certificate for the requested host name.
-struct Resolver {
-    proxy: Weak<Proxy>,
-    /// For names without a certificate. Clients then report an untrusted certificate, not a failed handshake.
-    fallback: Arc<CertifiedKey>,
+/// Identifies the content of some Secrets and ConfigMaps. Each content gets a random number, and several their sum.
+pub type Version = std::num::Wrapping<u64>;
+
+#[derive(Default)]
+pub struct Certificates(watch::Sender<CertificateStore>);
+
+#[derive(Default)]
+pub struct CertificateStore {
+    /// The Secrets that the agent has read. None: it has no usable certificate.
+    keys: HashMap<Reference, (Version, Option<Arc<CertifiedKey>>)>,
+    authorities: HashMap<Authority, (Version, Vec<CertificateDer<'static>>)>,
 }
 
-/// Returns a self-signed certificate that is valid for no real host.
-fn fallback() -> Result<CertifiedKey, Box<dyn std::error::Error>> {
-    let key = rcgen::KeyPair::generate()?;
-    let mut params = rcgen::CertificateParams::new(["ingress.invalid".to_owned()])?;
-    params
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "Sampan ingress fallback certificate");
-    let pair = KeyPair {
-        cert_pem: params.self_signed(&key)?.pem(),
-        key_pem: key.serialize_pem(),
-    };
-    Ok(pair.certified()?)
-}
+impl Certificates {
+    pub fn set_key(&self, secret: Reference, pair: Option<&KeyPair>) {
+        let key = pair.and_then(|pair| pair.certified().ok()).map(Arc::new);
+        self.0
+            .send_modify(|store| drop(store.keys.insert(secret, (rand::random(), key))));
+    }
 
-impl fmt::Debug for Resolver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Resolver")
+    pub fn forget_key(&self, secret: &Reference) {
+        self.0.send_modify(|store| drop(store.keys.remove(secret)));
+    }
+
+    pub fn set_authority(&self, authority: Authority, pem: Option<&str>) {
+        let bundle = pem.map(|pem| sampan_tls::authorities_in(pem.as_bytes()));
+        self.0.send_modify(|store| match bundle {
+            Some(bundle) => drop(store.authorities.insert(authority, (rand::random(), bundle))),
+            None => drop(store.authorities.remove(&authority)),
+        });
+    }
+
+    pub fn current(&self) -> watch::Ref<'_, CertificateStore> {
+        self.0.borrow()
+    }
+
+    pub async fn until(&self, holds: impl FnMut(&CertificateStore) -> bool) {
+        let _ = self.0.subscribe().wait_for(holds).await;
+    }
+
+    /// Like [`Certificates::until`], but gives up soon.
+    pub async fn arrival(&self, holds: impl FnMut(&CertificateStore) -> bool) {
+        let _ = timeout(ARRIVAL_TIMEOUT, self.until(holds)).await;
     }
 }
 
-impl ResolvesServerCert for Resolver {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        // While the Secret is unknown the handshake fails: clients then try another node, and warn of no certificate.
-        let own = key_for(&*self.proxy.upgrade()?, &hello)?;
-        Some(own.unwrap_or_else(|| self.fallback.clone()))
+impl CertificateStore {
+    pub fn knows(&self, secret: &Reference) -> bool {
+        self.keys.contains_key(secret)
     }
-}
 
-/// Returns the entry of [`CertifiedKeys`] for a client's host name. None: the agent has not read its Secret.
-fn key_for(proxy: &Proxy, hello: &ClientHello<'_>) -> Option<Option<Arc<CertifiedKey>>> {
-    let name = hello.server_name().unwrap_or_default().to_ascii_lowercase();
-    let routing = proxy.routing.read().clone();
-    match routing.table.certificate(name.trim_end_matches('.')) {
-        Some(secret) => proxy.keys.read().get(secret).cloned(),
-        None => Some(None),
+    pub fn key(&self, secret: &Reference) -> Option<Arc<CertifiedKey>> {
+        self.keys.get(secret)?.1.clone()
     }
-}
 
-/// Makes a handshake. It waits briefly for a Secret, which arrives after the route that names it.
-pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
-    proxy: &Proxy,
-    config: Arc<ServerConfig>,
-    stream: S,
-) -> io::Result<TlsStream<S>> {
-    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-    let deadline = Instant::now() + SECRET_TIMEOUT;
-    while key_for(proxy, &start.client_hello()).is_none() && Instant::now() < deadline {
-        tokio::time::sleep(SECRET_POLL_INTERVAL).await;
+    pub fn has_any(&self, authorities: &[Authority]) -> bool {
+        authorities
+            .iter()
+            .any(|one| *one == Authority::System || self.authorities.contains_key(one))
     }
-    start.into_stream(config).await
-}
 
-/// Returns the TLS configuration of the listeners.
-pub fn server_config(proxy: &Arc<Proxy>) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let fallback = fallback().map_err(|error| rustls::Error::General(error.to_string()))?;
-    let resolver = Resolver {
-        proxy: Arc::downgrade(proxy),
-        fallback: Arc::new(fallback),
-    };
-    let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
+    /// Returns the certificates of those authorities that are usable.
+    pub fn roots(&self, authorities: &[Authority]) -> Vec<CertificateDer<'static>> {
+        let bundles = authorities.iter().filter_map(|one| match one {
+            Authority::System => Some(&*SYSTEM_AUTHORITIES),
+            _ => Some(&self.authorities.get(one)?.1),
+        });
+        bundles.flatten().cloned().collect()
+    }
+
+    pub fn version(&self, authorities: &[Authority], secret: Option<&Reference>) -> Version {
+        let versions = authorities.iter().filter_map(|one| Some(self.authorities.get(one)?.0));
+        versions
+            .chain(secret.and_then(|secret| Some(self.keys.get(secret)?.0)))
+            .sum()
+    }
 }

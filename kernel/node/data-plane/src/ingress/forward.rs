@@ -2,17 +2,21 @@
 //!
 //! Keeps the invariant I1 of `docs/internals/networking.md`.
 use super::{
+    activity::ActivityTimer,
+    backend_tls,
     body::Body,
-    error_response,
     metrics::IngressCounter,
-    proxy::{Proxy, RequestContext},
+    pool::{BackendPool, Backends},
     routing::RoutingState,
-    upstream::{Upstream, UpstreamError},
+    state::Proxy,
+    upstream::{HandshakeError, Upstream, UpstreamError},
 };
 use crate::held::HeldServices;
 use http::{Request, Response};
-use hyper::body::{Body as _, Incoming};
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use hyper::body::Body as _;
+use sampan_wasm::BoxError;
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep_until};
 
 /// Times that a request is sent again after a backend may have received it. It may be what ends the backends.
 const MAX_REPEATS: usize = 2;
@@ -20,94 +24,162 @@ const MAX_REPEATS: usize = 2;
 /// Interval at which a waiting request checks whether its backend's node has become silent.
 const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns a copy of a request that may be sent twice: its method is idempotent (RFC 9110, 9.2.2), and it has no body.
-fn repeatable(request: &Request<Body>) -> Option<Request<Body>> {
-    (request.method().is_idempotent() && request.body().is_end_stream()).then(|| {
-        let mut copy = Request::new(Body::empty());
-        (*copy.method_mut(), *copy.uri_mut()) = (request.method().clone(), request.uri().clone());
-        *copy.headers_mut() = request.headers().clone();
-        copy
-    })
+/// The options of [`Proxy::forward`].
+#[derive(Clone, Copy, Debug)]
+pub struct Forwarding {
+    /// Limit of the wait for a response, counted from the last piece of the request.
+    pub timeout: Option<Duration>,
+    /// The backend that comes first, if it is healthy.
+    pub preferred: Option<SocketAddr>,
+    /// A request that a backend may have received is sent again, where that is safe.
+    pub repeats: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ForwardError {
+    #[error("the Service of this path has no ready endpoint")]
+    NoBackend,
+    #[error("the name of this path's backend has no address")]
+    Unresolved,
+    #[error(
+        "the name of this path's backend has an address that the proxy may not connect to, such as a loopback or link-local one"
+    )]
+    Forbidden,
+    #[error("no endpoint of this path's Service accepts connections")]
+    Unreached,
+    #[error("the TLS handshake with the backend failed")]
+    Handshake,
+    #[error("the backend closed the connection before it responded")]
+    Broken,
+    #[error("the backend did not answer in time")]
+    Late,
 }
 
 impl Proxy {
-    /// Tries the backends of a pool one after the other, until one answers.
+    /// Tries the backends of a pool one after the other, and returns the first response with its backend's address. The
+    /// request's URI has only a path and a query.
     pub async fn forward(
         &self,
         routing: &RoutingState,
-        pool: usize,
+        pool: &str,
         mut request: Request<Body>,
-        context: &RequestContext,
-    ) -> Result<Response<Incoming>, Response<Body>> {
-        let name = routing.table.pools().get(&pool).map_or("", |pool| &pool.name);
-        let mut backends = VecDeque::from(match self.held.as_ref().filter(|held| held.holds(name)) {
-            // Boxed, since few requests wait.
-            Some(held) => Box::pin(self.woken_backends(held, name)).await,
-            None => routing.backends(pool),
-        });
-        if backends.is_empty() {
-            self.metrics.count(IngressCounter::NoBackend);
-            return Err(error_response::no_backend());
-        }
-        let mut repeats = 0;
+        how: &Forwarding,
+    ) -> Result<(Response<Body>, SocketAddr), ForwardError> {
+        let backends = self.backends(routing, pool).await?;
+        let mut backends = backends.in_order(&routing.avoided, how.preferred);
+        let upload = (!request.body().is_end_stream()).then(|| request.body_mut().track());
+        // RFC 9110, 9.2.2.
+        let is_repeatable = how.repeats && request.method().is_idempotent() && upload.is_none();
+        let (mut repeats, mut failure) = (0, ForwardError::Unreached);
         while let Some(backend) = backends.pop_front() {
-            let copy = (repeats < MAX_REPEATS).then(|| repeatable(&request)).flatten();
-            context.address(&mut request, backend.protocol, backend.address);
-            // A backend that has closed one unused connection has probably closed the others.
-            let answered = backend.send(request, &self.timeouts, repeats == 0);
+            let may_repeat = is_repeatable && repeats < MAX_REPEATS;
             let result = tokio::select! {
                 biased;
-                result = context.activity.within(context.timeout, answered) => result,
-                () = self.superseded(&backend, &backends), if copy.is_some() => Some(Err(UpstreamError::Silent)),
+                // A backend that has closed one unused connection has probably closed the others.
+                result = backend.send(self, &mut request, repeats == 0) => result,
+                error = self.given_up(backend, may_repeat.then_some(&backends), how, upload.as_deref()) => Err(error),
             };
-            let Some(result) = result else {
-                self.metrics.count(IngressCounter::Late);
-                tracing::debug!(pool = name, backend = %backend.address, "a backend did not answer in time");
-                return Err(error_response::late());
-            };
-            request = match result {
-                Ok(response) => return Ok(response),
-                Err(UpstreamError::Unsent(unsent, why)) => {
-                    self.metrics.count(IngressCounter::Unreached);
-                    tracing::debug!(pool = name, backend = %backend.address, why, "cannot connect to a backend");
-                    *unsent
+            match result {
+                Ok(response) => return Ok((response, backend.address)),
+                Err(UpstreamError::Late) => {
+                    self.metrics.count(IngressCounter::Late);
+                    tracing::debug!(pool, backend = %backend.address, "a backend did not answer in time");
+                    return Err(ForwardError::Late);
+                }
+                Err(UpstreamError::Unsent(error)) => {
+                    self.count_unreached(pool, backend, &error);
+                    if error.is::<HandshakeError>() {
+                        failure = ForwardError::Handshake;
+                    }
                 }
                 Err(error) => {
                     self.metrics.count(IngressCounter::Broken);
-                    tracing::debug!(pool = name, backend = %backend.address, %error, "a backend did not answer");
-                    let has_answered = matches!(error, UpstreamError::Sent(error) if error.is_parse());
+                    tracing::debug!(pool, backend = %backend.address, %error, "a backend did not answer");
+                    if !may_repeat || matches!(error, UpstreamError::Invalid(_)) {
+                        return Err(ForwardError::Broken);
+                    }
                     backends.push_back(backend);
                     repeats += 1;
-                    copy.filter(|_| !has_answered).ok_or_else(error_response::broken)?
                 }
-            };
+            }
             if !backends.is_empty() {
                 self.metrics.count(IngressCounter::Retried);
             }
         }
-        Err(error_response::unreached())
+        Err(failure)
     }
 
-    /// Returns once another backend is more likely to answer.
-    async fn superseded(&self, backend: &Upstream, others: &VecDeque<Arc<Upstream>>) {
+    pub fn count_unreached(&self, pool: &str, backend: &Upstream, error: &BoxError) {
+        self.metrics.count(IngressCounter::Unreached);
+        tracing::debug!(pool, backend = %backend.address, %error, "cannot connect to a backend");
+    }
+
+    /// Returns once a backend's time is up, or one of `others` is more likely to answer.
+    async fn given_up(
+        &self,
+        backend: &Upstream,
+        others: Option<&VecDeque<&Upstream>>,
+        how: &Forwarding,
+        upload: Option<&ActivityTimer>,
+    ) -> UpstreamError {
+        let started = Instant::now();
+        let mut now = started;
         loop {
-            tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
+            let silence = now - upload.map_or(started, |upload| upload.last().max(started));
+            let left = how.timeout.unwrap_or(Duration::MAX).saturating_sub(silence);
+            if left.is_zero() {
+                return UpstreamError::Late;
+            }
+            sleep_until(now + left.min(SILENCE_CHECK_INTERVAL)).await;
             let avoided = self.routing.read().avoided.clone();
             let own = avoided.of(backend.address.ip());
-            if others.iter().any(|other| avoided.of(other.address.ip()) < own) {
-                return;
+            if others
+                .into_iter()
+                .flatten()
+                .any(|other| avoided.of(other.address.ip()) < own)
+            {
+                return UpstreamError::Sent("its node has become silent".into());
             }
+            now = Instant::now();
         }
     }
 
-    /// Waits for the first pod of a pool's Service, and returns the backends that the pool has then.
-    async fn woken_backends(&self, held: &Arc<HeldServices>, pool: &str) -> Vec<Arc<Upstream>> {
-        let backends = || {
-            let routing = self.routing.read().clone();
-            let number = routing.table.number_of(pool);
-            number.map(|number| routing.backends(number)).unwrap_or_default()
+    /// Returns the backends of a pool, at least one. It wakes the pool's Service, and resolves its name.
+    pub async fn backends(&self, routing: &RoutingState, name: &str) -> Result<Arc<Backends>, ForwardError> {
+        let woken;
+        let pool = match self.held.as_ref().filter(|held| held.holds(name)) {
+            // Boxed, since few requests wait.
+            Some(held) => {
+                woken = Box::pin(self.woken(held, name)).await;
+                woken.as_ref()
+            }
+            None => routing.pools.get(name),
         };
-        held.wait(pool, || Some(backends().first()?.address)).await;
-        backends()
+        if let Some(pool) = pool.filter(|pool| pool.dns.is_some() || pool.tls.is_some()) {
+            Box::pin(self.prepare(pool)).await;
+        }
+        let error = match pool.map(|pool| (pool.backends(), &pool.dns)) {
+            Some((backends, _)) if !backends.is_empty() => return Ok(backends),
+            Some((backends, _)) if backends.has_forbidden => ForwardError::Forbidden,
+            Some((_, Some(_))) => ForwardError::Unresolved,
+            _ => ForwardError::NoBackend,
+        };
+        self.metrics.count(IngressCounter::NoBackend);
+        Err(error)
+    }
+
+    async fn prepare(&self, pool: &BackendPool) {
+        pool.resolve(self).await;
+        if let Some(tls) = &pool.tls {
+            self.certificates
+                .arrival(|store| backend_tls::is_complete(tls, store))
+                .await;
+        }
+    }
+
+    /// Waits for the first pod of a pool's Service, and returns the pool as it is then.
+    async fn woken(&self, held: &Arc<HeldServices>, pool: &str) -> Option<Arc<BackendPool>> {
+        held.wait(pool, || self.routing.read().addresses(pool).next()).await;
+        self.routing.read().pools.get(pool).cloned()
     }
 }

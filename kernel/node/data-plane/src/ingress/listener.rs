@@ -1,142 +1,160 @@
-//! Listeners, and the connections that they accept.
+//! Accepts connections, and finds out by their listener and their first bytes how to serve them.
 //!
 //! Keeps the invariant I5 of `docs/internals/networking.md`.
 use super::{
-    activity::{ActivityTimer, TrackedStream},
-    certificates,
+    activity::TrackedStream,
+    certificates::Version,
+    client::ClientInfo,
+    handshake::{self, Handshaker},
     metrics::IngressCounter,
-    proxy::{ClientInfo, Proxy},
+    routing::RoutingState,
+    server::HttpConnection,
+    state::Proxy,
+    tunnel::StreamConnection,
 };
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustls::ServerConfig;
-use sampan_http::{listen::accept, server};
-use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use crate::tables::ListenerSocket;
+use sampan_http::{Connection, listen::accept, server::has_http2_preface};
+use sampan_node_plugins::ingress::{ListenerProtocol, Termination, TlsMode};
+use sampan_wasm::BoxError;
+use std::sync::Arc;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    time::{sleep, timeout},
+    time::timeout,
 };
+use tokio_rustls::StartHandshake;
 use tokio_util::sync::CancellationToken;
 
-/// Time in which an idle connection may close properly.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The TLS of a host that has no entry.
+static DEFAULT_TLS: TlsMode = TlsMode::Https(Termination {
+    certificates: Vec::new(),
+    clients: None,
+});
 
-/// Read buffer of a connection, in bytes.
-const READ_BUFFER: usize = 64 << 10;
-
-/// Maximum number of concurrent requests of an HTTP/2 connection.
-const MAX_CONCURRENT_STREAMS: u32 = 128;
-
-/// Accepts connections for as long as the future is polled. After `closing` they take no new
-/// requests.
-pub async fn listen(
+pub struct Listener {
     proxy: Arc<Proxy>,
-    listener: TcpListener,
-    tls: Option<Arc<ServerConfig>>,
-    closing: CancellationToken,
-) {
-    loop {
-        // Above the limit, connections wait in the system's queue.
-        let (place, (stream, from)) = (proxy.places.clone().acquire_owned().await, accept(&listener).await);
-        proxy.metrics.count(IngressCounter::Connections);
-        let (own, tls, closing) = (proxy.clone(), tls.clone(), closing.clone());
-        proxy.tasks.spawn(async move {
-            tokio::select! {
-                () = own.stopping.cancelled() => {}
-                () = connection(own.clone(), stream, from, tls, closing) => {}
-            }
-            drop(place);
-        });
-    }
+    socket: Arc<ListenerSocket>,
+    tls: Option<Handshaker>,
 }
 
-async fn connection(
-    proxy: Arc<Proxy>,
-    stream: TcpStream,
-    from: SocketAddr,
-    tls: Option<Arc<ServerConfig>>,
-    closing: CancellationToken,
-) {
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "a client closed its connection immediately");
-        return;
+#[derive(Debug, thiserror::Error)]
+#[error("no route takes the connection")]
+struct NoRoute;
+
+enum Opened {
+    Http(HttpConnection),
+    Stream(StreamConnection),
+}
+
+impl Listener {
+    pub fn new(proxy: Arc<Proxy>, socket: Arc<ListenerSocket>) -> Result<Arc<Self>, BoxError> {
+        let is_tls = socket.protocol == ListenerProtocol::Tls;
+        let tls = is_tls
+            .then(|| Handshaker::new(socket.listener.is_empty()))
+            .transpose()?;
+        Ok(Arc::new(Listener { proxy, socket, tls }))
     }
-    let client = ClientInfo {
-        address: from.ip(),
-        https: tls.is_some(),
-        activity: ActivityTimer::now(),
-    };
-    let Some(tls) = tls else {
-        let is_h2 = tokio::select! {
+
+    /// Accepts connections for as long as the future is polled. After `closing` they take no new requests.
+    pub async fn run(self: Arc<Self>, listener: TcpListener, closing: CancellationToken) {
+        loop {
+            let (stream, from) = accept(&listener).await;
+            self.proxy.metrics.count(IngressCounter::Connections);
+            let client = ClientInfo::new(&self.proxy, from.ip(), self.socket.clone(), closing.child_token());
+            self.proxy.tasks.spawn(self.clone().serve(stream, client));
+        }
+    }
+
+    async fn serve(self: Arc<Self>, stream: TcpStream, mut client: ClientInfo) {
+        let (closing, aborted) = (client.closing.clone(), client.slot.holder.aborted.clone());
+        let opened = tokio::select! {
             () = closing.cancelled() => return,
-            is_h2 = timeout(proxy.timeouts.header, server::has_http2_preface(&stream)) => is_h2,
+            () = aborted.cancelled() => return,
+            opened = timeout(self.proxy.timeouts.header, Box::pin(self.open(stream, &mut client))) => opened,
         };
-        let Ok(is_h2) = is_h2 else {
-            return proxy.metrics.count(IngressCounter::Malformed);
+        let connection = match opened.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(Opened::Http(connection)) => connection,
+            Ok(Opened::Stream(connection)) => return connection.spawn(&self.proxy, Arc::new(client)),
+            Err(error) => {
+                self.proxy.metrics.count(match self.tls {
+                    _ if error.is::<NoRoute>() => IngressCounter::NoRoute,
+                    Some(_) => IngressCounter::Handshakes,
+                    None => IngressCounter::Malformed,
+                });
+                return tracing::debug!(%error, from = %client.address, "a connection failed at its start");
+            }
         };
-        let stream = TrackedStream::new(stream, client.activity.clone());
-        return serve(proxy, stream, client, closing, is_h2).await;
-    };
-    let stream = TrackedStream::new(stream, client.activity.clone());
-    let accepted = tokio::select! {
-        () = closing.cancelled() => return,
-        accepted = timeout(proxy.timeouts.header, certificates::handshake(&proxy, tls, stream)) => accepted,
-    };
-    match accepted {
-        Ok(Ok(stream)) => {
-            let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-            serve(proxy, stream, client, closing, is_h2).await;
-        }
-        Ok(Err(error)) => {
-            proxy.metrics.count(IngressCounter::Handshakes);
-            tracing::debug!(%error, %from, "a handshake failed");
-        }
-        Err(_) => proxy.metrics.count(IngressCounter::Handshakes),
+        connection.serve(&self.proxy, &Arc::new(client)).await;
     }
-}
 
-/// Serves a connection until it ends. After `closing`, or when the connection is idle, current requests are completed as long as
-/// they progress, and no new ones accepted.
-async fn serve<I>(proxy: Arc<Proxy>, stream: I, client: ClientInfo, closing: CancellationToken, is_h2: bool)
-where
-    I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (activity, limits) = (client.activity.clone(), proxy.limits);
-    let own = proxy.clone();
-    let service = service_fn(move |request| {
-        let (proxy, client) = (own.clone(), client.clone());
-        async move { Ok::<_, Infallible>(proxy.answer(request, client).await) }
-    });
-    let closing = async {
-        tokio::select! {
-            () = closing.cancelled() => {}
-            () = activity.idle_for(proxy.timeouts.idle) => {}
+    async fn open(&self, stream: TcpStream, client: &mut ClientInfo) -> Result<Opened, BoxError> {
+        stream.set_nodelay(true)?;
+        let is_http = self.socket.protocol == ListenerProtocol::Http;
+        let is_h2 = is_http && has_http2_preface(&stream).await;
+        let stream = TrackedStream::new(stream, client.activity.clone());
+        if let Some(tls) = &self.tls {
+            return self.open_tls(tls, stream, client).await;
         }
-    };
-    let deadline = async {
-        activity.idle_for(proxy.timeouts.idle).await;
-        sleep(CLOSE_TIMEOUT).await;
-    };
-    let stream = TokioIo::new(stream);
-    let result = if is_h2 {
-        let max_head = u32::try_from(limits.head).unwrap_or(u32::MAX);
-        let settings = server::http2(TokioExecutor::new(), MAX_CONCURRENT_STREAMS, max_head);
-        let connection = pin!(settings.serve_connection(stream, service));
-        server::drain_after(connection, |one| one.graceful_shutdown(), closing, deadline).await
-    } else {
-        let mut settings = server::http1(proxy.timeouts.header);
-        settings
-            .max_header_size(limits.head)
-            .max_headers(limits.headers)
-            .max_buf_size(READ_BUFFER.max(limits.head));
-        let connection = pin!(settings.serve_connection(stream, service).with_upgrades());
-        server::drain_after(connection, |one| one.graceful_shutdown(), closing, deadline).await
-    };
-    if let Err(error) = result {
-        if error.is_parse() || error.is_timeout() {
-            proxy.metrics.count(IngressCounter::Malformed);
-        }
-        tracing::debug!(%error, "a connection ended early");
+        let (stream, authorities): (Connection, _) = (Box::new(stream), Version::default());
+        Ok(if is_http {
+            Opened::Http(HttpConnection {
+                stream,
+                is_h2,
+                authorities,
+            })
+        } else {
+            let pool = self.pool(&self.proxy.routing.read(), client)?;
+            Opened::Stream(StreamConnection {
+                stream,
+                pool,
+                hello: None,
+            })
+        })
+    }
+
+    async fn open_tls(
+        &self,
+        tls: &Handshaker,
+        mut stream: TrackedStream,
+        client: &mut ClientInfo,
+    ) -> Result<Opened, BoxError> {
+        let (hello, bytes) = handshake::read_hello(&mut stream).await?;
+        client.server_name = hello
+            .client_hello()
+            .server_name()
+            .map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+        let name = client.server_name.as_deref().unwrap_or_default();
+        let routing = self.proxy.routing.read().clone();
+        let host = routing.table.host(&self.socket.listener, name);
+        let mode = host.and_then(|host| host.tls.as_ref()).unwrap_or(&DEFAULT_TLS);
+        let (TlsMode::Https(termination) | TlsMode::Terminate(termination)) = mode else {
+            let (stream, pool, hello) = (Box::new(stream), self.pool(&routing, client)?, Some(bytes));
+            return Ok(Opened::Stream(StreamConnection { stream, pool, hello }));
+        };
+        client.https = matches!(mode, TlsMode::Https(_));
+        let pool = (!client.https).then(|| self.pool(&routing, client)).transpose()?;
+        let start = StartHandshake::from_parts(hello, stream);
+        let (stream, authorities) = tls
+            .terminate(start, termination, &self.proxy.certificates, client)
+            .await?;
+        let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        let stream: Connection = Box::new(stream);
+        Ok(match pool {
+            Some(pool) => Opened::Stream(StreamConnection {
+                stream,
+                pool,
+                hello: None,
+            }),
+            None => Opened::Http(HttpConnection {
+                stream,
+                is_h2,
+                authorities,
+            }),
+        })
+    }
+
+    fn pool(&self, routing: &RoutingState, client: &ClientInfo) -> Result<String, NoRoute> {
+        let name = client.server_name.as_deref().unwrap_or_default();
+        let pool = routing.stream_pool(&self.socket, name, client.address);
+        pool.map(str::to_owned).ok_or(NoRoute)
     }
 }

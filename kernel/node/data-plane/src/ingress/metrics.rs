@@ -51,11 +51,13 @@ pub enum IngressCounter {
     Handshakes,
     /// Connections that ended because of an invalid or incomplete request.
     Malformed,
+    /// Connections and sessions that were closed for a new one.
+    Evicted,
 }
 
 /// In the order of [`IngressCounter`].
 #[rustfmt::skip]
-const SERIES: [Series; 17] = [
+const SERIES: [Series; 18] = [
     ("sampan_ingress_requests_total", &[("class", "1xx")], "Responses, by the class of their status."),
     ("sampan_ingress_requests_total", &[("class", "2xx")], "Responses, by the class of their status."),
     ("sampan_ingress_requests_total", &[("class", "3xx")], "Responses, by the class of their status."),
@@ -73,6 +75,7 @@ const SERIES: [Series; 17] = [
     ("sampan_ingress_connections_total", &[], "Connections of clients."),
     ("sampan_ingress_handshake_failures_total", &[], "TLS handshakes that failed."),
     ("sampan_ingress_malformed_total", &[], "Connections whose request could not be parsed."),
+    ("sampan_ingress_evictions_total", &[], "Connections and UDP sessions that were closed at their limit."),
 ];
 
 impl IngressMetrics {

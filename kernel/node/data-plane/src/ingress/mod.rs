@@ -1,52 +1,64 @@
-//! The ingress: an HTTP proxy for requests from outside to the pods that Ingresses name.
+//! The ingress: a proxy for traffic from outside to the backends that Ingresses and the routes of Gateways name.
 //!
 //! A plugin decides about the routes: it fills a routing table (`wit/ingress`), the agent checks it, and [`Table`] converts it
 //! for fast matching. Changes of routes and certificates take effect between two requests, without interrupting connections
 //! or current requests.
 //!
-//! `listener` accepts connections, `request_target` determines the host of a request, `table` finds its route, `headers`
-//! rewrites headers, `proxy` combines all this, `forward` tries the backends, `upstream` has the connections to one, `tunnel`
-//! the upgraded ones, and `certificates` the TLS certificates.
+//! `listener` accepts connections within the limit of `slots`, and `handshake` makes their TLS. `server` reads their requests,
+//! `table` finds the route of each, and `proxy` carries it out. `forward` tries the backends of a `pool`, and `upstream` has the
+//! connections to one. `tunnel` and `udp` pass on all that is not HTTP.
 mod activity;
+mod backend_tls;
 mod body;
 mod certificates;
+mod client;
 mod error_response;
 mod filter;
 pub mod filter_runtime;
 mod forward;
-mod h2c;
+mod handshake;
 mod headers;
-mod host;
+mod access_log;
+mod mirror;
+mod observed_body;
+mod retry;
+mod route;
+mod route_metrics;
+mod http1;
+mod http2;
 mod listener;
 mod metrics;
+mod pool;
 mod proxy;
 mod request_target;
 mod routing;
+mod server;
+mod slots;
+mod state;
 mod table;
 mod tunnel;
+mod udp;
 mod upstream;
 
 pub use body::Body;
 pub use error_response::failed_filter;
 pub use filter::{Filters, NoFilters, Onward};
-pub use host::{Access, ClosedPrefix, DefaultBackend, Exception, Host, RouteOptions};
-pub use table::{RouteMatch, Table, TableChange};
+pub use table::{Lookup, Table, TableChange};
 
-use crate::{AvoidedAddresses, held::HeldServices, sockets};
+use crate::{AvoidedAddresses, dns::Resolver, held::HeldServices, sockets, tables::ListenerSocket};
 use ipnet::IpNet;
-use metrics::IngressMetrics;
-use parking_lot::RwLock;
-use proxy::Proxy;
+use listener::Listener;
+use routing::RoutingState;
+use rustix::process::{Resource, getrlimit};
 use sampan_metrics::Exposition;
-use sampan_node_plugins::ingress::Secret;
+use sampan_node_plugins::ingress::{Authority, ListenerProtocol, Reference, may_be_backend};
 use sampan_supervision::{spawn_loop, supervised};
 use sampan_tls::KeyPair;
-use std::{io, os::fd::OwnedFd, sync::Arc, time::Duration};
-use tokio::{sync::Semaphore, time::timeout};
-use tokio_util::{
-    sync::{CancellationToken, DropGuard},
-    task::{AbortOnDropHandle, TaskTracker},
-};
+use state::Proxy;
+use std::{io, net::IpAddr, os::fd::OwnedFd, sync::Arc, time::Duration};
+use tokio::time::timeout;
+use tokio_util::{sync::DropGuard, task::AbortOnDropHandle};
+use udp::UdpListener;
 
 /// Interval at which unused connections to backends are closed.
 const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,7 +70,10 @@ pub struct IngressTimeouts {
     pub header: Duration,
     /// Time without progress on a connection, upgraded or not.
     pub idle: Duration,
-    /// Connecting to a backend.
+    /// The same for the connections of TCP and TLS routes, and for the sessions of UDP routes.
+    pub tcp_idle: Duration,
+    pub udp_idle: Duration,
+    /// Connecting to a backend, with its handshake.
     pub connect: Duration,
     /// A backend's response, counted from the last piece of the request.
     pub answer: Duration,
@@ -71,6 +86,8 @@ impl Default for IngressTimeouts {
         IngressTimeouts {
             header: Duration::from_secs(20),
             idle: Duration::from_secs(180),
+            tcp_idle: Duration::from_secs(60 * 60),
+            udp_idle: Duration::from_secs(60),
             connect: Duration::from_secs(3),
             answer: Duration::from_secs(60),
             drain: Duration::from_secs(10),
@@ -87,14 +104,19 @@ pub struct IngressLimits {
     pub headers: usize,
     /// Number of connections.
     pub connections: usize,
+    /// Number of UDP sessions.
+    pub sessions: usize,
 }
 
 impl Default for IngressLimits {
     fn default() -> Self {
+        // Connections to backends need descriptors, too. Without a free one no connection would be accepted.
+        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         IngressLimits {
             head: 16 << 10,
             headers: 100,
-            connections: 10_000,
+            connections: (descriptors / 5).min(10_000) as usize,
+            sessions: (descriptors / 10).min(4096) as usize,
         }
     }
 }
@@ -110,6 +132,10 @@ pub struct IngressConfig {
     pub filters: Arc<dyn Filters>,
     /// The Services whose requests wait for a first pod.
     pub held: Option<Arc<HeldServices>>,
+    /// Resolves the names of backends.
+    pub resolver: Resolver,
+    /// Checks each resolved address. The agent checks those in the tables.
+    pub may_be_backend: fn(IpAddr) -> bool,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
 }
@@ -122,6 +148,8 @@ impl Default for IngressConfig {
             limits: IngressLimits::default(),
             filters: Arc::new(NoFilters),
             held: None,
+            resolver: Arc::new(|_| Box::pin(async { None })),
+            may_be_backend,
             trusted_proxies: Vec::new(),
         }
     }
@@ -150,77 +178,77 @@ impl IngressListener {
 impl Ingress {
     /// Starts the ingress without routes and listeners.
     pub fn start(config: IngressConfig) -> Ingress {
-        let proxy = Arc::new(Proxy {
-            routing: RwLock::default(),
-            keys: RwLock::default(),
-            metrics: IngressMetrics::default(),
-            timeouts: config.timeouts,
-            limits: config.limits,
-            places: Arc::new(Semaphore::new(config.limits.connections)),
-            filters: config.filters,
-            held: config.held,
-            trusted_proxies: config.trusted_proxies,
-            https_port: config.https_port,
-            tasks: TaskTracker::new(),
-            tunnels: TaskTracker::new(),
-            closing: CancellationToken::new(),
-            stopping: CancellationToken::new(),
-        });
-        // A closed tracker still takes tasks, and can be waited for whenever it has none.
-        proxy.tasks.close();
-        proxy.tunnels.close();
+        let proxy = Arc::new(Proxy::new(config));
         Ingress { proxy, sweeper: None }
     }
 
-    /// Serves the connections of a listener. Must be called within a tokio runtime.
+    /// Serves a socket of a listener. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// If the runtime cannot watch the socket, or TLS cannot be set up.
-    pub fn listen(&mut self, socket: &OwnedFd, is_https: bool) -> io::Result<IngressListener> {
-        let proxy = &self.proxy;
-        let tls = is_https.then(|| certificates::server_config(proxy)).transpose();
-        let (tls, closing) = (tls.map_err(io::Error::other)?, proxy.closing.child_token());
-        let listening = listener::listen(proxy.clone(), sockets::tcp(socket)?, tls, closing.clone());
+    pub fn listen(&mut self, socket: &OwnedFd, row: &ListenerSocket) -> io::Result<IngressListener> {
+        let (proxy, row, closing) = (&self.proxy, Arc::new(row.clone()), self.proxy.closing.child_token());
+        let accepting = if row.protocol == ListenerProtocol::Udp {
+            let listener = UdpListener {
+                proxy: proxy.clone(),
+                row,
+                socket: sockets::udp(socket)?,
+                closing: closing.clone(),
+            };
+            proxy.tasks.spawn(supervised(listener.run()))
+        } else {
+            let listener = Listener::new(proxy.clone(), row).map_err(io::Error::other)?;
+            proxy
+                .tasks
+                .spawn(supervised(listener.run(sockets::tcp(socket)?, closing.clone())))
+        };
         self.sweeper
             .get_or_insert_with(|| AbortOnDropHandle::new(spawn_loop(sweep(proxy.clone()))));
         Ok(IngressListener {
-            _accepting: AbortOnDropHandle::new(proxy.tasks.spawn(supervised(listening))),
+            _accepting: AbortOnDropHandle::new(accepting),
             closing: closing.drop_guard(),
         })
     }
 
     /// Changes the table for new requests. Current requests are completed with the previous one.
     pub fn change(&mut self, changes: impl IntoIterator<Item = TableChange>) {
-        let before = self.proxy.routing.read().clone();
-        let mut table = Table::clone(&before.table);
-        let pools = table.change(changes);
-        let next = Arc::new(before.with_changes(Arc::new(table), &pools));
-        *self.proxy.routing.write() = next;
+        self.update(|next| changes.into_iter().for_each(|change| next.change(change)));
     }
 
     /// Sets the addresses of the backends that are tried last.
     pub fn set_avoided(&mut self, avoided: AvoidedAddresses) {
+        self.update(|next| next.avoided = Arc::new(avoided));
+    }
+
+    fn update(&mut self, change: impl FnOnce(&mut RoutingState)) {
         let before = self.proxy.routing.read().clone();
-        let mut next = before.with_changes(before.table.clone(), &[]);
-        next.avoided = Arc::new(avoided);
+        let mut next = RoutingState::clone(&before);
+        change(&mut next);
         *self.proxy.routing.write() = Arc::new(next);
     }
 
-    /// Sets the certificate of a Secret for new handshakes. Without a usable one its hosts get a self-signed certificate.
-    pub fn set_certificate(&self, secret: Secret, pair: Option<&KeyPair>) {
-        let key = pair.and_then(|pair| pair.certified().ok()).map(Arc::new);
-        self.proxy.keys.write().insert(secret, key);
+    /// Sets the certificate of a Secret for new handshakes. Without a usable one the hosts of Ingresses get a self-signed one.
+    pub fn set_certificate(&self, secret: Reference, pair: Option<&KeyPair>) {
+        self.proxy.certificates.set_key(secret, pair);
     }
 
     /// Makes a Secret unknown, so that the handshakes of its hosts fail.
-    pub fn forget_certificate(&self, secret: &Secret) {
-        self.proxy.keys.write().remove(secret);
+    pub fn forget_certificate(&self, secret: &Reference) {
+        self.proxy.certificates.forget_key(secret);
+    }
+
+    /// Sets or removes the certificates of an authority. Connections that were validated with it take no new requests.
+    pub fn set_authority(&self, authority: Authority, pem: Option<&str>) {
+        self.proxy.certificates.set_authority(authority, pem);
     }
 
     /// Adds all counters since the start, once the ingress has listened.
     pub fn add_metrics(&self, exposition: &mut Exposition) {
         if self.sweeper.is_some() {
             self.proxy.metrics.add_to(exposition);
+self.proxy.access_log.add_metrics(exposition);
+let routing = self.proxy.routing.read().clone();
+routing.table.add_metrics(exposition);
         }
     }
 
@@ -229,7 +257,7 @@ impl Ingress {
         self.proxy.closing.cancel();
     }
 
-    /// Returns once there is neither a listener nor a connection, or after a timeout. Upgraded connections do not count, since
+    /// Returns once there is neither a listener nor a connection, or after a timeout. Tunnels do not count, since
     /// they may stay open forever.
     pub fn drained(&self) -> impl Future<Output = ()> + use<> {
         let proxy = self.proxy.clone();
@@ -259,6 +287,8 @@ async fn sweep(proxy: Arc<Proxy>) {
     loop {
         tokio::time::sleep(IDLE_SWEEP_INTERVAL).await;
         let routing = proxy.routing.read().clone();
-        routing.sweep();
+        for pool in routing.pools.values() {
+            pool.backends().all().for_each(|backend| backend.sweep());
+        }
     }
 }

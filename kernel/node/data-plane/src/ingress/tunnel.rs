@@ -1,29 +1,81 @@
-//! Upgraded connections: bytes are copied in both directions until one side ends, nothing is sent for too long, or the
-//! node stops.
-use super::{activity::ActivityTimer, metrics::IngressCounter, proxy::Proxy};
+//! Connections whose bytes are copied in both directions: those of TCP and TLS routes, and upgraded ones. They last until
+//! both sides have ended, nothing is sent for too long, or the node stops.
+use super::{
+    body::Body, client::ClientInfo, forward::ForwardError, http1::Upgraded, metrics::IngressCounter, state::Proxy,
+};
+use http::Response;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use std::sync::Arc;
-use tokio::io::copy_bidirectional;
+use sampan_http::Connection;
+use sampan_wasm::BoxError;
+use std::{sync::Arc, time::Duration};
+use tokio::io::{AsyncWriteExt, copy_bidirectional};
 
-/// Joins both sides, once the HTTP connections have released them.
-pub fn spawn(proxy: &Arc<Proxy>, client: OnUpgrade, backend: OnUpgrade, activity: Arc<ActivityTimer>) {
+/// A client's connection for a TCP or TLS route.
+pub struct StreamConnection {
+    pub stream: Connection,
+    pub pool: String,
+    /// The bytes that were read of a connection which stays encrypted.
+    pub hello: Option<Vec<u8>>,
+}
+
+impl StreamConnection {
+    pub fn spawn(self, proxy: &Arc<Proxy>, client: Arc<ClientInfo>) {
+        let own = proxy.clone();
+        run(proxy, client, proxy.timeouts.tcp_idle, async move {
+            let backend = connect(&own, &self.pool, self.hello.is_some()).await;
+            let backend = backend.map_err(|error| format!("{}: {error}", self.pool))?;
+            join(self.stream, &self.hello.unwrap_or_default(), backend).await
+        });
+    }
+}
+
+/// Connects to the first backend of a pool that accepts.
+async fn connect(proxy: &Proxy, pool: &str, is_encrypted: bool) -> Result<Connection, ForwardError> {
+    let routing = proxy.routing.read().clone();
+    let backends = proxy.backends(&routing, pool).await?;
+    for backend in backends.in_order(&routing.avoided, None) {
+        let tls = backend.tls.as_deref().filter(|_| !is_encrypted);
+        match backend.connect(proxy, tls, &[]).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => proxy.count_unreached(pool, backend, &error),
+        }
+    }
+    Err(ForwardError::Unreached)
+}
+
+/// Joins both sides of an upgrade, once the client has the response.
+pub fn spawn(proxy: &Proxy, ours: OnUpgrade, response: &mut Response<Body>, client: Arc<ClientInfo>) {
     proxy.metrics.count(IngressCounter::Upgraded);
-    let (stopping, idle) = (proxy.stopping.clone(), proxy.timeouts.idle);
+    let theirs = response.extensions_mut().remove().and_then(Upgraded::take);
+    run(proxy, client, proxy.timeouts.idle, async move {
+        let ours = Box::new(TokioIo::new(ours.await?));
+        let (theirs, read) = theirs.ok_or("the backend's connection cannot be upgraded")?;
+        join(theirs, &read, ours).await
+    });
+}
+
+/// `read` are the first bytes of `one`.
+async fn join(mut one: Connection, read: &[u8], mut other: Connection) -> Result<(), BoxError> {
+    other.write_all(read).await?;
+    other.flush().await?;
+    copy_bidirectional(&mut one, &mut other).await?;
+    Ok(())
+}
+
+fn run(
+    proxy: &Proxy,
+    client: Arc<ClientInfo>,
+    idle: Duration,
+    joined: impl Future<Output = Result<(), BoxError>> + Send + 'static,
+) {
     proxy.tunnels.spawn(async move {
-        let joined = async {
-            let sides = tokio::try_join!(client, backend).map_err(|error| error.to_string())?;
-            let (mut client, mut backend) = (TokioIo::new(sides.0), TokioIo::new(sides.1));
-            let copied = copy_bidirectional(&mut client, &mut backend).await;
-            copied.map_err(|error| error.to_string())
-        };
         tokio::select! {
-            result = joined => match result {
-                Ok((sent, received)) => tracing::debug!(sent, received, "an upgraded connection ended"),
-                Err(error) => tracing::debug!(%error, "an upgraded connection failed"),
+            result = joined => if let Err(error) = result {
+                tracing::debug!(%error, from = %client.address, "a tunnel failed");
             },
-            () = activity.idle_for(idle) => tracing::debug!("an upgraded connection was idle for too long"),
-            () = stopping.cancelled() => {}
+            () = client.activity.idle_for(idle) => tracing::debug!("a tunnel was idle for too long"),
+            () = client.slot.holder.aborted.cancelled() => {}
         }
     });
 }

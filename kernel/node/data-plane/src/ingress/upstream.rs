@@ -1,13 +1,11 @@
 //! The connections to one backend, which are reused, and whether it was reachable recently.
-use super::{IngressTimeouts, body::Body, h2c};
+use super::{backend_tls, body::Body, certificates::Version, headers, http1, http2, state::Proxy};
 use http::{Request, Response};
-use hyper::{
-    body::Incoming,
-    client::conn::{TrySendError, http1},
-};
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use sampan_node_plugins::ingress::Protocol;
+use rustix::net::sockopt;
+use sampan_http::Connection;
+use sampan_node_plugins::ingress::{BackendTls, Protocol};
+use sampan_wasm::BoxError;
 use std::{
     io,
     net::SocketAddr,
@@ -16,59 +14,68 @@ use std::{
 };
 use tokio::{net::TcpStream, time::timeout};
 
-/// Maximum number of unused connections.
-const MAX_IDLE_CONNECTIONS: usize = 64;
-
 /// Maximum time for which an unused connection is kept: less than on most servers, since a request may meet a
 /// connection that is closing.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Time for which an unreachable backend is avoided, if there are others.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum size of the head of a response, in bytes, and maximum number of its headers.
+/// Maximum size of the head of a response, in bytes.
 pub const MAX_HEAD_SIZE: usize = 64 << 10;
-const MAX_HEADERS: usize = 256;
 
-/// A backend and its protocol.
+/// The interval of TCP's keepalive, and the milliseconds without an acknowledgement after which a connection of HTTP/2 ends.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const USER_TIMEOUT_MILLIS: u32 = 30_000;
+
 pub struct Upstream {
     pub address: SocketAddr,
-    pub protocol: Protocol,
-    idle: Mutex<Vec<(http1::SendRequest<Body>, Instant)>>,
-    h2c: h2c::Connections,
+    pub tls: Option<Arc<BackendTls>>,
+    connections: Connections,
     failed: Mutex<Option<Instant>>,
+}
+
+enum Connections {
+    Http1(Arc<http1::IdleConnections>),
+    Http2(http2::Connections),
 }
 
 /// A request without a response.
 #[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
     /// Nothing was sent: another backend may be tried.
-    #[error("{1}")]
-    Unsent(Box<Request<Body>>, String),
+    #[error("{0}")]
+    Unsent(BoxError),
     /// The backend may have received the request.
     #[error("{0}")]
-    Sent(hyper::Error),
-    /// The backend may have received it, too.
-    #[error("its node has become silent")]
-    Silent,
+    Sent(BoxError),
+    #[error("the response is invalid: {0}")]
+    Invalid(&'static str),
+    #[error("the time is up")]
+    Late,
 }
 
-impl From<TrySendError<Request<Body>>> for UpstreamError {
-    fn from(mut error: TrySendError<Request<Body>>) -> Self {
-        match error.take_message() {
-            Some(request) => UpstreamError::Unsent(request.into(), error.error().to_string()),
-            None => UpstreamError::Sent(error.into_error()),
-        }
+/// A failed handshake with a backend that accepts connections.
+#[derive(Debug, thiserror::Error)]
+#[error("TLS: {0}")]
+pub struct HandshakeError(BoxError);
+
+impl From<io::Error> for UpstreamError {
+    fn from(error: io::Error) -> Self {
+        UpstreamError::Sent(error.into())
     }
 }
 
 impl Upstream {
-    pub fn new(address: SocketAddr, protocol: Protocol) -> Arc<Self> {
+    pub fn new(address: SocketAddr, protocol: Protocol, tls: Option<Arc<BackendTls>>) -> Arc<Self> {
+        let connections = match protocol {
+            Protocol::Http1 => Connections::Http1(Arc::default()),
+            Protocol::Http2 => Connections::Http2(http2::Connections::default()),
+        };
         Arc::new(Upstream {
             address,
-            protocol,
-            idle: Mutex::default(),
-            h2c: h2c::Connections::default(),
+            tls,
+            connections,
             failed: Mutex::default(),
         })
     }
@@ -78,117 +85,77 @@ impl Upstream {
         self.failed.lock().is_some_and(|at| at.elapsed() < UNREACHABLE_TIMEOUT)
     }
 
-    /// Sends a request, over a new connection, or with `may_reuse` over an unused one.
-    ///
-    /// # Errors
-    /// Why there is no response, with the request if nothing of it was sent.
+    /// Sends a request, over a new connection, or with `may_reuse` over an unused one. The request keeps its head, and also
+    /// its body if nothing was sent.
     pub async fn send(
-        self: &Arc<Self>,
-        request: Request<Body>,
-        timeouts: &IngressTimeouts,
-        may_reuse: bool,
-    ) -> Result<Response<Incoming>, UpstreamError> {
-        match self.protocol {
-            Protocol::Http1 => self.send_http1(request, timeouts, may_reuse).await,
-            Protocol::H2c => self.send_h2c(request, timeouts).await,
-        }
-    }
-
-    async fn send_http1(
-        self: &Arc<Self>,
-        mut request: Request<Body>,
-        timeouts: &IngressTimeouts,
-        may_reuse: bool,
-    ) -> Result<Response<Incoming>, UpstreamError> {
-        // The backend may have closed the connection meanwhile. Then nothing was sent, and the next one is tried.
-        while may_reuse && let Some(sender) = self.take_idle() {
-            match self.send_over(sender, request).await {
-                Err(UpstreamError::Unsent(unsent, _)) => request = *unsent,
-                result => return result,
-            }
-        }
-        let connected = async {
-            let stream = self.connect(timeouts).await?;
-            let mut builder = http1::Builder::new();
-            builder.max_header_size(MAX_HEAD_SIZE).max_headers(MAX_HEADERS);
-            let (sender, connection) = builder
-                .handshake(TokioIo::new(stream))
-                .await
-                .map_err(io::Error::other)?;
-            tokio::spawn(connection.with_upgrades());
-            Ok::<_, io::Error>(sender)
-        };
-        match connected.await {
-            Ok(sender) => self.send_over(sender, request).await,
-            Err(error) => Err(UpstreamError::Unsent(request.into(), error.to_string())),
-        }
-    }
-
-    async fn send_over(
-        self: &Arc<Self>,
-        mut sender: http1::SendRequest<Body>,
-        request: Request<Body>,
-    ) -> Result<Response<Incoming>, UpstreamError> {
-        let response = sender.try_send_request(request).await?;
-        let upstream = self.clone();
-        // The connection can be reused once the response was read completely.
-        tokio::spawn(async move {
-            if sender.ready().await.is_ok() {
-                upstream.keep(sender);
-            }
-        });
-        Ok(response)
-    }
-
-    async fn send_h2c(
         &self,
-        request: Request<Body>,
-        timeouts: &IngressTimeouts,
-    ) -> Result<Response<Incoming>, UpstreamError> {
-        let (mut sender, permit) = match self.h2c.stream(self.connect(timeouts)).await {
-            Ok(stream) => stream,
-            Err(error) => return Err(UpstreamError::Unsent(request.into(), error.to_string())),
-        };
-        if let Err(error) = sender.ready().await {
-            return Err(UpstreamError::Unsent(request.into(), error.to_string()));
-        }
-        let mut response = sender.try_send_request(request).await?;
-        response.extensions_mut().insert(permit);
-        Ok(response)
-    }
-
-    async fn connect(&self, timeouts: &IngressTimeouts) -> io::Result<TcpStream> {
-        let connected = timeout(timeouts.connect, TcpStream::connect(self.address)).await;
-        let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        *self.failed.lock() = connected.is_err().then(Instant::now);
-        let stream = connected?;
-        stream.set_nodelay(true)?;
-        Ok(stream)
-    }
-
-    /// Returns the connection that was used last, so that the others expire.
-    fn take_idle(&self) -> Option<http1::SendRequest<Body>> {
-        let mut idle = self.idle.lock();
-        loop {
-            let (sender, since) = idle.pop()?;
-            if since.elapsed() < IDLE_TIMEOUT && sender.is_ready() {
-                return Some(sender);
+        proxy: &Proxy,
+        request: &mut Request<Body>,
+        may_reuse: bool,
+    ) -> Result<Response<Body>, UpstreamError> {
+        let tls = self.tls.as_deref();
+        let version = tls.map_or(Version::default(), |tls| {
+            backend_tls::version(tls, &proxy.certificates.current())
+        });
+        // The boxes keep this future small, which every request copies.
+        let connect = |protocols: &'static [&'static str]| Box::pin(self.connect(proxy, tls, protocols));
+        match &self.connections {
+            Connections::Http1(idle) => {
+                let connection = match may_reuse.then(|| idle.take(version)).flatten() {
+                    Some(connection) => connection,
+                    None => {
+                        http1::Connection::new(connect(&["http/1.1"]).await.map_err(UpstreamError::Unsent)?, version)
+                    }
+                };
+                headers::join_cookies(request.headers_mut());
+                connection.send(request, self.address, idle).await
+            }
+            Connections::Http2(open) => {
+                let stream = Box::pin(open.stream(version, || connect(&["h2"])))
+                    .await
+                    .map_err(UpstreamError::Unsent)?;
+                Box::pin(stream.send(request, self.address, tls.is_some())).await
             }
         }
     }
 
-    fn keep(&self, sender: http1::SendRequest<Body>) {
-        let mut idle = self.idle.lock();
-        if idle.len() < MAX_IDLE_CONNECTIONS {
-            idle.push((sender, Instant::now()));
+    /// Opens a connection. With `tls` it offers `protocols` (ALPN).
+    pub async fn connect(
+        &self,
+        proxy: &Proxy,
+        tls: Option<&BackendTls>,
+        protocols: &[&str],
+    ) -> Result<Connection, BoxError> {
+        let connected = timeout(proxy.timeouts.connect, async {
+            let stream = self.connect_tcp().await?;
+            let Some(tls) = tls else {
+                return Ok(Box::new(stream) as Connection);
+            };
+            let stream = backend_tls::connect(tls, &proxy.certificates, protocols, stream).await;
+            stream.map_err(|error| BoxError::from(HandshakeError(error)))
+        });
+        let connected = connected.await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        *self.failed.lock() = connected.is_err().then(Instant::now);
+        connected
+    }
+
+    async fn connect_tcp(&self) -> io::Result<TcpStream> {
+        let stream = TcpStream::connect(self.address).await?;
+        stream.set_nodelay(true)?;
+        sockopt::set_socket_keepalive(&stream, true)?;
+        sockopt::set_tcp_keepidle(&stream, KEEPALIVE_INTERVAL)?;
+        sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_INTERVAL)?;
+        if matches!(self.connections, Connections::Http2(_)) {
+            sockopt::set_tcp_user_timeout(&stream, USER_TIMEOUT_MILLIS)?;
         }
+        Ok(stream)
     }
 
     /// Closes connections that were unused for too long.
     pub fn sweep(&self) {
-        self.h2c.sweep(IDLE_TIMEOUT);
-        self.idle
-            .lock()
-            .retain(|(sender, since)| since.elapsed() < IDLE_TIMEOUT && sender.is_ready());
+        match &self.connections {
+            Connections::Http1(idle) => idle.sweep(),
+            Connections::Http2(open) => open.sweep(),
+        }
     }
 }

@@ -2,6 +2,7 @@
 use super::Reporter;
 use crate::{
     Changes, Event, Table,
+    dns::Resolver,
     held::{HeldService, HeldServices, Holds},
     ingress::{Ingress, IngressConfig, IngressListener, TableChange, filter_runtime::LoadedFilters},
     tables::{
@@ -28,7 +29,7 @@ fn changes_of<T: Table>(
 }
 
 impl IngressService {
-    pub fn new(settings: &Settings, reporter: &Reporter) -> Self {
+    pub fn new(settings: &Settings, reporter: &Reporter, resolver: Resolver) -> Self {
         let (for_filters, for_wakes) = (reporter.clone(), reporter.clone());
         let filters = LoadedFilters::new(move |slot, why| for_filters.event(Event::FilterFailed { slot, why }));
         let held = HeldServices::new(move |namespace, autoscaler| {
@@ -37,6 +38,7 @@ impl IngressService {
         let ingress = Ingress::start(IngressConfig {
             filters: filters.clone(),
             held: Some(held.clone()),
+            resolver,
             trusted_proxies: settings.trusted_proxies.clone(),
             https_port: settings.https_port,
             ..IngressConfig::default()

@@ -133,10 +133,11 @@ impl Worker {
         let settings = process.ok_or_else(|| io::Error::other("it has no settings"))?.settings;
         let (reporter, tasks) = (Reporter(Arc::new(Mutex::new(socket.try_clone()?))), TaskTracker::new());
         let events = inputs.clone();
+        let dns = DnsService::new(&settings, tasks.clone())?;
         let mut worker = Worker {
             overlay: OverlayService::new(&settings, move |event| drop(events.send(Input::Overlay(event)))),
-            dns: DnsService::new(&settings, tasks.clone())?,
-            ingress: IngressService::new(&settings, &reporter),
+            ingress: IngressService::new(&settings, &reporter, dns.server().resolver()),
+            dns,
             ports: Ports::new(tasks.clone()),
             announcer: Announcer::new(&reporter),
             settings,

@@ -48,7 +48,10 @@ pub fn local() -> SocketAddr {
 }
 
 pub fn config() -> IngressConfig {
-    IngressConfig::default()
+    IngressConfig {
+        cluster_ranges: vec!["127.0.0.0/8".parse().unwrap()],
+        ..IngressConfig::default()
+    }
 }
 
 /// All rows of a routing table.

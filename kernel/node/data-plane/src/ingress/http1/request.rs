@@ -1,0 +1,160 @@
+//! Writes requests (RFC 9112). The headers that frame a body are always made here, and the body is held to them.
+use crate::ingress::body::Body;
+use futures::future::poll_immediate;
+use http::{HeaderName, HeaderValue, Method, Request, header};
+use http_body_util::BodyExt;
+use hyper::body::Body as _;
+use sampan_wasm::BoxError;
+use std::{io, mem, net::SocketAddr};
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+
+/// Pieces of a body that are ready are gathered up to so many bytes.
+const WRITE_SIZE: usize = 16 << 10;
+
+pub enum UploadError {
+    /// The backend takes no more.
+    Closed,
+    Body(BoxError),
+}
+
+impl From<io::Error> for UploadError {
+    fn from(_: io::Error) -> Self {
+        UploadError::Closed
+    }
+}
+
+fn append<const N: usize>(output: &mut Vec<u8>, pieces: [&[u8]; N]) {
+    pieces.into_iter().for_each(|piece| output.extend_from_slice(piece));
+}
+
+/// The types of names and values admit no line break.
+fn append_field(output: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
+    if name != header::CONTENT_LENGTH && name != header::TRANSFER_ENCODING {
+        append(output, [name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
+    }
+}
+
+/// Writes the head of a request, and returns the length of its body. None: it is sent in chunks.
+pub fn write_head(request: &Request<Body>, backend: SocketAddr, output: &mut Vec<u8>) -> Option<u64> {
+    let (method, headers, body) = (request.method(), request.headers(), request.body());
+    append(
+        output,
+        [method.as_str().as_bytes(), b" ", request.uri().path().as_bytes()],
+    );
+    if let Some(query) = request.uri().query() {
+        append(output, [b"?", query.as_bytes()]);
+    }
+    append(output, [b" HTTP/1.1\r\n"]);
+    if !headers.contains_key(header::HOST) {
+        output.extend(format!("host: {backend}\r\n").bytes());
+    }
+    headers
+        .iter()
+        .for_each(|(name, value)| append_field(output, name, value));
+    let declared = headers
+        .get(header::CONTENT_LENGTH)
+        .and_then(|value| value.to_str().ok()?.parse().ok());
+    let length = body
+        .is_end_stream()
+        .then_some(0)
+        .or(body.size_hint().exact())
+        .or(declared);
+    // Many servers would read the chunks of a GET as the next request.
+    let length = length.or(matches!(*method, Method::GET | Method::HEAD).then_some(0));
+    match length {
+        Some(0) if declared.is_none() && !matches!(*method, Method::POST | Method::PUT | Method::PATCH) => {}
+        Some(length) => output.extend(format!("content-length: {length}\r\n").bytes()),
+        None => append(output, [b"transfer-encoding: chunked\r\n"]),
+    }
+    append(output, [b"\r\n"]);
+    length
+}
+
+/// Takes the body of a request, and sends it after the head in `output`.
+pub fn upload<W: AsyncWrite + Unpin>(
+    request: &mut Request<Body>,
+    length: Option<u64>,
+    output: Vec<u8>,
+    writer: W,
+) -> impl Future<Output = Result<W, UploadError>> + use<W> {
+    let lists = request
+        .headers()
+        .get_all(header::TRAILER)
+        .iter()
+        .filter_map(|list| list.to_str().ok());
+    let names = lists
+        .flat_map(|list| list.split(','))
+        .filter_map(|name| name.trim().parse().ok());
+    let trailers = Vec::from_iter(names.filter(|name: &HeaderName| !request.headers().contains_key(name)));
+    let body = mem::replace(request.body_mut(), Body::empty());
+    async move {
+        let mut upload = Upload { writer, output };
+        let sent = upload.send(body, length, &trailers).await;
+        if sent.is_err() {
+            // The backend would wait for the rest.
+            poll_immediate(upload.writer.shutdown()).await;
+        }
+        sent.map(|()| upload.writer)
+    }
+}
+
+struct Upload<W> {
+    writer: W,
+    output: Vec<u8>,
+}
+
+impl<W: AsyncWrite + Unpin> Upload<W> {
+    /// Of the body's trailers it sends those in `trailers`.
+    async fn send(
+        &mut self,
+        mut body: Body,
+        mut left: Option<u64>,
+        trailers: &[HeaderName],
+    ) -> Result<(), UploadError> {
+        let wrong_length = || UploadError::Body("the request's body does not have its declared length".into());
+        let mut last_chunk = b"0\r\n".to_vec();
+        while !body.is_end_stream() {
+            let ready = poll_immediate(body.frame()).await;
+            if ready.is_none() || self.output.len() >= WRITE_SIZE {
+                self.flush().await?;
+            }
+            let frame = match ready {
+                Some(frame) => frame,
+                None => body.frame().await,
+            };
+            let Some(frame) = frame.transpose().map_err(UploadError::Body)? else {
+                break;
+            };
+            match (frame.data_ref().filter(|data| !data.is_empty()), &mut left) {
+                (Some(data), Some(left)) => {
+                    *left = left.checked_sub(data.len() as u64).ok_or_else(wrong_length)?;
+                    append(&mut self.output, [data]);
+                }
+                (Some(data), None) => append(
+                    &mut self.output,
+                    [format!("{:x}\r\n", data.len()).as_bytes(), data, b"\r\n"],
+                ),
+                (None, _) => {
+                    let fields = frame
+                        .trailers_ref()
+                        .into_iter()
+                        .flatten()
+                        .filter(|(name, _)| trailers.contains(name));
+                    fields.for_each(|(name, value)| append_field(&mut last_chunk, name, value));
+                }
+            }
+        }
+        match left {
+            None => append(&mut self.output, [&last_chunk, b"\r\n"]),
+            Some(0) => {}
+            Some(_) => return Err(wrong_length()),
+        }
+        Ok(self.flush().await?)
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        self.writer.write_all(&self.output).await?;
+        self.output.clear();
+        self.writer.flush().await
+    }
+}

@@ -1,0 +1,117 @@
+//! Requests and responses on a pipe, whole and byte by byte.
+use super::*;
+use http_body_util::{BodyExt, StreamBody};
+use sampan_wasm::BoxError;
+use tokio::io::duplex;
+
+async fn send(stream: Stream, mut request: Request<Body>, idle: &Arc<IdleConnections>) -> Option<Response<Body>> {
+    let connection = Connection::new(stream, Version::default());
+    connection
+        .send(&mut request, "192.0.2.1:80".parse().unwrap(), idle)
+        .await
+        .ok()
+}
+
+/// Returns the body and the trailers of a response that arrives in pieces of a size, and whether its connection is kept.
+async fn receive(method: &str, text: String, size: usize) -> Option<(String, bool)> {
+    let ((ours, mut theirs), idle) = (duplex(size), Arc::default());
+    tokio::spawn(async move { theirs.write_all(text.as_bytes()).await });
+    let request = Request::builder().method(method).body(Body::empty()).unwrap();
+    let response = send(Box::new(tokio::io::join(ours, tokio::io::sink())), request, &idle).await?;
+    assert!(response.headers().get_all("content-length").iter().count() <= 1);
+    let body = response.into_body().collect().await.ok()?;
+    let trailers = body.trailers().map(|all| format!("{all:?}")).unwrap_or_default();
+    let is_kept = !idle.0.lock().is_empty();
+    Some((String::from_utf8(body.to_bytes().into()).unwrap() + &trailers, is_kept))
+}
+
+#[tokio::test]
+async fn responses_end_where_their_framing_says() {
+    let text = |short: &str| {
+        let fields = short
+            .replace("CL", "Content-Length:")
+            .replace("TE", "Transfer-Encoding:");
+        format!("HTTP/1.{}", fields.replace('|', "\r\n"))
+    };
+    #[rustfmt::skip]
+    let cases = [
+        ("GET", "1 200 OK|CL 2||ab", Some(("ab", true))),
+        ("GET", "1 200\nEmpty:\nCL 2\n\nab", Some(("ab", true))),
+        ("GET", "1 200 OK|CL 2, 2|CL 2||ab", Some(("ab", true))),
+        ("GET", "1 103 Hints|Link: a|||HTTP/1.1 200 OK|CL 2||ab", Some(("ab", true))),
+        ("GET", "1 200 OK|TE Chunked||1;x=y|a|A|0123456789|0||", Some(("a0123456789", true))),
+        ("GET", "1 200 OK|TE chunked||1|a|0|Sum: 1||", Some((r#"a{"sum": "1"}"#, true))),
+        ("HEAD", "1 200 OK|CL 2||", Some(("", true))),
+        ("GET", "1 304 Same|TE chunked||", Some(("", true))),
+        ("GET", "1 204 Empty||", Some(("", true))),
+        ("GET", "1 200 OK||ab", Some(("ab", false))),
+        ("GET", "0 200 OK|CL 2||ab", Some(("ab", false))),
+        ("GET", "1 200 OK|Connection: x, Close|CL 2||ab", Some(("ab", false))),
+        ("GET", "1 200 OK|CL 1|TE chunked||2|ab|0||", Some(("ab", false))),
+        ("GET", "1 200 OK|CL 3||ab", None),
+        ("GET", "1 200 OK|CL 1|CL 2||ab", None),
+        ("GET", "1 200 OK|CL +2||ab", None),
+        ("GET", "1 200 OK|CL||", None),
+        ("GET", "1 200 OK|A : b||", None),
+        ("GET", "1 200 OK|A: b| folded||", None),
+        ("GET", "1 200 OK|TE gzip, chunked||0||", None),
+        ("GET", "1 200 OK|TE chunked||1|a|", None),
+        ("GET", "1 200 OK|TE chunked||1|ab|0||", None),
+        ("GET", "1 200 OK|TE chunked||||", None),
+        ("GET", "1 200 OK|TE chunked||10000000000000000||", None),
+    ];
+    for (method, short, expected) in cases {
+        for size in [1, 7, 4096] {
+            let expected = expected.map(|(body, is_kept)| (body.to_owned(), is_kept));
+            assert_eq!(receive(method, text(short), size).await, expected, "{short} by {size}");
+        }
+    }
+    let surplus = receive("HEAD", text("1 200 OK|CL 2||ab"), 4096).await;
+    assert_eq!(surplus, Some((String::new(), false)));
+    let large = text(&format!("1 200 OK|A: {}||", "a".repeat(64 << 10)));
+    assert_eq!(receive("GET", large, 4096).await, None);
+}
+
+fn streamed(pieces: impl futures::Stream<Item = &'static str> + Send + 'static) -> Body {
+    let frames = futures::StreamExt::map(pieces, |piece| Ok::<_, BoxError>(Frame::data(Bytes::from(piece))));
+    Body::filtered(StreamBody::new(frames).boxed_unsync())
+}
+
+#[tokio::test]
+async fn a_request_has_the_body_that_its_head_declares() {
+    let pieces = || streamed(futures::stream::iter(["a", "", "bc"]));
+    #[rustfmt::skip]
+    let cases = [
+        (("content-length", "9"), Body::empty(), "content-length: 0||"),
+        (("transfer-encoding", "chunked"), Body::of("abc"), "content-length: 3||abc"),
+        (("content-length", "3"), pieces(), "content-length: 3||abc"),
+        (("a", "b"), pieces(), "a: b|transfer-encoding: chunked||1|a|2|bc|0||"),
+        (("content-length", "2"), pieces(), ""),
+        (("content-length", "4"), pieces(), ""),
+    ];
+    for ((name, value), body, expected) in cases {
+        let ((ours, mut theirs), mut sent) = (duplex(4096), String::new());
+        theirs.shutdown().await.unwrap();
+        let request = Request::post("/a?b").header(name, value).body(body).unwrap();
+        send(Box::new(ours), request, &Arc::default()).await;
+        theirs.read_to_string(&mut sent).await.unwrap();
+        let rest = sent.trim_start_matches("POST /a?b HTTP/1.1\r\nhost: 192.0.2.1:80\r\n");
+        assert_eq!(rest.replace("\r\n", "|"), expected);
+    }
+}
+
+#[tokio::test]
+async fn an_upload_goes_on_after_an_early_response_and_its_connection_is_not_kept() {
+    let ((ours, mut theirs), idle) = (duplex(4096), Arc::default());
+    theirs.write_all(b"HTTP/1.1 204 Empty\r\n\r\n").await.unwrap();
+    let (sender, piece) = tokio::sync::oneshot::channel();
+    let body = streamed(futures::stream::once(async { piece.await.unwrap() }));
+    send(Box::new(ours), Request::post("/").body(body).unwrap(), &idle)
+        .await
+        .unwrap();
+    assert!(idle.0.lock().is_empty());
+    sender.send("late").unwrap();
+    let mut sent = String::new();
+    theirs.read_to_string(&mut sent).await.unwrap();
+    assert!(sent.ends_with("late\r\n0\r\n\r\n"), "{sent}");
+}

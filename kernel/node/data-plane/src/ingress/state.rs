@@ -1,0 +1,69 @@
+//! The state that all connections of the ingress share.
+use super::{
+    IngressConfig, IngressLimits, IngressTimeouts, access_log::AccessLog, mirror::MirrorLimit, certificates::Certificates, filter::Filters,
+    metrics::IngressMetrics, routing::RoutingState, slots::Slots,
+};
+use crate::{dns::Resolver, held::HeldServices};
+use ipnet::IpNet;
+use parking_lot::RwLock;
+use std::{net::IpAddr, sync::Arc};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub struct Proxy {
+    pub routing: RwLock<Arc<RoutingState>>,
+    pub certificates: Certificates,
+    pub metrics: IngressMetrics,
+    pub access_log: AccessLog,
+    pub mirrors: MirrorLimit,
+    pub timeouts: IngressTimeouts,
+    pub limits: IngressLimits,
+    pub connections: Arc<Slots>,
+    /// The requests of HTTP/2, each of which may need a connection to a backend.
+    pub streams: Arc<Slots>,
+    /// The sessions of UDP have their own limit, since anyone can forge their addresses.
+    pub sessions: Arc<Slots>,
+    pub filters: Arc<dyn Filters>,
+    pub held: Option<Arc<HeldServices>>,
+    pub resolver: Resolver,
+    pub may_be_backend: fn(IpAddr) -> bool,
+    pub trusted_proxies: Vec<IpNet>,
+    pub https_port: Option<u16>,
+    /// Tasks of listeners, of HTTP's connections and of UDP's sessions.
+    pub tasks: TaskTracker,
+    /// Tasks of connections whose bytes are passed on.
+    pub tunnels: TaskTracker,
+    /// No new requests are accepted.
+    pub closing: CancellationToken,
+    /// Remaining connections are closed.
+    pub stopping: CancellationToken,
+}
+
+impl Proxy {
+    pub fn new(config: IngressConfig) -> Self {
+        let (tasks, tunnels) = (TaskTracker::new(), TaskTracker::new());
+        // A closed tracker still takes tasks, and can be waited for whenever it has none.
+        tasks.close();
+        tunnels.close();
+        Proxy {
+            routing: RwLock::default(),
+            certificates: Certificates::default(),
+            metrics: IngressMetrics::default(),
+access_log: AccessLog::default(), mirrors: MirrorLimit::default(),
+timeouts: config.timeouts,
+            limits: config.limits,
+            connections: Slots::new(config.limits.connections),
+            streams: Slots::new(2 * config.limits.connections),
+            sessions: Slots::new(config.limits.sessions),
+            filters: config.filters,
+            held: config.held,
+            resolver: config.resolver,
+            may_be_backend: config.may_be_backend,
+            trusted_proxies: config.trusted_proxies,
+            https_port: config.https_port,
+            tasks,
+            tunnels,
+            closing: CancellationToken::new(),
+            stopping: CancellationToken::new(),
+        }
+    }
+}
