@@ -19,6 +19,7 @@ mod observe;
 mod overlay;
 mod placement;
 mod probes;
+mod proxy;
 mod restart;
 mod scheduler;
 mod service;
@@ -108,13 +109,16 @@ enum Bench {
     Service,
     /// DNS queries per second for names of the cluster (needs root)
     Dns,
+    /// Requests per second of the proxy, compared with nginx and Traefik, and the time until a new route answers (needs root,
+    /// nginx and wrk)
+    Proxy,
 }
 
 #[derive(Debug, Parser)]
 struct Args {
     #[arg(value_enum)]
     bench: Bench,
-    /// Run only cases whose name contains this text (`store`, `scheduler`, `storage`, `wasm-density` and `observe`)
+    /// Run only cases whose name contains this text (`store`, `scheduler`, `storage`, `wasm-density`, `proxy` and `observe`)
     #[arg(long, default_value = "")]
     case: String,
     /// Number of Jobs that `footprint` creates and deletes, after which it waits for eleven minutes
@@ -127,6 +131,9 @@ struct Args {
     /// `wasm-density`, 250 for `observe`]
     #[arg(long)]
     pods: Option<usize>,
+    /// Number of routes to which `proxy` adds more
+    #[arg(long, default_value_t = proxy::ROUTES)]
+    routes: usize,
     #[command(flatten)]
     overlay: overlay::Options,
     #[command(flatten)]
@@ -200,6 +207,7 @@ async fn run() -> anyhow::Result<()> {
         Bench::Snapshot => snapshot::run().await?,
         Bench::Overlay => tokio::task::spawn_blocking(move || overlay::run(&args.overlay)).await??,
         Bench::Service => tokio::task::spawn_blocking(service::run).await??,
+        Bench::Proxy => tokio::task::spawn_blocking(move || proxy::run(&args.case, args.routes)).await??,
         Bench::Dns => tokio::task::spawn_blocking(dns::run).await??,
     };
     figures.iter().for_each(|figure| figure.print(args.json));
