@@ -23,7 +23,7 @@ mod plugin_compiler;
 mod problems;
 mod read_commands;
 mod replay;
-mod repository_manifests;
+pub mod repository_manifests;
 mod several_contexts;
 mod snapshots;
 mod stored_data;

@@ -8,7 +8,7 @@ use std::{
 };
 
 /// YAML that is left out: its file, and a part of the text.
-const LEFT_OUT: [(&str, &str); 8] = [
+const LEFT_OUT: [(&str, &str); 9] = [
     // A client's file of contexts looks like an object, but no server stores it.
     ("docs/reference/cli.md", "kind: Config\n"),
     // The configuration file of the service.
@@ -21,6 +21,8 @@ const LEFT_OUT: [(&str, &str); 8] = [
     ("docs/reference/admission.md", "kind: PodSecurityConfiguration"),
     // Its kind needs a controller. `gatekeeper.rs` applies it.
     ("docs/reference/gatekeeper.md", "\nkind: NeedsLabel"),
+    // Its kinds need their definitions. `data_plane/gateway.rs` applies them.
+    ("docs/reference/gateway-api.md", "\nkind: HTTPRoute"),
     // Prometheus' own files.
     ("examples/monitoring/config/prometheus.yml", "\nscrape_configs:"),
     ("examples/monitoring/config/alerts.yml", "\ngroups:"),

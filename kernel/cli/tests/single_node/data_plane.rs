@@ -1,5 +1,7 @@
 //! Test of the data plane's processes: they serve an Ingress and DNS while agents end and start, are replaced without
 //! closing a connection, return after a crash, and end with the node.
+mod gateway;
+
 use crate::multi_node::steady_clients::{Steady, lookups, on};
 use harness::{
     cluster::{Cluster, SLEEP},
@@ -39,11 +41,15 @@ const SERVERS: &str = "for name in first second; do busybox mkdir /$name; echo -
 struct Connection(BufReader<StreamOwned<ClientConnection, TcpStream>>);
 
 impl Connection {
-    /// Accepts only one certificate. It resumes no session, so the server must show it.
     fn open(certificate: &CertificateDer<'static>) -> io::Result<Self> {
+        Connection::open_at(HTTPS, certificate)
+    }
+
+    /// Accepts only one certificate. It resumes no session, so the server must show it.
+    fn open_at(address: &str, certificate: &CertificateDer<'static>) -> io::Result<Self> {
         let config = sampan_tls::trusting(vec![certificate.clone()]).unwrap();
         let session = ClientConnection::new(Arc::new(config), HOST.try_into().unwrap()).unwrap();
-        let stream = TcpStream::connect(HTTPS)?;
+        let stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(Connection(BufReader::new(StreamOwned::new(session, stream))))
     }

@@ -3,7 +3,7 @@
 pub mod components;
 mod configuration;
 
-use crate::{cluster_object::Build, new_object};
+use crate::{cluster_object::Build, new_object, plugin_supervisor::GATEWAY_SLOT};
 use bytes::Bytes;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
@@ -84,6 +84,8 @@ fn outdated(
     for (builtin, digest) in builtins.iter().zip(digests) {
         let key = Key::new(plugin::RESOURCE, "", builtin.name);
         let plan = match state.get(&key) {
+            // It would report Gateways as programmed, which the stored ingress plugin does not serve.
+            None if builtin.name == GATEWAY_SLOT && has_older_agents(state) => None,
             None => {
                 let object = new_plugin(builtin, digest, mode_in(state, builtin))?;
                 Some(Plan::from(Write::new(key, Operation::Create(object))))

@@ -1,4 +1,4 @@
-//! The ingress plugin: routes requests from outside the cluster to Services, as Kubernetes' Ingresses define.
+//! The ingress plugin: routes requests from outside the cluster to Services, as Ingresses and the Gateway API define.
 //!
 //! It follows the documentation of Ingress: <https://kubernetes.io/docs/concepts/services-networking/ingress/>. Where
 //! that leaves a choice to the implementation: if two Ingresses define the same host and path, the older one wins. If
@@ -8,6 +8,7 @@ mod access;
 mod actions;
 mod canaries;
 mod classes;
+mod gateway;
 mod hosts;
 mod parsed;
 mod pools;
@@ -15,7 +16,7 @@ mod routes;
 mod served;
 
 use sampan_sdk::ingress_02::{
-    Change, Description, Entry, HostName, Ingress as Policy, NamespacedName, Table, View, description,
+    Change, Delta, Description, Entry, HostName, Ingress as Policy, NamespacedName, Table, View, description,
 };
 use served::Served;
 use std::{cell::RefCell, collections::BTreeSet};
@@ -24,6 +25,7 @@ use std::{cell::RefCell, collections::BTreeSet};
 pub struct Ingress {
     /// It follows from the view.
     served: RefCell<Served>,
+    gateways: gateway::Gateways,
 }
 
 /// The unit that entries are computed for.
@@ -35,13 +37,14 @@ pub enum Key {
     Host(HostName),
     /// The pools that Ingresses make of a Service.
     Service(NamespacedName),
+    Gateway(gateway::Key),
 }
 
 impl Policy for Ingress {
     type Key = Key;
 
     fn describe() -> Description {
-        let summary = "Routes requests to Services by Kubernetes' Ingresses.";
+        let summary = "Routes requests to Services by Ingresses and the Gateway API.";
         description("ingress", env!("CARGO_PKG_VERSION"), summary)
     }
 
@@ -51,21 +54,38 @@ impl Policy for Ingress {
             "ingressclasses.networking.k8s.io",
             "services",
             "endpointslices.discovery.k8s.io",
+            "namespaces",
+            gateway_model::CLASSES,
+            gateway_model::GRANTS,
+            gateway_model::TLS_POLICIES,
+            gateway_model::GATEWAYS,
+            gateway_model::LISTENER_SETS,
+            gateway_model::HTTP_ROUTES,
+            gateway_model::GRPC_ROUTES,
+            gateway_model::TLS_ROUTES,
+            gateway_model::TCP_ROUTES,
+            gateway_model::UDP_ROUTES,
         ]
     }
 
     fn tables() -> &'static [Table] {
-        &[Table::Pools, Table::Routes, Table::Hosts]
+        &[Table::Pools, Table::Routes, Table::Hosts, Table::Listeners]
+    }
+
+    fn receive(&mut self, delta: &Delta, _: &View, keys: &mut BTreeSet<Key>) -> bool {
+        self.gateways.receive(delta, keys)
     }
 
     fn touched(&self, change: &Change<'_>, view: &View, keys: &mut BTreeSet<Key>) {
         self.served.borrow_mut().update(change, view, keys);
+        self.gateways.touched(change, keys);
     }
 
     fn desired(&self, key: &Key, view: &View) -> Vec<Entry> {
         let served = &*self.served.borrow();
         match key {
             Key::Ingress(name) => routes::of(name, served, view),
+            Key::Gateway(key) => self.gateways.desired(key, view),
             Key::Host(host) => hosts::of(host, served, view),
             Key::Service(service) => served
                 .pools_of(service)

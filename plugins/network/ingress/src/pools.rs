@@ -13,7 +13,7 @@ use sampan_sdk::{
 use std::fmt;
 
 /// The `appProtocol` of Service ports that use HTTP/2 without TLS.
-const H2C: &str = "kubernetes.io/h2c";
+pub const H2C: &str = "kubernetes.io/h2c";
 
 /// The kernel's limit of backends per pool.
 const MAX_BACKENDS: usize = 10_000;

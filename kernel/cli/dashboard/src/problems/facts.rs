@@ -202,9 +202,14 @@ fn service(service: &Doc) -> Detail {
     let is_headless = service.text("/spec/clusterIP") == "None";
     // The Kubernetes API may be turned off, and operators keep headless Services only for their names.
     let is_api = (service.namespace(), service.name()) == (sampan_api::DEFAULT_NAMESPACE, "kubernetes");
-    // Each node is the endpoint of this Service for itself, without an EndpointSlice.
+    // Each node is the endpoint of these Services for itself, without an EndpointSlice.
     let is_dns = (service.namespace(), service.name()) == ("kube-system", "kube-dns");
-    if is_api || ((is_headless || is_dns) && selector.is_empty()) || service.text("/spec/type") == "ExternalName" {
+    let is_proxy = text_map(&service.value, "/metadata/annotations").contains_key("sampan.dev/proxy");
+    if is_api
+        || is_proxy
+        || ((is_headless || is_dns) && selector.is_empty())
+        || service.text("/spec/type") == "ExternalName"
+    {
         return Detail::None;
     }
     let ports = if is_headless {

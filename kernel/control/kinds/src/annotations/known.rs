@@ -26,6 +26,8 @@ pub const OWN: &[(&str, &str)] = &[
     ("federation.sampan.dev/secret-version", ANY),
     ("sampan.dev/builtin", ANY),
     ("sampan.dev/config-versions", ANY),
+    ("sampan.dev/gateway-annotations", ANY),
+    ("sampan.dev/gateway-labels", ANY),
     ("sampan.dev/previous-plugin", ANY),
     ("sampan.dev/runtime-handler", ANY),
     ("sampan.dev/scale-target", ANY),

@@ -1,10 +1,11 @@
 //! Checks the certificate and key in a Secret with the TLS library that the nodes serve them with.
 //!
-//! Controllers have no such library, and read the result as the Secret `NAME/certificate`.
+//! Controllers have no such library, and read the result as the Secret `NAME/certificate`. The ConfigMap of such a
+//! name has the result for the authorities in `ca.crt`.
 use k8s_openapi::api::core::v1::Secret;
 use sampan_api::{Key, Object};
 use sampan_state::Snapshot;
-use sampan_tls::KeyPair;
+use sampan_tls::{KeyPair, authorities_in};
 use std::sync::Arc;
 
 /// Returns the result for such a key: an object whose field `problem` says why the certificate is unusable, or is null.
@@ -12,9 +13,21 @@ pub fn document(key: &Key, state: &Snapshot) -> Option<Arc<Object>> {
     let name = key
         .name
         .strip_suffix("/certificate")
-        .filter(|_| &*key.resource == "secrets")?;
-    let secret = state.get(&key.sibling(name))?;
-    Some(Arc::new(Object::default().with_field("problem", &problem(&secret))))
+        .filter(|_| &*key.resource == "secrets" || &*key.resource == "configmaps")?;
+    let object = state.get(&key.sibling(name))?;
+    let problem = match &*key.resource {
+        "secrets" => problem(&object),
+        _ => authorities_problem(&object),
+    };
+    Some(Arc::new(Object::default().with_field("problem", &problem)))
+}
+
+fn authorities_problem(config_map: &Object) -> Option<String> {
+    let data = config_map.field_value("data");
+    let found = authorities_in(data["ca.crt"].as_str().unwrap_or_default().as_bytes());
+    found
+        .is_empty()
+        .then(|| "its key ca.crt has no certificate in PEM".to_owned())
 }
 
 fn problem(secret: &Object) -> Option<String> {

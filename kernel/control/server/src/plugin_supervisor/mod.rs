@@ -5,7 +5,7 @@ pub(crate) mod tests;
 
 use sampan_admission::AdmissionPlugins;
 use sampan_api::{
-    ApiError, Key,
+    ApiError, Key, definition,
     plugin::{DEFAULT_SCHEDULER, RESOURCE, Runs, World},
     rpc::{self, PluginFigures},
 };
@@ -29,6 +29,11 @@ use tokio_util::sync::CancellationToken;
 
 /// Delay before a plugin that could not be compiled is loaded again.
 const RELOAD_DELAY: Duration = Duration::from_secs(10);
+
+/// The slot of the Gateway API's controller, and the definition that its loop waits for. Without that, each change of a
+/// Secret, ConfigMap or Service would call it in vain.
+pub(crate) const GATEWAY_SLOT: &str = "gateway-api";
+const GATEWAY_CLASSES: &str = "gatewayclasses.gateway.networking.k8s.io";
 
 /// The running policies of this replica.
 pub struct Policies {
@@ -223,6 +228,8 @@ impl PluginSupervisor {
             let mut slots = self.registry.wanted_slots(world);
             if world == World::Scheduler {
                 slots.push(DEFAULT_SCHEDULER.to_owned());
+            } else if self.replica.snapshot().custom_kind(GATEWAY_CLASSES).is_none() {
+                slots.retain(|slot| slot != GATEWAY_SLOT);
             }
             for slot in slots {
                 if self.slots.insert((world, slot.clone())) {
@@ -272,7 +279,7 @@ impl PluginSupervisor {
 
 impl PolicyHandler for PluginSupervisor {
     fn watched_resources(&self) -> impl Iterator<Item = &str> {
-        [RESOURCE].into_iter()
+        [RESOURCE, definition::RESOURCE].into_iter()
     }
 
     fn resync(&mut self, _: &Snapshot) {
@@ -280,7 +287,8 @@ impl PolicyHandler for PluginSupervisor {
     }
 
     fn handle_changes(&mut self, changes: &Batch) {
-        self.stale |= !changes.events.is_empty();
+        let mut keys = changes.events.iter().map(|event| &event.key);
+        self.stale |= keys.any(|key| &*key.resource == RESOURCE || &*key.name == GATEWAY_CLASSES);
     }
 
     fn sync_plugins(&mut self, term: Option<u64>) {

@@ -11,7 +11,7 @@ mod values;
 
 pub use access::{Access, BasicAuth, ClientCertificates, ExternalAuth, Limits, Verification};
 pub use traffic::{Affinity, BackendTls, Canary, Cors, Redirect, Rewrite, Upstream};
-pub use values::{Range, Url, path_regex};
+pub use values::{Range, Url, path_regex, regex};
 
 use reader::Reader;
 

@@ -154,7 +154,11 @@ fn states(hir: &Hir) -> usize {
     }
 }
 
-fn regex(text: &str) -> Parsed<String> {
+/// Returns an expression as a group.
+///
+/// # Errors
+/// If the proxy might refuse it.
+pub fn regex(text: &str) -> Parsed<String> {
     let mut parser = ParserBuilder::new();
     parser.unicode(false).utf8(false).nest_limit(32);
     let compiles = |text: &str| parser.build().parse(text).is_ok_and(|hir| states(&hir) <= MAX_STATES);

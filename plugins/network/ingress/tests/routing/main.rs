@@ -3,6 +3,7 @@ mod annotations;
 mod classes;
 mod documented;
 mod endpoints;
+mod gateways;
 mod random;
 
 use ingress::Ingress;

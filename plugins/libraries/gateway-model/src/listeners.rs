@@ -1,0 +1,185 @@
+//! Merges the listeners of a Gateway and its ListenerSets, and finds their conflicts.
+use crate::{Cluster, GROUP, Problem, check_fields, hostnames, items, number, parents::Parent, precedence, text, tls};
+use sampan_sdk::{
+    Value,
+    ingress_02::{ClientValidation, HostName, ListenerProtocol, Termination, TlsMode},
+};
+use std::collections::BTreeMap;
+
+/// A port's number, and true for UDP.
+pub type Port = (u16, bool);
+
+#[derive(Default)]
+pub struct Listener {
+    pub name: String,
+    pub group: String,
+    pub hostname: String,
+    pub port: Port,
+    pub route_kinds: Vec<&'static str>,
+    /// `None` if the listener has no entry. One with unusable certificates has one, so that no other gets its connections.
+    pub binding: Option<(ListenerProtocol, HostName)>,
+    pub tls: Option<TlsMode>,
+    /// The reason why it is not accepted, besides a conflict.
+    pub refusal: Option<Problem>,
+    pub conflict: Option<Problem>,
+    pub unresolved: Option<Problem>,
+    /// The reason why it refuses every handshake.
+    pub unusable: Option<Problem>,
+}
+
+/// Returns the kinds of routes that a listener takes, and a problem if it names others.
+pub(crate) fn route_kinds(listener: &Value) -> (Vec<&'static str>, Option<Problem>) {
+    let protocol = text(&listener["protocol"]);
+    let mut kinds = match protocol {
+        "HTTP" | "HTTPS" => vec!["HTTPRoute", "GRPCRoute"],
+        "TLS" => vec!["TLSRoute"],
+        "TCP" => vec!["TCPRoute"],
+        "UDP" => vec!["UDPRoute"],
+        _ => Vec::new(),
+    };
+    let named = items(&listener["allowedRoutes"]["kinds"]);
+    let names = |one: &Value, kind: &str| one["kind"] == kind && one["group"].as_str().unwrap_or(GROUP) == GROUP;
+    kinds.retain(|kind| named.is_empty() || named.iter().any(|one| names(one, kind)));
+    let other = named.iter().find(|one| !kinds.iter().any(|kind| names(one, kind)));
+    let message = other.map(|one| format!("a listener for {protocol} takes no routes of the kind {}", one["kind"]));
+    (
+        kinds,
+        message.map(|message| Problem::new("InvalidRouteKinds", &message)),
+    )
+}
+
+fn binding(spec: &Value) -> Result<(ListenerProtocol, HostName), Problem> {
+    let protocol = match text(&spec["protocol"]) {
+        "HTTP" => ListenerProtocol::Http,
+        "HTTPS" | "TLS" => ListenerProtocol::Tls,
+        "TCP" => ListenerProtocol::Tcp,
+        "UDP" => ListenerProtocol::Udp,
+        other => {
+            let message = format!("the protocol is {other}, but must be HTTP, HTTPS, TLS, TCP or UDP");
+            return Err(Problem::new("UnsupportedProtocol", &message));
+        }
+    };
+    check_fields(spec, "name hostname port protocol tls allowedRoutes")?;
+    let host = hostnames::parse(text(&spec["hostname"])).ok_or_else(|| Problem::unsupported("this hostname"))?;
+    Ok((protocol, host))
+}
+
+impl Listener {
+    fn new(parent: &Parent, spec: &Value, cluster: &dyn Cluster) -> Self {
+        let ((route_kinds, unresolved), binding) = (route_kinds(spec), binding(spec));
+        let mut listener = Listener {
+            name: text(&spec["name"]).to_owned(),
+            group: parent.group(spec),
+            hostname: text(&spec["hostname"]).to_owned(),
+            port: (number(&spec["port"]).unwrap_or_default(), spec["protocol"] == "UDP"),
+            route_kinds,
+            refusal: binding.as_ref().err().cloned(),
+            binding: binding.ok(),
+            unresolved,
+            ..Listener::default()
+        };
+        if matches!(listener.binding, Some((ListenerProtocol::Tls, _))) {
+            listener.resolve_tls(parent, spec, cluster);
+        }
+        listener
+    }
+
+    fn resolve_tls(&mut self, parent: &Parent, spec: &Value, cluster: &dyn Cluster) {
+        let (own, is_https) = (&spec["tls"], spec["protocol"] == "HTTPS");
+        let unknown = check_fields(own, "mode certificateRefs options").and(check_fields(&own["options"], ""));
+        self.refusal = unknown.err();
+        if !is_https && own["mode"] == "Passthrough" && self.refusal.is_none() {
+            self.tls = Some(TlsMode::Passthrough);
+            return;
+        }
+        let (mut certificates, problem) = tls::certificates(&parent.object, &own["certificateRefs"], cluster);
+        self.unusable = problem.clone().filter(|_| certificates.is_empty());
+        self.unresolved = problem.or(self.unresolved.take());
+        let validation = is_https.then(|| tls::client_validation(&parent.gateway, self.port.0, cluster));
+        let clients = validation.flatten().map(|(authorities, mode)| {
+            self.refusal = authorities.refusal().or(self.refusal.take());
+            self.unresolved = authorities.unresolved.clone().or(self.unresolved.take());
+            self.unusable = authorities.unresolved.or(self.unusable.take());
+            ClientValidation {
+                authorities: authorities.valid,
+                mode,
+            }
+        });
+        if self.problem().is_some() {
+            certificates.clear();
+        }
+        let mode = if is_https { TlsMode::Https } else { TlsMode::Terminate };
+        self.tls = Some(mode(Termination { certificates, clients }));
+    }
+
+    /// Returns why the listener serves nobody.
+    pub fn problem(&self) -> Option<&Problem> {
+        [&self.conflict, &self.refusal, &self.unusable]
+            .into_iter()
+            .flatten()
+            .next()
+    }
+
+    fn conflict_with(&self, other: &Listener) -> Option<Problem> {
+        let ((protocol, host), (other_protocol, other_host)) = self.binding.as_ref().zip(other.binding.as_ref())?;
+        let (reason, what) = match self.port == other.port && self.group != other.group {
+            true if protocol != other_protocol => ("ProtocolConflict", "another protocol"),
+            true if host == other_host => ("HostnameConflict", "the same hostname"),
+            _ => return None,
+        };
+        Some(Problem::new(
+            reason,
+            &format!("{} has {what} at this port", other.group),
+        ))
+    }
+
+    fn set_conflict(&mut self, conflict: Option<Problem>) {
+        if conflict.is_some() {
+            (self.conflict, self.binding) = (conflict, None);
+        }
+    }
+}
+
+/// Returns a Gateway and then its ListenerSets, each with its listeners. A refused parent has none.
+///
+/// In a conflict the earlier parent wins. Within one parent no listener wins.
+pub fn merge(gateway: Parent, cluster: &dyn Cluster) -> Vec<(Parent, Vec<Listener>)> {
+    let sets = cluster.listener_sets(&gateway.object.key).into_iter();
+    let mut by_age = BTreeMap::new();
+    by_age.extend(sets.map(|set| (precedence(&set), gateway.of_set(set, cluster))));
+    let mut merged: Vec<(Parent, Vec<Listener>)> = Vec::new();
+    // The positions in `merged` of the listener for each host of a port, and under `None` of any at that port.
+    let mut taken: BTreeMap<(Port, Option<HostName>), (usize, usize)> = BTreeMap::new();
+    let claims = |one: &Listener| {
+        let claims = one
+            .binding
+            .clone()
+            .map(|(_, host)| [(one.port, None), (one.port, Some(host))]);
+        claims.into_iter().flatten()
+    };
+    for parent in [gateway].into_iter().chain(by_age.into_values()) {
+        let specs = items(&parent.object.spec()["listeners"])
+            .iter()
+            .filter(|_| parent.refusal.is_none());
+        let mut own = Vec::from_iter(specs.map(|spec| Listener::new(&parent, spec, cluster)));
+        for one in &mut own {
+            let mut earlier = claims(one).filter_map(|claim| taken.get(&claim));
+            one.set_conflict(earlier.find_map(|(parent, index)| one.conflict_with(&merged[*parent].1[*index])));
+        }
+        let conflicts = Vec::from_iter(
+            own.iter()
+                .map(|one| own.iter().find_map(|other| one.conflict_with(other))),
+        );
+        for (index, (one, conflict)) in own.iter_mut().zip(conflicts).enumerate() {
+            one.set_conflict(conflict);
+            taken.extend(claims(one).map(|claim| (claim, (merged.len(), index))));
+        }
+        merged.push((parent, own));
+    }
+    merged
+}
+
+/// Returns the name of a port in the Gateway's Service.
+pub fn port_name((number, is_udp): Port) -> String {
+    format!("{}-{number}", if is_udp { "udp" } else { "tcp" })
+}

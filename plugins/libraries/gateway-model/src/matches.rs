@@ -1,0 +1,130 @@
+//! Converts the matches of HTTPRoutes and GRPCRoutes, and gives each its precedence.
+use crate::{Problem, check_fields, items, text};
+use sampan_sdk::{
+    Value,
+    ingress_02::{Condition, NamedMatch, Path, TextMatch},
+};
+
+/// The limit of the API's definitions for a path.
+const MAX_PATH_BYTES: usize = 1024;
+
+pub struct Match {
+    pub path: Path,
+    pub conditions: Vec<Condition>,
+    /// Compared element by element; the higher goes first.
+    pub specificity: [usize; 5],
+}
+
+/// The first element of a specificity.
+enum Rank {
+    Prefix,
+    Regex,
+    Exact,
+    Grpc,
+}
+
+fn regex(pattern: &str) -> Result<String, Problem> {
+    let refuse = |expected| Problem::new("UnsupportedValue", &format!("{pattern} is not {expected}"));
+    network_annotations::nginx::regex(pattern).map_err(refuse)
+}
+
+fn is_regex(spec: &Value) -> Result<bool, Problem> {
+    match text(&spec["type"]) {
+        "" | "Exact" => Ok(false),
+        "RegularExpression" => Ok(true),
+        other => Err(Problem::unsupported(&format!("a match of the type {other}"))),
+    }
+}
+
+/// Converts matches of headers or query parameters. Of those with the same normalized name only the first counts.
+fn named(list: &Value, normalize: fn(&str) -> String) -> Result<Vec<NamedMatch>, Problem> {
+    let mut all: Vec<NamedMatch> = Vec::new();
+    for spec in items(list) {
+        let (name, value) = (normalize(text(&spec["name"])), text(&spec["value"]));
+        if all.iter().all(|known| known.name != name) {
+            let value = if is_regex(spec)? {
+                TextMatch::Regex(regex(value)?)
+            } else {
+                TextMatch::Exact(value.to_owned())
+            };
+            all.push(NamedMatch { name, value });
+        }
+    }
+    Ok(all)
+}
+
+pub fn http(spec: &Value) -> Result<Match, Problem> {
+    check_fields(spec, "path headers queryParams method")?;
+    let value = spec["path"]["value"].as_str().unwrap_or("/");
+    let is_prefix = matches!(text(&spec["path"]["type"]), "" | "PathPrefix");
+    let (rank, length, path) = if is_prefix {
+        (
+            Rank::Prefix,
+            value.trim_end_matches('/').len(),
+            Path::Prefix(value.to_owned()),
+        )
+    } else if is_regex(&spec["path"])? {
+        (Rank::Regex, value.len(), Path::Regex(regex(value)?))
+    } else {
+        (Rank::Exact, 0, Path::Exact(value.to_owned()))
+    };
+    if value.len() > MAX_PATH_BYTES || !(value.starts_with('/') || matches!(rank, Rank::Regex)) {
+        return Err(Problem::unsupported("this path"));
+    }
+    let (headers, queries) = (
+        named(&spec["headers"], str::to_ascii_lowercase)?,
+        named(&spec["queryParams"], str::to_owned)?,
+    );
+    let mut conditions = Vec::from_iter(
+        spec["method"]
+            .as_str()
+            .map(|method| Condition::Method(method.to_owned())),
+    );
+    let specificity = [rank as usize, length, conditions.len(), headers.len(), queries.len()];
+    conditions.extend(headers.into_iter().map(Condition::Header));
+    conditions.extend(queries.into_iter().map(Condition::Query));
+    Ok(Match {
+        path,
+        conditions,
+        specificity,
+    })
+}
+
+pub fn grpc(spec: &Value) -> Result<Match, Problem> {
+    check_fields(spec, "method headers")?;
+    let (service, method) = (text(&spec["method"]["service"]), text(&spec["method"]["method"]));
+    if service.len().max(method.len()) > MAX_PATH_BYTES {
+        return Err(Problem::unsupported("a name of this length"));
+    }
+    let is_regex = is_regex(&spec["method"])?;
+    let or_any = |pattern: &str| {
+        regex(if pattern.is_empty() {
+            "[^/]+"
+        } else {
+            pattern.trim_matches(['^', '$'])
+        })
+    };
+    let path = match (service, method) {
+        // The API allows no special character in the name of a method.
+        _ if is_regex || (service.is_empty() && !method.is_empty()) => {
+            Path::Regex(format!("/{}/{}", or_any(service)?, or_any(method)?))
+        }
+        (_, "") => Path::Prefix(format!("/{service}")),
+        _ => Path::Exact(format!("/{service}/{method}")),
+    };
+    let mut headers = named(&spec["headers"], str::to_ascii_lowercase)?;
+    let specificity = [Rank::Grpc as usize, service.len(), method.len(), headers.len(), 0];
+    // Such a path would also take the requests for the host's HTTPRoutes.
+    if is_regex || service.is_empty() {
+        headers.push(NamedMatch {
+            name: "content-type".to_owned(),
+            value: TextMatch::Regex("application/grpc.*".to_owned()),
+        });
+    }
+    let conditions = headers.into_iter().map(Condition::Header).collect();
+    Ok(Match {
+        path,
+        conditions,
+        specificity,
+    })
+}

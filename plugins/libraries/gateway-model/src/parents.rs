@@ -1,0 +1,205 @@
+//! Decides which Gateways and ListenerSets Sampan serves, and to which of their listeners a route attaches.
+use crate::{
+    CLASS, CLASSES, CONTROLLER, Cluster, GATEWAYS, GROUP, LISTENER_SETS, Problem, check_fields, full_name, hostnames,
+    items, kind, listeners, references, text,
+};
+use sampan_sdk::{
+    Value,
+    controller::{Key, Object},
+};
+use std::{net::IpAddr, rc::Rc};
+
+/// An object with listeners, whose Gateway has one of Sampan's classes.
+pub struct Parent {
+    /// The Gateway itself, or a ListenerSet.
+    pub object: Rc<Object>,
+    pub gateway: Rc<Object>,
+    /// Set if none of its listeners is served.
+    pub refusal: Option<Problem>,
+}
+
+/// A listener that a route is attached to, and the host names that they share.
+pub struct Attachment<'a> {
+    pub listener: &'a Value,
+    pub hostnames: Vec<&'a str>,
+}
+
+/// Returns the key of the Gateway or ListenerSet that a `parentRef` names.
+pub fn key(from: &Object, reference: &Value) -> Option<Key> {
+    let group = reference["group"].as_str().unwrap_or(GROUP);
+    let resource = match (group, reference["kind"].as_str()) {
+        (GROUP, None | Some("Gateway")) => GATEWAYS,
+        (GROUP, Some("ListenerSet")) if from.key.resource != LISTENER_SETS => LISTENER_SETS,
+        _ => return None,
+    };
+    Some(references::key(resource, from, reference))
+}
+
+pub fn of_route(route: &Object) -> impl Iterator<Item = Key> {
+    items(&route.spec()["parentRefs"])
+        .iter()
+        .filter_map(|one| key(route, one))
+}
+
+/// Returns the key of a ListenerSet's Gateway.
+pub fn gateway_of(set: &Object) -> Option<Key> {
+    key(set, &set.spec()["parentRef"])
+}
+
+/// Returns the key of the Service that has a Gateway's addresses. Services have stricter names than Gateways.
+pub fn service_of(gateway: &Key) -> Key {
+    let mut name = format!("{}-{CLASS}", gateway.name);
+    if name.len() > 63 || name.contains('.') || name.starts_with(|first: char| first.is_ascii_digit()) {
+        name = format!("gateway-{}", workload::template::hash(&name.into(), 0));
+    }
+    Key::new("services", &gateway.namespace, &name)
+}
+
+/// Refuses the `parametersRef` of a GatewayClass' spec, or of a Gateway's infrastructure.
+pub fn parameters_refusal(spec: &Value) -> Option<Problem> {
+    let message = "Sampan has no parameters: remove parametersRef from the Gateway and its class";
+    (!spec["parametersRef"].is_null()).then(|| Problem::new("InvalidParameters", message))
+}
+
+/// Returns the addresses that a Gateway requests.
+///
+/// # Errors
+/// If one is no IP address.
+pub fn requested_addresses(gateway: &Object) -> Result<Vec<IpAddr>, Problem> {
+    let mut addresses = Vec::new();
+    for address in items(&gateway.spec()["addresses"]) {
+        let (kind, value) = (address["type"].as_str().unwrap_or("IPAddress"), text(&address["value"]));
+        match (kind, value.parse()) {
+            ("IPAddress", Ok(address)) => addresses.push(address),
+            ("IPAddress", _) if value.is_empty() => {}
+            _ => {
+                let message = format!("the {kind} \"{value}\" is not supported: request an IP address");
+                return Err(Problem::new("UnsupportedAddress", &message));
+            }
+        }
+    }
+    Ok(addresses)
+}
+
+impl Parent {
+    /// Returns `None` if the object or its Gateway does not exist, or is another controller's.
+    pub fn get(key: &Key, cluster: &dyn Cluster) -> Option<Parent> {
+        let object = cluster.get(key)?;
+        if key.resource == LISTENER_SETS {
+            return Some(Parent::get(&gateway_of(&object)?, cluster)?.of_set(object, cluster));
+        }
+        let spec = object.spec();
+        let class_name = text(&spec["gatewayClassName"]);
+        let of_class = match cluster.get(&Key::new(CLASSES, "", class_name)) {
+            Some(class) if class.spec()["controllerName"] == CONTROLLER => parameters_refusal(class.spec()),
+            // The controller is about to create it again, and the Gateway must keep its address.
+            None if class_name == CLASS => None,
+            _ => return None,
+        };
+        let refusal = of_class
+            .or(parameters_refusal(&spec["infrastructure"]))
+            .or(requested_addresses(&object).err())
+            .or(check_fields(
+                spec,
+                "gatewayClassName listeners addresses infrastructure allowedListeners tls",
+            )
+            .err());
+        let gateway = object.clone();
+        Some(Parent {
+            object,
+            gateway,
+            refusal,
+        })
+    }
+
+    /// Returns a ListenerSet of this Gateway.
+    pub(crate) fn of_set(&self, object: Rc<Object>, cluster: &dyn Cluster) -> Parent {
+        let gateway = self.gateway.clone();
+        let refusal = if !self.allows(&gateway.spec()["allowedListeners"], "None", &object, cluster) {
+            let message = "the Gateway's allowedListeners do not select the namespace of the ListenerSet";
+            Some(Problem::new("NotAllowed", message))
+        } else if let Some(problem) = &self.refusal {
+            Some(Problem::new("ParentNotAccepted", &problem.message))
+        } else {
+            check_fields(object.spec(), "parentRef listeners").err()
+        };
+        Parent {
+            object,
+            gateway,
+            refusal,
+        }
+    }
+
+    /// Returns whether `allowedRoutes` or `allowedListeners` select the namespace of an object.
+    fn allows(&self, allowed: &Value, default: &str, child: &Object, cluster: &dyn Cluster) -> bool {
+        let (from, selector) = (&allowed["namespaces"]["from"], &allowed["namespaces"]["selector"]);
+        match from.as_str().unwrap_or(default) {
+            "All" => true,
+            "Same" => child.key.namespace == self.object.key.namespace,
+            "Selector" if selector.is_object() => {
+                let is_empty = items(&selector["matchExpressions"]).is_empty()
+                    && selector["matchLabels"]
+                        .as_object()
+                        .is_none_or(|labels| labels.is_empty());
+                let namespace = cluster.get(&Key::new("namespaces", "", &child.key.namespace));
+                is_empty || namespace.is_some_and(|namespace| namespace.matches(selector))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the name of a listener's group of routes.
+    pub fn group(&self, listener: &Value) -> String {
+        format!("{}/{}", full_name(&self.object), text(&listener["name"]))
+    }
+
+    /// Returns the listeners that one of a route's `parentRefs` attaches it to.
+    ///
+    /// # Errors
+    /// If there are none.
+    pub fn attach<'a>(
+        &'a self,
+        route: &'a Object,
+        reference: &Value,
+        cluster: &dyn Cluster,
+    ) -> Result<Vec<Attachment<'a>>, Problem> {
+        if let Some(problem) = &self.refusal {
+            let message = format!("the parent is not accepted: {}", problem.message);
+            return Err(Problem::new("NoMatchingParent", &message));
+        }
+        let fits = |wanted: &Value, own: &Value| wanted.is_null() || wanted == own;
+        let mut found = Vec::from_iter(items(&self.object.spec()["listeners"]));
+        found.retain(|one| fits(&reference["sectionName"], &one["name"]) && fits(&reference["port"], &one["port"]));
+        if found.is_empty() {
+            return Err(Problem::new(
+                "NoMatchingParent",
+                "no listener has this sectionName and port",
+            ));
+        }
+        found.retain(|one| {
+            listeners::route_kinds(one).0.contains(&kind(route))
+                && self.allows(&one["allowedRoutes"], "Same", route, cluster)
+        });
+        if found.is_empty() {
+            let message = "no listener allows routes of this kind and namespace: see its protocol and allowedRoutes";
+            return Err(Problem::new("NotAllowedByListeners", message));
+        }
+        let own = match items(&route.spec()["hostnames"]) {
+            [] => &[Value::Null],
+            named => named,
+        };
+        let attach = |listener: &'a Value| {
+            let shared = |name| hostnames::intersection(text(name), text(&listener["hostname"]));
+            let hostnames = Vec::from_iter(own.iter().filter_map(shared));
+            (!hostnames.is_empty()).then_some(Attachment { listener, hostnames })
+        };
+        let attachments = Vec::from_iter(found.into_iter().filter_map(attach));
+        if attachments.is_empty() {
+            return Err(Problem::new(
+                "NoMatchingListenerHostname",
+                "no listener has one of the route's hostnames",
+            ));
+        }
+        Ok(attachments)
+    }
+}

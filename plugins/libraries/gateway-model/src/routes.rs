@@ -1,0 +1,252 @@
+//! Resolves a route of any kind into entries of the table `routes`: one for each listener, host name and match.
+//!
+//! A rule that cannot be served keeps its matches and answers with an error. Otherwise its requests would reach another
+//! rule, without its filters.
+use crate::{
+    Cluster, Problem,
+    backends::{Backend, Traffic},
+    check_fields,
+    filters::{self, Filters},
+    full_name, hostnames, items, kind, matches, number,
+    parents::{self, Attachment, Parent},
+    text,
+};
+use sampan_sdk::{
+    Value,
+    controller::Object,
+    ingress_02::{Action, Forward, HostName, Mirror, Path, Route, RouteKey, Target},
+};
+
+/// Limit of the entries of a route, so that no single one exhausts the plugins of all nodes.
+const MAX_BYTES: usize = 2 << 20;
+
+/// The size of an entry without the texts of its rule, roughly.
+const ENTRY_BYTES: usize = 512;
+
+/// A route under one of its `parentRefs`.
+pub struct Resolved<'a> {
+    pub reference: &'a Value,
+    pub entries: Vec<Route>,
+    pub refusal: Option<Problem>,
+    pub unresolved: Option<Problem>,
+    /// Set if some rules are served and others are not.
+    pub partially_invalid: Option<Problem>,
+}
+
+/// Resolves a route for each of its parents that Sampan serves.
+pub fn resolve<'a>(route: &'a Object, cluster: &dyn Cluster) -> Vec<Resolved<'a>> {
+    let (mut all, mut bytes) = (Vec::new(), 0_usize);
+    for reference in items(&route.spec()["parentRefs"]) {
+        let Some(parent) = parents::key(route, reference).and_then(|key| Parent::get(&key, cluster)) else {
+            continue;
+        };
+        let attachments = parent.attach(route, reference, cluster).and_then(|attachments| {
+            let hosts: usize = attachments.iter().map(|one| one.hostnames.len()).sum();
+            bytes = bytes.saturating_add(hosts.saturating_mul(bytes_per_host(route)));
+            let message = "the route has too many combinations of listeners, hostnames and matches: split it";
+            (bytes <= MAX_BYTES)
+                .then_some(attachments)
+                .ok_or_else(|| Problem::new("UnsupportedValue", message))
+        });
+        let convert = |is_passthrough| Rules::new(route, &parent, Traffic::of(route, is_passthrough), cluster);
+        let (rules, mut entries) = (convert(false), Vec::new());
+        for attachment in attachments.iter().flatten() {
+            match text(&attachment.listener["tls"]["mode"]) {
+                "Passthrough" => convert(true).attach(attachment, &mut entries),
+                _ => rules.attach(attachment, &mut entries),
+            }
+        }
+        let refusal = attachments.err().or(rules.invalid.clone().filter(|_| !rules.has_valid));
+        all.push(Resolved {
+            reference,
+            entries,
+            unresolved: rules.unresolved,
+            partially_invalid: rules.invalid.filter(|_| refusal.is_none()),
+            refusal,
+        });
+    }
+    all
+}
+
+/// Returns the items of a list of rules or matches. An empty list stands for one item with the defaults.
+fn or_default(list: &Value) -> &[Value] {
+    match items(list) {
+        [] => &[Value::Null],
+        all => all,
+    }
+}
+
+fn bytes_per_host(route: &Object) -> usize {
+    fn size(value: &Value) -> usize {
+        match value {
+            Value::Array(items) => items.iter().map(size).sum(),
+            Value::Object(fields) => fields.values().map(size).sum(),
+            other => 16 + text(other).len(),
+        }
+    }
+    let of_rule = |rule: &Value| {
+        let (matches, own) = (&rule["matches"], size(&rule["matches"]));
+        own + or_default(matches).len() * (ENTRY_BYTES + size(rule) - own)
+    };
+    or_default(&route.spec()["rules"]).iter().map(of_rule).sum()
+}
+
+/// The converted rules of a route, and their first problems.
+struct Rules<'a> {
+    route: &'a Object,
+    parent: &'a Parent,
+    traffic: Traffic,
+    cluster: &'a dyn Cluster,
+    /// An entry for each match, still without group and host.
+    entries: Vec<Route>,
+    has_valid: bool,
+    invalid: Option<Problem>,
+    unresolved: Option<Problem>,
+}
+
+impl<'a> Rules<'a> {
+    fn new(route: &'a Object, parent: &'a Parent, traffic: Traffic, cluster: &'a dyn Cluster) -> Self {
+        let mut rules = Rules {
+            route,
+            parent,
+            traffic,
+            cluster,
+            entries: Vec::new(),
+            has_valid: false,
+            invalid: None,
+            unresolved: None,
+        };
+        for (index, rule) in or_default(&route.spec()["rules"]).iter().enumerate() {
+            match rules.add(index, rule) {
+                Ok(()) => rules.has_valid = true,
+                Err(Problem { reason, message }) => {
+                    // The API prescribes the first two words.
+                    let message = format!("Dropped Rule spec.rules[{index}]: {message}");
+                    rules.invalid.get_or_insert(Problem { reason, message });
+                }
+            }
+        }
+        rules
+    }
+
+    fn attach(&self, attachment: &Attachment<'_>, entries: &mut Vec<Route>) {
+        let group = self.parent.group(attachment.listener);
+        for host in attachment.hostnames.iter().filter_map(|name| hostnames::parse(name)) {
+            for mut entry in self.entries.iter().cloned() {
+                (entry.key.group, entry.key.host) = (group.clone(), host.clone());
+                entries.push(entry);
+            }
+        }
+    }
+
+    fn add(&mut self, index: usize, rule: &Value) -> Result<(), Problem> {
+        let (route, is_grpc) = (self.route, self.traffic == Traffic::Grpc);
+        let matches = or_default(&rule["matches"]).iter();
+        let matches = Vec::from_iter(matches.map(if is_grpc { matches::grpc } else { matches::http }));
+        let error = Action::respond(
+            if is_grpc { 503 } else { 500 },
+            "the rule for this request is invalid\n",
+        );
+        let mut shared = Route::new(RouteKey::new("", HostName::Any, ""), Path::Prefix(String::new()), error);
+        shared.name = full_name(route);
+        let result = match matches.iter().find_map(|one| one.as_ref().err()) {
+            Some(problem) => Err(problem.clone()),
+            None => self.set_action(rule, &mut shared),
+        };
+        for (number, one) in matches.into_iter().flatten().enumerate() {
+            let mut entry = shared.clone();
+            // Ties are broken by the id, and a space sorts before every character of a name.
+            entry.key.id = format!(
+                "{}/{} {} {index:02}.{number:02}",
+                route.key.namespace,
+                route.name(),
+                kind(route)
+            );
+            let order = one
+                .specificity
+                .map(|count| u64::from(u16::MAX).saturating_sub(count as u64));
+            entry.order = order.into_iter().chain([route.created_ms()]).collect();
+            (entry.path, entry.conditions) = (one.path, one.conditions);
+            self.entries.push(entry);
+        }
+        result
+    }
+
+    /// Sets the action only if the whole rule is valid.
+    fn set_action(&mut self, rule: &Value, entry: &mut Route) -> Result<(), Problem> {
+        check_fields(self.route.spec(), "parentRefs hostnames rules")?;
+        check_fields(rule, "name matches filters backendRefs timeouts retry")?;
+        let own = Filters::new(&rule["filters"], true)?;
+        let targets = items(&rule["backendRefs"]).iter().map(|one| self.target(one));
+        let forward = Forward {
+            targets: targets.collect::<Result<_, _>>()?,
+            host: own.host,
+            path: own.path,
+            request_headers: own.request_headers,
+            mirrors: own.mirrors.iter().filter_map(|one| self.mirror(one)).collect(),
+            timeouts: filters::timeouts(&rule["timeouts"])?,
+            retry: rule.get("retry").map(filters::retry).transpose()?,
+            affinity: None,
+        };
+        let redirects = own.redirect.is_some() || forward.targets.iter().any(|one| one.redirect.is_some());
+        if own.extensions.len() > 1 || (redirects && own.extensions.len() + own.mirrors.len() > 0) {
+            let message =
+                "a rule may have one ExtensionRef, and one that redirects no ExtensionRef and no RequestMirror";
+            return Err(Problem::new("IncompatibleFilters", message));
+        }
+        entry.access.filter = own.extensions.first().map(|one| self.filter_slot(one)).transpose()?;
+        entry.action = own.redirect.map_or(Action::Forward(forward), Action::Redirect);
+        (entry.cors, entry.response_headers) = (own.cors, own.response_headers);
+        Ok(())
+    }
+
+    fn filter_slot(&mut self, reference: &Value) -> Result<String, Problem> {
+        if reference["group"] != "sampan.dev" || reference["kind"] != "Filter" {
+            let message = "an extensionRef must have the group sampan.dev and the kind Filter";
+            self.unresolved.get_or_insert(Problem::new("InvalidKind", message));
+            return Err(Problem::new("UnsupportedValue", message));
+        }
+        let slot = text(&reference["name"]);
+        if !self.cluster.has_filter(slot) {
+            let message =
+                format!("the slot {slot} has no active filter, so requests get status 503: see `sampan plugin list`");
+            self.unresolved.get_or_insert(Problem::new("FilterNotFound", &message));
+        }
+        Ok(slot.to_owned())
+    }
+
+    fn pool(&mut self, reference: &Value) -> Option<String> {
+        match Backend::resolve(self.route, reference, self.traffic, self.cluster) {
+            Ok(backend) => Some(backend.pool(&self.parent.gateway)),
+            Err(problem) => {
+                self.unresolved.get_or_insert(problem);
+                None
+            }
+        }
+    }
+
+    fn target(&mut self, reference: &Value) -> Result<Target, Problem> {
+        check_fields(reference, "group kind namespace name port weight filters")?;
+        let own = Filters::new(&reference["filters"], false)?;
+        // A pool that does not exist answers 503, which is gRPC's UNAVAILABLE.
+        let absent = (self.traffic == Traffic::Grpc).then(|| "unresolved".to_owned());
+        Ok(Target {
+            pool: self.pool(reference).or(absent),
+            weight: number(&reference["weight"]).unwrap_or(1),
+            redirect: own.redirect,
+            host: own.host,
+            path: own.path,
+            request_headers: own.request_headers,
+            response_headers: own.response_headers,
+        })
+    }
+
+    fn mirror(&mut self, spec: &Value) -> Option<Mirror> {
+        let (pool, (numerator, denominator)) = (self.pool(&spec["backendRef"])?, filters::fraction(spec));
+        Some(Mirror {
+            pool,
+            numerator,
+            denominator,
+        })
+    }
+}
