@@ -63,6 +63,19 @@ fn events(group: &Group, of: &str, reason: &str) -> Vec<String> {
         .collect()
 }
 
+/// The password is in a Secret, which only the annotation lets the nodes read.
+async fn a_login_is_enforced(group: &Group) {
+    group.ok(0, "create secret generic users --from-literal=auth=anna:{PLAIN}sesame");
+    let nginx = "--annotation=nginx.ingress.kubernetes.io";
+    let login = format!("{nginx}/auth-type=basic {nginx}/auth-secret=users");
+    group.ok(0, &format!("create ingress staff --rule=staff/*=web:80 {login}"));
+    let headers = ["", "Authorization: Basic YW5uYTpzZXNhbWU=\r\n"];
+    until(group, "only the user is admitted", || {
+        headers.map(|header| status(NODES[0], "staff", "/", header)) == [401, 200]
+    })
+    .await;
+}
+
 const TOKEN: &str = "X-Token: any\r\n";
 
 #[test]
@@ -89,6 +102,7 @@ fn an_ingress_filter_checks_requests_and_is_swapped_under_load() {
             !events(group, "gated", "FilterMissing").is_empty()
         })
         .await;
+        a_login_is_enforced(group).await;
 
         let gate = group.dir.path().join("gate.wasm");
         std::fs::write(&gate, sampan_builtin::GATE).unwrap();

@@ -7,6 +7,7 @@
 //! `listener` accepts connections within the limit of `slots`, and `handshake` makes their TLS. `server` reads their requests,
 //! `table` finds the route of each, and `proxy` carries it out. `forward` tries the backends of a `pool`, and `upstream` has the
 //! connections to one. `tunnel` and `udp` pass on all that is not HTTP.
+mod access;
 mod activity;
 mod backend_tls;
 mod body;
@@ -45,7 +46,7 @@ pub use error_response::failed_filter;
 pub use filter::{Filters, NoFilters, Onward};
 pub use table::{Lookup, Table, TableChange};
 
-use crate::{AvoidedAddresses, dns::Resolver, held::HeldServices, sockets, tables::ListenerSocket};
+use crate::{AvoidedAddresses, dns::Resolver, held::HeldServices, sockets, tables::{ListenerSocket, Users}};
 use ipnet::IpNet;
 use listener::Listener;
 use routing::RoutingState;
@@ -240,6 +241,11 @@ impl Ingress {
     /// Sets or removes the certificates of an authority. Connections that were validated with it take no new requests.
     pub fn set_authority(&self, authority: Authority, pem: Option<&str>) {
         self.proxy.certificates.set_authority(authority, pem);
+    }
+
+    /// Sets the users of a Secret. None: its routes admit nobody.
+    pub fn set_users(&self, secret: Reference, key_per_user: bool, users: Option<Users>) {
+        self.proxy.access.logins.set(secret, key_per_user, users);
     }
 
     /// Adds all counters since the start, once the ingress has listened.

@@ -1,5 +1,5 @@
 //! The state that all connections of the ingress share.
-use super::{
+use super::{access::AccessState,
     IngressConfig, IngressLimits, IngressTimeouts, access_log::AccessLog, mirror::MirrorLimit, certificates::Certificates, filter::Filters,
     metrics::IngressMetrics, routing::RoutingState, slots::Slots,
 };
@@ -12,6 +12,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub struct Proxy {
     pub routing: RwLock<Arc<RoutingState>>,
     pub certificates: Certificates,
+    pub access: AccessState,
     pub metrics: IngressMetrics,
     pub access_log: AccessLog,
     pub mirrors: MirrorLimit,
@@ -47,6 +48,7 @@ impl Proxy {
         Proxy {
             routing: RwLock::default(),
             certificates: Certificates::default(),
+            access: AccessState::default(),
             metrics: IngressMetrics::default(),
 access_log: AccessLog::default(), mirrors: MirrorLimit::default(),
 timeouts: config.timeouts,

@@ -1,4 +1,5 @@
 //! The ingress over real sockets: clients on one side, backends on the other, on loopback addresses.
+mod access;
 mod backends;
 mod client_certificates;
 mod entries;
