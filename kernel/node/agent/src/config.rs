@@ -85,6 +85,8 @@ pub struct AgentConfig {
     pub registration: Registration,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
+    /// The file that the ingress appends a line to for each request.
+    pub access_log: Option<PathBuf>,
     /// Loopback address that serves metrics for Prometheus. `None`: none are served.
     pub metrics: Option<SocketAddr>,
     /// Whether a server of the control plane also runs on this machine.
@@ -155,6 +157,7 @@ impl AgentConfig {
             ingress_ranges: Vec::new(),
             registration: Registration::default(),
             trusted_proxies: Vec::new(),
+            access_log: None,
             metrics: None,
             control_plane: false,
             api: Vec::new(),
@@ -233,6 +236,7 @@ impl AgentConfig {
             ingress_ranges: self.ingress_ranges.clone(),
             is_rootless: self.rootless,
             trusted_proxies: self.trusted_proxies.clone(),
+            access_log: self.access_log.clone(),
             stores_secrets: self.stores_secrets,
         }
     }

@@ -90,6 +90,8 @@ tables! {
     LinkSockets "link-sockets": (u32, u16) => ();
     /// The agent changes it each second while there are announcements.
     AgentHeartbeat "agent-heartbeat": () => u64;
+    /// With the file that the ingress appends its requests to.
+    AccessLog "access-log": () => ();
 }
 
 /// The settings of a node's data plane.

@@ -28,6 +28,8 @@ pub struct NetworkConfig {
     pub is_rootless: bool,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
+    /// The file that the ingress appends a line to for each request.
+    pub access_log: Option<PathBuf>,
     /// If true, the node stores the certificates and keys of Ingresses on disk. It reads them when it starts and reaches
     /// no server.
     pub stores_secrets: bool,

@@ -29,6 +29,7 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter, &DataPlane) +
             ingress_ranges: Vec::new(),
             is_rootless: false,
             trusted_proxies: Vec::new(),
+            access_log: None,
             stores_secrets: false,
         };
         let (health, range): (_, PodCidr) = (HealthReporter::default(), "10.42.1.0/24".parse().unwrap());

@@ -66,6 +66,10 @@ pub enum NetworkError {
         "the node has not applied the namespace's NetworkPolicies to the pod: `sampan plugin list` and the node's log say why"
     )]
     PoliciesMissing,
+    #[error(
+        "cannot open the file of --ingress-access-log: {0}: name a file in a directory that exists and is writable"
+    )]
+    AccessLog(std::io::Error),
 }
 
 /// What ends with the agent.
@@ -150,7 +154,7 @@ impl PreparedNetwork {
     /// Starts to follow the control plane. The kernel does not change before [`Network::adopted`].
     ///
     /// # Errors
-    /// If a thread cannot be started.
+    /// If a thread cannot be started, or the access log cannot be opened.
     pub fn start(
         self,
         config: &NetworkConfig,
@@ -166,6 +170,8 @@ impl PreparedNetwork {
         let ipam = Arc::new(Ipam::new(&config.name, self.range, pool.clone(), events.clone()));
         let comparer = PluginComparer::new(plugin_host.clone(), plane.clone(), ipam.clone(), inputs.clone());
         let data_plane = &self.data_plane;
+        let access_log = config.access_log.as_deref();
+        data_plane.set_access_log(access_log).map_err(NetworkError::AccessLog)?;
         let names = DnsNames::start(data_plane, config.data.join("dns.json"));
         forward_reports(data_plane, self.health.clone(), inputs.clone());
         data_plane.start()?;

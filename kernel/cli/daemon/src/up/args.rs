@@ -129,6 +129,9 @@ pub struct UpArgs {
     /// Ranges of proxies in front of the Ingresses, whose X-Forwarded-* headers are passed on
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     ingress_trusted_proxies: Vec<IpNet>,
+    /// Append a line of JSON to this file for each request to an Ingress or a Gateway
+    #[arg(long, value_name = "FILE")]
+    ingress_access_log: Option<PathBuf>,
     /// Serve Prometheus metrics of the node at http://ADDRESS/metrics; must be a loopback address
     #[arg(long, value_name = "ADDRESS", value_parser = loopback_address)]
     metrics: Option<SocketAddr>,
@@ -281,6 +284,7 @@ impl UpArgs {
             ingress_ranges: self.ingress_addresses,
             registration: self.registration.into(),
             trusted_proxies: self.ingress_trusted_proxies,
+            access_log: self.ingress_access_log,
             metrics: self.metrics,
             pressure: PressureConfig {
                 thresholds: self.eviction_hard.unwrap_or_default(),

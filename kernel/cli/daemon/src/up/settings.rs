@@ -68,6 +68,8 @@ pub struct Settings {
     pub registration: Registration,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
+    /// The file that the ingress appends a line to for each request.
+    pub access_log: Option<PathBuf>,
     /// Address of the node's Prometheus metrics.
     pub metrics: Option<SocketAddr>,
     pub pressure: PressureConfig,
@@ -133,6 +135,7 @@ impl Settings {
             ingress_ranges: Vec::new(),
             registration: Registration::default(),
             trusted_proxies: Vec::new(),
+            access_log: None,
             metrics: None,
             pressure: PressureConfig::default(),
             agent: true,
@@ -265,6 +268,7 @@ impl Settings {
             config.ingress_ranges.push(IpAddr::from(Ipv4Addr::LOCALHOST).into());
         }
         config.registration = self.registration.clone();
+        config.access_log.clone_from(&self.access_log);
         config.rootless = self.rootless;
         config.shutdown_grace = self.shutdown_grace;
         config.compiler = self.compiler.clone();

@@ -1,11 +1,18 @@
 //! Responses of the proxy itself: a status and a short explanation.
-use super::{Access, body::Body};
-use http::{HeaderValue, Response, StatusCode, Uri, header};
+use super::{body::Body, forward::ForwardError};
+use http::{HeaderValue, Response, StatusCode, header};
+use percent_encoding::{CONTROLS, percent_encode};
 use sampan_wasm::Failed;
+
+/// Marks a response of the proxy, and has its explanation.
+#[derive(Clone)]
+pub struct OwnResponse(pub String);
 
 /// Returns a response in plain text. `words` never contains parts of the request.
 pub fn text_response(status: StatusCode, words: &str) -> Response<Body> {
-    let mut response = Response::new(Body::of(format!("{words}\n")));
+    let end = if words.is_empty() { "" } else { "\n" };
+    let mut response = Response::new(Body::of([words, end].concat()));
+    response.extensions_mut().insert(OwnResponse(words.to_owned()));
     *response.status_mut() = status;
     let headers = response.headers_mut();
     let plain = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -14,53 +21,17 @@ pub fn text_response(status: StatusCode, words: &str) -> Response<Body> {
     response
 }
 
-/// Redirects a request to HTTPS. With 308 a client keeps its method and body (RFC 9110, 15.4.9).
-pub fn to_https(host: Option<&str>, port: Option<u16>, uri: &Uri) -> Response<Body> {
-    let port = port
-        .filter(|port| *port != 443)
-        .map(|port| format!(":{port}"))
-        .unwrap_or_default();
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let Some(Ok(location)) = host.map(|host| HeaderValue::try_from(format!("https://{host}{port}{path}"))) else {
-        return text_response(
-            StatusCode::BAD_REQUEST,
-            "this path needs HTTPS, and the request names no host",
-        );
+pub fn bad_request(words: &str) -> Response<Body> {
+    text_response(StatusCode::BAD_REQUEST, words)
+}
+
+pub fn redirect(status: StatusCode, location: Option<HeaderValue>) -> Response<Body> {
+    let Some(location) = location else {
+        return bad_request("this path is redirected, and the request names no host or gives an invalid location");
     };
-    let mut response = text_response(StatusCode::PERMANENT_REDIRECT, "this path needs HTTPS");
+    let mut response = text_response(status, "this path is redirected");
     response.headers_mut().insert(header::LOCATION, location);
     response
-}
-
-pub fn no_route() -> Response<Body> {
-    text_response(StatusCode::NOT_FOUND, "no Ingress rule matches this host and path")
-}
-
-/// Returns the response of a route that is not open.
-pub fn denied(access: Access) -> Option<Response<Body>> {
-    let (status, words) = match access {
-        Access::Open => return None,
-        Access::Closed => (
-            StatusCode::FORBIDDEN,
-            "the Ingress of this path has a restriction that cannot be enforced: see its events",
-        ),
-        Access::Ambiguous => (
-            StatusCode::BAD_REQUEST,
-            "the path is another spelling of a protected one",
-        ),
-        Access::Unknown => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "this node has not read the Ingresses since its upgrade",
-        ),
-    };
-    Some(text_response(status, words))
-}
-
-pub fn no_backend() -> Response<Body> {
-    text_response(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "the Service of this path has no ready endpoint",
-    )
 }
 
 pub fn no_filter() -> Response<Body> {
@@ -88,20 +59,50 @@ pub fn failed_filter(failed: &Failed) -> Response<Body> {
     }
 }
 
-pub fn unreached() -> Response<Body> {
-    text_response(
-        StatusCode::BAD_GATEWAY,
-        "no endpoint of this path's Service accepts connections",
-    )
+/// Returns the response to a request that no backend has answered.
+pub fn unanswered(error: ForwardError) -> Response<Body> {
+    let (status, words) = match error {
+        ForwardError::NoBackend => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the Service of this path has no ready endpoint",
+        ),
+        ForwardError::Unreached => (
+            StatusCode::BAD_GATEWAY,
+            "no endpoint of this path's Service accepts connections",
+        ),
+        ForwardError::Broken => (
+            StatusCode::BAD_GATEWAY,
+            "the backend closed the connection before it responded",
+        ),
+        ForwardError::Forbidden => (
+            StatusCode::BAD_GATEWAY,
+            "the backend's name resolves to an address that the proxy may not connect to",
+        ),
+        ForwardError::Late => (StatusCode::GATEWAY_TIMEOUT, "the backend did not answer in time"),
+    };
+    text_response(status, words)
 }
 
-pub fn broken() -> Response<Body> {
-    text_response(
-        StatusCode::BAD_GATEWAY,
-        "the backend closed the connection before it responded",
-    )
-}
-
-pub fn late() -> Response<Body> {
-    text_response(StatusCode::GATEWAY_TIMEOUT, "the backend did not answer in time")
+/// Turns an error of the proxy into a status of gRPC, in a response that has only a head.
+pub fn convert_for_grpc(response: &mut Response<Body>) {
+    let Some(OwnResponse(words)) = response.extensions_mut().remove() else {
+        return;
+    };
+    let code = match response.status().as_u16() {
+        ..400 => return,
+        400 => "13", // INTERNAL
+        401 => "16", // UNAUTHENTICATED
+        403 => "7",  // PERMISSION_DENIED
+        404 => "12", // UNIMPLEMENTED
+        413 => "8",  // RESOURCE_EXHAUSTED
+        504 => "4",  // DEADLINE_EXCEEDED
+        _ => "14",   // UNAVAILABLE
+    };
+    (*response.status_mut(), *response.body_mut()) = (StatusCode::OK, Body::empty());
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert("grpc-status", HeaderValue::from_static(code));
+    if let Ok(message) = percent_encode(words.as_bytes(), CONTROLS).to_string().parse() {
+        headers.insert("grpc-message", message);
+    }
 }

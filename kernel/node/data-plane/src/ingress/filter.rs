@@ -4,12 +4,18 @@
 //! Keeps the invariant I7 of `docs/internals/networking.md`.
 use super::{
     body::Body,
-    headers,
-    proxy::{Proxy, RequestContext},
+    error_response,
+    forward::ForwardError,
+    headers::{self, Pinned},
+    metrics::IngressCounter,
+    proxy::{RequestContext, Routed, take},
+    request_target,
+    route::CompiledRoute,
     routing::RoutingState,
+    state::Proxy,
 };
 use futures::future::BoxFuture;
-use http::{Request, Response, Uri, uri::PathAndQuery};
+use http::{Request, Response, header};
 use sampan_wasm::{FilterBody, RequestOrigin};
 use std::{pin::Pin, sync::Arc};
 use tokio::runtime::Handle;
@@ -49,66 +55,73 @@ impl Filters for NoFilters {
 /// Authority of requests that name no host.
 const UNKNOWN_HOST: &str = "host.invalid";
 
-/// Describes a request's target for filters.
-pub fn request_target(context: &RequestContext) -> RequestOrigin {
-    let authority = context.request_target.authority.as_ref();
-    RequestOrigin {
-        authority: authority.map_or_else(|| UNKNOWN_HOST.to_owned(), ToString::to_string),
-        https: context.client.https,
+impl Routed<'_> {
+    /// Passes a request to the filter in a slot, which may send requests to the target with this number.
+    pub async fn filter(
+        self,
+        slot: &str,
+        target: usize,
+        request: &mut Request<Body>,
+        context: &mut RequestContext,
+    ) -> Response<Body> {
+        let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+        let origin = RequestOrigin {
+            authority: host.unwrap_or(UNKNOWN_HOST).to_owned(),
+            https: context.client.https,
+        };
+        let onward = Arc::new(Backends {
+            proxy: self.proxy.clone(),
+            routing: self.routing.clone(),
+            route: self.route.clone(),
+            target,
+            context: context.clone(),
+            pinned: Pinned::of(request.headers()),
+            runtime: Handle::current(),
+        });
+        // The filter may ask no backend, or several.
+        context.backend = None;
+        request.extensions_mut().clear();
+        let Some(answered) = self.proxy.filters.answer(slot, origin, take(request), onward) else {
+            self.proxy.metrics.count(IngressCounter::NoFilter);
+            return error_response::no_filter();
+        };
+        let mut response = answered.await;
+        headers::response(response.headers_mut(), None);
+        response
     }
 }
 
-/// The backends of one route, for one request.
-pub struct Backends {
-    pub proxy: Arc<Proxy>,
-    pub routing: Arc<RoutingState>,
-    pub pool: usize,
-    pub context: Arc<RequestContext>,
+/// The target of one request.
+struct Backends {
+    proxy: Arc<Proxy>,
+    routing: Arc<RoutingState>,
+    route: Arc<CompiledRoute>,
+    target: usize,
+    context: RequestContext,
+    pinned: Pinned,
     /// The runtime of the connections to backends. Filters run in another one.
-    pub runtime: Handle,
+    runtime: Handle,
 }
 
 impl sampan_wasm::Upstream for Backends {
     fn send(&self, request: Request<FilterBody>) -> Pin<Box<dyn Future<Output = Response<FilterBody>> + Send>> {
-        let (proxy, routing, context, pool) = (
-            self.proxy.clone(),
-            self.routing.clone(),
-            self.context.clone(),
-            self.pool,
-        );
-        let sent = async move {
-            let request = prepared(request, &context);
-            let response = match proxy.forward(&routing, pool, request, &context).await {
-                Ok(response) => proxy.finish_response(response, &context, None),
-                Err(response) => response,
-            };
-            response.map(Body::for_filter)
-        };
-        let task = AbortOnDropHandle::new(self.runtime.spawn(sent));
+        let (mut head, body) = request.into_parts();
+        request_target::to_origin_form(&mut head);
+        self.pinned.restore(&mut head.headers);
+        let mut request = Request::from_parts(head, Body::filtered(body));
+        let (proxy, routing, route) = (self.proxy.clone(), self.routing.clone(), self.route.clone());
+        let (target, mut context) = (self.target, self.context.clone());
+        let task = AbortOnDropHandle::new(self.runtime.spawn(async move {
+            let (proxy, routing, route) = (&proxy, &routing, &route);
+            Routed { proxy, routing, route }
+                .act(target, &mut request, &mut context)
+                .await
+        }));
         Box::pin(async move {
-            match task.await {
-                Ok(response) => response,
-                Err(_) => super::error_response::broken().map(Body::for_filter),
-            }
+            let response = task
+                .await
+                .unwrap_or_else(|_| error_response::unanswered(ForwardError::Broken));
+            response.map(Body::for_filter)
         })
     }
-}
-
-/// Converts a filter's request to one for a backend. The proxy sets the headers that name the client, whatever the
-/// filter has set.
-fn prepared(request: Request<FilterBody>, context: &RequestContext) -> Request<Body> {
-    let (mut parts, body) = request.into_parts();
-    parts.extensions.clear();
-    let client = &context.client;
-    headers::request(
-        &mut parts.headers,
-        &context.request_target,
-        client.address,
-        client.https,
-        None,
-    );
-    context.forwarded.restore(&mut parts.headers);
-    let path = parts.uri.path_and_query().cloned();
-    parts.uri = Uri::from(path.unwrap_or(PathAndQuery::from_static("/")));
-    Request::from_parts(parts, Body::filtered(body))
 }

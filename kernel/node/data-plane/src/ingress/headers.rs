@@ -1,168 +1,183 @@
 //! Rewrites headers: removes those that are only for the next hop, and sets those that name the client.
 //!
 //! Keeps the invariant I4 of `docs/internals/networking.md`.
-use super::request_target::RequestTarget;
-use http::{HeaderMap, HeaderName, HeaderValue, Version, header};
-use std::net::IpAddr;
-
-/// Headers that are only for the next hop (RFC 9110, 7.6.1). `te` and `trailer` are handled separately.
-const HOP_BY_HOP: [HeaderName; 6] = [
-    header::CONNECTION,
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-    header::PROXY_AUTHENTICATE,
-    header::TRANSFER_ENCODING,
-    header::UPGRADE,
-];
-
-/// Headers that are removed from requests as well: our listener has handled them, or a backend would misunderstand
-/// them.
-const REQUEST_HOP_HEADERS: [HeaderName; 4] = [
-    header::PROXY_AUTHORIZATION,
-    header::EXPECT,
-    header::TE,
-    HeaderName::from_static("http2-settings"),
-];
+use http::{HeaderMap, HeaderName, HeaderValue, Version, header, request::Parts};
+use ipnet::IpNet;
+use std::net::{IpAddr, SocketAddr};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
-/// Returns the protocol that a request asks to upgrade to. HTTP/2 is not supported: requests on such a connection would
-/// bypass the routing table.
-pub fn upgrade(headers: &HeaderMap, version: Version) -> Option<HeaderValue> {
-    let wanted = headers.get(header::UPGRADE)?;
-    let is_h2c = |token: &str| token.trim().to_ascii_lowercase().starts_with("h2c");
-    let is_plain = wanted.to_str().is_ok_and(|text| !text.split(',').any(is_h2c));
-    let is_one = headers.get_all(header::UPGRADE).iter().count() == 1;
-    (version == Version::HTTP_11 && is_plain && is_one && tokens(headers).any(|token| token == "upgrade"))
-        .then(|| wanted.clone())
-}
-
-/// Returns the names listed in `Connection`, in lower case.
-fn tokens(headers: &HeaderMap) -> impl Iterator<Item = String> {
-    let values = headers.get_all(header::CONNECTION).iter();
-    let texts = values.filter_map(|value| value.to_str().ok());
-    texts.flat_map(|text| text.split(',').map(|token| token.trim().to_ascii_lowercase()))
-}
-
-fn end_hop(headers: &mut HeaderMap) {
-    let named: Vec<String> = tokens(headers).collect();
-    for name in named {
-        // These are never specific to a hop, even if `Connection` names them.
-        if name != "content-length" && name != "host" {
-            headers.remove(name);
-        }
-    }
-    HOP_BY_HOP.iter().for_each(|name| drop(headers.remove(name)));
-}
-
-fn set_upgrade(headers: &mut HeaderMap, upgrade: Option<&HeaderValue>) {
-    if let Some(upgrade) = upgrade {
-        headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
-        headers.insert(header::UPGRADE, upgrade.clone());
-    }
+/// Returns whether a header is only for the next hop (RFC 9110, 7.6.1). `te` and `trailer` are handled separately.
+pub fn is_hop_by_hop(name: &str) -> bool {
+    matches!(
+        name,
+        "connection" | "keep-alive" | "proxy-connection" | "proxy-authenticate" | "transfer-encoding" | "upgrade"
+    )
 }
 
 /// Returns whether a header names the client. Only the proxy sets such headers. Some servers treat `_` like `-`.
 fn is_forwarding_header(name: &str) -> bool {
-    let plain = name.replace('_', "-");
-    plain.starts_with("x-forwarded-") || plain == "forwarded" || plain == "x-real-ip"
+    match name.as_bytes() {
+        [b'x', b'-' | b'_', rest @ ..] => {
+            matches!(rest, b"real-ip" | b"real_ip")
+                || matches!(rest.strip_prefix(b"forwarded"), Some([b'-' | b'_', ..]))
+        }
+        name => name == b"forwarded",
+    }
 }
 
-/// Converts the headers of a client's request to those for a backend.
-pub fn request(
-    headers: &mut HeaderMap,
-    request_target: &RequestTarget,
-    from: IpAddr,
-    https: bool,
-    upgrade: Option<&HeaderValue>,
-) {
-    let takes_trailers = headers
-        .get_all(header::TE)
-        .iter()
-        .filter_map(|value| value.to_str().ok())
-        .any(|text| {
-            text.split(',')
-                .any(|token| token.trim().eq_ignore_ascii_case("trailers"))
-        });
-    end_hop(headers);
-    REQUEST_HOP_HEADERS.iter().for_each(|name| drop(headers.remove(name)));
-    let theirs: Vec<HeaderName> = headers
-        .keys()
-        .filter(|name| is_forwarding_header(name.as_str()))
-        .cloned()
-        .collect();
-    theirs.iter().for_each(|name| drop(headers.remove(name)));
+/// Returns the items in all values of a header.
+fn items(headers: &HeaderMap, name: HeaderName, separator: u8) -> impl DoubleEndedIterator<Item = &[u8]> {
+    let values = headers.get_all(name).into_iter();
+    let items = values.flat_map(move |value| value.as_bytes().split(move |byte| *byte == separator));
+    items.map(<[u8]>::trim_ascii)
+}
+
+fn has_token(headers: &HeaderMap, name: HeaderName, token: &[u8]) -> bool {
+    items(headers, name, b',').any(|item| item.eq_ignore_ascii_case(token))
+}
+
+/// Returns the protocol that a request asks to upgrade to. HTTP/2 is not supported: requests on such a connection would
+/// bypass the routing table.
+fn upgrade(headers: &HeaderMap, version: Version) -> Option<HeaderValue> {
+    let wanted = headers.get(header::UPGRADE)?;
+    let is_h2c = |token: &str| token.trim().to_ascii_lowercase().starts_with("h2c");
+    let is_plain = wanted.to_str().is_ok_and(|text| !text.split(',').any(is_h2c));
+    let is_one = headers.get_all(header::UPGRADE).iter().count() == 1;
+    (version == Version::HTTP_11 && is_plain && is_one && has_token(headers, header::CONNECTION, b"upgrade"))
+        .then(|| wanted.clone())
+}
+
+/// Removes the headers that are only for this hop, and some others.
+fn end_hop(headers: &mut HeaderMap, is_other: impl Fn(&str) -> bool) {
+    let named = items(headers, header::CONNECTION, b',').filter(|item| !item.eq_ignore_ascii_case(b"keep-alive"));
+    for name in Vec::from_iter(named.filter_map(|item| HeaderName::from_bytes(item).ok())) {
+        // These are never specific to a hop, even if `Connection` names them.
+        if name != header::CONTENT_LENGTH && name != header::HOST && !is_forwarding_header(name.as_str()) {
+            headers.remove(name);
+        }
+    }
+    let ends = |name: &&HeaderName| is_hop_by_hop(name.as_str()) || is_other(name.as_str());
+    for name in Vec::from_iter(headers.keys().filter(ends).cloned()) {
+        headers.remove(name);
+    }
+}
+
+fn end_hop_of_request(headers: &mut HeaderMap, is_trusted: bool) {
+    let takes_trailers = has_token(headers, header::TE, b"trailers");
+    end_hop(headers, |name| match name {
+        // Our listener has handled these, or a backend would misunderstand them.
+        "proxy-authorization" | "expect" | "te" | "http2-settings" => true,
+        // A proxy does not set the spellings with `_`, and may pass on those of its client.
+        _ => is_forwarding_header(name) && (!is_trusted || name.contains('_')),
+    });
     if takes_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
-    if let Ok(from) = HeaderValue::try_from(from.to_canonical().to_string()) {
-        headers.insert(FORWARDED_FOR, from);
+}
+
+fn set_upgrade(headers: &mut HeaderMap, upgrade: Option<HeaderValue>) {
+    if let Some(upgrade) = upgrade {
+        headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
+        headers.insert(header::UPGRADE, upgrade);
     }
-    let proto = if https { "https" } else { "http" };
-    headers.insert(FORWARDED_PROTO, HeaderValue::from_static(proto));
-    if let Some(host) = host_value(request_target) {
-        headers.insert(FORWARDED_HOST, host);
+}
+
+/// Converts the headers of a request to those for a backend. Those with which a trusted sender names its client stay.
+pub fn request(head: &mut Parts, sender: &HeaderValue, https: bool, is_trusted: bool) {
+    let headers = &mut head.headers;
+    let upgrade = upgrade(headers, head.version);
+    end_hop_of_request(headers, is_trusted);
+    let hops = is_trusted.then(|| {
+        let hops = headers.get_all(FORWARDED_FOR).iter().chain([sender]);
+        HeaderValue::from_bytes(&Vec::from_iter(hops.map(HeaderValue::as_bytes)).join(&b", "[..])).ok()
+    });
+    headers.insert(FORWARDED_FOR, hops.flatten().unwrap_or_else(|| sender.clone()));
+    let scheme = HeaderValue::from_static(if https { "https" } else { "http" });
+    headers.entry(FORWARDED_PROTO).or_insert(scheme);
+    match headers.get(header::HOST).filter(|host| !host.is_empty()).cloned() {
+        Some(host) => _ = headers.entry(FORWARDED_HOST).or_insert(host),
+        None => _ = headers.remove(header::HOST),
     }
     set_upgrade(headers, upgrade);
 }
 
-/// The headers with which a trusted proxy in front names the client. Empty for all other senders.
-#[derive(Default)]
-pub struct Forwarded(HeaderMap);
+/// Returns the client behind trusted proxies: the last address in `X-Forwarded-For` that is none of theirs. The client may
+/// have written those before it. None: the sender is not trusted.
+pub fn named_client(headers: &HeaderMap, sender: IpAddr, trusted: &[IpNet]) -> Option<IpAddr> {
+    let is_trusted = |address: &IpAddr| trusted.iter().any(|range| range.contains(address));
+    let parse = |item: &[u8]| {
+        let text = std::str::from_utf8(item).ok()?;
+        let address = text
+            .parse()
+            .or_else(|_| text.parse().map(|with_port: SocketAddr| with_port.ip()));
+        Some(address.ok()?.to_canonical())
+    };
+    let mut client = Some(sender).filter(is_trusted)?;
+    let mut hops = items(headers, FORWARDED_FOR, b',').rev().map_while(parse);
+    while is_trusted(&client)
+        && let Some(before) = hops.next()
+    {
+        client = before;
+    }
+    Some(client)
+}
 
-impl Forwarded {
+/// Returns whether `X-Forwarded-Proto` names HTTPS. The first of several values is the client's.
+pub fn names_https(headers: &HeaderMap) -> bool {
+    let first = items(headers, FORWARDED_PROTO, b',').next();
+    first.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
+}
+
+/// The headers that a filter cannot change: `Host`, and those that name the client.
+pub struct Pinned(HeaderMap);
+
+impl Pinned {
     pub fn of(headers: &HeaderMap) -> Self {
-        // A proxy does not set the spellings with `_`, and may pass on those of its client.
-        let named = headers
+        let pinned = headers
             .iter()
-            .filter(|(name, _)| is_forwarding_header(name.as_str()) && !name.as_str().contains('_'));
-        Forwarded(named.map(|(name, value)| (name.clone(), value.clone())).collect())
+            .filter(|(name, _)| *name == header::HOST || is_forwarding_header(name.as_str()));
+        Pinned(pinned.map(|(name, value)| (name.clone(), value.clone())).collect())
     }
 
-    /// Returns whether the client used HTTPS, if the proxy says so. The first of several values is the client's.
-    pub fn is_https(&self) -> Option<bool> {
-        let first = self.0.get(FORWARDED_PROTO)?.to_str().ok()?.split(',').next()?;
-        Some(first.trim().eq_ignore_ascii_case("https"))
-    }
-
-    /// Puts the headers in place of those that [`request`] has set. The proxy's address follows those that it names.
+    /// Converts the headers of a filter's request to those for a backend.
     pub fn restore(&self, headers: &mut HeaderMap) {
-        if self.0.is_empty() {
-            return;
-        }
-        let hops = self.0.get_all(FORWARDED_FOR).iter().chain(headers.get(FORWARDED_FOR));
-        let hops = hops.map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b", "[..]);
+        end_hop_of_request(headers, false);
+        headers.remove(header::HOST);
         headers.extend(self.0.clone());
-        if let Ok(hops) = HeaderValue::from_bytes(&hops) {
-            headers.insert(FORWARDED_FOR, hops);
-        }
     }
 }
 
-/// Returns the host as the client wrote it.
-pub fn host_value(request_target: &RequestTarget) -> Option<HeaderValue> {
-    HeaderValue::try_from(request_target.authority.as_ref()?.as_str()).ok()
+pub fn is_grpc(head: &Parts) -> bool {
+    let subtype = || {
+        head.headers
+            .get(header::CONTENT_TYPE)?
+            .as_bytes()
+            .strip_prefix(b"application/grpc")
+    };
+    head.version == Version::HTTP_2 && matches!(subtype(), Some([] | [b'+' | b';', ..]))
+}
+
+/// Returns the value of the first cookie with a name.
+pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a [u8]> {
+    items(headers, header::COOKIE, b';').find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="))
 }
 
 /// Joins the pieces of a cookie header: HTTP/2 may split it, HTTP/1.1 must not (RFC 9113, 8.2.3).
 pub fn join_cookies(headers: &mut HeaderMap) {
-    let pieces: Vec<&[u8]> = headers
-        .get_all(header::COOKIE)
-        .iter()
-        .map(HeaderValue::as_bytes)
-        .collect();
-    if pieces.len() > 1
-        && let Ok(whole) = HeaderValue::from_bytes(&pieces.join(&b"; "[..]))
+    let pieces = || headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes);
+    if pieces().count() > 1
+        && let Ok(whole) = HeaderValue::from_bytes(&Vec::from_iter(pieces()).join(&b"; "[..]))
     {
         headers.insert(header::COOKIE, whole);
     }
 }
 
 /// Converts the headers of a backend's response to those for the client.
-pub fn response(headers: &mut HeaderMap, upgrade: Option<&HeaderValue>) {
-    end_hop(headers);
+pub fn response(headers: &mut HeaderMap, upgrade: Option<HeaderValue>) {
+    end_hop(headers, |_| false);
     set_upgrade(headers, upgrade);
 }
 
@@ -178,24 +193,12 @@ mod tests {
     }
 
     fn sent(pairs: &[(&'static str, &'static str)]) -> Vec<String> {
-        sent_by("192.0.2.7", pairs)
-    }
-
-    fn sent_by(from: &str, pairs: &[(&'static str, &'static str)]) -> Vec<String> {
-        let mut headers = headers(pairs);
-        let request_target = RequestTarget {
-            host: "a.example".to_owned(),
-            authority: Some("A.example:8080".parse().unwrap()),
-        };
-        let upgrade = upgrade(&headers, Version::HTTP_11);
-        request(
-            &mut headers,
-            &request_target,
-            from.parse().unwrap(),
-            true,
-            upgrade.as_ref(),
-        );
-        let mut lines: Vec<String> = headers
+        let (mut head, ()) = http::Request::new(()).into_parts();
+        head.headers = headers(&[pairs, &[("host", "A.example:8080")]].concat());
+        request(&mut head, &HeaderValue::from_static("192.0.2.7"), true, false);
+        head.headers.remove(header::HOST).unwrap();
+        let mut lines: Vec<String> = head
+            .headers
             .iter()
             .map(|(name, value)| format!("{name}: {}", value.to_str().unwrap()))
             .collect();
@@ -225,16 +228,22 @@ mod tests {
         assert_eq!(sent(&[("connection", "x-forwarded-for, close")]), OURS);
     }
 
-    /// Without brackets, and without the parts that only the socket knows.
     #[test]
-    fn addresses_are_forwarded_in_their_plain_form() {
-        for (from, forwarded) in [
-            ("2001:db8:0:0::7", "2001:db8::7"),
-            ("::ffff:192.0.2.7", "192.0.2.7"),
-            ("fe80::1", "fe80::1"),
+    fn the_client_is_the_last_address_that_is_not_trusted() {
+        let client = |sender: &str, hops: &[u8]| {
+            let headers = HeaderMap::from_iter([(FORWARDED_FOR, HeaderValue::from_bytes(hops).unwrap())]);
+            named_client(&headers, sender.parse().unwrap(), &["10.0.0.0/8".parse().unwrap()])
+        };
+        assert_eq!(client("192.0.2.1", b"192.0.2.7"), None);
+        for hops in [
+            &b"192.0.2.7"[..],
+            b"10.0.0.3, 192.0.2.9, 192.0.2.7, 10.0.0.2",
+            b"\xff,192.0.2.7:4711",
+            b"::ffff:192.0.2.7",
         ] {
-            assert_eq!(sent_by(from, &[])[0], format!("x-forwarded-for: {forwarded}"));
+            assert_eq!(client("10.0.0.1", hops), "192.0.2.7".parse().ok());
         }
+        assert_eq!(client("10.0.0.1", b"192.0.2.7, unknown"), "10.0.0.1".parse().ok());
     }
 
     #[test]

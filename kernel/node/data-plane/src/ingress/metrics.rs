@@ -53,11 +53,13 @@ pub enum IngressCounter {
     Malformed,
     /// Connections and sessions that were closed for a new one.
     Evicted,
+    /// Copies of requests that exceeded the budget of mirrors.
+    MirrorDropped,
 }
 
 /// In the order of [`IngressCounter`].
 #[rustfmt::skip]
-const SERIES: [Series; 18] = [
+const SERIES: [Series; 19] = [
     ("sampan_ingress_requests_total", &[("class", "1xx")], "Responses, by the class of their status."),
     ("sampan_ingress_requests_total", &[("class", "2xx")], "Responses, by the class of their status."),
     ("sampan_ingress_requests_total", &[("class", "3xx")], "Responses, by the class of their status."),
@@ -76,6 +78,7 @@ const SERIES: [Series; 18] = [
     ("sampan_ingress_handshake_failures_total", &[], "TLS handshakes that failed."),
     ("sampan_ingress_malformed_total", &[], "Connections whose request could not be parsed."),
     ("sampan_ingress_evictions_total", &[], "Connections and UDP sessions that were closed at their limit."),
+    ("sampan_ingress_mirrors_dropped_total", &[], "Copies of requests that exceeded the budget of mirrors."),
 ];
 
 impl IngressMetrics {

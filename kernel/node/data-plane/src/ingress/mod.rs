@@ -40,6 +40,7 @@ mod table;
 mod tunnel;
 mod udp;
 mod upstream;
+mod weights;
 
 pub use body::Body;
 pub use error_response::failed_filter;

@@ -1,25 +1,19 @@
 //! The backends of a pool, and the order in which to try them. A backend that stays in its pool keeps its connections.
 //!
 //! Keeps the invariants I2 and I3 of `docs/internals/networking.md`.
-use super::{state::Proxy, upstream::Upstream};
+use super::{state::Proxy, upstream::Upstream, weights::Turn};
 use crate::{AvoidedAddresses, Reachability};
 use parking_lot::RwLock;
 use sampan_node_plugins::ingress::{BackendTls, DnsBackend, Pool, Protocol};
 use std::{
     collections::{HashMap, VecDeque},
     net::{IpAddr, SocketAddr},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 /// Maximum number of backends tried for one request.
 const MAX_ATTEMPTS: usize = 4;
-
-/// 2⁶⁴ divided by the golden ratio: successive multiples of it, modulo 2⁶⁴, are spread evenly.
-const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Time after which a request asks the resolver again, whose cache honours the records' own times.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +33,7 @@ pub struct BackendPool {
 pub struct Backends {
     /// Each backend with the sum of the weights up to it.
     list: Vec<(u64, Arc<Upstream>)>,
-    turn: AtomicU64,
+    turn: Turn,
     /// The pool's name has an address that no backend may have.
     pub has_forbidden: bool,
 }
@@ -74,10 +68,9 @@ impl BackendPool {
             sum += u64::from(weight);
             list.push((sum, known.remove(&address).unwrap_or_else(new)));
         }
-        let turn = AtomicU64::new(rand::random());
         *self.current.write() = Arc::new(Backends {
             list,
-            turn,
+            turn: Turn::default(),
             has_forbidden,
         });
     }
@@ -124,15 +117,12 @@ impl Backends {
     /// Returns backends in the order in which to try them. Unless one is preferred, each comes first as often as its weight
     /// specifies. Those that were unreachable recently come later, and the avoided ones last.
     pub fn in_order(&self, avoided: &AvoidedAddresses, preferred: Option<SocketAddr>) -> VecDeque<&Upstream> {
-        let [_, .., (sum, _)] = &self.list[..] else {
+        if self.list.len() < 2 {
             return self.all().map(Arc::as_ref).collect();
-        };
+        }
         let preferred = preferred.and_then(|address| self.all().position(|one| one.address == address));
-        let (before, from) = self.list.split_at(preferred.unwrap_or_else(|| {
-            let turn = self.turn.fetch_add(STRIDE, Ordering::Relaxed);
-            let place = ((u128::from(turn) * u128::from(*sum)) >> 64) as u64;
-            self.list.partition_point(|(up_to, _)| *up_to <= place)
-        }));
+        let first = preferred.unwrap_or_else(|| self.turn.choose(&self.list));
+        let (before, from) = self.list.split_at(first);
         let order = || from.iter().chain(before).map(|(_, upstream)| &**upstream);
         let rank = |upstream: &Upstream| match avoided.of(upstream.address.ip()) {
             Reachability::Reachable => u8::from(upstream.is_unreachable()),

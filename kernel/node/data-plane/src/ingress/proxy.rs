@@ -1,255 +1,275 @@
-//! Handles a request: validates it, finds its route, rewrites it, sends it to a backend, and streams the response.
+//! Handles a request: validates it, finds its route, checks access, changes it, and carries out the route's action.
+//!
+//! The steps borrow the request, and those that few routes have are boxed, since the future is copied for each request.
 use super::{
-    IngressLimits, IngressTimeouts,
-    activity::ActivityTimer,
     body::Body,
-    certificates::CertifiedKeys,
-    error_response,
-    filter::{self, Backends, Filters},
-    headers::{self, Forwarded},
-    metrics::{IngressCounter, IngressMetrics},
+    client::ClientInfo,
+    error_response::{self, OwnResponse},
+    forward::{ForwardError, Forwarding},
+    headers,
+    metrics::IngressCounter,
     request_target::{self, RequestTarget},
+    route::{CompiledRoute, Outcome, affinity, rewrite},
     routing::RoutingState,
-    table::RouteMatch,
+    state::Proxy,
+    table::Lookup,
     tunnel,
 };
-use crate::held::HeldServices;
-use http::{HeaderValue, Request, Response, StatusCode, Uri, Version, header, uri::PathAndQuery};
+use http::{Request, Response, StatusCode, Uri, header, request::Parts};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
-use ipnet::IpNet;
-use parking_lot::RwLock;
-use sampan_node_plugins::ingress::Protocol;
-use std::{net::IpAddr, sync::Arc, time::Duration};
-use tokio::{runtime::Handle, sync::Semaphore};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
-
-/// State shared by all connections.
-pub struct Proxy {
-    pub routing: RwLock<Arc<RoutingState>>,
-    pub keys: RwLock<CertifiedKeys>,
-    pub metrics: IngressMetrics,
-    pub timeouts: IngressTimeouts,
-    pub limits: IngressLimits,
-    /// A permit for each connection.
-    pub places: Arc<Semaphore>,
-    pub filters: Arc<dyn Filters>,
-    pub held: Option<Arc<HeldServices>>,
-    pub trusted_proxies: Vec<IpNet>,
-    pub https_port: Option<u16>,
-    /// Tasks of listeners and connections.
-    pub tasks: TaskTracker,
-    /// Tasks of upgraded connections.
-    pub tunnels: TaskTracker,
-    /// No new requests are accepted.
-    pub closing: CancellationToken,
-    /// Remaining connections are closed.
-    pub stopping: CancellationToken,
-}
-
-/// The client of a request.
-#[derive(Clone)]
-pub struct ClientInfo {
-    pub address: IpAddr,
-    pub https: bool,
-    /// Progress of the client's connection.
-    pub activity: Arc<ActivityTimer>,
-}
+use sampan_node_plugins::ingress::{Redirect, Timeouts};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+use tokio::time::Instant;
 
 /// A request in progress.
+#[derive(Clone)]
 pub struct RequestContext {
     pub request_target: RequestTarget,
-    pub client: ClientInfo,
-    pub forwarded: Forwarded,
-    /// Limit of the wait for the response.
-    pub timeout: Duration,
-    pub upgrade: Option<HeaderValue>,
-    /// Progress of the request's body.
-    pub activity: Arc<ActivityTimer>,
+    pub client: Arc<ClientInfo>,
+    /// The client's address and scheme: those of the connection, or those that a trusted proxy names.
+    pub address: IpAddr,
+    pub is_https: bool,
+    pub started: Instant,
+    /// The backend that the client's cookie names, and later the one that has answered.
+    pub backend: Option<SocketAddr>,
+}
+
+/// A route with the state that it was found in.
+#[derive(Clone, Copy)]
+pub struct Routed<'a> {
+    pub proxy: &'a Arc<Proxy>,
+    pub routing: &'a Arc<RoutingState>,
+    pub route: &'a Arc<CompiledRoute>,
+}
+
+/// Moves a request out of a borrow.
+pub fn take(request: &mut Request<Body>) -> Request<Body> {
+    std::mem::replace(request, Request::new(Body::empty()))
 }
 
 impl Proxy {
     /// Answers a request.
-    pub async fn answer(self: &Arc<Self>, request: Request<Incoming>, client: ClientInfo) -> Response<Body> {
+    pub async fn answer(self: &Arc<Self>, request: Request<Incoming>, client: &Arc<ClientInfo>) -> Response<Body> {
         let _begun = self.metrics.begun();
-        let response = self.answered(request, client).await;
+        let routing = self.routing.read().clone();
+        let (mut head, incoming) = request.into_parts();
+        let named = headers::named_client(&head.headers, client.address, &self.trusted_proxies);
+        let mut line = self.access_log.begin(&head, named.unwrap_or(client.address));
+        let is_grpc = headers::is_grpc(&head);
+        let mut response = match self.route(&routing, &mut head, client, named) {
+            Ok((found, mut context)) => {
+                let (proxy, routing, route) = (self, &routing, found.route);
+                let routed = Routed { proxy, routing, route };
+                if let Some(line) = &mut line {
+                    line.route = Some(route.entry.name.clone());
+                }
+                let mut request = Request::from_parts(head, Body::passed(incoming));
+                let response = if found.https_only && !context.is_https {
+                    routed.redirect_to_https(request.uri(), &context)
+                } else if route.cors.is_some() || route.guard.is_some() {
+                    Box::pin(routed.with_cors(&mut request, &mut context)).await
+                } else {
+                    routed.serve(&mut request, &mut context).await
+                };
+                let is_own = response.extensions().get::<OwnResponse>().is_some();
+                route
+                    .metrics
+                    .observe(response.status(), is_own, context.started.elapsed());
+                if let Some(line) = &mut line {
+                    line.backend = context.backend.filter(|_| !is_own);
+                }
+                response
+            }
+            Err((status, words)) => error_response::text_response(status, words),
+        };
         self.metrics.answered(response.status());
+        if let Some(line) = line {
+            response = line.attach(response);
+        }
+        if is_grpc {
+            error_response::convert_for_grpc(&mut response);
+        }
         response
     }
 
-    async fn answered(self: &Arc<Self>, mut request: Request<Incoming>, client: ClientInfo) -> Response<Body> {
-        let request_target = match request_target::read(&request, client.https) {
-            Ok(request_target) => request_target,
-            Err(why) => {
-                self.metrics.count(IngressCounter::Refused);
-                return error_response::text_response(StatusCode::BAD_REQUEST, why);
-            }
-        };
-        let routing = self.routing.read().clone();
-        let Some(found) = routing.table.find(&request_target.host, request.uri().path()) else {
-            self.metrics.count(IngressCounter::NoRoute);
-            return error_response::no_route();
-        };
-        if let Some(response) = error_response::denied(found.options.access) {
+    /// Converts the head of a request to one for a backend, and finds its route. `named`: the client that a trusted proxy names.
+    fn route<'a>(
+        &self,
+        routing: &'a RoutingState,
+        head: &mut Parts,
+        client: &Arc<ClientInfo>,
+        named: Option<IpAddr>,
+    ) -> Result<(Lookup<'a>, RequestContext), (StatusCode, &'static str)> {
+        let refuse = |status, words| {
             self.metrics.count(IngressCounter::Refused);
-            return response;
+            (status, words)
+        };
+        let request_target =
+            request_target::read(head, client.https).map_err(|why| refuse(StatusCode::BAD_REQUEST, why))?;
+        request_target::to_origin_form(head);
+        // Routes match the headers that the backend gets.
+        headers::request(head, &client.address_text, client.https, named.is_some());
+        let (table, host) = (&routing.table, request_target.host());
+        let group = table.group(&client.socket.listener, host);
+        if group.is_some() && self.is_misdirected(routing, client, host) {
+            return Err(refuse(
+                StatusCode::MISDIRECTED_REQUEST,
+                "this host needs a connection with its own server name",
+            ));
         }
-        let forwarded = self.forwarded(&request, &client);
-        if found.options.redirects && !forwarded.is_https().unwrap_or(client.https) {
-            let authority = request_target.authority.as_ref();
-            // A client that names no port may come through a load balancer, which has the usual ports.
-            let port = authority
-                .and_then(|authority| authority.port_u16())
-                .and(self.https_port);
-            return error_response::to_https(authority.map(|authority| authority.host()), port, request.uri());
-        }
-        if let Some(timeout) = found.options.timeout {
-            client.activity.outlast(timeout);
+        let Some(found) = group.and_then(|group| table.lookup(group, host, head)) else {
+            self.metrics.count(IngressCounter::NoRoute);
+            return Err((
+                StatusCode::NOT_FOUND,
+                "no Ingress rule matches this request, nor does a route",
+            ));
+        };
+        if found.is_ambiguous {
+            return Err(refuse(
+                StatusCode::BAD_REQUEST,
+                "the path is another spelling of a protected one",
+            ));
         }
         let context = RequestContext {
-            forwarded,
-            timeout: found.options.timeout.unwrap_or(self.timeouts.answer),
             request_target,
-            client,
-            upgrade: headers::upgrade(request.headers(), request.version()),
-            activity: ActivityTimer::now(),
+            client: client.clone(),
+            address: named.unwrap_or(client.address),
+            is_https: named.map_or(client.https, |_| headers::names_https(&head.headers)),
+            started: Instant::now(),
+            backend: None,
         };
-        let ours = context.upgrade.is_some().then(|| hyper::upgrade::on(&mut request));
-        let request = match context.prepared(request, found) {
-            Ok(request) => request,
-            Err(why) => return error_response::text_response(StatusCode::BAD_REQUEST, why),
+        Ok((found, context))
+    }
+}
+
+impl Routed<'_> {
+    /// With 308 a client keeps its method and body (RFC 9110, 15.4.9).
+    fn redirect_to_https(self, uri: &Uri, context: &RequestContext) -> Response<Body> {
+        let (status, authority) = (
+            StatusCode::PERMANENT_REDIRECT,
+            context.request_target.authority.as_ref(),
+        );
+        let to = Redirect {
+            status: status.as_u16(),
+            scheme: Some("https".to_owned()),
+            host: None,
+            // A client that names no port may come through a load balancer, which has the usual ports.
+            port: authority
+                .and_then(|authority| authority.port_u16())
+                .and(self.proxy.https_port),
+            path: None,
         };
-        if let Some(name) = found.filter {
-            let backends = Backends {
-                proxy: self.clone(),
-                routing: routing.clone(),
-                pool: found.pool,
-                context: Arc::new(context),
-                runtime: Handle::current(),
-            };
-            return self.filtered(name, request, backends).await;
-        }
-        match self.forward(&routing, found.pool, request, &context).await {
-            Ok(response) => self.finish_response(response, &context, ours),
+        error_response::redirect(status, rewrite::location(self.route, &to, uri, context))
+    }
+
+    /// Answers a preflight request before the checks of access, since browsers send it without credentials.
+    async fn with_cors(self, request: &mut Request<Body>, context: &mut RequestContext) -> Response<Body> {
+        let Some(cors) = &self.route.cors else {
+            return self.guarded(request, context).await;
+        };
+        let origin = cors.allowed_origin(request.headers());
+        let mut response = match cors.preflight(request, origin.is_some()) {
+            Some(response) => response,
+            None => self.guarded(request, context).await,
+        };
+        cors.finish(origin, response.headers_mut());
+        response
+    }
+
+    async fn guarded(self, request: &mut Request<Body>, context: &mut RequestContext) -> Response<Body> {
+        let Some(guard) = &self.route.guard else {
+            return self.serve(request, context).await;
+        };
+        match guard.check(self.proxy, request, context).await {
+            Ok(admitted) => admitted.finish(self.serve(request, context).await),
             Err(response) => response,
         }
     }
 
-    fn forwarded(&self, request: &Request<Incoming>, client: &ClientInfo) -> Forwarded {
-        let address = client.address.to_canonical();
-        if self.trusted_proxies.iter().any(|range| range.contains(&address)) {
-            Forwarded::of(request.headers())
-        } else {
-            Forwarded::default()
+    /// Chooses the target of a request that was admitted, and applies its changes.
+    async fn serve(self, request: &mut Request<Body>, context: &mut RequestContext) -> Response<Body> {
+        let (number, backend) = affinity::backend(self.route, self.routing, request.headers()).unzip();
+        let number = number.unwrap_or_else(|| self.route.choose());
+        let target = self.route.target(number);
+        context.backend = backend;
+        target.request_headers.apply(request.headers_mut());
+        if let Some(path) = &target.path {
+            match rewrite::uri(self.route, path, request.uri()) {
+                Some(uri) => *request.uri_mut() = uri,
+                None => return error_response::bad_request("the path cannot be rewritten"),
+            }
         }
-    }
-
-    /// Passes a request to a filter.
-    async fn filtered(&self, name: &str, request: Request<Body>, backends: Backends) -> Response<Body> {
-        let request_target = filter::request_target(&backends.context);
-        let Some(answered) = self.filters.answer(name, request_target, request, Arc::new(backends)) else {
-            self.metrics.count(IngressCounter::NoFilter);
-            return error_response::no_filter();
+        let mut response = match &self.route.entry.access.filter {
+            Some(slot) => Box::pin(self.filter(slot, number, request, context)).await,
+            None => self.act(number, request, context).await,
         };
-        let mut response = answered.await;
-        headers::response(response.headers_mut(), None);
+        target.response_headers.apply(response.headers_mut());
         response
     }
 
+    /// Returns the response of the target with this number.
+    pub async fn act(self, target: usize, request: &mut Request<Body>, context: &mut RequestContext) -> Response<Body> {
+        let Routed { proxy, routing, route } = self;
+        let pool = match &route.target(target).outcome {
+            Outcome::Pool(pool) => pool,
+            Outcome::Respond(status, text) => return error_response::text_response(*status, text),
+            Outcome::Redirect(status, to) => {
+                return error_response::redirect(*status, rewrite::location(route, to, request.uri(), context));
+            }
+        };
+        let upgrade = std::mem::take(request.extensions_mut()).remove::<OnUpgrade>();
+        let upgrade = upgrade.filter(|_| request.headers().contains_key(header::UPGRADE));
+        for mirror in route.forward().into_iter().flat_map(|forward| &forward.mirrors) {
+            proxy.mirror(routing, mirror, request);
+        }
+        let answer = match route.forward() {
+            Some(forward) if forward.retry.is_some() || forward.timeouts != Timeouts::default() => {
+                Box::pin(proxy.forward_with(routing, pool, take(request), forward, context)).await
+            }
+            _ => {
+                let how = Forwarding {
+                    timeout: Some(proxy.timeouts.answer),
+                    preferred: context.backend,
+                    repeats: true,
+                };
+                let answer = proxy.forward(routing, pool, take(request), &how).await;
+                answer.map_err(error_response::unanswered)
+            }
+        };
+        match answer {
+            Ok((response, backend)) => self.finish(response, backend, upgrade, context),
+            Err(response) => response,
+        }
+    }
+
     /// Converts a backend's response to one for the client.
-    pub fn finish_response(
-        self: &Arc<Self>,
-        mut response: Response<Incoming>,
-        context: &RequestContext,
-        ours: Option<OnUpgrade>,
+    fn finish(
+        self,
+        mut response: Response<Body>,
+        backend: SocketAddr,
+        upgrade: Option<OnUpgrade>,
+        context: &mut RequestContext,
     ) -> Response<Body> {
-        let upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-        let to = upgraded
-            .then(|| response.headers().get(header::UPGRADE).cloned())
-            .flatten();
-        if upgraded {
-            let (Some(ours), Some(_)) = (ours, &to) else {
+        let mut protocol = None;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            protocol = response.headers().get(header::UPGRADE).cloned();
+            let (Some(ours), Some(_)) = (upgrade, &protocol) else {
                 // The client has not asked for an upgrade, or the response does not name the protocol.
-                self.metrics.count(IngressCounter::Broken);
-                return error_response::broken();
+                self.proxy.metrics.count(IngressCounter::Broken);
+                return error_response::unanswered(ForwardError::Broken);
             };
-            let theirs = hyper::upgrade::on(&mut response);
-            tunnel::spawn(self, ours, theirs, context.client.activity.clone());
+            tunnel::spawn(self.proxy, ours, &mut response, context.client.clone());
         }
-        let (mut parts, incoming) = response.into_parts();
-        let stream = parts.extensions.remove();
-        parts.extensions.clear();
-        headers::response(&mut parts.headers, to.as_ref());
-        let body = if upgraded {
-            Body::empty()
-        } else {
-            Body::passed(incoming, None).on_stream(stream)
-        };
-        Response::from_parts(parts, body)
-    }
-}
-
-impl RequestContext {
-    /// Prepares a request for any backend of the pool.
-    fn prepared(&self, request: Request<Incoming>, found: RouteMatch<'_>) -> Result<Request<Body>, &'static str> {
-        let (mut parts, incoming) = request.into_parts();
-        parts.extensions.clear();
-        headers::request(
-            &mut parts.headers,
-            &self.request_target,
-            self.client.address,
-            self.client.https,
-            self.upgrade.as_ref(),
-        );
-        self.forwarded.restore(&mut parts.headers);
-        let path = match found.rewritten(parts.uri.path()) {
-            Some(path) => {
-                let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-                PathAndQuery::try_from(path + &query).map_err(|_| "the path cannot be rewritten")?
-            }
-            None => parts
-                .uri
-                .path_and_query()
-                .cloned()
-                .unwrap_or(PathAndQuery::from_static("/")),
-        };
-        parts.uri = Uri::from(path);
-        Ok(Request::from_parts(
-            parts,
-            Body::passed(incoming, Some(self.activity.clone())),
-        ))
-    }
-
-    /// Prepares a request for a certain backend.
-    pub fn address(&self, request: &mut Request<Body>, protocol: Protocol, backend: std::net::SocketAddr) {
-        let host = headers::host_value(&self.request_target);
-        let host = host.or_else(|| HeaderValue::try_from(backend.to_string()).ok());
-        let path = request.uri().path_and_query().cloned();
-        let path = path.unwrap_or(PathAndQuery::from_static("/"));
-        let headers = request.headers_mut();
-        match protocol {
-            Protocol::Http1 => {
-                headers::join_cookies(headers);
-                if let Some(host) = host {
-                    headers.insert(header::HOST, host);
-                }
-                *request.version_mut() = Version::HTTP_11;
-                *request.uri_mut() = Uri::from(path);
-            }
-            Protocol::H2c => {
-                headers.remove(header::HOST);
-                headers.remove(header::CONNECTION);
-                headers.remove(header::UPGRADE);
-                let authority = self.request_target.authority.as_ref().map(ToString::to_string);
-                let uri = Uri::builder()
-                    .scheme("http")
-                    .authority(authority.unwrap_or_else(|| backend.to_string()))
-                    .path_and_query(path)
-                    .build();
-                *request.version_mut() = Version::HTTP_2;
-                if let Ok(uri) = uri {
-                    *request.uri_mut() = uri;
-                }
-            }
+        response.extensions_mut().clear();
+        headers::response(response.headers_mut(), protocol);
+        if context.backend.replace(backend) != Some(backend)
+            && let Some(cookie) = self.route.forward().and_then(|forward| forward.affinity.as_ref())
+        {
+            affinity::set_cookie(cookie, backend, response.headers_mut());
         }
+        response
     }
 }

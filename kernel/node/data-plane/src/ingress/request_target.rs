@@ -1,22 +1,32 @@
 //! Determines the host of a request. Requests that the proxy and a backend could interpret differently are refused.
 //!
 //! Keeps the invariant I4 of `docs/internals/networking.md`.
-use http::{HeaderMap, Method, Request, Uri, header, uri::Authority};
+use http::{HeaderMap, HeaderValue, Method, Uri, header, request::Parts, uri::Authority};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 use std::str::FromStr;
 
 /// The host of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestTarget {
-    /// For matching: in lower case, without port and trailing dot; empty if there is none.
-    pub host: String,
     /// As the client wrote it, if it did.
     pub authority: Option<Authority>,
+    /// The host in lower case, if the client wrote it otherwise.
+    lower: Option<String>,
+}
+
+impl RequestTarget {
+    /// Returns the host for matching: in lower case, without port and trailing dot; empty if there is none.
+    pub fn host(&self) -> &str {
+        let written = self.authority.as_ref().map_or("", Authority::host);
+        let host = self.lower.as_deref().unwrap_or(written);
+        host.strip_suffix('.').unwrap_or(host)
+    }
 }
 
 /// Returns the host of a request. `https`: the request came over TLS.
-pub fn read<B>(request: &Request<B>, https: bool) -> Result<RequestTarget, &'static str> {
-    let uri = request.uri();
-    if request.method() == Method::CONNECT {
+pub fn read(head: &Parts, https: bool) -> Result<RequestTarget, &'static str> {
+    let uri = &head.uri;
+    if head.method == Method::CONNECT {
         return Err("CONNECT is not served");
     }
     if !uri.path().starts_with('/') {
@@ -25,14 +35,29 @@ pub fn read<B>(request: &Request<B>, https: bool) -> Result<RequestTarget, &'sta
     if has_dot_segments(uri.path()) {
         return Err("the path has dot segments");
     }
-    let authority = authority(uri, request.headers(), https)?;
+    let authority = authority(uri, &head.headers, https)?;
     let host = match &authority {
         Some(authority) => name(authority)?,
-        None if request.version() == http::Version::HTTP_10 => String::new(),
-        None if request.headers().contains_key(header::HOST) => String::new(),
+        None if head.version == http::Version::HTTP_10 || head.headers.contains_key(header::HOST) => "",
         None => return Err("the request names no host"),
     };
-    Ok(RequestTarget { host, authority })
+    let has_upper = host.bytes().any(|byte| byte.is_ascii_uppercase());
+    let lower = has_upper.then(|| host.to_ascii_lowercase());
+    Ok(RequestTarget { authority, lower })
+}
+
+/// Moves the host from the target of a request, where HTTP/2 has it, to the header `Host`.
+pub fn to_origin_form(head: &mut Parts) {
+    if let Some(Ok(host)) = head.uri.authority().map(|host| HeaderValue::from_str(host.as_str())) {
+        head.headers.insert(header::HOST, host);
+        let target = head.uri.path_and_query().cloned();
+        // The path of `http://a?b` is empty, and is displayed as a slash.
+        let target = target.and_then(|target| match target.as_str().as_bytes() {
+            [b'?', ..] => target.to_string().parse().ok(),
+            _ => Some(target),
+        });
+        head.uri = target.map(Uri::from).unwrap_or_default();
+    }
 }
 
 /// Returns the host and port of a request, from its target and its header `Host`, which must not differ (RFC 9112,
@@ -66,26 +91,29 @@ fn authority(uri: &Uri, headers: &HeaderMap, https: bool) -> Result<Option<Autho
     }
 }
 
-/// Returns the host name for matching.
-fn name(authority: &Authority) -> Result<String, &'static str> {
+/// Returns the host name, if it is valid.
+fn name(authority: &Authority) -> Result<&str, &'static str> {
     let host = authority.host();
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
     let is_literal = host.starts_with('[') && host.ends_with(']');
     if authority.as_str().contains('@') || host.is_empty() || !(is_literal || host.bytes().all(is_plain)) {
         return Err("the host of the request is invalid");
     }
-    let lower = host.to_ascii_lowercase();
-    Ok(lower.strip_suffix('.').unwrap_or(&lower).to_owned())
+    Ok(host)
 }
 
 /// Returns whether a path has segments `.` or `..`, in any encoding: a backend that resolves them would serve another
 /// path than the one that was matched.
-fn has_dot_segments(path: &str) -> bool {
-    let lower = path.to_ascii_lowercase();
-    if !lower.contains('.') && !lower.contains("%2e") {
+pub fn has_dot_segments(path: &str) -> bool {
+    if !path
+        .as_bytes()
+        .windows(2)
+        .any(|pair| matches!(pair, [b'%', _] | [b'/' | b'\\', b'.']))
+    {
         return false;
     }
-    let plain = lower
+    let plain = path
+        .to_ascii_lowercase()
         .replace("%2e", ".")
         .replace("%2f", "/")
         .replace("%5c", "/")
@@ -96,34 +124,46 @@ fn has_dot_segments(path: &str) -> bool {
         .any(|segment| matches!(segment.split(';').next(), Some("." | "..")))
 }
 
-/// Returns a path as most backends read it, decoded and with single slashes. None: it has that form.
-pub fn normalized(path: &str) -> Option<String> {
-    if !path.contains(['%', ';', '\\']) && !path.contains("//") {
-        return None;
+/// Returns a path as most backends read it, with single slashes: decoded, and encoded as browsers do it, since a route may
+/// have either form. The list is empty for most paths.
+pub fn other_spellings(path: &str) -> Vec<String> {
+    const ENCODED: &AsciiSet = &CONTROLS.add(b' ');
+    if !path
+        .as_bytes()
+        .windows(2)
+        .any(|pair| matches!(pair, [b'/', b'/'] | [_, b'%' | b';' | b'\\' | 0x80..]))
+    {
+        return Vec::new();
     }
     // Servlet containers drop the parameters of each segment.
     let path = Vec::from_iter(path.split('/').filter_map(|segment| segment.split(';').next())).join("/");
     // IIS and the URL parsers of JavaScript read a backslash as a slash.
-    let decoded = percent_encoding::percent_decode_str(&path);
+    let decoded = percent_decode_str(&path);
     let mut bytes = Vec::from_iter(decoded.map(|byte| if byte == b'\\' { b'/' } else { byte }));
     bytes.dedup_by(|next, before| [*before, *next] == *b"//");
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    let mut spellings = vec![
+        String::from_utf8_lossy(&bytes).into_owned(),
+        percent_encode(&bytes, ENCODED).to_string(),
+    ];
+    spellings.dedup();
+    spellings
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http::Request;
 
-    fn request(target: &str, hosts: &[&str]) -> Request<()> {
+    fn request(target: &str, hosts: &[&str]) -> Parts {
         let mut builder = Request::get(target);
         for host in hosts {
             builder = builder.header(header::HOST, *host);
         }
-        builder.body(()).unwrap()
+        builder.body(()).unwrap().into_parts().0
     }
 
     fn host(target: &str, hosts: &[&str]) -> Result<String, &'static str> {
-        read(&request(target, hosts), false).map(|request_target| request_target.host)
+        read(&request(target, hosts), false).map(|request_target| request_target.host().to_owned())
     }
 
     #[test]
@@ -180,7 +220,8 @@ mod tests {
         for good in ["/", "/a.b/..c", "/...", "/a//b", "/%2ea", "/a?b=/../c"] {
             assert!(host(good, &["a"]).is_ok(), "{good}");
         }
-        assert!(read(&Request::options("*").header("host", "a").body(()).unwrap(), false).is_err());
-        assert!(read(&Request::connect("a:80").body(()).unwrap(), false).is_err());
+        for request in [Request::options("*").header("host", "a"), Request::connect("a:80")] {
+            assert!(read(&request.body(()).unwrap().into_parts().0, false).is_err());
+        }
     }
 }

@@ -58,6 +58,10 @@ impl IngressService {
 
     /// Applies all but the sockets. Filters and certificates come before the routes that name them.
     pub fn apply_tables(&mut self, changes: &Changes, is_retired: bool) {
+        for ((), row) in changes.of::<tables::AccessLog>() {
+            self.ingress
+                .set_access_log(row.and_then(|row| row.descriptor).as_deref());
+        }
         for (slot, filter) in changes.of::<Filters>() {
             // The machine code of a later version may be of no use here. Clients then reconnect to the successor.
             if !self.filters.set(&slot, filter) && is_retired {

@@ -1,15 +1,18 @@
 //! The ingress over real sockets: clients on one side, backends on the other, on loopback addresses.
 mod access;
+mod actions;
 mod backends;
 mod client_certificates;
 mod entries;
 mod fixtures;
 mod hostile;
+mod observation;
 mod options;
 mod outside;
 mod reloads;
 mod repeats;
 mod restrictions;
+mod retries;
 mod routing;
 mod secure;
 mod slow_clients;

@@ -1,0 +1,131 @@
+//! The virtual hosts and routes of `wit/ingress`, indexed for the lookup of requests.
+//!
+//! Keeps the invariant I4 of `docs/internals/networking.md`.
+mod hosts;
+mod paths;
+#[cfg(test)]
+mod tests;
+
+use super::{
+    request_target,
+    route::{CompiledRoute, Outcome},
+    route_metrics::MetricsByRoute,
+};
+use hosts::HostIndex;
+use http::request::Parts;
+use imbl::OrdMap;
+use paths::PathIndex;
+use sampan_metrics::Exposition;
+use sampan_node_plugins::ingress::{HostKey, Pool, Route, RouteKey, VirtualHost};
+use std::{net::IpAddr, sync::Arc};
+
+/// A new value of a row; None: removed.
+pub enum TableChange {
+    Pool(String, Option<Pool>),
+    Route(RouteKey, Option<Box<Route>>),
+    Host(HostKey, Option<VirtualHost>),
+}
+
+/// A routing table; cloning it is cheap.
+#[derive(Clone, Default)]
+pub struct Table {
+    /// By listener.
+    hosts: HostIndex<Arc<VirtualHost>>,
+    /// By group.
+    paths: HostIndex<PathIndex>,
+    routes: OrdMap<RouteKey, Arc<CompiledRoute>>,
+    metrics: MetricsByRoute,
+}
+
+/// The route of a request.
+pub struct Lookup<'a> {
+    pub route: &'a Arc<CompiledRoute>,
+    /// A backend may read the path as that of a route with a restriction that this one lacks.
+    pub is_ambiguous: bool,
+    pub https_only: bool,
+}
+
+impl Table {
+    /// Applies the change of a host or a route. Routes have only the names of pools.
+    pub fn change(&mut self, change: TableChange) {
+        match change {
+            TableChange::Pool(..) => {}
+            TableChange::Host(key, host) => self.hosts.update(&key.listener, &key.name, |_| host.map(Arc::new)),
+            TableChange::Route(key, route) => self.set_route(key, route.map(|route| *route)),
+        }
+    }
+
+    fn set_route(&mut self, key: RouteKey, route: Option<Route>) {
+        let after = route.map(|route| Arc::new(CompiledRoute::new(self.metrics.acquire(&route.name), route)));
+        let before = self.routes.remove(&key);
+        if let Some(before) = &before {
+            self.metrics.release(&before.entry.name);
+        }
+        self.paths.update(&key.group, &key.host, |paths| {
+            paths.unwrap_or_default().replaced(before.as_deref(), after.clone())
+        });
+        if let Some(after) = after {
+            self.routes.insert(key, after);
+        }
+    }
+
+    /// Returns the virtual host for a name: in lower case, without port and trailing dot; empty if there is none.
+    pub fn host(&self, listener: &str, name: &str) -> Option<&Arc<VirtualHost>> {
+        self.hosts.matching(listener, name).next()
+    }
+
+    /// Returns the group of routes for a name.
+    pub fn group(&self, listener: &str, name: &str) -> Option<&str> {
+        let own = self.host(listener, name).map(|host| host.group.as_str());
+        own.or(listener.is_empty().then_some(""))
+    }
+
+    /// Returns the route of a request.
+    pub fn lookup(&self, group: &str, host: &str, head: &Parts) -> Option<Lookup<'_>> {
+        let find = |path: &str| self.first(group, host, |paths| paths.find(path, head));
+        let route = find(head.uri.path())?;
+        let mut lookup = Lookup {
+            route,
+            is_ambiguous: false,
+            https_only: route.entry.access.https_only,
+        };
+        let spellings = request_target::other_spellings(head.uri.path());
+        for other in spellings.iter().filter_map(|path| find(path)) {
+            lookup.https_only |= other.entry.access.https_only;
+            lookup.is_ambiguous |= !route.is_as_restricted_as(other);
+        }
+        Some(lookup)
+    }
+
+    /// Chooses the pool of a connection that is not HTTP. None: it is to be closed.
+    pub fn stream_pool(&self, group: &str, server_name: &str, client: IpAddr) -> Option<&str> {
+        let route = self.first(group, server_name, PathIndex::first)?;
+        let is_admitted = route.guard.as_ref().is_none_or(|guard| guard.admits_address(client));
+        match &route.target(route.choose()).outcome {
+            Outcome::Pool(pool) if is_admitted => Some(pool),
+            _ => None,
+        }
+    }
+
+    /// Returns the first of the routes that `find` has for the hosts that match.
+    fn first<'a>(
+        &'a self,
+        group: &str,
+        host: &str,
+        find: impl Fn(&'a PathIndex) -> Option<&'a Arc<CompiledRoute>>,
+    ) -> Option<&'a Arc<CompiledRoute>> {
+        let mut fallback = None;
+        for route in self.paths.matching(group, host).filter_map(find) {
+            if !route.entry.fallback {
+                return Some(route);
+            }
+            fallback = fallback.or(Some(route));
+        }
+        fallback
+    }
+
+    /// Adds the metrics of the routes.
+    pub fn add_metrics(&self, exposition: &mut Exposition) {
+        self.metrics.add_to(exposition);
+    }
+}
