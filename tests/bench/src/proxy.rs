@@ -195,10 +195,7 @@ fn new_routes(lab: &Testbed, routes: usize) -> Result<[Figure; 2]> {
         for name in (0..NEW_ROUTES).map(|number| format!("new-{number}")) {
             tokio::time::sleep(Duration::from_millis(200)).await;
             let key = Key::new("ingresses.networking.k8s.io", "default", &name);
-            let plan = Plan::from(Write::new(
-                key,
-                Operation::Create(Object::from_value(&ingress(&name))?),
-            ));
+            let plan = Plan::from(Write::new(key, Operation::Create(Object::from_value(&ingress(&name))?)));
             let began = Instant::now();
             session.writer().commit((&plan).into()).await?;
             written.push(began.elapsed().as_secs_f64() * 1e3);

@@ -61,26 +61,12 @@ pub fn failed_filter(failed: &Failed) -> Response<Body> {
 
 /// Returns the response to a request that no backend has answered.
 pub fn unanswered(error: ForwardError) -> Response<Body> {
-    let (status, words) = match error {
-        ForwardError::NoBackend => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the Service of this path has no ready endpoint",
-        ),
-        ForwardError::Unreached => (
-            StatusCode::BAD_GATEWAY,
-            "no endpoint of this path's Service accepts connections",
-        ),
-        ForwardError::Broken => (
-            StatusCode::BAD_GATEWAY,
-            "the backend closed the connection before it responded",
-        ),
-        ForwardError::Forbidden => (
-            StatusCode::BAD_GATEWAY,
-            "the backend's name resolves to an address that the proxy may not connect to",
-        ),
-        ForwardError::Late => (StatusCode::GATEWAY_TIMEOUT, "the backend did not answer in time"),
+    let status = match error {
+        ForwardError::NoBackend | ForwardError::Unresolved => StatusCode::SERVICE_UNAVAILABLE,
+        ForwardError::Late => StatusCode::GATEWAY_TIMEOUT,
+        _ => StatusCode::BAD_GATEWAY,
     };
-    text_response(status, words)
+    text_response(status, &error.to_string())
 }
 
 /// Turns an error of the proxy into a status of gRPC, in a response that has only a head.

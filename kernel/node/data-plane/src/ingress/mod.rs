@@ -8,6 +8,7 @@
 //! `table` finds the route of each, and `proxy` carries it out. `forward` tries the backends of a `pool`, and `upstream` has the
 //! connections to one. `tunnel` and `udp` pass on all that is not HTTP.
 mod access;
+mod access_log;
 mod activity;
 mod backend_tls;
 mod body;
@@ -19,19 +20,18 @@ pub mod filter_runtime;
 mod forward;
 mod handshake;
 mod headers;
-mod access_log;
-mod mirror;
-mod observed_body;
-mod retry;
-mod route;
-mod route_metrics;
 mod http1;
 mod http2;
 mod listener;
 mod metrics;
+mod mirror;
+mod observed_body;
 mod pool;
 mod proxy;
 mod request_target;
+mod retry;
+mod route;
+mod route_metrics;
 mod routing;
 mod server;
 mod slots;
@@ -47,7 +47,13 @@ pub use error_response::failed_filter;
 pub use filter::{Filters, NoFilters, Onward};
 pub use table::{Lookup, Table, TableChange};
 
-use crate::{AvoidedAddresses, dns::Resolver, held::HeldServices, sockets, tables::{ListenerSocket, Users}};
+use crate::{
+    AvoidedAddresses,
+    dns::Resolver,
+    held::HeldServices,
+    sockets,
+    tables::{ListenerSocket, Users},
+};
 use ipnet::IpNet;
 use listener::Listener;
 use routing::RoutingState;
@@ -253,9 +259,9 @@ impl Ingress {
     pub fn add_metrics(&self, exposition: &mut Exposition) {
         if self.sweeper.is_some() {
             self.proxy.metrics.add_to(exposition);
-self.proxy.access_log.add_metrics(exposition);
-let routing = self.proxy.routing.read().clone();
-routing.table.add_metrics(exposition);
+            self.proxy.access_log.add_metrics(exposition);
+            let routing = self.proxy.routing.read().clone();
+            routing.table.add_metrics(exposition);
         }
     }
 

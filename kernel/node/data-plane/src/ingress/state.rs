@@ -1,7 +1,8 @@
 //! The state that all connections of the ingress share.
-use super::{access::AccessState,
-    IngressConfig, IngressLimits, IngressTimeouts, access_log::AccessLog, mirror::MirrorLimit, certificates::Certificates, filter::Filters,
-    metrics::IngressMetrics, routing::RoutingState, slots::Slots,
+use super::{
+    IngressConfig, IngressLimits, IngressTimeouts, access::AccessState, access_log::AccessLog,
+    certificates::Certificates, filter::Filters, metrics::IngressMetrics, mirror::MirrorLimit, routing::RoutingState,
+    slots::Slots,
 };
 use crate::{dns::Resolver, held::HeldServices};
 use ipnet::IpNet;
@@ -50,8 +51,9 @@ impl Proxy {
             certificates: Certificates::default(),
             access: AccessState::default(),
             metrics: IngressMetrics::default(),
-access_log: AccessLog::default(), mirrors: MirrorLimit::default(),
-timeouts: config.timeouts,
+            access_log: AccessLog::default(),
+            mirrors: MirrorLimit::default(),
+            timeouts: config.timeouts,
             limits: config.limits,
             connections: Slots::new(config.limits.connections),
             streams: Slots::new(2 * config.limits.connections),

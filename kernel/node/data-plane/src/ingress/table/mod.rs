@@ -99,12 +99,27 @@ impl Table {
 
     /// Chooses the pool of a connection that is not HTTP. None: it is to be closed.
     pub fn stream_pool(&self, group: &str, server_name: &str, client: IpAddr) -> Option<&str> {
-        let route = self.first(group, server_name, PathIndex::first)?;
-        let is_admitted = route.guard.as_ref().is_none_or(|guard| guard.admits_address(client));
+        let route = self.stream_route(group, server_name, client)?;
         match &route.target(route.choose()).outcome {
-            Outcome::Pool(pool) if is_admitted => Some(pool),
+            Outcome::Pool(pool) => Some(pool),
             _ => None,
         }
+    }
+
+    /// Returns whether [`Table::stream_pool`] can choose this pool for a client without a server name.
+    pub fn has_stream_pool(&self, group: &str, client: IpAddr, pool: &str) -> bool {
+        let forward = self.stream_route(group, "", client).and_then(CompiledRoute::forward);
+        let mut targets = forward.iter().flat_map(|forward| &forward.targets);
+        targets.any(|target| target.weight > 0 && target.pool.as_deref() == Some(pool))
+    }
+
+    fn stream_route(&self, group: &str, server_name: &str, client: IpAddr) -> Option<&CompiledRoute> {
+        let route = self.first(group, server_name, PathIndex::first)?;
+        route
+            .guard
+            .as_ref()
+            .is_none_or(|guard| guard.admits_address(client))
+            .then_some(route)
     }
 
     /// Returns the first of the routes that `find` has for the hosts that match.
