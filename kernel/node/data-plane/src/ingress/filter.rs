@@ -12,12 +12,17 @@ use super::{
     request_target,
     route::CompiledRoute,
     routing::RoutingState,
+    slots::Slots,
     state::Proxy,
 };
 use futures::future::BoxFuture;
 use http::{Request, Response, header};
-use sampan_wasm::{FilterBody, RequestOrigin};
-use std::{pin::Pin, sync::Arc};
+use sampan_wasm::{FilterBody, FilterLimits, RequestOrigin};
+use std::{
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -55,6 +60,20 @@ impl Filters for NoFilters {
 /// Authority of requests that name no host.
 const UNKNOWN_HOST: &str = "host.invalid";
 
+/// Time after which a request may lose its instance of a filter to another client's, which waits longer than this.
+const SLOW_REQUEST: Duration = Duration::from_secs(2);
+
+impl Proxy {
+    /// Keeps the slow requests of one client from holding all instances of a filter.
+    pub fn share_filters(&self) {
+        let (instances, slow) = (FilterLimits::default().turns, Instant::now() - SLOW_REQUEST);
+        self.filtered.lock().retain(|_, requests| {
+            requests.share(instances, slow, &self.metrics);
+            Arc::strong_count(requests) > 1
+        });
+    }
+}
+
 impl Routed<'_> {
     /// Passes a request to the filter in a slot, which may send requests to the target with this number.
     pub async fn filter(
@@ -85,9 +104,17 @@ impl Routed<'_> {
             self.proxy.metrics.count(IngressCounter::NoFilter);
             return error_response::no_filter();
         };
+        let requests = self
+            .proxy
+            .filtered
+            .lock()
+            .entry(slot.to_owned())
+            .or_insert_with(|| Slots::new(usize::MAX))
+            .clone();
+        let counted = requests.take(context.client.slot.holder.for_request(), &self.proxy.metrics);
         let mut response = answered.await;
         headers::response(response.headers_mut(), None);
-        response
+        response.map(|body| body.holding(counted))
     }
 }
 

@@ -295,10 +295,11 @@ impl Drop for Ingress {
     }
 }
 
-/// Closes unused connections to backends periodically.
+/// Closes unused connections to backends, and those that block a filter, periodically.
 async fn sweep(proxy: Arc<Proxy>) {
     loop {
         tokio::time::sleep(IDLE_SWEEP_INTERVAL).await;
+        proxy.share_filters();
         let routing = proxy.routing.read().clone();
         for pool in routing.pools.values() {
             pool.backends().all().for_each(|backend| backend.sweep());

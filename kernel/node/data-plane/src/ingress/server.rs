@@ -39,7 +39,7 @@ impl HttpConnection {
             let service = service_fn(|request| {
                 let (proxy, client) = (proxy.clone(), client.clone());
                 async move {
-                    let slot = proxy.streams.take(client.slot.holder.clone(), &proxy.metrics);
+                    let slot = proxy.streams.take(client.slot.holder.for_request(), &proxy.metrics);
                     let response = proxy.answer(request, &client).await;
                     Ok::<_, Infallible>(response.map(|body| body.holding(slot)))
                 }

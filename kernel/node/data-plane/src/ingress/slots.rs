@@ -12,6 +12,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     net::{IpAddr, Ipv6Addr},
     sync::Arc,
+    time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +35,7 @@ struct Taken {
 #[derive(Clone)]
 pub struct Holder {
     client: IpAddr,
+    since: Instant,
     pub activity: Arc<ActivityTimer>,
     /// The connection must end at once.
     pub aborted: CancellationToken,
@@ -55,8 +57,17 @@ impl Holder {
         };
         Holder {
             client,
+            since: Instant::now(),
             activity: ActivityTimer::now(),
             aborted: stopping.child_token(),
+        }
+    }
+
+    /// Returns the holder of a request that begins now on this connection.
+    pub fn for_request(&self) -> Self {
+        Holder {
+            since: Instant::now(),
+            ..self.clone()
         }
     }
 }
@@ -71,26 +82,50 @@ impl Slots {
         let (slots, key) = (self.clone(), rand::random());
         let mut taken = self.taken.lock();
         if taken.holders.len() >= self.limit
-            && let Some(victim) = taken.evict()
+            && let Some(victim) = taken.victim()
         {
-            metrics.count(IngressCounter::Evicted);
-            victim.aborted.cancel();
+            taken.evict(victim, metrics);
         }
         *taken.counts.entry(holder.client).or_default() += 1;
         taken.holders.insert(key, holder.clone());
         Slot { slots, key, holder }
     }
+
+    /// Makes room for those that wait, where only `capacity` holders are served. It evicts the oldest of those that began
+    /// `before` a time, and whose client has more than an equal share. A single client keeps nobody out.
+    pub fn share(&self, capacity: usize, before: Instant, metrics: &IngressMetrics) {
+        let mut taken = self.taken.lock();
+        let clients @ 2.. = taken.counts.len() else { return };
+        let mut holders = Vec::from_iter(taken.holders.iter().map(|(key, one)| (one.since, one.client, *key)));
+        holders.sort_unstable();
+        for (_, client, key) in holders.into_iter().take_while(|(since, ..)| *since <= before) {
+            let has_more = taken
+                .counts
+                .get(&client)
+                .is_some_and(|count| *count > capacity.div_ceil(clients));
+            if has_more && taken.holders.len() > capacity {
+                taken.evict(key, metrics);
+            }
+        }
+    }
 }
 
 impl Taken {
-    fn evict(&mut self) -> Option<Holder> {
+    fn victim(&self) -> Option<u64> {
         let sample = self
             .holders
             .range(rand::random::<u64>()..)
             .chain(&self.holders)
             .take(SAMPLE);
         let (&key, _) = sample.max_by_key(|(_, one)| (self.counts.get(&one.client), Reverse(one.activity.last())))?;
-        self.remove(key)
+        Some(key)
+    }
+
+    fn evict(&mut self, key: u64, metrics: &IngressMetrics) {
+        if let Some(holder) = self.remove(key) {
+            metrics.count(IngressCounter::Evicted);
+            holder.aborted.cancel();
+        }
     }
 
     fn remove(&mut self, key: u64) -> Option<Holder> {
@@ -130,5 +165,23 @@ mod tests {
             [false, false, true, false]
         );
         assert!(slots.taken.lock().counts.is_empty());
+    }
+
+    #[test]
+    fn old_requests_beyond_a_share_make_room_for_another_client() {
+        let (slots, metrics, stopping) = (
+            Slots::new(usize::MAX),
+            IngressMetrics::default(),
+            CancellationToken::new(),
+        );
+        let take = |last: u8| slots.take(Holder::new([192, 0, 2, last].into(), &stopping), &metrics);
+        let (earlier, slow) = (Instant::now() - std::time::Duration::from_millis(1), [1; 5].map(take));
+        let evicted = |before| {
+            slots.share(4, before, &metrics);
+            slow.iter().filter(|slot| slot.holder.aborted.is_cancelled()).count()
+        };
+        assert_eq!(evicted(Instant::now()), 0);
+        let _other = take(2);
+        assert_eq!([evicted(earlier), evicted(Instant::now())], [0, 2]);
     }
 }

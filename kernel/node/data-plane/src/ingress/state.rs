@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{dns::Resolver, held::HeldServices};
 use ipnet::IpNet;
-use parking_lot::RwLock;
-use std::{net::IpAddr, sync::Arc};
+use parking_lot::{Mutex, RwLock};
+use std::{collections::HashMap, net::IpAddr, sync::Arc};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub struct Proxy {
@@ -25,6 +25,8 @@ pub struct Proxy {
     /// The sessions of UDP have their own limit, since anyone can forge their addresses.
     pub sessions: Arc<Slots>,
     pub filters: Arc<dyn Filters>,
+    /// The requests that are in each filter, or wait for it.
+    pub filtered: Mutex<HashMap<String, Arc<Slots>>>,
     pub held: Option<Arc<HeldServices>>,
     pub resolver: Resolver,
     pub may_be_backend: fn(IpAddr) -> bool,
@@ -59,6 +61,7 @@ impl Proxy {
             streams: Slots::new(2 * config.limits.connections),
             sessions: Slots::new(config.limits.sessions),
             filters: config.filters,
+            filtered: Mutex::default(),
             held: config.held,
             resolver: config.resolver,
             may_be_backend: config.may_be_backend,
