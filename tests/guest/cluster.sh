@@ -20,7 +20,7 @@ with_cluster() {
     with_package
     if [ ! -e "$dir/cluster" ]; then
         without_cluster
-        show "sampan install --listen $guest_address:7443"
+        show "sampan install --listen $guest_address:7443 --pod-max-pids 200"
         use_context
         load_tools
         touch "$dir/cluster"

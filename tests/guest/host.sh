@@ -69,11 +69,41 @@ case_limits() {
     expect "controllers" "$(in_pod limited 'cat /sys/fs/cgroup/cgroup.controllers')" 'cpuset cpu io memory*pids*'
     expect "cpu.max, memory.max, memory.oom.group" \
         "$(in_pod limited 'cd /sys/fs/cgroup; echo $(cat cpu.max memory.max memory.oom.group)')" '50000 100000 33554432 1'
+    expect "pids.max" "$(guest "cat $(pod_cgroup limited)/pids.max")" 200
+    expect "200 more processes" "$(in_pod limited 'exec 2>&1; for _ in $(seq 200); do sleep 999 >&- 2>&- & done' 2>/dev/null || true)" "*can't fork*"
+    remove pod limited
+    run_pod limited 'resources: {limits: {memory: 32Mi}}'
     # Only this process needs too much memory, but the container's first process ends with it.
     in_pod limited 'dd if=/dev/zero of=/dev/null bs=64M count=1' 2>/dev/null || true
     await prints OOMKilled field pod/limited '.status.containerStatuses[0].lastState.terminated.reason'
     note "the container was OOMKilled"
     remove pod limited
+    check_dormant_limits
+}
+
+check_dormant_limits() {
+    local address cgroup
+    sampan image load --demo >/dev/null
+    sampan apply -f - >/dev/null <<END
+{apiVersion: v1, kind: Pod, metadata: {name: dormant, annotations: {wasm.sampan.dev/idle-seconds: "1"}},
+  spec: {runtimeClassName: wasm-dormant, securityContext: {runAsUser: 7777}, containers: [{name: main, image: "demo/hello:1",
+    ports: [{containerPort: 8080}], resources: {limits: {cpu: 500m, memory: 64Mi}}}]}}
+END
+    await prints '* true' sampan get pod dormant -o wide
+    address=$(field pod/dormant .status.podIP)
+    expect "a sleeper's answer" "$(guest "busybox wget -qO- $address:8080")" '[Hh]ello*'
+    # A connection without a request keeps the pod awake while its cgroup is read.
+    guest "systemd-run -q --unit=client bash -c 'exec sleep 999 <>/dev/tcp/$address/8080'"
+    await guest "nsenter -n -t \$(pgrep -u 7777) ss -Htp state established | grep sampan"
+    cgroup=/sys/fs/cgroup$(guest 'cut -d: -f3 /proc/$(pgrep -u 7777)/cgroup')
+    expect "its processes, cpu.max, memory.max, pids.max" \
+        "$(guest "cd $cgroup; echo \$(wc -l <cgroup.procs; cat cpu.max memory.max pids.max)")" '1 50000 100000 134217728 200'
+    guest 'systemctl stop client'
+    await guest "test ! -e $cgroup"
+    expect "restarts after its sleep" "$(field pod/dormant '.status.containerStatuses[0].restartCount')" 0
+    remove pod dormant
+    await guest "test ! -e ${cgroup%/*} && ! pgrep -f '__[k]eeper'"
+    note "the pod has left no cgroup and no process"
 }
 
 case_no_memory_cgroup() {
