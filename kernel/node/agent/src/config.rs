@@ -70,8 +70,8 @@ pub struct AgentConfig {
     pub registry_mirrors: Vec<sampan_container::Mirror>,
     /// PEM files of authorities that are trusted for registries, besides the system's.
     pub registry_ca: Vec<PathBuf>,
-    /// A Docker config file with credentials for registries.
-    pub registry_auth: Option<PathBuf>,
+    /// The node's own credentials for registries.
+    pub registry_auth: sampan_container::Auth,
     /// Address for the control plane's requests, such as logs and images. Port 0: any.
     pub listen: SocketAddr,
     /// The address in the `Node` object. `None`: that of `listen`, or the one from which the server is reached.
@@ -149,7 +149,7 @@ impl AgentConfig {
             insecure_registries: Vec::new(),
             registry_mirrors: Vec::new(),
             registry_ca: Vec::new(),
-            registry_auth: None,
+            registry_auth: sampan_container::Auth::Anonymous,
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             address: None,
             overlay: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),

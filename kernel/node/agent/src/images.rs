@@ -63,7 +63,7 @@ pub enum NotReady {
 impl Images {
     /// Wraps an image store, with the agent's settings for registries.
     pub fn new(store: Store, config: &AgentConfig) -> Self {
-        let auth = config.registry_auth.clone().map_or(Auth::Anonymous, Auth::ConfigFile);
+        let auth = config.registry_auth.clone();
         let options = PullOptions {
             mirrors: config.registry_mirrors.clone(),
             mirror_auth: auth.clone(),

@@ -1,7 +1,12 @@
-//! Registry credentials in Docker's formats.
+//! Registry credentials in Docker's formats, and from the kubelet's credential providers.
 
 mod keys;
 mod program;
+mod provider;
+mod provider_config;
+
+pub use provider::CredentialProvider;
+pub use provider_config::InvalidProviders;
 
 use crate::{
     error::{ImageError, Result, blocking},
@@ -19,6 +24,7 @@ use std::{
     fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// Limit of a config file in bytes.
@@ -40,6 +46,8 @@ pub enum Auth {
     Config(Vec<u8>),
     /// The `auth` of one entry of such a file: base64 of `user:password`, or of `<token>:` and an identity token.
     Entry(String),
+    /// Credential providers, and a Docker `config.json` for the images for which they have nothing.
+    Providers(Arc<[CredentialProvider]>, Option<PathBuf>),
 }
 
 impl fmt::Debug for Auth {
@@ -49,6 +57,7 @@ impl fmt::Debug for Auth {
             Self::ConfigFile(path) => f.debug_tuple("ConfigFile").field(path).finish(),
             Self::Config(_) => f.write_str("Config(..)"),
             Self::Entry(_) => f.write_str("Entry(..)"),
+            Self::Providers(..) => f.write_str("Providers(..)"),
         }
     }
 }
@@ -173,8 +182,39 @@ impl Auth {
             }
             Self::Config(bytes) => find_in_secret(bytes, image),
             Self::ConfigFile(path) => find_in_file(path.clone(), image).await,
+            Self::Providers(providers, file) => find_provided(providers, file.clone(), image).await,
         }
     }
+}
+
+/// Takes the most specific entry of all providers, and among equal ones the first. Public images need no working provider.
+async fn find_provided(
+    providers: &[CredentialProvider],
+    file: Option<PathBuf>,
+    image: &Reference,
+) -> Result<Credentials> {
+    let (mut answers, mut failures) = (Vec::new(), String::new());
+    for provider in providers {
+        let name = provider.name();
+        match provider.find(image).await {
+            Ok(answer) => answers.extend(answer.map(|(fit, secret)| (fit, secret, name))),
+            Err(error) => {
+                tracing::warn!(name, %error, "a credential provider has failed");
+                failures += &format!("; the credential provider {name:?} failed: {error}");
+            }
+        }
+    }
+    let best = answers.into_iter().min_by(|one, other| other.0.cmp(&one.0));
+    let mut found = match (best, file) {
+        (Some((_, secret, name)), _) => Credentials::new(
+            Some(secret),
+            format!("with the answer of the credential provider {name:?}"),
+        ),
+        (None, Some(file)) => find_in_file(file, image).await?,
+        (None, None) => Credentials::new(None, "no credential provider has an entry for it".to_owned()),
+    };
+    found.origin += &failures;
+    Ok(found)
 }
 
 fn find_in_secret(bytes: &[u8], image: &Reference) -> Result<Credentials> {

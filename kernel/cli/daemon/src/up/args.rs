@@ -1,7 +1,7 @@
 //! Flags of `up`, which `join` also has.
 use super::{
     Settings, access::AccessArgs, data_dir, kube_api::KubeApi, plugin_images::read_keys, ranges,
-    registration::RegistrationArgs, saved_flags::SavedFlags, snapshots::ScheduleArgs,
+    registration::RegistrationArgs, registry_auth::RegistryAuthArgs, saved_flags::SavedFlags, snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;
 use anyhow::Result;
@@ -109,9 +109,8 @@ pub struct UpArgs {
     /// File with CA certificates of image registries, in PEM
     #[arg(long, value_name = "FILE")]
     registry_ca: Vec<PathBuf>,
-    /// Docker config file with credentials for image registries
-    #[arg(long, value_name = "FILE")]
-    registry_auth: Option<PathBuf>,
+    #[command(flatten)]
+    registry_auth: RegistryAuthArgs,
     /// File with public keys of cosign, in PEM: the server then takes only plugins that one of them has signed. Give every
     /// server the same keys
     #[arg(long, value_name = "FILE")]
@@ -277,7 +276,7 @@ impl UpArgs {
             insecure_registries: self.insecure_registry,
             registry_mirrors: self.registry_mirror,
             registry_ca: self.registry_ca,
-            registry_auth: self.registry_auth,
+            registry_auth: self.registry_auth.auth()?,
             plugin_keys: read_keys(&self.plugin_key)?,
             rootless,
             ingress_ports: (self.ingress_http.unwrap_or(http), self.ingress_https.unwrap_or(https)),

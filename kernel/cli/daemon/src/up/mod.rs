@@ -22,6 +22,7 @@ mod quorum;
 mod ranges;
 mod readiness;
 mod registration;
+mod registry_auth;
 mod rejoin;
 mod saved_flags;
 mod servers;

@@ -57,7 +57,7 @@ pub struct Settings {
     pub insecure_registries: Vec<String>,
     pub registry_mirrors: Vec<sampan_container::Mirror>,
     pub registry_ca: Vec<PathBuf>,
-    pub registry_auth: Option<PathBuf>,
+    pub registry_auth: Auth,
     /// Unless this is empty, one of the keys must have signed each new plugin.
     pub plugin_keys: Vec<PublicKey>,
     pub rootless: bool,
@@ -128,7 +128,7 @@ impl Settings {
             insecure_registries: Vec::new(),
             registry_mirrors: Vec::new(),
             registry_ca: Vec::new(),
-            registry_auth: None,
+            registry_auth: Auth::Anonymous,
             plugin_keys: Vec::new(),
             rootless: !rustix::process::geteuid().is_root(),
             ingress_ports: (0, 0),
@@ -209,7 +209,7 @@ impl Settings {
     }
 
     fn plugin_images(&self) -> PluginImages {
-        let auth = self.registry_auth.clone().map_or(Auth::Anonymous, Auth::ConfigFile);
+        let auth = self.registry_auth.clone();
         let options = PullOptions {
             mirrors: self.registry_mirrors.clone(),
             mirror_auth: auth.clone(),

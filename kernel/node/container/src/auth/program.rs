@@ -1,7 +1,7 @@
 //! Asks one of Docker's credential helpers: `docker-credential-NAME get` reads a registry's name and prints JSON.
 
 use std::io;
-use std::process::Stdio;
+use std::process::{ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -34,7 +34,7 @@ pub(super) async fn ask(name: &str, image: &Reference) -> io::Result<Secret> {
     } else {
         format!("https://{}/v1/", image.host())
     };
-    let output = tokio::time::timeout(TIMEOUT, run(&format!("docker-credential-{name}"), &server)).await;
+    let output = tokio::time::timeout(TIMEOUT, get(&format!("docker-credential-{name}"), &server)).await;
     let output = output.map_err(|_| io::Error::other(format!("it did not answer within {TIMEOUT:?}")))??;
     // The parser's message could quote the secret.
     let answer: StoredCredentials =
@@ -45,29 +45,38 @@ pub(super) async fn ask(name: &str, image: &Reference) -> io::Result<Secret> {
     Ok(Secret::of(&answer.username, &answer.secret))
 }
 
-async fn run(program: &str, server: &str) -> io::Result<Vec<u8>> {
-    let mut child = Command::new(program)
-        .arg("get")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(|error| io::Error::other(format!("cannot run {program} from the PATH: {error}")))?;
-    if let Some(mut stdin) = child.stdin.take() {
-        // A program that serves one registry need not read its input.
-        let _ = stdin.write_all(server.as_bytes()).await;
-    }
-    let (output, errors) = tokio::try_join!(read(child.stdout.take()), read(child.stderr.take()))?;
-    let status = child.wait().await?;
+async fn get(program: &str, server: &str) -> io::Result<Vec<u8>> {
+    let output = run(Command::new(program).arg("get"), server).await;
+    let Output { status, stdout, stderr } =
+        output.map_err(|error| io::Error::other(format!("cannot run {program} from the PATH: {error}")))?;
     if status.success() {
-        return Ok(output);
+        return Ok(stdout);
     }
     // The protocol has errors on stdout, as plain text. JSON there may hold a secret.
-    let is_message = !output.is_empty() && !output.contains(&b'{');
-    let message = String::from_utf8_lossy(if is_message { &output } else { &errors });
+    let is_message = !stdout.is_empty() && !stdout.contains(&b'{');
+    Err(failure(if is_message { &stdout } else { &stderr }, status))
+}
+
+/// Runs a program with a short input. It is killed if the future is dropped.
+pub(super) async fn run(command: &mut Command, input: &str) -> io::Result<Output> {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.kill_on_drop(true).spawn()?;
+    if let Some(mut stdin) = child.stdin.take() {
+        // A program that serves one registry need not read its input.
+        let _ = stdin.write_all(input.as_bytes()).await;
+    }
+    let (stdout, stderr) = tokio::try_join!(read(child.stdout.take()), read(child.stderr.take()))?;
+    let status = child.wait().await?;
+    Ok(Output { status, stdout, stderr })
+}
+
+pub(super) fn failure(message: &[u8], status: ExitStatus) -> io::Error {
+    let message = String::from_utf8_lossy(message);
     let message: String = message.chars().filter(|c| !c.is_control()).take(200).collect();
-    Err(io::Error::other(format!("{message} ({status})")))
+    io::Error::other(format!("{message} ({status})"))
 }
 
 async fn read(stream: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {

@@ -9,6 +9,7 @@ mod fake_registry;
 mod killing;
 mod outages;
 mod overlay;
+mod providers;
 mod proxies;
 mod pulling;
 mod redirects;

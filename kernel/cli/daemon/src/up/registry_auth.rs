@@ -1,0 +1,68 @@
+//! The flags with this machine's credentials for image registries.
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::Args;
+use sampan_container::{Auth, CredentialProvider};
+use sampan_manifests::manifest;
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+#[derive(Debug, Args)]
+pub struct RegistryAuthArgs {
+    /// Docker config file with credentials for image registries
+    #[arg(long, value_name = "FILE")]
+    registry_auth: Option<PathBuf>,
+    /// The kubelet's CredentialProviderConfig, or a directory of them: programs that give credentials for image registries
+    #[arg(long, value_name = "PATH", requires = "image_credential_provider_bin_dir")]
+    image_credential_provider_config: Option<PathBuf>,
+    /// Directory with the programs of the image credential providers
+    #[arg(long, value_name = "DIR", requires = "image_credential_provider_config")]
+    image_credential_provider_bin_dir: Option<PathBuf>,
+}
+
+impl RegistryAuthArgs {
+    /// # Errors
+    /// If the providers' config cannot be read, or is invalid.
+    pub fn auth(self) -> Result<Auth> {
+        let Some((config, dir)) = self
+            .image_credential_provider_config
+            .zip(self.image_credential_provider_bin_dir)
+        else {
+            return Ok(self.registry_auth.map_or(Auth::Anonymous, Auth::ConfigFile));
+        };
+        let providers = read_providers(&config, &std::path::absolute(dir)?);
+        let providers = providers.context("--image-credential-provider-config")?;
+        Ok(Auth::Providers(providers.into(), self.registry_auth))
+    }
+}
+
+fn read_providers(config: &Path, dir: &Path) -> Result<Vec<CredentialProvider>> {
+    let mut providers = Vec::new();
+    for path in files(config).with_context(|| format!("cannot read {}", config.display()))? {
+        let name = path.display().to_string();
+        let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+        for document in manifest::parse_file(&name, &manifest::read_text(file, &name)?)? {
+            let found = CredentialProvider::all_of(&document.value, dir)
+                .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))?;
+            providers.extend(found);
+        }
+    }
+    ensure!(!providers.is_empty(), "{} names no provider", config.display());
+    Ok(providers)
+}
+
+fn files(config: &Path) -> io::Result<Vec<PathBuf>> {
+    if !config.is_dir() {
+        return Ok(vec![config.to_owned()]);
+    }
+    let paths = fs::read_dir(config)?.map(|entry| entry.map(|entry| entry.path()));
+    let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| {
+        path.extension()
+            .is_some_and(|end| end == "json" || end == "yaml" || end == "yml")
+    });
+    paths.sort();
+    Ok(paths)
+}

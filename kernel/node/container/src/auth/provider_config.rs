@@ -1,0 +1,125 @@
+//! Reads the kubelet's `CredentialProviderConfig`.
+
+use crate::manifest::null_is_empty;
+use jiff::SignedDuration;
+use rustix::fs::{Access, access};
+use serde::{Deserialize, Deserializer, de::Error};
+use serde_json::Value;
+use std::path::Path;
+
+/// A field of a `CredentialProviderConfig`, such as `providers[0].name`, and why it is refused.
+#[derive(Debug, thiserror::Error)]
+#[error("{field}: {reason}")]
+pub struct InvalidProviders {
+    pub field: String,
+    reason: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct ProvidersFile {
+    api_version: String,
+    kind: String,
+    providers: Vec<ProviderConfig>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct ProviderConfig {
+    pub name: String,
+    pub api_version: String,
+    pub match_images: Vec<String>,
+    pub default_cache_duration: GoDuration,
+    #[serde(default, deserialize_with = "null_is_empty")]
+    pub args: Vec<String>,
+    #[serde(default, deserialize_with = "null_is_empty")]
+    pub env: Vec<ProviderVariable>,
+    token_attributes: Option<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ProviderVariable {
+    pub name: String,
+    #[serde(default)]
+    pub value: String,
+}
+
+/// A duration such as `1h30m0s`.
+#[derive(Clone, Copy)]
+pub(super) struct GoDuration(pub SignedDuration);
+
+impl<'de> Deserialize<'de> for GoDuration {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let parsed = if text == "0" { "0s" } else { &text }.parse();
+        parsed
+            .map(GoDuration)
+            .map_err(|_| Error::custom("expected a duration such as 10m or 12h"))
+    }
+}
+
+fn require(holds: bool, field: &str, reason: &str) -> Result<(), InvalidProviders> {
+    let (field, reason) = (field.to_owned(), reason.to_owned());
+    holds.then_some(()).ok_or(InvalidProviders { field, reason })
+}
+
+fn require_group(api_version: &str, group: &str) -> Result<(), InvalidProviders> {
+    let is_known = matches!(api_version.strip_prefix(group), Some("/v1" | "/v1beta1" | "/v1alpha1"));
+    require(is_known, "apiVersion", &format!("expected {group}/v1"))
+}
+
+/// Returns the providers of a file, whose programs are in `dir`.
+pub(super) fn parse(file: &Value, dir: &Path) -> Result<Vec<ProviderConfig>, InvalidProviders> {
+    let file: ProvidersFile = serde_path_to_error::deserialize(file).map_err(|error| InvalidProviders {
+        field: error.path().to_string(),
+        reason: error.into_inner().to_string(),
+    })?;
+    require(
+        file.kind == "CredentialProviderConfig",
+        "kind",
+        "expected CredentialProviderConfig",
+    )?;
+    require_group(&file.api_version, "kubelet.config.k8s.io")?;
+    for (index, provider) in file.providers.iter().enumerate() {
+        provider.check(dir).map_err(|error| InvalidProviders {
+            field: format!("providers[{index}].{}", error.field),
+            ..error
+        })?;
+    }
+    Ok(file.providers)
+}
+
+impl ProviderConfig {
+    fn check(&self, dir: &Path) -> Result<(), InvalidProviders> {
+        let why =
+            "tokens of ServiceAccounts are not passed to providers: use the machine's identity, or imagePullSecrets";
+        require(self.token_attributes.is_none(), "tokenAttributes", why)?;
+        require_group(&self.api_version, "credentialprovider.kubelet.k8s.io")?;
+        let has_patterns = !self.match_images.is_empty() && self.match_images.iter().all(|text| is_pattern(text));
+        require(
+            has_patterns,
+            "matchImages",
+            "expected one or more of HOST[:PORT][/PATH], with * only in HOST",
+        )?;
+        require(
+            !self.default_cache_duration.0.is_negative(),
+            "defaultCacheDuration",
+            "must not be negative",
+        )?;
+        require(!self.name.contains('/'), "name", "must not contain a slash")?;
+        let program = dir.join(&self.name);
+        let runs = program.is_file() && access(&program, Access::EXEC_OK).is_ok();
+        require(
+            runs,
+            "name",
+            &format!("{} is not an executable file", program.display()),
+        )
+    }
+}
+
+fn is_pattern(text: &str) -> bool {
+    let (authority, path) = text.split_once('/').unwrap_or((text, ""));
+    let (host, port) = authority.rsplit_once(':').unwrap_or((authority, "0"));
+    !host.is_empty() && port.parse::<u16>().is_ok() && !path.contains('*') && !text.contains([' ', '?'])
+}

@@ -1,0 +1,88 @@
+//! Tests the kubelet's image credential providers, with the shell as their program.
+
+use crate::{
+    fake_registry::{Reply, Server},
+    registry_failures::Artifact,
+    support::{TempStore, name, options, quiet},
+};
+use sampan_container::{Auth, CredentialProvider, InvalidProviders};
+use serde_json::{Value, json};
+
+const VERSION: &str = "credentialprovider.kubelet.k8s.io/v1";
+
+fn provider(fields: &Value) -> Result<Auth, InvalidProviders> {
+    let mut own = json!({"name": "sh", "apiVersion": VERSION, "matchImages": ["a"], "defaultCacheDuration": "12h"});
+    own.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    let file =
+        json!({"apiVersion": "kubelet.config.k8s.io/v1", "kind": "CredentialProviderConfig", "providers": [own]});
+    CredentialProvider::all_of(&file, "/bin".as_ref()).map(|all| Auth::Providers(all.into(), None))
+}
+
+/// Its login is `a:b`.
+fn registry() -> Server {
+    Server::start(|request| {
+        if request.path.starts_with("/v2/public") || request.header("authorization") == Some("Basic YTpi") {
+            return Artifact::new().answer(request);
+        }
+        Reply::new("401 Unauthorized", "").with("WWW-Authenticate", "Basic")
+    })
+}
+
+async fn pull(auth: &Auth, image: String) -> Result<(), String> {
+    let (scratch, options) = (TempStore::new(), options(auth.clone()));
+    let pulled = scratch.store.pull(&name(&image), &options, quiet).await;
+    pulled.map(drop).map_err(|error| error.to_string())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provider_is_asked_for_its_images_until_its_answer_is_cached() {
+    let registry = registry();
+    let (host, pattern) = (registry.address, format!("127.*.0.1:{}/team", registry.address.port()));
+    for (key_type, duration, runs) in [
+        ("Image", None, 2),
+        ("Registry", Some("5h59m59.5s"), 1),
+        ("Global", Some("0s"), 3),
+    ] {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let answer = json!({"apiVersion": VERSION, "kind": "CredentialProviderResponse", "cacheKeyType": key_type,
+            "cacheDuration": duration, "auth": {host.to_string(): {"username": "a", "password": "wrong"},
+            &pattern: {"username": "a", "password": "b"}}});
+        let fields = json!({"matchImages": [pattern], "args": ["-c", r#"cat >>"$0"; echo "$ANSWER""#, log.path()],
+            "env": [{"name": "ANSWER", "value": answer.to_string()}]});
+        let auth = provider(&fields).unwrap();
+        assert!(pull(&auth, format!("{host}/other:1")).await.is_err());
+        for image in ["one:1", "one:2", "two:1"] {
+            pull(&auth, format!("{host}/team/{image}")).await.unwrap();
+        }
+        let requests = std::fs::read_to_string(log.path()).unwrap();
+        let first =
+            json!({"apiVersion": VERSION, "kind": "CredentialProviderRequest", "image": format!("{host}/team/one")});
+        assert!(requests.starts_with(&first.to_string()), "{requests}");
+        assert_eq!(requests.lines().count(), runs, "{key_type}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_is_named_without_the_output() {
+    let registry = registry();
+    let host = registry.address;
+    for (script, cause) in [
+        ("echo sesame; echo no role >&2; exit 3", "no role"),
+        (r#"echo '"sesame"'"#, "its answer is not"),
+    ] {
+        let auth = provider(&json!({"matchImages": [host], "args": ["-c", script]})).unwrap();
+        let error = pull(&auth, format!("{host}/app:1")).await.unwrap_err();
+        assert!(error.contains(cause) && !error.contains("sesame"), "{error}");
+        pull(&auth, format!("{host}/public:1")).await.unwrap();
+    }
+}
+
+#[test]
+fn an_unfit_field_is_refused_by_name() {
+    let unfit = json!({"name": "missing", "apiVersion": "v1", "matchImages": ["r.example/*"], "tokenAttributes": {},
+        "defaultCacheDuration": "soon", "unknown": 1});
+    for (field, value) in unfit.as_object().unwrap() {
+        let error = provider(&json!({field: value})).unwrap_err();
+        assert_eq!(error.field, format!("providers[0].{field}"));
+    }
+}
