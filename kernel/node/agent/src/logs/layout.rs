@@ -21,9 +21,6 @@ pub const LINK: &str = "logs";
 /// Longest name of a file. Bytes.
 const MAX_NAME: usize = 255;
 
-/// So many bytes of a pod's name fit into the name of a link beside the longest namespace and container.
-const ALWAYS_FITS: usize = 58;
-
 /// The shipper's directory for the logs of removed pods, and its lease on them: see `images/shipper/src/handover.rs`.
 const HANDOVER: &str = "sampan-log-shipper/removed";
 const LEASE: &str = "sampan-log-shipper/lease";
@@ -47,19 +44,15 @@ pub fn create(log_dir: &Path, logs: &Path, pod: &Desired, container: &str, attem
     }
     make_dir(&logs.join(container), 0o755)?;
     remove_files(logs, container, |file| {
-        let name = file.file_name();
-        let run = name
-            .to_str()
-            .and_then(|name| name.split('.').next()?.parse::<u32>().ok());
-        run.is_some_and(|run| run < attempt.saturating_sub(1))
+        run_of(file).is_some_and(|run| run < attempt.saturating_sub(1))
     });
     let file = Path::new(container).join(format!("{attempt}.log"));
     let path = logs.join(&file);
     OpenOptions::new().create(true).append(true).mode(0o640).open(&path)?;
     if let Some(place) = &place {
-        let id = container_hash(uid, container, attempt);
-        let name = file_name("", &pod.name, &format!("_{namespace}_{container}-{id}.log"))?;
-        let linked = symlink(place.target().join(file), place.root.join("containers").join(name));
+        // Another program may have deleted the log of that run.
+        place.remove_links(container, attempt.checked_sub(2).into_iter());
+        let linked = symlink(place.target().join(file), place.link(container, attempt)?);
         ignoring(ErrorKind::AlreadyExists, linked)?;
     }
     Ok(path)
@@ -73,8 +66,10 @@ pub fn remove_files(logs: &Path, container: &str, is_selected: impl Fn(&DirEntry
         return;
     }
     if let Some(place) = Place::of(logs) {
-        let dir = Path::new(container);
-        place.remove_links(|to| files.iter().any(|file| dir.join(file.file_name()) == to));
+        let linked = files
+            .iter()
+            .filter(|file| file.file_name().as_encoded_bytes().ends_with(b".log"));
+        place.remove_links(container, linked.filter_map(run_of));
     }
     for file in files {
         // The shim may have removed it meanwhile.
@@ -85,7 +80,9 @@ pub fn remove_files(logs: &Path, container: &str, is_selected: impl Fn(&DirEntry
 /// Removes all that a pod has in the log directory, or hands it over to the log shipper. Blocks.
 pub fn remove(logs: &Path) -> io::Result<()> {
     let Some(place) = Place::of(logs) else { return Ok(()) };
-    place.remove_links(|_| true);
+    if place.remove_links_by_name().is_none() {
+        place.remove_links_by_target();
+    }
     let renewed = fs::symlink_metadata(place.root.join(LEASE)).and_then(|lease| lease.modified());
     // A pod can write there, so a link is not followed.
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -136,21 +133,48 @@ impl Place {
         Path::new("../pods").join(&self.name)
     }
 
-    /// Removes the links to the selected files, which are given as `CONTAINER/RUN.log`.
-    fn remove_links(&self, is_selected: impl Fn(&Path) -> bool) {
-        let pod = self.name.split('_').nth(1).unwrap_or_default().as_bytes();
-        let (start, target) = (&pod[..pod.len().min(ALWAYS_FITS)], self.target());
-        let links = fs::read_dir(self.root.join("containers"))
-            .into_iter()
-            .flatten()
-            .flatten();
-        for link in links.filter(|link| link.file_name().as_encoded_bytes().starts_with(start)) {
-            let to = fs::read_link(link.path()).unwrap_or_default();
-            if to.strip_prefix(&target).is_ok_and(&is_selected) {
+    /// Returns the link to the log of a run. It has less room for the pod's name than the directory has.
+    fn link(&self, container: &str, run: u32) -> io::Result<PathBuf> {
+        let mut parts = self.name.splitn(3, '_');
+        let [namespace, pod, uid] = [(); 3].map(|()| parts.next().unwrap_or_default());
+        let id = container_hash(uid, container, run);
+        let name = file_name("", pod, &format!("_{namespace}_{container}-{id}.log"))?;
+        Ok(self.root.join("containers").join(name))
+    }
+
+    fn remove_links(&self, container: &str, runs: impl Iterator<Item = u32>) {
+        for run in runs {
+            let _ = self.link(container, run).and_then(fs::remove_file);
+        }
+    }
+
+    /// Returns `None` if a container's runs are unknown, since another program has deleted its logs.
+    fn remove_links_by_name(&self) -> Option<()> {
+        for container in fs::read_dir(self.dir()).ok()?.flatten() {
+            let logs = fs::read_dir(container.path()).ok()?.flatten();
+            let last = logs.filter_map(|log| run_of(&log)).max()?;
+            // Two runs are kept, and the log of either may have been deleted.
+            self.remove_links(
+                container.file_name().to_str()?,
+                last.saturating_sub(1)..=last.saturating_add(1),
+            );
+        }
+        Some(())
+    }
+
+    /// Reads the links of all pods.
+    fn remove_links_by_target(&self) {
+        let (links, target) = (fs::read_dir(self.root.join("containers")), self.target());
+        for link in links.into_iter().flatten().flatten() {
+            if fs::read_link(link.path()).is_ok_and(|to| to.starts_with(&target)) {
                 let _ = fs::remove_file(link.path());
             }
         }
     }
+}
+
+fn run_of(log: &DirEntry) -> Option<u32> {
+    log.file_name().to_str()?.split('.').next()?.parse().ok()
 }
 
 /// Joins the parts of a file's name. The pod's name is cut if the whole would be too long.
@@ -211,6 +235,19 @@ mod tests {
         symlink(home.join("log/pods/shop_web_other"), &logs).unwrap();
         remove(&logs).unwrap();
         assert_eq!(linked(home), ["other 0"]);
+    }
+
+    #[test]
+    fn the_link_of_a_deleted_log_goes_with_its_pod() {
+        let dir = tempfile::tempdir().unwrap();
+        for deleted in [&["0.log"][..], &["1.log"], &["0.log", "1.log"]] {
+            let [_, logs] = [0, 1].map(|attempt| start(dir.path(), "web", "u1", attempt));
+            for name in deleted {
+                fs::remove_file(logs.join("c").join(name)).unwrap();
+            }
+            remove(&logs).unwrap();
+            assert!(linked(dir.path()).is_empty());
+        }
     }
 
     #[test]

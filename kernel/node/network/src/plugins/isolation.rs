@@ -11,6 +11,9 @@ use std::{
 };
 use tokio::{sync::oneshot, time::timeout};
 
+/// Changed pods beyond which all pods are visited instead.
+const MAX_CHANGED: usize = 4096;
+
 /// The pods that policies may select. Copies share the state, since the controller's thread cannot answer while
 /// it is the cause of a delay.
 #[derive(Clone, Default)]
@@ -25,6 +28,40 @@ struct State {
     stored: StoredIsolation,
     /// The uids of the pods from before the agent's start.
     restored: BTreeSet<String>,
+    /// The pods of `stored.planned`, with their uids.
+    uids: BTreeMap<PodKey, String>,
+    /// The pods whose entry in `uids` may be out of date. None stands for all.
+    changed: Option<BTreeSet<PodKey>>,
+}
+
+impl State {
+    /// Updates `stored.planned` to this node's pods, and returns whether it has changed.
+    fn plan(&mut self, objects: &ObjectIndex, pods: &BTreeSet<PodKey>) -> bool {
+        let uid_of = |pod: &PodKey| {
+            let is_selectable = self.policies.contains_key(&pod.namespace) && pods.contains(pod);
+            let object = is_selectable.then(|| objects.get(&Key::new("pods", &pod.namespace, &pod.name)));
+            Some(object??.metadata.uid.clone())
+        };
+        let planned = &mut self.stored.planned;
+        let Some(changed) = self.changed.replace(BTreeSet::new()) else {
+            self.uids = pods
+                .iter()
+                .filter_map(|pod| uid_of(pod).map(|uid| (pod.clone(), uid)))
+                .collect();
+            return std::mem::replace(planned, self.uids.values().cloned().collect()) != *planned;
+        };
+        let mut has_changed = false;
+        for pod in changed {
+            let (before, uid) = (self.uids.remove(&pod), uid_of(&pod));
+            has_changed |= before != uid;
+            if let Some(before) = before {
+                planned.remove(&before);
+            }
+            planned.extend(uid.clone());
+            self.uids.extend(uid.map(|uid| (pod, uid)));
+        }
+        has_changed
+    }
 }
 
 /// The scope of the stored rules.
@@ -68,25 +105,13 @@ impl Isolation {
         if !objects.is_synced(NETWORK_POLICIES) {
             return false;
         }
-        let State {
-            policies,
-            is_synced,
-            stored,
-            ..
-        } = &mut *self.0.lock();
-        *is_synced = true;
-        let mut has_changed = !policies.keys().eq(&stored.namespaces);
+        let state = &mut *self.0.lock();
+        state.is_synced = true;
+        let has_changed = !state.policies.keys().eq(&state.stored.namespaces);
         if has_changed {
-            stored.namespaces = policies.keys().cloned().collect();
+            state.stored.namespaces = state.policies.keys().cloned().collect();
         }
-        if let Some(pods) = planned {
-            let pods = pods.iter().filter(|pod| policies.contains_key(&pod.namespace));
-            let pods = pods.filter_map(|pod| objects.get(&Key::new("pods", &pod.namespace, &pod.name)));
-            let uids: BTreeSet<String> = pods.map(|pod| pod.metadata.uid.clone()).collect();
-            has_changed |= uids != stored.planned;
-            stored.planned = uids;
-        }
-        has_changed
+        planned.is_some_and(|pods| state.plan(objects, pods)) || has_changed
     }
 
     /// Returns whether a pod must not start before the plugins have planned for it. The stored state says nothing about a new
@@ -101,10 +126,22 @@ impl Isolation {
     }
 
     pub fn update(&self, ObjectChange { key, object }: &ObjectChange) {
+        let State {
+            policies: namespaces,
+            changed,
+            ..
+        } = &mut *self.0.lock();
+        if &*key.resource == "pods" && namespaces.contains_key(&*key.namespace) {
+            changed.take_if(|changed| changed.len() >= MAX_CHANGED);
+            if let Some(changed) = changed {
+                let (namespace, name) = (key.namespace.to_string(), key.name.to_string());
+                changed.insert(PodKey { namespace, name });
+            }
+        }
         if &*key.resource != NETWORK_POLICIES {
             return;
         }
-        let namespaces = &mut self.0.lock().policies;
+        *changed = None;
         let names = namespaces.entry(key.namespace.to_string()).or_default();
         if object.is_some() {
             names.insert(key.name.to_string());
@@ -136,6 +173,7 @@ impl Isolation {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sampan_client::WatchEvent;
 
     const NO_TIME: (Duration, Duration) = (Duration::ZERO, Duration::ZERO);
 
@@ -150,6 +188,30 @@ mod tests {
     async fn without_answer(isolation: &Isolation, namespace: &str) -> Rules {
         let (_sender, applied) = oneshot::channel();
         isolation.wait((namespace, "uid"), applied, NO_TIME).await
+    }
+
+    #[test]
+    fn the_stored_scope_follows_single_pods() {
+        let (isolation, mut objects) = (Isolation::default(), ObjectIndex::default());
+        let pods = BTreeSet::from([PodKey {
+            namespace: "team".into(),
+            name: "here".into(),
+        }]);
+        objects.take(NETWORK_POLICIES, WatchEvent::Synced(Default::default()));
+        change(&isolation, "a", true);
+        for (name, uid, has_changed, planned) in [
+            ("here", "1", true, "1"),
+            ("far", "2", false, "1"),
+            ("here", "3", true, "3"),
+        ] {
+            let mut pod = sampan_api::Object::new(sampan_api::kinds::of_resource("pods").unwrap(), "team", name);
+            pod.metadata.uid = uid.to_owned();
+            isolation.update(&objects.take("pods", WatchEvent::Applied(Box::new(pod)))[0]);
+            assert_eq!(isolation.settle(&objects, Some(&pods)), has_changed);
+            assert_eq!(Vec::from_iter(isolation.stored().planned), [planned]);
+        }
+        change(&isolation, "a", false);
+        assert!(isolation.settle(&objects, Some(&pods)) && isolation.stored().planned.is_empty());
     }
 
     #[tokio::test]
