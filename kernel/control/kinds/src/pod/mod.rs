@@ -18,6 +18,7 @@ pub(crate) mod volumes;
 pub(crate) mod wasm;
 
 pub use resize::resized;
+pub use runtime_class::missing_class_warning;
 pub use service_account::{automounts, require_account};
 
 use crate::{Causes, Document, FieldValue, Request, Strategy};

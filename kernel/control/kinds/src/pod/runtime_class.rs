@@ -36,6 +36,18 @@ pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiE
     Ok(())
 }
 
+/// Warns of a workload whose template names a RuntimeClass that does not exist.
+pub fn missing_class_warning(object: &Document, state: &Snapshot) -> Option<String> {
+    if object.kind == "Pod" {
+        return None;
+    }
+    let name = super::spec_in(object)?["runtimeClassName"].text();
+    let is_missing = !name.is_empty() && state.get(&Key::new(RESOURCE, "", name)).is_none();
+    is_missing.then(|| {
+        format!("the RuntimeClass \"{name}\" does not exist, so no pod can be created: see `sampan get runtimeclasses`")
+    })
+}
+
 fn set_overhead(spec: &mut Value, fixed: &Value, forbidden: impl Fn(&str) -> ApiError) -> Result<(), ApiError> {
     let amounts = |map: &Value| {
         let entries = map.entries();

@@ -42,6 +42,7 @@ impl Writer {
         add_new(warnings, Vec::from_iter(warning(next)));
         add_new(warnings, annotations::warnings(next, &state));
         add_new(warnings, Vec::from_iter(limit_warning(next)));
+        add_new(warnings, Vec::from_iter(pod::missing_class_warning(next, &state)));
         add_new(warnings, Vec::from_iter(coredns_warning(key)));
         add_new(warnings, Vec::from_iter(plugin_warning(key, next)));
         Ok(key.sibling(&next.metadata.name))
@@ -90,6 +91,7 @@ impl Writer {
             add_new(warnings, annotations::warnings(next, state));
             add_new(warnings, annotations::update_warnings(stored, next));
             add_new(warnings, Vec::from_iter(limit_warning(next)));
+            add_new(warnings, Vec::from_iter(pod::missing_class_warning(next, state)));
             add_new(warnings, Vec::from_iter(coredns_warning(request.key)));
             add_new(warnings, Vec::from_iter(plugin_warning(request.key, next)));
         }

@@ -253,7 +253,8 @@ fn check_key(key: &Key) -> Result<&'static KindInfo, ApiError> {
 /// Adds the object's name to an error without it, such as one about the size of its JSON.
 fn naming(key: &Key, error: ApiError) -> ApiError {
     let name = key.to_string();
-    if !error.causes.is_empty() || error.message.contains(&name) {
+    // An object that has no name yet is called by its `generateName`.
+    if !error.causes.is_empty() || error.message.contains(&name) || error.message.contains(" is forbidden: ") {
         return error;
     }
     ApiError {
