@@ -159,6 +159,29 @@ fn the_pods_of_a_killed_keeper_are_restarted(cluster: &mut Cluster, address: &st
     assert_eq!(ask(address, "increment"), "3");
 }
 
+fn a_new_image_restarts_a_sleeper(cluster: &Cluster, address: &str) {
+    cluster.ok(&format!("image build {} -t service:2", workload("service").display()));
+    until_all_sleep(cluster);
+    cluster.ok("set image pod/one app=service:2");
+    let query = format!("{RESTARTS_AND_READY},{{.status..image}}");
+    until(cluster, &query, "2,true,service:2");
+    assert_eq!(ask(address, "increment"), "4");
+}
+
+fn a_mistyped_class_is_reported(cluster: &Cluster) {
+    let patched = cluster.feed(
+        r#"patch deploy web -p {"spec":{"template":{"spec":{"runtimeClassName":"typo"}}}}"#,
+        "",
+    );
+    assert!(
+        patched.err.contains(r#"RuntimeClass "typo" does not exist"#),
+        "{patched:?}"
+    );
+    cluster.until("get events", |text| {
+        text.contains(r#""typo" not found"#) && !text.contains(r#"pods "":"#)
+    });
+}
+
 fn play() {
     let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     cluster.ok(&format!("image build {} -t service:1", workload("service").display()));
@@ -184,6 +207,8 @@ fn play() {
     sleepers_outlive_server_and_agent(&mut cluster, &one);
     awake_pods_are_apart(&cluster, [&one, service.trim()]);
     the_pods_of_a_killed_keeper_are_restarted(&mut cluster, &one);
+    a_new_image_restarts_a_sleeper(&cluster, &one);
+    a_mistyped_class_is_reported(&cluster);
 
     cluster.load_busybox("busybox:1");
     let mut container = pod("container", 0);

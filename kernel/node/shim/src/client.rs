@@ -33,7 +33,7 @@ pub enum ClientError {
     #[error("the pod's shim sent an invalid message: {0}")]
     Unexpected(String),
     /// The shim could not start.
-    #[error("cannot start the pod's shim: {0}")]
+    #[error("cannot start the pod's shim or keeper: {0}")]
     Launch(String),
 }
 
@@ -85,7 +85,7 @@ pub fn parse_ready(line: &str) -> Result<ShimInfo, ClientError> {
         let printed: Option<serde_json::Value> = serde_json::from_str(line).ok();
         let why = printed.as_ref().and_then(|printed| printed["error"].as_str());
         ClientError::Launch(
-            why.unwrap_or("it exited immediately; see shim.log in the pod's directory")
+            why.unwrap_or("it exited immediately; see shim.log in its directory")
                 .to_owned(),
         )
     })

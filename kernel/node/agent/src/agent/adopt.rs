@@ -27,6 +27,10 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
                 let desired = Desired::compact(record.pod);
                 let span = desired.span();
                 let mut entry = adopt_one(node, &uid, desired, &record.manifests).instrument(span).await;
+                let mut images = record.images.into_iter();
+                for (container, spec) in entry.actual.containers.iter_mut().zip(&entry.desired.containers) {
+                    container.spec_image = images.next().flatten().or_else(|| Some(spec.image.clone()));
+                }
                 entry.may_be_avoided = true;
                 pods.insert(uid, entry);
             }
@@ -76,7 +80,7 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, desired: Desired, manifests: &[S
     let whole = status.pod_ip.as_deref().is_some_and(|ip| !ip.is_empty());
     let found = if whole && (node.keepers.of(uid).is_some() || runtime::alive(&shim_dir).is_some()) {
         sandbox::connect(node, uid).await.inspect_err(|error| {
-            tracing::warn!(uid, %error, "a pod's shim is alive but does not answer");
+            tracing::warn!(uid, %error, "a pod's {} is alive but does not answer", desired.supervisor());
         })
     } else {
         Err(std::io::Error::other("it is gone"))

@@ -97,6 +97,8 @@ impl ContainerSpecBuilder {
                 lease: _lease,
                 ..
             } => {
+                // An earlier run may have had a Wasm image.
+                let _ = fs::remove_file(super::wasm::spec_file(node, &self.desired.uid, &self.container.name));
                 let spec = self.container_spec(base, &config, lowers, &places, &variables, limits)?;
                 return Ok((spec, Vec::new()));
             }

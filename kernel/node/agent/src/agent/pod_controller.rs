@@ -398,9 +398,14 @@ impl PodController {
             status: Some(status.clone()),
             ..(*desired.pod).clone()
         };
-        self.node
-            .records
-            .write(self.node.pod_dir(uid), PodRecord { pod, manifests });
+        let images = entry
+            .actual
+            .containers
+            .iter()
+            .map(|one| one.spec_image.clone())
+            .collect();
+        let record = PodRecord { pod, manifests, images };
+        self.node.records.write(self.node.pod_dir(uid), record);
         if desired.deletion != Deletion::Gone {
             let phase = |status: &PodStatus| status.phase.clone();
             let pending = entry

@@ -28,7 +28,7 @@ pub enum SandboxError {
     HostNetworkNeedsRoot,
     #[error("{}: {}", .0.display(), .1)]
     Directory(PathBuf, io::Error),
-    #[error("the pod's shim: {0}")]
+    #[error("the pod's shim or keeper: {0}")]
     Connect(io::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -332,7 +332,7 @@ pub fn end_shim(info: sampan_shim::ShimInfo) -> io::Result<()> {
     }
     Err(io::Error::new(
         io::ErrorKind::TimedOut,
-        format!("the shim with pid {} does not exit", info.pid),
+        format!("the shim or keeper with pid {} does not exit", info.pid),
     ))
 }
 

@@ -75,7 +75,7 @@ async fn try_start(
     index: Index,
     attempt: u32,
 ) -> Result<(), StartFailure> {
-    let link = link.ok_or_else(|| not_created("the pod's shim is gone"))?;
+    let link = link.ok_or_else(|| not_created(CallError::Gone))?;
     let image = desired
         .container(index)
         .and_then(|container| container.image.clone())

@@ -31,6 +31,9 @@ pub struct PodRecord {
     /// Digests of the image manifests that its containers use.
     #[serde(default)]
     pub manifests: Vec<String>,
+    /// The `spec_image` of each container. Without it, as from an earlier version, they count as having the spec's images.
+    #[serde(default)]
+    pub images: Vec<Option<String>>,
 }
 
 impl PodRecord {

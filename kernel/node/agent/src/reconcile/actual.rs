@@ -123,6 +123,8 @@ pub struct Terminal {
 /// Actual state of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Container {
+    /// The image as the spec named it for `pull` and for the current run. None before the first reconciliation.
+    pub spec_image: Option<String>,
     pub pull: Pull,
     pub pull_backoff: Backoff,
     /// The image of the current or last run.
@@ -142,6 +144,8 @@ pub struct Container {
     /// Set while it is being stopped: the time at which it is killed.
     pub kill_at: Option<Millis>,
     pub stopping: Stopping,
+    /// It is being stopped, and starts again whatever its exit code.
+    pub is_replaced: bool,
     pub resize: Resize,
     pub probes: BTreeMap<ProbeKind, Probing>,
     /// Whether its startup probe has succeeded, or it has none.

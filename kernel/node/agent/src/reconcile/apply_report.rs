@@ -38,12 +38,12 @@ fn apply_to_container(
 ) {
     match report {
         Report::Pulling { index } => {
-            let image = &desired.containers[index].image;
+            let image = actual.containers[index].spec_image.clone().unwrap_or_default();
             step.inform(Some(index), "Pulling", format!("Pulling image \"{image}\""));
         }
-        Report::ImageReady { index, image, pulled } => image_ready(desired, actual, index, image, pulled, step),
+        Report::ImageReady { index, image, pulled } => image_ready(actual, index, image, pulled, step),
         Report::ImageFailed { index, reason, message } => {
-            image_failed(desired, actual, (index, reason, message), now, step);
+            image_failed(actual, (index, reason, message), now, step);
         }
         Report::Started {
             index,
@@ -91,14 +91,13 @@ fn runs(actual: &Actual, index: Index, attempt: u32) -> bool {
 }
 
 fn image_ready(
-    desired: &Desired,
     actual: &mut Actual,
     index: Index,
     image: Image,
     pulled: Option<(u64, u64)>,
     step: &mut ReconcileOutcome,
 ) {
-    let name = &desired.containers[index].image;
+    let name = actual.containers[index].spec_image.clone().unwrap_or_default();
     let message = match pulled {
         Some((millis, bytes)) => {
             let seconds = millis as f64 / 1000.0;
@@ -127,13 +126,12 @@ const IMAGE_REASONS: [&str; 4] = [
 ];
 
 fn image_failed(
-    desired: &Desired,
     actual: &mut Actual,
     (index, reason, message): (Index, &'static str, String),
     now: Millis,
     step: &mut ReconcileOutcome,
 ) {
-    let name = &desired.containers[index].image;
+    let name = actual.containers[index].spec_image.clone().unwrap_or_default();
     let container = &mut actual.containers[index];
     let retry_at = container.pull_backoff.failed(now);
     container.pull = Pull::Failed { at: now, retry_at };
@@ -175,7 +173,11 @@ fn sandbox_failed(actual: &mut Actual, message: &str, now: Millis, step: &mut Re
 }
 
 fn sandbox_lost(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
-    end_all(actual, now, "the pod's shim has ended, and the container with it");
+    let message = format!(
+        "the pod's {} has ended, and the container with it",
+        desired.supervisor()
+    );
+    end_all(actual, now, &message);
     actual.sandbox = Sandbox::Lost;
     if actual.stop.is_some() || step::result(desired, actual).is_some() {
         return;

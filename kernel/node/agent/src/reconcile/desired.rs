@@ -219,6 +219,11 @@ impl Desired {
         format!("{}_{}({})", self.name, self.namespace, self.uid)
     }
 
+    /// Names the parent of the pod's processes in messages.
+    pub fn supervisor(&self) -> &'static str {
+        if self.is_dormant { "keeper" } else { "shim" }
+    }
+
     /// Returns the container in the pod's spec.
     pub fn container(&self, index: usize) -> Option<&core::Container> {
         let spec = self.pod.spec.as_ref()?;

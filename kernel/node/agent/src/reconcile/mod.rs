@@ -10,6 +10,7 @@ mod desired;
 mod hook;
 mod periodic;
 mod probe;
+mod replace;
 mod resize;
 mod restore;
 mod status;

@@ -1,6 +1,6 @@
 //! Brings running containers to the requests and limits of their spec: in place, or by a restart if their
 //! `resizePolicy` asks for one.
-use super::{Action, Actual, Desired, Index, Millis, ReconcileOutcome, State, stop};
+use super::{Action, Actual, Desired, Index, Millis, ReconcileOutcome, stop};
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::api::resource::Quantity};
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ enum Progress {
     UnderWay(Size),
     Failed(Size, Millis),
     Infeasible(Size),
-    /// The container is being stopped, and starts again whatever its exit code.
+    /// The container is being replaced.
     Restarting,
 }
 
@@ -92,17 +92,6 @@ impl Resize {
     }
 }
 
-/// Lets the containers start again that were stopped for a new size.
-pub(super) fn resume(actual: &mut Actual) {
-    for container in actual.containers.iter_mut().filter(|_| actual.stop.is_none()) {
-        if let (Progress::Restarting, State::Terminated(ended)) = (&container.resize.progress, &container.state) {
-            container.last = Some(ended.clone());
-            container.state = State::default();
-            container.resize.progress = Progress::Idle;
-        }
-    }
-}
-
 /// Begins to change each running container whose size differs from its spec.
 pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
     for (index, spec) in desired.containers.iter().enumerate() {
@@ -128,6 +117,7 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
         }
         if needs_restart {
             resize.progress = Progress::Restarting;
+            container.is_replaced = true;
             let why = format!("Container {} resize requires restart", spec.name);
             stop::stop_one(
                 desired,

@@ -75,11 +75,10 @@ pub fn restore(
     let has_finished = phase.is_some_and(is_finished);
     if !shim_lives {
         let had_run = actual.containers.iter().any(|container| container.ran);
-        apply_report::end_all(
-            &mut actual,
-            now,
-            "the container ended because the node was restarted or the pod's shim was killed",
-        );
+        let supervisor = desired.supervisor();
+        let message =
+            format!("the container ended because the node was restarted or the pod's {supervisor} was killed");
+        apply_report::end_all(&mut actual, now, &message);
         if had_run && !has_finished {
             apply_report::reset_init_containers(desired, &mut actual);
         }

@@ -3,7 +3,7 @@ use super::{
     Action, Actual, Container, ContainerSpec, Deletion, Desired, Index, Millis, Pull, ReconcileOutcome, Restart, Role,
     Sandbox, State, StopCause, Terminated, Waiting,
     actual::{Stop, Terminal},
-    hook, periodic, probe,
+    hook, periodic, probe, replace,
     resize::{self, Resize},
     stop,
 };
@@ -15,10 +15,11 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
         return step;
     }
     stop::notice(desired, actual, now, &mut step);
-    resize::resume(actual);
+    replace::resume(actual);
     finish(desired, actual, now);
     if actual.stop.is_none() && actual.terminal.is_none() {
         create_sandbox(actual, now, &mut step);
+        replace::follow_images(desired, actual, now, &mut step);
         images(desired, actual, now, &mut step);
         if actual.sandbox == Sandbox::Ready {
             start(desired, actual, now, &mut step);

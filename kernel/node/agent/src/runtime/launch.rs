@@ -28,9 +28,9 @@ const MAX_LINE: u64 = 64 << 10;
 pub enum LaunchError {
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
-    #[error("cannot start the shim {}: {source}", path.display())]
+    #[error("cannot start {}: {source}", path.display())]
     Spawn { path: PathBuf, source: io::Error },
-    #[error("the pod's shim was not ready within {0:?}")]
+    #[error("the pod's shim or keeper was not ready within {0:?}")]
     Slow(Duration),
     #[error(transparent)]
     Shim(#[from] client::ClientError),

@@ -33,7 +33,7 @@ pub enum CallError {
     /// The shim answered with an error.
     #[error(transparent)]
     Refused(#[from] ShimError),
-    #[error("the pod's shim is gone")]
+    #[error("the pod's shim or keeper is gone")]
     Gone,
 }
 
@@ -81,7 +81,7 @@ impl ShimClient {
         let answer = self.call(Request::Watch).await;
         match answer {
             Ok(Reply::State { containers }) => Ok((self, containers)),
-            Ok(_) => Err(io::Error::other("the shim did not answer with its state")),
+            Ok(_) => Err(io::Error::other("it did not answer with its state")),
             Err(error) => Err(io::Error::other(error.to_string())),
         }
     }

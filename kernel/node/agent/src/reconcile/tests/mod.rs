@@ -4,6 +4,7 @@ mod hooks;
 mod lifecycle;
 mod periodic;
 mod probes;
+mod replacing;
 mod restarts;
 mod restoring;
 mod stopping;
