@@ -235,7 +235,7 @@ impl Container {
         let saved =
             fs::create_dir_all(&own).and_then(|()| files::write_json(&own.join("exit.json"), &self.state, false));
         if let Err(error) = saved {
-            eprintln!("cannot write {}/exit.json: {error}", own.display());
+            crate::log!("cannot write {}/exit.json: {error}", own.display());
         }
     }
 

@@ -1,6 +1,15 @@
 //! Errors of setting up a pod or container, as messages for the user.
 use std::io;
 
+/// Writes a line to `shim.log`. `eprintln!` would panic on a full disk, and so end all containers.
+#[macro_export]
+macro_rules! log {
+    ($($line:tt)*) => {{
+        use std::io::Write as _;
+        let _ = writeln!(std::io::stderr(), $($line)*);
+    }};
+}
+
 /// The operation that failed, and the system's reason.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]

@@ -52,7 +52,7 @@ pub(crate) fn run_with(dir: &Path, linked: Option<LinkedProgram>) -> ExitCode {
     match server.serve() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("the shim of {} has failed: {error}", dir.display());
+            crate::log!("the shim of {} has failed: {error}", dir.display());
             ExitCode::FAILURE
         }
     }

@@ -37,7 +37,7 @@ impl OutputEnd {
 pub fn message(source: &TerminationMessage, exit_code: Option<i32>, output: &OutputEnd) -> String {
     let message = read_end(&source.path).unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
-            eprintln!("cannot read {}: {error}", source.path.display());
+            crate::log!("cannot read {}: {error}", source.path.display());
         }
         String::new()
     });

@@ -98,7 +98,7 @@ pub(super) fn clone_into(plan: &ChildPlan<'_>, namespaces: i32, target: &OwnedFd
     }
     if let Err(error) = move_into_link_name_space(own.as_fd(), kind) {
         // Otherwise later containers would be created inside this namespace. The shim exits, and the pod is restarted.
-        eprintln!("cannot return to the shim's pid namespace: {}", reason(&error.into()));
+        crate::log!("cannot return to the shim's pid namespace: {}", reason(&error.into()));
         sys::exit_now(1);
     }
     match forked.doing(|| "cannot fork".to_owned())? {

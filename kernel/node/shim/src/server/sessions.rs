@@ -191,7 +191,7 @@ impl Server {
                     OUTPUT_EVENTS,
                 )
             {
-                eprintln!(
+                crate::log!(
                     "cannot wait for the output of container \"{}\": {error}",
                     container.state.name
                 );
