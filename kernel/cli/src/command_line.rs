@@ -25,7 +25,7 @@ pub fn main() -> ExitCode {
         return template::serve(wasm::run_forked);
     }
     if words.get(1).is_some_and(|word| word == sampan_keeper::COMMAND) {
-        return sampan_keeper::main(&words[2..]);
+        return sampan_keeper::main(&words[2..], sampan_builtin::HELLO);
     }
     if let [_, command, data] = &words[..]
         && command == supervisor::COMMAND

@@ -1,6 +1,9 @@
 //! Tests of the keeper of dormant pods, by its protocol and without a cluster.
 use harness::{cluster::is_root, guests};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::{
+    mount::{MountFlags, UnmountFlags, mount, unmount},
+    process::{Pid, Signal, kill_process},
+};
 use sampan_keeper::protocol::{Activity, Call, Message, PodSpec, Request};
 use sampan_shim::{ContainerSpec, ContainerState, Limits, Log, Outcome, Reason, Reply, Request as ShimRequest, client};
 use sampan_wasm::{Dormant, RequestCounts, WorkloadSpec};
@@ -31,6 +34,7 @@ impl Drop for Keeper {
         let _ = self.child.kill();
         let _ = self.child.wait();
         let _ = self.cgroup.as_deref().map(sampan_shim::sweep_cgroups);
+        let _ = unmount(self.dir.path(), UnmountFlags::DETACH);
     }
 }
 
@@ -43,6 +47,9 @@ impl Keeper {
         let digest = Some(sampan_container::Digest::of(&fs::read(&module).unwrap()).to_string());
         sampan_wasm::precompile(&Default::default(), &module, digest.as_deref(), &cache).unwrap();
         let dir = tempfile::tempdir().unwrap();
+        if is_root() {
+            mount("tmpfs", dir.path(), "tmpfs", MountFlags::empty(), c"size=1m").unwrap();
+        }
         let cgroup = is_root().then(|| format!("sampan-keeper-{}-{name}", std::process::id()));
         fs::write(
             dir.path().join("pod.json"),
@@ -299,5 +306,53 @@ fn a_container_ends_by_a_failure_or_a_stop() {
     for exit in ["busy", "sleeper"].map(|pod| keeper.exit(pod)) {
         assert_eq!((exit.exit_code, exit.interrupted), (Some(0), true));
     }
+    keeper.ends();
+}
+
+#[test]
+fn a_runner_has_nothing_of_its_warm_up() {
+    let keeper = Keeper::launch("warm");
+    let address = keeper.start("web", 3_600_000);
+    keeper.asleep("web");
+    // A spare installs its filter after its warm-up.
+    let read = |pid: i32, file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let spares = waits::until!(let spares = keeper.children("spare");
+        spares.iter().filter(|pid| read(**pid, "status").contains("NoNewPrivs:\t1")).count() == 2,
+        within TIMEOUT, every 10 ms, "{:?}", fs::read_to_string(keeper.file("", "shim.log")));
+    assert!(get(address, "/hello").contains("hello"));
+    let runner = keeper.children("web/spec")[0];
+    assert!(spares.contains(&runner));
+    assert!(!read(runner, "maps").contains(&sampan_container::Digest::of(sampan_builtin::HELLO).hex()));
+    let descriptors = fs::read_dir(format!("/proc/{runner}/fd")).unwrap().flatten();
+    for file in descriptors.flat_map(|entry| fs::read_link(entry.path())) {
+        assert!(!file.starts_with("/proc") || file.ends_with("pagemap"), "{file:?}");
+    }
+}
+
+#[test]
+fn pods_wake_and_stop_on_a_full_disk() {
+    if !is_root() {
+        skips::skip!("needs root");
+        return;
+    }
+    let mut keeper = Keeper::launch("full");
+    let (address, filler) = (keeper.start("web", 2), keeper.file("", "filler"));
+    let fill = || fs::write(&filler, vec![1; 1 << 20]).unwrap_err();
+    let log_of_a_wake = || {
+        assert!(get(address, "/trap").contains("trapped"));
+        keeper.asleep("web");
+        fs::read_to_string(keeper.file("web", "log")).unwrap()
+    };
+    keeper.asleep("web");
+    fill();
+    assert_eq!([log_of_a_wake(), log_of_a_wake()], ["", ""]);
+    fs::remove_file(&filler).unwrap();
+    let log = log_of_a_wake();
+    assert!(log.contains("output were lost") && log.contains("GET /trap"), "{log}");
+
+    // Neither the exit code can be written, nor the keeper's message about that.
+    fill();
+    keeper.call("web", Request::Shim(ShimRequest::Shutdown));
+    keeper.agent = None;
     keeper.ends();
 }

@@ -39,8 +39,9 @@ pub fn command(binary: &Path, dir: &Path, cache: &Path) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Runs a keeper or its template, by the arguments after [`COMMAND`].
-pub fn main(args: &[OsString]) -> ExitCode {
+/// Runs a keeper or its template, by the arguments after [`COMMAND`]. `sample` is a trusted HTTP component, with which
+/// spares warm up.
+pub fn main(args: &[OsString], sample: &[u8]) -> ExitCode {
     let ended = match args {
         [role, dir, cache] if role == "run" => match server::Server::begin(dir.as_ref(), cache.into()) {
             Ok(server) => server.serve(),
@@ -49,11 +50,12 @@ pub fn main(args: &[OsString]) -> ExitCode {
                 return ExitCode::FAILURE;
             }
         },
-        [role, cache, _title_room] if role == template::ROLE => template::serve(cache.into()),
+        [role, cache, _title_room] if role == template::ROLE => template::serve(cache.as_ref(), sample),
+        [role, cache] if role == template::COMPILER_ROLE => template::compile(cache.as_ref(), sample),
         _ => Err(io::Error::other("only an agent starts it")),
     };
     if let Err(error) = ended {
-        eprintln!("the keeper has failed: {error}");
+        sampan_shim::log!("the keeper has failed: {error}");
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS

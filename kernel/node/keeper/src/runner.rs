@@ -9,11 +9,16 @@ use rustix::{
 };
 use sampan_shim::{
     Limits, START_ERROR_CODE, SeccompFilter, User, descriptors,
-    parts::{self, Cgroup, ErrorContext, SetupError, Stdio},
+    parts::{self, Cgroup, ErrorContext, SetupError, Stdio, Title},
 };
 use sampan_wasm::{Spare, WorkloadEngine, WorkloadSpec};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{ffi::CString, fs, io, sync::Arc};
+use std::{
+    ffi::CString,
+    fs::File,
+    io::{self, Write},
+    sync::Arc,
+};
 
 /// The pid of a spare, which comes with the pipes from its stdout and stderr; or why there is none.
 pub type Report = Result<i32, String>;
@@ -37,6 +42,13 @@ pub struct Inherited {
     pub keeper: Option<Pid>,
 }
 
+/// The files by which a spare takes on a pod's settings. They are closed before the pod's code runs.
+struct OwnFiles {
+    title: Title,
+    /// None without root.
+    oom_score_adj: Option<File>,
+}
+
 pub fn send(socket: &OwnedFd, message: &impl Serialize, passed: &[OwnedFd]) -> io::Result<()> {
     let passed: Vec<_> = passed.iter().map(AsFd::as_fd).collect();
     descriptors::send(socket, &serde_json::to_vec(message)?, &passed).map(drop)
@@ -57,16 +69,16 @@ pub fn report_failure(socket: &OwnedFd, SetupError(why): SetupError) {
     let _ = send(socket, &Report::Err(why), &[]);
 }
 
-pub fn run(inherited: &Inherited, cgroup: &Cgroup, socket: OwnedFd) -> ! {
-    let spare = prepare(inherited, cgroup, &socket).unwrap_or_else(|error| {
-        report_failure(&socket, error);
+/// `sample` is the digest of the component with which it warms up.
+pub fn run(inherited: &Inherited, cgroup: &Cgroup, sample: Option<&str>, socket: &OwnedFd) -> ! {
+    let (spare, files) = prepare(inherited, cgroup, sample, socket).unwrap_or_else(|error| {
+        report_failure(socket, error);
         parts::exit_now(START_ERROR_CODE)
     });
     let Ok(Some((assignment, listeners))) = receive(socket.as_fd()) else {
         parts::exit_now(START_ERROR_CODE)
     };
-    drop(socket);
-    match confine(inherited, cgroup, &assignment) {
+    match confine(inherited, cgroup, files, &assignment) {
         Ok(spec) => std::process::exit(spare.serve(&spec, listeners).into()),
         Err(error) => {
             eprintln!("cannot wake the pod: {error}");
@@ -76,17 +88,32 @@ pub fn run(inherited: &Inherited, cgroup: &Cgroup, socket: OwnedFd) -> ! {
 }
 
 /// Does all that does not depend on the pod, and reports.
-fn prepare(inherited: &Inherited, cgroup: &Cgroup, socket: &OwnedFd) -> Result<Spare, SetupError> {
+fn prepare(
+    inherited: &Inherited,
+    cgroup: &Cgroup,
+    sample: Option<&str>,
+    socket: &OwnedFd,
+) -> Result<(Spare, OwnFiles), SetupError> {
     let entered = cgroup.open_entry().and_then(|entry| entry.enter());
     entered.doing(|| "cannot enter the cgroup".to_owned())?;
     process::setsid().doing(|| "cannot create a session".to_owned())?;
-    parts::set_title(&["sampan", crate::COMMAND, "spare"]);
+    let title = Title::open();
+    title.set(&["sampan", crate::COMMAND, "spare"]);
     let (of_keeper, [input, output, errors]) = Stdio::open(&User::default(), false, false)?;
     // This also closes the template's socket.
     let streams = dup2_stdin(input).and(dup2_stdout(output)).and(dup2_stderr(errors));
     streams.doing(|| "cannot set up the streams".to_owned())?;
     let spare = Spare::new(inherited.engine.clone()).doing(|| "cannot create the runtime".to_owned())?;
+    if let Some(sample) = sample {
+        cgroup.warm_up();
+        spare.warm_up(sample).doing(|| "cannot warm up".to_owned())?;
+    }
+    let mut oom_score_adj = None;
     if process::geteuid().is_root() {
+        oom_score_adj =
+            Some(File::create("/proc/self/oom_score_adj").doing(|| "cannot open oom_score_adj".to_owned())?);
+        // A runner executes no program.
+        parts::limit_bounding_set(0)?;
         let _ = process::set_dumpable_behavior(DumpableBehavior::NotDumpable);
     }
     let filtered = set_no_new_privs(true).and_then(|()| inherited.filter.install());
@@ -94,17 +121,24 @@ fn prepare(inherited: &Inherited, cgroup: &Cgroup, socket: &OwnedFd) -> Result<S
     let pipes: Vec<OwnedFd> = of_keeper.outputs.into_iter().flatten().collect();
     let reported = send(socket, &Report::Ok(process::getpid().as_raw_nonzero().get()), &pipes);
     reported.doing(|| "cannot report to the keeper".to_owned())?;
-    Ok(spare)
+    Ok((spare, OwnFiles { title, oom_score_adj }))
 }
 
 /// Takes on the pod's limits and privileges, and returns its workload.
-fn confine(inherited: &Inherited, cgroup: &Cgroup, pod: &Assignment) -> Result<WorkloadSpec, SetupError> {
-    parts::set_title(&pod.args);
+fn confine(
+    inherited: &Inherited,
+    cgroup: &Cgroup,
+    files: OwnFiles,
+    pod: &Assignment,
+) -> Result<WorkloadSpec, SetupError> {
+    files.title.set(&pod.args);
     cgroup.limit(&pod.limits)?;
-    if process::geteuid().is_root() {
-        let adjusted = fs::write("/proc/self/oom_score_adj", pod.oom_score_adj.to_string());
+    if let Some(mut file) = files.oom_score_adj {
+        let adjusted = file.write_all(pod.oom_score_adj.to_string().as_bytes());
         adjusted.doing(|| "cannot set oom_score_adj".to_owned())?;
-        parts::become_user(
+    }
+    if process::geteuid().is_root() {
+        parts::switch_user(
             &pod.user,
             parts::capability_mask(&pod.capabilities)?,
             CapabilitySet::empty(),

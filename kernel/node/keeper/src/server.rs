@@ -146,7 +146,7 @@ impl Server {
 
     /// Does the deferred work. What fails is tried again after the next wake or sleep.
     fn catch_up(&mut self) {
-        let _ = self.spares.order(&self.epoll, self.waking.len() + SPARES);
+        let _ = self.spares.order(&self.epoll, self.waking.len(), SPARES);
         for number in mem::take(&mut self.changed) {
             let watcher = self.pods.get(&number).and_then(|pod| self.peers.get(&pod.watcher));
             // An agent that does not read gets only the latest activity, so that its connection never overflows.

@@ -2,7 +2,7 @@
 use crate::{
     events::Source,
     runner::{self, Assignment, Report},
-    template,
+    template::{self, Order},
 };
 use rustix::fd::{AsFd, OwnedFd};
 use sampan_shim::{
@@ -69,20 +69,22 @@ impl Spares {
         !self.ordered.is_empty()
     }
 
-    /// Asks the template for those that are missing of `wanted`, without waiting.
-    pub fn order(&mut self, epoll: &OwnedFd, wanted: usize) -> Result<(), SetupError> {
-        while self.ordered.len() < wanted.saturating_sub(self.ready.len()).min(MAX_ORDERED) {
-            self.order_one(epoll).doing(|| "cannot ask for a process".to_owned())?;
+    /// Asks the template for those that are missing for `waiting` pods and `further` ones, without waiting.
+    pub fn order(&mut self, epoll: &OwnedFd, waiting: usize, further: usize) -> Result<(), SetupError> {
+        while self.ordered.len() < (waiting + further).saturating_sub(self.ready.len()).min(MAX_ORDERED) {
+            self.order_one(epoll, self.ordered.len() < waiting)
+                .doing(|| "cannot ask for a process".to_owned())?;
         }
         Ok(())
     }
 
-    fn order_one(&mut self, epoll: &OwnedFd) -> io::Result<()> {
+    fn order_one(&mut self, epoll: &OwnedFd, is_awaited: bool) -> io::Result<()> {
         self.last += 1;
         let (own, other) = sockets()?;
         Source::Spare(self.last).watch(epoll, &own)?;
-        let (name, passed) = (self.cgroup_name(self.last), [other]);
-        let ask = |template: &OwnedFd| runner::send(template, &name, &passed);
+        let (cgroup, passed) = (self.cgroup_name(self.last), [other]);
+        let order = Order { cgroup, is_awaited };
+        let ask = |template: &OwnedFd| runner::send(template, &order, &passed);
         if self.template.as_ref().is_none_or(|template| ask(template).is_err()) {
             ask(self.template.insert(template::start(&self.cache)?))?;
         }

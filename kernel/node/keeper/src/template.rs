@@ -1,7 +1,7 @@
 //! The process that forks a keeper's spares, as children of the keeper. It has the engine and its linker, and never learns of
 //! a pod: a spare inherits nothing of others, and a fork takes equally long with any number of them.
 //!
-//! A request on its stdin is the name of a cgroup in JSON, with the socket on which the spare reports.
+//! A request on its stdin is an [`Order`] in JSON, with the socket on which the spare reports.
 //!
 //! Keeps the invariant N22 of `docs/internals/node.md`.
 use crate::runner::{self, Inherited};
@@ -12,18 +12,30 @@ use rustix::{
 };
 use sampan_shim::{
     Limits, SeccompFilter,
-    parts::{self, Cgroup, ErrorContext, Forked, Hierarchy, SetupError, ThreadIdAddress},
+    parts::{self, Cgroup, ErrorContext, Forked, Hierarchy, SetupError, ThreadIdAddress, Title},
     template::{TITLE_ROOM, sockets},
 };
-use sampan_wasm::WorkloadEngine;
+use sampan_wasm::{Pool, WorkloadEngine};
+use serde::{Deserialize, Serialize};
 use std::{
     io,
-    path::{Path, PathBuf},
-    process::Command,
+    path::Path,
+    process::{Command, Stdio},
 };
 
 /// The second argument of the process.
 pub const ROLE: &str = "template";
+
+/// The second argument of the child that compiles the sample component. A process that forks must not start the compiler's threads.
+pub const COMPILER_ROLE: &str = "compile";
+
+/// A request for a spare.
+#[derive(Serialize, Deserialize)]
+pub struct Order {
+    pub cgroup: Option<String>,
+    /// A pod waits for it, so it does not warm up.
+    pub is_awaited: bool,
+}
 
 /// Starts a template of this process's build, even if the file was replaced. It ends when the returned socket is closed.
 pub fn start(cache: &Path) -> io::Result<OwnedFd> {
@@ -34,23 +46,42 @@ pub fn start(cache: &Path) -> io::Result<OwnedFd> {
     command.arg(" ".repeat(TITLE_ROOM)).stdin(other).spawn().map(|_| own)
 }
 
-pub fn serve(cache: PathBuf) -> io::Result<()> {
+pub fn compile(cache: &Path, sample: &[u8]) -> io::Result<()> {
+    let engine = WorkloadEngine::new(Some(cache.to_owned()), Pool::of(1));
+    engine
+        .and_then(|engine| engine.load_bytes(sample))
+        .map(drop)
+        .map_err(io::Error::other)
+}
+
+pub fn serve(cache: &Path, sample: &[u8]) -> io::Result<()> {
     parts::reset_signals();
     parts::ignore_broken_pipes();
-    parts::set_title(&["sampan", crate::COMMAND, ROLE]);
+    Title::open().set(&["sampan", crate::COMMAND, ROLE]);
     let hierarchy = Hierarchy::detect();
     let inherited = Inherited {
-        engine: WorkloadEngine::for_spares(cache).map_err(io::Error::other)?,
+        engine: WorkloadEngine::for_spares(cache.to_owned()).map_err(io::Error::other)?,
         filter: SeccompFilter::new(0),
         keeper: getppid(),
     };
-    while let Some((name, mut passed)) = runner::receive::<Option<String>>(stdin())? {
+    let sample = sampan_wasm::digest_of(sample);
+    if !inherited.engine.has(&sample) {
+        let mut command = Command::new("/proc/self/exe");
+        // Without the sample, as on a full disk, wakes only take longer.
+        let _ = command
+            .args([crate::COMMAND, COMPILER_ROLE])
+            .arg(cache)
+            .stdin(Stdio::null())
+            .status();
+    }
+    while let Some((order, mut passed)) = runner::receive::<Order>(stdin())? {
         let socket = passed.pop().ok_or(io::ErrorKind::InvalidInput)?;
-        match fork(&hierarchy, name.as_deref()) {
+        match fork(&hierarchy, order.cgroup.as_deref()) {
             Ok(Forked::Parent(_)) => {}
             Ok(Forked::Child) => {
-                let cgroup = name.map(|name| Cgroup::named(&hierarchy, &name));
-                runner::run(&inherited, &cgroup.unwrap_or_default(), socket)
+                let cgroup = order.cgroup.map(|name| Cgroup::named(&hierarchy, &name));
+                let sample = (!order.is_awaited).then_some(sample.as_str());
+                runner::run(&inherited, &cgroup.unwrap_or_default(), sample, &socket)
             }
             Err(error) => runner::report_failure(&socket, error),
         }

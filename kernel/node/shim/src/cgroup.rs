@@ -95,6 +95,13 @@ impl Cgroup {
         Cgroup { dirs: dirs.collect() }
     }
 
+    /// Shortens a later call of [`Cgroup::limit`].
+    pub fn warm_up(&self) {
+        for dir in &self.dirs {
+            limit::look_up(&dir.path, dir.v2, &dir.controllers);
+        }
+    }
+
     /// Sets the limits of a cgroup that was created without any.
     pub fn limit(&self, limits: &Limits) -> Result<(), SetupError> {
         self.dirs.iter().try_for_each(|dir| {

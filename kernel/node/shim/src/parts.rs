@@ -3,11 +3,11 @@ pub use crate::{
     cgroup::{Cgroup, Hierarchy},
     container::{Container, Stdio, check_name},
     error::{ErrorContext, SetupError},
-    privileges::{become_user, capability_mask},
+    privileges::{capability_mask, limit_bounding_set, switch_user},
     server::peer::{Peer, parse_call},
     sys::{
         Forked, ThreadIdAddress, clone_with, ended_child, exit_now, ignore_broken_pipes, next_signal,
         replace_environment, reset_signals,
     },
-    title::set as set_title,
+    title::Title,
 };

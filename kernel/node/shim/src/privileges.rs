@@ -128,11 +128,22 @@ pub fn become_user(user: &User, mask: u64, until_exec: CapabilitySet) -> Result<
     if !until_exec.is_empty() {
         thread::set_keep_capabilities(true).doing(|| "cannot keep capabilities".to_owned())?;
     }
+    limit_bounding_set(mask)?;
+    switch_user(user, mask, until_exec)
+}
+
+/// Limits the capabilities that `execve` can give. Those that the process has stay.
+pub fn limit_bounding_set(mask: u64) -> Result<(), SetupError> {
     for number in (0..64).filter(|number| mask & 1 << number == 0) {
         if !sys::drop_bounding(number).doing(|| "cannot drop capabilities".to_owned())? {
             break;
         }
     }
+    Ok(())
+}
+
+/// As `become_user`, for a process that has limited its bounding set.
+pub fn switch_user(user: &User, mask: u64, until_exec: CapabilitySet) -> Result<(), SetupError> {
     let groups: Vec<Gid> = user.additional_gids.iter().map(|gid| Gid::from_raw(*gid)).collect();
     let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
     thread::set_thread_groups(&groups).doing(|| "cannot set the supplementary groups".to_owned())?;

@@ -88,21 +88,21 @@ pub fn request(socket: impl AsFd, dir: &Path, input: BorrowedFd<'_>, output: Own
 pub fn serve(main: Main) -> ExitCode {
     let _ = sys::close_from(3, false);
     let _ = setsid();
-    title::set(&["sampan", COMMAND]);
+    title::Title::open().set(&["sampan", COMMAND]);
     sys::ignore_children();
     loop {
         let request = match receive(stdin()) {
             Ok(Some(request)) => request,
             Ok(None) => return ExitCode::SUCCESS,
             Err(error) => {
-                eprintln!("the template of Wasm pods cannot read a request: {error}");
+                crate::log!("the template of Wasm pods cannot read a request: {error}");
                 return ExitCode::FAILURE;
             }
         };
         match sys::fork() {
             Ok(Forked::Parent(_)) => {}
             Ok(Forked::Child) => return become_shim(request, main),
-            Err(error) => eprintln!("the template of Wasm pods cannot fork: {error}"),
+            Err(error) => crate::log!("the template of Wasm pods cannot fork: {error}"),
         }
     }
 }
@@ -133,7 +133,7 @@ fn become_shim(Request { dir, stdio }: Request, main: Main) -> ExitCode {
     if announced.is_err() {
         return ExitCode::FAILURE;
     }
-    title::set(&["sampan-shim", "run", "--pod", &*dir.to_string_lossy()]);
+    title::Title::open().set(&["sampan-shim", "run", "--pod", &*dir.to_string_lossy()]);
     pod::run_with(&dir, LinkedProgram::new(main))
 }
 

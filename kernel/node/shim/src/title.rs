@@ -3,17 +3,25 @@
 use crate::process;
 use std::{ffi::CString, fs::File, os::unix::fs::FileExt};
 
-/// Replaces both, as far as the kernel allows. The command line is cut to the length of the one that was executed, and
-/// `std::env::args` is useless afterwards.
-pub fn set(words: &[impl AsRef<str>]) {
-    let program = words.first().and_then(|path| path.as_ref().rsplit('/').next());
-    if let Some(name) = program.and_then(|name| CString::new(name).ok()) {
-        let _ = rustix::thread::set_name(&name);
+/// The memory of this process, with the address and the length of its command line.
+pub struct Title(Option<(File, (u64, usize))>);
+
+impl Title {
+    pub fn open() -> Title {
+        let memory = File::options().write(true).open("/proc/self/mem");
+        Title(memory.ok().zip(process::own_arguments()))
     }
-    if let Some((start, length)) = process::own_arguments()
-        && let Ok(memory) = File::options().write(true).open("/proc/self/mem")
-    {
-        let _ = memory.write_all_at(&command_line(words, length), start);
+
+    /// Replaces both, as far as the kernel allows. The command line is cut to the length of the one that was executed, and
+    /// `std::env::args` is useless afterwards.
+    pub fn set(&self, words: &[impl AsRef<str>]) {
+        let program = words.first().and_then(|path| path.as_ref().rsplit('/').next());
+        if let Some(name) = program.and_then(|name| CString::new(name).ok()) {
+            let _ = rustix::thread::set_name(&name);
+        }
+        if let Some((memory, (start, length))) = &self.0 {
+            let _ = memory.write_all_at(&command_line(words, *length), *start);
+        }
     }
 }
 

@@ -12,7 +12,10 @@ use std::{
     io::Read,
     path::{Path, PathBuf},
     pin::pin,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::Poll,
 };
 use wasmtime::{
@@ -199,6 +202,7 @@ impl Pool {
 pub struct WorkloadEngine {
     engine: Engine,
     ticker: Ticker,
+    is_untimed: AtomicBool,
     cache: Cache,
     pool: Pool,
     memory: Budget,
@@ -230,6 +234,7 @@ impl WorkloadEngine {
         Ok(Arc::new(WorkloadEngine {
             engine,
             ticker,
+            is_untimed: AtomicBool::new(false),
             cache: Cache::new(cache, compiler, pool.purpose),
             pool,
             memory: Budget::of(pool.memory),
@@ -260,6 +265,9 @@ impl WorkloadEngine {
     /// Runs a call of an instance, which gets ticks while it computes and none while it waits.
     pub(crate) async fn timed<T>(&self, call: impl Future<Output = wasmtime::Result<T>>) -> wasmtime::Result<T> {
         let mut call = pin!(call);
+        if self.is_untimed.load(Relaxed) {
+            return call.await;
+        }
         let timed = poll_fn(|context| match self.ticker.try_time() {
             Ok(_timed) => call.as_mut().poll(context),
             Err(error) => Poll::Ready(Err(wasmtime::format_err!(
@@ -267,6 +275,14 @@ impl WorkloadEngine {
             ))),
         });
         timed.await
+    }
+
+    /// Runs trusted components without ticks, and so without the ticker's thread.
+    pub(crate) fn untimed<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.is_untimed.store(true, Relaxed);
+        let output = work();
+        self.is_untimed.store(false, Relaxed);
+        output
     }
 
     pub(crate) fn pool(&self) -> Pool {

@@ -265,7 +265,7 @@ impl Settings {
         Ok(wasi)
     }
 
-    fn filesystem(&self) -> Result<&WasiFilesystemCtx, WorkloadError> {
+    pub fn filesystem(&self) -> Result<&WasiFilesystemCtx, WorkloadError> {
         if let Some(opened) = self.opened.get() {
             return Ok(opened);
         }

@@ -39,6 +39,7 @@ pub use filter::{BoxError, Failed, Filter, FilterBody, FilterLimits, RequestOrig
 pub use host::Mount;
 pub use program::{Kind, Program};
 pub use requests::{DURATION_BOUNDS, RequestCounts};
+pub use sampan_sandbox::digest_of;
 pub use spare::Spare;
 pub use spec::{Dormant, KeyValueSpec, Route, WorkloadSpec};
 pub use sqlite::{Migration, SqliteSpec};

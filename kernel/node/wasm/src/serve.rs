@@ -11,6 +11,7 @@ mod reuse;
 mod threads;
 mod turns;
 mod unread_body;
+mod warm_up;
 
 use crate::{
     command::ExitStatus, error::WorkloadError, program::Program, requests::CountsFile, spec::WorkloadSpec,
@@ -104,7 +105,7 @@ impl MainThread {
             };
             // Ports below 1024 may need a capability.
             user::switch(spec)?;
-            let server = Server::new(programs, spec)?;
+            let server = Server::new(programs, spec, threads::Threads::by_load())?;
             tokio::spawn(keep_up(server.clone(), counts.clone()));
             let listen = |listener| listen(listener, server.clone(), stopped.clone());
             let mut listening: JoinSet<()> = listeners.into_iter().map(listen).collect();

@@ -3,29 +3,16 @@ use crate::{
     egress::{shared::SharedNetwork, tls},
     engine::WorkloadEngine,
     error::WorkloadError,
-    host::Settings,
     pagemap,
     serve::MainThread,
     spec::WorkloadSpec,
     user,
 };
-use std::{hint::black_box, io, os::fd::OwnedFd, sync::Arc, thread};
+use serde_json::json;
+use std::{fs, hint::black_box, io, os::fd::OwnedFd, sync::Arc, thread};
 
-/// Bytes of stack and of heap that the first request of a small component needs. The C library keeps 128 KiB of free heap.
-const STACK_BYTES: usize = 96 << 10;
-const HEAP_BYTES: usize = 120 << 10;
-
-/// Takes the page faults and lazy initialisations of a first request, as far as they need no component.
-#[inline(never)]
-fn warm_up(engine: &WorkloadEngine) {
-    wasmtime::Engine::tls_eager_initialize();
-    // The C library keeps its stack for the thread `epochs`.
-    drop(thread::Builder::new().spawn(|| ()).map(thread::JoinHandle::join));
-    drop(Arc::new(Settings::default()).store(engine, None));
-    black_box(&mut [1_u8; STACK_BYTES]);
-    let blocks: Vec<Vec<u8>> = vec![vec![1; 1024]; HEAP_BYTES / 1024];
-    drop(black_box(blocks));
-}
+/// Heap that the wake of a small component needs.
+const HEAP_KIB: usize = 256;
 
 /// A runner without a workload. It has one thread.
 pub struct Spare {
@@ -41,8 +28,33 @@ impl Spare {
     pub fn new(engine: Arc<WorkloadEngine>) -> io::Result<Self> {
         pagemap::reopen()?;
         let main = MainThread::new()?;
-        warm_up(&engine);
         Ok(Spare { engine, main })
+    }
+
+    /// Takes the page faults and lazy initialisations of a wake: it loads the trusted HTTP component with this digest from the
+    /// cache, sends it a request, and unloads it. Does nothing if the cache lacks it.
+    ///
+    /// # Errors
+    /// If the request fails. The spare must not serve then.
+    pub fn warm_up(&self, sample: &str) -> io::Result<()> {
+        let mount = json!({"host": "/proc/self/fd", "guest": "/", "readonly": true});
+        let text = json!({"digest": sample, "env": ["A=b"], "mounts": [mount], "listen": ["0.0.0.0:0"], "dormant": {}});
+        let spec: WorkloadSpec = serde_json::from_slice(text.to_string().as_bytes())?;
+        let Ok(programs) = self.engine.load_all(&spec.sources()) else {
+            return Ok(());
+        };
+        self.engine.untimed(|| self.main.warm_up(programs, &spec))?;
+        // Groups and capabilities are changed for one thread, so another would keep those of root.
+        if fs::read_dir("/proc/self/task")?.count() > 1 {
+            return Err(io::Error::other("the sample component has started a thread"));
+        }
+        // The C library keeps its stack for the thread `epochs`.
+        drop(thread::Builder::new().spawn(|| ()).map(thread::JoinHandle::join));
+        // The last block keeps the C library from returning the pages of the others.
+        black_box(Vec::from_iter((0..HEAP_KIB / 4).map(|_| Box::new([1_u8; 4096]))))
+            .pop()
+            .map(Box::leak);
+        Ok(())
     }
 
     /// Serves on non-blocking listeners until it is idle or gets SIGTERM, and returns the exit code.

@@ -24,7 +24,7 @@ impl Server {
         while let Some(&number) = self.waking.front() {
             match self.assign(number) {
                 Ok(true) => {}
-                Ok(false) => match self.spares.order(&self.epoll, self.waking.len()) {
+                Ok(false) => match self.spares.order(&self.epoll, self.waking.len(), 0) {
                     Err(error) if !self.spares.is_any_ordered() => self.fail_wake(&error),
                     _ => return,
                 },
@@ -49,7 +49,7 @@ impl Server {
         self.by_pid.insert(spare.pid, number);
         for (stream, pipe) in spare.outputs.iter().enumerate() {
             if let Err(error) = Source::Output(number, stream).watch(&self.epoll, pipe) {
-                eprintln!("cannot wait for the output of the pod {}: {error}", pod.uid);
+                sampan_shim::log!("cannot wait for the output of the pod {}: {error}", pod.uid);
                 pod.stop_signal = Some(libc::SIGKILL);
             }
         }
@@ -74,7 +74,7 @@ impl Server {
     /// connection in their queue causes no second attempt.
     pub(super) fn fail_wake(&mut self, why: &SetupError) {
         let Some(number) = self.waking.pop_front() else {
-            return eprintln!("cannot create a spare: {why}");
+            return sampan_shim::log!("cannot create a spare: {why}");
         };
         if let Some(pod) = self.pods.get_mut(&number) {
             let container = &mut pod.container;

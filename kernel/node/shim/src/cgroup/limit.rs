@@ -31,6 +31,20 @@ pub fn apply(dir: &Path, v2: bool, controllers: &[&str], limits: &Limits) -> io:
     Ok(())
 }
 
+/// Makes Linux create the inodes of all files of limits, which takes longer than a write to them.
+pub fn look_up(dir: &Path, v2: bool, controllers: &[&str]) {
+    let all = Limits {
+        cpu_shares: Some(0),
+        cpu_quota: Some(0),
+        memory: Some(0),
+        pids: Some(0),
+        ..Limits::default()
+    };
+    for (file, ..) in controllers.iter().flat_map(|controller| files(controller, v2, &all)) {
+        let _ = fs::metadata(dir.join(file));
+    }
+}
+
 /// Changes the limits of a running container's cgroup, such as `sampan/<uid>/<container>`.
 ///
 /// # Errors

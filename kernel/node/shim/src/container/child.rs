@@ -47,7 +47,7 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     die_with_parent(&plan.report)?;
     sys::reset_signals();
     if plan.linked.is_some() {
-        title::set(&spec.args);
+        title::Title::open().set(&spec.args);
     } else {
         // The node's allocator has turned them off, and `execve` keeps that.
         let _ = rustix::thread::disable_transparent_huge_pages(false);

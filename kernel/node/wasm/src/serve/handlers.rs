@@ -17,7 +17,10 @@ use hyper::{Request, Response, StatusCode};
 use std::{
     convert::Infallible,
     future::poll_fn,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 use tokio::sync::oneshot;
 use wasmtime::{Store, component::Accessor};
@@ -45,6 +48,8 @@ pub(super) struct Handlers {
     pub settings: Vec<Arc<Settings>>,
     pub pools: Pools,
     pub idle: IdleInstances,
+    /// No instance has ended a request yet.
+    pub is_first: AtomicBool,
     /// For requests between the components of a Spin application.
     pub application: Option<Weak<dyn Application>>,
 }
@@ -62,6 +67,11 @@ impl Handlers {
             Handler::Service(service) => engine.timed(call_service(service, store, request, responder)).await,
         };
         if called.is_ok() {
+            // The first response leaves before its instance is dropped. That costs a task, which later ones save.
+            if self.is_first.load(Relaxed) {
+                self.is_first.store(false, Relaxed);
+                tokio::task::yield_now().await;
+            }
             self.idle.put(instance);
             return Ok(());
         }

@@ -68,7 +68,7 @@ impl Server {
     ///
     /// # Errors
     /// If a program is not a server, or a setting is invalid.
-    pub fn new(programs: Vec<Program>, spec: &WorkloadSpec) -> Result<Arc<Self>, WorkloadError> {
+    pub fn new(programs: Vec<Program>, spec: &WorkloadSpec, threads: Threads) -> Result<Arc<Self>, WorkloadError> {
         let (settings, sources) = (spec.settings()?, spec.sources());
         let mut subscribers = 0;
         for (route, ((program, settings), source)) in programs.iter().zip(&settings).zip(&sources).enumerate() {
@@ -82,9 +82,7 @@ impl Server {
                 return Err(source.named_in(WorkloadError::NoServer));
             }
             // Fail now, not with the first request, if a mount cannot be opened.
-            settings
-                .store(&program.engine, None)
-                .map_err(|error| source.named_in(error))?;
+            settings.filesystem().map_err(|error| source.named_in(error))?;
         }
         let router = (!spec.routes.is_empty())
             .then(|| Router::new(&spec.routes))
@@ -102,12 +100,13 @@ impl Server {
                     turns.count() + subscribers + MAX_IDLE,
                 ),
                 idle: IdleInstances::new(spec.requests_per_instance),
+                is_first: true.into(),
                 application: router.is_some().then(|| own.clone() as Weak<dyn Application>),
             },
             router,
             deadline,
             turns,
-            threads: Threads::by_load(),
+            threads,
             activity: Notify::new(),
             counters: Counters::default(),
         }))

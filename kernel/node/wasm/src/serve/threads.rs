@@ -106,7 +106,7 @@ impl Threads {
         Threads::busy_if(move || load.lock().is_busy())
     }
 
-    fn busy_if(is_busy: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+    pub fn busy_if(is_busy: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Threads(Arc::new(Shared {
             is_busy: Box::new(is_busy),
             serving: Expiring::after(WORKER_TIMEOUT),
