@@ -142,7 +142,7 @@ class Run:
             if not after:
                 return
             state, wakes = after, wakes + len(trial.clients.woken)
-        if not wakes:
+        if not wakes and workloads.has_dormant_pods(cluster):
             raise Violation("no request has found a dormant pod asleep")
         self.begin("leaks")
         self.report(f"{len(rows.acknowledged)} rows were kept", await leaks.check(cluster, state, before))

@@ -41,6 +41,11 @@ def certificate(cluster: Cluster) -> Path:
     return cluster.scratch / "tls.crt"
 
 
+def has_dormant_pods(cluster: Cluster) -> bool:
+    """A new cluster gets the RuntimeClass only with its feature level, so the binary tells sooner."""
+    return b"wasm-dormant" in cluster.builds[0].read_bytes()
+
+
 async def build_image(cluster: Cluster) -> Path:
     """Packs this machine's programs with their libraries, and returns the archive."""
     root, archive = cluster.scratch / "image", cluster.scratch / "image.tar"
@@ -75,4 +80,7 @@ async def deploy(cluster: Cluster, archive: Path) -> None:
     # A pod that ends must answer until all nodes have heard of it, which takes longer on a busy machine.
     manifests = Path(__file__).with_suffix(".yaml").read_text()
     manifests = manifests.replace("PRE_STOP_SECONDS", "2" if cluster.timed else "8")
+    if not has_dormant_pods(cluster):
+        print("this binary has no dormant pods: other Wasm pods take their place", flush=True)
+        manifests = re.sub(r"runtimeClassName: wasm-dormant|wasm.sampan.dev/idle-seconds: \"1\"", "", manifests)
     await cluster.sampan("apply", "-f", "-", stdin=manifests)
