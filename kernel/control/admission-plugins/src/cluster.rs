@@ -194,7 +194,12 @@ impl Reader {
 /// Returns an object in JSON without `metadata.managedFields`, which is often half of it.
 pub fn without_managers(mut object: Object) -> String {
     object.metadata.managed_fields = Default::default();
-    String::from_utf8(object.to_json()).unwrap_or_default()
+    json_text(&object)
+}
+
+/// Returns an object in JSON. It is always UTF-8, and the strict check of that is the faster one.
+pub fn json_text(object: &Object) -> String {
+    String::from_utf8(object.to_json()).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
 }
 
 fn stored_kinds() -> impl Iterator<Item = &'static KindInfo> {

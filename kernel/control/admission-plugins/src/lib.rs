@@ -6,7 +6,7 @@ mod imports;
 mod plugin;
 mod world;
 
-pub use cluster::{Cluster, ServedKind};
+pub use cluster::{Cluster, ServedKind, json_text};
 pub use declaration::{needs_context, rules, uses_additions};
 pub use imports::Context;
 pub use plugin::{AdmissionCall, AdmissionPlugin, AdmissionResponse};

@@ -7,7 +7,7 @@ use super::{
     review::{self, Review},
 };
 use sampan_admission_plugins::{self as contract, AdmissionCall, AdmissionPlugin, AdmissionResponse};
-use sampan_api::{ApiError, Object, Reason, plugin::World};
+use sampan_api::{ApiError, Reason, plugin::World};
 use sampan_auth::authorization::is_admin;
 use sampan_plugin_host::{DifferingDecision, Instances, RequestPlugins, RequestWorld, Slot, Slots, computing};
 use sampan_sandbox::{CallError, Loaded};
@@ -58,7 +58,6 @@ fn failure(plugin: &str, why: &str) -> ApiError {
 }
 
 pub fn input(review: &Review<'_>) -> contract::Request {
-    let json = |object: &Object| String::from_utf8(object.to_json()).unwrap_or_default();
     let (request, namespace) = (review.request, review.namespace.iter());
     contract::Request {
         operation: request.operation.into(),
@@ -72,8 +71,8 @@ pub fn input(review: &Review<'_>) -> contract::Request {
         user: request.who.user.clone(),
         groups: request.who.groups.clone(),
         dry_run: request.dry_run,
-        object: review.object.as_ref().map(json),
-        old_object: request.old.map(json),
+        object: review.object.as_ref().map(contract::json_text),
+        old_object: request.old.map(contract::json_text),
     }
 }
 
