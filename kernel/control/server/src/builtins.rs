@@ -19,11 +19,18 @@ use sampan_state::{
     features::{self, Feature},
 };
 use serde_json::{Value, json};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio_util::sync::CancellationToken;
 
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// While an agent is older, the intervals of the check and of the event. Nodes change too often to be watched for this.
+const AGENT_INTERVAL: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Returns the default plugins of the slots that are never empty.
 pub fn defaults(builtins: &[BuiltinPlugin]) -> Vec<DefaultPlugin> {
@@ -85,12 +92,12 @@ fn outdated(
         let key = Key::new(plugin::RESOURCE, "", builtin.name);
         let plan = match state.get(&key) {
             // It would report Gateways as programmed, which the stored ingress plugin does not serve.
-            None if builtin.name == GATEWAY_SLOT && has_older_agents(state) => None,
+            None if builtin.name == GATEWAY_SLOT && older_agent(state).is_some() => None,
             None => {
                 let object = new_plugin(builtin, digest, mode_in(state, builtin))?;
                 Some(Plan::from(Write::new(key, Operation::Create(object))))
             }
-            Some(_) if builtin.world == World::Ingress && has_older_agents(state) => None,
+            Some(_) if builtin.world == World::Ingress && older_agent(state).is_some() => None,
             Some(stored) => newer(&key, &stored, builtin, digest),
         };
         outdated.extend(plan.map(|plan| (*builtin, plan)));
@@ -98,10 +105,11 @@ fn outdated(
     Ok(outdated)
 }
 
-/// Returns whether an agent could not load this build's ingress plugin. All nodes keep the stored one until then.
-fn has_older_agents(state: &Snapshot) -> bool {
-    let feature = Feature::IngressRoutes;
-    features::enabled(state, feature) && require_on_nodes(state, feature, "").is_err()
+/// Names an agent that could not load this build's ingress plugin. All nodes keep the stored one until there is none.
+fn older_agent(state: &Snapshot) -> Option<String> {
+    let what = "the version of this plugin with Gateways and ingress-nginx's annotations";
+    let refusal = require_on_nodes(state, Feature::IngressRoutes, what).err()?;
+    features::enabled(state, Feature::IngressRoutes).then_some(refusal.message)
 }
 
 /// Returns the stored configuration of a plugin; null if it has none.
@@ -120,6 +128,7 @@ pub async fn keep(
     closing: CancellationToken,
 ) {
     let mut leadership = replica.leadership();
+    let mut warned_at: Option<Instant> = None;
     let work = async {
         while let Some(term) = leads(&mut leadership).await {
             let state = replica.snapshot();
@@ -134,9 +143,15 @@ pub async fn keep(
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
-            let waits_for_agents = has_older_agents(&state);
+            let older = older_agent(&state);
+            if let Some(message) = &older
+                && warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+            {
+                events.warning(&Key::new(plugin::RESOURCE, "", "ingress"), "OlderAgent", message);
+                warned_at = Some(Instant::now());
+            }
             tokio::select! {
-                () = tokio::time::sleep(RETRY_DELAY), if waits_for_agents => {}
+                () = tokio::time::sleep(AGENT_INTERVAL), if older.is_some() => {}
                 () = replica.changed_since(state, &[peers::RESOURCE, features::RESOURCE]) => {}
                 gone = leadership.changed() => if gone.is_err() { return },
             }

@@ -52,6 +52,7 @@ impl NetworkHealth {
         let reason = match problems.clone().next()?.0 {
             // The plugin `load-balancer` reads this reason.
             Part::Ingress => "IngressUnavailable",
+            Part::Gateways => "GatewayUnavailable",
             Part::Endpoints => "TooManyEndpoints",
             Part::PolicyRules => "TooManyRules",
             Part::Waking => "WakingUnavailable",

@@ -8,7 +8,7 @@ mod routing;
 pub mod v1;
 
 pub use bounds::Bounds;
-pub use check::may_be_backend;
+pub use network_annotations::ingress::may_be_backend;
 pub use plugin::IngressPlugin;
 pub use routing::Routing;
 

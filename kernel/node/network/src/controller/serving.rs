@@ -1,13 +1,14 @@
 //! Turns the plans of a round into rows of the data plane.
 use super::NetworkController;
 use crate::{health::Part, listening::ListenerOwner, objects::endpoints, plugins::filters};
+use network_annotations::service::{PROXY, PROXY_GATEWAY};
 use sampan_api::ingress_references::INGRESSES;
 use sampan_data_plane::{
     Event,
     tables::{IngressSockets, ListenerSockets, Peers, Routes, StartingPods},
 };
 use sampan_node_plugins::{
-    ingress::{Entry, Op, Routing},
+    ingress::{Entry, Op, Routing, Table},
     tables::TableEntry,
 };
 use std::{cell::LazyCell, time::Duration};
@@ -59,7 +60,10 @@ impl NetworkController {
         self.health.set(Part::Ingress, failure);
         self.gateway_sockets
             .listen(&self.ingress_routes.listeners, &self.data_plane, &mut self.changes);
-        self.health.set(Part::Gateways, self.gateway_sockets.failure());
+        self.health.set(
+            Part::Gateways,
+            self.gateway_sockets.failure().or_else(|| self.unserved_gateway()),
+        );
         self.health
             .set(Part::IngressFamily, self.ingress_listeners.second_failure());
         if before.is_some() && before.as_ref() != self.ingress_ports.held() {
@@ -69,6 +73,20 @@ impl NetworkController {
         for event in self.ingress_ports.events(&self.objects, |host| hosts.contains(host)) {
             self.writer.event(event);
         }
+    }
+
+    /// Returns a message if there is a Gateway, and the running plugins know none.
+    fn unserved_gateway(&self) -> Option<String> {
+        if self.ingresses.is_filled(Table::Listeners) || !self.ingresses.is_current(Table::Listeners) {
+            return None;
+        }
+        let mut kinds = self
+            .objects
+            .of("services")
+            .filter_map(|(_, service)| service.metadata.annotations.get(PROXY));
+        let message = "no ingress plugin serves the Gateways: activate the built-in one, which does so once all nodes are \
+                       upgraded (`sampan describe plugin ingress`)";
+        kinds.any(|kind| kind == PROXY_GATEWAY).then(|| message.to_owned())
     }
 
     /// Commits the rows of this round. A request never finds a pool empty without its hold, since both arrive together.

@@ -27,6 +27,9 @@ use tokio::{
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(30);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
+/// With many sources the intervals grow to keep this rate.
+const REFRESHES_PER_SECOND: u64 = 5;
+
 /// Delay before a source that is still unknown is fetched again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -84,13 +87,14 @@ impl IngressCredentials {
             queue.retain(|(source, _)| due.get(*source).is_none_or(|at| *at <= soon));
             // Clients are refused while a source is unknown, so those come first.
             queue.sort_by_key(|(source, _)| self.known.contains_key(*source));
+            let least = Duration::from_secs(sources.len() as u64 / REFRESHES_PER_SECOND);
             for (source, key) in queue {
                 self.fetch(&plane, source, key).await;
                 self.publish([source]);
                 let interval = match self.known.get(source) {
                     None => RETRY_DELAY,
-                    Some(Some(Credential::Certificate(_))) => CERTIFICATE_INTERVAL,
-                    Some(_) => REFRESH_INTERVAL,
+                    Some(Some(Credential::Certificate(_))) => CERTIFICATE_INTERVAL.max(least),
+                    Some(_) => REFRESH_INTERVAL.max(least),
                 };
                 due.insert(source.clone(), Instant::now() + interval);
             }
@@ -108,6 +112,14 @@ impl IngressCredentials {
     async fn fetch(&mut self, plane: &ControlPlane, source: &CredentialSource, key: &Key) {
         let Key { namespace, name, .. } = key;
         let found = match plane.get(key).await {
+            Ok(Some(object)) if sources::has_revocations(source, &object) => {
+                if self.reported.insert(source.clone()) {
+                    tracing::warn!(
+                        "the authority in {key} admits nobody, since its ca.crl cannot be enforced: remove that key"
+                    );
+                }
+                return drop(self.known.insert(source.clone(), None));
+            }
             Ok(found) => found.and_then(|object| sources::read(source, &object)),
             Err(error) if error.reason == Reason::Forbidden => {
                 // An authority or a password that cannot be read again may have been withdrawn.

@@ -52,6 +52,11 @@ pub fn key_of(source: &CredentialSource) -> Option<Key> {
     Some(Key::new(resource, &reference.namespace, &reference.name))
 }
 
+/// Returns whether an authority comes with a list of revoked certificates, as ingress-nginx reads it.
+pub fn has_revocations(source: &CredentialSource, object: &Object) -> bool {
+    matches!(source, CredentialSource::Authority(_)) && !object.field_value("data")["ca.crl"].is_null()
+}
+
 /// None: the object lacks a key, or cannot be used.
 pub fn read(source: &CredentialSource, object: &Object) -> Option<Credential> {
     let mut data: BTreeMap<String, String> = match source {
@@ -70,11 +75,6 @@ pub fn read(source: &CredentialSource, object: &Object) -> Option<Credential> {
         CredentialSource::Certificate(_) => {
             let (cert_pem, key_pem) = (data.remove("tls.crt")?, data.remove("tls.key")?);
             Credential::Certificate(KeyPair { cert_pem, key_pem }.into())
-        }
-        CredentialSource::Authority(_) if data.contains_key("ca.crl") => {
-            let key = key_of(source)?;
-            tracing::warn!("the authority in {key} admits nobody, since the proxy cannot enforce its ca.crl");
-            return None;
         }
         CredentialSource::Authority(_) => Credential::Authority(data.remove("ca.crt")?),
         CredentialSource::Users {

@@ -4,7 +4,7 @@
 //! any other mistake.
 //!
 //! Keeps the invariant I2 of `docs/internals/networking.md`.
-use super::{Bounds, Entry, HostName, Listener, Op, Path, Pool, Route, Routing, Table};
+use super::{Bounds, Entry, HostName, Listener, Op, Path, Pool, Route, Routing, Table, may_be_backend};
 use crate::tables::{EntriesAfterPlan, short};
 use network_annotations::ingress::is_rootless_pod;
 use sampan_api::{is_name, ranges::NODE_PORTS};
@@ -15,15 +15,6 @@ pub const MAX_BACKENDS: usize = 10_000;
 /// Limits of a name and of a path, in bytes. Request heads are limited, so longer paths never match.
 pub const MAX_NAME_BYTES: usize = 1024;
 pub const MAX_PATH_BYTES: usize = 16 << 10;
-
-/// Returns whether the proxy may connect to an address. The others lead to services that trust the node itself.
-pub fn may_be_backend(address: IpAddr) -> bool {
-    let is_local = match address {
-        IpAddr::V4(address) => address.is_link_local(),
-        IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4_mapped().is_some(),
-    };
-    !(is_local || address.is_loopback() || address.is_multicast() || address.is_unspecified())
-}
 
 /// Checks a plan of a plugin that fills these tables.
 ///

@@ -54,10 +54,14 @@ impl<P: Planner> Slots<P> {
             .map(|(name, _)| name.as_str())
     }
 
+    /// Returns whether a running plugin fills a table.
+    pub fn is_filled(&self, table: TableOf<P>) -> bool {
+        self.by_name.values().any(|slot| slot.tables().contains(&table))
+    }
+
     /// Returns whether a table follows the objects: a running plugin fills it, or no slot has a plugin that could.
     pub fn is_current(&self, table: TableOf<P>) -> bool {
-        let is_filled = self.by_name.values().any(|slot| slot.tables().contains(&table));
-        is_filled || (self.is_assigned && self.idle().next().is_none())
+        self.is_filled(table) || (self.is_assigned && self.idle().next().is_none())
     }
 
     /// Returns the time of the next attempt after a failure.

@@ -62,16 +62,9 @@ const WHOLE_HOST: ClosedPrefix = ClosedPrefix {
 };
 
 fn prefix_of(path: &Value) -> Option<ClosedPrefix> {
-    let mut text = path["path"].text().to_owned();
+    let text = path["path"].text();
     let covers_routes = text.contains(|letter| ingress::OPERATORS.contains(letter));
-    if let Some(end) = text.find(|letter| covers_routes && (letter == '.' || ingress::OPERATORS.contains(letter))) {
-        let rest = text.split_off(end);
-        if rest.split('(').next().is_some_and(|outer| outer.contains('|')) {
-            text.clear();
-        } else if rest.starts_with(['*', '?', '{']) {
-            text.pop();
-        }
-    }
+    let text = ingress::literal_prefix(text).to_owned();
     (covers_routes || path["pathType"] == "ImplementationSpecific").then_some(ClosedPrefix {
         text,
         covers_routes,

@@ -8,7 +8,8 @@ use crate::ingress::{Action, Forward, HostName, Path, PathRewrite, Route, RouteK
 fn closed() -> Action {
     Action::respond(
         403,
-        "the Ingress of this path has a restriction that cannot be enforced: see its events",
+        "the Ingress of this path has a restriction that a plugin of the contract 0.1 cannot enforce: see `sampan \
+         describe plugin ingress`",
     )
 }
 
