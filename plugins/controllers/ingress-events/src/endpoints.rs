@@ -28,7 +28,7 @@ pub fn forbidden(service: &Object, snapshot: &dyn Snapshot) -> Option<Problem> {
         reason: "EndpointUnsupported",
         message: format!(
             "the endpoint {address} of Service \"{}\" gets no requests, because the proxy connects to no loopback, \
-             link-local or multicast address: use an address at which other machines reach it",
+             link-local, multicast or metadata address: use an address at which other machines reach it",
             service.name()
         ),
     })

@@ -2,7 +2,7 @@
 //! its own spelling and adds new ones.
 use crate::{Meaning, admits_all, has_any, is_off, is_within, list};
 use serde_json::Value;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The characters that make a path a pattern for other controllers.
 pub const OPERATORS: &str = "*?{+([|^$\\";
@@ -27,6 +27,17 @@ pub const NGINX_TIMEOUT: &str = "nginx.ingress.kubernetes.io/proxy-read-timeout"
 
 /// The cause for which most annotations have no effect.
 pub const FOR_ANOTHER: &str = "it is for another ingress controller";
+
+/// The proxy accepts no longer paths.
+pub const MAX_PATH_BYTES: usize = 16 << 10;
+
+/// The metadata servers that are not link-local: those of Alibaba, Azure, AWS and Google.
+const METADATA_SERVERS: [IpAddr; 4] = [
+    IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
+    IpAddr::V4(Ipv4Addr::new(168, 63, 129, 16)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
+    IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
+];
 
 /// The domains of ingress controllers. Those of ingress-nginx, Traefik, ALB and Azure's gateway are below the first.
 #[rustfmt::skip]
@@ -182,6 +193,12 @@ pub fn prefix_regex(text: &str) -> String {
     format!("(?i){}.*", regex_syntax::escape(&start))
 }
 
+/// Returns whether a text can replace a prefix in the path of a request.
+pub fn is_rewrite(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#".contains(&byte);
+    text.starts_with('/') && text.len() <= MAX_PATH_BYTES && text.bytes().all(is_plain)
+}
+
 /// Returns whether a text is a DNS name in lower case.
 pub fn is_host_name(text: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
@@ -196,7 +213,7 @@ pub fn may_be_backend(address: IpAddr) -> bool {
         IpAddr::V4(address) => address.is_link_local() || address.is_broadcast() || address.octets()[0] == 0,
         IpAddr::V6(address) => address.is_unicast_link_local() || address.to_ipv4().is_some(),
     };
-    !(is_special || address.is_loopback() || address.is_multicast())
+    !(is_special || address.is_loopback() || address.is_multicast() || METADATA_SERVERS.contains(&address))
 }
 
 /// Returns whether a pod of a node without root may have an address: one of the loopback beyond 127.0.0.0/16.

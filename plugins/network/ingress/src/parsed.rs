@@ -1,7 +1,9 @@
 //! An Ingress with its annotations read and its paths converted.
 use crate::pools::PoolKey;
 use network_annotations::{
-    ingress::{FILTER, MERGEABLE, has_operators, is_host_name, literal_prefix, needs_https},
+    ingress::{
+        FILTER, MAX_PATH_BYTES, MERGEABLE, has_operators, is_host_name, is_rewrite, literal_prefix, needs_https,
+    },
     nginx::{Access, Rules, Settings, Upstream, path_regex},
 };
 use sampan_sdk::{
@@ -14,9 +16,6 @@ use std::collections::BTreeSet;
 const REWRITE: &str = "ingress.sampan.dev/rewrite";
 const SSL_REDIRECT: &str = "ingress.sampan.dev/ssl-redirect";
 const TIMEOUT: &str = "ingress.sampan.dev/timeout-seconds";
-
-/// The kernel's limit: the proxy accepts no longer paths.
-const MAX_PATH_BYTES: usize = 16 << 10;
 
 /// The beginnings of the path and of the Service with which cert-manager answers an HTTP-01 challenge.
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
@@ -73,10 +72,6 @@ impl Parsed {
         let mut settings = Settings::read(all(), &rules);
         let timeout = annotations.get(TIMEOUT).and_then(|text| text.parse().ok());
         settings.timeout_seconds = timeout.or(settings.timeout_seconds);
-        let is_path = |text: &&String| {
-            let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#');
-            text.starts_with('/') && text.len() <= MAX_PATH_BYTES && text.bytes().all(plain)
-        };
         // An invalid name must not disable the filter. No filter has this name, so requests are answered with 503.
         let slot = |text: &String| {
             if is_host_name(text) {
@@ -95,7 +90,7 @@ impl Parsed {
                 Some(value) => value == "true",
                 None => all().any(|(key, value)| needs_https(key, value)),
             },
-            prefix_rewrite: annotations.get(REWRITE).filter(is_path).cloned(),
+            prefix_rewrite: annotations.get(REWRITE).filter(|text| is_rewrite(text)).cloned(),
             is_master: annotations.get(MERGEABLE).is_some_and(|role| role == "master"),
             hosts: rules.hosts.iter().copied().filter_map(host_name).collect(),
             certificates: ingress

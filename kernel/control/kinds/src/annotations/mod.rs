@@ -202,11 +202,10 @@ fn ingress_problems(object: &Document) -> Vec<nginx::Problem> {
 }
 
 fn of_ingress(problems: &[nginx::Problem], key: &str, value: &str) -> Option<String> {
-    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#".contains(&byte);
     match problems.iter().find(|problem| problem.key == key) {
         Some(problem) if problem.closes => Some(problem.message.clone()),
         Some(problem) => no_effect(&problem.message),
-        None if key == "ingress.sampan.dev/rewrite" && !(value.starts_with('/') && value.bytes().all(is_plain)) => {
+        None if key == "ingress.sampan.dev/rewrite" && !ingress::is_rewrite(value) => {
             no_effect("expected a path that begins with /, without spaces, ? and #")
         }
         None => None,

@@ -167,7 +167,7 @@ fn auth_url(text: &str, has_exact_hosts: bool) -> Parsed<Url> {
         // The client would choose the server that admits it.
         None if !has_exact_hosts => Err("with $host, each rule needs a host without a wildcard".to_owned()),
         Some(host) if is_local(host) => {
-            Err("the proxy connects to no loopback or link-local address: name a Service".to_owned())
+            Err("the proxy connects to no loopback, link-local or metadata address: name a Service".to_owned())
         }
         _ => Ok(url),
     }

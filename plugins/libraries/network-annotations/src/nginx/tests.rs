@@ -28,6 +28,8 @@ fn a_restriction_that_cannot_be_enforced_closes_and_names_its_cause() {
         ("auth-url=http://login/$cookie_a", "$cookie_a"),
         ("auth-url=http://$remote_addr/", "host name"),
         ("auth-url=http://[::1]:9/", "loopback"),
+        ("auth-url=http://[fd00:ec2::254]/", "metadata"),
+        ("canary=yes", "true or false"),
         ("auth-url=https://$host/auth", "wildcard"),
         ("auth-url=http://login auth-response-headers=a;b", "letters"),
         ("auth-url=http://login auth-snippet=x", "snippets"),

@@ -8,10 +8,11 @@ use super::{Bounds, Certificate, Entry, EntryKey, Op, Path, Pool, Route, Routing
 use crate::{
     ingress::{
         bounds::AddressRanges,
-        check::{MAX_BACKENDS, MAX_PATH_BYTES, check_host, check_names, check_path},
+        check::{MAX_BACKENDS, check_host, check_names, check_path},
     },
     tables::{EntriesAfterPlan, short},
 };
+use network_annotations::ingress::is_rewrite;
 use sampan_api::{Key, is_name};
 use sampan_sandbox::{InvalidAnswer, invalid};
 
@@ -72,12 +73,7 @@ fn check_virtual_host(host: &VirtualHost) -> Result<(), InvalidAnswer> {
 fn check_route(route: &Route) -> Result<(), InvalidAnswer> {
     let (Path::Exact(path) | Path::Prefix(path)) = &route.path;
     check_path(path)?;
-    // The rewritten path becomes part of a request.
-    let is_valid_rewrite = |text: &str| {
-        let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#');
-        text.starts_with('/') && text.len() <= MAX_PATH_BYTES && text.bytes().all(plain)
-    };
-    if let Some(rewrite) = route.rewrite.as_ref().filter(|text| !is_valid_rewrite(text)) {
+    if let Some(rewrite) = route.rewrite.as_ref().filter(|text| !is_rewrite(text)) {
         return Err(invalid!("\"{}\" cannot be the path of a request", short(rewrite)));
     }
     if let Some(filter) = route.filter.as_ref().filter(|name| !is_name(name)) {
