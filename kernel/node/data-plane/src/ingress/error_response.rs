@@ -63,6 +63,7 @@ pub fn failed_filter(failed: &Failed) -> Response<Body> {
 pub fn unanswered(error: ForwardError) -> Response<Body> {
     let status = match error {
         ForwardError::NoBackend | ForwardError::Unresolved => StatusCode::SERVICE_UNAVAILABLE,
+        ForwardError::Loop => StatusCode::LOOP_DETECTED,
         ForwardError::Late => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::BAD_GATEWAY,
     };

@@ -5,6 +5,7 @@ use super::{
     activity::ActivityTimer,
     backend_tls,
     body::Body,
+    headers,
     metrics::IngressCounter,
     pool::{BackendPool, Backends},
     routing::RoutingState,
@@ -12,7 +13,7 @@ use super::{
     upstream::{HandshakeError, Upstream, UpstreamError},
 };
 use crate::held::HeldServices;
-use http::{Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use hyper::body::Body as _;
 use sampan_wasm::BoxError;
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
@@ -23,6 +24,26 @@ const MAX_REPEATS: usize = 2;
 
 /// Interval at which a waiting request checks whether its backend's node has become silent.
 const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A request gets this header (RFC 8586) each time it leaves the cluster's ranges, and at most so often.
+const CDN_LOOP: (HeaderName, &str) = (HeaderName::from_static("cdn-loop"), "sampan");
+const MAX_HOPS: usize = 8;
+
+/// Minimum time between two warnings about handshakes with backends.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+fn count_hop(headers: &mut HeaderMap) -> Result<(), ForwardError> {
+    let (name, own) = CDN_LOOP;
+    if headers::items(headers, name.clone(), b',')
+        .filter(|hop| *hop == own.as_bytes())
+        .count()
+        >= MAX_HOPS
+    {
+        return Err(ForwardError::Loop);
+    }
+    headers.append(name, HeaderValue::from_static(own));
+    Ok(())
+}
 
 /// The options of [`Proxy::forward`].
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +74,8 @@ pub enum ForwardError {
     Broken,
     #[error("the backend did not answer in time")]
     Late,
+    #[error("the backend of this path leads back to the proxy")]
+    Loop,
 }
 
 impl Proxy {
@@ -67,6 +90,13 @@ impl Proxy {
     ) -> Result<(Response<Body>, SocketAddr), ForwardError> {
         let backends = self.backends(routing, pool).await?;
         let mut backends = backends.in_order(&routing.avoided, how.preferred);
+        if !backends.iter().all(|one| {
+            self.cluster_ranges
+                .iter()
+                .any(|range| range.contains(&one.address.ip()))
+        }) {
+            count_hop(request.headers_mut())?;
+        }
         let upload = (!request.body().is_end_stream()).then(|| request.body_mut().track());
         // RFC 9110, 9.2.2.
         let is_repeatable = how.repeats && request.method().is_idempotent() && upload.is_none();
@@ -111,6 +141,12 @@ impl Proxy {
 
     pub fn count_unreached(&self, pool: &str, backend: &Upstream, error: &BoxError) {
         self.metrics.count(IngressCounter::Unreached);
+        let mut warned = self.warned.lock();
+        if error.is::<HandshakeError>() && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *warned = Some(Instant::now());
+            drop(warned);
+            return tracing::warn!(pool, backend = %backend.address, %error, "cannot connect to a backend");
+        }
         tracing::debug!(pool, backend = %backend.address, %error, "cannot connect to a backend");
     }
 

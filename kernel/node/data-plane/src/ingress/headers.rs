@@ -29,13 +29,13 @@ fn is_forwarding_header(name: &str) -> bool {
 }
 
 /// Returns the items in all values of a header.
-fn items(headers: &HeaderMap, name: HeaderName, separator: u8) -> impl DoubleEndedIterator<Item = &[u8]> {
+pub fn items(headers: &HeaderMap, name: HeaderName, separator: u8) -> impl DoubleEndedIterator<Item = &[u8]> {
     let values = headers.get_all(name).into_iter();
     let items = values.flat_map(move |value| value.as_bytes().split(move |byte| *byte == separator));
     items.map(<[u8]>::trim_ascii)
 }
 
-fn has_token(headers: &HeaderMap, name: HeaderName, token: &[u8]) -> bool {
+pub fn has_token(headers: &HeaderMap, name: HeaderName, token: &[u8]) -> bool {
     items(headers, name, b',').any(|item| item.eq_ignore_ascii_case(token))
 }
 

@@ -144,6 +144,8 @@ pub struct IngressConfig {
     pub resolver: Resolver,
     /// Checks each resolved address. The agent checks those in the tables.
     pub may_be_backend: fn(IpAddr) -> bool,
+    /// The ranges of pods and Services. A backend elsewhere may lead back to the proxy.
+    pub cluster_ranges: Vec<IpNet>,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
 }
@@ -158,6 +160,7 @@ impl Default for IngressConfig {
             held: None,
             resolver: Arc::new(|_| Box::pin(async { None })),
             may_be_backend,
+            cluster_ranges: Vec::new(),
             trusted_proxies: Vec::new(),
         }
     }

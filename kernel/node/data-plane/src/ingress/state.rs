@@ -8,6 +8,7 @@ use crate::{dns::Resolver, held::HeldServices};
 use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
+use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub struct Proxy {
@@ -30,6 +31,9 @@ pub struct Proxy {
     pub held: Option<Arc<HeldServices>>,
     pub resolver: Resolver,
     pub may_be_backend: fn(IpAddr) -> bool,
+    pub cluster_ranges: Vec<IpNet>,
+    /// The time of the last warning about a backend.
+    pub warned: Mutex<Option<Instant>>,
     pub trusted_proxies: Vec<IpNet>,
     pub https_port: Option<u16>,
     /// Tasks of listeners, of HTTP's connections and of UDP's sessions.
@@ -65,6 +69,8 @@ impl Proxy {
             held: config.held,
             resolver: config.resolver,
             may_be_backend: config.may_be_backend,
+            cluster_ranges: config.cluster_ranges,
+            warned: Mutex::default(),
             trusted_proxies: config.trusted_proxies,
             https_port: config.https_port,
             tasks,

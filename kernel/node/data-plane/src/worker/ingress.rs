@@ -39,6 +39,7 @@ impl IngressService {
             filters: filters.clone(),
             held: Some(held.clone()),
             resolver,
+            cluster_ranges: [&settings.own_ranges[..], &settings.cluster_ranges].concat(),
             trusted_proxies: settings.trusted_proxies.clone(),
             https_port: settings.https_port,
             ..IngressConfig::default()

@@ -180,3 +180,15 @@ async fn a_name_is_resolved_again_and_each_answer_is_checked() {
     waits::until_async!(fails().await, within TEST_TIMEOUT, every 100 ms, "the first answer stays");
     assert!(last.1.contains("may not connect"), "{last:?}");
 }
+
+#[tokio::test]
+async fn a_backend_that_is_the_proxy_is_reported() {
+    let mut ingress = start(patient(), Table::default());
+    ingress.set_table(Table::of(site(
+        "",
+        "",
+        None,
+        pool_at("self", ingress.http_addresses()[0]),
+    )));
+    assert_eq!(get(&ingress, "a", "/").await.0, 508);
+}

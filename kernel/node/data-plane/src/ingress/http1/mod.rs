@@ -123,6 +123,9 @@ impl Connection {
         backend: SocketAddr,
         idle: &Arc<IdleConnections>,
     ) -> Result<Response<Body>, UpstreamError> {
+        if request::has_unusual_chunks(request) {
+            self.is_reusable = Box::pin(request::settle_chunks(request)).await;
+        }
         self.output.clear();
         let length = request::write_head(request, backend, &mut self.output);
         let Head {
@@ -179,7 +182,7 @@ impl Connection {
                 (head, None)
             }
         };
-        self.is_reusable = writer.is_some();
+        self.is_reusable &= writer.is_some();
         self.stream = match writer {
             Some(writer) => reader.unsplit(writer),
             None => Box::new(tokio::io::join(reader, tokio::io::sink())),

@@ -1,15 +1,21 @@
 //! Writes requests (RFC 9112). The headers that frame a body are always made here, and the body is held to them.
 use crate::ingress::body::Body;
-use futures::future::poll_immediate;
+use futures::{StreamExt, future::poll_immediate, stream};
 use http::{HeaderName, HeaderValue, Method, Request, header};
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, BodyStream, StreamBody};
 use hyper::body::Body as _;
 use sampan_wasm::BoxError;
-use std::{io, mem, net::SocketAddr};
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use std::{io, mem, net::SocketAddr, time::Duration};
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt},
+    time::timeout,
+};
 
 /// Pieces of a body that are ready are gathered up to so many bytes.
 const WRITE_SIZE: usize = 16 << 10;
+
+/// Time for which the head of a GET waits to see whether a body follows.
+const EMPTY_BODY_TIMEOUT: Duration = Duration::from_millis(200);
 
 pub enum UploadError {
     /// The backend takes no more.
@@ -34,9 +40,47 @@ fn append_field(output: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
     }
 }
 
+fn length_of(request: &Request<Body>) -> Option<u64> {
+    let declared = || {
+        request
+            .headers()
+            .get(header::CONTENT_LENGTH)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+    };
+    let body = request.body();
+    body.is_end_stream()
+        .then_some(0)
+        .or_else(|| body.size_hint().exact())
+        .or_else(declared)
+}
+
+/// Returns whether a request would have chunks that a server may not expect, and read as the next request.
+pub fn has_unusual_chunks(request: &Request<Body>) -> bool {
+    matches!(*request.method(), Method::GET | Method::HEAD) && length_of(request).is_none()
+}
+
+/// Removes such chunks if they turn out to be empty, as those of a filter mostly are. Otherwise the request must be the last of
+/// its connection, and the result is false.
+pub async fn settle_chunks(request: &mut Request<Body>) -> bool {
+    let mut body = mem::replace(request.body_mut(), Body::empty());
+    let first = match timeout(EMPTY_BODY_TIMEOUT, body.frame()).await {
+        Ok(None) => return true,
+        first => first.unwrap_or_default(),
+    };
+    let frames = stream::iter(first).chain(BodyStream::new(body));
+    *request.body_mut() = Body::filtered(StreamBody::new(frames).boxed_unsync());
+    request
+        .headers_mut()
+        .insert(header::CONNECTION, HeaderValue::from_static("close"));
+    false
+}
+
 /// Writes the head of a request, and returns the length of its body. None: it is sent in chunks.
 pub fn write_head(request: &Request<Body>, backend: SocketAddr, output: &mut Vec<u8>) -> Option<u64> {
-    let (method, headers, body) = (request.method(), request.headers(), request.body());
+    let (method, headers) = (request.method(), request.headers());
     append(
         output,
         [method.as_str().as_bytes(), b" ", request.uri().path().as_bytes()],
@@ -51,18 +95,11 @@ pub fn write_head(request: &Request<Body>, backend: SocketAddr, output: &mut Vec
     headers
         .iter()
         .for_each(|(name, value)| append_field(output, name, value));
-    let declared = headers
-        .get(header::CONTENT_LENGTH)
-        .and_then(|value| value.to_str().ok()?.parse().ok());
-    let length = body
-        .is_end_stream()
-        .then_some(0)
-        .or(body.size_hint().exact())
-        .or(declared);
-    // Many servers would read the chunks of a GET as the next request.
-    let length = length.or(matches!(*method, Method::GET | Method::HEAD).then_some(0));
+    let length = length_of(request);
     match length {
-        Some(0) if declared.is_none() && !matches!(*method, Method::POST | Method::PUT | Method::PATCH) => {}
+        Some(0)
+            if !headers.contains_key(header::CONTENT_LENGTH)
+                && !matches!(*method, Method::POST | Method::PUT | Method::PATCH) => {}
         Some(length) => output.extend(format!("content-length: {length}\r\n").bytes()),
         None => append(output, [b"transfer-encoding: chunked\r\n"]),
     }

@@ -1,5 +1,9 @@
 //! Takes responses from a buffer (RFC 9112), without I/O. None means that more bytes are needed.
-use crate::ingress::{body::Body, upstream::MAX_HEAD_SIZE};
+use crate::ingress::{
+    body::Body,
+    headers::{has_token, items},
+    upstream::MAX_HEAD_SIZE,
+};
 use bytes::{Buf, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use httparse::{ParserConfig, Status};
@@ -58,12 +62,6 @@ fn header_map(lines: &Bytes, fields: &[httparse::Header<'_>]) -> Result<HeaderMa
     Ok(headers)
 }
 
-/// Returns the elements of a header that is a list.
-fn elements(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
-    let lists = headers.get_all(name).into_iter();
-    lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii))
-}
-
 /// Takes the head of the final response to a request, and skips interim ones.
 pub fn take_head(input: &mut BytesMut, method: &Method) -> Result<Option<Head>> {
     while let Some(lines) = take_lines(input)? {
@@ -88,7 +86,7 @@ pub fn take_head(input: &mut BytesMut, method: &Method) -> Result<Option<Head>> 
             && decoder != Decoder::UntilClose
             && parsed.version == Some(1)
             && method != Method::CONNECT
-            && !elements(&headers, header::CONNECTION).any(|option| option.eq_ignore_ascii_case(b"close"));
+            && !has_token(&headers, header::CONNECTION, b"close");
         let mut response = Response::new(Body::empty());
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
         return Ok(Some(Head {
@@ -103,14 +101,14 @@ pub fn take_head(input: &mut BytesMut, method: &Method) -> Result<Option<Head>> 
 /// Returns how a body ends (RFC 9112, 6.3), and whether the headers agree about it. Leaves at most one `Content-Length`.
 fn framing(headers: &mut HeaderMap) -> Result<(Decoder, bool)> {
     if headers.contains_key(header::TRANSFER_ENCODING) {
-        let codings = elements(headers, header::TRANSFER_ENCODING);
+        let codings = items(headers, header::TRANSFER_ENCODING, b',');
         if !codings.map(|coding| coding.eq_ignore_ascii_case(b"chunked")).eq([true]) {
             return Err("its Transfer-Encoding is not `chunked`");
         }
         return Ok((Decoder::ChunkSize, headers.remove(header::CONTENT_LENGTH).is_none()));
     }
     let (mut length, mut is_repeated) = (None, false);
-    for text in elements(headers, header::CONTENT_LENGTH) {
+    for text in items(headers, header::CONTENT_LENGTH, b',') {
         let digits = str::from_utf8(text).ok().filter(|text| !text.starts_with('+'));
         let number = digits.and_then(|digits| digits.parse::<u64>().ok());
         is_repeated = length.is_some();

@@ -115,3 +115,52 @@ async fn an_upload_goes_on_after_an_early_response_and_its_connection_is_not_kep
     theirs.read_to_string(&mut sent).await.unwrap();
     assert!(sent.ends_with("late\r\n0\r\n\r\n"), "{sent}");
 }
+
+#[tokio::test]
+async fn a_get_has_chunks_only_if_it_has_a_body_and_is_then_the_last_request() {
+    let chunks = "connection: close|transfer-encoding: chunked||1|a|1|b|0||";
+    for (pieces, expected) in [(vec![], "|"), (vec!["a", "b"], chunks)] {
+        let ((ours, mut theirs), idle, mut sent) = (duplex(4096), Arc::default(), String::new());
+        theirs.write_all(b"HTTP/1.1 204 Empty\r\n\r\n").await.unwrap();
+        let request = Request::new(streamed(futures::stream::iter(pieces.clone())));
+        send(Box::new(ours), request, &idle).await.unwrap();
+        assert_eq!(idle.0.lock().pop().is_some(), pieces.is_empty());
+        theirs.read_to_string(&mut sent).await.unwrap();
+        assert_eq!(
+            sent.replace("\r\n", "|"),
+            format!("GET / HTTP/1.1|host: 192.0.2.1:80|{expected}")
+        );
+    }
+}
+
+#[tokio::test]
+async fn random_responses_are_read_the_same_however_they_are_split_or_damaged() {
+    const PIECES: [&str; 8] = ["\r", "\n", "\r\n", "0", "f", ";", ": ", "HTTP/1.1 200 OK"];
+    for seed in 0..2000 {
+        let mut random = seeded::Random::new(seed);
+        let mut below = |bound: usize| random.index(bound);
+        let chunks = Vec::from_iter((0..below(4)).map(|_| String::from_iter((0..=below(6)).map(|_| PIECES[below(8)]))));
+        let (body, framed) = (
+            chunks.concat(),
+            chunks.iter().map(|one| format!("{:x}\r\n{one}\r\n", one.len())),
+        );
+        let mut text = "HTTP/1.1 200 OK\r\n".to_owned()
+            + &match below(2) {
+                0 => format!("Content-Length: {}\r\n\r\n{body}", body.len()),
+                _ => format!(
+                    "Transfer-Encoding: chunked\r\n\r\n{}0\r\n\r\n",
+                    String::from_iter(framed)
+                ),
+            };
+        let (size, at) = (1 + below(text.len()), below(text.len()));
+        assert_eq!(
+            receive("GET", text.clone(), size).await,
+            Some((body, true)),
+            "seed {seed}"
+        );
+        assert_eq!(receive("GET", text[..at].to_owned(), size).await, None, "seed {seed}");
+        text.replace_range(at..at + below(2), PIECES[below(8)]);
+        let body = async |size| receive("GET", text.clone(), size).await.map(|(body, _)| body);
+        assert_eq!(body(size).await, body(text.len()).await, "seed {seed}");
+    }
+}
