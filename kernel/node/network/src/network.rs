@@ -66,9 +66,7 @@ pub enum NetworkError {
         "the node has not applied the namespace's NetworkPolicies to the pod: `sampan plugin list` and the node's log say why"
     )]
     PoliciesMissing,
-    #[error(
-        "cannot open the file of --ingress-access-log: {0}: name a file in a directory that exists and is writable"
-    )]
+    #[error("cannot open the file of --ingress-access-log: {0}: name a file, not a link, in a writable directory")]
     AccessLog(std::io::Error),
 }
 
@@ -171,7 +169,9 @@ impl PreparedNetwork {
         let comparer = PluginComparer::new(plugin_host.clone(), plane.clone(), ipam.clone(), inputs.clone());
         let data_plane = &self.data_plane;
         let access_log = config.access_log.as_deref();
-        data_plane.set_access_log(access_log).map_err(NetworkError::AccessLog)?;
+        data_plane
+            .start_access_log(access_log)
+            .map_err(NetworkError::AccessLog)?;
         let names = DnsNames::start(data_plane, config.data.join("dns.json"));
         forward_reports(data_plane, self.health.clone(), inputs.clone());
         data_plane.start()?;

@@ -1,5 +1,6 @@
 //! The agent's side of the data plane. It has a copy of all rows, so that it sends only what differs, and can start a
 //! data plane anew. `link` is the thread that reads the reports and reconnects.
+mod access_log;
 mod connect;
 mod link;
 
@@ -10,11 +11,10 @@ use crate::{
     frame::{self, Frame},
     report::Question,
     rows::{self, Row, Rows},
-    tables::{AccessLog, Process, ProcessSettings, Settings},
+    tables::{Process, ProcessSettings, Settings},
 };
 use connect::{Connection, Started};
 use parking_lot::{Condvar, Mutex};
-use rustix::fs::{Mode, OFlags};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::{
@@ -181,23 +181,6 @@ impl DataPlane {
             state.send(&Frame::Changes(changes));
         }
         differs
-    }
-
-    /// Opens the file that the ingress appends its requests to; None: it logs none.
-    ///
-    /// # Errors
-    /// If the file cannot be opened.
-    pub fn set_access_log(&self, path: Option<&Path>) -> io::Result<()> {
-        let mut changes = Changes::default();
-        changes.clear::<AccessLog>();
-        if let Some(path) = path {
-            // A FIFO without a reader must not block the node's start.
-            let flags = OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NONBLOCK;
-            let file = rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?;
-            changes.set_with::<AccessLog>(&(), &(), Arc::new(file));
-        }
-        self.commit(changes);
-        Ok(())
     }
 
     pub fn is_empty<T: Table>(&self) -> bool {

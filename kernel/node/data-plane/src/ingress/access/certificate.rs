@@ -4,11 +4,12 @@ use crate::ingress::{
     body::Body,
     client::ClientInfo,
     error_response::{bad_request, redirect, text_response},
+    route::matcher,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use percent_encoding::percent_encode;
-use regex::bytes::{Regex, RegexBuilder};
+use regex::bytes::Regex;
 use sampan_node_plugins::ingress::ClientCertificate;
 use x509_parser::{
     objects::{oid_registry, oid2abbrev},
@@ -24,8 +25,7 @@ pub struct CertificateCheck {
 
 impl CertificateCheck {
     pub fn new(rule: ClientCertificate) -> Self {
-        let compile = |text| RegexBuilder::new(&format!("^(?:{text})$")).unicode(false).build().ok();
-        let subject = rule.subject.as_ref().and_then(compile);
+        let subject = rule.subject.as_deref().and_then(matcher::compile);
         CertificateCheck { rule, subject }
     }
 

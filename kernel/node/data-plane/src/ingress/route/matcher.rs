@@ -127,7 +127,8 @@ fn parse(text: &str) -> Option<Hir> {
     ParserBuilder::new().unicode(false).utf8(false).build().parse(text).ok()
 }
 
-fn compile(text: &str) -> Option<Regex> {
+/// Compiles an expression that must match a whole text. None: it is invalid, or too large.
+pub fn compile(text: &str) -> Option<Regex> {
     // Within the anchors `a)|(b` would be valid.
     parse(text)?;
     let mut builder = RegexBuilder::new(&format!("^(?:{text})$"));

@@ -1,7 +1,7 @@
 //! A route in the form that requests use: its texts are parsed once, and each action is a list of weighted targets.
 pub mod affinity;
 mod cors;
-mod matcher;
+pub mod matcher;
 pub mod rewrite;
 mod target;
 
