@@ -51,8 +51,8 @@ impl Conflicts {
             Some(Problem {
                 reason: "PathConflict",
                 message: format!(
-                    "{} is served by the older Ingress {}/{}, without the backend, filter and redirect of this one: \
-                     remove the path from one of them",
+                    "{} is served by the older Ingress {}/{}, without the backend, login, ranges, filter and redirect \
+                     of this one: remove the path from one of them",
                     route.0, other.namespace, other.name
                 ),
             })

@@ -22,6 +22,8 @@ pub fn forbidden(service: &Object, snapshot: &dyn Snapshot) -> Option<Problem> {
     let labels = json!({"kubernetes.io/service-name": service.name()});
     let slices = snapshot.list(&Query::in_namespace(SLICES, &service.key.namespace).matching_labels(&labels));
     let endpoints = slices.iter().flat_map(|slice| items(&slice.json["endpoints"]));
+    // The node of such an endpoint reaches it at another address.
+    let endpoints = endpoints.filter(|one| !(one["addresses"][0] == "127.0.0.1" && one["nodeName"].is_string()));
     let mut addresses = endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str());
     let address = addresses.find(|text| text.parse().is_ok_and(|address| !may_be_backend(address)))?;
     Some(Problem {

@@ -58,18 +58,22 @@ pub fn of(
     problems.extend(settings::of_canary(ingress, settings, snapshot));
     problems.extend(of_resources(ingress));
     problems.extend(of_secrets(ingress, snapshot, certificates));
-    problems.extend(of_services(ingress, snapshot));
+    problems.extend(of_services(ingress, settings, snapshot));
     problems.extend(settings::ignored(settings));
     problems.truncate(MAX_PROBLEMS);
     problems
 }
 
-fn restrictions(service: &Object) -> impl Iterator<Item = Problem> {
+fn restrictions(service: &Object, is_of_canary: bool) -> impl Iterator<Item = Problem> {
     let all = network_annotations::of(&service.json);
     let restricting = all.filter(|(key, value)| annotations::meaning(key, value) == Meaning::Restriction);
-    restricting.map(|(key, _)| Problem {
+    let refusal = move |key| match annotations::refusal(key) {
+        message if is_of_canary => annotations::for_canary(&message),
+        message => message,
+    };
+    restricting.map(move |(key, _)| Problem {
         reason: "RestrictionUnsupported",
-        message: format!("Service \"{}\": {}", service.name(), annotations::refusal(key)),
+        message: format!("Service \"{}\": {}", service.name(), refusal(key)),
     })
 }
 
@@ -152,7 +156,7 @@ fn of_secrets(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Cert
     problems
 }
 
-fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
+fn of_services(ingress: &Object, settings: &Settings, snapshot: &dyn Snapshot) -> Vec<Problem> {
     let (mut seen, mut problems) = (BTreeSet::new(), Vec::new());
     for backend in backends(ingress) {
         let (name, port) = (&backend["service"]["name"], &backend["service"]["port"]);
@@ -166,7 +170,7 @@ fn of_services(ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
         let is_wanted = |port: &Value| port[field] == wanted && port["protocol"].as_str().unwrap_or("TCP") == "TCP";
         let service = snapshot.get(&Key::new("services", &ingress.key.namespace, name));
         if let Some(service) = &service {
-            problems.extend(restrictions(service));
+            problems.extend(restrictions(service, settings.canary.is_some()));
             problems.extend(crate::endpoints::forbidden(service, snapshot));
         }
         let (reason, what) = match service {

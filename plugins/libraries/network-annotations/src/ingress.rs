@@ -190,7 +190,12 @@ pub fn literal_prefix(pattern: &str) -> &str {
 pub fn prefix_regex(text: &str) -> String {
     // A shorter text matches more, and its expression is sure to compile.
     let start = String::from_iter(text.chars().take_while(char::is_ascii).take(256));
-    format!("(?i){}.*", regex_syntax::escape(&start))
+    any_case_regex(&start) + ".*"
+}
+
+/// Returns the regular expression for a text in any case.
+pub fn any_case_regex(text: &str) -> String {
+    format!("(?i){}", regex_syntax::escape(text))
 }
 
 /// Returns whether a text can replace a prefix in the path of a request.
@@ -242,6 +247,15 @@ pub fn refusal(key: &str) -> String {
 pub(crate) fn consequence(key: &str) -> String {
     let whose = if covers_hosts(key) { "hosts" } else { "paths" };
     format!("requests to the {whose} of the Ingress get status 403, because Sampan cannot enforce the annotation {key}")
+}
+
+/// Replaces the consequence in the message of a restriction: a canary closes no path.
+pub fn for_canary(message: &str) -> String {
+    let cause = message.split_once(", because ").map_or(message, |(_, cause)| cause);
+    format!(
+        "the canary gets no requests, because {}",
+        cause.trim_end_matches(" to admit everyone")
+    )
 }
 
 /// The fields of an IngressClass that decide about its Ingresses.

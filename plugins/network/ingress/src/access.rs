@@ -62,6 +62,11 @@ pub fn closure(ingress: &Parsed, view: &View) -> Option<Closure> {
     Some(if ingress.is_master { Closure::Hosts } else { widest })
 }
 
+/// Returns whether an Ingress has no restriction and no filter, and is not closed.
+pub fn is_open(ingress: &Parsed, view: &View) -> bool {
+    !ingress.is_restricted() && ingress.filter.is_none() && closure(ingress, view).is_none()
+}
+
 fn converted(ranges: &[nginx::Range]) -> Vec<Range> {
     let range = |(address, prefix): &nginx::Range| Address::from(*address).within(*prefix);
     ranges.iter().filter_map(range).collect()

@@ -1,10 +1,14 @@
 //! Divides the requests of a route between its Ingress and a canary. The canary's routes are copies of the main one with
 //! another pool, so they have its restrictions.
-use crate::parsed::{Kind, Parsed, Rule};
+use crate::{
+    access,
+    parsed::{Kind, Parsed, Rule},
+};
 use network_annotations::nginx::Canary;
 use sampan_sdk::ingress_02::{Action, Condition, Forward, NamedMatch, Path, Pool, Route, Target, TextMatch, View};
 
-/// Returns the oldest canary of a rule, and its pool. As in ingress-nginx, one without endpoints gets no requests.
+/// Returns the oldest canary of a rule, and its pool. As in ingress-nginx, one without endpoints gets no requests; nor does
+/// a closed one.
 pub fn find<'a>(main: &Parsed, rule: &Rule, affecting: &[&'a Parsed], view: &View) -> Option<(&'a Canary, Pool)> {
     let sort = |rule: &Rule| (rule.kind == Kind::Default, matches!(rule.path, Path::Exact(_)));
     let is_same = |other: &&Rule| {
@@ -17,7 +21,8 @@ pub fn find<'a>(main: &Parsed, rule: &Rule, affecting: &[&'a Parsed], view: &Vie
         .filter(|other| other.name.namespace == main.name.namespace);
     let (ingress, canary, own) =
         candidates.find_map(|one| Some((one, one.settings.canary.as_ref()?, one.rules.iter().find(is_same)?)))?;
-    let may_inherit = ingress.settings.access.may_inherit(&main.settings.access)
+    let may_inherit = access::closure(ingress, view).is_none()
+        && ingress.settings.access.may_inherit(&main.settings.access)
         && (ingress.filter.is_none() || ingress.filter == main.filter);
     let pool = own.pool.with(rule.pool.upstream.clone()).pool(view);
     (may_inherit && (pool.dns.is_some() || !pool.backends.is_empty())).then_some((canary, pool))

@@ -43,6 +43,8 @@ pub struct Rule {
     pub host: HostName,
     /// The path as it is written.
     pub text: String,
+    /// The length of its literal prefix, without trailing slashes.
+    pub literal_bytes: usize,
     pub path: Path,
     pub kind: Kind,
     pub pool: PoolKey,
@@ -116,6 +118,7 @@ impl Parsed {
             rules.extend(self.hosts.union(&[HostName::Any].into()).map(|host| Rule {
                 host: host.clone(),
                 text: String::new(),
+                literal_bytes: 0,
                 path: all_paths(),
                 kind: Kind::Default,
                 pool: self.pool(backend),
@@ -155,6 +158,7 @@ impl Parsed {
         Some(Rule {
             host,
             text: text.to_owned(),
+            literal_bytes: literal_prefix(text).trim_end_matches('/').len(),
             path,
             kind,
             pool,
@@ -168,7 +172,7 @@ impl Parsed {
 
     /// Returns the beginnings of paths that its filter and its redirect to HTTPS are meant for, although other rules match them.
     pub fn covered_prefixes<'a>(&'a self, host: &HostName) -> Vec<&'a str> {
-        if self.filter.is_none() && !self.https_only {
+        if self.settings.canary.is_some() || (self.filter.is_none() && !self.https_only) {
             return Vec::new();
         }
         let patterns = self

@@ -5,12 +5,15 @@ use network_annotations::{
 };
 use sampan_sdk::{
     ingress_02::{
-        Authority, Backend, BackendTls, DnsBackend, NamespacedName, Pool, Protocol, Reference, ServerValidation, View,
-        address,
+        Address, Authority, Backend, BackendTls, DnsBackend, NamespacedName, Pool, Protocol, Reference,
+        ServerValidation, View, address,
     },
     network::{Endpoints, Family, IngressBackend, ServicePort, TrafficPolicy, Transport},
 };
-use std::fmt;
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr},
+};
 
 /// The `appProtocol` of Service ports that use HTTP/2 without TLS.
 pub const H2C: &str = "kubernetes.io/h2c";
@@ -134,6 +137,18 @@ fn is_allowed(backend: &Backend) -> bool {
     backend.port != 0 && may_be_backend(backend.address.into())
 }
 
+/// A pod with `hostNetwork` on a node at 127.0.0.1 is reached at the gateway of the node's pods, as by its Service. So a program
+/// that listens only on the loopback stays out of reach.
+fn reachable(address: Address, is_local: bool, view: &View) -> Address {
+    let gateway = view.pod_ranges.iter().find_map(|range| match range.address {
+        Address::V4(base) => base.checked_add(1).map(Address::V4),
+        Address::V6(_) => None,
+    });
+    gateway
+        .filter(|_| is_local && IpAddr::from(address) == Ipv4Addr::LOCALHOST)
+        .unwrap_or(address)
+}
+
 /// Returns the endpoints of a port that receive connections: those of IPv4, or else those of IPv6.
 pub fn backends(service: &NamespacedName, port: &ServicePort, view: &View) -> Vec<Backend> {
     // A node without root has no range for pods.
@@ -141,7 +156,7 @@ pub fn backends(service: &NamespacedName, port: &ServicePort, view: &View) -> Ve
     let of_family = |family| {
         let endpoints = Endpoints::of(view, service, port, family);
         let backends = endpoints.chosen(TrafficPolicy::Cluster).map(|one| Backend {
-            address: one.address,
+            address: reachable(one.address, one.local, view),
             port: one.port,
             weight: 1,
         });

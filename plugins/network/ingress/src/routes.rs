@@ -7,7 +7,7 @@ use crate::{
     parsed::{Kind, Parsed, Rule, all_paths, host_name},
     served::Served,
 };
-use network_annotations::ingress::{literal_prefix, prefix_regex};
+use network_annotations::ingress::{any_case_regex, literal_prefix, prefix_regex};
 use sampan_sdk::ingress_02::{
     Access, Action, Entry, Forward, HostName, NamespacedName, Path, Redirect, Route, RouteKey, View,
 };
@@ -36,6 +36,8 @@ struct Builder<'a> {
     ingress: &'a Parsed,
     host: &'a HostName,
     view: &'a View,
+    served: &'a Served,
+    is_open: bool,
     closure: Option<Closure>,
     access: Access,
     affecting: Vec<&'a Parsed>,
@@ -50,12 +52,13 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
         return entries;
     };
     let closure = access::closure(ingress, view);
+    let is_open = access::is_open(ingress, view);
     let mut by_host = BTreeMap::from_iter(ingress.hosts.iter().map(|host| (host, Vec::new())));
     for rule in &ingress.rules {
         by_host.entry(&rule.host).or_default().push(rule);
     }
     // The main Ingress has the routes of a canary.
-    let has_routes = ingress.settings.canary.is_none() || closure.is_some();
+    let has_routes = ingress.settings.canary.is_none();
     for (host, rules) in by_host {
         // Without rules for the host, it is not computed again when these change.
         let affecting = Vec::from_iter(served.affecting.of(host).filter(|_| !rules.is_empty()));
@@ -72,6 +75,8 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
             ingress,
             host,
             view,
+            served,
+            is_open,
             closure,
             access,
             covered: covered.collect(),
@@ -85,6 +90,7 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
             } else if has_routes {
                 builder.rule(&id, rule);
                 builder.close_beyond(&format!("{id} beyond"), rule);
+                builder.close_other_cases(&format!("{id} cases"), rule);
             }
         }
         if has_routes && ingress.hosts.contains(host) {
@@ -126,13 +132,32 @@ fn starts_with(text: &str, start: &str) -> bool {
         .is_some_and(|own| own.eq_ignore_ascii_case(start))
 }
 
+/// Returns whether a rule is a regular expression that may match the path of another, which is at least as narrow. Of two
+/// equal paths the older is served.
+fn may_shadow(pattern: &Rule, other: &Rule) -> bool {
+    let is_equal = || pattern.text.trim_end_matches('/') == other.text.trim_end_matches('/');
+    matches!(pattern.path, Path::Regex(_))
+        && !matches!(other.kind, Kind::Default | Kind::Challenge)
+        && pattern.host == other.host
+        && starts_with(&other.text, &pattern.text[..pattern.literal_bytes])
+        && (matches!(other.path, Path::Exact(_)) || !is_equal())
+}
+
+fn length(rule: &Rule) -> usize {
+    rule.text.trim_end_matches('/').len()
+}
+
+fn longest_first(length: usize) -> u64 {
+    u64::from(u32::MAX) - length as u64
+}
+
 impl Builder<'_> {
     /// Returns a route that answers 403.
     fn route(&self, id: &str, stage: Stage, length: usize, path: Path) -> Route {
         Route {
             order: vec![
                 stage as u64,
-                u64::from(u32::MAX) - length as u64,
+                longest_first(length),
                 self.closure.is_none().into(),
                 self.ingress.created,
             ],
@@ -163,7 +188,11 @@ impl Builder<'_> {
             (_, Path::Exact(_)) => Stage::Exact,
             _ => Stage::Prefix,
         };
-        let mut route = self.route(id, stage, rule.text.trim_end_matches('/').len(), rule.path.clone());
+        let mut route = self.route(id, stage, length(rule), rule.path.clone());
+        if let Some(shadowed) = self.shortest_shadowed(rule) {
+            // It goes after all paths of that length. The patterns that are moved there keep their order.
+            route.order.splice(1..1, [longest_first(shadowed), u64::MAX]);
+        }
         // The rules of wider hosts must not bypass the restrictions of a default backend.
         let is_open = self.closure.is_none() && self.access == Access::default();
         route.fallback = rule.kind == Kind::Default && (is_open || is_for_all);
@@ -182,12 +211,19 @@ impl Builder<'_> {
             .extend(routes.into_iter().map(Entry::Route).chain([Entry::Pool(pool)]));
     }
 
+    /// Returns the length of the shortest restricted path that an open pattern would take requests from.
+    fn shortest_shadowed(&self, rule: &Rule) -> Option<usize> {
+        if !self.is_open || !self.ingress.settings.uses_regex {
+            return None;
+        }
+        let others = self.served.restricted.of(self.host).flat_map(|other| &other.rules);
+        let shadowed = others.filter(|other| !matches!(other.path, Path::Exact(_)) && may_shadow(rule, other));
+        shadowed.map(length).min().filter(|shortest| *shortest <= length(rule))
+    }
+
     /// Applies the filters and redirects of the covered prefixes that a rule overlaps. Returns false if it stays closed.
     fn obey_covered(&mut self, route: &mut Route, rule: &Rule) -> bool {
-        let (own, is_exact) = (
-            literal_prefix(&rule.text).trim_end_matches('/'),
-            matches!(rule.path, Path::Exact(_)),
-        );
+        let (own, is_exact) = (&rule.text[..rule.literal_bytes], matches!(rule.path, Path::Exact(_)));
         let mut unfiltered = Vec::new();
         for (prefix, other) in &self.covered {
             let is_within = starts_with(&rule.text, prefix);
@@ -217,15 +253,37 @@ impl Builder<'_> {
         if self.closure.is_none() && !self.ingress.is_restricted() {
             return;
         }
-        let (prefix, length) = (literal_prefix(&rule.text), rule.text.trim_end_matches('/').len());
+        let (prefix, length) = (literal_prefix(&rule.text), length(rule));
         if prefix != rule.text && (rule.kind == Kind::Pattern || self.closure.is_some()) {
             self.add(self.route(id, Stage::Closure, 0, beginning_with(prefix)));
         } else if rule.kind == Kind::ImplementationSpecific && length > 0 {
-            let mut route = self.route(id, Stage::Prefix, length, beginning_with(prefix));
-            // It goes right after the route of the rule.
-            route.order.push(0);
-            self.add(route);
+            self.close_similar(id, Stage::Prefix, rule, beginning_with(prefix));
         }
+    }
+
+    /// Closes `/API/admin` beside a restricted `/api/admin` if an open pattern, which ignores the case, might serve it.
+    fn close_other_cases(&mut self, id: &str, rule: &Rule) {
+        let mut patterns = self.served.open_patterns.of(self.host).flat_map(|other| &other.rules);
+        if self.is_open || length(rule) == 0 || !patterns.any(|pattern| may_shadow(pattern, rule)) {
+            return;
+        }
+        let (stage, regex) = match &rule.path {
+            Path::Exact(path) => (Stage::Exact, any_case_regex(path)),
+            Path::Prefix(path) => (Stage::Prefix, any_case_regex(path) + "(/.*)?"),
+            Path::Regex(_) => return,
+        };
+        self.close_similar(id, stage, rule, Path::Regex(regex));
+    }
+
+    fn close_similar(&mut self, id: &str, stage: Stage, rule: &Rule, path: Path) {
+        let mut route = self.route(id, stage, length(rule), path);
+        route.action = Action::respond(
+            403,
+            "this path resembles a restricted one: check its spelling and its case",
+        );
+        // It goes right after the route of the rule.
+        route.order.push(0);
+        self.add(route);
     }
 
     /// Closes the whole host, or what would reach wider hosts without its restrictions.

@@ -24,17 +24,19 @@ impl<K: Ord + Clone> Index<K> {
         self.0.get(key).into_iter().flat_map(BTreeMap::values).map(Rc::as_ref)
     }
 
-    fn set(&mut self, key: &K, ingress: &Rc<Parsed>, is_present: bool) {
+    /// Returns whether the index has changed.
+    fn set(&mut self, key: &K, ingress: &Rc<Parsed>, is_present: bool) -> bool {
         let rank = (ingress.created, ingress.name.clone());
         let ingresses = self.0.entry(key.clone()).or_default();
-        if is_present {
-            ingresses.insert(rank, ingress.clone());
+        let before = if is_present {
+            ingresses.insert(rank, ingress.clone())
         } else {
-            ingresses.remove(&rank);
-        }
+            ingresses.remove(&rank)
+        };
         if ingresses.is_empty() {
             self.0.remove(key);
         }
+        before.is_some() != is_present
     }
 }
 
@@ -44,6 +46,9 @@ pub struct Served {
     pub by_certificate: Index<HostName>,
     /// Those that [affect](Parsed::affects) each host.
     pub affecting: Index<HostName>,
+    /// Those that are not [open](access::is_open), and the open ones with regular expressions. Each sort depends on the other.
+    pub restricted: Index<HostName>,
+    pub open_patterns: Index<HostName>,
     by_host: Index<HostName>,
     by_pool: Index<PoolKey>,
     /// Canaries and Ingresses with passthrough: the keys of others return their pools.
@@ -66,8 +71,9 @@ impl Served {
                 self.touch_service(pair.name.clone(), keys);
                 let closure = |service: Option<&Service>| service.and_then(access::closure_by);
                 if closure(pair.before) != closure(pair.after) {
-                    for ingress in self.pools_of(pair.name).flat_map(|pool| self.by_pool.of(pool)) {
-                        self.touch(ingress, keys);
+                    let users = self.pools_of(pair.name).flat_map(|pool| self.by_pool.of(pool));
+                    for name in BTreeSet::from_iter(users.map(|ingress| ingress.name.clone())) {
+                        self.read(&name, view, keys);
                     }
                 }
             }
@@ -93,11 +99,14 @@ impl Served {
     fn read(&mut self, name: &NamespacedName, view: &View, keys: &mut BTreeSet<Key>) {
         if let Some(before) = self.ingresses.remove(name) {
             self.index(&before, false);
+            self.index_access(&before, None, keys);
             self.touch(&before, keys);
         }
         if let Some(ingress) = view.ingresses.get(name).filter(|ingress| is_ours(ingress, view)) {
             let after = Rc::new(Parsed::new(name, ingress));
             self.index(&after, true);
+            let is_open = after.settings.canary.is_none().then(|| access::is_open(&after, view));
+            self.index_access(&after, is_open, keys);
             self.touch(&after, keys);
             self.ingresses.insert(name.clone(), after);
         }
@@ -115,6 +124,20 @@ impl Served {
             self.by_pool.set(&rule.pool, ingress, is_present);
             if ingress.settings.canary.is_some() || ingress.settings.access.passthrough {
                 self.by_service.set(&rule.pool.service, ingress, is_present);
+            }
+        }
+    }
+
+    /// Updates `restricted` and `open_patterns`. None: the Ingress has no routes.
+    fn index_access(&mut self, ingress: &Rc<Parsed>, is_open: Option<bool>, keys: &mut BTreeSet<Key>) {
+        let key = |other: &Parsed| Key::Ingress(other.name.clone());
+        let has_patterns = is_open == Some(true) && ingress.settings.uses_regex;
+        for host in &ingress.hosts {
+            if self.restricted.set(host, ingress, is_open == Some(false)) {
+                keys.extend(self.open_patterns.of(host).map(key));
+            }
+            if self.open_patterns.set(host, ingress, has_patterns) {
+                keys.extend(self.restricted.of(host).map(key));
             }
         }
     }

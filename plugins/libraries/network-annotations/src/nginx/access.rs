@@ -5,6 +5,9 @@ use super::{
 };
 use crate::ingress::may_be_backend;
 
+const ALLOW_LISTS: [&str; 2] = ["allowlist-source-range", "whitelist-source-range"];
+const LOGINS: [&str; 3] = ["auth-type", "auth-url", "auth-tls-secret"];
+
 #[derive(Debug, Default, PartialEq)]
 pub struct Access {
     /// None: all clients.
@@ -73,8 +76,15 @@ impl Access {
     }
 
     pub(super) fn read(reader: &mut Reader<'_>) -> Self {
-        let [allowed, former] =
-            ["allowlist-source-range", "whitelist-source-range"].map(|name| reader.restriction(name, values::ranges));
+        for name in ALLOW_LISTS.into_iter().chain(LOGINS) {
+            if reader.is_empty(name) {
+                reader.ignore(
+                    name,
+                    "it is empty, and keeps no client out: give it a value, or remove it",
+                );
+            }
+        }
+        let [allowed, former] = ALLOW_LISTS.map(|name| reader.restriction(name, allowed_ranges));
         if allowed.is_some() && former.is_some() && allowed != former {
             reader.close(
                 "whitelist-source-range",
@@ -101,6 +111,11 @@ impl Access {
         }
         access
     }
+}
+
+fn allowed_ranges(text: &str) -> Parsed<Vec<Range>> {
+    let ranges = Some(values::ranges(text)?).filter(|ranges| !ranges.is_empty());
+    ranges.ok_or_else(|| "expected at least one address or range".to_owned())
 }
 
 impl BasicAuth {

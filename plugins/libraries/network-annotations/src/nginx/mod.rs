@@ -24,7 +24,7 @@ const MAX_BYTES: usize = 1 << 20;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Problem {
     pub key: String,
-    /// The requests of the Ingress get 403. Otherwise the annotation has no effect.
+    /// The requests of the Ingress get 403, or a canary gets none. Otherwise the annotation has no effect.
     pub closes: bool,
     /// The cause and the remedy; if it closes, also that consequence.
     pub message: String,
@@ -103,6 +103,11 @@ impl Settings {
             problems: Vec::new(),
         };
         settings.problems = reader.finish();
+        if settings.canary.is_some() {
+            for problem in settings.problems.iter_mut().filter(|problem| problem.closes) {
+                problem.message = crate::ingress::for_canary(&problem.message);
+            }
+        }
         settings
     }
 

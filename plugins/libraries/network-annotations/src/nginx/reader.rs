@@ -71,6 +71,20 @@ impl<'a> Reader<'a> {
         self.unread.contains_key(name)
     }
 
+    pub fn is_empty(&self, name: &str) -> bool {
+        self.unread.get(name) == Some(&"")
+    }
+
+    /// Takes a misspelling of an absent list, and returns whether there was one.
+    pub fn take_misspelt(&mut self, name: &str) -> bool {
+        let found = self.unread.keys().copied().find(|own| ingress::resembles(own, name));
+        if let Some(own) = found {
+            self.unread.remove(own);
+            self.ignore(own, &format!("did you mean {name}? Until then that list is empty"));
+        }
+        found.is_some()
+    }
+
     pub fn has_filter(&self) -> bool {
         self.others.contains_key(ingress::FILTER)
     }
@@ -112,7 +126,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn ignore(&mut self, name: &str, why: &str) {
+    pub fn ignore(&mut self, name: &str, why: &str) {
         self.add(format!("{PREFIX}{name}"), false, why.to_owned());
     }
 

@@ -30,6 +30,9 @@ fn a_restriction_that_cannot_be_enforced_closes_and_names_its_cause() {
         ("auth-url=http://[::1]:9/", "loopback"),
         ("auth-url=http://[fd00:ec2::254]/", "metadata"),
         ("canary=yes", "true or false"),
+        ("canary=yes", "the canary gets no requests, because Sampan"),
+        ("canary=true server-snippet=x", "the canary gets no requests"),
+        ("whitelist-source-range=,", "at least one"),
         ("auth-url=https://$host/auth", "wildcard"),
         ("auth-url=http://login auth-response-headers=a;b", "letters"),
         ("auth-url=http://login auth-snippet=x", "snippets"),
@@ -59,12 +62,19 @@ fn other_invalid_annotations_have_no_effect() {
         "rewrite-target=/$uri",
         "canary-weight=5",
         "mirror-host=a",
+        "auth-url=",
+        "auth-type=",
+        "auth-tls-secret=",
+        "whitelist-source-range=",
+        "enable-cors=true cors-allow-origins=https://a.test",
     ] {
         let settings = read("a.test", text);
         assert!(matches!(&settings.problems[..], [one] if !one.closes), "{text}");
     }
-    let cors = read("a.test", "enable-cors=true cors-allow-origin=a.test").cors;
-    assert!(cors.unwrap().origins.is_empty());
+    for text in ["cors-allow-origin=a.test", "cors-allow-origins=https://a.test"] {
+        let cors = read("a.test", &format!("enable-cors=true {text}")).cors;
+        assert!(cors.unwrap().origins.is_empty(), "{text}");
+    }
 }
 
 #[test]

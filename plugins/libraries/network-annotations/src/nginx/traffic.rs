@@ -160,6 +160,8 @@ impl Cors {
         let mut items = |name, parse: fn(&str) -> Parsed<Vec<String>>, usual| {
             if reader.has(name) {
                 reader.option(name, parse).unwrap_or_default()
+            } else if reader.take_misspelt(name) {
+                Vec::new()
             } else {
                 list(usual).map(str::to_owned).collect()
             }
@@ -212,8 +214,9 @@ impl Affinity {
 
 impl Canary {
     pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
-        // As an ordinary Ingress it would lack the restrictions of the main one.
-        if !reader.strict("canary", values::boolean)? {
+        // An invalid value makes a canary without requests: an ordinary Ingress would lack the restrictions of the main one.
+        let has_value = reader.has("canary") && !reader.is_empty("canary");
+        if !reader.strict("canary", values::boolean).unwrap_or(has_value) {
             return None;
         }
         let total = reader

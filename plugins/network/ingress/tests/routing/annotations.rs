@@ -62,6 +62,42 @@ fn a_restricted_path_is_served_by_no_other_rule() {
 }
 
 #[test]
+fn an_open_pattern_serves_no_restricted_path_that_is_as_narrow() {
+    let regex = format!("{LOGIN} use-regex=true");
+    let mut routing = routing(&[
+        shop("all", SPECIFIC, "/(.*)", "rewrite-target=/$1"),
+        shop("api", SPECIFIC, "/api(/|$)(.*)", "rewrite-target=/$2"),
+    ]);
+    for (annotations, kind, path, expected) in [
+        (
+            LOGIN,
+            "Prefix",
+            "/api/admin",
+            "/api/admin/x=z /API/admin=403 /api/admins=api /x=all",
+        ),
+        (
+            LOGIN,
+            "Exact",
+            "/api/admin",
+            "/api/admin=z /API/admin=403 /api/admin/x=api",
+        ),
+        (SNIPPET, "Prefix", "/api/a", "/api/a=403 /api/b=api"),
+        ("ingress.sampan.dev/filter=gate", "Prefix", "/api", "/api/a=z /x=all"),
+        (LOGIN, "Prefix", "/", "/x=z /api/x=api"),
+        (&regex, SPECIFIC, "/a.*", "/ab=z /api/x=api /x=all"),
+        ("", "Prefix", "/api/admin", "/api/admin=api"),
+    ] {
+        routing.apply(&[shop("z", kind, path, annotations)]);
+        routing.assert_matches_fresh_instance();
+        for (asked, answer) in expected.split(' ').map(|pair| pair.split_once('=').unwrap()) {
+            assert_eq!(service_for(&routing, "shop.test", asked), answer, "{path}: {asked}");
+        }
+    }
+    routing.apply(&[annotated(service("z", &json!([])), "konghq.com/plugins=login")]);
+    assert_eq!(service_for(&routing, "shop.test", "/api/admin"), "403");
+}
+
+#[test]
 fn a_wider_host_does_not_bypass_a_default_backend_or_a_service() {
     let mut own = shop("web", "Prefix", "/x", LOGIN);
     own["spec"]["defaultBackend"] = backend("web");
@@ -137,8 +173,15 @@ fn a_canary_has_the_restrictions_and_the_protocol_of_its_main_route() {
         shares(&routing),
         ["new:80+h2=100;", "web:80+h2=100;", "web:80+h2=70;new:80+h2=30;"]
     );
-    routing.apply(&[canary("whitelist-source-range=192.0.2.1")]);
-    assert_eq!(shares(&routing), ["web:80+h2=1;"]);
+    for fault in [
+        "whitelist-source-range=192.0.2.1",
+        SNIPPET,
+        "server-snippet=x",
+        "canary=yes",
+    ] {
+        routing.apply(&[canary(fault)]);
+        assert_eq!(shares(&routing), ["web:80+h2=1;"], "{fault}");
+    }
 }
 
 #[test]

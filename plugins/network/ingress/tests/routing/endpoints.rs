@@ -46,6 +46,14 @@ fn local_addresses_are_left_out() {
 }
 
 #[test]
+fn a_pod_at_the_nodes_loopback_address_is_reached_at_the_gateway() {
+    let mut own = slice("s", "web", &["127.0.0.1"]);
+    own["endpoints"][0]["nodeName"] = json!("here");
+    let routing = routing(&[web(), service("web", &http()), own]);
+    assert_eq!(backends(&routing), ["10.244.1.1:8080"]);
+}
+
+#[test]
 fn an_external_name_needs_no_ports() {
     for (name, dns, addresses) in [
         ("nas.test.", Some("nas.test"), 0),

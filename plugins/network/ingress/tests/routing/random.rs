@@ -12,6 +12,7 @@ const ANNOTATIONS: &[&str] = &[
     "backend-protocol=HTTPS",
     "canary=true canary-weight=5",
     "auth-tls-secret=ca",
+    "use-regex=true",
     "ssl-passthrough=true",
     "nginx.org/mergeable-ingress-type=master ssl-redirect=true",
 ];
