@@ -1,7 +1,8 @@
 //! Configuration of a node's network.
+use crate::NetworkError;
 use ipnet::IpNet;
 use sampan_api::dual_stack::ClusterRanges;
-use sampan_data_plane::Program;
+use sampan_data_plane::{DataPlane, Program};
 use sampan_sandbox::Compiler;
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -33,6 +34,20 @@ pub struct NetworkConfig {
     /// If true, the node stores the certificates and keys of Ingresses on disk. It reads them when it starts and reaches
     /// no server.
     pub stores_secrets: bool,
+}
+
+impl NetworkConfig {
+    /// Tries the access log early: without root the network starts only with the first Ingress.
+    ///
+    /// # Errors
+    /// If the file cannot be opened.
+    pub fn check_access_log(&self) -> Result<(), NetworkError> {
+        let path = self.access_log.as_deref().filter(|_| self.is_rootless);
+        path.map(DataPlane::access_log_file)
+            .transpose()
+            .map(drop)
+            .map_err(NetworkError::AccessLog)
+    }
 }
 
 /// Addresses that the ingress listens on. If there are none, it does not open.

@@ -165,6 +165,7 @@ impl Agent {
     pub async fn start(config: AgentConfig) -> Result<Agent, StartError> {
         let cidr = pod_range(&config)?;
         let (lock, store) = directory::open(&config).await?;
+        config.network().check_access_log().map_err(StartError::config)?;
         let (listener, serves) = listen(config.listen).await?;
         let metrics = OptionFuture::from(config.metrics.map(listen)).await.transpose()?;
         let credentials = initial_credentials(&config)?;

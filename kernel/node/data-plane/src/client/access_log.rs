@@ -2,7 +2,7 @@
 use super::DataPlane;
 use crate::{Changes, tables::AccessLog};
 use rustix::fs::{Mode, OFlags};
-use std::{io, path::Path, sync::Arc, thread, time::Duration};
+use std::{io, os::fd::OwnedFd, path::Path, sync::Arc, thread, time::Duration};
 
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,12 +35,20 @@ impl DataPlane {
         Ok(())
     }
 
-    /// The row changes only if the file has another inode.
-    fn open_access_log(&self, path: &Path) -> io::Result<()> {
+    /// Opens or creates the file of an access log.
+    ///
+    /// # Errors
+    /// If it is a link, or cannot be written.
+    pub fn access_log_file(path: &Path) -> io::Result<OwnedFd> {
         // The owner of the directory must not lead root to another file, or block it with a FIFO.
         let careful = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let flags = OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE | careful;
-        let file = rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?;
+        Ok(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?)
+    }
+
+    /// The row changes only if the file has another inode.
+    fn open_access_log(&self, path: &Path) -> io::Result<()> {
+        let file = Self::access_log_file(path)?;
         let mut changes = Changes::default();
         changes.set_with::<AccessLog>(&(), &(), Arc::new(file));
         self.commit(changes);

@@ -3,7 +3,7 @@ use std::{
     io,
     pin::Pin,
     sync::Arc,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     task::{Context, Poll},
     time::Duration,
 };
@@ -21,6 +21,8 @@ pub struct ActivityTimer {
     last: AtomicU64,
     /// The lowest limit, in seconds.
     min_idle_seconds: AtomicU64,
+    /// The source of the transfer has ended with an error.
+    has_failed: AtomicBool,
 }
 
 impl ActivityTimer {
@@ -29,12 +31,21 @@ impl ActivityTimer {
             start: Instant::now(),
             last: AtomicU64::new(0),
             min_idle_seconds: AtomicU64::new(0),
+            has_failed: AtomicBool::new(false),
         })
     }
 
     pub fn moved(&self) {
         let since = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.last.store(since, Ordering::Relaxed);
+    }
+
+    pub fn fail(&self) {
+        self.has_failed.store(true, Ordering::Relaxed);
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
     }
 
     pub fn last(&self) -> Instant {

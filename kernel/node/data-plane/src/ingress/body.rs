@@ -96,8 +96,10 @@ impl HttpBody for Body {
             Content::Received(body) => body.poll_frame(cx).map_err(BoxError::from).map(Result::transpose),
             Content::Filtered(body) => Pin::new(body).poll_frame(cx),
         };
-        if let (Poll::Ready(_), Some(activity)) = (&frame, &self.activity) {
-            activity.moved();
+        match (&frame, &self.activity) {
+            (Poll::Ready(Some(Err(_))), Some(activity)) => activity.fail(),
+            (Poll::Ready(_), Some(activity)) => activity.moved(),
+            _ => {}
         }
         frame
     }

@@ -8,6 +8,10 @@ use sampan_wasm::Failed;
 #[derive(Clone)]
 pub struct OwnResponse(pub String);
 
+/// Marks the 503 for a client that exceeds a limit, which is no error of the route.
+#[derive(Clone)]
+pub struct Throttled;
+
 /// Returns a response in plain text. `words` never contains parts of the request.
 pub fn text_response(status: StatusCode, words: &str) -> Response<Body> {
     let end = if words.is_empty() { "" } else { "\n" };
@@ -63,6 +67,7 @@ pub fn failed_filter(failed: &Failed) -> Response<Body> {
 pub fn unanswered(error: ForwardError) -> Response<Body> {
     let status = match error {
         ForwardError::NoBackend | ForwardError::Unresolved => StatusCode::SERVICE_UNAVAILABLE,
+        ForwardError::Incomplete => StatusCode::BAD_REQUEST,
         ForwardError::Loop => StatusCode::LOOP_DETECTED,
         ForwardError::Late => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::BAD_GATEWAY,

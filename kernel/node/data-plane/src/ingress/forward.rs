@@ -76,6 +76,8 @@ pub enum ForwardError {
     Late,
     #[error("the backend of this path leads back to the proxy")]
     Loop,
+    #[error("the body of the request is incomplete")]
+    Incomplete,
 }
 
 impl Proxy {
@@ -111,6 +113,9 @@ impl Proxy {
             };
             match result {
                 Ok(response) => return Ok((response, backend.address)),
+                Err(_) if upload.as_deref().is_some_and(ActivityTimer::has_failed) => {
+                    return Err(ForwardError::Incomplete);
+                }
                 Err(UpstreamError::Late) => {
                     self.metrics.count(IngressCounter::Late);
                     tracing::debug!(pool, backend = %backend.address, "a backend did not answer in time");

@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// Returns whether a header is only for the next hop (RFC 9110, 7.6.1). `te` and `trailer` are handled separately.
 pub fn is_hop_by_hop(name: &str) -> bool {
@@ -21,9 +22,10 @@ pub fn is_hop_by_hop(name: &str) -> bool {
 fn is_forwarding_header(name: &str) -> bool {
     match name.as_bytes() {
         [b'x', b'-' | b'_', rest @ ..] => {
-            matches!(rest, b"real-ip" | b"real_ip")
+            matches!(rest, b"real-ip" | b"real_ip" | b"scheme")
                 || matches!(rest.strip_prefix(b"forwarded"), Some([b'-' | b'_', ..]))
         }
+        [b's', b's', b'l', b'-' | b'_', rest @ ..] => matches!(rest.strip_prefix(b"client"), Some([b'-' | b'_', ..])),
         name => name == b"forwarded",
     }
 }
@@ -70,6 +72,8 @@ fn end_hop_of_request(headers: &mut HeaderMap, is_trusted: bool) {
     end_hop(headers, |name| match name {
         // Our listener has handled these, or a backend would misunderstand them.
         "proxy-authorization" | "expect" | "te" | "http2-settings" => true,
+        // CGI makes it the variable `HTTP_PROXY`.
+        "proxy" => true,
         // A proxy does not set the spellings with `_`, and may pass on those of its client.
         _ => is_forwarding_header(name) && (!is_trusted || name.contains('_')),
     });
@@ -102,6 +106,15 @@ pub fn request(head: &mut Parts, sender: &HeaderValue, https: bool, is_trusted: 
         None => _ = headers.remove(header::HOST),
     }
     set_upgrade(headers, upgrade);
+}
+
+/// Sets `X-Real-IP`, which backends of Ingresses expect. `behind`: the client that a trusted sender names in `X-Forwarded-For`.
+/// Many of these pass on the client's own `X-Real-IP`.
+pub fn set_real_ip(headers: &mut HeaderMap, sender: &HeaderValue, behind: Option<IpAddr>) {
+    match behind.and_then(|address| HeaderValue::try_from(address.to_string()).ok()) {
+        Some(client) => _ = headers.insert(REAL_IP, client),
+        None => _ = headers.entry(REAL_IP).or_insert_with(|| sender.clone()),
+    }
 }
 
 /// Returns the client behind trusted proxies: the last address in `X-Forwarded-For` that is none of theirs. The client may

@@ -4,7 +4,7 @@
 use super::{
     body::Body,
     client::ClientInfo,
-    error_response::{self, OwnResponse},
+    error_response::{self, OwnResponse, Throttled},
     forward::{ForwardError, Forwarding},
     headers,
     metrics::IngressCounter,
@@ -75,9 +75,10 @@ impl Proxy {
                     routed.serve(&mut request, &mut context).await
                 };
                 let is_own = response.extensions().get::<OwnResponse>().is_some();
+                let may_be_error = is_own && response.extensions().get::<Throttled>().is_none();
                 route
                     .metrics
-                    .observe(response.status(), is_own, context.started.elapsed());
+                    .observe(response.status(), may_be_error, context.started.elapsed());
                 if let Some(line) = &mut line {
                     line.backend = context.backend.filter(|_| !is_own);
                 }
@@ -112,6 +113,10 @@ impl Proxy {
         request_target::to_origin_form(head);
         // Routes match the headers that the backend gets.
         headers::request(head, &client.address_text, client.https, named.is_some());
+        if client.socket.listener.is_empty() {
+            let behind = named.filter(|named| *named != client.address);
+            headers::set_real_ip(&mut head.headers, &client.address_text, behind);
+        }
         let (table, host) = (&routing.table, request_target.host());
         let group = table.group(&client.socket.listener, host);
         if group.is_some() && self.is_misdirected(routing, client, host) {

@@ -75,7 +75,7 @@ impl Proxy {
         let body = until(deadline, KeptBody::read(request.body_mut()))
             .await
             .ok_or_else(late)?;
-        let body = body.map_err(|_| error_response::bad_request("the body of the request is incomplete"))?;
+        let body = body.map_err(|_| error_response::unanswered(ForwardError::Incomplete))?;
         for _ in 0..retry.attempts {
             let copy = with_body(&request, body.replay());
             match attempt(copy).await {

@@ -28,7 +28,7 @@ pub struct RouteMetrics {
 }
 
 impl RouteMetrics {
-    /// Counts a response. `is_own`: the proxy has made it.
+    /// Counts a response. `is_own`: the proxy has made it, and not because of a limit.
     pub fn observe(&self, status: StatusCode, is_own: bool, took: Duration) {
         let (class, seconds) = (usize::from(status.as_u16() / 100), took.as_secs_f64());
         self.by_class[class.clamp(1, CLASSES.len()) - 1].fetch_add(1, Relaxed);
@@ -54,7 +54,7 @@ impl RouteMetrics {
         }
         exposition.add(
             "sampan_ingress_route_errors_total",
-            "Requests of a route that the proxy itself answered with 5xx.",
+            "Requests of a route that the proxy itself answered with 5xx, except those over a limit.",
             labels(&[("route", route)]),
             Value::Counter(self.errors.load(Relaxed)),
         );

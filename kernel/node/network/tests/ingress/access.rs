@@ -1,7 +1,7 @@
 //! Ranges of clients, logins, client certificates and limits.
 use crate::ingress::{
     entries::{TestAuthority, handshake, pool_at},
-    fixtures::{Backend, Table, TestClient, TestIngress, config, full, raw, secret, start},
+    fixtures::{Backend, Table, TestClient, TestIngress, config, figure, full, raw, secret, start},
 };
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -94,6 +94,23 @@ async fn a_listed_address_replaces_the_login_only_if_any_check_is_enough() {
 }
 
 #[tokio::test]
+async fn a_trusted_proxy_describes_its_client() {
+    let backend = Backend::named("web").await;
+    let kept = [
+        "x-forwarded-for: 192.0.2.1",
+        "x-scheme: https",
+        "ssl-client-verify: SUCCESS",
+    ];
+    let lines = [&kept[..], &["x-real-ip: forged", "proxy: forged"]].concat();
+    let answer = expect(&guarded(&backend, |_| ()), &lines, 200).await;
+    assert!(kept.iter().all(|line| answer.contains(line)), "{answer}");
+    assert!(
+        answer.contains("x-real-ip: 192.0.2.1") && !answer.contains("forged"),
+        "{answer}"
+    );
+}
+
+#[tokio::test]
 async fn a_password_is_valid_while_its_secret_has_it() {
     let backend = Backend::named("web").await;
     let ingress = guarded(&backend, |route| {
@@ -139,6 +156,7 @@ async fn only_the_authentication_server_names_the_user() {
     .await;
     let backend = Backend::named("web").await;
     let mut ingress = guarded(&backend, |route| route.access.external = Some(external()));
+    assert!(expect(&ingress, &[], 500).await.contains("has no usable address"));
     set_login(&mut ingress, login.address);
     let forged = [
         "remote_user: forged",
@@ -193,6 +211,16 @@ async fn bodies_and_rates_are_limited() {
     )
     .await;
     assert!(expect(&ingress, &[], 503).await.contains("retry-after"));
+    let broken = [
+        "x-forwarded-for: 192.0.2.1",
+        "transfer-encoding: chunked",
+        "",
+        "1",
+        "1",
+        "no size",
+    ];
+    assert!(expect(&ingress, &broken, 400).await.contains("incomplete"));
+    assert_eq!(figure(&ingress, r#"sampan_ingress_route_errors_total{route="all"}"#), 0);
     for _ in 0..4 {
         expect(&ingress, &["x-forwarded-for: 192.0.2.1"], 200).await;
     }

@@ -70,6 +70,10 @@ async fn backends_see_the_client_and_its_request() {
         .header("host", "Shop.example:8080")
         .header("x-forwarded-for", "10.0.0.1")
         .header("x-forwarded-proto", "https")
+        .header("x-scheme", "https")
+        .header("ssl-client-verify", "SUCCESS")
+        .header("ssl_client_cert", "forged")
+        .header("proxy", "forged")
         .header("forwarded", "for=10.0.0.1")
         .header("connection", "keep-alive, x-hop")
         .header("x-hop", "1")
@@ -91,6 +95,7 @@ async fn backends_see_the_client_and_its_request() {
             "x-forwarded-for: 127.0.0.1",
             "x-forwarded-host: Shop.example:8080",
             "x-forwarded-proto: http",
+            "x-real-ip: 127.0.0.1",
         ]
     );
     ingress.shutdown().await;

@@ -3,7 +3,7 @@ use super::{RESERVED, remove_spellings};
 use crate::ingress::{
     body::Body,
     error_response::{redirect, text_response},
-    forward::Forwarding,
+    forward::{ForwardError, Forwarding},
     proxy::RequestContext,
     state::Proxy,
 };
@@ -58,10 +58,7 @@ pub async fn ask(
     };
     let routing = proxy.routing.read().clone();
     let answer = proxy.forward(&routing, &auth.pool, question, &how).await;
-    let (head, body) = answer
-        .map_err(|_| failed("was not found, or did not answer"))?
-        .0
-        .into_parts();
+    let (head, body) = answer.map_err(|error| failed(cause(error)))?.0.into_parts();
     let _ = tokio::time::timeout(BODY_TIMEOUT, limited(body).collect()).await;
     let mut refusal = match (head.status, &auth.sign_in) {
         (status, _) if status.is_success() => return Ok(head.headers),
@@ -78,6 +75,20 @@ pub async fn ask(
         copy(&name, &head.headers, refusal.headers_mut());
     }
     Err(refusal)
+}
+
+/// The error's own text is about the backend of the path.
+fn cause(error: ForwardError) -> &'static str {
+    match error {
+        ForwardError::NoBackend => "has no usable address",
+        ForwardError::Unresolved => "has a name that does not resolve",
+        ForwardError::Forbidden => "has an address that the proxy may not connect to, such as a loopback one",
+        ForwardError::Unreached => "accepts no connections",
+        ForwardError::Handshake => "failed the TLS handshake",
+        ForwardError::Broken | ForwardError::Incomplete => "closed the connection without a valid answer",
+        ForwardError::Late => "did not answer in time",
+        ForwardError::Loop => "leads back to the proxy",
+    }
 }
 
 fn limited(body: Body) -> Body {

@@ -1,6 +1,9 @@
 //! Limits the size of a request's body, and the rate and the number of a client's requests.
 use super::recent::Recent;
-use crate::ingress::{body::Body, error_response::text_response};
+use crate::ingress::{
+    body::Body,
+    error_response::{Throttled, text_response},
+};
 use http::{Response, StatusCode, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Body as _;
@@ -46,6 +49,7 @@ impl Exceeded {
         response
             .headers_mut()
             .insert(header::RETRY_AFTER, (wait.as_secs() + 1).into());
+        response.extensions_mut().insert(Throttled);
         response
     }
 }
