@@ -167,7 +167,8 @@ fn check_request(
         return Err("is a second address of its family: request only one".to_owned());
     }
     if !contains(pools, address) {
-        return Err("is not in the pool of load balancers".to_owned());
+        let names = Vec::from_iter(pools.iter().map(|pool| pool.name.as_str())).join(" or ");
+        return Err(format!("is not in the pool {names} of the plugin load-balancer"));
     }
     taken
         .get(&address)

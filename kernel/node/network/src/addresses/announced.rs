@@ -133,10 +133,7 @@ impl AnnouncedAddresses {
             self.failed.insert(address);
             if !reported.contains(&address) {
                 let message = format!("node {} cannot announce {address}: {error}", self.node.name);
-                // A cluster may have nodes on several links.
-                let warning = !matches!(error, AnnounceError::NoLink);
-                let all = self.events(address, "NotAnnounced", &message);
-                events.extend(all.map(|event| NodeEvent { warning, ..event }));
+                events.extend(self.events(address, "NotAnnounced", &message));
             }
         }
         self.data_plane.commit(rows.changes);
