@@ -1,9 +1,8 @@
 //! Writes the status of a Gateway and of its ListenerSets.
 use crate::{
     conditions::{CHECKED, Conditions},
-    missing,
     objects::{Objects, port_of},
-    service, triggers,
+    service, triggers, warnings,
 };
 use gateway_model::{
     Cluster, GATEWAYS, GROUP, Problem, hostnames, items,
@@ -32,6 +31,8 @@ struct Shared<'a> {
     service: Option<Rc<Object>>,
     /// The reason why clients cannot reach the Gateway.
     pending: Option<Problem>,
+    /// Set while the Service lacks a change of the Gateway.
+    outdated: Option<Problem>,
     /// The groups of the listeners with TLS that have hosts in common.
     overlapping: BTreeSet<&'a str>,
 }
@@ -52,13 +53,16 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     );
     let (mut addresses, pending) = service::addresses(&object, objects);
     addresses.truncate(MAX_ADDRESSES);
+    let ports = bound.iter().map(|one| one.port).collect();
     let shared = Shared {
         objects,
         service: service::get(&object, objects),
         pending,
+        outdated: service::outdated(&object, &ports, objects),
         overlapping: overlapping(&bound),
     };
     for (parent, own) in &merged {
+        warnings::warn_later(plan, &parent.object, objects);
         let mut status = shared.status(parent, own);
         if parent.object.key == *key {
             let sets = merged
@@ -82,7 +86,7 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     // The Service has a plan of its own, since a quota that refuses it must not refuse the status. Without listeners it
     // stays as it is, so that a mistake costs no address.
     if plan.writes.is_empty() && !bound.is_empty() && !object.is_deleting() {
-        service::write(plan, &object, &bound.iter().map(|one| one.port).collect(), objects);
+        service::write(plan, &object, &ports, objects);
     }
 }
 
@@ -99,7 +103,7 @@ fn release(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     let Some(object) = objects.get(key) else {
         return triggers::routes(plan, key, objects);
     };
-    missing::warn_later(plan, &object, objects);
+    warnings::warn_later(plan, &object, objects);
     if let Some(service) =
         service::get(&object, objects).filter(|one| one.controller() == Some(object.uid()) && !one.is_deleting())
     {
@@ -180,7 +184,8 @@ impl Shared<'_> {
                 tls::insecure_fallback(object).as_ref(),
             );
         }
-        conditions.unless("Programmed", refusal.as_ref().or(self.pending.as_ref()));
+        let outdated = self.outdated.as_ref().filter(|_| object.key.resource == GATEWAYS);
+        conditions.unless("Programmed", refusal.as_ref().or(self.pending.as_ref()).or(outdated));
         let listeners = Vec::from_iter(own.iter().map(|one| self.listener_status(object, one)));
         json!({"conditions": conditions.all, "listeners": listeners})
     }

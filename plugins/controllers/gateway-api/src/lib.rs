@@ -5,7 +5,6 @@
 mod class;
 mod conditions;
 mod gateway;
-mod missing;
 mod objects;
 mod policy;
 mod route;
@@ -13,6 +12,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 mod triggers;
+mod warnings;
 
 use gateway_model::{
     CLASSES, GATEWAYS, GRANTS, GRPC_ROUTES, HTTP_ROUTES, LISTENER_SETS, ROUTES, TCP_ROUTES, TLS_POLICIES, TLS_ROUTES,
@@ -87,7 +87,9 @@ impl Controller for GatewayApi {
             resource if resource.ends_with(triggers::COUNT) => {
                 route::count(&mut plan, &without(triggers::COUNT), objects)
             }
-            resource if resource.ends_with(missing::WARN) => missing::warn(&mut plan, &without(missing::WARN), objects),
+            resource if resource.ends_with(warnings::WARN) => {
+                warnings::warn(&mut plan, &without(warnings::WARN), objects)
+            }
             _ => triggers::referrers(&mut plan, key, objects),
         }
         Ok(plan)

@@ -56,6 +56,7 @@ impl Cluster for Objects<'_> {
             "kind",
             "metadata.creationTimestamp",
             "metadata.generation",
+            "metadata.annotations",
             "spec",
             "status",
         ];

@@ -1,9 +1,9 @@
 //! Writes the status of a route, and counts the routes of listeners.
 use crate::{
     conditions::{Conditions, own_entries, replace_entries},
-    missing,
     objects::Objects,
     triggers::{self, COUNT},
+    warnings,
 };
 use gateway_model::{
     CONTROLLER, Cluster, GATEWAYS, LISTENER_SETS, TLS_POLICIES, items,
@@ -26,7 +26,7 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         triggers::all(plan, &format!("{GATEWAYS}{COUNT}"));
         return triggers::all(plan, &format!("{LISTENER_SETS}{COUNT}"));
     };
-    missing::warn_later(plan, &route, objects);
+    warnings::warn_later(plan, &route, objects);
     let mut entries = Vec::new();
     for resolved in routes::resolve(&route, objects) {
         let before = own_entries(&route, "parents").find(|entry| entry["parentRef"] == *resolved.reference);

@@ -59,11 +59,37 @@ pub fn addresses(gateway: &Object, objects: &Objects<'_>) -> (Vec<Value>, Option
         });
     let requested = parents::requested_addresses(gateway).unwrap_or_default();
     let is_assigned = |address| assigned.iter().any(|one| text(&one["ip"]).parse() == Ok(address));
-    let problem = match requested.into_iter().find(|address| !is_assigned(*address)) {
-        Some(address) => problem("AddressNotUsable", &format!("it lacks {address}: {why}")),
-        None => problem("AddressNotAssigned", why).filter(|_| addresses.is_empty()),
+    let problem = if requested.into_iter().all(is_assigned) {
+        problem("AddressNotAssigned", why).filter(|_| addresses.is_empty())
+    } else {
+        problem(
+            "AddressNotUsable",
+            &format!("it lacks an address of spec.addresses: {why}"),
+        )
     };
     (addresses, problem)
+}
+
+/// Returns a problem while the Service differs from what the Gateway asks for, as after a refused update.
+pub fn outdated(gateway: &Object, ports: &BTreeSet<Port>, objects: &Objects<'_>) -> Option<Problem> {
+    let service = get(gateway, objects)?;
+    let (wanted, present) = (metadata(gateway, Some(&service)), &service.json["metadata"]);
+    let differs = |field: &&str| {
+        let mut all = wanted[field].as_object().into_iter().flatten();
+        all.any(|(name, value)| present[field][name] != *value)
+    };
+    let lacks_port = ports
+        .iter()
+        .any(|&(number, is_udp)| port_of(&service, number, is_udp).is_none());
+    let field = ["labels", "annotations"]
+        .into_iter()
+        .find(differs)
+        .or(lacks_port.then_some("ports"))?;
+    let message = format!(
+        "Service {}: its {field} are not updated yet: see the Gateway's events",
+        service.name()
+    );
+    Some(Problem::new("Pending", &message))
 }
 
 /// Creates or updates the Service. Fields that a user has set, as `loadBalancerSourceRanges`, are kept.

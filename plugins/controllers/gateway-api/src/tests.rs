@@ -1,6 +1,7 @@
 //! Runs the controller on a fake cluster. After each change it gets only the changed keys and those that it requeues.
 use super::*;
 use gateway_model::{CONTROLLER, GROUP, items, text};
+use network_annotations::{ingress::FILTER, service::SOURCE_RANGES};
 use sampan_sdk::{
     Value,
     controller::{FakeSnapshot, Object, Query},
@@ -401,4 +402,70 @@ fn listeners_and_policies_follow_their_certificates() {
     assert_eq!(cluster.problems(policies[1], "/ancestors/0"), "");
     cluster.delete("HTTPRoute a/r");
     assert_eq!(cluster.get(policies[1])["status"]["ancestors"], json!([]));
+}
+
+#[test]
+fn invalid_and_misplaced_restrictions_are_refused() {
+    let refused = "!Accepted:UnsupportedValue !Programmed:Invalid";
+    let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
+    for (own, for_service, expected) in [
+        ("", "10.9.0.0/33", refused),
+        ("10.9.0.0/24", "", refused),
+        ("10.9.0.0/24", "10.9.0.0/24", ""),
+        ("", "10.9.0.0/24, fd00::/64", ""),
+    ] {
+        let [own, for_service] = [own, for_service].map(|ranges| json!({"annotations": {SOURCE_RANGES: ranges}}));
+        cluster.patch(EDGE, json!({"metadata": own, "spec": {"infrastructure": for_service}}));
+        assert_eq!(cluster.problems(EDGE, ""), expected);
+    }
+    cluster.patch(
+        "HTTPRoute a/r",
+        json!({"metadata": {"annotations": {FILTER: "login"}}, "spec": route()}),
+    );
+    assert_eq!(
+        cluster.problems("HTTPRoute a/r", "/parents/0"),
+        "!Accepted:UnsupportedValue"
+    );
+}
+
+#[test]
+fn a_gateway_is_not_programmed_until_its_service_is_updated() {
+    for spec in [
+        json!({"infrastructure": {"labels": {"new": "1"}}}),
+        json!({"listeners": [{"name": "x", "port": 81, "protocol": "TCP"}]}),
+    ] {
+        let (mut cluster, mut plan) = (Cluster::with(json!({"listeners": [http("x")]})), Plan::default());
+        plan.patch(&cluster.state.get(&key(EDGE)).unwrap(), json!({"spec": spec}));
+        while plan.writes[0].key != key(SERVICE) {
+            cluster.state.apply(&plan);
+            plan = GatewayApi.reconcile(&key(EDGE), &cluster.state, 0).unwrap();
+        }
+        assert_eq!(cluster.problems(EDGE, ""), "!Programmed:Pending");
+        cluster.settle(plan);
+        assert_eq!(cluster.problems(EDGE, ""), "");
+    }
+}
+
+#[test]
+fn ignored_annotations_and_misspelt_parents_get_a_warning() {
+    let annotated = |key: &str| json!({"metadata": {"annotations": {key: "x"}}});
+    let parent = |group, kind| json!({"spec": {"parentRefs": [{"group": group, "kind": kind, "name": "edge"}]}});
+    let web = "HTTPRoute a/r";
+    for (object, patch, expected) in [
+        (EDGE, annotated("metallb.io/loadBalancerIPs"), "AnnotationIgnored"),
+        (EDGE, annotated("cert-manager.io/cluster-issuer"), ""),
+        (
+            web,
+            annotated("nginx.ingress.kubernetes.io/auth-url"),
+            "AnnotationIgnored",
+        ),
+        (web, parent(GROUP, "gateway"), "ParentMissing"),
+        (web, parent("gateway.k8s.io", "Gateway"), "ParentMissing"),
+        (web, parent("", "Service"), ""),
+    ] {
+        let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
+        cluster.spec(web, route());
+        cluster.patch(object, patch.clone());
+        assert_eq!(String::from_iter(cluster.warnings), expected, "{patch}");
+    }
 }

@@ -4,6 +4,7 @@
 //! first and the controller `gateway-api` the second, so status and traffic agree.
 //!
 //! Objects are read as JSON, and absent fields get the defaults of the API: a cluster may have the definitions of any release.
+pub mod annotations;
 pub mod backends;
 mod filters;
 pub mod hostnames;

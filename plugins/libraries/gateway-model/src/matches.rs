@@ -1,8 +1,10 @@
 //! Converts the matches of HTTPRoutes and GRPCRoutes, and gives each its precedence.
 use crate::{Problem, check_fields, items, text};
+use network_annotations::ingress::{literal_prefix, prefix_regex};
 use sampan_sdk::{
     Value,
     ingress_02::{Condition, NamedMatch, Path, TextMatch},
+    serde_json::json,
 };
 
 /// The limit of the API's definitions for a path.
@@ -24,7 +26,7 @@ enum Rank {
 }
 
 fn regex(pattern: &str) -> Result<String, Problem> {
-    let refuse = |expected| Problem::new("UnsupportedValue", &format!("{pattern} is not {expected}"));
+    let refuse = |expected| Problem::new("UnsupportedValue", &format!("\"{pattern}\": {expected}"));
     network_annotations::nginx::regex(pattern).map_err(refuse)
 }
 
@@ -126,5 +128,45 @@ pub fn grpc(spec: &Value) -> Result<Match, Problem> {
         path,
         conditions,
         specificity,
+    })
+}
+
+/// Returns a match for all requests that an invalid one might have matched, with no lower precedence.
+pub fn widened(spec: &Value, is_grpc: bool) -> Option<Match> {
+    let (convert, mut valid) = (if is_grpc { grpc } else { http }, json!({}));
+    for (field, value) in spec.as_object()? {
+        let is_valid = |part: Value| convert(&json!({field: part})).is_ok();
+        let part = match value {
+            Value::Array(all) => all.iter().filter(|one| is_valid(json!([one]))).cloned().collect(),
+            _ => value.clone(),
+        };
+        if is_valid(part.clone()) {
+            valid[field] = part;
+        }
+    }
+    let mut wide = convert(&valid).ok()?;
+    wide.specificity[3..].copy_from_slice(&["headers", "queryParams"].map(|field| items(&spec[field]).len()));
+    if is_grpc && valid["method"] != spec["method"] {
+        let names = ["service", "method"].map(|field| text(&spec["method"][field]));
+        wide.specificity[1..3].copy_from_slice(&names.map(str::len));
+        wide.path = Path::Regex(format!("/{}", by_prefix(names[0])));
+    } else if !is_grpc && valid["path"] != spec["path"] {
+        let pattern = text(&spec["path"]["value"]);
+        wide.specificity[..2].copy_from_slice(&[Rank::Regex as usize, pattern.len()]);
+        wide.path = Path::Regex(by_prefix(pattern));
+    }
+    Some(wide)
+}
+
+/// Returns the expression for all texts that begin with the literal prefix of a pattern.
+fn by_prefix(pattern: &str) -> String {
+    // Such an alternative may be outside all groups, and then has a prefix of its own.
+    let may_branch = pattern
+        .rsplit_once('|')
+        .is_some_and(|(before, _)| before.contains([')', '[', '\\']));
+    prefix_regex(if may_branch {
+        ""
+    } else {
+        literal_prefix(pattern.trim_start_matches('^'))
     })
 }

@@ -1,7 +1,7 @@
 //! Decides which Gateways and ListenerSets Sampan serves, and to which of their listeners a route attaches.
 use crate::{
-    CLASS, CLASSES, CONTROLLER, Cluster, GATEWAYS, GROUP, LISTENER_SETS, Problem, check_fields, full_name, hostnames,
-    items, kind, listeners, references, text,
+    CLASS, CLASSES, CONTROLLER, Cluster, GATEWAYS, GROUP, LISTENER_SETS, Problem, annotations, check_fields, full_name,
+    hostnames, items, kind, listeners, references, text,
 };
 use sampan_sdk::{
     Value,
@@ -99,6 +99,7 @@ impl Parent {
         let refusal = of_class
             .or(parameters_refusal(&spec["infrastructure"]))
             .or(requested_addresses(&object).err())
+            .or(annotations::check(&object).err())
             .or(check_fields(
                 spec,
                 "gatewayClassName listeners addresses infrastructure allowedListeners tls",
@@ -121,7 +122,9 @@ impl Parent {
         } else if let Some(problem) = &self.refusal {
             Some(Problem::new("ParentNotAccepted", &problem.message))
         } else {
-            check_fields(object.spec(), "parentRef listeners").err()
+            check_fields(object.spec(), "parentRef listeners")
+                .and(annotations::check(&object))
+                .err()
         };
         Parent {
             object,

@@ -3,7 +3,7 @@
 //! A rule that cannot be served keeps its matches and answers with an error. Otherwise its requests would reach another
 //! rule, without its filters.
 use crate::{
-    Cluster, Problem,
+    Cluster, Problem, annotations,
     backends::{Backend, Traffic},
     check_fields,
     filters::{self, Filters},
@@ -76,6 +76,13 @@ fn or_default(list: &Value) -> &[Value] {
     }
 }
 
+fn restricts_access(route: &Object, rule: &Value) -> bool {
+    let owners = items(&rule["backendRefs"]).iter().chain([rule]);
+    let mut filters = owners.flat_map(|owner| items(&owner["filters"]));
+    filters.any(|filter| matches!(text(&filter["type"]), "ExtensionRef" | "ExternalAuth"))
+        || annotations::check(route).is_err()
+}
+
 fn bytes_per_host(route: &Object) -> usize {
     fn size(value: &Value) -> usize {
         match value {
@@ -141,8 +148,8 @@ impl<'a> Rules<'a> {
 
     fn add(&mut self, index: usize, rule: &Value) -> Result<(), Problem> {
         let (route, is_grpc) = (self.route, self.traffic == Traffic::Grpc);
-        let matches = or_default(&rule["matches"]).iter();
-        let matches = Vec::from_iter(matches.map(if is_grpc { matches::grpc } else { matches::http }));
+        let specs = or_default(&rule["matches"]);
+        let matches = Vec::from_iter(specs.iter().map(if is_grpc { matches::grpc } else { matches::http }));
         let error = Action::respond(
             if is_grpc { 503 } else { 500 },
             "the rule for this request is invalid\n",
@@ -153,7 +160,12 @@ impl<'a> Rules<'a> {
             Some(problem) => Err(problem.clone()),
             None => self.set_action(rule, &mut shared),
         };
-        for (number, one) in matches.into_iter().flatten().enumerate() {
+        let widen = |spec| restricts_access(route, rule).then(|| matches::widened(spec, is_grpc))?;
+        let matches = matches
+            .into_iter()
+            .zip(specs)
+            .filter_map(|(one, spec)| one.ok().or_else(|| widen(spec)));
+        for (number, one) in matches.enumerate() {
             let mut entry = shared.clone();
             // Ties are broken by the id, and a space sorts before every character of a name.
             entry.key.id = format!(
@@ -174,6 +186,7 @@ impl<'a> Rules<'a> {
 
     /// Sets the action only if the whole rule is valid.
     fn set_action(&mut self, rule: &Value, entry: &mut Route) -> Result<(), Problem> {
+        annotations::check(self.route)?;
         check_fields(self.route.spec(), "parentRefs hostnames rules")?;
         check_fields(rule, "name matches filters backendRefs timeouts retry")?;
         let own = Filters::new(&rule["filters"], true)?;

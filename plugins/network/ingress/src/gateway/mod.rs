@@ -4,7 +4,7 @@
 mod entries;
 
 use gateway_model::{
-    CLASSES, GATEWAYS, GRANTS, GROUP, LISTENER_SETS, ROUTES, TLS_POLICIES,
+    CLASSES, GATEWAYS, GRANTS, GROUP, LISTENER_SETS, ROUTES, TLS_POLICIES, annotations,
     backends::{self, Backend, Traffic},
     items, parents, text, tls,
 };
@@ -61,6 +61,7 @@ fn parse(key: &ObjectKey, json: &str) -> Option<Object> {
         metadata: Option<Box<Fields>>,
         creation_timestamp: Value,
         labels: Value,
+        annotations: Value,
     }
     let fields: Fields = serde_json::from_str(json).ok()?;
     let metadata = fields.metadata?;
@@ -68,6 +69,11 @@ fn parse(key: &ObjectKey, json: &str) -> Option<Object> {
         "namespaces" => json!({"metadata": {"labels": metadata.labels}}),
         _ => json!({"kind": fields.kind, "metadata": {"creationTimestamp": metadata.creation_timestamp}}),
     };
+    for (name, _) in annotations::REFUSED {
+        if let Some(value) = metadata.annotations.get(name) {
+            json["metadata"]["annotations"][name] = value.clone();
+        }
+    }
     json["spec"] = fields.spec;
     Some(Object::new(key.clone(), 0, json))
 }

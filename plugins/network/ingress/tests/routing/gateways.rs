@@ -2,7 +2,7 @@
 use gateway_model::{CONTROLLER, GROUP};
 use sampan_sdk::{
     Value,
-    ingress_02::{Action, Entry, HostName, Op, Pool, Protocol, Route, TlsMode},
+    ingress_02::{Action, Entry, HostName, Op, Path, Pool, Protocol, Route, TlsMode},
     serde_json::json,
     testing::{Rng, Routing02},
 };
@@ -231,4 +231,41 @@ fn the_entries_do_not_depend_on_the_order_of_changes() {
         }
         node.assert_matches_fresh_instance();
     }
+}
+
+#[test]
+fn an_invalid_match_of_a_filtered_rule_leaves_nothing_to_a_catch_all() {
+    let regex = |value| json!({"type": "RegularExpression", "name": "a", "value": value});
+    let headers = json!({"headers": [regex("(?!x)"), {"name": "b", "value": "1"}]});
+    for (one, path, conditions) in [
+        (
+            json!({"path": regex("^/admin/(?!a|b).*")}),
+            Path::Regex("(?i)/admin/.*".into()),
+            0,
+        ),
+        (json!({"path": regex("/a(?!x)|/b")}), Path::Regex("(?i).*".into()), 0),
+        (headers, Path::Prefix("/".into()), 1),
+    ] {
+        let mut rule = json!({"matches": [one]});
+        assert_eq!(routes(&node(&[route("HTTPRoute", "a/r", rule.clone())])), []);
+        rule["filters"] = json!([{"type": "ExtensionRef"}]);
+        let first = routes(&node(&[
+            route("HTTPRoute", "a/all", json!({})),
+            route("HTTPRoute", "a/r", rule),
+        ]))
+        .remove(0);
+        assert!(matches!(first.action, Action::Respond(answer) if answer.status == 500));
+        assert_eq!((first.path, first.conditions.len()), (path, conditions));
+    }
+}
+
+#[test]
+fn restrictions_in_the_metadata_admit_nobody() {
+    let (mut web, mut edge) = (route("HTTPRoute", "a/r", json!({})), gateway(Value::Null));
+    web["metadata"]["annotations"] = json!({network_annotations::ingress::FILTER: "login"});
+    let mut node = node(&[web]);
+    assert!(matches!(&routes(&node)[0].action, Action::Respond(answer) if answer.status == 500));
+    edge["metadata"]["annotations"] = json!({network_annotations::service::SOURCE_RANGES: "10.9.0.0/24"});
+    node.apply(&[edge]);
+    assert!(node.entries().iter().all(|entry| matches!(entry, Entry::Pool(_))));
 }

@@ -1,0 +1,102 @@
+//! Warns of mistakes that no status shows: a class or parent that does not exist, and annotations without effect.
+use crate::objects::Objects;
+use gateway_model::{
+    CLASSES, Cluster, GATEWAYS, GROUP, LISTENER_SETS, annotations, items,
+    parents::{self, Parent},
+    text,
+};
+use network_annotations::{Meaning, ingress, service};
+use sampan_sdk::{
+    Value,
+    controller::{Key, Object, Plan},
+};
+
+/// The suffix of the resource in a key that warns.
+pub const WARN: &str = "/warn";
+
+/// Delay before a warning: objects are usually created together, in any order.
+const DELAY_MS: u64 = 5000;
+
+/// The reason and the message of an event.
+type Warning = (&'static str, String);
+
+fn missing_class(gateway: &Object, objects: &Objects<'_>) -> Option<Warning> {
+    let name = text(&gateway.spec()["gatewayClassName"]);
+    let message = format!("GatewayClass \"{name}\" not found: Sampan's is \"sampan\"");
+    objects
+        .get(&Key::new(CLASSES, "", name))
+        .is_none()
+        .then_some(("ClassMissing", message))
+}
+
+fn missing_parent(object: &Object, reference: &Value, objects: &Objects<'_>) -> Option<Warning> {
+    let (group, kind) = (
+        reference["group"].as_str().unwrap_or(GROUP),
+        reference["kind"].as_str().unwrap_or("Gateway"),
+    );
+    // Meshes have parents of other kinds.
+    let is_misspelt =
+        (group == GROUP && kind != "Service") || ["gateway", "listenerset"].contains(&&*kind.to_ascii_lowercase());
+    let message = match parents::key(object, reference) {
+        Some(key) if objects.get(&key).is_none() => {
+            format!(
+                "{} \"{}\" not found in the namespace {}",
+                key.resource, key.name, key.namespace
+            )
+        }
+        None if is_misspelt => format!(
+            "a parent has the kind \"{kind}\" and the group \"{group}\": expected Gateway (for a route also ListenerSet) \
+             and {GROUP}"
+        ),
+        _ => return None,
+    };
+    Some(("ParentMissing", message))
+}
+
+fn ignored_annotation(object: &Object, objects: &Objects<'_>) -> Option<Warning> {
+    let message = network_annotations::of(&object.json).find_map(|(key, value)| {
+        let is_for_service = service::is_honoured(key) || service::meaning(key, value) == Meaning::Restriction;
+        let remedy = match ingress::meaning(key, value) {
+            _ if is_for_service && annotations::for_service(object)[key] == value => return None,
+            _ if is_for_service => annotations::MOVE_TO_INFRASTRUCTURE,
+            Meaning::Restriction => {
+                "access is not restricted. Use an Ingress, or an ExtensionRef in the filters of each rule"
+            }
+            _ => return None,
+        };
+        Some(format!("{key} has no effect in metadata.annotations: {remedy}"))
+    })?;
+    let mut candidates = parents::of_route(object).chain([object.key.clone()]);
+    let is_served = candidates.any(|key| Parent::get(&key, objects).is_some());
+    is_served.then_some(("AnnotationIgnored", message))
+}
+
+fn find(object: &Object, objects: &Objects<'_>) -> impl Iterator<Item = Warning> {
+    let of_parent = |reference| missing_parent(object, reference, objects);
+    let missing = match object.key.resource.as_str() {
+        GATEWAYS if Parent::get(&object.key, objects).is_some() => None,
+        GATEWAYS => missing_class(object, objects),
+        LISTENER_SETS => of_parent(&object.spec()["parentRef"]),
+        _ => items(&object.spec()["parentRefs"]).iter().find_map(of_parent),
+    };
+    missing.into_iter().chain(ignored_annotation(object, objects))
+}
+
+pub fn warn_later(plan: &mut Plan, object: &Object, objects: &Objects<'_>) {
+    if find(object, objects).next().is_some() {
+        let Key {
+            resource,
+            namespace,
+            name,
+        } = &object.key;
+        plan.requeue_after(&Key::new(&format!("{resource}{WARN}"), namespace, name), DELAY_MS);
+    }
+}
+
+pub fn warn(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
+    if let Some(object) = objects.get(key) {
+        for (reason, message) in find(&object, objects) {
+            plan.warning(&object, reason, message);
+        }
+    }
+}
