@@ -160,13 +160,5 @@ pub fn widened(spec: &Value, is_grpc: bool) -> Option<Match> {
 
 /// Returns the expression for all texts that begin with the literal prefix of a pattern.
 fn by_prefix(pattern: &str) -> String {
-    // Such an alternative may be outside all groups, and then has a prefix of its own.
-    let may_branch = pattern
-        .rsplit_once('|')
-        .is_some_and(|(before, _)| before.contains([')', '[', '\\']));
-    prefix_regex(if may_branch {
-        ""
-    } else {
-        literal_prefix(pattern.trim_start_matches('^'))
-    })
+    prefix_regex(literal_prefix(pattern.trim_start_matches('^')))
 }

@@ -171,13 +171,30 @@ pub fn has_operators(path_type: &str, text: &str) -> bool {
     text.contains(|letter| operators.contains(letter))
 }
 
+/// Returns whether a pattern has a `|` outside of all groups and classes. It may be invalid, so no parser reads it.
+fn has_outer_alternative(pattern: &str) -> bool {
+    let (mut letters, mut depth, mut is_in_class) = (pattern.chars(), 0, false);
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => _ = letters.next(),
+            '[' | ']' => is_in_class = letter == '[',
+            _ if is_in_class => {}
+            '(' => depth += 1,
+            ')' => depth -= 1,
+            '|' if depth <= 0 => return true,
+            _ => {}
+        }
+    }
+    false
+}
+
 /// Returns the text with which all paths begin that a pattern matches.
 pub fn literal_prefix(pattern: &str) -> &str {
     let Some(operator) = pattern.find(|letter| OPERATORS.contains(letter)) else {
         return pattern;
     };
     let (text, rest) = pattern.split_at(pattern.find('.').map_or(operator, |dot| dot.min(operator)));
-    if rest.split('(').next().is_some_and(|outer| outer.contains('|')) {
+    if has_outer_alternative(rest) {
         ""
     } else if rest.starts_with(['*', '?', '{']) {
         text.strip_suffix(|_| true).unwrap_or(text)

@@ -99,3 +99,9 @@ fn the_sign_in_page_learns_the_url_of_the_request() {
         assert_eq!(settings.access.external.unwrap().sign_in, Some(expected));
     }
 }
+
+#[test]
+fn an_alternative_outside_of_groups_leaves_no_literal_prefix() {
+    let patterns = ["/a(x)|/b", r"/a\(|/b", "/a[(]|/b", "/a(x|y)(/|$)", "/a[|]"];
+    assert_eq!(patterns.map(crate::ingress::literal_prefix), ["", "", "", "/a", "/a"]);
+}
