@@ -16,7 +16,9 @@ mod nodes;
 mod pools;
 mod ranges;
 mod requests;
+mod rewrites;
 mod sharing;
+mod slices;
 
 use conditions::Conditions;
 use network_annotations::service::{EXCLUDED_NODE, PROXY, PROXY_INGRESS};
@@ -36,6 +38,7 @@ pub struct LoadBalancer {
     pools: Vec<Pool>,
     /// Services without a `loadBalancerClass` are left to another controller.
     requires_class: bool,
+    rewrites: rewrites::Rewrites,
 }
 
 impl Controller for LoadBalancer {
@@ -99,7 +102,11 @@ impl LoadBalancer {
     fn service(&self, plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot, now_ms: u64) {
         nodes::check_asked(plan, service, snapshot);
         holders::check_external(plan, service, snapshot);
-        if service.spec()["type"] != "LoadBalancer" || self.is_foreign(service, snapshot) {
+        let is_load_balancer = service.spec()["type"] == "LoadBalancer";
+        let is_foreign = is_load_balancer && self.is_foreign(service, snapshot);
+        let needs_slices = is_foreign && service.annotation(PROXY).is_some();
+        slices::reconcile(plan, service, needs_slices, snapshot);
+        if !is_load_balancer || is_foreign {
             return self.release(plan, service, snapshot, now_ms);
         }
         if let (None, Err(why)) = (requests::refusal(service), self.check_no_overlap(snapshot)) {
@@ -110,6 +117,9 @@ impl LoadBalancer {
         let wanted = self.choose(plan, service, &mut conditions, snapshot);
         let given = wanted.clone().unwrap_or_default();
         if given != known {
+            if !self.rewrites.admit(plan, service, &given, now_ms) {
+                return;
+            }
             self.warn_of_replacement(plan, service, snapshot);
         }
         if let Err(why) = &wanted {

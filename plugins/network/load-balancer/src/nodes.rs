@@ -10,7 +10,7 @@ use sampan_sdk::{
 use std::{collections::BTreeSet, net::IpAddr};
 
 /// The label with the name of a slice's Service.
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
+pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// The advice if a port of the nodes is not available.
 pub const INSTEAD: &str = "use another port, or a pool of addresses (the configuration of the plugin load-balancer)";

@@ -3,7 +3,7 @@ use crate::{LoadBalancer, addresses};
 use network_annotations::service::{ANNOUNCED, PENDING, PROXY};
 use sampan_sdk::{
     Value,
-    controller::{Controller, FakeSnapshot, Key, Object, Snapshot},
+    controller::{Controller, FakeSnapshot, Key, Object, Query, Snapshot},
     serde_json::json,
 };
 
@@ -130,4 +130,46 @@ fn ingresses_show_the_address_of_their_service() {
     assert_eq!(reconcile(&json!({}), &both).1, "192.0.2.1");
     let (pending, why) = reconcile(&json!({}), &both[..1]);
     assert!(why.contains("needs a pool") && pending.condition(PENDING).unwrap()["message"] == why);
+}
+
+#[test]
+fn a_proxy_has_the_nodes_as_endpoints_while_another_controller_serves_it() {
+    let mut edge = service("a/edge", 80, &json!({PROXY: "gateway"}));
+    edge["metadata"]["uid"] = json!("edge");
+    let node = |name: &str, address: &str, ready: &str| {
+        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "status": {
+            "addresses": [{"type": "InternalIP", "address": address}], "conditions": [{"type": "Ready", "status": ready}]}})
+    };
+    let all = json!([
+        edge,
+        node("a", "192.0.2.1", "True"),
+        node("b", "192.0.2.2", "False"),
+        node("c", "127.0.0.1", "True")
+    ]);
+    let (mut state, mut plugin) = (FakeSnapshot::from_json(&all), LoadBalancer::default());
+    let one = json!([[{"addresses": ["192.0.2.1"], "nodeName": "a", "conditions": {"ready": true}}]]);
+    for (requires_class, expected) in [(true, &one), (true, &one), (false, &json!([]))] {
+        plugin.requires_class = requires_class;
+        let plan = plugin.reconcile(&Key::new("services", "a", "edge"), &state, 0).unwrap();
+        state.apply(&plan);
+        let slices = state.list(&Query::all(crate::SLICES));
+        assert_eq!(
+            Value::from_iter(slices.iter().map(|slice| slice.json["endpoints"].clone())),
+            *expected
+        );
+    }
+}
+
+#[test]
+fn a_status_that_is_cleared_again_and_again_is_written_later() {
+    let (key, mut plugin) = (Key::new("services", "a", "web"), LoadBalancer::default());
+    plugin.configure(&pools()).unwrap();
+    let plan = |revision, now_ms| {
+        let web = Object::new(key.clone(), revision, service("a/web", 80, &json!({})));
+        plugin.reconcile(&key, &FakeSnapshot::new(vec![web]), now_ms).unwrap()
+    };
+    assert!((0..10).all(|revision| plan(revision, 0).writes.len() == 1));
+    let delayed = plan(10, 0);
+    assert!(delayed.writes.is_empty() && delayed.events[0].message.contains("requireClass"));
+    assert_eq!(plan(10, delayed.wake_ups[0].1).writes.len(), 1);
 }
