@@ -135,11 +135,12 @@ async fn a_get_has_chunks_only_if_it_has_a_body_and_is_then_the_last_request() {
 
 #[tokio::test]
 async fn random_responses_are_read_the_same_however_they_are_split_or_damaged() {
-    const PIECES: [&str; 8] = ["\r", "\n", "\r\n", "0", "f", ";", ": ", "HTTP/1.1 200 OK"];
+    const FRAGMENTS: [&str; 8] = ["\r", "\n", "\r\n", "0", "f", ";", ": ", "HTTP/1.1 200 OK"];
     for seed in 0..2000 {
         let mut random = seeded::Random::new(seed);
         let mut below = |bound: usize| random.index(bound);
-        let chunks = Vec::from_iter((0..below(4)).map(|_| String::from_iter((0..=below(6)).map(|_| PIECES[below(8)]))));
+        let chunks =
+            Vec::from_iter((0..below(4)).map(|_| String::from_iter((0..=below(6)).map(|_| FRAGMENTS[below(8)]))));
         let (body, framed) = (
             chunks.concat(),
             chunks.iter().map(|one| format!("{:x}\r\n{one}\r\n", one.len())),
@@ -159,7 +160,7 @@ async fn random_responses_are_read_the_same_however_they_are_split_or_damaged() 
             "seed {seed}"
         );
         assert_eq!(receive("GET", text[..at].to_owned(), size).await, None, "seed {seed}");
-        text.replace_range(at..at + below(2), PIECES[below(8)]);
+        text.replace_range(at..at + below(2), FRAGMENTS[below(8)]);
         let body = async |size| receive("GET", text.clone(), size).await.map(|(body, _)| body);
         assert_eq!(body(size).await, body(text.len()).await, "seed {seed}");
     }
