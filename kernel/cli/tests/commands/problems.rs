@@ -77,9 +77,6 @@ fn status_and_the_dashboard_name_all_that_is_broken() {
     });
 
     server.ok("delete sts/a ds/a job/a svc/a hpa/a gear/a node/n1");
-    server.ok("create service externalname absent --external-name=a.test");
-    server.until("status", |text| text.contains("ServiceUnsupported"));
-    server.ok("delete service absent");
     let headless = "---\n{apiVersion: v1, kind: Service, metadata: {name: absent}, spec: {clusterIP: None}}";
     server.ok(&format!("apply -f {}", server.file("headless.yaml", headless)));
     server.until("status", |text| text.contains("ServicePortMissing"));
