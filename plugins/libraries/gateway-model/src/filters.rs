@@ -1,5 +1,6 @@
 //! Converts the filters, timeouts and retries of a rule.
 use crate::{Problem, check_fields, items, number, text};
+use network_annotations::ingress::is_rewrite;
 use sampan_sdk::{
     Value,
     ingress_02::{Cors, Header, HeaderChange, PathRewrite, Redirect, Retry, Timeouts},
@@ -92,15 +93,10 @@ fn check_name(change: HeaderChange) -> Result<HeaderChange, Problem> {
 }
 
 fn path_rewrite(spec: &Value) -> Result<Option<PathRewrite>, Problem> {
-    let path = |value: &Value| {
-        let (path, is_plain) = (text(value), |byte: u8| {
-            byte.is_ascii_graphic() && !b"?#".contains(&byte)
-        });
-        match path {
-            "" => Ok("/".to_owned()),
-            _ if path.starts_with('/') && path.bytes().all(is_plain) => Ok(path.to_owned()),
-            _ => Err(Problem::unsupported(&format!("the path {value}"))),
-        }
+    let path = |value: &Value| match text(value) {
+        "" => Ok("/".to_owned()),
+        path if is_rewrite(path) => Ok(path.to_owned()),
+        _ => Err(Problem::unsupported(&format!("the path {value}"))),
     };
     match text(&spec["type"]) {
         "" => Ok(None),

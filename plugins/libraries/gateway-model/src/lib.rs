@@ -15,6 +15,8 @@ mod references;
 pub mod routes;
 pub mod tls;
 
+pub use workload::items;
+
 use sampan_sdk::{
     Value,
     controller::{Key, Object},
@@ -81,11 +83,6 @@ impl Problem {
     fn unsupported(what: &str) -> Self {
         Problem::new("UnsupportedValue", &format!("{what} is not supported"))
     }
-}
-
-/// Returns the items of a list; none if it is absent.
-pub fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Returns a string; the empty one if it is absent.
