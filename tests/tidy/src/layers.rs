@@ -70,7 +70,10 @@ const IMPORTS: &[(&str, &str)] = &[
     ("data-plane",  "tls sandbox wasm shim overlay node-plugins"),
     ("network",     "api tls sandbox overlay client node-plugins data-plane"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
-    ("agent",       "api tls sandbox wasm shim keeper container devices client network node-plugins storage tunnel"),
+    ("runtime",     "api shim keeper"),
+    ("kubelet-api", "api tls shim client storage"),
+    ("agent",       "api tls sandbox wasm shim keeper container devices client network node-plugins storage tunnel \
+                     runtime kubelet-api"),
     // cli
     ("nested-build", ""),
     ("builtin",     "api"),

@@ -1,4 +1,4 @@
-//! Facts about the machine: its boot, its memory, and the OOM scores that it allows.
+//! Facts about the machine: its boot, and the OOM scores that it allows.
 use std::fs;
 
 /// Returns the id of the current boot.
@@ -7,13 +7,6 @@ pub fn boot_id() -> String {
         .unwrap_or_default()
         .trim()
         .to_owned()
-}
-
-/// Reads a number from a file with lines such as `MemTotal: 123 kB`.
-pub fn proc_value(path: &str, name: &str) -> Option<u64> {
-    let text = fs::read_to_string(path).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    line.split_whitespace().next()?.parse().ok()
 }
 
 /// Returns the lowest `oom_score_adj` that this process may set on its children: its own, unless it may lower it.

@@ -1,4 +1,6 @@
 //! Serves the node's metrics to Prometheus over plain HTTP, on the loopback only.
+pub mod node_series;
+
 use crate::node::Node;
 use futures::FutureExt;
 use http::{Method, StatusCode, request::Parts};

@@ -1,6 +1,5 @@
 //! Serves logs, images, sessions, port forwarding and certificate renewal over gRPC, for the control plane and
 //! administrators only, and at the same port the kubelet's metrics over HTTP.
-mod authorization;
 mod certificate;
 mod compare;
 mod exec;
@@ -19,11 +18,11 @@ pub use tunnels::offer_tunnels;
 use crate::node::Node;
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use http::header::CONTENT_TYPE;
-use kubelet::KubeletApi;
 use sampan_api::rpc::{
     self, node_plugins_server::NodePluginsServer, own_certificate_server::OwnCertificateServer,
     runtime_server::RuntimeServer, volume_moves_server::VolumeMovesServer, volumes_server::VolumesServer,
 };
+use sampan_kubelet_api::{KubeletApi, authorization};
 use sampan_tls::{AnonymousConnections, Clients, TlsIncoming};
 use std::{
     convert::Infallible,
@@ -117,7 +116,7 @@ fn on(node: Arc<Node>, listeners: Vec<TcpListener>) -> Result<ServeFuture, sampa
     let anonymous = AnonymousConnections::new(MAX_ANONYMOUS, ANONYMOUS_IDLE_TIMEOUT);
     let incoming = incoming.with_http1().with_limit(anonymous.clone());
     let incoming = incoming.map(Ok::<_, Infallible>);
-    let kubelet = KubeletApi::new(node.clone());
+    let kubelet = kubelet::api(&node);
     let calls = Routes::new(OwnCertificateServer::new(certificate::OwnCertificateService {
         node: node.clone(),
     }))

@@ -10,7 +10,6 @@ use super::{
 use crate::{
     clock::Clock,
     config::{AgentConfig, Registration},
-    host::proc_value,
     pressure::Conditions,
 };
 use futures::future::OptionFuture;
@@ -20,6 +19,7 @@ use sampan_api::{
 };
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_devices::Counts;
+use sampan_kubelet_api::machine::proc_value;
 use sampan_network::{NetworkHealth, NodeAddress, PreparedNetwork, interfaces::PodCidr};
 use serde_json::{Value, json};
 use std::{

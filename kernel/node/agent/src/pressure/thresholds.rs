@@ -1,6 +1,6 @@
 //! The signals of scarce resources, and their thresholds in the notation of the kubelet's `--eviction-hard`.
-use crate::host::proc_value;
-use std::{collections::BTreeMap, fs, path::Path, str::FromStr, time::Duration};
+use sampan_kubelet_api::machine::{self, proc_value};
+use std::{collections::BTreeMap, path::Path, str::FromStr, time::Duration};
 
 /// A resource of the node that can run out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,11 +64,7 @@ impl Signal {
             Signal::Space => disk().map(|disk| (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))?,
             Signal::Inodes => disk().map(|disk| (disk.f_favail, disk.f_files))?,
             Signal::Pids => {
-                let limits = ["/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max"];
-                let limit = limits.iter().filter_map(|path| proc_value(path, "")).min()?;
-                // The number after the slash counts all threads: `0.20 0.18 0.12 1/80 11206`.
-                let load = fs::read_to_string("/proc/loadavg").ok()?;
-                let threads = load.split_once('/')?.1.split(' ').next()?.parse().ok()?;
+                let (threads, limit) = machine::threads()?;
                 (limit.saturating_sub(threads), limit)
             }
         };

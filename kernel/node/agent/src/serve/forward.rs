@@ -1,11 +1,12 @@
 //! Port forwarding. The connection is made from inside the pod, so it also reaches ports that listen only on the pod's
 //! loopback. The pod's own addresses are tried after the loopback's. Those of a proxy go only to the addresses of the pod or
 //! node, or to the kubelet's API within the agent.
-use super::{ResponseStream, kubelet::KubeletApi};
+use super::ResponseStream;
 use crate::{node::Node, runtime};
 use bytes::Bytes;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use sampan_api::{ApiError, Key, Reason, rpc};
+use sampan_kubelet_api::KubeletApi;
 use std::{
     fs::File,
     io,

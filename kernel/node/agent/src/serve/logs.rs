@@ -1,7 +1,6 @@
 //! Requests for logs of the node's pods.
 use super::ResponseStream;
 use crate::{
-    logs::{LogOptions, Reader, send},
     node::{
         Node,
         view::{ContainerView, PodView},
@@ -10,6 +9,7 @@ use crate::{
 };
 use jiff::{SignedDuration, Timestamp};
 use sampan_api::{ApiError, Key, Reason, rpc};
+use sampan_runtime::logs::{LogOptions, Reader, send};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};

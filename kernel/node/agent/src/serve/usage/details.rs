@@ -1,10 +1,7 @@
 //! Reads the use of network and disk by the node and its pods, and their pressure.
 use crate::{node::Node, runtime};
 use sampan_api::rpc;
-use std::fs;
-
-/// The name of a pod's own interface.
-pub const POD_INTERFACE: &str = "eth0";
+use sampan_kubelet_api::machine::{POD_INTERFACE, default_interface, interfaces, read};
 
 /// Adds the details to a sample. Blocks.
 pub fn add(node: &Node, usage: &mut rpc::NodeUsage) {
@@ -35,34 +32,6 @@ fn details(traffic: Option<(u64, u64)>, disk_bytes: Option<u64>, [cpu, memory, i
 /// Returns `None` for a pod in the node's network.
 fn traffic_of_pod(node: &Node, uid: &str) -> Option<(u64, u64)> {
     traffic(&runtime::read_proc_net(&node.shim_dir(uid), "dev")?, POD_INTERFACE)
-}
-
-pub fn read(path: &str) -> String {
-    fs::read_to_string(path).unwrap_or_default()
-}
-
-/// Returns the interface of the default route, from the text of `/proc/net/route`.
-pub fn default_interface(routes: &str) -> Option<&str> {
-    routes
-        .lines()
-        .find_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
-            [name, "00000000", _, _, _, _, _, "00000000", ..] => Some(name),
-            _ => None,
-        })
-}
-
-/// Bytes, packets, errors and dropped packets of one direction of an interface.
-pub type Direction = [u64; 4];
-
-/// Returns what each interface has received and sent, from the text of `/proc/net/dev`.
-pub fn interfaces(devices: &str) -> impl Iterator<Item = (&str, [Direction; 2])> {
-    let lines = devices.lines().filter_map(|line| line.split_once(':'));
-    lines.map(|(name, counters)| {
-        let mut counters = counters.split_ascii_whitespace();
-        let all: [u64; 12] = std::array::from_fn(|_| counters.next().and_then(|one| one.parse().ok()).unwrap_or(0));
-        let direction = |at: usize| [all[at], all[at + 1], all[at + 2], all[at + 3]];
-        (name.trim(), [direction(0), direction(8)])
-    })
 }
 
 /// Returns the bytes that an interface has received and sent.

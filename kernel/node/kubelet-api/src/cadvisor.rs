@@ -1,9 +1,7 @@
 //! `/metrics/cadvisor`: the cgroups of containers and the interfaces of pods, under cAdvisor's names.
-use super::sample::{self, Container, Interfaces, Pod, Pods, seconds};
 use crate::{
-    node::Node,
-    pod::limits::{Limits, limits},
-    serve::usage::{self, details::POD_INTERFACE},
+    machine::{self, Interfaces, POD_INTERFACE},
+    node::{Container, Limits, Node, Pod, seconds},
 };
 use sampan_metrics::page::{COUNTER, GAUGE, Page, labels};
 use sampan_shim::{CgroupMeter, CgroupUsage, DiskTraffic, Throttling};
@@ -85,11 +83,10 @@ const NETWORK_METRICS: [(&str, &str); 8] = [
     ),
 ];
 
-pub fn text(node: &Node, pods: &Pods) -> String {
-    let (mut page, meter, now) = (Page::default(), sample::meter(node), sample::now(node));
-    let pods = sample::running(node, pods, &meter);
+pub fn text(node: &Node, pods: &[Pod]) -> String {
+    let (mut page, meter, now) = (Page::default(), node.meter(), node.agent.now());
     let mut rows = vec![machine()];
-    for pod in &pods {
+    for pod in pods {
         rows.extend(
             pod.containers
                 .iter()
@@ -115,11 +112,11 @@ pub fn text(node: &Node, pods: &Pods) -> String {
         }
     }
     disks(&mut page, &rows);
-    network(&mut page, node, &pods);
+    network(&mut page, pods);
     page.metric(GAUGE, "machine_cpu_cores", "Logical cores of the machine.");
-    page.add("", node.identity.milli_cpu as f64 / 1e3);
+    page.add("", node.milli_cpu as f64 / 1e3);
     page.metric(GAUGE, "machine_memory_bytes", "Memory of the machine.");
-    page.add("", node.identity.memory as f64);
+    page.add("", node.memory as f64);
     page.text
 }
 
@@ -128,31 +125,28 @@ fn machine() -> Row {
         labels: labels(&[("id", "/")]),
         ..Row::default()
     };
-    (row.usage.cpu_micros, row.usage.memory) = usage::of_machine();
+    (row.usage.cpu_micros, row.usage.memory) = machine::usage();
     row
 }
 
-fn row(node: &Node, meter: &CgroupMeter, pod: &Pod<'_>, container: &Container<'_>, now: u64) -> Row {
-    let desired = pod.desired;
-    let cgroup = &node.current_cgroup(&desired.uid, container.cgroup.clone());
-    let spec = desired.container(container.index);
-    let limits = spec.and_then(|spec| limits(&desired.pod, spec, node.identity.memory).ok());
-    let quota = limits.and_then(|limits| limits.milli_cpu);
+fn row(node: &Node, meter: &CgroupMeter, pod: &Pod, container: &Container, now: u64) -> Row {
+    let cgroup = &container.current_cgroup;
+    let usage = node.agent.usage(meter, &pod.uid, &container.cgroup);
     Row {
         labels: labels(&[
-            ("container", container.name),
-            ("id", &format!("/{}", container.cgroup)),
-            ("image", container.image),
-            ("name", container.id),
-            ("namespace", &desired.namespace),
-            ("pod", &desired.name),
+            ("container", &container.name),
+            ("id", &format!("/{}", &container.cgroup)),
+            ("image", &container.image),
+            ("name", &container.id),
+            ("namespace", &pod.namespace),
+            ("pod", &pod.name),
         ]),
-        usage: container.usage,
+        usage,
         threads: meter.threads(cgroup),
-        swap: meter.swap(cgroup, &container.usage),
-        throttling: quota.and_then(|_| meter.throttling(cgroup)),
+        swap: meter.swap(cgroup, &usage),
+        throttling: container.limits.milli_cpu.and_then(|_| meter.throttling(cgroup)),
         disks: meter.disks(cgroup),
-        limits,
+        limits: Some(container.limits),
         started_millis: Some(container.started),
         seen_millis: Some(now),
     }
@@ -183,18 +177,18 @@ fn device_label(numbers: &str) -> String {
     labels(&[("device", path.as_deref().unwrap_or(numbers))])
 }
 
-fn network(page: &mut Page, node: &Node, pods: &[Pod<'_>]) {
+fn network(page: &mut Page, pods: &[Pod]) {
     let (interfaces, mut series) = (Interfaces::read(), Vec::new());
     if let Some((name, counters)) = interfaces.of_machine() {
         series.push((labels(&[("id", "/"), ("interface", &name)]), counters));
     }
     for pod in pods {
-        if let Some(counters) = interfaces.of_pod(node, &pod.desired.uid) {
+        if let Some(counters) = interfaces.of_pod(pod.veth.as_deref()) {
             let labels = labels(&[
                 ("id", &format!("/{}", pod.cgroup)),
                 ("interface", POD_INTERFACE),
-                ("namespace", &pod.desired.namespace),
-                ("pod", &pod.desired.name),
+                ("namespace", &pod.namespace),
+                ("pod", &pod.name),
             ]);
             series.push((labels, counters));
         }

@@ -1,5 +1,5 @@
 //! The keepers of a node, and which of them has a pod. The pods of a *group* share a keeper, which lasts as long as it has any.
-use super::{
+use crate::{
     ShimClient, ShimEvent,
     keeper::{Keeper, KeptPod},
 };

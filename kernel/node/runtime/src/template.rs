@@ -30,7 +30,7 @@ pub struct Template {
 }
 
 /// A shim that is not ready yet.
-pub(super) struct ForkedShim {
+pub(crate) struct ForkedShim {
     pub pid: Pid,
     pub stdout: pipe::Receiver,
 }
@@ -52,7 +52,7 @@ impl Template {
     }
 
     /// Forks the shim of `dir`, with `network` as its stdin. After an error no shim runs.
-    pub(super) async fn fork(&self, dir: &Path, network: Option<&File>) -> io::Result<ForkedShim> {
+    pub(crate) async fn fork(&self, dir: &Path, network: Option<&File>) -> io::Result<ForkedShim> {
         let mut current = self.process.lock().await;
         if let Some(process) = current.as_ref()
             && let Ok(shim) = process.fork(dir, network).await

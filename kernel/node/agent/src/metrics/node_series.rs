@@ -1,19 +1,30 @@
 //! `/metrics` and `/metrics/probes`: the work of the agent under the kubelet's names, and the requests of Wasm servers.
-use super::sample::{self, Pods};
 use crate::{
     node::{
         Node,
         counters::{BOUNDS, Durations},
     },
-    reconcile::{Sandbox, State},
+    reconcile::{Actual, Desired, Sandbox, State},
 };
 use sampan_metrics::{
     Exposition,
     page::{COUNTER, GAUGE, HISTOGRAM, Page, labels},
 };
-use sampan_shim::CgroupMeter;
 use sampan_wasm::{DURATION_BOUNDS, RequestCounts};
-use std::sync::atomic::Ordering;
+use std::{collections::HashSet, sync::atomic::Ordering};
+
+/// The pods of the node.
+pub type Pods = [(Desired, Actual)];
+
+/// Returns the pods that have a running container.
+pub fn running(pods: &Pods) -> impl Iterator<Item = &(Desired, Actual)> {
+    let mut names = HashSet::new();
+    pods.iter().filter(move |(pod, actual)| {
+        // A pod that was deleted by force may still run beside its successor, whose series have the same labels.
+        actual.containers.iter().any(|container| container.state.is_running())
+            && names.insert((pod.namespace.clone(), pod.name.clone()))
+    })
+}
 
 pub fn text(node: &Node, pods: &Pods) -> String {
     let mut page = Page::default();
@@ -145,11 +156,12 @@ fn dormant_pods(page: &mut Page, node: &Node, pods: &Pods) {
 
 fn wasm_servers(page: &mut Page, node: &Node, pods: &Pods) {
     let mut servers = Vec::new();
-    for pod in sample::running(node, pods, &CgroupMeter::default()) {
-        let (namespace, name) = (("namespace", &*pod.desired.namespace), ("pod", &*pod.desired.name));
-        for container in &pod.containers {
-            if let Some(counts) = RequestCounts::read(&node.request_counts(&pod.desired.uid, container.name)) {
-                servers.push((labels(&[("container", container.name), namespace, name]), counts));
+    for (pod, actual) in running(pods) {
+        let (namespace, name) = (("namespace", &*pod.namespace), ("pod", &*pod.name));
+        let containers = pod.containers.iter().zip(&actual.containers);
+        for (container, _) in containers.filter(|(_, actual)| actual.state.is_running()) {
+            if let Some(counts) = RequestCounts::read(&node.request_counts(&pod.uid, &container.name)) {
+                servers.push((labels(&[("container", &*container.name), namespace, name]), counts));
             }
         }
     }
@@ -182,8 +194,7 @@ fn wasm_servers(page: &mut Page, node: &Node, pods: &Pods) {
 pub fn probes(node: &Node, pods: &Pods) -> String {
     let (mut page, mut series) = (Page::default(), Vec::new());
     let counted = node.counters.probes.lock().clone();
-    for pod in sample::running(node, pods, &CgroupMeter::default()) {
-        let desired = pod.desired;
+    for (desired, _) in running(pods) {
         for (&(index, kind), runs) in counted.get(&desired.uid).into_iter().flatten() {
             let labels = labels(&[
                 (

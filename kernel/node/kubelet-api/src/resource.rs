@@ -1,22 +1,24 @@
 //! `/metrics/resource`: processor time and memory of the node, its pods and their containers. metrics-server reads it.
-use super::sample::{self, Pods, seconds};
-use crate::{node::Node, serve::usage};
+use crate::{
+    machine,
+    node::{Node, Pod, seconds},
+};
 use sampan_metrics::page::{COUNTER, GAUGE, Page, labels};
 use sampan_shim::CgroupUsage;
 
-pub fn text(node: &Node, pods: &Pods) -> String {
-    let (mut page, meter) = (Page::at(sample::now(node)), sample::meter(node));
+pub fn text(node: &Node, pods: &[Pod]) -> String {
+    let (mut page, meter) = (Page::at(node.agent.now()), node.meter());
     let (mut of_pods, mut of_containers, mut starts) = (Vec::new(), Vec::new(), Vec::new());
-    for pod in sample::running(node, pods, &meter) {
-        let (namespace, name) = (("namespace", &*pod.desired.namespace), ("pod", &*pod.desired.name));
+    for pod in pods {
+        let (namespace, name) = (("namespace", &*pod.namespace), ("pod", &*pod.name));
         of_pods.push((
             labels(&[namespace, name]),
-            node.usage(&meter, &pod.desired.uid, &pod.cgroup),
+            node.agent.usage(&meter, &pod.uid, &pod.cgroup),
         ));
-        for container in pod.containers {
+        for container in &pod.containers {
             of_containers.push((
-                labels(&[("container", container.name), namespace, name]),
-                container.usage,
+                labels(&[("container", &*container.name), namespace, name]),
+                node.agent.usage(&meter, &pod.uid, &container.cgroup),
             ));
             starts.push(container.started);
         }
@@ -37,7 +39,7 @@ pub fn text(node: &Node, pods: &Pods) -> String {
             .map(|(labels, usage)| (labels.clone(), usage.cpu_micros, usage.memory))
             .collect()
     };
-    let (micros, bytes) = usage::of_machine();
+    let (micros, bytes) = machine::usage();
     add(
         ["node_cpu_usage_seconds_total", "node_memory_working_set_bytes"],
         &[(String::new(), micros, bytes)],

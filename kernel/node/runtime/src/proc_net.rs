@@ -1,5 +1,5 @@
 //! Reads the counters of a pod's network namespace, through the process of its shim.
-use super::alive;
+use crate::alive;
 use std::{fs, path::Path};
 
 /// Reads a file of `/proc/net` as the shim of `dir` sees it. Returns `None` for a pod in the node's network.

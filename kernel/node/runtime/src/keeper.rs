@@ -1,5 +1,5 @@
 //! Async client of a keeper, the process that holds dormant pods in place of their shims. One connection serves all its pods.
-use super::shim_client::{CallError, ReplySender, ShimEvent, dial, read_line, reply};
+use crate::shim_client::{CallError, ReplySender, ShimEvent, dial, read_line, reply};
 use parking_lot::Mutex;
 use sampan_keeper::protocol::{Activity, Call, Message, Request};
 use sampan_shim::{Event, Reply};
@@ -34,13 +34,13 @@ pub struct Keeper {
     pub id: String,
     /// Set once nothing of the keeper is left on the machine.
     pub removed: OnceCell<()>,
-    pub(super) pods: Arc<Mutex<HashMap<String, KeptPod>>>,
+    pub(crate) pods: Arc<Mutex<HashMap<String, KeptPod>>>,
     calls: mpsc::UnboundedSender<QueuedCall>,
     task: AbortHandle,
 }
 
 #[derive(Default)]
-pub(super) struct KeptPod {
+pub(crate) struct KeptPod {
     pub on_event: Option<Box<dyn Fn(ShimEvent) + Send>>,
     /// `None` unless its container runs.
     pub activity: Option<Activity>,
@@ -56,7 +56,7 @@ impl KeptPod {
 
 impl Keeper {
     /// Connects to the keeper of a directory below `parent`, and learns its pods. Their wakes are added to `wakes`.
-    pub(super) async fn connect(parent: &Path, id: String, wakes: Arc<AtomicU64>) -> io::Result<Arc<Self>> {
+    pub(crate) async fn connect(parent: &Path, id: String, wakes: Arc<AtomicU64>) -> io::Result<Arc<Self>> {
         let stream = dial(&parent.join(&id)).await?;
         let (calls, queue) = mpsc::unbounded_channel();
         let connection = Connection {
@@ -92,7 +92,7 @@ impl Keeper {
     }
 
     /// Closes the connection. A keeper without pods then ends.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.task.abort();
     }
 }

@@ -1,6 +1,5 @@
 //! Decides who may read a path, as a kubelet does: the servers review the token, and the right to a subresource of the node.
-use super::Refusal;
-use crate::{node::Node, serve::authorization};
+use crate::{Node, Refusal, authorization};
 use http::{StatusCode, header::AUTHORIZATION, request::Parts};
 use parking_lot::Mutex;
 use sampan_tls::{Certificate, Validity};
@@ -138,7 +137,7 @@ async fn authorize(node: &Node, credential: &Credential, subresources: Subresour
         }
     };
     for subresource in subresources {
-        let on = json!({"verb": "get", "resource": "nodes", "subresource": subresource, "name": node.config.name});
+        let on = json!({"verb": "get", "resource": "nodes", "subresource": subresource, "name": node.name});
         let spec = json!({"user": who["username"], "groups": who["groups"], "resourceAttributes": on});
         if review(node, "authorization.k8s.io/v1", "SubjectAccessReview", spec).await?["allowed"] == true {
             return Ok(());

@@ -1,5 +1,5 @@
 //! Async client of a shim: matches replies to calls by number, and forwards events in order.
-use super::keeper::Keeper;
+use crate::keeper::Keeper;
 use sampan_keeper::protocol::Request as KeeperRequest;
 use sampan_shim::{Call, ContainerState, Event, MAX_LINE, Message, Outcome, Reply, Request, ShimError};
 use sampan_supervision::spawn_loop;
@@ -37,7 +37,7 @@ pub enum CallError {
     Gone,
 }
 
-pub(super) type ReplySender = oneshot::Sender<Result<Reply, CallError>>;
+pub(crate) type ReplySender = oneshot::Sender<Result<Reply, CallError>>;
 
 /// A connection to a shim. Clones share it; it closes with the last one.
 #[derive(Clone)]
@@ -77,7 +77,7 @@ impl ShimClient {
         ShimClient::Own(calls).watch().await
     }
 
-    pub(super) async fn watch(self) -> io::Result<(Self, Vec<ContainerState>)> {
+    pub(crate) async fn watch(self) -> io::Result<(Self, Vec<ContainerState>)> {
         let answer = self.call(Request::Watch).await;
         match answer {
             Ok(Reply::State { containers }) => Ok((self, containers)),
@@ -108,7 +108,7 @@ impl ShimClient {
     }
 }
 
-pub(super) fn reply(caller: ReplySender, result: Outcome) {
+pub(crate) fn reply(caller: ReplySender, result: Outcome) {
     let _ = caller.send(match result {
         Outcome::Ok(reply) => Ok(reply),
         Outcome::Error(error) => Err(error.into()),
@@ -116,7 +116,7 @@ pub(super) fn reply(caller: ReplySender, result: Outcome) {
 }
 
 /// Connects to the socket of the shim of `dir`.
-pub(super) async fn dial(dir: &Path) -> io::Result<UnixStream> {
+pub(crate) async fn dial(dir: &Path) -> io::Result<UnixStream> {
     // The path may be longer than a socket address allows, so it is opened by a descriptor.
     let handle = std::fs::File::open(dir)?;
     let path = format!("/proc/self/fd/{}/shim.sock", handle.as_raw_fd());
@@ -175,7 +175,7 @@ impl ShimConnection {
 }
 
 /// Appends to `line` until it is complete. Cancel-safe. Returns false at the end of the stream.
-pub(super) async fn read_line(reader: &mut (impl AsyncBufRead + Unpin), line: &mut Vec<u8>) -> io::Result<bool> {
+pub(crate) async fn read_line(reader: &mut (impl AsyncBufRead + Unpin), line: &mut Vec<u8>) -> io::Result<bool> {
     loop {
         let available = reader.fill_buf().await?;
         if available.is_empty() {

@@ -1,23 +1,15 @@
 //! `/stats/summary`: the use of the node, its pods, containers and volumes, in the JSON of the kubelet's `stats/v1alpha1`.
-use super::{
-    sample::{self, Interfaces, Pod, Pods},
-    stats,
-};
 use crate::{
-    host::proc_value,
-    node::Node,
-    pod::limits::limits,
-    pressure::Signal,
-    reconcile::Millis,
-    serve::usage::{
-        self,
-        details::{Direction, POD_INTERFACE},
-    },
+    machine::{self, Direction, Interfaces, POD_INTERFACE, proc_value},
+    node::{Node, Pod},
+    stats,
 };
 use parking_lot::Mutex;
 use sampan_shim::{CgroupMeter, CgroupUsage};
 use sampan_storage::{ClaimStats, DirectorySizes, Stats, file_system_stats};
 use std::{collections::HashMap, path::PathBuf};
+
+type Millis = u64;
 
 /// The shortest time over which the use of processors is averaged.
 const MIN_WINDOW: Millis = 1000;
@@ -73,32 +65,28 @@ struct Summary<'a> {
 }
 
 /// Without `claims` the summary has only processor and memory.
-pub fn text(node: &Node, pods: &Pods, history: &History, claims: Option<&ClaimStats>) -> String {
-    let (now, before) = (sample::now(node), history.rates.lock().clone());
+pub fn text(node: &Node, pods: &[Pod], history: &History, claims: Option<&ClaimStats>) -> String {
+    let (now, before) = (node.agent.now(), history.rates.lock().clone());
     let now_text = time(now);
     let mut summary = Summary {
         node,
-        meter: sample::meter(node),
+        meter: node.meter(),
         now,
         time: &now_text,
         before,
         rates: HashMap::new(),
     };
-    let pods = sample::running(node, pods, &summary.meter);
     let details = claims.map(|claims| {
         let mut dirs = Vec::new();
-        for pod in &pods {
-            let uid = &pod.desired.uid;
-            for parent in [node.rootfs_dir(uid), node.logs_dir(uid)] {
-                dirs.extend(pod.containers.iter().map(|container| parent.join(container.name)));
-            }
-            dirs.extend(node.disk_dirs(uid));
+        for pod in pods {
+            dirs.extend(pod.containers.iter().flat_map(|container| container.dirs.clone()));
+            dirs.extend(node.agent.disk_dirs(&pod.uid));
         }
         Details {
             claims,
             interfaces: Interfaces::read(),
             sizes: history.sizes.get(&Vec::from_iter(dirs.iter().map(PathBuf::as_path))),
-            disk: file_system_stats(&node.config.data).map(|disk| summary.disk(&disk)),
+            disk: file_system_stats(&node.data).map(|disk| summary.disk(&disk)),
         }
     });
     let whole = stats::Summary {
@@ -176,75 +164,72 @@ impl<'a> Summary<'a> {
     fn machine(&mut self, details: Option<&Details<'a>>) -> stats::Node<'a> {
         let booted = proc_value("/proc/stat", "btime").unwrap_or(0) * 1000;
         let bytes = |name| proc_value("/proc/meminfo", name).map(|kibibytes| kibibytes << 10);
-        let (total, mut usage) = (self.node.identity.memory, CgroupUsage::default());
-        (usage.cpu_micros, usage.memory) = usage::of_machine();
+        let (total, mut usage) = (self.node.memory, CgroupUsage::default());
+        (usage.cpu_micros, usage.memory) = machine::usage();
         usage.memory_with_caches = bytes("MemFree:").map(|free| total.saturating_sub(free));
         usage.anonymous = bytes("AnonPages:");
         let interface = details.and_then(|details| details.interfaces.of_machine());
         let disk = details.and_then(|details| details.disk);
-        let pids = details.and_then(|_| Signal::Pids.measure(&self.node.config.data));
+        let pids = details.and_then(|_| machine::threads());
         stats::Node {
             usage: self.usage("", booted, &usage, Some(total)),
-            node_name: &self.node.config.name,
+            node_name: &self.node.name,
             network: interface.map(|(name, counters)| self.network(name, counters)),
             fs: disk,
             runtime: disk.map(|image_fs| stats::Runtime { image_fs }),
-            rlimit: pids.map(|pids| stats::Pids {
+            rlimit: pids.map(|(curproc, maxpid)| stats::Pids {
                 time: self.time,
-                maxpid: pids.capacity,
-                curproc: pids.capacity - pids.available,
+                maxpid,
+                curproc,
             }),
         }
     }
 
-    fn pod(&mut self, pod: &Pod<'a>, details: Option<&Details<'a>>) -> stats::Pod<'a> {
-        let (node, desired) = (self.node, pod.desired);
+    fn pod(&mut self, pod: &'a Pod, details: Option<&Details<'a>>) -> stats::Pod<'a> {
+        let node = self.node;
         let mut containers = Vec::new();
         for container in &pod.containers {
-            let spec = desired.container(container.index);
-            let limit = spec.and_then(|spec| limits(&desired.pod, spec, node.identity.memory).ok()?.memory);
-            let [rootfs, logs] = [node.rootfs_dir(&desired.uid), node.logs_dir(&desired.uid)]
-                .map(|parent| details.and_then(|details| details.directories(&[parent.join(container.name)])));
+            let usage = node.agent.usage(&self.meter, &pod.uid, &container.cgroup);
+            let [rootfs, logs] = container.dirs.clone().map(|dir| details?.directories(&[dir]));
             containers.push(stats::Container {
-                name: container.name,
-                usage: self.usage(container.id, container.started, &container.usage, limit),
+                name: &container.name,
+                usage: self.usage(&container.id, container.started, &usage, container.limits.memory),
                 rootfs,
                 logs,
             });
         }
-        let usage = node.usage(&self.meter, &desired.uid, &pod.cgroup);
-        let counters = details.and_then(|details| details.interfaces.of_pod(node, &desired.uid));
+        let usage = node.agent.usage(&self.meter, &pod.uid, &pod.cgroup);
+        let counters = details.and_then(|details| details.interfaces.of_pod(pod.veth.as_deref()));
         stats::Pod {
             reference: stats::PodReference {
-                name: &desired.name,
-                namespace: &desired.namespace,
-                uid: &desired.uid,
+                name: &pod.name,
+                namespace: &pod.namespace,
+                uid: &pod.uid,
             },
-            usage: self.usage(&desired.uid, pod.started, &usage, None),
+            usage: self.usage(&pod.uid, pod.started, &usage, None),
             containers,
             network: counters.map(|counters| self.network(POD_INTERFACE.to_owned(), counters)),
-            ephemeral_storage: details.and_then(|details| details.directories(&node.disk_dirs(&desired.uid))),
+            ephemeral_storage: details.and_then(|details| details.directories(&node.agent.disk_dirs(&pod.uid))),
             volume: details.map(|details| self.volumes(pod, details.claims)),
         }
     }
 
-    fn volumes(&self, pod: &Pod<'a>, claims: &ClaimStats) -> Vec<stats::Volume<'a>> {
-        let desired = pod.desired;
-        let volumes = desired.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    fn volumes(&self, pod: &'a Pod, claims: &ClaimStats) -> Vec<stats::Volume<'a>> {
+        let volumes = pod.object.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         let measured = volumes.filter_map(|volume| {
             let claim = match &volume.persistent_volume_claim {
                 Some(source) => source.claim_name.clone(),
                 None => volume
                     .ephemeral
                     .as_ref()
-                    .map(|_| format!("{}-{}", desired.name, volume.name))?,
+                    .map(|_| format!("{}-{}", pod.name, volume.name))?,
             };
             Some(stats::Volume {
                 name: &volume.name,
-                disk: self.disk(claims.get(&(desired.namespace.clone(), claim.clone()))?),
+                disk: self.disk(claims.get(&(pod.namespace.clone(), claim.clone()))?),
                 claim: stats::ClaimReference {
                     name: claim,
-                    namespace: &desired.namespace,
+                    namespace: &pod.namespace,
                 },
             })
         });

@@ -1,6 +1,4 @@
 //! Reads containers' logs: files in the CRI format, with rotated files beside the current one.
-pub mod layout;
-
 use bytes::Bytes;
 use jiff::Timestamp;
 use sampan_api::{ApiError, log_filter::LogFilter};

@@ -1,5 +1,5 @@
 //! Starts a pod's shim so that it outlives the agent.
-use super::template::{ForkedShim, Template};
+use crate::template::{ForkedShim, Template};
 use rustix::process::{Signal, kill_process};
 use sampan_atomic_file::ignoring;
 use sampan_shim::{PodSpec, ShimInfo, client};
