@@ -43,6 +43,7 @@ pub fn refusals(spec: &Value, has_annotation: impl Fn(&str) -> bool) -> Vec<Refu
             &spec["securityContext"]["sysctls"][0],
             SHARED_NETWORK,
         ),
+        ("hostUsers", &Value::Bool(spec["hostUsers"] == false), SHARED_NETWORK),
         ("hostPID", &spec["hostPID"], NO_PROCESS),
         ("hostIPC", &spec["hostIPC"], NO_PROCESS),
         ("shareProcessNamespace", &spec["shareProcessNamespace"], NO_PROCESS),

@@ -51,6 +51,11 @@ const HANDLERS: [(&str, Handler); 9] = [
 pub struct UnknownHandler(String);
 
 impl Handler {
+    /// Returns all handlers with their names.
+    pub fn all() -> impl Iterator<Item = (&'static str, Self)> {
+        HANDLERS.into_iter()
+    }
+
     /// Returns the handler with this name.
     pub fn named(name: &str) -> Result<Self, UnknownHandler> {
         let found = HANDLERS.iter().find(|(known, _)| *known == name);

@@ -67,6 +67,8 @@ pub enum Feature {
     NfsVolumes,
     /// Seccomp profiles of the type `Localhost`. An agent of level 11 does not start such containers.
     SeccompProfiles,
+    /// `hostUsers: false` and `supplementalGroupsPolicy: Strict`, which an agent of level 11 ignores.
+    PodUsers,
     /// The annotations `wasm.sampan.dev/…` of pods. A server of level 10 neither checks them nor gives their Secret to the node.
     WasmSettings,
     /// Those of them for SQLite, which an agent of level 11 refuses.
@@ -169,7 +171,7 @@ impl Feature {
             Feature::BidirectionalMounts | Feature::NfsVolumes => 11,
             Feature::WasmSettings | Feature::ContainerRestartPolicies => 11,
             Feature::BlockVolumes => 11,
-            Feature::SeccompProfiles | Feature::DormantPods => 12,
+            Feature::SeccompProfiles | Feature::PodUsers | Feature::DormantPods => 12,
             Feature::Aggregation | Feature::FlowControl => 10,
             Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::CsiSnapshots => 11,
