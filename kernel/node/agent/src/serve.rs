@@ -50,6 +50,7 @@ type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// The node's services.
 pub struct Serving {
     node: Arc<Node>,
+    kubelet: Arc<KubeletApi>,
     port: u16,
     serving: ServeFuture,
 }
@@ -64,7 +65,7 @@ impl Serving {
                 () = &mut self.serving => return,
                 listener = next_listener(&mut address, self.port) => listener,
             };
-            match on(self.node.clone(), vec![listener]) {
+            match on(self.node.clone(), self.kubelet.clone(), vec![listener]) {
                 Ok(serving) => self.serving = serving,
                 Err(error) => tracing::error!(%error, "the node cannot serve logs and images on its new address"),
             }
@@ -102,21 +103,30 @@ pub fn serve(
     listener: TcpListener,
     for_pods: Option<TcpListener>,
 ) -> Result<Serving, sampan_tls::CredentialsError> {
+    let kubelet = kubelet::api(&node);
     Ok(Serving {
         port: listener.local_addr().map_or(0, |address| address.port()),
-        serving: on(node.clone(), [listener].into_iter().chain(for_pods).collect())?,
+        serving: on(
+            node.clone(),
+            kubelet.clone(),
+            [listener].into_iter().chain(for_pods).collect(),
+        )?,
         node,
+        kubelet,
     })
 }
 
-fn on(node: Arc<Node>, listeners: Vec<TcpListener>) -> Result<ServeFuture, sampan_tls::CredentialsError> {
+fn on(
+    node: Arc<Node>,
+    kubelet: Arc<KubeletApi>,
+    listeners: Vec<TcpListener>,
+) -> Result<ServeFuture, sampan_tls::CredentialsError> {
     let incoming = sampan_http::listen::incoming(listeners);
     // Clients with a token have no certificate.
     let incoming = TlsIncoming::new(incoming, &node.credentials, Clients::Anybody)?;
     let anonymous = AnonymousConnections::new(MAX_ANONYMOUS, ANONYMOUS_IDLE_TIMEOUT);
     let incoming = incoming.with_http1().with_limit(anonymous.clone());
     let incoming = incoming.map(Ok::<_, Infallible>);
-    let kubelet = kubelet::api(&node);
     let calls = Routes::new(OwnCertificateServer::new(certificate::OwnCertificateService {
         node: node.clone(),
     }))
@@ -178,7 +188,7 @@ impl tower::Service<http::Request<Body>> for Dispatcher {
             if let Some(peer) = peer.filter(|_| response.status().is_success()) {
                 anonymous.note_grant(peer);
             }
-            Ok(response.map(Body::new))
+            Ok(response)
         }
         .boxed()
     }

@@ -1,5 +1,5 @@
 //! Decides who may read a path, as a kubelet does: the servers review the token, and the right to a subresource of the node.
-use crate::{Node, Refusal, authorization};
+use crate::{Node, authorization, response::Refusal};
 use http::{StatusCode, header::AUTHORIZATION, request::Parts};
 use parking_lot::Mutex;
 use sampan_tls::{Certificate, Validity};
@@ -114,7 +114,11 @@ fn subresources(path: &str) -> Subresources {
     match path.split('/').nth(1) {
         Some("metrics") => &["metrics"],
         Some("stats") => &["stats"],
-        Some("pods") => &["pods", "proxy"],
+        Some("logs") => &["log"],
+        Some("statusz") => &["statusz"],
+        Some("flagz") => &["configz"],
+        Some("configz") => &["configz", "proxy"],
+        Some("pods" | "runningpods") => &["pods", "proxy"],
         Some("healthz") => &["healthz", "proxy"],
         _ => &["proxy"],
     }

@@ -2,6 +2,7 @@
 use crate::{
     machine::{self, Interfaces, POD_INTERFACE},
     node::{Container, Limits, Node, Pod, seconds},
+    pressure::{self, Pressures},
 };
 use sampan_metrics::page::{COUNTER, GAUGE, Page, labels};
 use sampan_shim::{CgroupMeter, CgroupUsage, DiskTraffic, Throttling};
@@ -9,6 +10,9 @@ use std::{collections::HashMap, fs};
 
 /// The period of a limit of processor time, in microseconds.
 const PERIOD: u64 = 100_000;
+
+/// The label `image` of a pod's traffic. A kubelet names its pause image, and queries filter by `image!=""`.
+const SANDBOX_IMAGE: &str = "sampan-shim";
 
 /// Usual size of the series of a container.
 const ROW_BYTES: usize = 5000;
@@ -21,6 +25,7 @@ struct Row {
     threads: Option<u64>,
     swap: Option<u64>,
     throttling: Option<Throttling>,
+    pressure: Pressures,
     disks: Vec<DiskTraffic>,
     limits: Option<Limits>,
     started_millis: Option<u64>,
@@ -44,6 +49,18 @@ const METRICS: &[Metric] = &[
     (GAUGE, "container_memory_swap", "Swap, in bytes.", |row| row.swap, 1.0),
     (GAUGE, "container_memory_usage_bytes", "Memory with all file caches.", |row| row.usage.memory_with_caches, 1.0),
     (GAUGE, "container_memory_working_set_bytes", "Memory without inactive file caches.", |row| row.usage.memory, 1.0),
+    (COUNTER, "container_pressure_cpu_stalled_seconds_total", "Time in which all processes waited for a processor.",
+        |row| Some(row.pressure[0]?.full.total), 1e6),
+    (COUNTER, "container_pressure_cpu_waiting_seconds_total", "Time in which some processes waited for a processor.",
+        |row| Some(row.pressure[0]?.some.total), 1e6),
+    (COUNTER, "container_pressure_memory_stalled_seconds_total", "Time in which all processes waited for memory.",
+        |row| Some(row.pressure[1]?.full.total), 1e6),
+    (COUNTER, "container_pressure_memory_waiting_seconds_total", "Time in which some processes waited for memory.",
+        |row| Some(row.pressure[1]?.some.total), 1e6),
+    (COUNTER, "container_pressure_io_stalled_seconds_total", "Time in which all processes waited for I/O.",
+        |row| Some(row.pressure[2]?.full.total), 1e6),
+    (COUNTER, "container_pressure_io_waiting_seconds_total", "Time in which some processes waited for I/O.",
+        |row| Some(row.pressure[2]?.some.total), 1e6),
     (GAUGE, "container_spec_cpu_period", "Period of the limit of processor time, in microseconds.",
         |row| row.limits?.milli_cpu.and(Some(PERIOD)), 1.0),
     (GAUGE, "container_spec_cpu_quota", "Limit of processor time in a period, in microseconds.",
@@ -123,6 +140,7 @@ pub fn text(node: &Node, pods: &[Pod]) -> String {
 fn machine() -> Row {
     let mut row = Row {
         labels: labels(&[("id", "/")]),
+        pressure: pressure::of_machine(),
         ..Row::default()
     };
     (row.usage.cpu_micros, row.usage.memory) = machine::usage();
@@ -145,6 +163,7 @@ fn row(node: &Node, meter: &CgroupMeter, pod: &Pod, container: &Container, now: 
         threads: meter.threads(cgroup),
         swap: meter.swap(cgroup, &usage),
         throttling: container.limits.milli_cpu.and_then(|_| meter.throttling(cgroup)),
+        pressure: pressure::of_cgroup(meter, cgroup),
         disks: meter.disks(cgroup),
         limits: Some(container.limits),
         started_millis: Some(container.started),
@@ -186,7 +205,9 @@ fn network(page: &mut Page, pods: &[Pod]) {
         if let Some(counters) = interfaces.of_pod(pod.veth.as_deref()) {
             let labels = labels(&[
                 ("id", &format!("/{}", pod.cgroup)),
+                ("image", SANDBOX_IMAGE),
                 ("interface", POD_INTERFACE),
+                ("name", &pod.uid),
                 ("namespace", &pod.namespace),
                 ("pod", &pod.name),
             ]);

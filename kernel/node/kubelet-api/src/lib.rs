@@ -1,29 +1,31 @@
-//! The part of the kubelet's HTTP API that only reads: metrics, statistics and pods. Clients reach it at the agent's port, or
-//! through the node proxy of a server.
+//! The part of the kubelet's HTTP API that only reads: figures, pods, logs and settings. Clients reach it at the agent's
+//! port, or through the node proxy of a server.
 mod access;
 pub mod authorization;
 mod cadvisor;
+mod introspection;
+mod log_files;
+mod log_query;
 pub mod machine;
 mod node;
+mod pressure;
 mod resource;
+mod response;
 mod stats;
 mod summary;
 
-pub use node::{Agent, Container, Limits, Node, Pod};
+pub use node::{Agent, Container, Limits, Node, Pod, Setting};
 
-use futures::FutureExt;
-use http::{Method, StatusCode, request::Parts};
+use http::{Method, Request, StatusCode, request::Parts};
+use hyper::{body::Incoming, service::service_fn};
+use hyper_util::rt::TokioIo;
 use k8s_openapi::{List, api::core::v1 as core, apimachinery::pkg::apis::meta::v1::ListMeta};
-use sampan_http::{
-    Connection,
-    server::{self, Handler, TextResponse, text_response},
-};
-use std::{io, sync::Arc, time::Duration};
+use response::{JSON, PLAIN, Refusal, Response, refused};
+use sampan_http::{Connection, server};
+use serde_json::{Value, json};
+use std::{convert::Infallible, io, sync::Arc, time::Duration};
 use tokio::io::{AsyncBufReadExt, BufReader, DuplexStream};
 use tokio_rustls::TlsAcceptor;
-
-const JSON: &str = "application/json";
-const PLAIN: &str = "text/plain; charset=utf-8";
 
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -32,9 +34,6 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const PIPE_BYTES: usize = 64 << 10;
 
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Why a request is not answered.
-type Refusal = (StatusCode, String);
 
 pub struct KubeletApi {
     node: Arc<Node>,
@@ -52,11 +51,16 @@ impl KubeletApi {
     }
 
     /// Answers a request at the agent's port, if its sender has the right.
-    pub async fn answer_client(self: Arc<Self>, request: Parts) -> TextResponse {
-        let checked = self.grants.check(&self.node, &request).await;
-        match checked {
-            Ok(()) => self.answer(request).await,
-            Err(refusal) => refused(refusal),
+    pub async fn answer_client(self: Arc<Self>, request: Parts) -> Response {
+        let answer = match self.grants.check(&self.node, &request).await {
+            Ok(()) => self.answer(&request).await,
+            Err(refusal) => Err(refusal),
+        };
+        let response = answer.unwrap_or_else(refused);
+        if request.method == Method::HEAD {
+            response::without_body(response)
+        } else {
+            response
         }
     }
 
@@ -84,24 +88,36 @@ impl KubeletApi {
     }
 
     async fn serve_http(self: Arc<Self>, connection: Connection) -> io::Result<()> {
-        let handler: Handler = Box::new(move |request| self.clone().answer(request).boxed());
-        server::serve(&server::http1(HEADER_TIMEOUT), connection, handler).await
+        let service = service_fn(move |request: Request<Incoming>| {
+            let (own, request) = (self.clone(), request.into_parts().0);
+            async move { Ok::<_, Infallible>(own.answer(&request).await.unwrap_or_else(refused)) }
+        });
+        let serving = server::http1(HEADER_TIMEOUT).serve_connection(TokioIo::new(connection), service);
+        serving.await.map_err(io::Error::other)
     }
 
-    async fn answer(self: Arc<Self>, request: Parts) -> TextResponse {
+    async fn answer(self: Arc<Self>, request: &Parts) -> Result<Response, Refusal> {
         if !matches!(request.method, Method::GET | Method::HEAD) {
-            return refused((StatusCode::METHOD_NOT_ALLOWED, "method not allowed: use GET".to_owned()));
+            return Err((StatusCode::METHOD_NOT_ALLOWED, "method not allowed: use GET".to_owned()));
         }
-        let metrics = sampan_metrics::CONTENT_TYPE;
+        let (metrics, query) = (sampan_metrics::CONTENT_TYPE, request.uri.query().unwrap_or_default());
         let (kind, text) = match request.uri.path().trim_end_matches('/') {
-            "/healthz" => (PLAIN, Some("ok".to_owned())),
+            "/healthz" | "/healthz/syncloop" => return introspection::health(&self.node, query).await,
+            "/healthz/ping" => (PLAIN, Some("ok".to_owned())),
+            "/configz" => (JSON, Some(introspection::configuration(&self.node))),
+            "/flagz" => return Ok(introspection::flags(&self.node, request)),
+            "/statusz" => return Ok(introspection::status(&self.node, request)),
+            path if path == "/logs" || path.starts_with("/logs/") => {
+                return log_query::answer(&self.node.log_dir, &path["/logs".len()..], query).await;
+            }
+            "/runningpods" => (JSON, self.of_pods(|_, pods| running_pods(pods)).await),
             "/pods" => (JSON, self.node.agent.pods().await.map(pod_list)),
             "/metrics" => (metrics, self.node.agent.metrics().await),
             "/metrics/cadvisor" => (metrics, self.of_pods(cadvisor::text).await),
             "/metrics/probes" => (metrics, self.node.agent.probe_metrics().await),
             "/metrics/resource" => (metrics, self.of_pods(resource::text).await),
+            "/metrics/slis" => (metrics, Some(introspection::health_metrics(&self.node).await)),
             "/stats/summary" => {
-                let query = request.uri.query().unwrap_or_default();
                 let is_short = query.split('&').any(|pair| pair == "only_cpu_and_memory=true");
                 let claims = if is_short {
                     None
@@ -113,15 +129,12 @@ impl KubeletApi {
                 (JSON, self.of_pods(text).await)
             }
             _ => {
-                let message = "not found: a node serves /healthz, /metrics, /metrics/cadvisor, /metrics/probes, \
-                               /metrics/resource, /pods and /stats/summary";
-                return refused((StatusCode::NOT_FOUND, message.to_owned()));
+                let message = format!("not found: a node serves {}", introspection::PATHS.join(", "));
+                return Err((StatusCode::NOT_FOUND, message));
             }
         };
-        match text {
-            Some(text) => text_response(StatusCode::OK, kind, text),
-            None => refused((StatusCode::SERVICE_UNAVAILABLE, "the agent is shutting down".to_owned())),
-        }
+        let text = text.ok_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, "the agent is shutting down".to_owned()))?;
+        Ok(response::text(kind, text))
     }
 
     /// Writes a text about the running pods on a thread that may block. Returns `None` if the agent is shutting down.
@@ -142,6 +155,15 @@ fn pod_list(items: Vec<core::Pod>) -> String {
     serde_json::to_string(&list).unwrap_or_default()
 }
 
-fn refused((status, message): Refusal) -> TextResponse {
-    text_response(status, PLAIN, message + "\n")
+/// As at a kubelet, these pods have only their names, and the names and images of their running containers.
+fn running_pods(pods: &[Pod]) -> String {
+    let items = pods.iter().map(|pod| {
+        let containers = pod
+            .containers
+            .iter()
+            .map(|one| json!({"name": one.name, "image": one.image}));
+        let metadata = json!({"name": pod.name, "namespace": pod.namespace, "uid": pod.uid});
+        json!({"metadata": metadata, "spec": {"containers": Value::from_iter(containers)}})
+    });
+    json!({"apiVersion": "v1", "kind": "PodList", "metadata": {}, "items": Value::from_iter(items)}).to_string()
 }

@@ -48,6 +48,12 @@ pub fn usage() -> (Option<u64>, Option<u64>) {
     (busy_micros(&read("/proc/stat")), memory_in_use(&read("/proc/meminfo")))
 }
 
+/// Returns the swap that is in use, and the free one, in bytes.
+pub(crate) fn swap() -> Option<(u64, u64)> {
+    let [total, free] = ["SwapTotal:", "SwapFree:"].map(|name| proc_value("/proc/meminfo", name));
+    Some((total?.saturating_sub(free?) << 10, free? << 10))
+}
+
 /// Returns the number of all threads, and its limit.
 pub fn threads() -> Option<(u64, u64)> {
     let limits = ["/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max"];

@@ -4,12 +4,15 @@ use sampan_client::ControlPlane;
 use sampan_shim::{CgroupMeter, CgroupUsage};
 use sampan_storage::Storage;
 use sampan_tls::Credentials;
-use std::{path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc, time::Instant};
 
 pub struct Node {
     pub name: String,
     /// The directory of its pods and images.
     pub data: PathBuf,
+    pub log_dir: PathBuf,
+    pub settings: Vec<Setting>,
+    pub started: Instant,
     pub is_rootless: bool,
     pub milli_cpu: u64,
     /// In bytes.
@@ -18,6 +21,15 @@ pub struct Node {
     pub credentials: Arc<Credentials>,
     pub storage: Arc<Storage>,
     pub agent: Box<dyn Agent>,
+}
+
+/// A setting of the node. None may be secret.
+pub struct Setting {
+    /// Its name in a `KubeletConfiguration`.
+    pub field: Option<&'static str>,
+    /// Its flag of `sampan up`.
+    pub flag: Option<&'static str>,
+    pub value: serde_json::Value,
 }
 
 /// The state of the agent. A method returns `None` if the agent is shutting down.

@@ -4,64 +4,75 @@ use crate::{
     node::{Node, Pod, seconds},
 };
 use sampan_metrics::page::{COUNTER, GAUGE, Page, labels};
-use sampan_shim::CgroupUsage;
+
+/// The node, a pod or a container.
+struct Row {
+    labels: String,
+    cpu_micros: Option<u64>,
+    memory: Option<u64>,
+    swap: Option<u64>,
+}
+
+#[rustfmt::skip]
+const NAMES: [[&str; 3]; 3] = [
+    ["node_cpu_usage_seconds_total", "node_memory_working_set_bytes", "node_swap_usage_bytes"],
+    ["pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes", "pod_swap_usage_bytes"],
+    ["container_cpu_usage_seconds_total", "container_memory_working_set_bytes", "container_swap_usage_bytes"],
+];
+
+fn add(page: &mut Page, [cpu, memory, swap]: [&'static str; 3], rows: &[Row]) {
+    page.metric(COUNTER, cpu, "Processor time, in seconds of one core.");
+    for row in rows {
+        page.add(&row.labels, row.cpu_micros.map(seconds));
+    }
+    page.metric(GAUGE, memory, "Memory without inactive file caches.");
+    for row in rows {
+        page.add(&row.labels, row.memory.map(|bytes| bytes as f64));
+    }
+    page.metric(GAUGE, swap, "Swap in use.");
+    for row in rows {
+        page.add(&row.labels, row.swap.map(|bytes| bytes as f64));
+    }
+}
 
 pub fn text(node: &Node, pods: &[Pod]) -> String {
     let (mut page, meter) = (Page::at(node.agent.now()), node.meter());
     let (mut of_pods, mut of_containers, mut starts) = (Vec::new(), Vec::new(), Vec::new());
     for pod in pods {
+        let row = |labels: String, cgroup: &str| {
+            let usage = node.agent.usage(&meter, &pod.uid, cgroup);
+            Row {
+                labels,
+                cpu_micros: usage.cpu_micros,
+                memory: usage.memory,
+                swap: meter.swap(cgroup, &usage),
+            }
+        };
         let (namespace, name) = (("namespace", &*pod.namespace), ("pod", &*pod.name));
-        of_pods.push((
-            labels(&[namespace, name]),
-            node.agent.usage(&meter, &pod.uid, &pod.cgroup),
-        ));
+        of_pods.push(row(labels(&[namespace, name]), &pod.cgroup));
         for container in &pod.containers {
-            of_containers.push((
-                labels(&[("container", &*container.name), namespace, name]),
-                node.agent.usage(&meter, &pod.uid, &container.cgroup),
-            ));
+            let labels = labels(&[("container", &*container.name), namespace, name]);
+            of_containers.push(row(labels, &container.cgroup));
             starts.push(container.started);
         }
     }
-    let mut add = |[cpu, memory]: [&'static str; 2], series: &[(String, Option<u64>, Option<u64>)]| {
-        page.metric(COUNTER, cpu, "Processor time, in seconds of one core.");
-        for (labels, micros, _) in series {
-            page.add(labels, micros.map(seconds));
-        }
-        page.metric(GAUGE, memory, "Memory without inactive file caches.");
-        for (labels, _, bytes) in series {
-            page.add(labels, bytes.map(|bytes| bytes as f64));
-        }
-    };
-    let of_cgroups = |all: &[(String, CgroupUsage)]| -> Vec<_> {
-        let series = all.iter();
-        series
-            .map(|(labels, usage)| (labels.clone(), usage.cpu_micros, usage.memory))
-            .collect()
-    };
     let (micros, bytes) = machine::usage();
-    add(
-        ["node_cpu_usage_seconds_total", "node_memory_working_set_bytes"],
-        &[(String::new(), micros, bytes)],
-    );
-    add(
-        ["pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes"],
-        &of_cgroups(&of_pods),
-    );
-    add(
-        [
-            "container_cpu_usage_seconds_total",
-            "container_memory_working_set_bytes",
-        ],
-        &of_cgroups(&of_containers),
-    );
+    let of_node = vec![Row {
+        labels: String::new(),
+        cpu_micros: micros,
+        memory: bytes,
+        swap: machine::swap().map(|(used, _)| used),
+    }];
+    for (names, rows) in NAMES.into_iter().zip([&of_node, &of_pods, &of_containers]) {
+        add(&mut page, names, rows);
+    }
     page.metric(
         GAUGE,
         "container_start_time_seconds",
         "Start of the container, in Unix time.",
     );
-    for ((labels, _), started) in of_containers.iter().zip(starts) {
-        page.add(labels, started as f64 / 1e3);
+    for (row, started) in of_containers.iter().zip(starts) {
+        page.add(&row.labels, started as f64 / 1e3);
     }
     page.metric(
         GAUGE,

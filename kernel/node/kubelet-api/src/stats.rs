@@ -1,4 +1,5 @@
 //! The JSON of the kubelet's `stats/v1alpha1`. As there, a figure that was not measured is left out.
+use crate::pressure::Pressure;
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -16,6 +17,25 @@ pub struct Usage<'a> {
     pub cpu: Option<Cpu<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory: Option<Memory<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub io: Option<Io<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub swap: Option<Swap<'a>>,
+}
+
+#[derive(Serialize)]
+pub struct Io<'a> {
+    pub time: &'a str,
+    pub psi: Pressure,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Swap<'a> {
+    pub time: &'a str,
+    pub swap_usage_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub swap_available_bytes: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -86,6 +106,8 @@ pub struct Cpu<'a> {
     pub time: &'a str,
     pub usage_nano_cores: u64,
     pub usage_core_nano_seconds: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub psi: Option<Pressure>,
 }
 
 #[derive(Serialize)]
@@ -103,6 +125,8 @@ pub struct Memory<'a> {
     pub page_faults: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub major_page_faults: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub psi: Option<Pressure>,
 }
 
 #[derive(Serialize)]

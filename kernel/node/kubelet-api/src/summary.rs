@@ -2,6 +2,7 @@
 use crate::{
     machine::{self, Direction, Interfaces, POD_INTERFACE, proc_value},
     node::{Node, Pod},
+    pressure::{self, Pressure},
     stats,
 };
 use parking_lot::Mutex;
@@ -103,10 +104,23 @@ fn time(millis: Millis) -> String {
 }
 
 impl<'a> Summary<'a> {
-    fn usage(&mut self, key: &str, started: Millis, usage: &CgroupUsage, limit: Option<u64>) -> stats::Usage<'a> {
+    /// The machine has no `cgroup`.
+    fn usage(
+        &mut self,
+        key: &str,
+        cgroup: Option<&str>,
+        started: Millis,
+        usage: &CgroupUsage,
+        limit: Option<u64>,
+    ) -> stats::Usage<'a> {
+        let [cpu, memory, io] = cgroup.map_or_else(pressure::of_machine, |name| pressure::of_cgroup(&self.meter, name));
+        let (swap, free_swap) = match cgroup {
+            Some(name) => (self.meter.swap(name, usage), None),
+            None => machine::swap().unzip(),
+        };
         stats::Usage {
             start_time: time(started),
-            cpu: usage.cpu_micros.map(|micros| self.cpu(key, started, micros)),
+            cpu: usage.cpu_micros.map(|micros| self.cpu(key, started, micros, cpu)),
             memory: usage.memory.map(|used| stats::Memory {
                 time: self.time,
                 working_set_bytes: used,
@@ -115,12 +129,19 @@ impl<'a> Summary<'a> {
                 rss_bytes: usage.anonymous,
                 page_faults: usage.page_faults,
                 major_page_faults: usage.major_page_faults,
+                psi: memory,
+            }),
+            io: io.map(|psi| stats::Io { time: self.time, psi }),
+            swap: swap.map(|used| stats::Swap {
+                time: self.time,
+                swap_usage_bytes: used,
+                swap_available_bytes: free_swap,
             }),
         }
     }
 
     /// The use of processors is the average since the summary before, or else since the start.
-    fn cpu(&mut self, key: &str, started: Millis, micros: u64) -> stats::Cpu<'a> {
+    fn cpu(&mut self, key: &str, started: Millis, micros: u64, psi: Option<Pressure>) -> stats::Cpu<'a> {
         let start = Rate {
             at: started,
             ..Rate::default()
@@ -131,6 +152,7 @@ impl<'a> Summary<'a> {
             time: self.time,
             usage_nano_cores: rate.nano_cores,
             usage_core_nano_seconds: micros.saturating_mul(1000),
+            psi,
         }
     }
 
@@ -172,7 +194,7 @@ impl<'a> Summary<'a> {
         let disk = details.and_then(|details| details.disk);
         let pids = details.and_then(|_| machine::threads());
         stats::Node {
-            usage: self.usage("", booted, &usage, Some(total)),
+            usage: self.usage("", None, booted, &usage, Some(total)),
             node_name: &self.node.name,
             network: interface.map(|(name, counters)| self.network(name, counters)),
             fs: disk,
@@ -193,7 +215,13 @@ impl<'a> Summary<'a> {
             let [rootfs, logs] = container.dirs.clone().map(|dir| details?.directories(&[dir]));
             containers.push(stats::Container {
                 name: &container.name,
-                usage: self.usage(&container.id, container.started, &usage, container.limits.memory),
+                usage: self.usage(
+                    &container.id,
+                    Some(&container.current_cgroup),
+                    container.started,
+                    &usage,
+                    container.limits.memory,
+                ),
                 rootfs,
                 logs,
             });
@@ -206,7 +234,7 @@ impl<'a> Summary<'a> {
                 namespace: &pod.namespace,
                 uid: &pod.uid,
             },
-            usage: self.usage(&pod.uid, pod.started, &usage, None),
+            usage: self.usage(&pod.uid, Some(&pod.cgroup), pod.started, &usage, None),
             containers,
             network: counters.map(|counters| self.network(POD_INTERFACE.to_owned(), counters)),
             ephemeral_storage: details.and_then(|details| details.directories(&node.agent.disk_dirs(&pod.uid))),

@@ -9,7 +9,7 @@ mod usage;
 pub use detect::{ControllerState, Hierarchy, controllers};
 pub use limit::{resize, set_weight};
 pub use runtime::RuntimeCgroup;
-pub use usage::{DiskTraffic, Meter, Throttling, Usage, pressure};
+pub use usage::{DiskTraffic, Meter, Throttling, Usage};
 
 use crate::{
     error::{ErrorContext, SetupError, reason},

@@ -42,8 +42,8 @@ mod title;
 
 pub use cgroup::{
     ControllerState, DiskTraffic, Meter as CgroupMeter, RuntimeCgroup, Throttling, Usage as CgroupUsage,
-    controllers as cgroup_controllers, pressure as cgroup_pressure, resize as resize_cgroup,
-    set_weight as set_cgroup_weight, sweep as sweep_cgroups,
+    controllers as cgroup_controllers, resize as resize_cgroup, set_weight as set_cgroup_weight,
+    sweep as sweep_cgroups,
 };
 pub use client::{Client, ClientError, Launched, launch};
 pub use files::read_exit;

@@ -10,6 +10,7 @@ use std::{
             net::{SocketAddr, UnixDatagram},
         },
     },
+    sync::Once,
     time::Duration,
 };
 
@@ -21,6 +22,20 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn ready() {
     notify("READY=1\nSTATUS=");
+    static WATCHDOG: Once = Once::new();
+    WATCHDOG.call_once(|| drop(sampan_supervision::spawn_loop(answer_watchdog())));
+}
+
+/// Shows that tasks still run, to a unit with `WatchdogSec=`.
+async fn answer_watchdog() {
+    let micros = std::env::var("WATCHDOG_USEC")
+        .ok()
+        .and_then(|text| text.parse::<u64>().ok());
+    let Some(micros @ 1..) = micros else { return };
+    loop {
+        notify("WATCHDOG=1");
+        tokio::time::sleep(Duration::from_micros(micros) / 2).await;
+    }
 }
 
 pub fn stopping() {

@@ -12,6 +12,7 @@ pub fn check(clients: &Clients) {
     let port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].to_string();
     series(clients);
     documents(clients);
+    logs_and_settings(clients);
     wasm_server(clients);
     for path in ["/metrics".to_owned(), format!("{PROXY}/metrics")] {
         let page = clients.get(&path).body;
@@ -58,10 +59,15 @@ fn series(clients: &Clients) {
         ("/cadvisor", "container_cpu_usage_seconds_total", &WEB[..]),
         ("/cadvisor", "container_memory_working_set_bytes", &WEB[..]),
         ("/cadvisor", "container_threads", &WEB[..]),
-        ("/cadvisor", "container_network_transmit_bytes_total", of_pod),
+        (
+            "/cadvisor",
+            "container_network_transmit_bytes_total",
+            &[WEB[2], r#"image="sampan-shim""#][..],
+        ),
         ("/resource", "node_memory_working_set_bytes", none),
         ("/resource", "pod_cpu_usage_seconds_total", of_pod),
         ("/resource", "container_start_time_seconds", &WEB[..]),
+        ("/slis", "kubernetes_healthcheck", &["syncloop"][..]),
         ("/probes", "prober_probe_total", &WEB[..]),
     ] {
         until_positive(clients, path, name, labels);
@@ -123,6 +129,40 @@ fn documents(clients: &Clients) {
     assert!(0 < logs && rootfs + logs < whole, "{rootfs} + {logs} of {whole}");
 }
 
+fn logs_and_settings(clients: &Clients) {
+    let get = |path: &str| clients.get(&format!("{PROXY}/{path}"));
+    let listing = get("logs/containers/").body;
+    let log = listing
+        .split('"')
+        .find(|name| name.starts_with("web_default_web-"))
+        .unwrap();
+    assert_eq!(get(&format!("logs/containers/{log}")).code, 200);
+    assert_eq!(
+        ["logs/?query", "logs/?query=/..", "logs/none"].map(|path| get(path).code),
+        [400, 404, 404]
+    );
+    assert_eq!(
+        get("configz").is(200)["kubeletconfig"]["clusterDomain"],
+        "cluster.local"
+    );
+    for (path, part) in [
+        ("logs/", "pods/"),
+        ("logs/?query=/pods", "default_web_"),
+        ("runningpods/", r#""name":"web""#),
+        ("flagz", "name=n1\n"),
+        ("statusz", "Binary version: 1."),
+        ("healthz?verbose", "[+]syncloop ok"),
+    ] {
+        let page = get(path).body;
+        assert!(page.contains(part), "{path}: {page}");
+    }
+    let has_pressure = std::fs::read("/proc/pressure/io").is_ok();
+    assert_eq!(
+        get("stats/summary").is(200)["node"]["io"]["psi"]["some"]["total"].is_u64(),
+        has_pressure
+    );
+}
+
 /// curl verifies the node's certificate for the address.
 fn rights(clients: &Clients, url: &str) {
     let node = Clients {
@@ -137,7 +177,7 @@ fn rights(clients: &Clients, url: &str) {
     };
     assert_eq!(send(node.anonymous_curl("/metrics"), "GET", &[], b"").code, 401);
     assert_eq!([code("/metrics", "wrong"), code("/metrics", &token)], [401, 403]);
-    clients.ok("create clusterrole scraper --verb get --resource nodes/metrics");
+    clients.ok("create clusterrole scraper --verb get --resource nodes/metrics,nodes/configz");
     clients.ok("create clusterrolebinding scraper --clusterrole scraper --serviceaccount default:scraper");
     let paths = [
         "/metrics",
@@ -148,6 +188,17 @@ fn rights(clients: &Clients, url: &str) {
         "/healthz",
     ];
     assert_eq!(paths.map(|path| code(path, &token)), [200, 200, 404, 403, 403, 403]);
+    let paths = ["/configz", "/flagz", "/statusz", "/logs/", "/runningpods/"];
+    assert_eq!(paths.map(|path| code(path, &token)), [200, 200, 403, 403, 403]);
+    let head = node
+        .anonymous_curl("/metrics")
+        .args(["--head", "--http2"])
+        .output()
+        .unwrap();
+    assert!(
+        head.status.success() && head.stdout.starts_with(b"HTTP/2 401"),
+        "{head:?}"
+    );
     assert_eq!(node.get("/stats/summary").code, 200);
     clients.ok("delete clusterrolebinding scraper");
     waits::until!(code("/metrics", &token) == 403, within TIMEOUT, every 200 ms, "the node keeps its grant");

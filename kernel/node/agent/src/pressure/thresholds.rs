@@ -163,6 +163,17 @@ impl Thresholds {
         shortages.into_iter().map(describe).collect()
     }
 
+    /// Returns the thresholds on this machine, by the names of their signals. `data` is the node's directory.
+    pub(crate) fn amounts(&self, data: &Path) -> BTreeMap<&'static str, String> {
+        let amounts = self.0.iter().filter_map(|(signal, threshold)| {
+            Some((
+                signal.name(),
+                signal.quantity(threshold.of(signal.measure(data)?.capacity)),
+            ))
+        });
+        amounts.collect()
+    }
+
     /// Returns the signals below their thresholds, memory first.
     pub(crate) fn shortages(&self, measure: impl Fn(Signal) -> Option<Supply>) -> Vec<Shortage> {
         let shortage = |(&signal, threshold): (&Signal, &Threshold)| {

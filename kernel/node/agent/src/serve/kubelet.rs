@@ -9,14 +9,18 @@ use crate::{
     reconcile::{self, Actual, Desired, State},
 };
 use k8s_openapi::api::core::v1 as core;
-use sampan_kubelet_api::{self as kubelet, KubeletApi};
+use sampan_kubelet_api::{self as kubelet, KubeletApi, Setting};
 use sampan_shim::{CgroupMeter, CgroupUsage};
-use std::{path::PathBuf, sync::Arc};
+use serde_json::json;
+use std::{path::PathBuf, sync::Arc, time::Instant};
 
 pub fn api(node: &Arc<Node>) -> Arc<KubeletApi> {
     KubeletApi::new(kubelet::Node {
         name: node.config.name.clone(),
         data: node.config.data.clone(),
+        log_dir: node.config.log_dir.clone(),
+        settings: settings(node),
+        started: Instant::now(),
         is_rootless: node.config.rootless,
         milli_cpu: node.identity.milli_cpu,
         memory: node.identity.memory,
@@ -25,6 +29,40 @@ pub fn api(node: &Arc<Node>) -> Arc<KubeletApi> {
         storage: node.storage.clone(),
         agent: Box::new(Agent(node.clone())),
     })
+}
+
+fn settings(node: &Node) -> Vec<Setting> {
+    let (config, pressure) = (&node.config, &node.config.pressure);
+    let transition = format!("{}s", pressure.transition_period.as_secs());
+    let sysctls = Vec::from_iter(config.allowed_unsafe_sysctls.iter().map(|pattern| &pattern.0));
+    #[rustfmt::skip]
+    let all = [
+        (None, Some("name"), json!(config.name)),
+        (None, Some("kubelet-dir"), json!(config.kubelet_dir.to_string_lossy())),
+        (None, Some("log-dir"), json!(config.log_dir.to_string_lossy())),
+        (Some("maxPods"), Some("max-pods"), json!(config.max_pods)),
+        (Some("podPidsLimit"), Some("pod-max-pids"), json!(config.pod_max_pids.map_or(-1, i64::from))),
+        (Some("allowedUnsafeSysctls"), Some("allowed-unsafe-sysctls"), json!(sysctls)),
+        (Some("evictionHard"), Some("eviction-hard"), json!(pressure.thresholds.amounts(&config.data))),
+        (Some("evictionPressureTransitionPeriod"), Some("eviction-pressure-transition-period"), json!(transition)),
+        (Some("port"), None, json!(node.identity.port)),
+        (Some("podCIDR"), None, json!(node.identity.pod_cidr)),
+        (Some("podLogsDir"), None, json!(config.log_dir.join("pods").to_string_lossy())),
+        (Some("clusterDNS"), None, json!(node.dns.server.as_slice())),
+        (Some("clusterDomain"), None, json!(node.dns.domain)),
+        (Some("cgroupDriver"), None, json!("cgroupfs")),
+        (Some("cgroupRoot"), None, json!(format!("/{}", config.cgroup))),
+        (Some("cgroupsPerQOS"), None, json!(false)),
+        (Some("cpuManagerPolicy"), None, json!("none")),
+        (Some("topologyManagerPolicy"), None, json!("none")),
+        (Some("seccompDefault"), None, json!(true)),
+        (Some("rotateCertificates"), None, json!(true)),
+        (Some("enableSystemLogHandler"), None, json!(true)),
+        (Some("enableSystemLogQuery"), None, json!(true)),
+        (Some("authentication"), None, json!({"anonymous": {"enabled": false}, "webhook": {"enabled": true}})),
+        (Some("authorization"), None, json!({"mode": "Webhook"})),
+    ];
+    all.map(|(field, flag, value)| Setting { field, flag, value }).into()
 }
 
 struct Agent(Arc<Node>);

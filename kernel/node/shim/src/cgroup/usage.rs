@@ -112,17 +112,17 @@ impl Meter {
         });
         disks.unwrap_or_default()
     }
-}
 
-/// Returns the texts of a cgroup's pressure stall information for `cpu`, `memory` and `io`. They are empty unless the
-/// host has its controllers in version 2.
-pub fn pressure(name: &str) -> [String; 3] {
-    let hierarchy = Meter::detect().hierarchy;
-    let unified = hierarchy.mounts.iter().find(|mount| mount.v2);
-    ["cpu", "memory", "io"].map(|resource| {
-        let file = unified.map(|mount| mount.path.join(name).join(format!("{resource}.pressure")));
-        file.and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default()
-    })
+    /// Returns the texts of a cgroup's pressure stall information for `cpu`, `memory` and `io`. They are empty unless the
+    /// host has its controllers in version 2.
+    pub fn pressure(&self, name: &str) -> [String; 3] {
+        let unified = self.hierarchy.mounts.iter().find(|mount| mount.v2);
+        ["cpu.pressure", "memory.pressure", "io.pressure"].map(|file| {
+            let file = unified.map(|mount| mount.path.join(name).join(file));
+            file.and_then(|file| self.files.parsed(&file, |text| Some(text.to_owned())))
+                .unwrap_or_default()
+        })
+    }
 }
 
 fn mount_of<'a>(hierarchy: &'a Hierarchy, controller: &str) -> Option<&'a Mounted> {

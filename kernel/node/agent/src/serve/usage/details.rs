@@ -11,9 +11,10 @@ pub fn add(node: &Node, usage: &mut rpc::NodeUsage) {
     let disk = rustix::fs::statvfs(node.config.pods_dir()).ok();
     let disk = disk.map(|disk| disk.f_blocks.saturating_sub(disk.f_bfree).saturating_mul(disk.f_frsize));
     usage.details = Some(details(traffic, disk, &pressure));
+    let meter = sampan_shim::CgroupMeter::detect();
     for pod in &mut usage.pods {
         let disk = node.disk_usage(&pod.uid).bytes;
-        let pressure = sampan_shim::cgroup_pressure(&node.current_cgroup(&pod.uid, node.cgroup(&pod.uid)));
+        let pressure = meter.pressure(&node.current_cgroup(&pod.uid, node.cgroup(&pod.uid)));
         pod.details = Some(details(traffic_of_pod(node, &pod.uid), Some(disk), &pressure));
     }
 }
