@@ -158,3 +158,31 @@ case_clock_behind() {
     await prints '*start' store_log
     note "the cluster starts once the clock is set"
 }
+
+case_user_namespace() {
+    with_cluster
+    local line=kubelet:$((100 << 16)):65536 mapped="0 $((100 << 16)) 65536" ids='echo $(cat /proc/1/uid_map)'
+    guest "echo $line | tee -a /etc/subuid >>/etc/subgid; mkdir -p -m 700 /srv/mapped"
+    run_pod own 'resources: {limits: {memory: 64Mi}},
+        volumeMounts: [{name: host, mountPath: /data}, {name: memory, mountPath: /tmp}, {name: image, mountPath: /image}]' \
+        'hostUsers: false, securityContext: {fsGroup: 200, sysctls: [{name: kernel.shm_rmid_forced, value: "1"}]},
+        volumes: [{name: host, hostPath: {path: /srv/mapped}}, {name: memory, emptyDir: {medium: Memory}},
+        {name: image, image: {reference: "tools:1"}}]'
+    expect "ids" "$(in_pod own "$ids")" "$mapped"
+    expect "process on the node" "$(guest "pgrep -lU $((100 << 16))")" '* sleep'
+    expect "owners" "$(in_pod own 'touch /a /data/a /tmp/a; echo $(stat -c %u:%g /etc /image/etc /a /data/a /tmp/a)')" '0:0 0:0 0:0 0:0 0:200'
+    expect "owner on the node" "$(guest 'stat -c %u /srv/mapped/a')" 0
+    expect "sysctl" "$(in_pod own 'cat /proc/sys/kernel/shm_rmid_forced')" 1
+    guest 'systemctl restart sampan'
+    await in_pod own true
+    start_pod next 'securityContext: {privileged: true}' 'hostUsers: false'
+    await waits_for_ids next
+    remove pod own
+    await in_pod next true
+    expect "ids of the next pod" "$(in_pod next "$ids")" "$mapped"
+    in_pod next 'mkdir /sys/fs/cgroup/inner && ! (echo max >/sys/fs/cgroup/memory.max) 2>/dev/null'
+    remove pod next
+    guest 'sed -i /^kubelet:/d /etc/subuid /etc/subgid'
+}
+
+waits_for_ids() { [[ $(field "pod/$1" .status.containerStatuses) = *"no range of 65536"* ]]; }

@@ -36,7 +36,7 @@ def test_every_user_creates_files_of_any_mode(pods, medium, user, mode):
     file_system, *rest = log.split()
     # The default medium is whatever holds the node's data.
     assert file_system == "tmpfs" or not medium
-    assert rest == ["drwxrwxrwx", *([PERMISSIONS[mode], str(user), "content"] if mode else [])]
+    assert rest == ["drwxrwxrwt" if medium else "drwxrwxrwx", *([PERMISSIONS[mode], str(user), "content"] if mode else [])]
 
 
 @case("EmptyDir, Shared volumes between containers")

@@ -77,7 +77,7 @@ fn manifests_for_kubernetes_have_their_effect_or_a_reason() {
 fn unsupported_fields_are_refused_by_name(server: &TestServer) {
     let fields = [
         ("resourceClaims", "resourceClaims: [{name: gpu}]"),
-        ("hostUsers", "hostUsers: false"),
+        ("schedulingGroup", "schedulingGroup: {podGroupName: a}"),
         (
             "securityContext.seccompProfile.type",
             "securityContext: {seccompProfile: {type: Strict}}",

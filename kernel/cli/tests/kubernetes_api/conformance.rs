@@ -113,6 +113,9 @@ impl TwoNodes {
     fn load_busybox(&self) {
         let root = self.path("busybox");
         busybox(&root);
+        let users = "root:x:0:0::/:/bin/sh\nmember:x:4000:4000::/:/bin/sh\n";
+        fs::write(root.join("etc/passwd"), users).unwrap();
+        fs::write(root.join("etc/group"), "team:x:50000:member\n").unwrap();
         fs::set_permissions(root.join("tmp"), Permissions::from_mode(0o1777)).unwrap();
         let applets = skips::programs::command("busybox")
             .arg("--list")

@@ -213,14 +213,16 @@ fn mounts(cluster: &Cluster) {
     mount(&host.join("early"));
     let mut watcher = pod_in_volume(
         "host",
-        "echo > /sealed/early/file; until cat late/file; do sleep 0.1; done 2>/dev/null",
+        "echo > /top/early/open; echo > /top/new; echo > /sealed/early/file; until cat late/file; do sleep 0.1; done 2>/dev/null",
     );
     watcher["spec"]["volumes"] = json!([{"name": "v", "hostPath": {"path": host}}]);
     watcher["spec"]["containers"][0]["volumeMounts"] = json!([
         {"name": "v", "mountPath": "/data", "mountPropagation": "HostToContainer"},
+        {"name": "v", "mountPath": "/top", "readOnly": true, "recursiveReadOnly": "Disabled"},
         {"name": "v", "mountPath": "/sealed", "readOnly": true, "recursiveReadOnly": "Enabled"}]);
     apply(cluster, watcher);
-    until(cluster, "logs host", "Read-only file system");
+    until(cluster, "logs host", "/sealed/early/file: Read-only file system");
+    assert!(host.join("early/open").exists() && !host.join("new").exists());
     mount(&host.join("late"));
     fs::write(host.join("late/file"), "propagated\n").unwrap();
     until(cluster, "logs host", "propagated");

@@ -26,6 +26,7 @@ pub(crate) fn bind(source: String, target: String, readonly: bool) -> Mount {
         target,
         source: Source::Bind(source.into()),
         readonly,
+        writable_submounts: false,
         within: None,
         propagation: Propagation::Private,
     }

@@ -134,6 +134,16 @@ impl Cgroup {
         Ok(Some(openat(CWD, &path, flags, Mode::empty())?))
     }
 
+    /// Lets a user create cgroups of version 2 below this one, but not change its limits.
+    pub fn delegate(&self, id: u32) -> io::Result<()> {
+        for dir in self.dirs.iter().filter(|dir| dir.v2) {
+            for name in [".", "cgroup.procs", "cgroup.subtree_control", "cgroup.threads"] {
+                std::os::unix::fs::chown(dir.path.join(name), Some(id), Some(id))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Opens the `tasks` files of version 1 for [`CgroupEntry::enter`], while their paths are still visible.
     pub fn open_entry(&self) -> io::Result<CgroupEntry> {
         let tasks = self.dirs.iter().filter(|dir| !dir.v2);

@@ -61,8 +61,8 @@ fn shared_memory(place: BorrowedFd<'_>, size: u64) -> Result<(), SetupError> {
     attach(&memory, place).doing(|| "cannot mount /dev/shm".to_owned())
 }
 
-/// Mounts `/dev` and the filesystems below it at `place`.
-pub fn mount(place: BorrowedFd<'_>, spec: &ContainerSpec) -> Result<(), SetupError> {
+/// Mounts `/dev` and the filesystems below it at `place`. `first_id` is the node's id of the pod's root.
+pub fn mount(place: BorrowedFd<'_>, spec: &ContainerSpec, first_id: u32) -> Result<(), SetupError> {
     let nodev = if spec.privileged {
         MountAttrFlags::empty()
     } else {
@@ -87,7 +87,8 @@ pub fn mount(place: BorrowedFd<'_>, spec: &ContainerSpec) -> Result<(), SetupErr
         let place = paths::create(dev, "shm", true).doing(|| "cannot make /dev/shm".to_owned())?;
         shared_memory(place.as_fd(), spec.shm_size)?;
     }
-    let pts = [("ptmxmode", "0666"), ("mode", "0620"), ("gid", "5")];
+    let tty_group = (first_id + 5).to_string();
+    let pts = [("ptmxmode", "0666"), ("mode", "0620"), ("gid", &tty_group)];
     let no_devices = own | MountAttrFlags::MOUNT_ATTR_NODEV;
     for (name, kind, options, flags, needed) in [
         ("pts", "devpts", &pts[..], own, true),

@@ -23,6 +23,7 @@ pub mod descriptors;
 mod device;
 mod error;
 mod files;
+pub mod id_ranges;
 pub mod inherited;
 mod linked_program;
 mod net;
@@ -39,6 +40,7 @@ mod sys;
 pub mod template;
 mod termination;
 mod title;
+mod user_namespace;
 
 pub use cgroup::{
     ControllerState, DiskTraffic, Meter as CgroupMeter, RuntimeCgroup, Throttling, Usage as CgroupUsage,
@@ -51,3 +53,4 @@ pub use linked_program::Main;
 pub use privileges::{CAPABILITIES, DEFAULT_CAPABILITIES};
 pub use protocol::*;
 pub use seccomp::{Filter as SeccompFilter, ProfileError as SeccompProfileError};
+pub use user_namespace::has_user_namespaces;

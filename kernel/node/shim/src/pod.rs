@@ -8,9 +8,11 @@ use crate::{
     files, inherited,
     linked_program::LinkedProgram,
     net, process,
-    protocol::{PodSpec, ShimInfo},
+    protocol::{IDS_PER_POD, PodSpec, ShimInfo},
+    rootfs,
     server::Server,
     sys,
+    user_namespace::UserNamespace,
 };
 use rustix::{
     fd::OwnedFd,
@@ -86,12 +88,13 @@ fn begin(dir: &Path, linked: Option<LinkedProgram>) -> Result<Server, SetupError
     let (dir, pod) = detach(dir)?;
     let node_mounts = pod.namespaces.then(|| fs::File::open("/proc/self/ns/mnt")).transpose();
     let node_mounts = node_mounts.doing(|| "cannot open the node's mount namespace".to_owned())?;
+    let mut users = None;
     if pod.namespaces {
-        enter_namespaces(&pod)?;
+        users = enter_namespaces(&pod)?;
         device::make_shared_memory_dir(&dir)?;
     }
     let (listener, signals) = open_inputs(&dir)?;
-    let context = PodContext::new(dir.clone(), pod, linked, node_mounts.map(Into::into));
+    let context = PodContext::new(dir.clone(), pod, linked, node_mounts.map(Into::into), users);
     let server = Server::new(context, listener, signals).doing(|| "cannot wait for events".to_owned())?;
     announce(&dir)?;
     Ok(server)
@@ -124,25 +127,38 @@ fn refuse_second(dir: &Path) -> Result<(), SetupError> {
 
 /// Creates the pod's namespaces. Mounts become slaves of the node's: mounts made here stay here, and unmounting on the
 /// node also takes effect here.
-fn enter_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
-    let mut flags = libc::CLONE_NEWNS | libc::CLONE_NEWUTS;
+fn enter_namespaces(pod: &PodSpec) -> Result<Option<UserNamespace>, SetupError> {
+    let mut flags = libc::CLONE_NEWNS;
     for (shared, flag) in [
+        (false, libc::CLONE_NEWUTS),
         (pod.host_network || pod.network_on_stdin, libc::CLONE_NEWNET),
         (pod.host_ipc, libc::CLONE_NEWIPC),
     ] {
-        if !shared {
+        if !shared && pod.user_namespace.is_none() {
             flags |= flag;
         }
     }
     sys::unshare(flags).doing(|| "cannot make the pod's namespaces".to_owned())?;
+    let propagation = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
+    mount_change("/", propagation).doing(|| "cannot separate the pod's mounts".to_owned())?;
+    let Some(spec) = &pod.user_namespace else {
+        return configure_namespaces(pod).map(|()| None);
+    };
+    let users = UserNamespace::create(spec, || configure_namespaces(pod))?;
+    for (volume, layers) in &spec.images {
+        rootfs::cover_image(volume, layers, &users)?;
+    }
+    Ok(Some(users))
+}
+
+/// Sets up the caller's network, host name and sysctls.
+fn configure_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
     if pod.network_on_stdin {
         let entered = move_into_link_name_space(stdin(), Some(LinkNameSpaceType::Network));
         entered.doing(|| "cannot enter the pod's network namespace".to_owned())?;
     } else if !pod.host_network {
         net::loopback_up().doing(|| "cannot bring up the pod's loopback interface".to_owned())?;
     }
-    let propagation = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
-    mount_change("/", propagation).doing(|| "cannot separate the pod's mounts".to_owned())?;
     if !pod.hostname.is_empty() {
         let set = sethostname(pod.hostname.as_bytes());
         set.doing(|| format!("cannot set the host name \"{}\"", pod.hostname))?;
@@ -151,7 +167,8 @@ fn enter_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
         // As with Docker, containers may bind low ports without privileges, since the pod has all ports to itself.
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         // As with containerd, every group may send pings without CAP_NET_RAW.
-        let _ = fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647");
+        let groups = pod.user_namespace.as_ref().map_or(1 << 31, |_| IDS_PER_POD);
+        let _ = fs::write("/proc/sys/net/ipv4/ping_group_range", format!("0 {}", groups - 1));
     }
     for (name, value) in &pod.sysctls {
         let ours = SYSCTLS.iter().any(|prefix| name.starts_with(prefix))

@@ -1,5 +1,5 @@
 //! Reads `/proc`: the start times of processes, which identify them since pids are reused, and their processor time.
-use std::{fs, path::Path};
+use std::{fs, io, os::fd::OwnedFd, path::Path};
 
 /// Length of the kernel's unit of time in `/proc` (`USER_HZ`), in microseconds.
 const TICK_MICROS: u64 = 10_000;
@@ -14,6 +14,11 @@ pub fn start_ticks(pid: i32) -> Option<(u64, bool)> {
 /// there is no such process.
 pub fn cpu_micros(pid: i32) -> Option<u64> {
     parse_times(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// Opens a namespace of a process, such as `pid`.
+pub fn namespace(process: &str, kind: &str) -> io::Result<OwnedFd> {
+    Ok(fs::File::open(format!("/proc/{process}/ns/{kind}"))?.into())
 }
 
 /// Returns the parent of a process. `proc` is the mount point of procfs.

@@ -22,6 +22,9 @@ pub const SHARED_MEMORY_DIR: &str = "dev.shm";
 /// The exit code of a container that could not be started.
 pub const START_ERROR_CODE: i32 = 128;
 
+/// Number of the users, and of the groups, in a user namespace.
+pub const IDS_PER_POD: u32 = 1 << 16;
+
 /// Content of `DIR/pod.json`: the configuration of a pod's shim.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -40,6 +43,8 @@ pub struct PodSpec {
     pub host_pid: bool,
     /// Containers share one process namespace. Otherwise each has its own.
     pub share_processes: bool,
+    /// None: the pod has the node's users. With it the shim creates the network namespace, and shares none with the node.
+    pub user_namespace: Option<UserNamespaceSpec>,
     /// The pod's cgroup below the mount of each controller, such as `sampan/<uid>`; containers get `<cgroup>/<name>`.
     /// None: no cgroups, and limits are an error.
     pub cgroup: Option<String>,
@@ -49,6 +54,16 @@ pub struct PodSpec {
     pub sysctls: BTreeMap<String, String>,
     /// Time between the stop signals and the kill when the shim gets SIGTERM, in milliseconds.
     pub grace_period: u64,
+}
+
+/// The user namespace of a pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UserNamespaceSpec {
+    /// The first of the node's [`IDS_PER_POD`] ids that the pod has, for users and groups alike.
+    pub first_id: u32,
+    /// The layers of each volume that is a read-only overlay, by its path.
+    pub images: BTreeMap<PathBuf, Vec<PathBuf>>,
 }
 
 /// A container to start.
@@ -79,6 +94,8 @@ pub struct ContainerSpec {
     pub capabilities: Vec<String>,
     /// Provide all devices, and leave the cgroups, `/sys` and `/proc` unmasked and writable.
     pub privileged: bool,
+    /// Mask nothing in `/proc` and `/sys`, and leave `/proc` writable. It needs a user namespace.
+    pub unmasked: bool,
     /// Mount `/` read-only.
     pub readonly_rootfs: bool,
     /// Prevent setuid programs from gaining privileges.
@@ -175,6 +192,9 @@ pub struct Mount {
     /// Mount read-only.
     #[serde(default)]
     pub readonly: bool,
+    /// Leave the mounts below the source out of `readonly`. Older shims do not.
+    #[serde(default)]
+    pub writable_submounts: bool,
     /// Directory above the source of a bind mount, in which containers may write. No link in it leads outside. None:
     /// the source is a plain path of the node.
     #[serde(default)]

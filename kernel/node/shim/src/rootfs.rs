@@ -1,7 +1,10 @@
 //! Builds a container's root filesystem in its own mount namespace after the fork, so that it disappears with the
 //! container.
+mod idmapped;
 mod image_volume;
 mod shared;
+
+pub use idmapped::cover_image;
 
 use crate::{
     device,
@@ -9,6 +12,7 @@ use crate::{
     paths::{FileKind, Root, attach, clone_tree, create, seal},
     protocol::{ContainerSpec, Mount, Propagation, Source},
     sys,
+    user_namespace::UserNamespace,
 };
 use rustix::{
     fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
@@ -23,7 +27,7 @@ use rustix::{
 use std::{
     ffi::CString,
     fs,
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, chown},
     path::{Path, PathBuf},
 };
 
@@ -76,9 +80,11 @@ pub fn enter(
     layers: &Layers<'_>,
     cgroups: &[(String, PathBuf)],
     node_mounts: Option<BorrowedFd<'_>>,
+    users: Option<&UserNamespace>,
 ) -> Result<(), SetupError> {
     let shared = shared::clone_sources(&spec.mounts, node_mounts)?;
-    mount_overlay(layers, spec.privileged)?;
+    mount_overlay(layers, spec.privileged, users)?;
+    users.map(UserNamespace::own_new_files).transpose()?;
     let root = Root::open(layers.target)?;
     for (target, dir) in &spec.image_volumes {
         image_volume::mount(&root, target, dir, spec.privileged)?;
@@ -95,12 +101,13 @@ pub fn enter(
         attach(&mount, target.as_fd()).doing(|| format!("cannot mount {place}"))?;
     }
     mount_cgroups(&root, cgroups, spec.privileged)?;
-    device::mount(root.open_mount_point("/dev")?.as_fd(), spec)?;
+    let first_id = users.map_or(0, UserNamespace::first_id);
+    device::mount(root.open_mount_point("/dev")?.as_fd(), spec, first_id)?;
     for (mount, shared) in spec.mounts.iter().zip(shared) {
-        mount_one(&root, mount, shared, spec.privileged)?;
+        mount_one(&root, mount, shared, spec.privileged, users)?;
     }
     spec.devices.iter().try_for_each(|one| device::add(&root, one))?;
-    if !spec.privileged {
+    if !spec.privileged && !spec.unmasked {
         mask(&root)?;
     }
     if spec.readonly_rootfs {
@@ -144,34 +151,41 @@ pub fn cover(mounts: &[Mount]) -> Result<(), SetupError> {
     Ok(())
 }
 
+fn open_layer(path: &Path) -> Result<OwnedFd, SetupError> {
+    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    openat(CWD, path, flags, Mode::empty()).doing(|| format!("cannot open the layer {}", path.display()))
+}
+
+fn descriptor_path(file: &OwnedFd) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
+}
+
 /// Mounts the overlay. Layers are named by descriptor, because mount options are limited to a page, and paths may
 /// contain overlayfs' separators.
-fn mount_overlay(layers: &Layers<'_>, privileged: bool) -> Result<(), SetupError> {
-    let open = |path: &Path| -> Result<OwnedFd, SetupError> {
-        let opened = openat(
-            CWD,
-            path,
-            OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
-            Mode::empty(),
-        );
-        opened.doing(|| format!("cannot open the layer {}", path.display()))
-    };
+fn mount_overlay(layers: &Layers<'_>, privileged: bool, users: Option<&UserNamespace>) -> Result<(), SetupError> {
     let make = |path: &Path| {
         let made = fs::DirBuilder::new().recursive(true).mode(0o755).create(path);
         made.doing(|| format!("cannot make {}", path.display()))?;
-        open(path)
+        open_layer(path)
     };
     let lower = layers
         .lower
         .iter()
-        .map(|path| open(path))
+        .map(|path| users.map_or_else(|| open_layer(path), |users| idmapped::cover_layer(path, users)))
         .collect::<Result<Vec<_>, _>>()?;
     let (upper, work) = (make(layers.upper)?, make(layers.work)?);
+    if let Some(id) = users.map(UserNamespace::first_id) {
+        // The writable layer ends with the container, so it has the node's ids and needs no map.
+        chown(layers.upper, Some(id), Some(id)).doing(|| "cannot give the writable layer to the pod".to_owned())?;
+    }
     // A volatile mount leaves this marker, which would prevent another mount of the same layer after a failed start.
     let _ = fs::remove_dir_all(layers.work.join("work/incompat"));
-    let name = |fd: &OwnedFd| format!("/proc/self/fd/{}", fd.as_raw_fd());
-    let lower = lower.iter().map(name).collect::<Vec<_>>().join(":");
-    let plain = format!("lowerdir={lower},upperdir={},workdir={}", name(&upper), name(&work));
+    let lower = lower.iter().map(descriptor_path).collect::<Vec<_>>().join(":");
+    let plain = format!(
+        "lowerdir={lower},upperdir={},workdir={}",
+        descriptor_path(&upper),
+        descriptor_path(&work)
+    );
     let flags = if privileged {
         MountFlags::empty()
     } else {
@@ -187,7 +201,8 @@ fn mount_overlay(layers: &Layers<'_>, privileged: bool) -> Result<(), SetupError
         Err(Errno::INVAL) => mount(plain),
         done => done,
     };
-    done.doing(|| format!("cannot mount the overlay of {} layers", layers.lower.len()))
+    let kind = users.map_or("layers", |_| "idmapped layers (hostUsers: false needs Linux 6.3)");
+    done.doing(|| format!("cannot mount the overlay of {} {kind}", layers.lower.len()))
 }
 
 /// Mounts the container's own cgroup, since language runtimes read their limits from it. Only a privileged container
@@ -235,7 +250,13 @@ fn open_source(mount: &Mount, source: &Path) -> Result<OwnedFd, SetupError> {
 }
 
 /// `shared` is the source, if it was cloned in the node's mount namespace.
-fn mount_one(root: &Root, mount: &Mount, shared: Option<OwnedFd>, privileged: bool) -> Result<(), SetupError> {
+fn mount_one(
+    root: &Root,
+    mount: &Mount,
+    shared: Option<OwnedFd>,
+    privileged: bool,
+    users: Option<&UserNamespace>,
+) -> Result<(), SetupError> {
     let nodev = if privileged { 0 } else { libc::MOUNT_ATTR_NODEV };
     let readonly = if mount.readonly { libc::MOUNT_ATTR_RDONLY } else { 0 };
     let (tree, leaf) = match &mount.source {
@@ -245,6 +266,7 @@ fn mount_one(root: &Root, mount: &Mount, shared: Option<OwnedFd>, privileged: bo
                 Some(tree) => tree,
                 None => clone_tree(open_source(mount, source)?.as_fd(), Path::new(""), true).doing(what)?,
             };
+            users.map(|users| users.idmap(&tree, source)).transpose()?;
             let status = fstat(&tree).doing(what)?;
             let directory = rustix::fs::FileType::from_raw_mode(status.st_mode).is_dir();
             (tree, if directory { FileKind::Directory } else { FileKind::File })
@@ -263,7 +285,8 @@ fn mount_one(root: &Root, mount: &Mount, shared: Option<OwnedFd>, privileged: bo
         }
     };
     let what = || format!("cannot mount at {}", mount.target);
-    sys::set_mount_attributes(tree.as_fd(), nodev | readonly, true).doing(what)?;
+    sys::set_mount_attributes(tree.as_fd(), nodev, true).doing(what)?;
+    sys::set_mount_attributes(tree.as_fd(), readonly, !mount.writable_submounts).doing(what)?;
     if mount.propagation == Propagation::Private {
         sys::make_private(tree.as_fd()).doing(what)?;
     }

@@ -284,6 +284,7 @@ pub fn set_rlimit(resource: u32, soft: u64, hard: u64) -> io::Result<()> {
 }
 
 /// The kernel's `struct mount_attr`.
+#[derive(Default)]
 #[repr(C)]
 struct MountAttr {
     set: u64,
@@ -294,7 +295,30 @@ struct MountAttr {
 
 /// Sets `MOUNT_ATTR_…` on a mount, and if `recursive` also on the mounts below it.
 pub fn set_mount_attributes(mount: BorrowedFd<'_>, set: u64, recursive: bool) -> io::Result<()> {
-    change_mount(mount, set, 0, recursive)
+    let attr = MountAttr {
+        set,
+        ..MountAttr::default()
+    };
+    change_mount(mount, attr, recursive)
+}
+
+/// Gives a detached mount the maps of a user namespace.
+pub fn map_ids(mount: BorrowedFd<'_>, users: BorrowedFd<'_>) -> io::Result<()> {
+    let attr = MountAttr {
+        set: libc::MOUNT_ATTR_IDMAP,
+        userns: users.as_raw_fd().cast_unsigned().into(),
+        ..MountAttr::default()
+    };
+    change_mount(mount, attr, false)
+}
+
+/// Sets the user and the group with which the calling thread uses files. These calls report no error.
+pub fn set_file_system_ids(id: u32) {
+    // SAFETY: both take numbers only.
+    unsafe {
+        libc::setfsgid(id);
+        libc::setfsuid(id);
+    }
 }
 
 /// Loads a BPF program that decides on accesses to devices, and attaches it to a cgroup of version 2, with which it ends.
@@ -324,16 +348,14 @@ pub fn attach_device_filter(cgroup: BorrowedFd<'_>, steps: &[u64]) -> io::Result
 /// Takes a mount and those below it out of all propagation.
 pub fn make_private(mount: BorrowedFd<'_>) -> io::Result<()> {
     const MS_PRIVATE: u64 = 1 << 18;
-    change_mount(mount, 0, MS_PRIVATE, true)
+    let attr = MountAttr {
+        propagation: MS_PRIVATE,
+        ..MountAttr::default()
+    };
+    change_mount(mount, attr, true)
 }
 
-fn change_mount(mount: BorrowedFd<'_>, set: u64, propagation: u64, recursive: bool) -> io::Result<()> {
-    let attr = MountAttr {
-        set,
-        clear: 0,
-        propagation,
-        userns: 0,
-    };
+fn change_mount(mount: BorrowedFd<'_>, attr: MountAttr, recursive: bool) -> io::Result<()> {
     let flags = libc::AT_EMPTY_PATH | if recursive { libc::AT_RECURSIVE } else { 0 };
     // SAFETY: the path is an empty C string and the structure lives across the call, its size is given.
     let done = unsafe {

@@ -215,6 +215,20 @@ mod tests {
     }
 
     #[test]
+    fn a_user_namespace_allows_root_and_only_at_baseline_an_unmasked_proc() {
+        let allows = |level, host_users: bool, proc_mount: &str| {
+            let context = json!({"runAsUser": 0, "procMount": proc_mount, "allowPrivilegeEscalation": false,
+                "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"}});
+            let spec = json!({"hostUsers": host_users, "containers": [{"name": "a", "securityContext": context}]});
+            let request = request("pods", json!({"spec": spec}), &[("enforce", level)]);
+            PodSecurity.validate(&request).denial.is_none()
+        };
+        assert!(allows("restricted", false, "Default") && !allows("restricted", true, "Default"));
+        assert!(allows("baseline", false, "Unmasked") && !allows("baseline", true, "Unmasked"));
+        assert!(!allows("restricted", false, "Unmasked"));
+    }
+
+    #[test]
     fn a_bound_pod_is_checked_again_only_for_another_image() {
         let is_denied = |image| {
             let update = Request {

@@ -229,6 +229,16 @@ impl Checks<'_> {
         }
     }
 
+    /// Returns whether a user namespace relaxes the rules.
+    fn has_own_users(&self) -> bool {
+        self.version >= 35 && self.spec["hostUsers"] == false
+    }
+
+    fn proc_mount(&mut self) {
+        let unmasked = self.contexts(|context| !matches!(text(&context["procMount"]), "" | "Default"));
+        self.add("procMount", &unmasked, "must not set securityContext.procMount");
+    }
+
     fn privileges(&mut self) {
         let version = self.version;
         self.add(
@@ -246,10 +256,9 @@ impl Checks<'_> {
             &adding,
             "must not include others in securityContext.capabilities.add",
         );
-        let has_own_users = version >= 35 && self.spec["hostUsers"] == false;
-        let unmasked =
-            self.contexts(|context| !has_own_users && !matches!(text(&context["procMount"]), "" | "Default"));
-        self.add("procMount", &unmasked, "must not set securityContext.procMount");
+        if !self.has_own_users() {
+            self.proc_mount();
+        }
         let on_host = self.all_contexts(|context| context["windowsOptions"]["hostProcess"] == true);
         self.add(
             "hostProcess",
@@ -339,7 +348,10 @@ impl Checks<'_> {
             &named("volume", items(&self.spec["volumes"]).iter(), is_restricted),
             "must not use a restricted volume type",
         );
-        if self.version < 35 || self.spec["hostUsers"] != false {
+        if self.has_own_users() {
+            // Only the level baseline relaxes this rule.
+            self.proc_mount();
+        } else {
             let as_root = self.all_contexts(|context| context["runAsNonRoot"] == false);
             self.add(
                 "runAsNonRoot != true",

@@ -11,6 +11,9 @@ const MAX_NAME_SERVERS: usize = 3;
 const MAX_SEARCH_DOMAINS: usize = 32;
 const MAX_SEARCH_BYTES: usize = 2048;
 
+/// Longest host name in Linux.
+const MAX_HOSTNAME: usize = 64;
+
 /// Checks a pod's spec; `path` is its position in the object.
 pub(super) fn hosts(path: &str, spec: &Value, causes: &mut Causes) {
     for (field, what) in [("hostname", "host name"), ("subdomain", "subdomain")] {
@@ -27,6 +30,23 @@ pub(super) fn hosts(path: &str, spec: &Value, causes: &mut Causes) {
         }
     }
     dns(path, spec, causes);
+}
+
+/// Checks `hostnameOverride`.
+pub(super) fn hostname_override(path: &str, spec: &Value, causes: &mut Causes) {
+    let Some(name) = spec["hostnameOverride"].as_str() else {
+        return;
+    };
+    let at = format_args!("{path}.hostnameOverride");
+    for other in ["setHostnameAsFQDN", "hostNetwork"] {
+        if spec[other] == true {
+            causes.add(at, format!("Forbidden: may not be specified when {other} is true"));
+        }
+    }
+    if name.len() > MAX_HOSTNAME {
+        causes.add(at, format!("Too long: may not be more than {MAX_HOSTNAME} bytes"));
+    }
+    causes.name(at, name);
 }
 
 fn dns(path: &str, spec: &Value, causes: &mut Causes) {

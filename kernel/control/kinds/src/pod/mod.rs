@@ -13,6 +13,7 @@ pub(crate) mod scheduling;
 mod seccomp;
 mod service_account;
 mod sysctls;
+mod users;
 pub(crate) mod validation;
 pub(crate) mod volumes;
 pub(crate) mod wasm;
@@ -94,6 +95,7 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     containers::containers(path, spec, causes);
     ephemeral::validate(path, spec, is_template, causes);
     seccomp::validate(path, spec, causes);
+    hosts::hostname_override(path, spec, causes);
     sysctls::sysctls(path, spec, causes);
     scheduling::tolerations(path, spec, causes);
     causes.by_schema(path, spec, "PodSpec.os.name");
@@ -114,6 +116,7 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     dormant::admit(request, pod)?;
     containers::admit(pod, state)?;
     seccomp::admit(pod, state)?;
+    users::admit(pod, state)?;
     volumes::admit(pod, state)?;
     // Only during an upgrade may a server lack a type of volume.
     if !features::enabled(state, Feature::ImageVolumes) {

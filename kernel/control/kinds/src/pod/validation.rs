@@ -1,5 +1,5 @@
 //! Rules of the spec of pods and pod templates: containers, ports and resources.
-use super::hosts;
+use super::{hosts, users};
 use crate::{
     Causes, FieldValue,
     names::{bad_port_name, is_dns_label, is_port_name},
@@ -26,6 +26,7 @@ pub fn spec(path: &str, spec: &Value, restart_policies: &[&str], causes: &mut Ca
     }
     host_ports(path, spec, causes);
     hosts::hosts(path, spec, causes);
+    users::validate(path, spec, causes);
 }
 
 /// Checks a container; `names` are those of the containers before it.
@@ -241,6 +242,22 @@ mod tests {
                 panic!("{more}: {wrong:?}")
             };
             assert!(*at == field && message.contains(expected), "{more}: {at}: {message}");
+        }
+    }
+
+    #[test]
+    fn an_overridden_host_name_is_valid_and_the_only_one() {
+        assert_eq!(
+            wrong(&json!({"hostnameOverride": "mail.corp.test", "subdomain": "a"})),
+            []
+        );
+        for more in [
+            json!({"hostnameOverride": "Not A_Name"}),
+            json!({"hostnameOverride": "a.".repeat(32) + "a"}),
+            json!({"hostnameOverride": "mail", "setHostnameAsFQDN": true}),
+            json!({"hostnameOverride": "mail", "hostNetwork": true}),
+        ] {
+            assert_eq!(wrong(&more)[0].0, "hostnameOverride");
         }
     }
 

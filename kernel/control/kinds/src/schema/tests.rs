@@ -234,11 +234,11 @@ fn fields_without_support_are_named_with_the_reason() {
         check(kinds::of_name("pod").unwrap(), &pod)
     };
     let report = pod(
-        json!({"resourceClaims": [{"name": "gpu"}], "hostUsers": false, "hostPID": true, "tolerationz": 1,
+        json!({"resourceClaims": [{"name": "gpu"}], "schedulingGroup": {"podGroupName": "a"}, "hostPID": true, "tolerationz": 1,
         "automountServiceAccountToken": true, "containers": [{"name": 5, "stdin": true}]}),
     );
     let fields: Vec<&str> = report.refused.iter().map(|cause| cause.field.as_str()).collect();
-    assert_eq!(fields, ["spec.hostUsers", "spec.resourceClaims"]);
+    assert_eq!(fields, ["spec.resourceClaims", "spec.schedulingGroup"]);
     assert_eq!(report.unknown, ["spec.tolerationz"]);
     assert_eq!(report.wrong_types[0].field, "spec.containers[0].name");
     assert_eq!(

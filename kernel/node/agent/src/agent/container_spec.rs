@@ -12,7 +12,7 @@ use crate::{
         security::{self, AppArmorRequest, SecuritySettings},
         spin, volumes,
     },
-    reconcile::{Desired, Role},
+    reconcile::{Desired, Report, Role},
 };
 use k8s_openapi::api::core::v1::Container;
 use sampan_atomic_file::ignoring;
@@ -183,6 +183,7 @@ impl ContainerSpecBuilder {
         let security_settings = security::settings(&self.desired.pod, container)?;
         let (user, home) = user(&security_settings, image, &lowers)?;
         security::check_user(&security_settings, user.uid, &container.name)?;
+        self.report_user(&user);
         let args = command::arguments(container, (&image.entrypoint, &image.cmd), variables);
         if args.is_empty() {
             let message = "no command specified in the pod or the image";
@@ -210,6 +211,7 @@ impl ContainerSpecBuilder {
             seccomp_profile: security::seccomp_program(&security_settings, &self.node.config.kubelet_dir)?,
             capabilities: security_settings.capabilities,
             privileged: security_settings.privileged,
+            unmasked: security_settings.unmasked,
             readonly_rootfs: security_settings.read_only_root,
             no_new_privileges: security_settings.no_new_privileges,
             unconfined: security_settings.unconfined,
@@ -219,6 +221,15 @@ impl ContainerSpecBuilder {
             limits: shim_limits(&limits),
             ..base
         })
+    }
+
+    /// Notes the container's user for its status.
+    pub fn report_user(&self, user: &User) {
+        if let Some(index) = self.desired.index_of(&self.container.name) {
+            let user = user.clone();
+            self.node
+                .report(&self.desired.uid, Report::UserResolved { index, user });
+        }
     }
 
     fn block_devices(&self, places: &volumes::VolumePaths) -> Vec<Device> {
@@ -253,6 +264,7 @@ impl ContainerSpecBuilder {
             target: mount.target,
             source: Source::Bind(mount.source),
             readonly: mount.read_only,
+            writable_submounts: mount.writable_submounts,
             within: mount.volume,
         });
         let message = message.map(|message| bind(message.path.clone(), message_path(&self.container)));
@@ -337,6 +349,7 @@ pub fn bind(source: PathBuf, target: String) -> Mount {
         target,
         source: Source::Bind(source),
         readonly: false,
+        writable_submounts: false,
         within: None,
         propagation: Propagation::default(),
     }
@@ -375,6 +388,9 @@ pub fn user(
     let found = resolve_user(&name, lowers).map_err(|error| ConfigError::config(error.to_string()))?;
     let gid = security_settings.group.unwrap_or(found.gid);
     let mut groups = found.additional_gids;
+    if security_settings.strict_groups {
+        groups.clear();
+    }
     // The primary group is also a supplementary one, so that a setgid program cannot drop it.
     groups.extend(security_settings.groups.iter().chain([&gid]));
     groups.sort_unstable();

@@ -16,6 +16,7 @@ mod source_watches;
 mod start;
 mod stopped;
 mod tokens;
+mod user_namespace;
 mod volumes;
 mod wasm;
 mod wasm_root;

@@ -1,20 +1,20 @@
 //! A pod's sandbox: its addresses, network, directory and shim, which are created and removed together.
 //!
 //! Keeps the invariant N3 of `docs/internals/node.md`.
-use super::{addresses, dormant, tokens};
+use super::{addresses, dormant, tokens, user_namespace, volumes::ImageLayers};
 use crate::{
     node::{Node, event::AgentEvent, record::PodRecord},
-    pod::{ConfigError, runtime_class, volumes},
+    pod::{ConfigError, runtime_class, security::has_own_users, volumes},
     pressure::UnderPressure,
     reconcile::{Desired, Report},
     runtime::{self, ShimClient},
 };
-use futures::FutureExt;
+use futures::{FutureExt, TryFutureExt};
 use k8s_openapi::api::core::v1 as core;
 use sampan_atomic_file::ignoring;
 use sampan_container::Kind;
 use sampan_network::{ClaimError, NetworkError, dns, interfaces};
-use sampan_shim::{PodSpec, Request};
+use sampan_shim::{PodSpec, Request, ShimInfo, UserNamespaceSpec};
 use std::{fs, io, net::Ipv4Addr, os::unix::fs::DirBuilderExt, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};
 
@@ -26,6 +26,8 @@ pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum SandboxError {
     #[error("hostNetwork needs root")]
     HostNetworkNeedsRoot,
+    #[error("hostUsers: false needs root")]
+    UserNamespaceNeedsRoot,
     #[error("{}: {}", .0.display(), .1)]
     Directory(PathBuf, io::Error),
     #[error("the pod's shim or keeper: {0}")]
@@ -55,6 +57,11 @@ pub async fn create(node: Arc<Node>, desired: Desired) {
     let creation = async { Box::pin(try_create(&node, &desired)).await };
     let created = node.turns.creations.run(creation).await;
     node.counters.operation("run_podsandbox", begun, created.is_ok());
+    if has_own_users(&desired.pod) {
+        let mut starts = node.counters.user_namespace_starts.lock();
+        starts.all += 1;
+        starts.failed += u64::from(created.is_err());
+    }
     let report = match created {
         Ok(ips) => Report::SandboxReady { ips },
         Err(error) => {
@@ -82,10 +89,15 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
     if host_network && node.config.rootless {
         return Err(SandboxError::HostNetworkNeedsRoot);
     }
+    let own_users = has_own_users(&desired.pod);
+    if own_users && node.config.rootless {
+        return Err(SandboxError::UserNamespaceNeedsRoot);
+    }
     let annotations = desired.pod.metadata.annotations.clone().unwrap_or_default();
     let bandwidth = interfaces::Bandwidth::of(&annotations)?;
     // Another thread creates the namespace during the next steps.
-    let namespace = (!node.config.rootless && !host_network && !desired.is_dormant).then(interfaces::create_namespace);
+    let has_veth = !node.config.rootless && !host_network && !desired.is_dormant;
+    let namespace = (has_veth && !own_users).then(interfaces::create_namespace);
     let addresses = if host_network {
         node_addresses(node)
     } else {
@@ -103,20 +115,20 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         }
     };
     spawn_blocking(prepare).await.map_err(io::Error::from)??;
-    mount_volumes(node, desired).await?;
+    let images = mount_volumes(node, desired).await?;
     let started = async {
         if desired.is_dormant {
             return dormant::add(node, desired, addresses).await;
         }
-        let Some(namespace) = namespace else {
-            return start_shim(node, desired, None).await;
-        };
         let veth = interfaces::VethPair {
             bandwidth,
             ..node.veth(uid, addresses)
         };
-        let namespace = namespace.await?;
-        start_with_network(node, desired, namespace, veth).await
+        match namespace {
+            Some(namespace) => start_with_network(node, desired, namespace.await?, veth).await,
+            None if own_users => start_with_own_users(node, desired, images, veth).await,
+            None => Ok(start_shim(node, desired, None, None).await?.0),
+        }
     };
     // The sandbox does not wait for the token, since no server may answer. That of a dormant pod is so quick that it
     // would cancel most requests, for which a server closes the connection.
@@ -139,22 +151,8 @@ async fn start_with_network(
     veth: interfaces::VethPair,
 ) -> Result<ShimClient, SandboxError> {
     let for_shim = namespace.try_clone()?;
-    let shim = start_shim(node, desired, Some(for_shim));
-    let pod = node.local_pod(desired, veth.addresses);
-    let recorded = addresses::record(node, &desired.uid, veth.addresses);
-    let connected = async {
-        veth.connect(namespace).await?;
-        if let Some(network) = &node.network {
-            network.pod_up(pod).await?;
-        }
-        Ok::<_, SandboxError>(())
-    };
-    // The disk works meanwhile. No container and no status has the addresses before both have ended.
-    let network = async {
-        let (recorded, connected) = futures::join!(recorded, connected);
-        recorded.map_err(|error| SandboxError::Directory(node.pod_dir(&desired.uid), error))?;
-        connected
-    };
+    let shim = start_shim(node, desired, Some(for_shim), None).map_ok(|(link, _)| link);
+    let network = connect_network(node, desired, namespace, veth);
     if !crate::pod::sysctls::of(&desired.pod).is_empty() {
         // An interface takes the defaults that are set when it is created.
         let link = shim.await?;
@@ -165,12 +163,47 @@ async fn start_with_network(
     connected.and(link)
 }
 
+/// Starts a shim that creates the pod's network namespace within a user namespace, and connects it.
+async fn start_with_own_users(
+    node: &Arc<Node>,
+    desired: &Desired,
+    images: ImageLayers,
+    veth: interfaces::VethPair,
+) -> Result<ShimClient, SandboxError> {
+    let first_id = user_namespace::claim_range(node, &desired.uid).await?;
+    let (link, shim) = start_shim(node, desired, None, Some(UserNamespaceSpec { first_id, images })).await?;
+    connect_network(node, desired, user_namespace::network_of(&shim)?, veth).await?;
+    Ok(link)
+}
+
+async fn connect_network(
+    node: &Arc<Node>,
+    desired: &Desired,
+    namespace: fs::File,
+    veth: interfaces::VethPair,
+) -> Result<(), SandboxError> {
+    let pod = node.local_pod(desired, veth.addresses);
+    let recorded = addresses::record(node, &desired.uid, veth.addresses);
+    let connected = async {
+        veth.connect(namespace).await?;
+        if let Some(network) = &node.network {
+            network.pod_up(pod).await?;
+        }
+        Ok::<_, SandboxError>(())
+    };
+    // The disk works meanwhile. No container and no status has the addresses before both have ended.
+    let (recorded, connected) = futures::join!(recorded, connected);
+    recorded.map_err(|error| SandboxError::Directory(node.pod_dir(&desired.uid), error))?;
+    connected
+}
+
 /// Starts the pod's shim, and connects to it.
 async fn start_shim(
     node: &Arc<Node>,
     desired: &Desired,
     network: Option<fs::File>,
-) -> Result<ShimClient, SandboxError> {
+    user_namespace: Option<UserNamespaceSpec>,
+) -> Result<(ShimClient, ShimInfo), SandboxError> {
     let uid = &desired.uid;
     let asks = |asked: fn(&core::PodSpec) -> Option<bool>| desired.pod.spec.as_ref().and_then(asked) == Some(true);
     let spec = PodSpec {
@@ -182,17 +215,16 @@ async fn start_shim(
         host_pid: asks(|spec| spec.host_pid),
         share_processes: asks(|spec| spec.share_process_namespace),
         cgroup: (!node.config.rootless).then(|| node.cgroup(uid)),
+        user_namespace,
         max_pids: node.config.pod_max_pids,
         sysctls: crate::pod::sysctls::of(&desired.pod),
         grace_period: node.config.grace_of(desired),
     };
     let dir = node.shim_dir(uid);
     let template = node.template.as_ref().filter(|_| has_only_wasm(node, desired));
-    let pid = runtime::launch(&node.config.shim, template, &dir, &spec, network)
-        .await?
-        .pid;
-    leave_unit(node, pid).await;
-    Ok(connect(node, uid).await.map_err(SandboxError::Connect)?.0)
+    let shim = runtime::launch(&node.config.shim, template, &dir, &spec, network).await?;
+    leave_unit(node, shim.pid).await;
+    Ok((connect(node, uid).await.map_err(SandboxError::Connect)?.0, shim))
 }
 
 /// Moves a new shim or keeper out of the agent's cgroup. Its children inherit that in the hierarchies without controllers.
@@ -217,14 +249,12 @@ fn has_only_wasm(node: &Node, desired: &Desired) -> bool {
 }
 
 /// Mounts the pod's images and the volumes of its claims, before its shim copies the node's mounts.
-async fn mount_volumes(node: &Node, desired: &Desired) -> Result<(), ConfigError> {
+async fn mount_volumes(node: &Node, desired: &Desired) -> Result<ImageLayers, ConfigError> {
     let mounted = async {
-        super::volumes::mount_images(node, desired).await?;
+        let images = super::volumes::mount_images(node, desired).await?;
         let dir = node.volumes_dir(&desired.uid);
-        node.storage
-            .publish(&desired.pod, &dir)
-            .await
-            .map_err(ConfigError::from)
+        node.storage.publish(&desired.pod, &dir).await?;
+        Ok::<_, ConfigError>(images)
     };
     mounted.await.inspect_err(|error| {
         node.warn(&desired.uid, None, error.reason, error.message.clone());
@@ -267,6 +297,9 @@ pub async fn remove(node: Arc<Node>, desired: Desired, link: Option<ShimClient>)
     let begun = std::time::Instant::now();
     node.turns.removals.run(tear_down(&node, &desired, link)).await;
     addresses::release(node.clone(), desired.uid.clone()).await;
+    if has_own_users(&desired.pod) {
+        user_namespace::release_range(&node, &desired.uid).await;
+    }
     node.counters.operation("remove_podsandbox", begun, true);
     let dir = node.volumes_dir(&desired.uid);
     if let Ok(Err(error)) = spawn_blocking(move || volumes::remove(&dir)).await {
@@ -318,7 +351,7 @@ pub async fn clear_remains(node: &Arc<Node>, uid: &str) -> io::Result<()> {
 }
 
 /// Waits for the shim to exit, and kills it if it takes too long.
-pub fn end_shim(info: sampan_shim::ShimInfo) -> io::Result<()> {
+pub fn end_shim(info: ShimInfo) -> io::Result<()> {
     for wait in 0..200 {
         if !info.is_alive() {
             return Ok(());

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     node::{Node, objects::SourceError},
-    pod::{ConfigError, ephemeral, sources::SourceNames},
+    pod::{ConfigError, ephemeral, security, sources::SourceNames},
     reconcile::{Desired, Index, Report},
     runtime::{CallError, ShimClient},
 };
@@ -27,6 +27,7 @@ pub async fn start(
     attempt: u32,
 ) {
     let (uid, begun) = (desired.uid.clone(), Instant::now());
+    let own_users = security::has_own_users(&desired.pod);
     let started = try_start(&node, desired, link.clone(), ips, index, attempt).await;
     node.counters.operation("start_container", begun, started.is_ok());
     if let Err(failure) = started {
@@ -37,6 +38,9 @@ pub async fn start(
         // The loss of the sandbox has its own report, and this one would be taken for that of the start in the next.
         if link.is_some_and(|link| link.is_closed()) {
             return;
+        }
+        if own_users && attempt == 0 && matches!(failure, StartFailure::NotStarted(_)) {
+            node.counters.user_namespace_starts.lock().failed += 1;
         }
         let report = match failure {
             StartFailure::NotStarted(message) => Report::NotStarted {

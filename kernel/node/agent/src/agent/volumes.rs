@@ -11,14 +11,18 @@ use crate::{
 };
 use sampan_api::image::default_pull_policy;
 use sampan_container::Prepared;
-use std::sync::Arc;
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::task::spawn_blocking;
+
+/// The layers of volumes of the type `image`, by the path of the volume.
+pub type ImageLayers = BTreeMap<PathBuf, Vec<PathBuf>>;
 
 /// Pulls and mounts the volumes of the type `image`.
 ///
 /// # Errors
 /// With the volume whose image is unavailable.
-pub async fn mount_images(node: &Node, desired: &Desired) -> Result<(), ConfigError> {
+pub async fn mount_images(node: &Node, desired: &Desired) -> Result<ImageLayers, ConfigError> {
+    let mut images = ImageLayers::new();
     for volume in volumes::volumes_of(&desired.pod) {
         let Some(source) = &volume.image else { continue };
         let failed = |message: String| ConfigError::mount(&volume.name, message);
@@ -44,9 +48,10 @@ pub async fn mount_images(node: &Node, desired: &Desired) -> Result<(), ConfigEr
         let (dir, name) = (node.volumes_dir(&desired.uid), volume.name.clone());
         let mounted = spawn_blocking(move || volumes::image::mount(&dir, &name, &lowers)).await;
         let mounted = mounted.unwrap_or_else(|error| Err(error.into()));
-        mounted.map_err(|error| failed(format!("cannot mount {image}: {error}")))?;
+        let (place, layers) = mounted.map_err(|error| failed(format!("cannot mount {image}: {error}")))?;
+        images.insert(place, layers);
     }
-    Ok(())
+    Ok(images)
 }
 
 /// Brings the files of ConfigMaps, Secrets, tokens and the downward API up to date, and reports the result.

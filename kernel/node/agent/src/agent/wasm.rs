@@ -185,6 +185,7 @@ impl Runner<'_> {
         }
         let (user, home) = container_spec::user(security, &config, self.image.files.as_slice())?;
         security::check_user(security, user.uid, &builder.container.name)?;
+        builder.report_user(&user);
         Ok((user, home))
     }
 

@@ -15,7 +15,7 @@ use crate::{
 use futures::future::OptionFuture;
 use sampan_api::{
     ApiError, Key, Object, Operation, Reason, Write, json::FieldValue, kinds, pod_model::conditions, rpc,
-    time::Timestamp,
+    runtime_class::Handler, time::Timestamp,
 };
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_devices::Counts;
@@ -97,18 +97,9 @@ impl NodeInfo {
                 {"type": "Hostname", "address": config.name},
             ],
             "daemonEndpoints": endpoints,
-            "nodeInfo": {
-                "architecture": architecture,
-                "bootID": crate::host::boot_id(),
-                "containerRuntimeVersion": sampan_api::runtime_class::runtime_version(),
-                "kernelVersion": rustix::system::uname().release().to_string_lossy(),
-                "kubeProxyVersion": "",
-                "kubeletVersion": sampan_api::version::kubernetes(),
-                "machineID": read("/etc/machine-id"),
-                "operatingSystem": "linux",
-                "osImage": os_image(),
-                "systemUUID": read("/sys/class/dmi/id/product_uuid"),
-            },
+            "features": {"supplementalGroupsPolicy": true},
+            "nodeInfo": system_info(&architecture),
+            "runtimeHandlers": runtime_handlers(config),
         });
         let pod_cidr = if config.rootless {
             String::new()
@@ -232,6 +223,36 @@ impl NodeInfo {
         }
         spec
     }
+}
+
+fn system_info(architecture: &str) -> Value {
+    json!({
+        "architecture": architecture,
+        "bootID": crate::host::boot_id(),
+        "containerRuntimeVersion": sampan_api::runtime_class::runtime_version(),
+        "kernelVersion": rustix::system::uname().release().to_string_lossy(),
+        "kubeProxyVersion": "",
+        "kubeletVersion": sampan_api::version::kubernetes(),
+        "machineID": read("/etc/machine-id"),
+        "operatingSystem": "linux",
+        "osImage": os_image(),
+        "swap": {"capacity": proc_value("/proc/meminfo", "SwapTotal:").unwrap_or(0) * 1024},
+        "systemUUID": read("/sys/class/dmi/id/product_uuid"),
+    })
+}
+
+/// Returns the handlers with their features. The first is that of pods without a RuntimeClass.
+fn runtime_handlers(config: &AgentConfig) -> Value {
+    let has_users = !config.rootless && sampan_shim::has_user_namespaces();
+    let described = |(name, handler): (&str, Handler)| {
+        let has_users = has_users && handler != Handler::Dormant;
+        json!({"name": name, "features": {"recursiveReadOnlyMounts": true, "userNamespaces": has_users}})
+    };
+    [("", Handler::Both)]
+        .into_iter()
+        .chain(Handler::all())
+        .map(described)
+        .collect()
 }
 
 fn labels(config: &AgentConfig, architecture: &str) -> Value {

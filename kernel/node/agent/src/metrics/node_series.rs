@@ -35,6 +35,7 @@ pub fn text(node: &Node, pods: &Pods) -> String {
     certificate(&mut page, node);
     wasm_servers(&mut page, node, pods);
     dormant_pods(&mut page, node, pods);
+    user_namespaces(&mut page, node);
     let mut process = Exposition::default();
     sampan_metrics::process::add(&mut process);
     page.text + &process.text()
@@ -142,6 +143,22 @@ fn certificate(page: &mut Page, node: &Node) {
         page.metric(COUNTER, name, "Renewals of the node's certificate that failed.");
         page.add("", node.counters.failed_renewals.load(Ordering::Relaxed) as f64);
     }
+}
+
+fn user_namespaces(page: &mut Page, node: &Node) {
+    let starts = *node.counters.user_namespace_starts.lock();
+    page.metric(
+        COUNTER,
+        "kubelet_started_user_namespaced_pods_total",
+        "Attempts to start a pod with a user namespace.",
+    );
+    page.add("", starts.all as f64);
+    page.metric(
+        COUNTER,
+        "kubelet_started_user_namespaced_pods_errors_total",
+        "Errors in the starts of pods with a user namespace.",
+    );
+    page.add("", starts.failed as f64);
 }
 
 fn dormant_pods(page: &mut Page, node: &Node, pods: &Pods) {

@@ -34,6 +34,13 @@ pub struct Runs {
     pub durations: Durations,
 }
 
+/// Attempts to start pods, and the failures of their sandboxes and first containers.
+#[derive(Clone, Copy, Default)]
+pub struct Starts {
+    pub all: u64,
+    pub failed: u64,
+}
+
 /// The probes of a pod's containers.
 pub type Probes = BTreeMap<(Index, ProbeKind), Runs>;
 
@@ -44,6 +51,7 @@ pub struct Counters {
     /// By the pod's uid.
     pub probes: Mutex<HashMap<String, Probes>>,
     pub pod_starts: Mutex<Durations>,
+    pub user_namespace_starts: Mutex<Starts>,
     pub pod_syncs: Mutex<Durations>,
     /// By the name of the signal.
     pub evictions: Mutex<BTreeMap<&'static str, u64>>,

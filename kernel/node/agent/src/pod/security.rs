@@ -14,11 +14,14 @@ pub struct SecuritySettings {
     pub user: Option<u32>,
     pub group: Option<u32>,
     pub groups: Vec<u32>,
+    /// True if the groups that the image gives its user do not count.
+    pub strict_groups: bool,
     /// Whether running as root is an error.
     pub non_root: bool,
     /// `CAP_…` names, sorted.
     pub capabilities: Vec<String>,
     pub privileged: bool,
+    pub unmasked: bool,
     pub no_new_privileges: bool,
     pub read_only_root: bool,
     /// Whether the system call filter is disabled.
@@ -80,6 +83,11 @@ pub fn apparmor(pod: &Pod, container: &core::Container) -> Result<AppArmorReques
     }
 }
 
+/// Returns whether a pod has a user namespace.
+pub fn has_own_users(pod: &Pod) -> bool {
+    pod.spec.as_ref().is_some_and(|spec| spec.host_users == Some(false))
+}
+
 /// Reads the security contexts of a pod and its container. The container's settings take precedence.
 ///
 /// # Errors
@@ -103,6 +111,7 @@ pub fn settings(pod: &Pod, container: &core::Container) -> Result<SecuritySettin
         user: id("runAsUser", own.run_as_user.or(of_pod.run_as_user))?,
         group: id("runAsGroup", own.run_as_group.or(of_pod.run_as_group))?,
         groups,
+        strict_groups: of_pod.supplemental_groups_policy.as_deref() == Some("Strict"),
         non_root: own.run_as_non_root.or(of_pod.run_as_non_root) == Some(true),
         capabilities: if privileged {
             every().into_iter().map(str::to_owned).collect()
@@ -110,6 +119,7 @@ pub fn settings(pod: &Pod, container: &core::Container) -> Result<SecuritySettin
             capabilities(own.capabilities.as_ref())?
         },
         privileged,
+        unmasked: own.proc_mount.as_deref() == Some("Unmasked"),
         no_new_privileges: own.allow_privilege_escalation == Some(false) && !privileged,
         read_only_root: own.read_only_root_filesystem == Some(true),
         unconfined,

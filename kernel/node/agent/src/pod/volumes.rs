@@ -276,7 +276,8 @@ fn empty_dir(
     if in_memory {
         let limit = source.size_limit.as_ref();
         let size = limit.and_then(|limit| sampan_api::quantity::units(&limit.0).ok());
-        mount_memory(place, size, mode, group).map_err(failed)?;
+        // The kubelet leaves the sticky bit that a tmpfs has by default.
+        mount_memory(place, size, mode | libc::S_ISVTX, group).map_err(failed)?;
     }
     Ok(())
 }

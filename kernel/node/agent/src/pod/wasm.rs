@@ -69,6 +69,10 @@ pub fn check(pod: &Pod, container: &Container) -> Result<(), ConfigError> {
         }
     }
     let Some(spec) = &pod.spec else { return Ok(()) };
+    if spec.host_users == Some(false) {
+        let why = "its runner is a program of the node; use runAsNonRoot or runAsUser";
+        return Err(refused("hostUsers: false", why));
+    }
     let target = ephemeral::named(pod, &container.name);
     let target = target.and_then(|own| own.target_container_name.as_deref());
     let why = "it joins no process namespace; leave it out";
@@ -225,6 +229,7 @@ mod tests {
             assert!(error.message.contains(field), "{error}");
         }
         assert!(checked(json!({"shareProcessNamespace": true}), json!({})).is_err());
+        assert!(checked(json!({"hostUsers": false}), json!({})).is_err());
         let debugger = json!({"ephemeralContainers": [{"name": "c", "targetContainerName": "app"}]});
         assert!(checked(debugger, json!({})).is_err());
         assert!(checked(json!({}), adds("net_bind_service")).is_ok());

@@ -129,6 +129,8 @@ pub struct Container {
     pub pull_backoff: Backoff,
     /// The image of the current or last run.
     pub image: Image,
+    /// The user of the starting, current or last run.
+    pub user: Option<sampan_shim::User>,
     pub state: State,
     /// Result of the previous run.
     pub last: Option<Terminated>,

@@ -45,6 +45,7 @@ fn apply_to_container(
         Report::ImageFailed { index, reason, message } => {
             image_failed(actual, (index, reason, message), now, step);
         }
+        Report::UserResolved { index, user } => actual.containers[index].user = Some(user),
         Report::Started {
             index,
             attempt,

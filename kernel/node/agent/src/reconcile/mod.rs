@@ -104,6 +104,11 @@ pub enum Report {
     /// The shim is gone, and everything that ran in the pod with it.
     SandboxLost,
     SandboxRemoved,
+    /// The user of the container's next run.
+    UserResolved {
+        index: Index,
+        user: sampan_shim::User,
+    },
     Started {
         index: Index,
         attempt: u32,

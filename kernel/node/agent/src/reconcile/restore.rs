@@ -149,6 +149,7 @@ fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, now:
         resize: Resize::new(reported.unwrap_or_else(|| desired.containers[index].size.clone())),
         attempt: u32::try_from(seen.restart_count).unwrap_or(0),
         container_id: seen.container_id.clone().unwrap_or_default(),
+        user: user(seen),
         image: Image {
             name: seen.image.clone(),
             id: seen.image_id.clone(),
@@ -179,6 +180,15 @@ fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, now:
         container.state = State::Waiting(Waiting::default());
     }
     container
+}
+
+fn user(seen: &core::ContainerStatus) -> Option<sampan_shim::User> {
+    let (user, id) = (seen.user.as_ref()?.linux.as_ref()?, |id: &i64| u32::try_from(*id).ok());
+    Some(sampan_shim::User {
+        uid: id(&user.uid)?,
+        gid: id(&user.gid)?,
+        additional_gids: user.supplemental_groups.iter().flatten().filter_map(id).collect(),
+    })
 }
 
 fn ended(terminated: &core::ContainerStateTerminated, now: Millis) -> Terminated {

@@ -98,6 +98,13 @@ fn container_status(
         restart_count: i32::try_from(container.attempt).unwrap_or(i32::MAX),
         ready,
         started: Some(started),
+        // Before the first run it would cost a write of its own.
+        user: container
+            .user
+            .as_ref()
+            .filter(|_| !container.container_id.is_empty())
+            .map(user),
+        volume_mounts: volume_mounts(desired, &spec.name),
         state: Some(state),
         last_state: container.last.as_ref().map(|ended| core::ContainerState {
             terminated: Some(terminated(desired, actual, ended)),
@@ -105,6 +112,37 @@ fn container_status(
         }),
         ..core::ContainerStatus::default()
     }
+}
+
+fn user(user: &sampan_shim::User) -> core::ContainerUser {
+    let linux = core::LinuxContainerUser {
+        uid: user.uid.into(),
+        gid: user.gid.into(),
+        supplemental_groups: Some(user.additional_gids.iter().copied().map(i64::from).collect()),
+    };
+    core::ContainerUser { linux: Some(linux) }
+}
+
+fn volume_mounts(desired: &Desired, container: &str) -> Option<Vec<core::VolumeMountStatus>> {
+    let mounts = desired
+        .container(desired.index_of(container)?)?
+        .volume_mounts
+        .as_ref()?;
+    let status = |mount: &core::VolumeMount| {
+        let read_only = mount.read_only.filter(|is_set| *is_set);
+        let recursive = match mount.recursive_read_only.as_deref() {
+            Some("Enabled" | "IfPossible") => "Enabled",
+            _ => "Disabled",
+        };
+        core::VolumeMountStatus {
+            name: mount.name.clone(),
+            mount_path: mount.mount_path.clone(),
+            read_only,
+            recursive_read_only: read_only.map(|_| recursive.to_owned()),
+            ..core::VolumeMountStatus::default()
+        }
+    };
+    (!mounts.is_empty()).then(|| mounts.iter().map(status).collect())
 }
 
 fn waiting(desired: &Desired, actual: &Actual, spec: &ContainerSpec, waiting: &Waiting) -> core::ContainerStateWaiting {

@@ -37,8 +37,7 @@ struct NodeFiles {
 /// in the node's network has the node's.
 pub fn hostname(pod: &Pod, dns: &ClusterDns) -> String {
     let spec = pod.spec.as_ref();
-    let overridden = spec.and_then(|spec| spec.hostname_override.clone());
-    if let Some(name) = overridden.filter(|name| !name.is_empty()) {
+    if let Some(name) = overridden(pod) {
         return name;
     }
     if spec.is_some_and(on_host) {
@@ -46,6 +45,11 @@ pub fn hostname(pod: &Pod, dns: &ClusterDns) -> String {
     }
     let whole = spec.is_some_and(|spec| spec.set_hostname_as_fqdn == Some(true));
     full_name(pod, dns).filter(|_| whole).unwrap_or_else(|| short_name(pod))
+}
+
+fn overridden(pod: &Pod) -> Option<String> {
+    let name = pod.spec.as_ref()?.hostname_override.clone();
+    name.filter(|name| !name.is_empty())
 }
 
 /// Returns the specified host name, or the pod's name cut to the length of a label.
@@ -112,7 +116,7 @@ fn hosts(pod: &Pod, addresses: Addresses, dns: &ClusterDns, of_node: &NodeFiles)
         )
     } else {
         let names: Vec<String> = full_name(pod, dns).into_iter().chain([short_name(pod)]).collect();
-        let names = names.join("\t");
+        let names = overridden(pod).unwrap_or_else(|| names.join("\t"));
         let own = addresses.iter().map(|address| format!("{address}\t{names}\n"));
         format!(
             "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\t\
@@ -231,8 +235,10 @@ mod tests {
         spec["hostname"] = json!("d".repeat(50));
         let error = write(addresses, &spec).unwrap_err().to_string();
         assert!(error.contains("setHostnameAsFQDN"), "{error}");
-        spec["hostNetwork"] = json!(true);
         spec["hostnameOverride"] = json!("mine");
+        write(addresses, &spec).unwrap();
+        assert!(read("hosts").contains("10.42.0.7\tmine\n"));
+        spec["hostNetwork"] = json!(true);
         write(addresses, &spec).unwrap();
         assert_eq!(read("hostname"), "mine\n");
         assert!(!read("hosts").contains("10.42.0.7") && read("hosts").contains("localhost"));

@@ -7,6 +7,7 @@ use crate::{
     privileges,
     protocol::Rootfs,
     rootfs, sys, title,
+    user_namespace::UserNamespace,
 };
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -53,8 +54,6 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
         let _ = rustix::thread::disable_transparent_huge_pages(false);
     }
     setsid().doing(|| "cannot create a session".to_owned())?;
-    let cgroup_entry = plan.cgroup.open_entry();
-    let cgroup_entry = cgroup_entry.doing(|| "cannot open the cgroup".to_owned())?;
     if plan.root {
         // Lowering `oom_score_adj` needs a capability that is dropped below.
         let adjusted = fs::write("/proc/self/oom_score_adj", spec.oom_score_adj.to_string());
@@ -72,31 +71,17 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     dup2_stderr(&plan.stdio[2]).doing(|| "cannot set up the streams".to_owned())?;
     if plan.root {
         // The container's user must be able to open /dev/stdout.
-        let (uid, gid) = (Uid::from_raw(spec.user.uid), Gid::from_raw(spec.user.gid));
+        let first = plan.users.map_or(0, UserNamespace::first_id);
+        let (uid, gid) = (
+            Uid::from_raw(first + spec.user.uid),
+            Gid::from_raw(first + spec.user.gid),
+        );
         for pipe in &plan.stdio[1..] {
             fchown(pipe, Some(uid), Some(gid)).doing(|| "cannot set up the streams".to_owned())?;
         }
     }
 
-    if let Some(namespaces) = &plan.join {
-        namespaces.enter()?;
-    } else if let Rootfs::Overlay { lower, upper, work } = &spec.rootfs {
-        let layers = rootfs::Layers {
-            lower,
-            upper,
-            work,
-            target: &plan.target,
-        };
-        rootfs::enter(spec, &layers, &plan.cgroup.views(), plan.node_mounts)?;
-    } else {
-        rootfs::cover(&spec.mounts)?;
-    }
-    // The process enters its cgroup only now, so that a low CPU limit does not slow down its setup.
-    cgroup_entry.enter().doing(|| "cannot enter the cgroup".to_owned())?;
-    if plan.isolated && plan.join.is_none() {
-        // Optional: the kernel may not support it.
-        let _ = sys::unshare(libc::CLONE_NEWCGROUP);
-    }
+    enter_container(plan)?;
     umask(Mode::from_raw_mode(0o022));
     enter_directory(plan)?;
     if let Some(size) = plan.terminal {
@@ -125,12 +110,47 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     Err(exec(plan))
 }
 
+/// Enters the container's mounts, cgroup and user namespace.
+fn enter_container(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
+    let spec = plan.spec;
+    let cgroup_entry = plan.cgroup.open_entry();
+    let cgroup_entry = cgroup_entry.doing(|| "cannot open the cgroup".to_owned())?;
+    if let Some(namespaces) = &plan.join {
+        namespaces.enter()?;
+    } else if let Rootfs::Overlay { lower, upper, work } = &spec.rootfs {
+        let layers = rootfs::Layers {
+            lower,
+            upper,
+            work,
+            target: &plan.target,
+        };
+        rootfs::enter(spec, &layers, &plan.cgroup.views(), plan.node_mounts, plan.users)?;
+    } else {
+        rootfs::cover(&spec.mounts)?;
+    }
+    // The process enters its cgroup only now, so that a low CPU limit does not slow down its setup.
+    cgroup_entry.enter().doing(|| "cannot enter the cgroup".to_owned())?;
+    if let Some(users) = plan.users {
+        users.enter()?;
+        if plan.join.is_none() {
+            // The container's capabilities count only for a copy that its user namespace owns.
+            sys::unshare(libc::CLONE_NEWNS).doing(|| "cannot copy the container's mounts".to_owned())?;
+        }
+    }
+    if plan.isolated && plan.join.is_none() {
+        // Optional: the kernel may not support it.
+        let _ = sys::unshare(libc::CLONE_NEWCGROUP);
+    }
+    Ok(())
+}
+
 /// Closes the descriptors of the shim that the child does not need. One of them is the other end of the report pipe:
 /// with it the child could not notice the end of the shim.
 fn close_descriptors(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
     let own = plan.stdio.iter().chain([&plan.report]).map(AsFd::as_fd);
     let joined = plan.join.iter().flat_map(ContainerNamespaces::descriptors);
-    let needed: Vec<_> = own.chain(joined).chain(plan.node_mounts).collect();
+    let users = plan.users.map(UserNamespace::as_fd);
+    let needed: Vec<_> = own.chain(joined).chain(users).chain(plan.node_mounts).collect();
     sys::close_others(&needed).doing(|| "cannot close the shim's descriptors".to_owned())
 }
 

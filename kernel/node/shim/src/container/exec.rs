@@ -1,13 +1,14 @@
 //! A command in a running container: a process with the container's namespaces, cgroup, user and privileges.
 use super::{
     Container, PodContext,
-    processes::{clone_into, namespace},
+    processes::clone_into,
     start::{ChildPlan, output, set_nonblocking, strings},
     stdio,
 };
 use crate::{
     error::{ErrorContext, SetupError},
     privileges,
+    process::namespace,
     protocol::{ErrorKind, ExecResult, ExecSync, MAX_EXEC_OUTPUT, Phase, Rootfs, ShimError, WindowSize},
     sys,
 };
@@ -212,6 +213,7 @@ pub(super) fn fork(
         capabilities,
         rlimits: privileges::resource_limits(spec)?,
         filter: (!spec.unconfined).then(|| context.filter(capabilities)),
+        users: context.users.as_ref(),
         cgroup: &container.cgroup,
         stdio,
         terminal,

@@ -6,6 +6,7 @@ use super::{child, start::ChildPlan};
 use crate::{
     error::{ErrorContext, SetupError, reason},
     privileges,
+    process::namespace,
     protocol::User,
     rootfs,
     sys::{self, Forked},
@@ -16,11 +17,7 @@ use rustix::{
     pipe::{PipeFlags, pipe_with},
     thread::{LinkNameSpaceType, move_into_link_name_space},
 };
-use std::{
-    fs::File,
-    io::{self, Read},
-    path::Path,
-};
+use std::{fs::File, io::Read, path::Path};
 
 /// User and group without any rights.
 const NOBODY: u32 = 65_534;
@@ -31,11 +28,6 @@ pub(super) enum ProcessNamespace {
     Node,
     /// That of the pod, or of the target of an ephemeral container.
     Shared(OwnedFd),
-}
-
-/// Opens a namespace of a process, such as `pid`.
-pub(super) fn namespace(process: &str, kind: &str) -> io::Result<OwnedFd> {
-    Ok(File::open(format!("/proc/{process}/ns/{kind}"))?.into())
 }
 
 /// Creates a process namespace for the pod in `dir`, and returns the pid of its first process.

@@ -75,8 +75,9 @@ impl Command {
     ) -> Result<Command, ShimError> {
         exec::check(container, &request.args)?;
         let failed = |error| exec::refusal(container, ErrorKind::System, error);
-        let (stdio, child) =
-            Stdio::open(&container.spec.user, request.stdin, request.terminal.is_some()).map_err(failed)?;
+        let (stdio, child) = context
+            .open_stdio(&container.spec.user, request.stdin, request.terminal.is_some())
+            .map_err(failed)?;
         let (pid, report) = exec::fork(context, container, &request.args, child, request.terminal).map_err(failed)?;
         Ok(Command {
             pid,

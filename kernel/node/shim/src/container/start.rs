@@ -2,7 +2,7 @@
 use super::{
     Container, child,
     exec::ContainerNamespaces,
-    processes::{self, ProcessNamespace, namespace},
+    processes::{self, ProcessNamespace},
     stdio::{self, Stdio},
 };
 use crate::{
@@ -12,9 +12,11 @@ use crate::{
     error::{ErrorContext, SetupError, reason},
     linked_program::{self, LinkedProgram},
     privileges,
-    protocol::{ContainerSpec, Device, Limits, MAX_LAYERS, PodSpec, Propagation, Rootfs, WindowSize},
+    process::namespace,
+    protocol::{ContainerSpec, Device, Limits, MAX_LAYERS, PodSpec, Propagation, Rootfs, User, WindowSize},
     seccomp::Filter,
     sys::{self, Forked},
+    user_namespace::{self, UserNamespace},
 };
 use rustix::{
     fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
@@ -44,10 +46,17 @@ pub struct PodContext {
     linked: Option<LinkedProgram>,
     /// The mount namespace in which the shim was started, if it has left it.
     node_mounts: Option<OwnedFd>,
+    pub(super) users: Option<UserNamespace>,
 }
 
 impl PodContext {
-    pub fn new(dir: PathBuf, pod: PodSpec, linked: Option<LinkedProgram>, node_mounts: Option<OwnedFd>) -> PodContext {
+    pub fn new(
+        dir: PathBuf,
+        pod: PodSpec,
+        linked: Option<LinkedProgram>,
+        node_mounts: Option<OwnedFd>,
+        users: Option<UserNamespace>,
+    ) -> PodContext {
         PodContext {
             dir,
             pod,
@@ -57,7 +66,14 @@ impl PodContext {
             has_shared_memory: false,
             linked,
             node_mounts,
+            users,
         }
+    }
+
+    /// Opens the streams for a process of a container's user, as [`Stdio::open`].
+    pub(super) fn open_stdio(&self, user: &User, stdin: bool, tty: bool) -> Result<(Stdio, [OwnedFd; 3]), SetupError> {
+        let uid = user.uid + self.users.as_ref().map_or(0, UserNamespace::first_id);
+        Stdio::open(&User { uid, ..User::default() }, stdin, tty)
     }
 
     /// Returns the pod's cgroup, if it has one, with the hierarchies. The first call creates it.
@@ -120,6 +136,8 @@ pub(super) struct ChildPlan<'a> {
     pub join: Option<ContainerNamespaces>,
     /// The node's mount namespace, if a mount propagates to it.
     pub node_mounts: Option<BorrowedFd<'a>>,
+    /// The pod's user namespace, if it has one.
+    pub users: Option<&'a UserNamespace>,
     /// Whether this process is root, and may switch to other users.
     pub root: bool,
     /// Mount point of the overlay.
@@ -156,13 +174,14 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
     let mut container = begin_attempt(spec, &own)?;
     let (report_in, report_out) = pipe_with(PipeFlags::CLOEXEC).doing(|| "cannot make a pipe".to_owned())?;
     set_nonblocking(&report_in).doing(|| "cannot set up a pipe".to_owned())?;
-    let (stdio, child_stdio) = Stdio::open(&spec.user, spec.stdin, spec.tty)?;
+    let (stdio, child_stdio) = context.open_stdio(&spec.user, spec.stdin, spec.tty)?;
     (container.cgroup, container.warnings) = cgroup(context, spec)?;
 
     let plan = ChildPlan {
         spec,
         isolated,
         join: None,
+        users: context.users.as_ref(),
         node_mounts: context
             .node_mounts
             .as_ref()
@@ -260,6 +279,11 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
     if mounts_on_node(spec) && !spec.privileged {
         return refuse("only a privileged container can have Bidirectional mounts".to_owned());
     }
+    if pod.user_namespace.is_some() {
+        user_namespace::check_user(&spec.user)?;
+    } else if spec.unmasked {
+        return refuse("procMount: Unmasked needs hostUsers: false".to_owned());
+    }
     let relative = spec.mounts.iter().find(|mount| !mount.target.starts_with('/'));
     match relative {
         Some(mount) => refuse(format!("mount target \"{}\": expected an absolute path", mount.target)),
@@ -275,7 +299,7 @@ fn cgroup(context: &PodContext, spec: &ContainerSpec) -> Result<(Cgroup, Vec<Str
     }
     let is_limited = |device: &&Device| device.readonly && !spec.privileged;
     let readonly: Vec<&Device> = spec.devices.iter().filter(is_limited).collect();
-    let (mut cgroup, warnings) = match context.cgroup() {
+    let (mut cgroup, mut warnings) = match context.cgroup() {
         Some((pod, hierarchy)) => Cgroup::create(
             hierarchy,
             &format!("{pod}/{}", spec.name),
@@ -295,6 +319,11 @@ fn cgroup(context: &PodContext, spec: &ContainerSpec) -> Result<(Cgroup, Vec<Str
             "cannot make a device read-only: {}",
             reason(&error)
         )));
+    }
+    if let Some(users) = context.users.as_ref().filter(|_| spec.privileged)
+        && let Err(error) = cgroup.delegate(users.first_id())
+    {
+        warnings.push(format!("the container cannot create cgroups: {}", reason(&error)));
     }
     Ok((cgroup, warnings))
 }

@@ -94,6 +94,7 @@ fn a_container_ends_with_its_message() {
             target: "/dev/termination-log".to_owned(),
             source: Source::Bind(path.clone()),
             readonly: false,
+            writable_submounts: false,
             within: None,
             propagation: sampan_shim::Propagation::default(),
         }];

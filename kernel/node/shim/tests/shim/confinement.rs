@@ -90,6 +90,7 @@ fn a_readonly_root_can_be_written_only_where_something_is_mounted() {
         target: "/scratch".to_owned(),
         source: sampan_shim::Source::Tmpfs { size: 1 << 20 },
         readonly: false,
+        writable_submounts: false,
         within: None,
         propagation: sampan_shim::Propagation::default(),
     }];

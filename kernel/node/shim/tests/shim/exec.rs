@@ -39,6 +39,7 @@ fn a_command_sees_what_its_container_sees() {
         target: "/tmp".to_owned(),
         source: sampan_shim::Source::Tmpfs { size: 0 },
         readonly: false,
+        writable_submounts: false,
         within: None,
         propagation: sampan_shim::Propagation::default(),
     });

@@ -101,6 +101,7 @@ fn a_container_is_set_up_without_the_shims_descriptors() {
             target: format!("/tmp/{number}"),
             source: Source::Tmpfs { size: 0 },
             readonly: false,
+            writable_submounts: false,
             within: None,
             propagation: sampan_shim::Propagation::default(),
         });

@@ -14,3 +14,4 @@ mod logs;
 mod mounts;
 mod sharing;
 mod test_pod;
+mod users;

@@ -8,6 +8,7 @@ fn bind(source: &Path, target: &str, readonly: bool) -> Mount {
         target: target.to_owned(),
         source: Source::Bind(source.to_owned()),
         readonly,
+        writable_submounts: false,
         within: None,
         propagation: Propagation::default(),
     }

@@ -120,7 +120,7 @@ async fn an_object_that_is_older_than_a_rule_is_written_back() {
         client.write_back(kinds::of_name("pod").unwrap(), &key_of(&old)).await,
         [""; 0]
     );
-    old["spec"]["hostUsers"] = false.into();
+    old["spec"]["resourceClaims"] = json!([{"name": "gpu"}]);
     client.replace(old).await.unwrap_err();
 }
 

@@ -20,6 +20,7 @@ pub struct Mount {
     /// Path in the container.
     pub target: String,
     pub read_only: bool,
+    pub writable_submounts: bool,
     pub propagation: Propagation,
 }
 
@@ -65,6 +66,7 @@ pub fn mounts(
             volume: sub.is_some().then(|| place.path.clone()),
             target: mount.mount_path.clone(),
             read_only: place.from_api || place.read_only || mount.read_only == Some(true),
+            writable_submounts: mount.recursive_read_only.as_deref() == Some("Disabled"),
             propagation: match mount.mount_propagation.as_deref() {
                 Some("Bidirectional") => Propagation::Both,
                 Some("HostToContainer") => Propagation::FromNode,

@@ -222,7 +222,7 @@ fn memory_volumes_are_mounted_and_unmounted() {
         .unwrap();
     let mounts = || fs::read_to_string("/proc/self/mounts").unwrap();
     assert!(mounts().contains(place.to_str().unwrap()));
-    assert_eq!(mode(&place), 0o777);
+    assert_eq!(mode(&place), 0o1777);
     assert!(fs::write(place.join("big"), vec![0; 2 << 20]).is_err());
     remove(bench.dir.path()).unwrap();
     assert!(!mounts().contains(place.to_str().unwrap()));

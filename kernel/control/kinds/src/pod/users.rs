@@ -1,0 +1,107 @@
+//! Rules of a pod's user namespace, and of its supplemental groups.
+use crate::{Causes, Document, FieldValue, agent_level::require_on_nodes};
+use sampan_api::ApiError;
+use sampan_state::{Snapshot, features::Feature};
+use serde_json::Value;
+
+const FORBIDDEN: &str = "Forbidden: when `hostUsers` is false";
+
+/// Checks a pod's spec; `path` is its position in the object.
+pub(super) fn validate(path: &str, spec: &Value, causes: &mut Causes) {
+    causes.by_schema(path, spec, "PodSpec.securityContext.supplementalGroupsPolicy");
+    let has_own_users = spec["hostUsers"] == false;
+    for field in ["hostNetwork", "hostPID", "hostIPC"] {
+        if has_own_users && spec[field] == true {
+            causes.add(format_args!("{path}.{field}"), FORBIDDEN);
+        }
+    }
+    for list in ["containers", "initContainers", "ephemeralContainers"] {
+        for (number, container) in spec[list].indexed() {
+            let at = format_args!("{path}.{list}[{number}]");
+            causes.by_schema(at, container, "Container.securityContext.procMount");
+            if has_own_users {
+                volumes(&at.to_string(), container, causes);
+            } else if container["securityContext"]["procMount"] == "Unmasked" {
+                let message = "`hostUsers` must be false to use `Unmasked`";
+                causes.add(format_args!("{at}.securityContext.procMount"), message);
+            }
+        }
+    }
+}
+
+/// Checks the volumes of a container in a user namespace.
+fn volumes(at: &str, container: &Value, causes: &mut Causes) {
+    if !container["volumeDevices"].items().is_empty() {
+        causes.add(format_args!("{at}.volumeDevices"), FORBIDDEN);
+    }
+    for (number, mount) in container["volumeMounts"].indexed() {
+        if mount["mountPropagation"] == "Bidirectional" {
+            let message = format!("{FORBIDDEN}: Linux passes no mount from a user namespace to the node");
+            causes.add(format_args!("{at}.volumeMounts[{number}].mountPropagation"), message);
+        }
+    }
+}
+
+/// Checks that all agents give a new pod its users and groups.
+pub(super) fn admit(pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
+    if pod.may_mention("spec", "hostUsers") && pod["spec"]["hostUsers"] == false {
+        require_on_nodes(state, Feature::PodUsers, "hostUsers: false")?;
+    }
+    if pod.may_mention("spec", "Strict") && pod["spec"]["securityContext"]["supplementalGroupsPolicy"] == "Strict" {
+        require_on_nodes(state, Feature::PodUsers, "supplementalGroupsPolicy: Strict")?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{testing, validate::manifest};
+    use sampan_api::{Key, Object, Operation, Plan, Write, kinds};
+    use serde_json::json;
+
+    fn pod(mut spec: Value, mut container: Value) -> Value {
+        (container["name"], container["image"]) = (json!("c"), json!("i"));
+        spec["containers"] = json!([container]);
+        spec["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "v"}}]);
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec})
+    }
+
+    #[test]
+    fn fields_that_exclude_each_other_are_refused() {
+        let (own, none) = (|| json!({"hostUsers": false}), || json!({}));
+        let proc = |kind: &str| json!({"securityContext": {"procMount": kind}});
+        let device = json!({"volumeDevices": [{"name": "v", "devicePath": "/dev/v"}]});
+        let shared = json!({"securityContext": {"privileged": true},
+            "volumeMounts": [{"name": "v", "mountPath": "/v", "mountPropagation": "Bidirectional"}]});
+        let groups = json!({"securityContext": {"supplementalGroupsPolicy": "None"}});
+        let on_host = json!({"hostUsers": false, "hostNetwork": true, "hostPID": true, "hostIPC": true});
+        for (spec, container, expected) in [
+            (own(), proc("Unmasked"), ""),
+            (none(), proc("Unmasked"), "procMount"),
+            (own(), proc("Open"), "procMount"),
+            (own(), device, "volumeDevices"),
+            (own(), shared, "mountPropagation"),
+            (groups, none(), "supplementalGroupsPolicy"),
+            (on_host, none(), "hostNetwork hostPID hostIPC"),
+        ] {
+            let pod = pod(spec, container).to_string();
+            let causes = manifest(pod.as_bytes()).map_or_else(|error| error.causes, |_| Vec::new());
+            let fields = Vec::from_iter(causes.iter().filter_map(|cause| cause.field.rsplit('.').next()));
+            assert_eq!(fields.join(" "), expected, "{pod}");
+        }
+    }
+
+    #[test]
+    fn an_older_agent_gets_no_pod_whose_users_it_would_ignore() {
+        let status = json!({"nodeInfo": {"containerRuntimeVersion": "sampan://0.3.0+level.11"}});
+        let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "old").with_field("status", &status);
+        let create = Write::new(Key::new("nodes", "", "old"), Operation::Create(node));
+        let state = testing::cluster().after(&Plan::from(create), 0).unwrap();
+        let admits = |spec| admit(&Document::from_value(pod(spec, json!({}))).unwrap(), &state).is_ok();
+        assert!(admits(json!({"hostUsers": true})) && !admits(json!({"hostUsers": false})));
+        assert!(!admits(
+            json!({"securityContext": {"supplementalGroupsPolicy": "Strict"}})
+        ));
+    }
+}

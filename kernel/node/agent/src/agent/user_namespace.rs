@@ -1,0 +1,30 @@
+//! The agent's part of `hostUsers: false`: the pod's range of ids, and the network namespace that its shim creates.
+use crate::node::Node;
+use sampan_shim::{ShimInfo, id_ranges};
+use std::{fs::File, io, path::Path};
+use tokio::task::spawn_blocking;
+
+/// Returns the node's id of a pod's root.
+pub async fn claim_range(node: &Node, uid: &str) -> io::Result<u32> {
+    let (pods, uid) = (node.config.pods_dir(), uid.to_owned());
+    let claimed = spawn_blocking(move || id_ranges::claim(&pods, &uid, Path::new("/etc"))).await?;
+    claimed.map_err(io::Error::other)
+}
+
+/// Frees the range of a pod that has ended. After a failure it is freed with the pod's directory.
+pub async fn release_range(node: &Node, uid: &str) {
+    let (pod, shim) = (node.pod_dir(uid), node.shim_dir(uid));
+    // The shim's directory stays while any process of the pod does.
+    let _ = spawn_blocking(move || (!shim.exists()).then(|| id_ranges::release(&pod))).await;
+}
+
+/// Opens the network namespace of a shim.
+pub fn network_of(shim: &ShimInfo) -> io::Result<File> {
+    let opened = File::open(format!("/proc/{}/ns/net", shim.pid));
+    // Another process may have got the pid.
+    if shim.is_alive() {
+        opened
+    } else {
+        Err(io::Error::other("the pod's shim has ended"))
+    }
+}
