@@ -1,5 +1,6 @@
 //! A single-node cluster for tests, with a check that it leaves nothing behind on the machine.
 use crate::{leftovers, paths::share_cache, test_server::TestServer, tools::busybox};
+use sampan_hosts::leftovers::interfaces;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
@@ -7,7 +8,7 @@ use std::{
     io::{Read, Write},
     net::TcpStream,
     ops::{Deref, DerefMut},
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
@@ -143,18 +144,6 @@ impl Drop for Cluster {
             }
         }
     }
-}
-
-/// Returns the cluster's interfaces in the network namespace of the caller.
-fn interfaces(data: &Path) -> Vec<String> {
-    let mut found = Vec::new();
-    for link in fs::read_dir("/sys/class/net").unwrap().flatten() {
-        let alias = fs::read_to_string(link.path().join("ifalias")).unwrap_or_default();
-        if alias.contains(&*data.to_string_lossy()) {
-            found.push(format!("interface {}", link.file_name().to_string_lossy()));
-        }
-    }
-    found
 }
 
 /// Sends a GET request and returns the response, or an empty text if there is none.

@@ -61,6 +61,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("shim",        ""),
     ("container",   "tls"),
     ("devices",     "shim"),
+    ("netlink",     ""),
     ("overlay",     "tls"),
     ("client",      "api tls"),
     ("csi",         "api client"),
@@ -68,7 +69,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("keeper",      "shim wasm"),
     ("node-plugins", "api sandbox client"),
     ("data-plane",  "tls sandbox wasm shim overlay node-plugins"),
-    ("network",     "api tls sandbox overlay client node-plugins data-plane"),
+    ("network",     "api tls sandbox overlay client node-plugins data-plane netlink"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
     ("runtime",     "api shim keeper"),
     ("kubelet-api", "api tls shim client storage"),
@@ -77,6 +78,7 @@ const IMPORTS: &[(&str, &str)] = &[
     // cli
     ("nested-build", ""),
     ("builtin",     "api"),
+    ("hosts",       "netlink"),
     ("go-template", ""),
     ("output",      "api printers"),
     ("manifests",   "api yaml printers output"),
@@ -90,7 +92,7 @@ const IMPORTS: &[(&str, &str)] = &[
                      kinds node-plugins backup output manifests session"),
     ("formats",     "api printers kinds go-template output manifests"),
     ("authoring",   "api adapters admission-plugins sandbox replay printers node-plugins builtin output manifests formats"),
-    ("demo",        "api container network builtin session daemon"),
+    ("demo",        "api container hosts builtin session daemon"),
     ("sampan",      "api tls replay printers kinds patch shim container wasm keeper data-plane builtin output manifests session \
                      describe dashboard federation kustomize dockerfile daemon formats authoring demo"),
 ];

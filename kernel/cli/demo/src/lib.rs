@@ -1,7 +1,6 @@
 //! `demo`: shows the features of Sampan on a temporary cluster, and checks the results.
 mod client;
 pub mod images;
-mod leftovers;
 mod load_test;
 mod pod_history;
 mod report;
@@ -17,6 +16,7 @@ use sampan_daemon::{
     compile,
     up::{Cluster, Settings},
 };
+use sampan_hosts::{Namespace, leftovers};
 use sampan_session::channel;
 use std::{fs, path::Path, process::ExitCode, sync::Arc, time::Instant};
 use steps::{App, DemoSteps};
@@ -36,7 +36,7 @@ pub fn enter_own_network(args: &DemoArgs) {
     if args.rootless || !rustix::process::geteuid().is_root() {
         return;
     }
-    if let Err(error) = sampan_network::interfaces::enter_new_namespace() {
+    if let Err(error) = Namespace::new().and_then(|own| own.enter()) {
         tracing::warn!(%error, "cannot create a network namespace: the demo uses the host's network");
     }
 }
@@ -82,7 +82,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     };
     let step = report.step("stop the cluster, and check for leftovers");
     cluster.stop(true).await;
-    let left = what_is_left(home.path(), &cgroup).await;
+    let left = what_is_left(&home.path().join("data"), &cgroup).await;
     home.close().context("cannot remove the temporary directory")?;
     step.done(if left.is_empty() { "nothing" } else { "something" });
     let seen = if left.is_empty() {
@@ -155,10 +155,11 @@ async fn load_images(demo: &DemoSteps, home: &Path, rootless: bool) -> Result<()
 }
 
 /// Returns the leftovers of the cluster on the host. Retries, since the kernel needs a moment to clean up.
-async fn what_is_left(home: &Path, cgroup: &str) -> Vec<String> {
+async fn what_is_left(data: &Path, cgroup: &str) -> Vec<String> {
     let mut left = Vec::new();
     for _ in 0..40 {
-        left = leftovers::of(home, cgroup).into_iter().collect();
+        left = leftovers::traces(data, [cgroup.to_owned()]);
+        left.extend(leftovers::interfaces(data));
         if left.is_empty() {
             break;
         }

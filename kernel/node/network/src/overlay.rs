@@ -2,13 +2,14 @@
 //! the peers and the node's certificate.
 use crate::{
     NetworkConfig,
-    interfaces::{self, Gateway, InterfaceError, PodCidr, netlink::Netlink},
+    interfaces::{self, Gateway, InterfaceError, PodCidr},
 };
 use sampan_api::dual_stack::DualStackRange;
 use sampan_data_plane::{
     Changes, DataPlane, OverlayStatus, sockets,
     tables::{Identity, OverlayAddress, OverlayDevice, OverlaySocket, Peers, Revoked},
 };
+use sampan_netlink::Netlink;
 use sampan_overlay::{OverlayError, Peer, PeerStatus, Reason};
 use sampan_supervision::spawn_loop;
 use sampan_tls::Credentials;

@@ -100,7 +100,7 @@ pub fn in_namespace(test: impl FnOnce() + Send + 'static) {
         return skips::skip!("needs root, to make a network namespace");
     }
     let thread = std::thread::spawn(|| {
-        crate::interfaces::enter_new_namespace().unwrap();
+        sampan_netlink::enter_new_namespace().unwrap();
         test();
     });
     thread.join().unwrap();

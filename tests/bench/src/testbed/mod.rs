@@ -5,6 +5,7 @@ pub mod iperf;
 use crate::baseline::Process;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use sampan_hosts::{Bridge, Namespace};
 use sampan_session::contexts::{Access, Contexts};
 use serde_json::Value;
 use std::{
@@ -24,65 +25,41 @@ pub const HOSTS: [&str; 2] = ["10.77.0.1", "10.77.0.2"];
 /// The image of a web server.
 pub const IMAGE: &str = "bench/web:1";
 
-/// The number of the bridge's namespace.
-const BRIDGE: usize = HOSTS.len();
-
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A pod with a web server, in whose network namespace benchmarks run programs.
 const POD: &str = r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "NAME", "labels": {"app": "NAME"}},
     "spec": {"nodeName": "NODE", "terminationGracePeriodSeconds": 0, "containers": [{"name": "web", "image": "bench/web:1"}]}}"#;
 
-/// The hosts, as a prefix of their namespaces' names.
-pub struct Hosts(String);
+/// The namespaces of the hosts, and that of their bridge.
+pub struct Hosts(Vec<Namespace>);
 
 impl Hosts {
     /// # Errors
     /// Fails if this machine cannot create network namespaces, which needs root and `ip`.
     pub fn make(mtu: u16, bridged: bool) -> Result<Self> {
-        let hosts = Hosts(format!("sampan-bench-{}", std::process::id()));
-        for host in 0..HOSTS.len() {
-            ip(&format!("netns add {}", hosts.name(host)))?;
-            ip(&format!("-n {} link set lo up", hosts.name(host)))?;
-        }
-        let (a, b) = (hosts.name(0), hosts.name(1));
-        if bridged {
-            hosts.bridge(mtu)?;
+        let (a, b) = (Namespace::new()?, Namespace::new()?);
+        let hosts = if bridged {
+            let bridge = Bridge::new(mtu.into())?;
+            bridge.attach("p0", &a, "eth0")?;
+            bridge.attach("p1", &b, "eth0")?;
+            Hosts(vec![a, b, bridge.namespace])
         } else {
-            ip(&format!("-n {a} link add eth0 type veth peer name eth0 netns {b}"))?;
-        }
+            a.connect("eth0", &b, "eth0", mtu.into())?;
+            Hosts(vec![a, b])
+        };
         for (host, address) in HOSTS.iter().enumerate() {
-            let name = hosts.name(host);
-            ip(&format!("-n {name} addr add {address}/24 dev eth0"))?;
-            ip(&format!("-n {name} link set eth0 mtu {mtu} up"))?;
+            hosts.0[host].configure(format!("{address}/24").parse()?, None)?;
             // A node derives the overlay's MTU from its default route.
-            ip(&format!("-n {name} route add default dev eth0"))?;
+            hosts.ip(host, "route add default dev eth0")?;
         }
         Ok(hosts)
-    }
-
-    /// Connects the hosts by a bridge in a namespace of its own.
-    fn bridge(&self, mtu: u16) -> Result<()> {
-        ip(&format!("netns add {}", self.name(BRIDGE)))?;
-        self.ip(BRIDGE, "link add br0 up type bridge")?;
-        for host in 0..HOSTS.len() {
-            self.ip(
-                BRIDGE,
-                &format!("link add p{host} type veth peer name eth0 netns {}", self.name(host)),
-            )?;
-            self.ip(BRIDGE, &format!("link set p{host} mtu {mtu} master br0 up"))?;
-        }
-        Ok(())
-    }
-
-    fn name(&self, host: usize) -> String {
-        format!("{}-{host}", self.0)
     }
 
     /// Returns the network namespace of a host.
     pub fn place(&self, host: usize) -> Place {
         Place {
-            namespace: Path::new("/run/netns").join(self.name(host)),
+            namespace: self.0[host].path(),
             address: HOSTS[host].to_owned(),
         }
     }
@@ -91,7 +68,7 @@ impl Hosts {
     pub fn command(&self, host: usize, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command
-            .arg(format!("--net=/run/netns/{}", self.name(host)))
+            .arg(format!("--net={}", self.0[host].path().display()))
             .arg(program);
         command
     }
@@ -101,21 +78,9 @@ impl Hosts {
     /// # Errors
     /// Returns the output of `ip` if it fails.
     pub fn ip(&self, host: usize, line: &str) -> Result<()> {
-        ip(&format!("-n {} {line}", self.name(host)))
+        output_of(self.command(host, "ip").args(line.split_whitespace())).with_context(|| format!("ip {line}"))?;
+        Ok(())
     }
-}
-
-impl Drop for Hosts {
-    fn drop(&mut self) {
-        for host in 0..=BRIDGE {
-            let _ = ip(&format!("netns del {}", self.name(host)));
-        }
-    }
-}
-
-fn ip(line: &str) -> Result<()> {
-    output_of(Command::new("ip").args(line.split_whitespace())).with_context(|| format!("ip {line}"))?;
-    Ok(())
 }
 
 /// Runs a command and returns its output.

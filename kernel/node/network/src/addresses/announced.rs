@@ -1,6 +1,6 @@
 //! Makes this node a candidate for the announced addresses of load balancers that are in a network of its own. The plugin
 //! `load-balancer` names them in a condition of each Service, and the data planes of a link elect the holder.
-use crate::{interfaces::netlink::Netlink, json_file, objects::endpoints};
+use crate::{json_file, objects::endpoints};
 use ipnet::IpNet;
 use network_annotations::service::{ANNOUNCED, EXCLUDED_NODE};
 use sampan_api::{DEFAULT_NAMESPACE, Key, Object, json::FieldValue, pod_model::conditions};
@@ -10,6 +10,7 @@ use sampan_data_plane::{
     announcer::{self, Announcement, Endpoints, Fitness},
     tables::{AgentHeartbeat, Announcements, LinkSockets},
 };
+use sampan_netlink::Netlink;
 use sampan_node_plugins::{ObjectChange, ObjectIndex};
 use std::{
     collections::{BTreeMap, BTreeSet},

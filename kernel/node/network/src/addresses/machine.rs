@@ -1,5 +1,5 @@
 //! Follows the addresses of this machine's interfaces.
-use crate::interfaces::{netlink::Netlink, own_address};
+use crate::interfaces::own_address;
 use ipnet::IpNet;
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
@@ -9,6 +9,7 @@ use rtnetlink::{
     },
     sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE},
 };
+use sampan_netlink::Netlink;
 use sampan_supervision::spawn_loop;
 use std::{io, net::IpAddr};
 use tokio::io::{Interest, unix::AsyncFd};

@@ -2,13 +2,14 @@
 use super::{announced::AnnouncedAddresses, derived::DerivedObjects};
 use crate::{
     IngressAddresses,
-    interfaces::{has_ipv6, netlink::Netlink},
+    interfaces::has_ipv6,
     objects::endpoints,
     testing::{TIMEOUT, TestDataPlane, in_namespace},
 };
 use network_annotations::service::{ANNOUNCED, PROXY};
 use sampan_api::{Object, json::FieldValue};
 use sampan_client::WatchEvent;
+use sampan_netlink::Netlink;
 use sampan_node_plugins::ObjectIndex;
 use serde_json::{Value, json};
 use std::net::{IpAddr, UdpSocket};

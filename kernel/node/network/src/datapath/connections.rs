@@ -12,7 +12,6 @@ use super::{
     nft::Socket,
     services::Frontends,
 };
-use crate::interfaces::netlink::Netlink;
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
     packet_route::{
@@ -20,6 +19,7 @@ use rtnetlink::{
         address::{AddressAttribute, AddressMessage},
     },
 };
+use sampan_netlink::Netlink;
 use sampan_node_plugins::network::{Address, Destination, Family, FrontendKey, Protocol, Range};
 use std::{
     collections::{BTreeSet, HashSet},

@@ -1,6 +1,5 @@
 //! Routes to other nodes' pods. All lead into the overlay's interface, and the overlay selects the node.
 use super::{DatapathError, settings::Settings};
-use crate::interfaces::netlink::{Netlink, REPLACE};
 use imbl::OrdSet;
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
@@ -9,6 +8,7 @@ use rtnetlink::{
         route::{RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
     },
 };
+use sampan_netlink::{Netlink, REPLACE};
 use sampan_node_plugins::network::{Address, Range};
 use std::{collections::BTreeMap, io, net::IpAddr};
 

@@ -1,10 +1,7 @@
 //! Bandwidth limits of pods, as in Kubernetes' bandwidth plugin: a token bucket (tc-tbf) on each end of the pod's veth
 //! pair. Packets to the pod are queued on the node's end. Packets from the pod are queued on its own end, which it
 //! cannot change without CAP_NET_ADMIN.
-use super::{
-    error::{ErrorContext, InterfaceError},
-    netlink::{Netlink, REPLACE},
-};
+use super::error::{ErrorContext, InterfaceError};
 use rtnetlink::{
     packet_core::DefaultNla,
     packet_route::{
@@ -13,6 +10,7 @@ use rtnetlink::{
     },
 };
 use sampan_api::quantity;
+use sampan_netlink::{Netlink, REPLACE};
 use std::collections::BTreeMap;
 
 /// Annotations of pods, in bits per second.

@@ -3,10 +3,10 @@ use super::{
     address::PodCidr,
     error::{ErrorContext, InterfaceError},
     ipv6,
-    netlink::{CREATE, Netlink, REPLACE},
 };
 use rtnetlink::packet_route::link::LinkAttribute;
 use sampan_api::dual_stack::DualStackRange;
+use sampan_netlink::{CREATE, Netlink, REPLACE};
 use std::{fs, io, net::IpAddr};
 
 /// Packets that may wait for the overlay's thread. A TUN device drops what exceeds its queue, and its default of 500

@@ -1,5 +1,4 @@
 //! IPv6 on this machine: whether it is available, and the settings of pods' interfaces.
-use super::netlink::Netlink;
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
     packet_route::{
@@ -7,6 +6,7 @@ use rtnetlink::{
         address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope},
     },
 };
+use sampan_netlink::Netlink;
 use std::{fs, io, net::IpAddr, path::Path};
 
 const OF_ALL: &str = "/proc/sys/net/ipv6/conf/all";

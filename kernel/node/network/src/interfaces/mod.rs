@@ -10,9 +10,7 @@ mod error;
 mod gateway;
 mod ipv6;
 mod namespace;
-pub(crate) mod netlink;
 mod overlap;
-mod routing;
 mod shared;
 mod veth;
 
@@ -22,7 +20,7 @@ pub use error::InterfaceError;
 pub use gateway::Gateway;
 pub(crate) use ipv6::own_address;
 pub use ipv6::{NoIpv6, available as has_ipv6, beside};
-pub use namespace::{create_namespace, enter_new_namespace};
+pub use namespace::create_namespace;
 pub use overlap::{OverlapError, check_overlap as check_host_overlap, check_service_range};
 pub use shared::SharedVethPair;
 pub use veth::{VethPair, mtu, owned_name, pod_prefix, sweep};

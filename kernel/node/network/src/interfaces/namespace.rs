@@ -1,8 +1,6 @@
 //! Network namespaces for processes and pods.
-use super::{
-    error::{ErrorContext, InterfaceError},
-    netlink::Netlink,
-};
+use super::error::{ErrorContext, InterfaceError};
+use sampan_netlink::enter_new_namespace;
 use std::{fs::File, io};
 
 /// Starts to create a network namespace that contains only a loopback. The future returns its handle.
@@ -25,20 +23,4 @@ pub(super) fn on_own_thread<T: Send + 'static>(
         spawned.context("start a thread")?;
         wait.await.map_err(io::Error::other).context("finish")?
     }
-}
-
-/// Moves the calling thread, and those that it starts, into a new network namespace that contains only a loopback. The
-/// namespace is deleted when the last of these threads has ended.
-///
-/// # Errors
-/// If the kernel refuses: this needs root.
-pub fn enter_new_namespace() -> io::Result<()> {
-    #[allow(unsafe_code)]
-    // SAFETY: no file descriptor table or memory is unshared.
-    unsafe {
-        rustix::thread::unshare_unsafe(rustix::thread::UnshareFlags::NEWNET)?;
-    }
-    let mut here = Netlink::open()?;
-    let loopback = here.index_of("lo")?;
-    here.set_up(loopback)
 }

@@ -1,6 +1,6 @@
 //! Checks that the cluster's ranges do not overlap with the machine's own networks: an address in both could be reached
 //! in only one of them.
-use super::{address::PodCidr, netlink::Netlink};
+use super::address::PodCidr;
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
     packet_route::{
@@ -12,6 +12,7 @@ use sampan_api::{
     dual_stack::DualStackRange,
     ranges::{self, IpNet},
 };
+use sampan_netlink::Netlink;
 use std::{io, net::IpAddr};
 
 /// A range of the cluster that overlaps with a network of this machine.
@@ -118,7 +119,7 @@ mod tests {
         }
         // In a separate thread, whose namespace is deleted with it.
         let in_namespace = || {
-            super::super::enter_new_namespace().unwrap();
+            sampan_netlink::enter_new_namespace().unwrap();
             let mut netlink = Netlink::open().unwrap();
             let lo = netlink.index_of("lo").unwrap();
             let mut message = AddressMessage::default();
@@ -132,7 +133,7 @@ mod tests {
                 message.attributes.push(attribute);
             }
             let add = RouteNetlinkMessage::NewAddress(message);
-            netlink.request(add, super::super::netlink::CREATE).unwrap();
+            netlink.request(add, sampan_netlink::CREATE).unwrap();
             // An address of our own, from an earlier start.
             netlink.add_address(lo, Ipv4Addr::new(10, 42, 1, 1).into()).unwrap();
             let check_overlap =

@@ -11,10 +11,10 @@ use super::{
     error::{ErrorContext, InterfaceError},
     ipv6,
     namespace::on_own_thread,
-    netlink::Netlink,
     veth::VethPair,
 };
 use ipnet::IpNet;
+use sampan_netlink::Netlink;
 use std::{
     fs::{self, File},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},

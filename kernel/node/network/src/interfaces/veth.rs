@@ -5,18 +5,18 @@ use super::{
     error::{ErrorContext, InterfaceError},
     ipv6,
     namespace::on_own_thread,
-    netlink::{CREATE, Netlink, REPLACE},
 };
 use rtnetlink::packet_route::{
     RouteNetlinkMessage,
-    link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkMessage},
+    link::{LinkAttribute, LinkMessage},
 };
+use sampan_netlink::{CREATE, Netlink, REPLACE};
 use std::{
     fs::{self, File},
     hash::{Hash, Hasher},
     io,
     net::{Ipv4Addr, Ipv6Addr},
-    os::fd::{AsFd, AsRawFd},
+    os::fd::AsFd,
 };
 
 /// The gateway of all pods. It is in no network: pods have a static neighbour entry for it.
@@ -179,28 +179,11 @@ impl VethPair {
 
     /// Returns the request that creates both ends, each in its namespace.
     fn pair(&self, name: &str, namespace: &File) -> LinkMessage {
-        let end = |name: &str, hardware: [u8; 6]| {
-            let mut link = LinkMessage::default();
-            link.attributes.push(LinkAttribute::IfName(name.to_owned()));
-            link.attributes.push(LinkAttribute::Address(hardware.to_vec()));
-            link.attributes.push(LinkAttribute::Mtu(self.mtu));
-            // By default Linux creates a queue for each processor, and then waits for RCU to disable all but one.
-            link.attributes.push(LinkAttribute::NumTxQueues(1));
-            link.attributes.push(LinkAttribute::NumRxQueues(1));
-            link
-        };
-        let mut pod = end("eth0", self.hardware("pod"));
-        pod.attributes.push(LinkAttribute::NetNsFd(namespace.as_raw_fd()));
-        let mut node = end(name, self.hardware("node"));
-        // The other end can only be set up once it has its peer.
-        node.header.flags = LinkFlags::Up;
-        node.header.change_mask = LinkFlags::Up;
-        let data = InfoData::Veth(InfoVeth::Peer(pod));
-        node.attributes.push(LinkAttribute::LinkInfo(vec![
-            LinkInfo::Kind(InfoKind::Veth),
-            LinkInfo::Data(data),
-        ]));
-        node
+        let ends = [
+            (name, Some(self.hardware("node"))),
+            ("eth0", Some(self.hardware("pod"))),
+        ];
+        sampan_netlink::veth_pair(ends, namespace.as_fd(), self.mtu)
     }
 
     /// Deletes the pair, if it exists. Blocks.
@@ -325,7 +308,7 @@ mod tests {
     #[tokio::test]
     async fn pods_reach_each_other_and_the_node() {
         let Some(a) = Namespace::new() else { return };
-        crate::interfaces::enter_new_namespace().unwrap();
+        sampan_netlink::enter_new_namespace().unwrap();
         let b = Namespace::new().unwrap();
         let (wire_a, wire_b) = (veth("a", 2), veth("b", 3));
         let begun = Instant::now();
@@ -382,7 +365,7 @@ mod tests {
             return skips::skip!("needs root");
         }
         let played = std::thread::spawn(|| {
-            crate::interfaces::enter_new_namespace().unwrap();
+            sampan_netlink::enter_new_namespace().unwrap();
             if let Err(why) = ipv6::available() {
                 return skips::skip!("{why}");
             }
@@ -417,7 +400,7 @@ mod tests {
     #[tokio::test]
     async fn a_pod_leaves_another_pods_interface_of_the_same_name() {
         let Some(a) = Namespace::new() else { return };
-        crate::interfaces::enter_new_namespace().unwrap();
+        sampan_netlink::enter_new_namespace().unwrap();
         let b = Namespace::new().unwrap();
         let mut seen = std::collections::HashMap::new();
         let collision = (0..u32::MAX).find_map(|uid| Some((seen.insert(veth(&uid.to_string(), 2).name(), uid)?, uid)));
@@ -484,7 +467,7 @@ mod tests {
         }
         // In a separate network namespace, since it sends much.
         let played = std::thread::spawn(|| {
-            crate::interfaces::enter_new_namespace().unwrap();
+            sampan_netlink::enter_new_namespace().unwrap();
             // The datapath does the same: packets that are not for the node itself are forwarded.
             fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
             let runtime = tokio::runtime::Builder::new_current_thread()

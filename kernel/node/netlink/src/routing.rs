@@ -1,5 +1,5 @@
 //! Requests to the kernel about routes and routing rules.
-use super::netlink::{CREATE, Netlink, REPLACE, family};
+use crate::{CREATE, Netlink, REPLACE, family};
 use ipnet::IpNet;
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
@@ -19,7 +19,7 @@ const LOCAL_TABLE: u8 = 255;
 impl Netlink {
     /// Adds a route to a range through an interface. The node's own packets use `source`.
     /// `flags` are [`CREATE`] or [`REPLACE`].
-    pub(crate) fn add_route(&mut self, flags: u16, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
+    pub fn add_route(&mut self, flags: u16, index: u32, to: IpNet, source: IpAddr) -> io::Result<()> {
         let mut message = route(to.addr(), RouteScope::Link, RouteType::Unicast);
         message.attributes.push(RouteAttribute::Oif(index));
         message.attributes.push(RouteAttribute::PrefSource(source.into()));
@@ -27,31 +27,31 @@ impl Netlink {
     }
 
     /// Makes a range unreachable, except where there are more specific routes.
-    pub(crate) fn refuse_range(&mut self, range: IpNet) -> io::Result<()> {
+    pub fn refuse_range(&mut self, range: IpNet) -> io::Result<()> {
         let message = route(range.addr(), RouteScope::Universe, RouteType::Unreachable);
         self.request(RouteNetlinkMessage::NewRoute(toward(message, range)), REPLACE)
     }
 
     /// Reverts [`Netlink::refuse_range`].
-    pub(crate) fn forget_range(&mut self, range: IpNet) -> io::Result<()> {
+    pub fn forget_range(&mut self, range: IpNet) -> io::Result<()> {
         let message = route(range.addr(), RouteScope::Universe, RouteType::Unreachable);
         self.request(RouteNetlinkMessage::DelRoute(toward(message, range)), 0)
     }
 
     /// Adds a default route through `gateway`, which need not be in a network of the interface.
-    pub(crate) fn add_default_route(&mut self, index: u32, gateway: IpAddr) -> io::Result<()> {
+    pub fn add_default_route(&mut self, index: u32, gateway: IpAddr) -> io::Result<()> {
         self.request(RouteNetlinkMessage::NewRoute(via(index, gateway)), REPLACE)
     }
 
     /// Adds a route to one address through such a gateway. The node's own packets use `source`.
-    pub(super) fn add_route_via(&mut self, index: u32, to: IpAddr, gateway: IpAddr, source: IpAddr) -> io::Result<()> {
+    pub fn add_route_via(&mut self, index: u32, to: IpAddr, gateway: IpAddr, source: IpAddr) -> io::Result<()> {
         let mut message = toward(via(index, gateway), to.into());
         message.attributes.push(RouteAttribute::PrefSource(source.into()));
         self.request(RouteNetlinkMessage::NewRoute(message), REPLACE)
     }
 
     /// Reverts [`Netlink::add_route_via`], if the route exists.
-    pub(super) fn delete_route(&mut self, index: u32, to: IpAddr) -> io::Result<()> {
+    pub fn delete_route(&mut self, index: u32, to: IpAddr) -> io::Result<()> {
         let mut message = toward(route(to, RouteScope::Universe, RouteType::Unicast), to.into());
         message.attributes.push(RouteAttribute::Oif(index));
         match self.request(RouteNetlinkMessage::DelRoute(message), 0) {
@@ -61,7 +61,7 @@ impl Netlink {
     }
 
     /// Returns the destinations of the static routes through an interface, in both families.
-    pub(super) fn routed_through(&mut self, index: u32) -> io::Result<Vec<IpAddr>> {
+    pub fn routed_through(&mut self, index: u32) -> io::Result<Vec<IpAddr>> {
         let mut filter = RouteMessage::default();
         filter.header.protocol = RouteProtocol::Static;
         filter.attributes.push(RouteAttribute::Oif(index));
@@ -80,7 +80,7 @@ impl Netlink {
     }
 
     /// Makes a range local, and limits the local routes of its family to packets that arrive on an interface.
-    pub(super) fn deliver_only_from(&mut self, interface: &str, range: IpNet) -> io::Result<()> {
+    pub fn deliver_only_from(&mut self, interface: &str, range: IpNet) -> io::Result<()> {
         let mut rule = RuleMessage::default();
         rule.header.family = family(range.addr());
         rule.header.table = LOCAL_TABLE;

@@ -1,4 +1,9 @@
-//! Requests to the kernel about interfaces and addresses, one at a time. Each blocks for microseconds.
+//! Requests to the kernel about interfaces, addresses and routes, one at a time. Each blocks for microseconds.
+mod links;
+mod routing;
+
+pub use links::veth_pair;
+
 use ipnet::IpNet;
 use rtnetlink::{
     packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload},
@@ -14,15 +19,15 @@ use rtnetlink::{
 use std::{io, net::IpAddr};
 
 /// Create, and fail if it exists.
-pub(crate) const CREATE: u16 = rtnetlink::packet_core::NLM_F_CREATE | rtnetlink::packet_core::NLM_F_EXCL;
+pub const CREATE: u16 = rtnetlink::packet_core::NLM_F_CREATE | rtnetlink::packet_core::NLM_F_EXCL;
 /// Create or replace.
-pub(crate) const REPLACE: u16 = rtnetlink::packet_core::NLM_F_CREATE | rtnetlink::packet_core::NLM_F_REPLACE;
+pub const REPLACE: u16 = rtnetlink::packet_core::NLM_F_CREATE | rtnetlink::packet_core::NLM_F_REPLACE;
 
 /// Attempts at a dump, if the dumped table changes meanwhile.
 const MAX_ATTEMPTS: usize = 32;
 
 /// A socket in the network namespace that the thread was in when it was opened.
-pub(crate) struct Netlink {
+pub struct Netlink {
     socket: Socket,
     sequence: u32,
 }
@@ -36,28 +41,24 @@ struct NetlinkReplies {
 }
 
 impl Netlink {
-    pub(crate) fn open() -> io::Result<Self> {
+    pub fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         Ok(Netlink { socket, sequence: 0 })
     }
 
     /// Makes the kernel leave out the entries of a dump that differ from the request.
-    pub(super) fn enable_dump_filters(&self) -> io::Result<()> {
+    pub fn enable_dump_filters(&self) -> io::Result<()> {
         self.socket.set_netlink_get_strict_chk(true)
     }
 
     /// Sends a request, and waits until it is completed.
-    pub(crate) fn request(&mut self, message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
+    pub fn request(&mut self, message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
         self.exchange(message, NLM_F_ACK | flags).map(drop)
     }
 
     /// Sends a request, and returns all answers. A dump that the kernel marks as interrupted is repeated.
-    pub(crate) fn exchange(
-        &mut self,
-        message: RouteNetlinkMessage,
-        flags: u16,
-    ) -> io::Result<Vec<RouteNetlinkMessage>> {
+    pub fn exchange(&mut self, message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetlinkMessage>> {
         let mut request = NetlinkMessage::from(message);
         request.header.flags = NLM_F_REQUEST | flags;
         for _ in 0..MAX_ATTEMPTS {
@@ -130,18 +131,18 @@ impl Netlink {
     }
 
     /// Returns the index of an interface.
-    pub(crate) fn index_of(&mut self, name: &str) -> io::Result<u32> {
+    pub fn index_of(&mut self, name: &str) -> io::Result<u32> {
         Ok(self.link(name)?.header.index)
     }
 
     /// Returns the index of an interface, and its alias if it has one.
-    pub(crate) fn index_and_alias_of(&mut self, name: &str) -> io::Result<(u32, Option<String>)> {
+    pub fn index_and_alias_of(&mut self, name: &str) -> io::Result<(u32, Option<String>)> {
         let link = self.link(name)?;
         Ok((link.header.index, alias_of(link)))
     }
 
     /// Returns the hardware address of an interface, if that is Ethernet and uses ARP.
-    pub(crate) fn mac_of(&mut self, index: u32) -> io::Result<Option<[u8; 6]>> {
+    pub fn mac_of(&mut self, index: u32) -> io::Result<Option<[u8; 6]>> {
         let mut link = LinkMessage::default();
         link.header.index = index;
         let mut answers = self.exchange(RouteNetlinkMessage::GetLink(link), NLM_F_ACK)?;
@@ -157,7 +158,7 @@ impl Netlink {
     }
 
     /// Returns the MTU of an interface, if it has one.
-    pub(crate) fn mtu_of(&mut self, name: &str) -> io::Result<Option<u32>> {
+    pub fn mtu_of(&mut self, name: &str) -> io::Result<Option<u32>> {
         let attributes = self.link(name)?.attributes;
         Ok(attributes.into_iter().find_map(|attribute| match attribute {
             LinkAttribute::Mtu(mtu) => Some(mtu),
@@ -166,7 +167,7 @@ impl Netlink {
     }
 
     /// Returns the index and alias of all interfaces that have an alias.
-    pub(crate) fn aliases(&mut self) -> io::Result<Vec<(u32, String)>> {
+    pub fn aliases(&mut self) -> io::Result<Vec<(u32, String)>> {
         let answers = self.exchange(RouteNetlinkMessage::GetLink(LinkMessage::default()), NLM_F_DUMP)?;
         let aliases = answers.into_iter().filter_map(|answer| match answer {
             RouteNetlinkMessage::NewLink(link) => Some((link.header.index, alias_of(link)?)),
@@ -175,7 +176,7 @@ impl Netlink {
         Ok(aliases.collect())
     }
 
-    pub(crate) fn set_up(&mut self, index: u32) -> io::Result<()> {
+    pub fn set_up(&mut self, index: u32) -> io::Result<()> {
         let mut link = LinkMessage::default();
         link.header.index = index;
         link.header.flags = LinkFlags::Up;
@@ -183,7 +184,7 @@ impl Netlink {
         self.request(RouteNetlinkMessage::SetLink(link), 0)
     }
 
-    pub(crate) fn set(&mut self, index: u32, attribute: LinkAttribute) -> io::Result<()> {
+    pub fn set(&mut self, index: u32, attribute: LinkAttribute) -> io::Result<()> {
         let mut link = LinkMessage::default();
         link.header.index = index;
         link.attributes.push(attribute);
@@ -191,7 +192,7 @@ impl Netlink {
     }
 
     /// Returns the number of packets that an interface has dropped instead of sending them.
-    pub(crate) fn dropped_by(&mut self, name: &str) -> io::Result<u64> {
+    pub fn dropped_by(&mut self, name: &str) -> io::Result<u64> {
         let dropped = |attribute| match attribute {
             LinkAttribute::Stats64(counters) => Some(counters.tx_dropped),
             _ => None,
@@ -199,17 +200,23 @@ impl Netlink {
         Ok(self.link(name)?.attributes.into_iter().find_map(dropped).unwrap_or(0))
     }
 
-    pub(crate) fn delete_link(&mut self, index: u32) -> io::Result<()> {
+    pub fn delete_link(&mut self, index: u32) -> io::Result<()> {
         let mut link = LinkMessage::default();
         link.header.index = index;
         self.request(RouteNetlinkMessage::DelLink(link), 0)
     }
 
     /// Adds a single address to an interface. Duplicate address detection is not needed, since addresses are unique.
-    pub(crate) fn add_address(&mut self, index: u32, address: IpAddr) -> io::Result<()> {
+    pub fn add_address(&mut self, index: u32, address: IpAddr) -> io::Result<()> {
+        self.add_network_address(index, address.into())
+    }
+
+    /// As [`Netlink::add_address`], with a route to the network of the address.
+    pub fn add_network_address(&mut self, index: u32, network: IpNet) -> io::Result<()> {
+        let address = network.addr();
         let mut message = AddressMessage::default();
         message.header.family = family(address);
-        message.header.prefix_len = IpNet::from(address).prefix_len();
+        message.header.prefix_len = network.prefix_len();
         message.header.index = index;
         message.header.scope = AddressScope::Universe;
         message.attributes.push(AddressAttribute::Address(address));
@@ -221,7 +228,7 @@ impl Netlink {
     }
 
     /// Adds a permanent neighbour entry.
-    pub(crate) fn add_neighbour(&mut self, index: u32, address: IpAddr, hardware: [u8; 6]) -> io::Result<()> {
+    pub fn add_neighbour(&mut self, index: u32, address: IpAddr, hardware: [u8; 6]) -> io::Result<()> {
         let mut message = NeighbourMessage::default();
         message.header.family = family(address);
         message.header.ifindex = index;
@@ -238,6 +245,22 @@ impl Netlink {
     }
 }
 
+/// Moves the calling thread, and those that it starts, into a new network namespace that contains only a loopback. The
+/// namespace is deleted when the last of these threads has ended.
+///
+/// # Errors
+/// If the kernel refuses: this needs root.
+pub fn enter_new_namespace() -> io::Result<()> {
+    #[allow(unsafe_code)]
+    // SAFETY: no file descriptor table or memory is unshared.
+    unsafe {
+        rustix::thread::unshare_unsafe(rustix::thread::UnshareFlags::NEWNET)?;
+    }
+    let mut here = Netlink::open()?;
+    let loopback = here.index_of("lo")?;
+    here.set_up(loopback)
+}
+
 fn alias_of(link: LinkMessage) -> Option<String> {
     link.attributes.into_iter().find_map(|attribute| match attribute {
         LinkAttribute::IfAlias(alias) => Some(alias),
@@ -245,7 +268,7 @@ fn alias_of(link: LinkMessage) -> Option<String> {
     })
 }
 
-pub(super) fn family(of: IpAddr) -> AddressFamily {
+fn family(of: IpAddr) -> AddressFamily {
     match of {
         IpAddr::V4(_) => AddressFamily::Inet,
         IpAddr::V6(_) => AddressFamily::Inet6,
