@@ -31,10 +31,12 @@ pub enum Handler {
     Both,
     /// One HTTP component, whose process ends while it is idle.
     Dormant,
+    /// Both, and containers get the GPUs of `NVIDIA_VISIBLE_DEVICES`.
+    Nvidia,
 }
 
 /// The names that other clusters have for such runtimes. Those of runwasi and SpinKube run containers beside modules.
-const HANDLERS: [(&str, Handler); 9] = [
+const HANDLERS: [(&str, Handler); 10] = [
     ("runc", Handler::Containers),
     ("crun", Handler::Both),
     ("wasm", Handler::Both),
@@ -44,6 +46,7 @@ const HANDLERS: [(&str, Handler); 9] = [
     ("spin", Handler::Both),
     ("spin-v2", Handler::Both),
     (crate::dormant::HANDLER, Handler::Dormant),
+    ("nvidia", Handler::Nvidia),
 ];
 
 #[derive(Debug, thiserror::Error)]
