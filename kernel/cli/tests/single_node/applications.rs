@@ -36,6 +36,7 @@ fn well_known_images_run_with_their_usual_manifests() {
         a_32_bit_image_comes_from_a_mirror(&cluster, &registry);
     }
     they_serve(&cluster);
+    a_present_image_needs_the_secret(&cluster, &registry.host);
     cluster.note();
     they_stop_in_their_own_ways(&cluster);
     cluster.finish();
@@ -127,6 +128,18 @@ fn a_32_bit_image_comes_from_a_mirror(cluster: &Cluster, registry: &Registry) {
         "get pod old -o jsonpath={.status.containerStatuses[0].state.terminated.exitCode}",
         |code| code == "32",
     );
+}
+
+fn a_present_image_needs_the_secret(cluster: &Cluster, host: &str) {
+    for (name, policy, reason) in [
+        ("pulls", "IfNotPresent", "refused access"),
+        ("never", "Never", "ErrImageNeverPull"),
+    ] {
+        cluster.ok(&format!(
+            "run {name} --image={host}/nginx:1 --image-pull-policy={policy}"
+        ));
+        cluster.until(&format!("describe pod {name}"), |page| page.contains(reason));
+    }
 }
 
 fn they_serve(cluster: &Cluster) {

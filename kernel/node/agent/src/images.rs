@@ -37,6 +37,15 @@ pub struct PresentImage {
     pub warning: Option<String>,
 }
 
+/// A pod's claim to an image.
+#[derive(Default)]
+pub struct PullRights {
+    /// Tried before the node's own credentials.
+    pub auths: Vec<Auth>,
+    /// True if the pod has had the present image, and keeps it without credentials.
+    pub has_had_image: bool,
+}
+
 /// Why an image is unavailable, with Kubernetes' reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImagePullError {
@@ -86,8 +95,8 @@ impl Images {
 
     /// Ensures that an image is present. With the policy `Always` the registry is contacted. If it cannot be reached
     /// and the image is present, that one is used, with a warning, so that pods can start on a node without a
-    /// connection, and from images that were loaded and not pulled. `auths` are tried before the node's own
-    /// credentials. `pulling` is called before a registry is contacted.
+    /// connection, and from images that were loaded and not pulled. An image that only other pods' credentials
+    /// have pulled counts as absent. `pulling` is called before a registry is contacted.
     ///
     /// # Errors
     /// If the image is unavailable.
@@ -95,7 +104,7 @@ impl Images {
         &self,
         name: &str,
         policy: &str,
-        auths: Vec<Auth>,
+        rights: PullRights,
         pulling: impl FnOnce() + Send,
     ) -> Result<PresentImage, ImagePullError> {
         let reference: Reference = name
@@ -103,7 +112,7 @@ impl Images {
             .map_err(|error: ImageError| ImagePullError::new("InvalidImageName", &error))?;
         let provided = self.store.provide_builtin(&reference, self.builtin).await;
         let warning = provided.map_err(|error| ImagePullError::new("ErrImagePull", &error))?;
-        let mut ensured = self.ensure_present(name, &reference, policy, auths, pulling).await?;
+        let mut ensured = self.ensure_present(name, &reference, policy, rights, pulling).await?;
         ensured.warning = warning.or(ensured.warning);
         let ready = self.unpack(&reference).await;
         ready.map_err(|error| ImagePullError::new("ErrImagePull", &error))?;
@@ -115,10 +124,12 @@ impl Images {
         name: &str,
         reference: &Reference,
         policy: &str,
-        auths: Vec<Auth>,
+        rights: PullRights,
         pulling: impl FnOnce() + Send,
     ) -> Result<PresentImage, ImagePullError> {
         let present = self.store.resolve(reference);
+        let present =
+            present.filter(|image| rights.has_had_image || self.store.admits(reference, image, &rights.auths));
         match (policy, &present) {
             ("Never", None) => {
                 let message = format!("Container image \"{name}\" is not present with pull policy of Never");
@@ -128,7 +139,7 @@ impl Images {
             _ => pulling(),
         }
         let begun = Instant::now();
-        match (self.pull(reference, auths).await, &present) {
+        match (self.pull(reference, rights.auths).await, &present) {
             (Ok(image), _) => {
                 let millis = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
                 Ok(ensured(reference, &image, Some((millis, image.size))))
@@ -180,6 +191,12 @@ impl Images {
             options.auth = auth;
         }
         self.store.pull(reference, &options, progress).await
+    }
+
+    /// Returns the `imageID` of a present image.
+    pub fn id(&self, name: &str) -> Option<String> {
+        let reference = name.parse().ok()?;
+        Some(ensured(&reference, &self.store.resolve(&reference)?, None).image.id)
     }
 
     /// Returns the kind of an image, or `None` if it is not present.
@@ -301,17 +318,22 @@ mod tests {
         let source = sampan_container::BuildSource::Wasm { path };
         images.store.build(&name.parse().unwrap(), source).await.unwrap();
         let present = images
-            .ensure(name, "IfNotPresent", Vec::new(), || panic!("nothing is pulled"))
+            .ensure(name, "IfNotPresent", PullRights::default(), || {
+                panic!("nothing is pulled")
+            })
             .await
             .unwrap();
         assert_eq!((present.warning, present.pulled), (None, None));
         let asked = std::sync::atomic::AtomicBool::new(false);
         let pulling = || asked.store(true, std::sync::atomic::Ordering::Relaxed);
-        let kept = images.ensure(name, "Always", Vec::new(), pulling).await.unwrap();
+        let kept = images
+            .ensure(name, "Always", PullRights::default(), pulling)
+            .await
+            .unwrap();
         assert!(kept.warning.unwrap().contains("cannot reach registry localhost:1"));
         assert!(asked.into_inner());
         let missing = images
-            .ensure("localhost:1/none:1", "Always", Vec::new(), || {})
+            .ensure("localhost:1/none:1", "Always", PullRights::default(), || {})
             .await
             .unwrap_err();
         assert_eq!(missing.reason, "ErrImagePull");
@@ -322,7 +344,7 @@ mod tests {
         const WASM: &[u8] = b"\0asm\x0d\0\x01\0";
         let (_dir, mut images) = images();
         images.builtin = &[("localhost/sampan/tool", WASM)];
-        let ensure = async |name: &str| images.ensure(name, "Never", Vec::new(), || {}).await;
+        let ensure = async |name: &str| images.ensure(name, "Never", PullRights::default(), || {}).await;
         let own = sampan_container::builtin_name(images.builtin[0]);
         assert_eq!(ensure(&own).await.unwrap().warning, None);
         let of_other_version = ensure("localhost/sampan/tool:0123456789ab").await.unwrap();
@@ -351,11 +373,14 @@ mod tests {
     async fn an_unavailable_image_has_a_reason() {
         let (_dir, images) = images();
         let never = images
-            .ensure("web:1", "Never", Vec::new(), || panic!("nothing is pulled"))
+            .ensure("web:1", "Never", PullRights::default(), || panic!("nothing is pulled"))
             .await
             .unwrap_err();
         assert_eq!(never.reason, "ErrImageNeverPull");
-        let invalid = images.ensure("Web:1", "Always", Vec::new(), || {}).await.unwrap_err();
+        let invalid = images
+            .ensure("Web:1", "Always", PullRights::default(), || {})
+            .await
+            .unwrap_err();
         assert_eq!(invalid.reason, "InvalidImageName");
         assert!(invalid.message.contains("lower case"));
     }

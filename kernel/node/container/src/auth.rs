@@ -5,10 +5,11 @@ mod program;
 mod provider;
 mod provider_config;
 
-pub use provider::CredentialProvider;
+pub use provider::{CredentialProvider, PodAccount};
 pub use provider_config::InvalidProviders;
 
 use crate::{
+    digest::Digest,
     error::{ImageError, Result, blocking},
     manifest::null_is_empty,
     reference::Reference,
@@ -19,7 +20,7 @@ use base64::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     fs::File,
     io::{self, Read},
@@ -48,6 +49,8 @@ pub enum Auth {
     Entry(String),
     /// Credential providers, and a Docker `config.json` for the images for which they have nothing.
     Providers(Arc<[CredentialProvider]>, Option<PathBuf>),
+    /// The providers that exchange this token of a pod for credentials.
+    Account(Arc<[CredentialProvider]>, Arc<PodAccount>),
 }
 
 impl fmt::Debug for Auth {
@@ -58,12 +61,13 @@ impl fmt::Debug for Auth {
             Self::Config(_) => f.write_str("Config(..)"),
             Self::Entry(_) => f.write_str("Entry(..)"),
             Self::Providers(..) => f.write_str("Providers(..)"),
+            Self::Account(..) => f.write_str("Account(..)"),
         }
     }
 }
 
 /// The credentials that are sent.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize)]
 pub(crate) enum Secret {
     Basic {
         user: String,
@@ -136,6 +140,35 @@ struct Entry {
 }
 
 impl Auth {
+    /// Returns the audiences of the tokens that the providers of an image want from a pod.
+    pub fn audiences(&self, image: &Reference) -> BTreeSet<&str> {
+        let Self::Providers(providers, _) = self else {
+            return BTreeSet::new();
+        };
+        let serving = providers.iter().filter(|provider| provider.serves(image));
+        serving.filter_map(CredentialProvider::audience).collect()
+    }
+
+    /// Returns the source that asks the providers with a pod's token.
+    pub fn for_account(&self, account: PodAccount) -> Self {
+        match self {
+            Self::Providers(providers, _) => Self::Account(providers.clone(), Arc::new(account)),
+            _ => Self::Anonymous,
+        }
+    }
+
+    /// Returns a digest of credentials that a pod has brought. Those of the node are for all pods, and have none.
+    pub(crate) fn fingerprint(&self, image: &Reference) -> Option<Digest> {
+        match self {
+            Self::Config(bytes) => {
+                let secret = find_in_secret(bytes, image).ok()?.secret?;
+                Some(Digest::of(serde_json::json!(secret).to_string().as_bytes()))
+            }
+            Self::Account(_, account) => Some(Digest::of(account.uid.as_bytes())),
+            _ => None,
+        }
+    }
+
     /// Splits a pull secret that has several entries for an image, in the order in which they are to be tried.
     pub fn alternatives(self, image: &Reference) -> Vec<Self> {
         if let Self::Config(bytes) = &self
@@ -182,7 +215,8 @@ impl Auth {
             }
             Self::Config(bytes) => find_in_secret(bytes, image),
             Self::ConfigFile(path) => find_in_file(path.clone(), image).await,
-            Self::Providers(providers, file) => find_provided(providers, file.clone(), image).await,
+            Self::Providers(providers, file) => find_provided(providers, None, file.clone(), image).await,
+            Self::Account(providers, account) => find_provided(providers, Some(account), None, image).await,
         }
     }
 }
@@ -190,13 +224,14 @@ impl Auth {
 /// Takes the most specific entry of all providers, and among equal ones the first. Public images need no working provider.
 async fn find_provided(
     providers: &[CredentialProvider],
+    account: Option<&PodAccount>,
     file: Option<PathBuf>,
     image: &Reference,
 ) -> Result<Credentials> {
     let (mut answers, mut failures) = (Vec::new(), String::new());
     for provider in providers {
         let name = provider.name();
-        match provider.find(image).await {
+        match provider.find(image, account).await {
             Ok(answer) => answers.extend(answer.map(|(fit, secret)| (fit, secret, name))),
             Err(error) => {
                 tracing::warn!(name, %error, "a credential provider has failed");

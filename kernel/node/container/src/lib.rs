@@ -37,7 +37,7 @@ mod unpack;
 mod user;
 pub mod volume_archive;
 
-pub use auth::{Auth, CredentialProvider, InvalidProviders};
+pub use auth::{Auth, CredentialProvider, InvalidProviders, PodAccount};
 pub use build::{BaseImage, BaseLayers, BuildSource, TEMPORARY_PREFIX, build_archive, resolve_owner};
 pub use builtin::builtin_name;
 pub use config::ImageConfig;

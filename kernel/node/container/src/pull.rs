@@ -136,10 +136,10 @@ impl Store {
             .buffer_unordered(options.parallel.max(1))
             .try_collect::<()>()
             .await?;
-        let (store, name) = (self.clone(), reference.clone());
+        let (store, name, login) = (self.clone(), reference.clone(), registry.login);
         let image = blocking(move || {
             store.inner.blobs.put(&bytes)?;
-            store.adopt_pulled(&name, top, &descriptor)
+            store.adopt_pulled(&name, top, &descriptor, login)
         });
         let image = image.await?;
         drop(lease);

@@ -49,6 +49,8 @@ pub(crate) struct Registry {
     retry_times: RetryTimes,
     /// For example `https://host:port`.
     base: String,
+    /// The fingerprint of the credentials, if they are a pod's.
+    pub(crate) login: Option<Digest>,
     image: Reference,
     /// For a mirror, the image's own registry.
     original: Option<String>,
@@ -82,6 +84,7 @@ impl Registry {
             proxies: options.proxies.clone(),
             retry_times: options.retry_times.clone(),
             base,
+            login: options.auth.fingerprint(image),
             image: image.clone(),
             original: None,
             credentials,

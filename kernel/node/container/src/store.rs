@@ -19,6 +19,7 @@ mod names;
 mod single_flight;
 
 use crate::{
+    auth::Auth,
     digest::Digest,
     error::{ImageError, Result, blocking},
     manifest::Descriptor,
@@ -43,6 +44,9 @@ use std::{
 pub(crate) use blobs::{BlobWriter, Blobs};
 pub use gc::Removed;
 pub use lease::Lease;
+
+/// Most credentials that an image remembers. Pods with an earlier one ask the registry again.
+const MAX_LOGINS: usize = 100;
 
 /// The type of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,9 +86,23 @@ pub struct Image {
     /// Whether it came only from a registry. An image that was built or loaded may exist nowhere else.
     #[serde(default)]
     pub pulled: bool,
+    /// The fingerprints of the pods' credentials with which it was pulled, the latest first. Empty: every pod may use it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    logins: Vec<Digest>,
 }
 
 impl Image {
+    /// Keeps the origin and the logins that the same manifest had before a pull.
+    fn inherit(&mut self, before: &Image) {
+        self.pulled = before.pulled;
+        if self.logins.is_empty() || before.logins.is_empty() {
+            return self.logins.clear();
+        }
+        self.logins.retain(|login| !before.logins.contains(login));
+        self.logins.extend(&before.logins);
+        self.logins.truncate(MAX_LOGINS);
+    }
+
     fn is_of(&self, repository: &str) -> bool {
         let version = self.name.strip_prefix(repository);
         version.is_some_and(|version| version.starts_with([':', '@']))
@@ -142,6 +160,20 @@ impl Store {
     /// that digest.
     pub fn resolve(&self, reference: &Reference) -> Option<Image> {
         self.inner.names.lock().find(reference).cloned()
+    }
+
+    /// Returns whether a pod with these credentials may use a present image without asking its registry.
+    pub fn admits(&self, reference: &Reference, image: &Image, auths: &[Auth]) -> bool {
+        if image.logins.is_empty() {
+            return true;
+        }
+        let auths = auths.iter().flat_map(|auth| auth.clone().alternatives(reference));
+        let own: Vec<Digest> = auths.filter_map(|auth| auth.fingerprint(reference)).collect();
+        let (names, repository) = (self.inner.names.lock(), reference.name());
+        let mut same = names
+            .all()
+            .filter(|other| other.manifest == image.manifest && other.is_of(&repository));
+        same.any(|other| other.logins.is_empty() || other.logins.iter().any(|login| own.contains(login)))
     }
 
     /// Returns true if an image of the repository is present, by [`Reference::name`].
@@ -204,18 +236,34 @@ impl Store {
 
     /// Stores the name of a manifest whose blobs are all present. Blocks.
     pub(crate) fn adopt(&self, reference: &Reference, top: Digest, manifest: &Descriptor) -> Result<Image> {
-        self.put_name(reference, top, manifest, false)
+        let image = self.describe(reference, top, manifest)?;
+        self.inner.names.lock().put(image.clone())?;
+        Ok(image)
     }
 
     /// As [`Store::adopt`], for an image from a registry. One that was also built or loaded here stays marked as such.
-    pub(crate) fn adopt_pulled(&self, reference: &Reference, top: Digest, manifest: &Descriptor) -> Result<Image> {
-        let is_local = self
-            .resolve(reference)
-            .is_some_and(|known| !known.pulled && known.manifest == manifest.digest);
-        self.put_name(reference, top, manifest, !is_local)
+    pub(crate) fn adopt_pulled(
+        &self,
+        reference: &Reference,
+        top: Digest,
+        manifest: &Descriptor,
+        login: Option<Digest>,
+    ) -> Result<Image> {
+        let mut image = self.describe(reference, top, manifest)?;
+        (image.pulled, image.logins) = (true, Vec::from_iter(login));
+        let mut names = self.inner.names.lock();
+        let named = names.all().find(|known| known.name == image.name);
+        if let Some(before) = named
+            .or_else(|| names.find(reference))
+            .filter(|known| known.manifest == image.manifest)
+        {
+            image.inherit(before);
+        }
+        names.put(image.clone())?;
+        Ok(image)
     }
 
-    fn put_name(&self, reference: &Reference, top: Digest, manifest: &Descriptor, pulled: bool) -> Result<Image> {
+    fn describe(&self, reference: &Reference, top: Digest, manifest: &Descriptor) -> Result<Image> {
         let mut inspected = Inspected::read(&self.inner.blobs, &manifest.digest)?;
         if !inspected.platform.runs_here() {
             let wrong = || platform::wrong(reference, inspected.platform.to_string());
@@ -225,21 +273,20 @@ impl Store {
             self.inner.blobs.check_present(blob)?;
         }
         let size = manifest.size + inspected.manifest.blobs().map(|blob| blob.size).sum::<u64>();
-        let image = Image {
+        Ok(Image {
             name: reference.to_string(),
             digest: top,
             manifest: manifest.digest,
             size,
-            pulled,
+            pulled: false,
+            logins: Vec::new(),
             created: inspected.created,
             platform: inspected.platform.to_string(),
             kind: match inspected.content {
                 Content::Container { .. } => Kind::Container,
                 Content::Wasm { .. } | Content::Spin(_) => Kind::Wasm,
             },
-        };
-        self.inner.names.lock().put(image.clone())?;
-        Ok(image)
+        })
     }
 }
 

@@ -145,6 +145,9 @@ pub struct UpArgs {
     /// Disk usage above which unused pulled images are removed [default: 85, and only while less than 5Gi are free]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     image_gc_high_threshold: Option<u8>,
+    /// Time without use after which a pulled image is removed, however empty the disk is [default: never]
+    #[arg(long, value_name = "TIME", value_parser = age::parse_duration)]
+    image_maximum_gc_age: Option<Duration>,
     #[command(flatten)]
     registration: RegistrationArgs,
     /// Use rootless mode, which runs only Wasm workloads, even when started as root
@@ -233,11 +236,20 @@ impl UpArgs {
         given.map(|(flag, _)| flag.to_owned()).collect()
     }
 
+    fn pressure(&self) -> PressureConfig {
+        PressureConfig {
+            thresholds: self.eviction_hard.clone().unwrap_or_default(),
+            transition_period: self.eviction_pressure_transition_period,
+            image_gc_threshold: self.image_gc_high_threshold,
+            max_image_age: self.image_maximum_gc_age.filter(|age| !age.is_zero()),
+        }
+    }
+
     pub(crate) fn settings(self) -> Result<Settings> {
         let data = data_dir::data_dir(self.data_dir.as_deref())?;
         // A restored cluster has the names given to `snapshot restore`.
         let restored = sampan_backup::names(&data)?;
-        let (is_named, protections) = (self.name.is_some(), self.protections());
+        let (is_named, protections, pressure) = (self.name.is_some(), self.protections(), self.pressure());
         let name = self.name.or(restored.name).unwrap_or_else(data_dir::host_name);
         let given = SavedFlags {
             listen: self.listen,
@@ -285,11 +297,7 @@ impl UpArgs {
             trusted_proxies: self.ingress_trusted_proxies,
             access_log: self.ingress_access_log,
             metrics: self.metrics,
-            pressure: PressureConfig {
-                thresholds: self.eviction_hard.unwrap_or_default(),
-                transition_period: self.eviction_pressure_transition_period,
-                image_gc_threshold: self.image_gc_high_threshold,
-            },
+            pressure,
             audit: self.access.audit()?,
             issuer: self.access.issuer(),
             oidc: self.access.oidc()?,

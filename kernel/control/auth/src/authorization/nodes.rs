@@ -1,8 +1,8 @@
 //! The fixed rights of node agents: those of Kubernetes' Node authorizer, and what the network and volumes need.
 use super::{Verb, proxy_reads};
 use sampan_api::{
-    Key, Object, Revision, Selection, ingress_references, json::FieldValue, plugin, pod_model::references, storage,
-    wasm_annotations,
+    Key, Object, Revision, Selection, ingress_references, json::FieldValue, plugin, pod_model::references,
+    service_account::DEFAULT_ACCOUNT, storage, wasm_annotations,
 };
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -25,6 +25,8 @@ enum ObjectScope {
     NeededData,
     /// Secrets and ConfigMaps named by pods bound to its node.
     NamedByOwnPods,
+    /// ServiceAccounts of its pods, whose annotations go to credential providers.
+    OwnAccounts,
     /// Claims of the unfinished pods on its node.
     OwnClaims,
     /// Claims of the volumes that it may read. `sampan volume` mounts them without a pod.
@@ -69,6 +71,7 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
     ),
     (READ, &["configmaps"], ObjectScope::DnsSettings),
     (READ, &["secrets", "configmaps"], ObjectScope::NamedByOwnPods),
+    (&[Verb::Get], &["serviceaccounts"], ObjectScope::OwnAccounts),
     (READ, &["nodes"], ObjectScope::OwnNode),
     (&[Verb::Get], &["secrets", "configmaps"], ObjectScope::ForProxy),
     (
@@ -163,6 +166,10 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
                 && references::config_maps(&pod.field_value("spec")).any(|name| *name == *key.name)
         }),
         ObjectScope::NamedByOwnPods => beside("pods", &|pod| bound_to(pod, node) && names_secret(pod, &key.name)),
+        ObjectScope::OwnAccounts => beside("pods", &|pod| {
+            let is_it = |named: &str| *key.name == *named || (named.is_empty() && *key.name == *DEFAULT_ACCOUNT);
+            bound_to(pod, node) && is_it(pod.field_value("spec")["serviceAccountName"].text())
+        }),
         ObjectScope::ClaimsOfNeededData => state.get(key).is_some_and(|claim| {
             let volume = Key::new(storage::VOLUMES, "", claim.field_value("spec")["volumeName"].text());
             is_among(ObjectScope::NeededData, node, &volume, state)

@@ -218,6 +218,14 @@ async fn a_node_gets_only_the_tokens_that_its_pods_mount() {
     }
     let mut for_vault = bound_to("p");
     for_vault["audiences"] = json!(["vault"]);
+    let mut for_registry = bound_to("p");
+    for_registry["audiences"] = json!(["registry.test"]);
+    let rules = json!([{"verbs": ["request-serviceaccounts-token-audience"], "apiGroups": [""], "resources": ["registry.test"]}]);
+    crate::roles::grant(&bench, "ClusterRoleBinding", "system:node:n1", rules).await;
+    for (node, allowed) in [("n1", true), ("n2", false)] {
+        let mut agent = Client(ObjectsClient::new(bench.agent(node)));
+        assert_eq!(agent.get("serviceaccounts", "robot").await.is_ok(), allowed);
+    }
     for (node, account, spec, allowed) in [
         ("n1", "robot", bound_to("p"), true),
         ("n1", "default", bound_to("plain"), true),
@@ -225,6 +233,7 @@ async fn a_node_gets_only_the_tokens_that_its_pods_mount() {
         ("n2", "robot", bound_to("p"), false),
         ("n1", "robot", json!({}), false),
         ("n1", "robot", for_vault, false),
+        ("n1", "robot", for_registry, true),
         ("n1", "shy", bound_to("q"), false),
     ] {
         let answer = token(

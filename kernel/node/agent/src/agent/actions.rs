@@ -1,14 +1,12 @@
 //! Runs actions: each in its own task, which reports the result.
 use super::{
     pod_controller::{PodEntry, key},
-    resize, sandbox, start, volumes,
+    pulls, resize, sandbox, start, volumes,
 };
 use crate::{
     compiled_images::Compilation,
-    images::PresentImage,
     logs::layout,
     node::Node,
-    pod::sources::SourceNames,
     probing::{self, hooks},
     reconcile::{
         Action, Deletion, Desired, Hook, Index, Millis, PodEvent, ProbeKind, ProbeResult, Report, StopCause,
@@ -17,7 +15,7 @@ use crate::{
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::Container;
-use sampan_container::{Auth, ImageConfig, Prepared, Store, signal_number};
+use sampan_container::{ImageConfig, Prepared, Store, signal_number};
 use sampan_shim::{Event, Phase, Reason, Request};
 use sampan_supervision::spawn_loop;
 use std::{fs, io, path::Path, sync::Arc, time::Instant};
@@ -145,13 +143,9 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
         return;
     };
     let image = container.image.clone().unwrap_or_default();
-    let PullSecrets { auths, is_unanswered } = pull_secrets(&node, &desired).await;
     let pulling = || node.report(&desired.uid, Report::Pulling { index });
     let begun = Instant::now();
-    let mut ensured = node.images.ensure(&image, pull_policy(container), auths, pulling).await;
-    if is_unanswered && ensured.is_err() {
-        ensured = earlier_image(&node, &desired, &image).await.map_or(ensured, Ok);
-    }
+    let ensured = pulls::ensure(&node, &desired, &image, pull_policy(container), pulling).await;
     node.counters.operation("pull_image", begun, ensured.is_ok());
     match ensured {
         Ok(ensured) => {
@@ -181,74 +175,12 @@ async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
     }
 }
 
-/// Returns an image that is present, if the pod has had it before. Other pods must show the registry their credentials.
-async fn earlier_image(node: &Node, desired: &Desired, name: &str) -> Option<PresentImage> {
-    let mut present = node.images.ensure(name, "Never", Vec::new(), || {}).await.ok()?;
-    let status = desired.pod.status.as_ref()?;
-    let (init, main) = (&status.init_container_statuses, &status.container_statuses);
-    let mut containers = init.iter().chain(main).flatten();
-    let warning = "no server answers for the pull secrets; using the image that the pod had before";
-    present.warning = Some(warning.to_owned());
-    let is_earlier = containers.any(|container| container.image_id == present.image.id);
-    is_earlier.then_some(present)
-}
-
 fn compilation_note(index: Index, image: &str, step: Compilation) -> Report {
     let (reason, message) = match step {
         Compilation::Running => ("Compiling", format!("Compiling image \"{image}\"")),
         Compilation::Ended(time) => ("Compiled", format!("Compiled image \"{image}\" in {time:.1?}")),
     };
     Report::Note(PodEvent::normal(Some(index), reason, message))
-}
-
-/// The credentials for the pulls of a pod.
-#[derive(Default)]
-pub struct PullSecrets {
-    pub auths: Vec<Auth>,
-    /// True if they are missing because no server answers.
-    is_unanswered: bool,
-}
-
-/// Returns the credentials of the pod's `imagePullSecrets`. Secrets that are missing or cannot be fetched are skipped with
-/// an event, as in Kubernetes.
-pub async fn pull_secrets(node: &Node, desired: &Desired) -> PullSecrets {
-    let wanted = SourceNames::of_pulls(&desired.pod);
-    if wanted.is_empty() {
-        return PullSecrets::default();
-    }
-    let warn = |message: String| node.warn(&desired.uid, None, "FailedToRetrieveImagePullSecret", message);
-    let sources = match node.pull_sources(&desired.namespace, &wanted).await {
-        Ok(sources) => sources,
-        Err(error) => {
-            tracing::warn!(%error, "cannot fetch the pull secrets");
-            warn(format!(
-                "the pull secrets cannot be fetched, so a pull may be refused: {error}"
-            ));
-            return PullSecrets {
-                auths: Vec::new(),
-                is_unanswered: error.is_unanswered(),
-            };
-        }
-    };
-    let missing = wanted
-        .secrets
-        .iter()
-        .filter(|name| !sources.secrets.contains_key(*name));
-    let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");
-    if !missing.is_empty() {
-        warn(format!(
-            "the pull secrets {missing} do not exist in this namespace, so a pull may be refused"
-        ));
-    }
-    let configs = sources.secrets.values().filter_map(|secret| {
-        let data = secret.data.as_ref()?;
-        let config = data.get(".dockerconfigjson").or_else(|| data.get(".dockercfg"))?;
-        Some(Auth::Config(config.0.clone()))
-    });
-    PullSecrets {
-        auths: configs.collect(),
-        is_unanswered: false,
-    }
 }
 
 /// Sends a container its stop signal.

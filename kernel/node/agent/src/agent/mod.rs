@@ -8,6 +8,7 @@ mod devices;
 mod directory;
 mod dormant;
 mod pod_controller;
+mod pulls;
 mod removal;
 mod resize;
 mod rootless_ingress;

@@ -203,19 +203,22 @@ fn age(token: &str, now: i64) -> Option<Age> {
     Some(if is_fresh { Age::Fresh } else { Age::Due })
 }
 
-async fn request_in_time(
+/// Returns the name of a pod's ServiceAccount.
+pub fn account_name(desired: &Desired) -> &str {
+    let spec = desired.pod.spec.as_ref();
+    let named = spec.and_then(|spec| spec.service_account_name.as_deref());
+    named
+        .filter(|name| !name.is_empty())
+        .unwrap_or(service_account::DEFAULT_ACCOUNT)
+}
+
+/// Requests a token that is bound to the pod.
+pub async fn request_in_time(
     node: &Node,
     desired: &Desired,
     wanted: &ServiceAccountTokenProjection,
 ) -> Result<String, ApiError> {
-    let named = desired
-        .pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.service_account_name.as_deref());
-    let account = named
-        .filter(|name| !name.is_empty())
-        .unwrap_or(service_account::DEFAULT_ACCOUNT);
+    let account = account_name(desired);
     let audience = wanted.audience.as_deref().unwrap_or_default();
     let pod = [desired.namespace.as_str(), desired.name.as_str(), desired.uid.as_str()];
     let attempts = async {

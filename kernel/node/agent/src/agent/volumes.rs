@@ -1,7 +1,7 @@
 //! The agent's work on the volumes of pods: it pulls their images, lets their files follow ConfigMaps and Secrets, and
 //! compares their size with the pod's limits.
 use super::{
-    actions::pull_secrets,
+    pulls,
     tokens::{self, Tokens},
 };
 use crate::{
@@ -36,10 +36,7 @@ pub async fn mount_images(node: &Node, desired: &Desired) -> Result<ImageLayers,
             .pull_policy
             .as_deref()
             .unwrap_or_else(|| default_pull_policy(image));
-        let present = node
-            .images
-            .ensure(image, policy, pull_secrets(node, desired).await.auths, || {})
-            .await;
+        let present = pulls::ensure(node, desired, image, policy, || {}).await;
         present.map_err(|error| failed(format!("{}: {}", error.reason, error.message)))?;
         let prepared = node.images.prepare(image, &desired.uid).await;
         let Prepared::Container { lowers, .. } = prepared.map_err(|error| failed(error.to_string()))? else {

@@ -4,6 +4,7 @@ use sampan_container::{Digest, Image};
 use std::{
     collections::{HashMap, HashSet},
     path::Path,
+    time::Duration,
 };
 
 /// The time at which each manifest was last needed by a pod, or first seen.
@@ -12,6 +13,7 @@ pub(super) struct ImageCollector(HashMap<Digest, Millis>);
 
 impl ImageCollector {
     /// Removes pulled images that no pod has needed for `min_age`, the least recently needed first, while `is_full`.
+    /// Those beyond the maximum age go in any case.
     pub async fn collect(&mut self, node: &Node, min_age: Millis, is_full: impl Fn() -> bool) {
         let Some(in_use) = needed(node).await else { return };
         let (now, mut images) = (node.clock.now(), node.images.store.list());
@@ -26,7 +28,12 @@ impl ImageCollector {
         let (shared, known) = (node.images.clone(), in_use.clone());
         // A pod may have started meanwhile.
         let _ = tokio::task::spawn_blocking(move || shared.pinned.retain(|| &known | &shared.used())).await;
-        if !is_full() {
+        let max_age = node.config.pressure.max_image_age;
+        let is_old = |image: &Image| {
+            let age = Duration::from_millis(now - self.0[&image.manifest]);
+            image.pulled && max_age.is_some_and(|max_age| age > max_age)
+        };
+        if !is_full() && !images.iter().any(is_old) {
             return;
         }
         // Images without a name are earlier versions of tags that were pulled or built again.
@@ -37,7 +44,7 @@ impl ImageCollector {
         images.sort_by_key(|image| self.0[&image.manifest]);
         for image in images.into_iter().filter(|image| image.pulled) {
             // A new pod may have arrived during the last removal.
-            let Some(in_use) = needed(node).await.filter(|_| is_full()) else {
+            let Some(in_use) = needed(node).await.filter(|_| is_full() || is_old(&image)) else {
                 return;
             };
             match node.images.collect(Some(&image.name), &in_use).await {

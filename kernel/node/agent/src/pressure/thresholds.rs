@@ -197,6 +197,8 @@ pub struct PressureConfig {
     pub transition_period: Duration,
     /// Usage of the disk in percent above which images are collected. `None`: 85, once less than 5 GiB are free.
     pub image_gc_threshold: Option<u8>,
+    /// Time without use after which a pulled image is collected, however empty the disk is.
+    pub max_image_age: Option<Duration>,
 }
 
 impl Default for PressureConfig {
@@ -205,6 +207,7 @@ impl Default for PressureConfig {
             thresholds: Thresholds::default(),
             transition_period: Duration::from_secs(30),
             image_gc_threshold: None,
+            max_image_age: None,
         }
     }
 }

@@ -104,7 +104,8 @@ async fn after_a_reboot_pods_start_again() {
 
 /// Creates a pod that prints its variables and its addresses. It needs the ConfigMap `site`, and maybe a Secret.
 fn create_configured(bench: &TestNode, name: &str, secret: Option<&str>) -> Value {
-    let script = "echo $A $(cat /site/A) $WEB_SERVICE_HOST $PASSWORD; ip addr show dev eth0; echo end";
+    let script =
+        "echo $A $(cat /site/A) $WEB_SERVICE_HOST $PASSWORD; cat /proc/1/uid_map; ip addr show dev eth0; echo end";
     let mut main = container("main", &format!("{script}; {SLEEP}"));
     let mut from = vec![
         json!({"configMapRef": {"name": "site"}}),
@@ -114,15 +115,18 @@ fn create_configured(bench: &TestNode, name: &str, secret: Option<&str>) -> Valu
     main["envFrom"] = from.into();
     main["volumeMounts"] = json!([{"name": "site", "mountPath": "/site"}]);
     let volumes = json!([{"name": "site", "configMap": {"name": "site"}}]);
-    bench.create_pod(name, json!({"containers": [main], "volumes": volumes}))
+    bench.create_pod(
+        name,
+        json!({"containers": [main], "volumes": volumes, "hostUsers": secret.is_none()}),
+    )
 }
 
-/// Waits for a run of such a pod, and returns its line of variables and its address.
-async fn printed(bench: &TestNode, pod: &Value, attempt: u32) -> [String; 2] {
+/// Waits for a run of such a pod, and returns its line of variables, its range of users and its address.
+async fn printed(bench: &TestNode, pod: &Value, attempt: u32) -> [String; 3] {
     let log = waits::until_async!(let log = bench.log(pod, attempt); log.ends_with("end\n"),
         within Duration::from_secs(60), every 25 ms, "run {attempt} does not start: {log:?}");
     let address = log.split_whitespace().skip_while(|word| *word != "inet").nth(1);
-    [log.lines().next().unwrap().to_owned(), address.unwrap().to_owned()]
+    [log.lines().next(), log.lines().nth(1), address].map(|text| text.unwrap().to_owned())
 }
 
 /// Cuts the power of a node, and starts it again without waiting for a server.
@@ -131,6 +135,11 @@ async fn reboot(bench: &mut TestNode, pods: &[&Value]) {
     for pod in pods {
         lose_power(bench, pod["metadata"]["uid"].as_str().unwrap());
     }
+    // The image now counts as pulled with a Secret that no pod has.
+    let index = bench.config.data.join("images/index.json");
+    let mut names: Value = serde_json::from_slice(&fs::read(&index).unwrap()).unwrap();
+    names["images"][0]["logins"] = json!([format!("sha256:{}", "0".repeat(64))]);
+    fs::write(index, names.to_string()).unwrap();
     // This cluster has no plugins, and a node without stored plans would wait half a minute for them.
     let plans = json!({"version": 1, "datapaths": {"service": []}, "ports": {}});
     fs::write(bench.config.data.join("network.json"), plans.to_string()).unwrap();

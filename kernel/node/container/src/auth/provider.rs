@@ -5,7 +5,7 @@ use super::{
     Secret,
     keys::{Fit, fit},
     program,
-    provider_config::{self, GoDuration, InvalidProviders, ProviderConfig},
+    provider_config::{self, CacheType, GoDuration, InvalidProviders, ProviderConfig},
 };
 use crate::{manifest::null_is_empty, reference::Reference};
 use serde::Deserialize;
@@ -27,8 +27,17 @@ const MAX_CACHED: usize = 1024;
 pub struct CredentialProvider {
     program: PathBuf,
     config: ProviderConfig,
-    /// Answers with their times, by [`CacheKeyType::key`]. It is locked during a run, so that concurrent pulls share one.
-    cache: Mutex<BTreeMap<String, (Instant, ProviderResponse)>>,
+    /// Answers with their times, by their owner and [`CacheKeyType::key`].
+    /// It is locked during a run, so that concurrent pulls share one.
+    cache: Mutex<BTreeMap<[String; 2], (Instant, ProviderResponse)>>,
+}
+
+/// The ServiceAccount of a pod, with a token that is bound to the pod.
+pub struct PodAccount {
+    pub uid: String,
+    pub annotations: BTreeMap<String, String>,
+    pub audience: String,
+    pub token: String,
 }
 
 #[derive(Deserialize)]
@@ -97,39 +106,80 @@ impl CredentialProvider {
         &self.config.name
     }
 
-    /// Returns its most specific entry for an image.
-    pub(super) async fn find(&self, image: &Reference) -> io::Result<Option<(Fit, Secret)>> {
-        if self.config.match_images.iter().all(|key| fit(key, image).is_none()) {
-            return Ok(None);
+    pub(super) fn serves(&self, image: &Reference) -> bool {
+        self.config.match_images.iter().any(|key| fit(key, image).is_some())
+    }
+
+    /// Returns the audience of the tokens that it takes, if it takes any.
+    pub(super) fn audience(&self) -> Option<&str> {
+        Some(&self.config.token_attributes.as_ref()?.service_account_token_audience)
+    }
+
+    /// Returns a request, and the owner of its answer in the cache; `None` if the provider is not for this pull.
+    fn request(&self, image: &Reference, account: Option<&PodAccount>) -> Option<(Value, String)> {
+        if !self.serves(image) || self.audience() != account.map(|account| account.audience.as_str()) {
+            return None;
         }
-        let found = timeout(TIMEOUT, self.cached_or_ask(image)).await;
+        let version = &self.config.api_version;
+        let mut request = json!({"apiVersion": version, "kind": "CredentialProviderRequest", "image": image.name()});
+        let Some((wanted, account)) = self.config.token_attributes.as_ref().zip(account) else {
+            return Some((request, String::new()));
+        };
+        let entry = |key: &String| account.annotations.get_key_value(key);
+        let required = wanted.required_service_account_annotation_keys.iter().map(entry);
+        let mut annotations = required.collect::<Option<BTreeMap<_, _>>>()?;
+        annotations.extend(wanted.optional_service_account_annotation_keys.iter().filter_map(entry));
+        request["serviceAccountToken"] = json!(account.token);
+        request["serviceAccountAnnotations"] = json!(annotations);
+        let owner = match wanted.cache_type {
+            CacheType::Token => &account.token,
+            CacheType::ServiceAccount => &account.uid,
+        };
+        Some((request, json!([owner, annotations]).to_string()))
+    }
+
+    /// Returns its most specific entry for an image.
+    pub(super) async fn find(
+        &self,
+        image: &Reference,
+        account: Option<&PodAccount>,
+    ) -> io::Result<Option<(Fit, Secret)>> {
+        let Some((request, owner)) = self.request(image, account) else {
+            return Ok(None);
+        };
+        let found = timeout(TIMEOUT, self.cached_or_ask(image, &request, &owner)).await;
         found.map_err(|_| io::Error::other(format!("it did not answer within {TIMEOUT:?}")))?
     }
 
-    async fn cached_or_ask(&self, image: &Reference) -> io::Result<Option<(Fit, Secret)>> {
+    async fn cached_or_ask(
+        &self,
+        image: &Reference,
+        request: &Value,
+        owner: &str,
+    ) -> io::Result<Option<(Fit, Secret)>> {
+        let key = |kind: CacheKeyType| [owner.to_owned(), kind.key(image)];
         let mut cache = self.cache.lock().await;
         cache.retain(|_, (since, response)| {
             let GoDuration(lifetime) = response.cache_duration.unwrap_or(self.config.default_cache_duration);
             since.elapsed() < Duration::try_from(lifetime).unwrap_or_default()
         });
-        if let Some((_, response)) = CacheKeyType::ALL.iter().find_map(|kind| cache.get(&kind.key(image))) {
+        if let Some((_, response)) = CacheKeyType::ALL.iter().find_map(|kind| cache.get(&key(*kind))) {
             return Ok(response.best_for(image));
         }
-        let response = self.ask(image).await?;
+        let response = self.ask(request).await?;
         let found = response.best_for(image);
         if cache.len() < MAX_CACHED {
-            cache.insert(response.cache_key_type.key(image), (Instant::now(), response));
+            cache.insert(key(response.cache_key_type), (Instant::now(), response));
         }
         Ok(found)
     }
 
-    async fn ask(&self, image: &Reference) -> io::Result<ProviderResponse> {
+    async fn ask(&self, request: &Value) -> io::Result<ProviderResponse> {
         let ProviderConfig {
             api_version, args, env, ..
         } = &self.config;
         let mut command = Command::new(&self.program);
         command.args(args).envs(env.iter().map(|one| (&one.name, &one.value)));
-        let request = json!({"apiVersion": api_version, "kind": "CredentialProviderRequest", "image": image.name()});
         let output = program::run(&mut command, &format!("{request}\n")).await?;
         if !output.status.success() {
             // Providers log their progress there, too.

@@ -34,7 +34,29 @@ pub(super) struct ProviderConfig {
     pub args: Vec<String>,
     #[serde(default, deserialize_with = "null_is_empty")]
     pub env: Vec<ProviderVariable>,
-    token_attributes: Option<Value>,
+    pub token_attributes: Option<TokenAttributes>,
+}
+
+/// The parts of a pod's ServiceAccount that a provider gets.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct TokenAttributes {
+    pub service_account_token_audience: String,
+    pub cache_type: CacheType,
+    /// Every pod has an account, so both values mean the same.
+    #[serde(rename = "requireServiceAccount")]
+    _requires_account: bool,
+    #[serde(default, deserialize_with = "null_is_empty")]
+    pub required_service_account_annotation_keys: Vec<String>,
+    #[serde(default, deserialize_with = "null_is_empty")]
+    pub optional_service_account_annotation_keys: Vec<String>,
+}
+
+/// The pods for which an answer holds.
+#[derive(Deserialize)]
+pub(super) enum CacheType {
+    Token,
+    ServiceAccount,
 }
 
 #[derive(Deserialize)]
@@ -92,9 +114,10 @@ pub(super) fn parse(file: &Value, dir: &Path) -> Result<Vec<ProviderConfig>, Inv
 
 impl ProviderConfig {
     fn check(&self, dir: &Path) -> Result<(), InvalidProviders> {
-        let why =
-            "tokens of ServiceAccounts are not passed to providers: use the machine's identity, or imagePullSecrets";
-        require(self.token_attributes.is_none(), "tokenAttributes", why)?;
+        if let Some(wanted) = &self.token_attributes {
+            let is_valid = !wanted.service_account_token_audience.is_empty() && self.api_version.ends_with("/v1");
+            require(is_valid, "tokenAttributes", "needs an audience, and the apiVersion v1")?;
+        }
         require_group(&self.api_version, "credentialprovider.kubelet.k8s.io")?;
         let has_patterns = !self.match_images.is_empty() && self.match_images.iter().all(|text| is_pattern(text));
         require(

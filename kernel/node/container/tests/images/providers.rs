@@ -5,7 +5,7 @@ use crate::{
     registry_failures::Artifact,
     support::{TempStore, name, options, quiet},
 };
-use sampan_container::{Auth, CredentialProvider, InvalidProviders};
+use sampan_container::{Auth, CredentialProvider, InvalidProviders, PodAccount};
 use serde_json::{Value, json};
 
 const VERSION: &str = "credentialprovider.kubelet.k8s.io/v1";
@@ -74,6 +74,68 @@ async fn a_failure_is_named_without_the_output() {
         let error = pull(&auth, format!("{host}/app:1")).await.unwrap_err();
         assert!(error.contains(cause) && !error.contains("sesame"), "{error}");
         pull(&auth, format!("{host}/public:1")).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_to_a_token_is_for_its_account_alone() {
+    let (registry, scratch, log) = (registry(), TempStore::new(), tempfile::NamedTempFile::new().unwrap());
+    let (host, image) = (registry.address, name(&format!("{}/app:1", registry.address)));
+    let answer = json!({"apiVersion": VERSION, "kind": "CredentialProviderResponse", "cacheKeyType": "Global",
+        "auth": {host.to_string(): {"username": "a", "password": "b"}}});
+    let script = r#"tee -a "$0" | grep -q good && echo "$1""#;
+    let fields = json!({"matchImages": [host], "args": ["-c", script, log.path(), answer.to_string()],
+        "tokenAttributes": {"serviceAccountTokenAudience": "registry", "cacheType": "ServiceAccount",
+        "requireServiceAccount": true, "requiredServiceAccountAnnotationKeys": ["role"]}});
+    let of_node = provider(&fields).unwrap();
+    assert_eq!(Vec::from_iter(of_node.audiences(&image)), ["registry"]);
+    let of = |uid: &str, token: &str, key: &str| {
+        let annotations = [key, "private"].map(|key| (key.to_owned(), "x".to_owned())).into();
+        let [uid, audience, token] = [uid, "registry", token].map(str::to_owned);
+        of_node.for_account(PodAccount {
+            uid,
+            annotations,
+            audience,
+            token,
+        })
+    };
+    for (auth, is_allowed) in [
+        (of("one", "good", "role"), true),
+        (of("one", "cached", "role"), true),
+        (of("two", "bad", "role"), false),
+        (of("three", "good", "other"), false),
+        (of_node.clone(), false),
+    ] {
+        let pulled = scratch.store.pull(&image, &options(auth.clone()), quiet).await;
+        let admits = scratch
+            .store
+            .admits(&image, &scratch.store.resolve(&image).unwrap(), &[auth]);
+        assert_eq!((pulled.is_ok(), admits), (is_allowed, is_allowed));
+    }
+    let requests = std::fs::read_to_string(log.path()).unwrap();
+    assert_eq!(
+        requests.matches(r#""serviceAccountAnnotations":{"role":"x"}"#).count(),
+        2
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_image_admits_the_secrets_that_pulled_it_or_all_after_a_pull_without_one() {
+    let (registry, scratch) = (registry(), TempStore::new());
+    let (host, image) = (registry.address, name(&format!("{}/public:1", registry.address)));
+    let secret = |password: &str| {
+        let config = json!({"auths": {host.to_string(): {"username": "a", "password": password}}});
+        Auth::Config(config.to_string().into_bytes())
+    };
+    let all = [secret("b"), secret("c"), Auth::Anonymous];
+    for (puller, admitted) in [(0, 1), (1, 2), (2, 3), (0, 3)] {
+        let pulled = scratch
+            .store
+            .pull(&image, &options(all[puller].clone()), quiet)
+            .await
+            .unwrap();
+        let admits = |auth: &&[Auth]| scratch.store.admits(&image, &pulled, auth);
+        assert_eq!(all.chunks(1).take_while(admits).count(), admitted);
     }
 }
 

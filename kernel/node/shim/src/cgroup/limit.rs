@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn a_container_without_a_limit_is_killed_as_a_whole() {
         let written = files("memory", true, &Limits::default());
-        assert_eq!(written, [("memory.oom.group", "1".to_owned(), false)]);
+        assert_eq!(written, [("memory.oom.group".to_owned(), "1".to_owned(), false)]);
     }
 
     #[test]

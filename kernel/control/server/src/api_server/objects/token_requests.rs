@@ -131,6 +131,7 @@ fn objects_of(who: &Identity, key: &Key, spec: &TokenRequestSpec, state: &Snapsh
     let is_needed = |audience: &str| {
         mounts_token(&pod_spec, account.as_deref(), audience)
             || pod.is_some_and(|pod| driver_requests_token(pod, &pod_spec, audience, state))
+            || may_request_audience(who, key, audience, state)
     };
     let is_allowed = match spec.audiences.as_deref().unwrap_or_default() {
         [] => is_for_own_pod && is_needed(""),
@@ -193,6 +194,15 @@ fn mounts_token(spec: &Value, account: Option<&Object>, audience: &str) -> bool 
     let mut tokens = sources.filter_map(|source| source.get("serviceAccountToken"));
     tokens.any(|token| token["audience"].text() == audience)
         || (audience.is_empty() && pod::automounts(spec, account) != Some(false))
+}
+
+/// Returns whether a role lets a node request tokens of an account for this audience, as credential providers need.
+fn may_request_audience(who: &Identity, account: &Key, audience: &str, state: &Snapshot) -> bool {
+    let on = ResourceAction {
+        resource: audience,
+        ..ResourceAction::on("request-serviceaccounts-token-audience", account)
+    };
+    authorization::decide(who, &Action::Resource(on), state).is_allowed()
 }
 
 /// Returns whether the CSIDriver of one of a pod's volumes has this audience in its `tokenRequests`.
