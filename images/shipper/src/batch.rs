@@ -2,14 +2,15 @@
 //!
 //! The fields of a container are encoded once for all of its lines.
 use crate::{
-    cri::STREAMS,
+    encoding,
+    fields::Fields,
     labels::PodLabels,
-    log::Line,
+    line::Line,
     logs::{OWN_CONTAINER, Origin},
     state::{Position, Progress},
 };
 use serde_json::{Map, Value, json};
-use std::{io::Write, ops::Range, rc::Rc, time::UNIX_EPOCH};
+use std::{ops::Range, rc::Rc, time::UNIX_EPOCH};
 
 /// A batch is sent once it has this many bytes.
 const MAX_BYTES: usize = 1 << 20;
@@ -123,6 +124,9 @@ pub struct Item {
     labels: Range<usize>,
     /// False: requests leave the labels out.
     pub has_labels: bool,
+    /// The parsed fields within `line`, and the same switch for them.
+    fields: Range<usize>,
+    pub has_fields: bool,
     /// The file that it was read from.
     pub file: u64,
     pub start: Rc<Start>,
@@ -137,6 +141,7 @@ impl Item {
 /// Lines that wait to be sent.
 pub struct Batch {
     protocol: Protocol,
+    parses_json: bool,
     bytes: Vec<u8>,
     pub items: Vec<Item>,
     /// Of the first line, as in its file.
@@ -144,9 +149,10 @@ pub struct Batch {
 }
 
 impl Batch {
-    pub fn new(protocol: Protocol) -> Batch {
+    pub fn new(protocol: Protocol, parses_json: bool) -> Batch {
         Batch {
             protocol,
+            parses_json,
             // The last line exceeds the limit. A vector that grows leaves its old blocks in the memory, which never shrinks.
             bytes: Vec::with_capacity(2 * MAX_BYTES),
             items: Vec::new(),
@@ -158,6 +164,7 @@ impl Batch {
     pub fn empty(&self) -> Batch {
         Batch {
             protocol: self.protocol,
+            parses_json: self.parses_json,
             bytes: Vec::new(),
             items: Vec::new(),
             time: Vec::new(),
@@ -180,6 +187,8 @@ impl Batch {
                     Protocol::Elasticsearch | Protocol::Loki => (item.line.start, line.start),
                 };
                 item.labels = item.labels.start - old + new..item.labels.end - old + new;
+                let fields = item.fields.start - item.line.start + line.start;
+                item.fields = fields..fields + item.fields.len();
                 (item.head, item.line) = (head.clone(), line);
             }
         }
@@ -200,7 +209,9 @@ impl Batch {
             nanos,
             stream: 1,
             text: PROBE.as_bytes(),
+            first: Position::default(),
             position: Position { file: nanos, offset: 0 },
+            lines: 1,
         };
         let (mut probe, source) = (
             self.empty(),
@@ -233,8 +244,14 @@ impl Batch {
             }
         };
         let first_byte = out.len();
+        let parsed = Fields::of(if self.parses_json { line.text } else { b"" });
+        let written = match self.protocol {
+            Protocol::Elasticsearch => encoding::elasticsearch(line, &parsed, &source.tail, out),
+            Protocol::Loki => encoding::loki(line, &parsed, &source.tail, out),
+            Protocol::Otlp => encoding::otlp(line, &parsed, out),
+        };
         // Writes to a vector do not fail.
-        let _ = encode(self.protocol, source, line, out);
+        let fields = written.unwrap_or(first_byte..first_byte);
         let end_of_labels = match self.protocol {
             Protocol::Otlp => head.end - END_OF_RESOURCE.len(),
             Protocol::Elasticsearch | Protocol::Loki => out.len() - END_OF_LINE,
@@ -244,6 +261,8 @@ impl Batch {
             line: first_byte..out.len(),
             labels: end_of_labels - source.label_bytes..end_of_labels,
             has_labels: true,
+            has_fields: !fields.is_empty(),
+            fields,
             file: line.position.file,
             start: start.clone(),
         });
@@ -253,7 +272,9 @@ impl Batch {
     pub fn body<'a>(&'a self, items: &[Item], out: &'a mut Vec<u8>) -> &'a [u8] {
         if self.protocol == Protocol::Elasticsearch
             && let Some((first, last)) = items.first().zip(items.last())
-            && items.iter().all(|item| item.has_labels)
+            && items
+                .iter()
+                .all(|item| item.has_labels && (item.has_fields || item.fields.is_empty()))
             && items.windows(2).all(|pair| pair[0].line.end == pair[1].line.start)
         {
             return &self.bytes[first.line.start..last.line.end];
@@ -284,51 +305,12 @@ impl Batch {
     }
 
     fn copy(&self, item: &Item, mut part: Range<usize>, out: &mut Vec<u8>) {
-        if !item.has_labels && part.contains(&item.labels.start) {
-            out.extend_from_slice(&self.bytes[part.start..item.labels.start]);
-            part.start = item.labels.end;
+        for (is_sent, range) in [(item.has_fields, &item.fields), (item.has_labels, &item.labels)] {
+            if !is_sent && part.contains(&range.start) {
+                out.extend_from_slice(&self.bytes[part.start..range.start]);
+                part.start = range.end;
+            }
         }
         out.extend_from_slice(&self.bytes[part]);
-    }
-}
-
-fn encode(protocol: Protocol, source: &Source, line: &Line<'_>, out: &mut Vec<u8>) -> std::io::Result<()> {
-    let (stream, nanos, tail) = (STREAMS[line.stream], line.nanos, &source.tail);
-    let (file, offset) = (line.position.file, line.position.offset);
-    match protocol {
-        Protocol::Elasticsearch => {
-            // Elasticsearch refuses to create a document whose id exists.
-            writeln!(out, r#"{{"create":{{"_id":"{file:x}-{offset:x}"}}}}"#)?;
-            out.extend_from_slice(br#"{"@timestamp":""#);
-            out.extend_from_slice(line.time);
-            out.extend_from_slice(br#"","message":"#);
-            text(line.text, out)?;
-            writeln!(out, r#","stream":"{stream}","log":{{"offset":{offset}}}{tail}}}"#)
-        }
-        Protocol::Loki => {
-            write!(out, r#"["{nanos}","#)?;
-            text(line.text, out)?;
-            write!(out, r#",{{"stream":"{stream}"{tail}}}]"#)
-        }
-        Protocol::Otlp => {
-            write!(out, r#"{{"timeUnixNano":"{nanos}","body":{{"stringValue":"#)?;
-            text(line.text, out)?;
-            write!(
-                out,
-                r#"}},"attributes":[{{"key":"log.iostream","value":{{"stringValue":"{stream}"}}}},"#
-            )?;
-            write!(
-                out,
-                r#"{{"key":"log.record.uid","value":{{"stringValue":"{file:x}-{offset:x}"}}}}]}}"#
-            )
-        }
-    }
-}
-
-/// Writes a JSON string. Bytes that are not UTF-8 become U+FFFD.
-fn text(bytes: &[u8], out: &mut Vec<u8>) -> serde_json::Result<()> {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => serde_json::to_writer(out, text),
-        Err(_) => serde_json::to_writer(out, &*String::from_utf8_lossy(bytes)),
     }
 }

@@ -3,7 +3,9 @@
 //! Each file stays open from its discovery until it is read, so its lines can be sent or counted after its removal.
 use crate::{
     cri::{self, Record},
+    line::{Line, MAX_LINE},
     state::{Counts, Position, Progress},
+    traces::Traces,
 };
 use std::{
     collections::VecDeque,
@@ -14,26 +16,11 @@ use std::{
 /// Bytes of one read. No record is as long.
 pub const CHUNK: usize = 64 << 10;
 
-/// A line that has reached this many bytes ends with its part. Loki takes lines of up to 256 kB.
-const MAX_LINE: usize = 14 * cri::PART;
-
 /// The most bytes of a file's first record that identify it.
 const FINGERPRINT: usize = 1024;
 
 /// Nanoseconds by which the time of a line may be moved, to make it later than that of the line before.
 const MAX_SHIFT: u64 = 1_000_000;
-
-/// A whole line.
-pub struct Line<'a> {
-    /// Of its first record, as in the file.
-    pub time: &'a [u8],
-    /// Unix time. It differs from that of the line before, since Loki takes equal lines of equal time for one.
-    pub nanos: u64,
-    pub stream: usize,
-    pub text: &'a [u8],
-    /// Of its last record. It is the same each time that the line is read.
-    pub position: Position,
-}
 
 /// An open file of a log.
 pub struct Segment {
@@ -109,19 +96,23 @@ struct Joiner {
     carried: [Vec<u8>; 2],
     /// The time of the last line.
     nanos: u64,
+    traces: Traces,
 }
 
 impl Joiner {
     fn push(&mut self, record: &Record<'_>, position: Position, take: &mut impl FnMut(&Line<'_>)) {
         let stream = record.stream;
         if !record.is_partial && self.incomplete[stream].is_none() && self.carried[stream].is_empty() {
-            return take(&Line {
+            let line = Line {
                 time: record.time,
                 nanos: self.distinct(record.nanos),
                 stream,
                 text: record.text,
+                first: position,
                 position,
-            });
+                lines: 1,
+            };
+            return self.traces.push(&line, take);
         }
         let line = self.incomplete[stream].get_or_insert_with(|| Incomplete {
             time: record.time.to_vec(),
@@ -146,13 +137,23 @@ impl Joiner {
                 let whole = line.text.len() - end.map_or(0, |chunk| chunk.invalid().len());
                 self.carried[stream] = line.text.split_off(whole);
             }
-            take(&Line {
+            let line = Line {
                 time: &line.time,
                 nanos: self.distinct(line.nanos),
                 stream,
                 text: &line.text,
+                first: line.first,
                 position: line.last,
-            });
+                lines: 1,
+            };
+            self.traces.push(&line, take);
+        }
+    }
+
+    /// Notes a record that was sent while the other stream had an open trace, so that no later line gets its time.
+    fn skip(&mut self, record: &Record<'_>) {
+        if self.traces.is_enabled && !record.is_partial {
+            self.distinct(record.nanos);
         }
     }
 
@@ -177,11 +178,18 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn new(resume: Option<Progress>) -> Log {
-        Log {
+    pub fn new(resume: Option<Progress>, joins_traces: bool) -> Log {
+        let mut log = Log {
             resume,
             ..Log::default()
-        }
+        };
+        log.joiner.traces.is_enabled = joins_traces;
+        log
+    }
+
+    /// Closes the files of a log that has ended.
+    pub fn reset(&mut self) {
+        *self = Log::new(None, self.joiner.traces.is_enabled);
     }
 
     /// Takes up the file that was empty, if it has a record now. The node may have removed it since.
@@ -195,9 +203,10 @@ impl Log {
         Ok(())
     }
 
-    /// Returns true if a file is still to be read, or may grow.
+    /// Returns true if a file is still to be read, may grow, or has lines of a trace that is not passed on.
     pub fn needs(&self, id: u64) -> bool {
-        self.segments.iter().any(|segment| segment.id == id)
+        let mut open = self.joiner.traces.open.iter().flatten();
+        self.segments.iter().any(|segment| segment.id == id) || open.any(|entry| entry.first.file == id)
     }
 
     /// Takes the files that the log has now, the oldest first. Returns true if some may have been missed.
@@ -263,7 +272,7 @@ impl Log {
                 offset: segment.offset + start as u64,
             };
             match cri::parse(&chunk[start..end]) {
-                Some(record) if position.offset < segment.sent[record.stream] => {}
+                Some(record) if position.offset < segment.sent[record.stream] => self.joiner.skip(&record),
                 Some(record) => self.joiner.push(&record, position, &mut |line| wants_more = take(line)),
                 None => counts.malformed += 1,
             }
@@ -288,7 +297,7 @@ impl Log {
         Ok(true)
     }
 
-    /// Passes on the lines that have no end. Unless `all` is set, only those at which the output has ended: their last
+    /// Passes on the lines and traces that have no end. Unless `all` is set, only those at which the output has ended: their last
     /// part is short, and nothing has followed for a while.
     pub fn flush(&mut self, all: bool, take: &mut impl FnMut(&Line<'_>)) {
         for stream in 0..cri::STREAMS.len() {
@@ -296,12 +305,15 @@ impl Log {
             if all || (self.idle > 2 && self.joiner.incomplete[stream].as_ref().is_some_and(is_short)) {
                 self.joiner.end(stream, take);
             }
+            if all || self.idle > 2 {
+                self.joiner.traces.end(stream, take);
+            }
         }
     }
 
     pub fn incomplete_bytes(&self) -> usize {
         let lines = self.joiner.incomplete.iter().flatten();
-        lines.map(|line| line.text.len()).sum()
+        lines.map(|line| line.text.len()).sum::<usize>() + self.joiner.traces.bytes()
     }
 
     /// Returns the unread bytes of removed files.
@@ -312,7 +324,11 @@ impl Log {
 
     /// Returns where the next shipper continues, once all lines that were passed on are sent.
     pub fn progress(&self) -> Option<Progress> {
+        let open = &self.joiner.traces.open;
         let next = |stream: usize| {
+            if let Some(entry) = &open[stream] {
+                return Some(entry.first);
+            }
             if let Some(line) = &self.joiner.incomplete[stream] {
                 return Some(line.first);
             }
@@ -322,7 +338,9 @@ impl Log {
                 offset: segment.offset.max(segment.sent[stream]),
             })
         };
-        let nanos = self.joiner.nanos;
+        // The next shipper gives the lines that it reads again the same times.
+        let before_open = open.iter().flatten().map(|entry| entry.nanos.saturating_sub(1));
+        let nanos = before_open.min().unwrap_or(self.joiner.nanos);
         let next = next(0).zip(next(1)).map(|(out, err)| [out, err]);
         self.resume.or(next.map(|next| Progress { next, nanos }))
     }

@@ -55,9 +55,9 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn new(resume: Option<Progress>) -> Entry {
+    fn new(resume: Option<Progress>, joins_traces: bool) -> Entry {
         Entry {
-            log: Log::new(resume),
+            log: Log::new(resume, joins_traces),
             is_due: false,
             is_removed: false,
             has_ended: false,
@@ -77,7 +77,7 @@ impl Entry {
             };
         }
         if self.has_ended {
-            self.log = Log::default();
+            self.log.reset();
         }
         Ok(())
     }
@@ -93,18 +93,20 @@ pub struct Logs {
     /// By the path of the current file below the root.
     pub entries: BTreeMap<String, Entry>,
     listings: BTreeMap<PathBuf, Listing>,
+    joins_traces: bool,
 }
 
 impl Logs {
-    pub fn new(root: PathBuf, handover: PathBuf, progress: BTreeMap<String, Progress>) -> Logs {
+    pub fn new(root: PathBuf, handover: PathBuf, progress: BTreeMap<String, Progress>, joins_traces: bool) -> Logs {
         let entries = progress
             .into_iter()
-            .map(|(name, progress)| (name, Entry::new(Some(progress))));
+            .map(|(name, progress)| (name, Entry::new(Some(progress), joins_traces)));
         Logs {
             root,
             handover,
             entries: entries.collect(),
             listings: BTreeMap::new(),
+            joins_traces,
         }
     }
 
@@ -138,7 +140,10 @@ impl Logs {
                 let names = files.iter().filter_map(|file| current_name(file));
                 let names = names.map(|file| format!("{directory}/{file}"));
                 for name in names.filter(|name| Origin::of(name).is_some()) {
-                    let entry = self.entries.entry(name.clone()).or_insert_with(|| Entry::new(None));
+                    let entry = self
+                        .entries
+                        .entry(name.clone())
+                        .or_insert_with(|| Entry::new(None, self.joins_traces));
                     entry.is_stale |= has_changed;
                     found.insert(name);
                 }

@@ -1,12 +1,15 @@
 //! The log shipper: sends the logs of a node's containers to a receiver. `sampan logs ship` runs it as a DaemonSet.
 //!
-//! `logs` finds the files, `log` reads those of one container, `batch` encodes lines, `receiver` sends them, `held` keeps
-//! those that wait for another attempt, and `shipper` is the loop. Its tests run natively.
+//! `logs` finds the files, `log` reads those of one container, `traces` joins stack traces, `batch` collects encoded lines,
+//! `receiver` sends them, `held` keeps those that wait for another attempt, and `shipper` is the loop. Its tests run natively.
 mod batch;
 mod cri;
+mod encoding;
+mod fields;
 mod handover;
 mod held;
 mod labels;
+mod line;
 mod log;
 mod logs;
 mod readiness;
@@ -15,6 +18,7 @@ mod shipper;
 mod state;
 #[cfg(test)]
 mod tests;
+mod traces;
 
 use batch::Protocol;
 use labels::Labels;
@@ -61,6 +65,8 @@ fn settings() -> Result<Settings, String> {
         state: "/var/lib/log-shipper/state.json".into(),
         node: required("NODE_NAME")?,
         max_removed: MAX_REMOVED,
+        parses_json: env::var("PARSE_JSON").is_ok_and(|value| value == "true"),
+        joins_traces: env::var("JOIN_TRACES").is_ok_and(|value| value == "true"),
         readiness_port: env::var("READINESS_PORT").ok().and_then(|port| port.parse().ok()),
         receiver: Receiver {
             protocol,

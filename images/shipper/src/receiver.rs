@@ -16,6 +16,9 @@ const INGESTION_BLOCKED: u16 = 260;
 /// Words in Elasticsearch's reasons for a label that does not fit its mapping, or that is one field too many.
 const LABEL_ERRORS: [&str; 2] = ["[labels", "Limit of total fields"];
 
+/// The same for a field of a JSON line.
+const FIELD_ERRORS: [&str; 2] = ["[json", "Limit of total fields"];
+
 pub struct Receiver {
     pub protocol: Protocol,
     /// With the whole path.
@@ -32,8 +35,8 @@ pub struct Outcome {
     pub again: Vec<Item>,
     /// The error of `again` was for single items of a bulk.
     pub is_of_items: bool,
-    /// The lines that are to be sent again at once, now without their labels.
-    pub unlabeled: Vec<Item>,
+    /// The lines that are to be sent again at once, now without their fields or labels.
+    pub reduced: Vec<Item>,
     pub rejected: Rejected,
     /// Why lines are sent again or were refused.
     pub problem: Option<String>,
@@ -171,10 +174,15 @@ fn bulk(items: &[Item], body: &[u8], counts: &mut Counts) -> Option<Outcome> {
         match status {
             Some(200..=299) => counts.sent += 1,
             Some(409) => counts.duplicate += 1,
+            Some(400) if item.has_fields && FIELD_ERRORS.iter().any(|words| reason.contains(words)) => {
+                let mut item = item.clone();
+                item.has_fields = false;
+                outcome.reduced.push(item);
+            }
             Some(400) if item.has_labels && LABEL_ERRORS.iter().any(|words| reason.contains(words)) => {
                 let mut item = item.clone();
                 item.has_labels = false;
-                outcome.unlabeled.push(item);
+                outcome.reduced.push(item);
             }
             Some(status) if may_be_of_line(status) => {
                 outcome.rejected.items.push(item.clone());

@@ -7,7 +7,8 @@ use crate::{
     handover::Handover,
     held::{Held, HeldLog},
     labels::Labels,
-    log::{CHUNK, Line},
+    line::Line,
+    log::CHUNK,
     logs::{Logs, Origin},
     readiness::Readiness,
     receiver::Receiver,
@@ -43,6 +44,8 @@ pub struct Settings {
     pub node: String,
     /// Unread bytes of removed files, above which lines are dropped.
     pub max_removed: u64,
+    pub parses_json: bool,
+    pub joins_traces: bool,
     pub readiness_port: Option<u16>,
     pub receiver: Receiver,
     pub labels: Labels,
@@ -122,7 +125,7 @@ impl<H: Host> Shipper<H> {
         Shipper {
             host,
             input: Input {
-                logs: Logs::new(settings.logs, handover.directory.clone(), logs),
+                logs: Logs::new(settings.logs, handover.directory.clone(), logs, settings.joins_traces),
                 handover,
                 readiness: Readiness::new(settings.readiness_port),
                 counts,
@@ -130,7 +133,7 @@ impl<H: Host> Shipper<H> {
                 max_removed: settings.max_removed,
                 problem: None,
             },
-            batch: Batch::new(settings.receiver.protocol),
+            batch: Batch::new(settings.receiver.protocol, settings.parses_json),
             receiver: settings.receiver,
             labels: settings.labels,
             node: settings.node,

@@ -1,5 +1,6 @@
 //! Tests of the whole shipper, with files in a temporary directory and a receiver and a clock in memory.
 mod held_lines;
+mod parsing;
 mod rejections;
 mod removed_pods;
 
@@ -68,11 +69,17 @@ impl Node {
     }
 
     fn start(&self, protocol: Protocol, respond: impl FnMut(&str) -> Response + 'static) -> Shipper<Network> {
-        let settings = Settings {
+        Shipper::new(self.settings(protocol), Network::new(respond))
+    }
+
+    fn settings(&self, protocol: Protocol) -> Settings {
+        Settings {
             logs: self.0.join("pods"),
             state: self.0.join("state.json"),
             node: "n1".to_owned(),
             max_removed: 1000,
+            parses_json: false,
+            joins_traces: false,
             readiness_port: None,
             receiver: Receiver {
                 protocol,
@@ -81,15 +88,7 @@ impl Node {
                 credentials: self.0.clone(),
             },
             labels: Labels::new(Some("https://api.example".to_owned()), self.0.join("token")),
-        };
-        let network = Network {
-            now: Instant::now(),
-            respond: Box::new(respond),
-            has_api: true,
-            api_requests: 0,
-            taken: Vec::new(),
-        };
-        Shipper::new(settings, network)
+        }
     }
 
     /// Runs a new shipper with a receiver that takes all, and returns the messages.
@@ -119,6 +118,18 @@ struct Network {
     api_requests: usize,
     /// The bodies that got the status 200.
     taken: Vec<String>,
+}
+
+impl Network {
+    fn new(respond: impl FnMut(&str) -> Response + 'static) -> Network {
+        Network {
+            now: Instant::now(),
+            respond: Box::new(respond),
+            has_api: true,
+            api_requests: 0,
+            taken: Vec::new(),
+        }
+    }
 }
 
 impl Host for Network {

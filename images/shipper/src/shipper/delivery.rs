@@ -16,7 +16,7 @@ use std::{mem::take, time::Duration};
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Attempts after which a line is refused, and those for a temporary error. The last one is without labels.
+/// Attempts after which a line is refused, and those for a temporary error. The last one is without labels and fields.
 const ATTEMPTS: u32 = 4;
 const TEMPORARY_ATTEMPTS: u32 = 8;
 
@@ -115,6 +115,7 @@ impl<H: Host> Shipper<H> {
                 }
                 for item in &mut items {
                     item.has_labels &= rejections.failures + 1 < attempts;
+                    item.has_fields &= item.has_labels;
                 }
             } else {
                 rejections.waits = earlier.waits.saturating_add(1);
@@ -190,11 +191,15 @@ impl<H: Host> Shipper<H> {
                 .readiness
                 .note(input.counts.arrived() > arrived, begun, self.host.now());
             match outcome.problem.take() {
-                Some(problem) if outcome.unlabeled.is_empty() => {
+                Some(problem) if outcome.reduced.is_empty() => {
                     input.problem = Some(format!("the receiver has not taken all lines: {problem}"));
                 }
                 Some(problem) => {
-                    let advice = "lines are sent without labels; map `labels.*` as keywords in the index's template";
+                    let advice = if outcome.reduced.iter().all(|item| item.has_labels) {
+                        "lines are sent without their JSON fields; map `json.*` in the index's template"
+                    } else {
+                        "lines are sent without labels; map `labels.*` as keywords in the index's template"
+                    };
                     input.problem = Some(format!("{advice}: {problem}"));
                 }
                 None => self.max_lines = self.max_lines.saturating_add(1),
@@ -212,7 +217,7 @@ impl<H: Host> Shipper<H> {
                 delay = delay.max(retry_delay(failures));
                 failures += 1;
             }
-            drop(waiting.splice(..lines, outcome.again.into_iter().chain(outcome.unlabeled)));
+            drop(waiting.splice(..lines, outcome.again.into_iter().chain(outcome.reduced)));
             rejections.extend(Some(outcome.rejected).filter(|rejected| !rejected.items.is_empty()));
             self.wait(delay);
         }

@@ -72,6 +72,8 @@ struct Index {
     /// How many documents have each number.
     numbers: BTreeMap<usize, usize>,
     long: Option<Value>,
+    /// Documents with a joined trace, or with the field of a JSON line.
+    parsed: usize,
     /// Items whose id existed.
     conflicts: usize,
     /// It has stored the documents of one request without a response.
@@ -115,6 +117,8 @@ impl Index {
             *self.numbers.entry(number.parse().unwrap()).or_default() += 1;
         } else if message.starts_with("long ") {
             self.long = Some(serde_json::from_str(document).unwrap());
+        } else if message.starts_with(r"error\n at main") || document.contains(r#""json":{"a":1}"#) {
+            self.parsed += 1;
         }
         201
     }
@@ -268,11 +272,12 @@ fn a_node_without_the_image_ships_short_jobs_through_a_proxy() {
     with_cluster(|cluster| {
         let index = Arc::new(Mutex::new(Index::default()));
         let flags = start_receiver(cluster, index.clone()).replace(&ip(0), BEHIND_PROXY);
+        let flags = format!("{flags} --parse-json --join-traces");
         let printed = ship(cluster, &format!("{flags} --proxy {} --dry-run -o yaml", start_proxy()));
         assert_eq!(cluster.feed("apply -f -", &printed).code, 0);
         waits::until!(!index.lock().ids.is_empty(), within TIMEOUT, every 50 ms, "{}", shipper_log(cluster));
         for number in 0..5 {
-            let script = format!("echo line {number} {:0170}", 0);
+            let script = format!(r#"echo -e 'line {number} {:0170}\n{{"a":1}}\nerror\n at main'"#, 0);
             let container = json!({"name": "main", "image": IMAGE, "command": ["sh", "-c", script]});
             let template = json!({"spec": {"restartPolicy": "Never", "containers": [container]}});
             let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": format!("short-{number}")},
@@ -280,6 +285,7 @@ fn a_node_without_the_image_ships_short_jobs_through_a_proxy() {
             assert_eq!(cluster.feed("apply -f -", &job.to_string()).code, 0);
         }
         waits::until!(index.lock().numbers.len() == 5, within TIMEOUT, every 50 ms, "{}", shipper_log(cluster));
+        waits::until!(index.lock().parsed == 10, within TIMEOUT, every 50 ms, "{}", shipper_log(cluster));
         cluster.until("get pods -o name", str::is_empty);
         cluster.ok(&format!("wait {SHIPPERS} --for=condition=Ready --timeout 60s"));
         let removed = cluster.dir.path().join("logs/sampan-log-shipper/removed");

@@ -18,7 +18,7 @@ use sampan_session::{Global, Session, WriteOptions};
 
 const EXAMPLES: &str = "Examples:
   sampan logs ship --to https://search.example:9200 --username me --password-file password.txt
-  sampan logs ship --to http://loki.monitoring.svc:3100
+  sampan logs ship --to http://loki.monitoring.svc:3100 --parse-json --join-traces
   sampan logs ship --to https://otlp.example --protocol otlp --token-file token.txt --ca-file ca.crt
   sampan logs ship --to http://search.example:9200 --dry-run -o yaml
   sampan logs ship --stop";
@@ -56,6 +56,12 @@ struct ShipArgs {
     /// Directory in which the nodes keep logs: their --log-dir, or node/log in a --data-dir of your choice
     #[arg(long, value_name = "DIRECTORY", default_value = "/var/log")]
     log_dir: String,
+    /// Also send the fields and the level of each line that is a JSON object
+    #[arg(long, conflicts_with_all = ["stop", "image_only"])]
+    parse_json: bool,
+    /// Send the lines of a stack trace as one entry
+    #[arg(long, conflicts_with_all = ["stop", "image_only"])]
+    join_traces: bool,
     #[command(flatten)]
     write_flags: WriteArgs,
 }
@@ -87,7 +93,8 @@ async fn ship(args: &ShipArgs, global: &Global) -> Result<()> {
     for warning in [receiver.warning(), receiver.loopback_warning()].into_iter().flatten() {
         terminal::warn(warning);
     }
-    let objects = objects::all(&receiver, &image, &args.log_dir);
+    let switches = [("PARSE_JSON", args.parse_json), ("JOIN_TRACES", args.join_traces)];
+    let objects = objects::all(&receiver, &image, &args.log_dir, &switches);
     let mut docs = objects.into_iter().map(Doc::new).collect::<Result<Vec<_>, _>>()?;
     if flags.on_client() {
         if flags.output.is_none() {

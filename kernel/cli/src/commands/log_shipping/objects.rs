@@ -29,7 +29,8 @@ pub fn identities() -> [Value; 5] {
     ]
 }
 
-pub fn all(receiver: &Receiver, image: &str, log_dir: &str) -> [Value; 5] {
+/// Returns the objects. Each of `switches` is a variable, which is set if it is true.
+pub fn all(receiver: &Receiver, image: &str, log_dir: &str, switches: &[(&str, bool)]) -> [Value; 5] {
     let [account, mut role, mut binding, mut secret, mut set] = identities();
     role["rules"] = json!([{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]);
     binding["roleRef"] = json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": ROLE});
@@ -48,12 +49,12 @@ pub fn all(receiver: &Receiver, image: &str, log_dir: &str) -> [Value; 5] {
         "selector": {"matchLabels": {"app": NAME}},
         // A node that lacks the image or is down must not hold up the others.
         "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "100%"}},
-        "template": {"metadata": metadata, "spec": pod(receiver, image, log_dir.trim_end_matches('/'))},
+        "template": {"metadata": metadata, "spec": pod(receiver, image, log_dir.trim_end_matches('/'), switches)},
     });
     [account, role, binding, secret, set]
 }
 
-fn pod(receiver: &Receiver, image: &str, log_dir: &str) -> Value {
+fn pod(receiver: &Receiver, image: &str, log_dir: &str, switches: &[(&str, bool)]) -> Value {
     let mut env = vec![
         json!({"name": "URL", "value": receiver.url}),
         json!({"name": "PROTOCOL", "value": receiver.protocol}),
@@ -62,6 +63,8 @@ fn pod(receiver: &Receiver, image: &str, log_dir: &str) -> Value {
         json!({"name": "READINESS_PORT", "value": READINESS_PORT.to_string()}),
         json!({"name": "SSL_CERT_DIR", "value": "/etc/receiver:/var/run/secrets/kubernetes.io/serviceaccount"}),
     ];
+    let set = switches.iter().filter(|(_, is_set)| *is_set);
+    env.extend(set.map(|(name, _)| json!({"name": name, "value": "true"})));
     if let Some(tenant) = &receiver.tenant {
         env.push(json!({"name": "TENANT", "value": tenant}));
     }
