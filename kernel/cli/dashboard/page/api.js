@@ -54,12 +54,30 @@ export function sleep(millis, signal) {
 }
 
 /**
+ * Returns a function that calls `show` soon, and once for all calls until then.
+ * @param {AbortSignal} signal
+ * @param {() => void} show
+ */
+export function throttled(signal, show) {
+  let isDue = false;
+  let shownAt = 0;
+  return async () => {
+    if (isDue) return;
+    isDue = true;
+    await sleep(shownAt + UPDATE_INTERVAL - performance.now(), signal);
+    isDue = false;
+    show();
+    shownAt = performance.now();
+  };
+}
+
+/**
  * Runs a task while the tab is visible, and anew each time it is shown. A browser opens only six connections to a server, which
  * the streams of hidden tabs would take.
  * @param {AbortSignal} signal
  * @param {(signal: AbortSignal) => Promise<void>} task
  */
-export function whileVisible(signal, task) {
+function whileVisible(signal, task) {
   let current = new AbortController();
   const restart = () => {
     current.abort();
@@ -107,10 +125,11 @@ export class Client {
   }
 
   /**
-   * Makes a change, which goes on if the user leaves the view. Returns the message for the user.
+   * Makes a change, which goes on if the user leaves the view. Most return the message for the user.
+   * @template [T=string]
    * @param {string} call
    * @param {object} args
-   * @returns {Promise<string>}
+   * @returns {Promise<T>}
    */
   async change(call, args) {
     return (await this.#post(call, args, null)).json();
@@ -137,15 +156,20 @@ export class Client {
   }
 
   /**
-   * Yields the text of a stream as it arrives.
+   * Yields the lines of JSON of a stream as they arrive.
    * @param {string} call
    * @param {object} args
    * @param {AbortSignal} signal
    */
-  async *stream(call, args, signal) {
+  async *lines(call, args, signal) {
     const { body } = await this.#post(call, args, signal);
     const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
-    for (let chunk = await reader?.read(); chunk && !chunk.done; chunk = await reader?.read()) yield chunk.value;
+    let rest = "";
+    for (let chunk = await reader?.read(); chunk && !chunk.done; chunk = await reader?.read()) {
+      const lines = (rest + chunk.value).split("\n");
+      rest = lines.pop() ?? "";
+      yield lines.map((line) => JSON.parse(line));
+    }
   }
 
   /**
@@ -156,17 +180,8 @@ export class Client {
   watch(sources, show) {
     /** @type {List[]} */
     const lists = sources.map((source) => ({ source, columns: [], rows: new Map(), synced: false, error: "" }));
-    let isDue = false;
-    let shownAt = 0;
     let outage = "";
-    const changed = async () => {
-      if (isDue) return;
-      isDue = true;
-      await sleep(shownAt + UPDATE_INTERVAL - performance.now(), this.signal);
-      isDue = false;
-      show(outage ? lists.map((list) => ({ ...list, error: outage })) : lists);
-      shownAt = performance.now();
-    };
+    const changed = throttled(this.signal, () => show(outage ? lists.map((list) => ({ ...list, error: outage })) : lists));
     whileVisible(this.signal, async (signal) => {
       for (;;) await sleep(AGE_INTERVAL, signal).then(changed);
     });
@@ -208,17 +223,14 @@ export class Client {
    * @param {object} args
    * @param {(lines: T[]) => void} take
    * @param {(error: string) => void} fail
+   * @param {() => void} [begin] Called each time before the stream is opened.
    */
-  follow(call, args, take, fail) {
+  follow(call, args, take, fail, begin) {
     whileVisible(this.signal, async (signal) => {
       for (;;) {
         try {
-          let rest = "";
-          for await (const text of this.stream(call, args, signal)) {
-            const lines = (rest + text).split("\n");
-            rest = lines.pop() ?? "";
-            take(lines.map((line) => JSON.parse(line)));
-          }
+          begin?.();
+          for await (const lines of this.lines(call, args, signal)) take(lines);
           // The server ends a watch when all its sources are refused.
           return;
         } catch (error) {

@@ -53,7 +53,7 @@ export function allContexts(client, names) {
   const show = (error = "") => {
     const rows = names.map((name) => row(name, summaries.get(name)));
     const errors = [...summaries].map(([name, one]) => one.verdict === "unreadable" && failure(`${name}: ${one.notChecked[0]}`));
-    update(content, plainTable(["CLUSTER", "STATE", "NODES", "WORKLOADS", "SERVER"], rows), errors, error && failure(error));
+    update(content, plainTable(["CLUSTER", "STATE", "NODES", "WORKLOADS", "SERVER"], rows, "STATE"), errors, error && failure(error));
   };
   const take = (/** @type {Summary} */ summary) => {
     summaries.set(summary.name, "error" in summary ? unreadable(summary.error) : summary);

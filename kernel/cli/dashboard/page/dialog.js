@@ -9,6 +9,13 @@ export const notice = h("div", { class: "notice", role: "status" });
 const NOTICE_MILLIS = 8000;
 let timer = 0;
 
+/** @param {string} message */
+export function announce(message) {
+  update(notice, message);
+  clearTimeout(timer);
+  timer = setTimeout(() => update(notice), NOTICE_MILLIS);
+}
+
 /**
  * Opens a dialog, which stays open with the error if the change fails.
  * @param {string} verb
@@ -17,14 +24,12 @@ let timer = 0;
  * @param {() => Promise<string>} change
  */
 export function confirmChange(verb, subject, content, change) {
-  const [error, confirm] = [h("div"), h("button", { class: "primary" }, verb)];
+  const [error, confirm] = [h("div"), h("button", { class: verb === "Delete" ? "primary wrong" : "primary" }, verb)];
   const submit = async (/** @type {Event} */ event) => {
     event.preventDefault();
     confirm.disabled = true;
     try {
-      update(notice, await change());
-      clearTimeout(timer);
-      timer = setTimeout(() => update(notice), NOTICE_MILLIS);
+      announce(await change());
       dialog.close();
     } catch (cause) {
       update(error, failure(words(cause)));

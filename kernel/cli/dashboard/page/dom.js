@@ -60,18 +60,51 @@ export const quiet = (text) => h("p", { class: "quiet" }, text);
 export const failure = (text) => h("p", { class: "failure", role: "alert" }, text);
 
 /**
- * Returns a table that scrolls sideways where it does not fit.
+ * Returns a text in which each of the words is marked, in any case.
+ * @param {string} text
+ * @param {string[]} words
+ * @returns {Child[]}
+ */
+export function marked(text, words) {
+  const pattern = words.filter(Boolean).map((word) => word.replace(/\W/g, "\\$&")).join("|");
+  if (!pattern) return [text];
+  return text.split(new RegExp(`(${pattern})`, "i")).map((part, index) => (index % 2 ? h("mark", {}, part) : part));
+}
+
+/**
+ * Returns a table that scrolls sideways where it does not fit. Columns without any content are left out.
  * @param {string[]} headers
  * @param {(Child | Child[])[][]} rows
+ * @param {string} [status] On a phone each row is then a card, with this column beside its title.
+ * @param {string} [title]
  */
-export function plainTable(headers, rows) {
-  const head = h("tr", {}, headers.map((name) => h("th", {}, name)));
-  const body = rows.map((cells) => h("tr", {}, cells.map((cell) => h("td", {}, cell))));
-  return h("div", { class: "scroll" }, h("table", {}, h("thead", {}, head), h("tbody", {}, body)));
+export function plainTable(headers, rows, status, title = headers[0]) {
+  const columns = [...headers.entries()].filter(([index]) => rows.some((cells) => present([cells[index]]).length > 0));
+  const head = h("tr", {}, columns.map(([, name]) => h("th", {}, name)));
+  const row = (/** @type {(Child | Child[])[]} */ cells) =>
+    h("tr", {}, columns.map(([index, name]) => h("td", placeInCard(name, title, status), cells[index])));
+  return h("div", { class: "scroll" }, h("table", { class: !!status && "cards" }, h("thead", {}, head), h("tbody", {}, rows.map(row))));
+}
+
+/**
+ * Returns the attributes by which `style.css` lays out a cell on a phone.
+ * @param {string} column
+ * @param {string} title
+ * @param {string} [status]
+ * @returns {Attributes}
+ */
+export function placeInCard(column, title, status) {
+  return column === title ? { "data-title": true } : column === status ? { "data-status": true } : { "data-label": column };
 }
 
 /** @param {number} number */
 export const count = (number) => number.toLocaleString("en");
+
+/**
+ * @param {number} number
+ * @param {string} noun
+ */
+export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 
 /** @param {string} time In RFC 3339. */
 const secondsSince = (time) => (Date.now() - Date.parse(time)) / 1000;

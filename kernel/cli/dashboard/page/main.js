@@ -1,17 +1,19 @@
 // The frame of the page: the navigation, the choice of a context and a namespace, the keys, and the view that the URL names.
 import { Client, RETRY_DELAY, sleep, takeToken, words } from "./api.js";
+import { diff } from "./comparison.js";
 import { allContexts, switcher } from "./contexts.js";
 import { notice } from "./dialog.js";
 import { failure, h, quiet, update } from "./dom.js";
 import { SECTIONS, kinds, list, sectionOf } from "./lists.js";
 import { object } from "./object.js";
 import { overview } from "./overview.js";
-import { diff, plugins } from "./plugins.js";
+import { plugins } from "./plugins.js";
 import { contextName, currentRoute, href, tabs } from "./route.js";
+import { search, searchField } from "./search.js";
 /** @import { Context } from "./api.js" */
 /** @import { Route, View } from "./route.js" */
 
-const VIEWS = new Map(Object.entries({ list, kinds, object, plugins, diff }));
+const VIEWS = new Map(Object.entries({ list, kinds, object, plugins, diff, search }));
 
 const side = h("header");
 const main = h("main", { tabindex: "-1" });
@@ -25,6 +27,7 @@ let current = new AbortController();
 /** @param {Route} route */
 function sectionName({ view, resource }) {
   if (["plugins", "diff"].includes(view) || resource === "plugins.sampan.dev") return "Plugins";
+  if (view === "search") return "Search";
   return view ? (sectionOf(resource)?.[0] ?? "All kinds") : "Overview";
 }
 
@@ -54,7 +57,7 @@ function navigation(view) {
   Object.assign(entries, { Plugins: { view: "plugins" }, "All kinds": { view: "kinds" } });
   const section = sectionName(view.route);
   const links = tabs("Sections", Object.entries(entries).map(([name, to]) => [name, href(view, to), name === section]));
-  return [...scopeField(view), links];
+  return [...scopeField(view), searchField(view), links];
 }
 
 /**
@@ -134,10 +137,12 @@ function moveFocus(step) {
 
 /** @param {KeyboardEvent} event */
 function onKey(event) {
-  const isTyping = event.target instanceof Element && event.target.closest("input, select, dialog");
-  if (isTyping && event.key === "Enter" && isTyping.matches("[type=search]")) moveFocus(1);
+  if (document.querySelector("dialog")) return;
+  const isTyping = event.target instanceof Element && event.target.closest("input, select");
+  if (isTyping && event.key === "Enter" && isTyping.matches("main [type=search]")) moveFocus(1);
   else if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
   else if (event.key === "/") /** @type {HTMLElement | null} */ (main.querySelector("[type=search]"))?.focus();
+  else if (event.key === "s") /** @type {HTMLInputElement | null} */ (side.querySelector("[type=search]"))?.select();
   else if (event.key === "j" || event.key === "k") moveFocus(event.key === "j" ? 1 : -1);
   else if (/^[1-9]$/.test(event.key)) side.querySelectorAll("a")[Number(event.key) - 1]?.click();
   else return;

@@ -1,13 +1,16 @@
 // The view of one object: its problems, charts, pods and events, its description, YAML and logs, and the changes that the user may make.
+import { actions } from "./actions.js";
 import { words } from "./api.js";
+import { capacity } from "./capacity.js";
 import { charts } from "./charts.js";
-import { confirmChange } from "./dialog.js";
 import { failure, h, update } from "./dom.js";
-import { logs } from "./logs.js";
+import { containerTable, facts, statusBadge } from "./facts.js";
+import { Logs } from "./logs.js";
 import { findingList } from "./problems.js";
-import { href, kindOf, tabs } from "./route.js";
+import { href, kindOf, tabs, targetOf } from "./route.js";
 import { Table } from "./table.js";
-/** @import { List, Source } from "./api.js" */
+/** @import { List, Reference, Source } from "./api.js" */
+/** @import { Container } from "./facts.js" */
 /** @import { Report } from "./problems.js" */
 /** @import { View } from "./route.js" */
 /**
@@ -16,36 +19,11 @@ import { Table } from "./table.js";
  * @property {string} yaml
  * @property {string[]} actions The changes that the user may make.
  * @property {{labels?: string, fields?: string} | null} pods
- * @property {string[]} containers
+ * @property {Container[]} containers Of a pod or a template.
+ * @property {Reference | null} owner
  * @property {number | null} replicas
  * @property {string} node
  */
-
-/** @param {View} view */
-const targetOf = ({ route: { resource, namespace, name } }) => ({ resource, namespace, name });
-
-/**
- * @param {View} view
- * @param {() => Details} details
- */
-function actions(view, details) {
-  const target = targetOf(view);
-  const scale = () => {
-    const input = h("input", { type: "number", min: "0", max: "2147483647", required: true, value: `${details().replicas ?? 1}` });
-    const change = () => view.client.change("scale", { target, replicas: input.valueAsNumber });
-    confirmChange("Scale", target.name, h("label", {}, "Replicas", input), change);
-    input.select();
-  };
-  const ask = (/** @type {string} */ verb, /** @type {string} */ effect) => () =>
-    confirmChange(verb, target.name, effect, () => view.client.change(verb.toLowerCase(), target));
-  const all = {
-    Scale: scale,
-    Restart: ask("Restart", "Its pods are replaced, as in an update."),
-    Undo: ask("Undo", "It goes back to the pod template of its previous revision."),
-  };
-  const allowed = Object.entries(all).filter(([verb]) => details().actions.includes(verb.toLowerCase()));
-  return allowed.map(([verb, click]) => h("button", { click }, verb));
-}
 
 /**
  * Returns the watches of the view: the object, and for its summary its events and its pods.
@@ -70,11 +48,15 @@ function sources(view, { pods }) {
 function summary(view, details) {
   const [problems, usage, pods, events] = [h("div"), h("div"), new Table(view, 20), new Table(view, 20)];
   const { resource, namespace, name } = view.route;
-  const showProblems = (/** @type {Report} */ report) =>
+  const [containers, resources] = [h("div"), resource === "nodes" ? capacity(view, name) : null];
+  const showProblems = (/** @type {Report} */ report) => {
     update(problems, findingList(view, report, "problems"), findingList(view, report, "inProgress"));
+    resources?.show(report);
+  };
   const only = { resource, name, ...details.pods };
   view.client.reports("problems", { namespace, only }, showProblems, (error) => update(problems, failure(error)));
-  const show = (/** @type {List[]} */ [, ownEvents, ownPods], /** @type {Details} */ { node, uid }) => {
+  const show = (/** @type {List[]} */ [, ownEvents, ownPods], /** @type {Details} */ { node, uid, containers: all }) => {
+    if (resource === "pods") update(containers, h("h2", {}, "Containers"), containerTable(all));
     events.show(ownEvents);
     if (ownPods) pods.show(ownPods);
     // A pod has its node only once it is scheduled.
@@ -83,7 +65,7 @@ function summary(view, details) {
     if (resource === "pods" && node) usage.append(charts(view, node, uid));
   };
   const podSection = details.pods ? [h("h2", {}, "Pods"), pods.element] : [];
-  return { element: h("div", {}, problems, usage, podSection, h("h2", {}, "Events"), events.element), show };
+  return { element: h("div", {}, problems, resources?.element, usage, containers, podSection, h("h2", {}, "Events"), events.element), show };
 }
 
 /** @param {View} view */
@@ -92,14 +74,15 @@ export async function object(view) {
   const target = targetOf(view);
   /** @type {Details} */
   let details = await client.read("object", target);
-  const [state, text] = [h("div"), h("pre", { tabindex: "0" })];
+  const [state, text, badge, cells] = [h("div"), h("pre", { tabindex: "0" }), h("span"), h("dl", { class: "facts" })];
   const first = route.tab ? null : summary(view, details);
   let shown = 0;
   let isReading = false;
   client.watch(sources(view, details), async (lists) => {
     first?.show(lists, details);
-    const [{ rows, synced, error }] = lists;
+    const [{ columns, rows, synced, error }] = lists;
     const [row] = rows.values();
+    update(badge, row && !error && statusBadge(columns, row));
     if (error || (synced && !row)) return update(state, failure(error || "This object has been deleted."));
     if (!row || isReading) return;
     // Another object with this name has other pods and charts.
@@ -108,11 +91,15 @@ export async function object(view) {
     try {
       // A change during these calls is read at the next update.
       if (row.revision !== shown) {
-        details = await client.read("object", target);
+        /** @type {Details} */
+        const newer = await client.read("object", target);
+        if (newer.uid === details.uid) details = newer;
+        first?.show(lists, details);
         if (route.tab === "yaml") update(text, details.yaml);
         if (route.tab === "details") update(text, /** @type {string} */ (await client.read("describe", target)));
         shown = row.revision;
       }
+      update(cells, facts(view, columns, row, details));
       update(state);
     } catch (cause) {
       update(state, failure(words(cause)));
@@ -120,14 +107,16 @@ export async function object(view) {
     isReading = false;
   });
   if (route.tab === "yaml") update(text, details.yaml);
-  const names = ["Summary", ...(route.resource === "pods" ? ["Logs"] : []), "Details", "YAML"];
+  const hasLogs = details.pods?.labels || ["pods", "cronjobs.batch"].includes(route.resource);
+  const names = ["Summary", ...(hasLogs ? ["Logs"] : []), "Details", "YAML"];
   const tab = (/** @type {string} */ name) => (name === "Summary" ? "" : name.toLowerCase());
   const where = `${kindOf(view, route.resource)?.kind ?? route.resource}${route.namespace && ` in ${route.namespace}`}`;
   const title = h("h1", {}, route.name, h("span", { class: "quiet" }, ` ${where}`));
   return [
-    h("div", { class: "tools" }, title, h("span", { class: "end" }), actions(view, () => details)),
+    h("div", { class: "title" }, title, badge),
+    h("div", { class: "head" }, cells, h("div", { class: "tools" }, actions(view, () => details))),
     tabs("Object", names.map((name) => [name, href(view, { ...route, tab: tab(name) }), tab(name) === route.tab])),
     state,
-    first?.element ?? (route.tab === "logs" ? logs(view, details.containers) : text),
+    first?.element ?? (route.tab === "logs" ? new Logs(view, details.containers.map(({ name }) => name)).element : text),
   ];
 }

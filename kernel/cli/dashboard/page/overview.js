@@ -1,4 +1,5 @@
 // The overview: it says whether anything is wrong, and why.
+import { capacity } from "./capacity.js";
 import { count, failure, h, update } from "./dom.js";
 import { findingList, headline, unreadable } from "./problems.js";
 import { href } from "./route.js";
@@ -32,15 +33,17 @@ function tile(view, { counts }, [resource, label]) {
 
 /** @param {View} view */
 export function overview(view) {
-  const [summary, warnings] = [h("div", { class: "summary" }, h("h1", {}, "Loading…")), new Table(view, 10)];
+  const [title, tiles, findings] = [h("div", {}, h("h1", {}, "Loading…")), h("div", { class: "tiles" }), h("div")];
+  const [resources, warnings] = [capacity(view, ""), new Table(view, 10)];
   const namespace = view.route.scope;
   const show = (/** @type {Report} */ report) => {
     const [style, text] = headline(report);
     const backups = (report.backups ?? []).map((line) => h("p", {}, line));
+    update(title, h("h1", { class: style || false }, text));
+    update(tiles, TILES.map((entry) => tile(view, report, entry)));
+    resources.show(report);
     update(
-      summary,
-      h("h1", { class: style || false }, text),
-      h("div", { class: "tiles" }, TILES.map((entry) => tile(view, report, entry))),
+      findings,
       h("section", { "aria-label": "Problems" }, findingList(view, report, "problems")),
       h("section", {}, report.inProgress.length > 0 && [h("h2", {}, "In progress"), findingList(view, report, "inProgress")]),
       h("section", {}, report.notChecked.length > 0 && [h("h2", {}, "Not checked"), ...report.notChecked.map(failure)]),
@@ -49,5 +52,5 @@ export function overview(view) {
   };
   view.client.reports("problems", { namespace }, show, (error) => show(unreadable(error)));
   view.client.watch([{ resource: "events", namespace, fields: "type=Warning" }], ([events]) => warnings.show(events));
-  return [summary, h("h2", {}, "Warnings"), warnings.element];
+  return [h("div", { class: "summary" }, title, resources.element, tiles, findings), h("h2", {}, "Warnings"), warnings.element];
 }

@@ -1,22 +1,11 @@
-// The slots with their plugins, and the decisions in which a plugin differs from the active one.
-import { words } from "./api.js";
+// The slots with their plugins.
 import { confirmChange } from "./dialog.js";
-import { age, count, failure, h, plainTable, quiet, size, update } from "./dom.js";
+import { count, failure, h, plainTable, size, update } from "./dom.js";
 import { href, link } from "./route.js";
 /** @import { List, Plugin, Row } from "./api.js" */
 /** @import { View } from "./route.js" */
 /** @typedef {{calls: number, traps: number, p99Micros: number, memoryBytes: number, compared: number, differed: number}} Figures */
 /** @typedef {Row & {plugin: Plugin}} PluginRow */
-/** @typedef {{resource: string, namespace: string, name: string, active: string, candidate: string, why: string, at: string}} Difference */
-/** @typedef {{table: string, entry: string, change: string, now: string, then: string}} Entry */
-/**
- * What `plugin diff -o json` prints.
- * @typedef {object} Diff
- * @property {{name: string} | null} active
- * @property {{compared: number, same: number, neither: number}} [decisions]
- * @property {Difference[]} [differences]
- * @property {{node: string, problem: string | null, refused: string | null, entries: Entry[]}[]} [nodes]
- */
 
 const RESOURCE = "plugins.sampan.dev";
 const HEADERS = ["SLOT", "PLUGIN", "MODE", "WORLD", "CALLS", "TRAPS", "P99", "MEMORY", "DECISIONS", "ACTIONS"];
@@ -100,51 +89,11 @@ export function plugins(view) {
     const { list, figures, error } = Object.assign(state, change);
     if (!list) return;
     const rows = slots(list).flatMap((slot) => slotRows(view, slot, figures));
-    update(content, h("div", {}, (list.error || error) && failure(list.error || error)), plainTable(HEADERS, rows));
+    update(content, h("div", {}, (list.error || error) && failure(list.error || error)), plainTable(HEADERS, rows, "MODE", "PLUGIN"));
   };
   view.client.watch([{ resource: RESOURCE }], ([list]) => show({ list }));
   const showFigures = (/** @type {Record<string, Figures> | null} */ found) =>
     show({ figures: found && new Map(Object.entries(found)), error: "" });
   view.client.poll("plugins", {}, INTERVAL, showFigures, (error) => show({ error }));
   return [h("h1", {}, "Plugins"), content];
-}
-
-/**
- * @param {Diff} diff
- * @param {string} name
- */
-function differences({ active, decisions, differences = [], nodes = [] }, name) {
-  const long = (/** @type {string} */ text) => h("div", { class: "long" }, text || "–");
-  const activeName = `${active?.name || "none"} (active)`;
-  if (!decisions) {
-    return nodes.flatMap(({ node, problem, refused, entries }) => {
-      const rows = entries.map((entry) => [entry.table, entry.entry, entry.change, long(entry.now), long(entry.then)]);
-      const table = rows.length > 0 ? plainTable(["TABLE", "ENTRY", "CHANGE", activeName, name], rows) : quiet("No change.");
-      const why = problem ?? refused;
-      return [h("h2", {}, node), why ? failure(why) : table];
-    });
-  }
-  const differed = decisions.compared - decisions.same - decisions.neither;
-  const rows = differences.map((one) => [
-    age(one.at),
-    [one.resource, one.namespace, one.name].filter(Boolean).join("/"),
-    ...[one.active, one.candidate, one.why].map(long),
-  ]);
-  return [
-    h("p", {}, `${count(differed)} of ${count(decisions.compared)} decisions differ.`),
-    rows.length > 0 && plainTable(["AGE", "OBJECT", activeName, name, "WHY"], rows),
-  ];
-}
-
-/** @param {View} view */
-export function diff(view) {
-  const { name } = view.route;
-  const content = h("div", {}, quiet("Comparing…"));
-  const fail = (/** @type {unknown} */ error) => update(content, failure(words(error)));
-  const show = (/** @type {Diff} */ found) => update(content, differences(found, name));
-  // Each node starts an instance for a comparison, so only a shadow's decisions on the servers are asked for again.
-  /** @type {Promise<Diff>} */
-  const first = view.client.read("diff", { name });
-  first.then((found) => (found.decisions ? view.client.poll("diff", { name }, INTERVAL, show, fail) : show(found)), fail);
-  return [h("h1", {}, name, h("span", { class: "quiet" }, " compared with the active plugin")), content];
 }

@@ -2,6 +2,7 @@
 import { age, count, h } from "./dom.js";
 import { link, resourceOf } from "./route.js";
 /** @import { Problem, Reference } from "./api.js" */
+/** @import { Resources } from "./capacity.js" */
 /** @import { View } from "./route.js" */
 /** @typedef {{problem: Problem, pod: string, pods: number}} Cause The problem of one of the pods that have its reason. */
 /** @typedef {Reference & {own: Problem | null, causes: Cause[]}} Finding A server has no `apiVersion`. */
@@ -12,7 +13,7 @@ import { link, resourceOf } from "./route.js";
  * @property {Finding[]} inProgress
  * @property {{problems: number, inProgress: number}} totals
  * @property {string[]} notChecked
- * @property {Record<string, {all: number, troubled: number} | undefined>} counts By resource.
+ * @property {Record<string, {all: number, troubled: number, resources: Resources} | undefined>} counts By resource.
  * @property {string[]} [backups] A line for each server that takes snapshots.
  * @property {string} [server]
  * @property {string} [namespace]

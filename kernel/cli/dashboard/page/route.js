@@ -11,6 +11,7 @@ import { h } from "./dom.js";
  * @property {string} namespace The namespace of the object.
  * @property {string} name
  * @property {string} tab
+ * @property {string} query The words of a search.
  */
 /** @typedef {{client: Client, context: Context, route: Route}} View All that a view knows: nothing about a context is global. */
 
@@ -40,8 +41,12 @@ export function currentRoute(context) {
     namespace: text("namespace"),
     name: text("name"),
     tab: text("tab"),
+    query: text("query"),
   };
 }
+
+/** @param {View} view */
+export const targetOf = ({ route: { resource, namespace, name } }) => ({ resource, namespace, name });
 
 /**
  * Returns the link to a view in the same context and scope.

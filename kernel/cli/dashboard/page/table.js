@@ -1,5 +1,5 @@
 // The table of a watched list, with a filter, sorting and pages. Only one page of rows is in the document, however long the list is.
-import { age, count, failure, h, quiet, update } from "./dom.js";
+import { age, count, failure, h, placeInCard, quiet, update } from "./dom.js";
 import { kindOf, link, resourceOf } from "./route.js";
 /** @import { List, Row } from "./api.js" */
 /** @import { View } from "./route.js" */
@@ -11,7 +11,13 @@ const PAGE = 100;
 const ASLEEP_INTERVAL = 2000;
 
 /** Columns whose cells are times. */
-const TIMES = ["AGE", "LAST SEEN", "LAST SCHEDULE"];
+export const TIMES = ["AGE", "LAST SEEN", "LAST SCHEDULE"];
+
+/**
+ * Returns the column that best says how an object is, or an empty name.
+ * @param {string[]} columns
+ */
+export const statusColumn = (columns) => ["STATUS", "READY", "REASON"].find((name) => columns.includes(name)) ?? "";
 
 const collator = new Intl.Collator("en", { numeric: true });
 
@@ -76,7 +82,7 @@ export class Table {
     update(
       this.#content,
       h("div", {}, list.error && failure(list.error)),
-      shown.length > 0 ? h("div", { class: "scroll" }, h("table", {}, head, body)) : !list.error && quiet(none),
+      shown.length > 0 ? h("div", { class: "scroll" }, h("table", { class: "cards" }, head, body)) : !list.error && quiet(none),
     );
   }
 
@@ -151,16 +157,17 @@ export class Table {
    */
   #row(list, row, columns) {
     const { resource } = list.source;
+    const [title, status] = [resource === "events" ? "OBJECT" : "NAME", statusColumn(list.columns)];
     const cell = (/** @type {Column} */ column) => {
-      const text = column.text(row);
+      const [text, place] = [column.text(row), placeInCard(column.name, title, status)];
       if (text === "<none>") return h("td", { class: "quiet" }, "–");
-      if (TIMES.includes(column.name)) return h("td", { title: text }, age(text));
-      if (column.name === "NAME") return h("td", {}, link(this.#view, resource, row));
-      if (column.name === "NODE" && text) return h("td", {}, link(this.#view, "nodes", { name: text }));
+      if (TIMES.includes(column.name)) return h("td", { ...place, title: text }, age(text));
+      if (column.name === "NAME") return h("td", place, link(this.#view, resource, row));
+      if (column.name === "NODE" && text) return h("td", place, link(this.#view, "nodes", { name: text }));
       const about = column.name === "OBJECT" && row.about && resourceOf(this.#view, row.about);
-      if (about && row.about) return h("td", {}, link(this.#view, about, row.about, text));
+      if (about && row.about) return h("td", place, link(this.#view, about, row.about, text));
       const isState = ["STATUS", "READY", "TYPE"].includes(column.name);
-      return h("td", { class: column.name === "MESSAGE" ? "long" : isState && "state" }, text);
+      return h("td", { ...place, class: column.name === "MESSAGE" ? "long" : isState && "state" }, text);
     };
     const { problem } = row;
     return h("tr", problem ? { class: problem.level, title: `${problem.reason}: ${problem.message}` } : {}, columns.map(cell));

@@ -1,12 +1,15 @@
 //! The calls of the page. `page/api.js` has the types of their results.
 use crate::{
-    Commands,
+    Commands, capacity,
     cluster::Cluster,
+    editing::{self, Edit},
+    logs::{self, Logs},
     objects::{self, Target, may},
     plugins,
     problems::{self, Scope},
     response::{self, Response},
-    streams::{self, Log, Source},
+    search::{self, Search},
+    streams::{self, Source},
     summaries,
 };
 use anyhow::{Context, Result, bail};
@@ -37,7 +40,11 @@ pub enum Call {
     Watch {
         sources: Vec<Source>,
     },
-    Logs(Log),
+    Logs(Logs),
+    Search(Search),
+    Used {
+        node: String,
+    },
     Usage {
         node: String,
         pod: Option<String>,
@@ -54,8 +61,17 @@ pub enum Call {
     },
     Restart(Target),
     Undo(Target),
+    EditorText(Target),
+    Edit(Edit),
+    Delete {
+        target: Target,
+        uid: String,
+    },
     Plugins,
     Diff {
+        name: String,
+    },
+    Simulate {
         name: String,
     },
     Activate {
@@ -95,7 +111,9 @@ pub async fn run<C: Commands>(call: Call, session: &Session) -> Result<Response>
         }
         Call::Problems(scope) => return Ok(problems::stream(scope, session.clone())),
         Call::Watch { sources } => return Ok(streams::watch(sources, session.clone())),
-        Call::Logs(log) => return streams::logs(log, session).await,
+        Call::Logs(wanted) => return logs::stream(wanted, session.clone()).await,
+        Call::Search(wanted) => return search::stream(wanted, session.clone()).await,
+        Call::Used { node } => capacity::used(&node, session).await?,
         Call::Context => describe_context(session).await?,
         Call::Usage { node, pod } => usage(node, pod, session).await?,
         Call::Asleep { namespace, nodes } => Value::from_iter(dormant::list(namespace, nodes, session).await?.asleep),
@@ -110,8 +128,12 @@ pub async fn run<C: Commands>(call: Call, session: &Session) -> Result<Response>
             objects::change(&doc, &C::restart(&doc)?, "restarted", session).await?
         }
         Call::Undo(target) => objects::undo::<C>(&target.get(session).await?, session).await?,
+        Call::EditorText(target) => Value::from(editing::text(&target.get(session).await?)?),
+        Call::Edit(edit) => editing::run::<C>(&edit, session).await?,
+        Call::Delete { target, uid } => objects::delete(&target.get_shown(&uid, session).await?, session).await?,
         Call::Plugins => plugins::figures(session).await?,
-        Call::Diff { name } => C::plugin_diff(&plugins::diff(name, session).await?),
+        Call::Diff { name } => C::plugin_diff(&plugins::diff(name, false, session).await?),
+        Call::Simulate { name } => C::plugin_diff(&plugins::diff(name, true, session).await?),
         Call::Activate { name } => plugins::activate(name, session).await?,
         Call::Rollback { name } => plugins::rollback(name, session).await?,
     };

@@ -7,14 +7,20 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &str)] = files![
+    "actions.js",
     "api.js",
+    "capacity.js",
     "charts.js",
+    "comparison.js",
     "contexts.js",
     "dialog.js",
     "dom.js",
+    "editor.js",
+    "facts.js",
     "icon.svg",
     "index.html",
     "lists.js",
+    "log-lines.js",
     "logs.js",
     "main.js",
     "object.js",
@@ -22,6 +28,7 @@ const FILES: &[(&str, &str)] = files![
     "plugins.js",
     "problems.js",
     "route.js",
+    "search.js",
     "style.css",
     "table.js",
 ];

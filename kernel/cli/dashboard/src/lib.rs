@@ -3,15 +3,19 @@
 //! The page is the folder `page`. It posts calls in JSON to `/api`, and each call names its context. The server makes them with
 //! that context's session, so the cluster checks the user's own rights.
 mod calls;
+mod capacity;
 mod cluster;
+mod editing;
 mod files;
 mod guard;
 mod heartbeat;
+mod logs;
 mod objects;
 mod plugins;
 pub mod problems;
 mod response;
 mod rows;
+mod search;
 mod server;
 mod streams;
 mod summaries;
@@ -22,7 +26,7 @@ pub use server::Server;
 use anyhow::Result;
 use sampan_api::rpc;
 use sampan_manifests::doc::Doc;
-use sampan_session::Session;
+use sampan_session::{Session, WriteOptions, Written};
 use serde_json::Value;
 
 /// The parts of the command line's commands that the page shares.
@@ -35,6 +39,17 @@ pub trait Commands: 'static {
 
     /// Returns the revision that `rollout undo` goes back to, and its merge patch unless the workload has that template already.
     fn undo(doc: &Doc, session: &Session) -> impl Future<Output = Result<(i64, Option<Value>)>>;
+
+    /// Writes an object as `edit` does.
+    fn replace(
+        original: &Doc,
+        edited: &Doc,
+        options: WriteOptions,
+        session: &Session,
+    ) -> impl Future<Output = Result<Written>>;
+
+    /// Returns the changes from one text to another, as `diff` prints them.
+    fn diff(old: &str, new: &str) -> String;
 
     /// Returns what `plugin diff -o json` prints.
     fn plugin_diff(diff: &rpc::PluginDiff) -> Value;

@@ -1,14 +1,17 @@
 //! Calls about one object: its details, what the user may do with it, and its changes.
 use crate::Commands;
-use anyhow::Result;
-use sampan_api::{Key, rpc};
+use anyhow::{Result, ensure};
+use sampan_api::{
+    Key,
+    rpc::{self, write_response::Outcome},
+};
 use sampan_manifests::{
     custom_kinds,
     doc::{Doc, list, text},
     yaml,
 };
 use sampan_printers::columns;
-use sampan_session::Session;
+use sampan_session::{Session, Written};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -26,6 +29,17 @@ impl Target {
         let namespace = if kind.namespaced { self.namespace.as_str() } else { "" };
         session.get(&Key::new(kind.resource, namespace, &self.name)).await
     }
+
+    /// As [`Self::get`], but fails unless the object is the one that the page has shown.
+    pub async fn get_shown(&self, uid: &str, session: &Session) -> Result<Doc> {
+        let doc = self.get(session).await?;
+        ensure!(
+            doc.uid() == uid,
+            "{} has been replaced by another object of that name, which was left as it is",
+            doc.full_name()
+        );
+        Ok(doc)
+    }
 }
 
 /// Asks whether the user may do what the `resourceAttributes` of a review say.
@@ -42,47 +56,96 @@ pub async fn may(attributes: Value, session: &Session) -> Result<bool> {
 /// Returns what the page of an object shows and offers.
 pub async fn details(doc: Doc, session: &Session) -> Result<Value> {
     let doc = doc.without_managed_fields();
-    let mut actions = match doc.built_in_kind() {
-        "Deployment" | "StatefulSet" => vec!["scale", "restart", "undo"],
-        "DaemonSet" => vec!["restart", "undo"],
-        "ReplicaSet" | "ReplicationController" => vec!["scale"],
-        _ => Vec::new(),
+    let describe = |container: &Value| {
+        let status = container_statuses(&doc).find(|status| status["name"] == container["name"]);
+        json!({"name": text(container, "/name"), "image": text(container, "/image"), "status": status})
     };
-    let patch = json!({"verb": "patch", "group": doc.kind.group(), "resource": doc.kind.plural,
-        "namespace": doc.namespace(), "name": doc.name()});
-    if !actions.is_empty() && !may(patch, session).await? {
-        actions.clear();
-    }
-    let containers: Vec<&str> = ["/spec/containers", "/spec/initContainers", "/spec/ephemeralContainers"]
-        .into_iter()
-        .flat_map(|field| list(&doc.value, field))
-        .map(|container| text(container, "/name"))
-        .collect();
-    let text = yaml::to_text(&doc.value)?;
+    let pods = match doc.built_in_kind() {
+        "Node" => Some(json!({"fields": format!("spec.nodeName={}", doc.name())})),
+        _ => pod_selector(&doc).map(|labels| json!({"labels": labels})),
+    };
+    let containers: Value = containers(&doc).map(describe).collect();
+    let (text, actions) = (yaml::to_text(&doc.value)?, actions(&doc, session).await?);
     Ok(
-        json!({"uid": doc.uid(), "yaml": text, "actions": actions, "pods": pods(&doc), "containers": containers,
+        json!({"uid": doc.uid(), "yaml": text, "actions": actions, "pods": pods, "containers": containers, "owner": doc.controller(),
         "replicas": doc.at("/spec/replicas").as_i64(), "node": doc.text("/spec/nodeName")}),
     )
 }
 
-/// Returns the selector of the pods that belong to an object, if it has one.
-fn pods(doc: &Doc) -> Option<Value> {
+/// Returns the changes that the user may make.
+async fn actions(doc: &Doc, session: &Session) -> Result<Vec<&'static str>> {
+    let ask = |verb: &'static str| {
+        let attributes = json!({"verb": verb, "group": doc.kind.group(), "resource": doc.kind.plural,
+            "namespace": doc.namespace(), "name": doc.name()});
+        async move { anyhow::Ok(doc.kind.verbs().contains(&verb) && may(attributes, session).await?) }
+    };
+    let (may_patch, may_update, may_delete) = tokio::try_join!(ask("patch"), ask("update"), ask("delete"))?;
+    let mut actions = match doc.built_in_kind() {
+        "Deployment" | "StatefulSet" if may_patch => vec!["scale", "restart", "undo"],
+        "DaemonSet" if may_patch => vec!["restart", "undo"],
+        "ReplicaSet" | "ReplicationController" if may_patch => vec!["scale"],
+        _ => Vec::new(),
+    };
+    actions.extend((may_patch || may_update).then_some("edit"));
+    actions.extend(may_delete.then_some("delete"));
+    Ok(actions)
+}
+
+/// Returns the containers of a pod, or of a workload's template.
+pub fn containers(doc: &Doc) -> impl Iterator<Item = &Value> {
+    let spec = match doc.built_in_kind() {
+        "Pod" => doc.at("/spec"),
+        "CronJob" => doc.at("/spec/jobTemplate/spec/template/spec"),
+        _ => doc.at("/spec/template/spec"),
+    };
+    let fields = ["/containers", "/initContainers", "/ephemeralContainers"];
+    fields.into_iter().flat_map(move |field| list(spec, field))
+}
+
+pub fn container_statuses(pod: &Doc) -> impl Iterator<Item = &Value> {
+    let fields = [
+        "/initContainerStatuses",
+        "/containerStatuses",
+        "/ephemeralContainerStatuses",
+    ];
+    fields.into_iter().flat_map(move |field| list(pod.at("/status"), field))
+}
+
+/// Returns the label selector of the pods that belong to an object, if it has one.
+pub fn pod_selector(doc: &Doc) -> Option<String> {
     let selector = doc.at("/spec/selector");
     let labels = match doc.built_in_kind() {
-        "Node" => return Some(json!({"fields": format!("spec.nodeName={}", doc.name())})),
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => columns::selector(selector),
         "Service" | "ReplicationController" => columns::joined(selector),
         _ => return None,
     };
-    (labels != "<none>").then(|| json!({"labels": labels}))
+    (labels != "<none>").then_some(labels)
 }
 
-/// Applies a merge patch, and returns the message for the user.
-pub async fn change(doc: &Doc, patch: &Value, done: &str, session: &Session) -> Result<Value> {
-    let written = session.merge(&doc.key(), patch, 0).await?;
+/// Returns the message for the user about a write.
+pub fn message(doc: &Doc, done: &str, written: Written) -> Value {
     let mut lines = vec![format!("{} {done}", doc.full_name())];
     lines.extend(written.warnings);
-    Ok(Value::from(lines.join("\n")))
+    Value::from(lines.join("\n"))
+}
+
+/// Applies a merge patch.
+pub async fn change(doc: &Doc, patch: &Value, done: &str, session: &Session) -> Result<Value> {
+    Ok(message(doc, done, session.merge(&doc.key(), patch, 0).await?))
+}
+
+/// Deletes the object with this one's UID, and in the background those that it owns.
+pub async fn delete(doc: &Doc, session: &Session) -> Result<Value> {
+    let request = rpc::DeleteRequest {
+        propagation: rpc::Propagation::Background.into(),
+        ..rpc::DeleteRequest::of(&doc.key(), doc.uid())
+    };
+    let written = session.delete(request).await?;
+    let done = match written.outcome {
+        Outcome::Deleting => "is being deleted",
+        _ => "deleted",
+    };
+    Ok(message(doc, done, written))
 }
 
 pub async fn undo<C: Commands>(doc: &Doc, session: &Session) -> Result<Value> {

@@ -41,10 +41,12 @@ async fn figures_of(name: &str, session: &Session) -> Option<(String, Value)> {
     Some((name.to_owned(), value))
 }
 
-pub async fn diff(name: String, session: &Session) -> Result<rpc::PluginDiff> {
+/// Compares a plugin with the active one. With `what_if`, two schedulers also place all pods anew.
+pub async fn diff(name: String, what_if: bool, session: &Session) -> Result<rpc::PluginDiff> {
     let session = session.with_min_timeout(COMPILE_TIMEOUT);
     let request = rpc::PluginDiffRequest {
         name,
+        what_if,
         most: MAX_DIFFERENCES,
         ..rpc::PluginDiffRequest::default()
     };

@@ -17,8 +17,8 @@ use tokio::{
     task::{LocalSet, spawn_local},
 };
 
-/// Maximum size of a call. Bytes.
-const MAX_CALL: usize = 64 << 10;
+/// Maximum size of a call. An edit has the YAML of its object twice. Bytes.
+const MAX_CALL: usize = 16 << 20;
 
 /// Time in which the headers of a request must arrive.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);

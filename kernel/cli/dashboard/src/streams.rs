@@ -1,4 +1,4 @@
-//! Calls whose responses go on: watches and logs.
+//! The watches of the page's tables.
 //!
 //! A browser opens only six connections to a server, so one response carries all watches of a view.
 use crate::{
@@ -16,11 +16,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Delay before a watch that failed begins again.
-const RETRY_DELAY: Duration = Duration::from_secs(3);
-
-/// Number of earlier lines that a log begins with.
-const TAIL: u32 = 1000;
+/// Delay before a watch or a log that failed begins again.
+pub const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// The objects of one watch.
 #[derive(Default, Deserialize)]
@@ -31,15 +28,6 @@ pub struct Source {
     namespace: String,
     labels: String,
     fields: String,
-}
-
-/// The log of a container.
-#[derive(Deserialize)]
-pub struct Log {
-    namespace: String,
-    pod: String,
-    container: String,
-    previous: bool,
 }
 
 /// Returns lines of JSON, each with the index of its source and one of these: `columns`, which drops earlier rows; `rows`;
@@ -76,10 +64,7 @@ impl Watch<'_> {
     async fn run(self) {
         while let Err(error) = self.follow().await {
             self.send("error", failure::words(&error).into()).await;
-            if matches!(
-                failure::reason(&error),
-                Some(Reason::Forbidden | Reason::NotFound | Reason::BadRequest)
-            ) {
+            if is_final(&error) {
                 return;
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -145,22 +130,10 @@ impl Watch<'_> {
     }
 }
 
-/// Returns the last lines of a log, and those that follow.
-pub async fn logs(log: Log, session: &Session) -> Result<Response> {
-    let request = rpc::LogsRequest {
-        namespace: log.namespace,
-        pod: log.pod,
-        container: log.container,
-        follow: !log.previous,
-        previous: log.previous,
-        tail: Some(TAIL),
-        ..rpc::LogsRequest::default()
-    };
-    let mut stream = session.once(session.runtime().logs(request)).await?;
-    // The page says that the log has ended, and asks again; then it gets the error, if that lasts.
-    Ok(response::streamed(move |chunks| async move {
-        while let Ok(Some(chunk)) = stream.message().await {
-            chunks.send(chunk.data).await;
-        }
-    }))
+/// Reports whether another attempt would get the same error.
+pub fn is_final(error: &anyhow::Error) -> bool {
+    matches!(
+        failure::reason(error),
+        Some(Reason::Forbidden | Reason::NotFound | Reason::BadRequest)
+    )
 }

@@ -1,5 +1,5 @@
 //! `dashboard`: serves a web page about the clusters of the contexts on loopback.
-use super::{describe, plugin, rollout};
+use super::{describe, diff::unified, edit, plugin, rollout};
 use anyhow::{Context, Result};
 use clap::Args;
 use sampan_api::rpc;
@@ -7,7 +7,7 @@ use sampan_dashboard::{Commands, Server};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::Moment;
-use sampan_session::{ContextSelection, Global, Session, context_thread};
+use sampan_session::{ContextSelection, Global, Session, WriteOptions, Written, context_thread};
 use serde_json::Value;
 
 const EXAMPLES: &str = "Examples:
@@ -44,8 +44,12 @@ pub async fn run(args: &DashboardArgs, global: &Global) -> Result<()> {
         .with_context(|| format!("cannot listen on 127.0.0.1:{port} (--port)"))?;
     println!("{}", server.url());
     terminal::flush();
+    let rights = match &global.impersonation.as_user {
+        Some(user) => format!("the rights of \"{user}\""),
+        None => "your rights".to_owned(),
+    };
     terminal::note(&format!(
-        "Open this URL in a browser. It gives your rights in the context{plural} \"{names}\" until Ctrl-C ends this command."
+        "Open this URL in a browser. It gives {rights} in the context{plural} \"{names}\" until Ctrl-C ends this command."
     ));
     // A browser may close a connection at any time.
     terminal::ignore_sigpipe();
@@ -67,6 +71,14 @@ impl Commands for CommandLine {
 
     async fn undo(doc: &Doc, session: &Session) -> Result<(i64, Option<Value>)> {
         rollout::undo_patch(doc, 0, session).await
+    }
+
+    async fn replace(original: &Doc, edited: &Doc, options: WriteOptions, session: &Session) -> Result<Written> {
+        edit::write(original, edited, options, session).await
+    }
+
+    fn diff(old: &str, new: &str) -> String {
+        unified::diff(old, new)
     }
 
     fn plugin_diff(diff: &rpc::PluginDiff) -> Value {

@@ -10,7 +10,7 @@ use sampan_manifests::{
     manifest, yaml,
 };
 use sampan_session::{
-    Session,
+    Session, WriteOptions, Written,
     failure::{self, ErrorTracker},
 };
 use serde_json::{Value, json};
@@ -116,24 +116,29 @@ async fn replace(docs: &[Doc], text: &str, validate: Validate, session: &Session
             continue;
         }
         let options = validate.asked(&WriteArgs::default());
-        let written = match session.replace(&doc.value, options).await {
-            // The roles that are written for kubectl allow `patch`.
-            Err(error) if failure::is_forbidden(&error) => {
-                let request = rpc::PatchRequest {
-                    field_validation: options.unknown.into(),
-                    ..as_patch(original, &doc)
-                };
-                match session.patch(request).await {
-                    Err(again) if failure::is_forbidden(&again) => return Err(error),
-                    patched => patched?,
-                }
-            }
-            replaced => replaced?,
-        };
-        written.warn();
+        write(original, &doc, options, session).await?.warn();
         println!("{} edited", doc.full_name());
     }
     Ok(())
+}
+
+/// Replaces an object, with the right to update or to patch it.
+pub async fn write(original: &Doc, edited: &Doc, options: WriteOptions, session: &Session) -> Result<Written> {
+    match session.replace(&edited.value, options).await {
+        // The roles that are written for kubectl allow `patch`.
+        Err(error) if failure::is_forbidden(&error) => {
+            let request = rpc::PatchRequest {
+                dry_run: options.dry_run,
+                field_validation: options.unknown.into(),
+                ..as_patch(original, edited)
+            };
+            match session.patch(request).await {
+                Err(again) if failure::is_forbidden(&again) => Err(error),
+                patched => patched,
+            }
+        }
+        replaced => replaced,
+    }
 }
 
 /// Returns a patch that replaces each field of an object.

@@ -91,7 +91,8 @@ fn the_page_says_why_deployments_are_stuck_and_operates_the_cluster() {
     let cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
     cluster.load_busybox("busybox:1");
     cluster.ok("plugin shadow binpack");
-    let counts = format!("trap 'exit 0' TERM; for i in $(seq 1200); do echo \"line $i {MARKUP}\"; sleep 0.5; done");
+    let counts = format!("for i in $(seq 1200); do echo \"line $i {MARKUP}\"; sleep 0.5; done");
+    let counts = format!("trap 'exit 0' TERM; echo oldest; seq 1000; {counts}");
     deploy(&cluster, "web", "command", json!(["sh", "-c", counts]));
     deploy(&cluster, "shop", "image", json!("shop:2"));
     deploy(&cluster, "search", "resources", json!({"requests": {"cpu": "4000"}}));
@@ -99,9 +100,14 @@ fn the_page_says_why_deployments_are_stuck_and_operates_the_cluster() {
     deploy(&cluster, "mail", "readinessProbe", probe);
     cluster.refused("label deploy/web note=<script>");
     cluster.ok("create rolebinding anna --clusterrole=view --user=anna");
-    let (admin, reader) = (
+    cluster.ok("create role patcher --verb=get,list,watch,patch --resource=deployments,pods");
+    cluster.ok("create rolebinding ben --role=patcher --user=ben");
+    cluster.ok("create secret generic web-key --from-literal=a=b");
+    cluster.ok("create namespace trial");
+    let (admin, reader, patcher) = (
         Dashboard::start(&cluster, &[]),
         Dashboard::start(&cluster, &["--as", "anna"]),
+        Dashboard::start(&cluster, &["--as", "ben"]),
     );
     refuses_strangers_and_changes_by_readers(&reader);
 
@@ -109,13 +115,13 @@ fn the_page_says_why_deployments_are_stuck_and_operates_the_cluster() {
     symlink(playwright.join(".."), cluster.dir.path().join("node_modules")).unwrap();
     // Chromium fails its pending requests whenever an address of its machine changes, as it does when pods start and end.
     let browser_host = Network::loopback();
-    for dashboard in [&admin, &reader, &both] {
+    for dashboard in [&admin, &reader, &both, &patcher] {
         dashboard.expose(&browser_host);
     }
     let mut node = browser_host.command(0, Path::new("node"));
     node.arg(cluster.file("dashboard.mjs", include_str!("dashboard.mjs")));
     node.arg(find("chromium").unwrap()).args([&admin.url, &reader.url]);
-    node.arg(&both.url);
+    node.args([&both.url, &patcher.url]);
     let done = node.output().unwrap();
     let errors = String::from_utf8_lossy(&done.stderr);
     assert_eq!(String::from_utf8_lossy(&done.stdout), "done\n", "{errors}");
@@ -124,7 +130,7 @@ fn the_page_says_why_deployments_are_stuck_and_operates_the_cluster() {
     let annotations = &web["spec"]["template"]["metadata"]["annotations"];
     assert!(annotations["kubectl.kubernetes.io/restartedAt"].is_null(), "{web}");
     drop(both);
-    drop((admin, reader));
+    drop((admin, reader, patcher));
     cluster.finish();
 }
 

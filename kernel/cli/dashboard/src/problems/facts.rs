@@ -1,5 +1,7 @@
 //! The little that the rules need of an object, so that the objects of a large cluster need not be kept.
 use super::{Problem, status};
+use crate::capacity;
+use sampan_api::quantity::Resources;
 use sampan_manifests::doc::{Doc, list, text, text_map};
 use serde::Serialize;
 use serde_json::Value;
@@ -24,6 +26,8 @@ pub struct Facts {
     /// The problem that its own status shows.
     pub problem: Option<Problem>,
     pub detail: Detail,
+    /// The allocatable resources of a node, or the requests of a pod on one.
+    pub resources: Resources,
 }
 
 pub enum Detail {
@@ -82,6 +86,7 @@ impl Facts {
     pub fn of(doc: &Doc) -> Self {
         let mut facts = Facts::new(&doc.value, status::of(doc));
         facts.detail = detail(doc, facts.problem.is_some());
+        facts.resources = capacity::of(doc);
         // The Deployment reports for its ReplicaSets, of which the old ones have outdated templates.
         if doc.built_in_kind() == "ReplicaSet" && facts.owner.as_ref().is_some_and(|owner| owner.kind == "Deployment") {
             (facts.problem, facts.detail) = (None, Detail::None);
@@ -103,6 +108,7 @@ impl Facts {
             owner: controller(value),
             problem,
             detail: Detail::None,
+            resources: Resources::default(),
         }
     }
 }

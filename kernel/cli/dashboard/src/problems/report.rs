@@ -5,9 +5,11 @@ use super::{
     inventory::{CUSTOM, Inventory, RESOLUTIONS, Scope, State, WARNINGS},
     relations::Relations,
 };
+use crate::capacity;
 use sampan_api::time::Timestamp;
 use sampan_printers::Moment;
 use serde::Serialize;
+use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -48,6 +50,8 @@ pub struct Report {
 pub(super) struct Count {
     all: usize,
     troubled: usize,
+    /// The sum for nodes or pods.
+    resources: Value,
 }
 
 /// An object or a server with its own problem, and those of its pods.
@@ -185,6 +189,7 @@ impl Report {
             let mut count = Count {
                 all: list.objects.len(),
                 troubled: 0,
+                resources: capacity::sum(list.objects.values().map(|facts| facts.resources)),
             };
             for facts in list.objects.values() {
                 if let Some(problem) = relations.problem(facts) {

@@ -11,7 +11,7 @@ use tonic::{Code, Request, Response, Status, metadata::AsciiMetadataValue, servi
 pub struct Impersonation {
     /// User to act as, such as anna or system:serviceaccount:NAMESPACE:NAME
     #[arg(long = "as", global = true, value_name = "USER")]
-    as_user: Option<String>,
+    pub as_user: Option<String>,
     /// Group to act as, with --as; repeat the flag for several
     #[arg(long, global = true, value_name = "GROUP")]
     as_group: Vec<String>,

@@ -1,5 +1,5 @@
 //! `diff`: shows what `apply` would change, from the server's dry run.
-mod unified;
+pub mod unified;
 
 use super::apply::{Ready, ServerSideArgs, sort};
 use anyhow::{Context, Result, bail};
