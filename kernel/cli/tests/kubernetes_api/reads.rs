@@ -1,5 +1,5 @@
 //! Discovery, lists, Tables and watches, request by request.
-use crate::kubernetes_api::clients::{Clients, control_plane, send};
+use crate::kubernetes_api::clients::{Clients, control_plane, finish, send};
 use harness::test_server::TestServer;
 use serde_json::{Value, json};
 use std::net::TcpListener;
@@ -40,6 +40,30 @@ fn only_health_and_version_need_no_credentials() {
     let headers = ["Authorization: Bearer a.b.c", "Content-Type: application/yaml"];
     assert_eq!(send(api.anonymous_curl(MAPS), "POST", &headers, b"a: [").code, 401);
     assert!(api.get("/metrics").body.contains("sampan_revision"));
+    assert!(
+        anonymous("/readyz?verbose", &[])
+            .body
+            .contains("[+]etcd-readiness ok\n")
+    );
+    assert_eq!(anonymous("/livez/etcd", &[]).body, "ok");
+    assert!(api.get("/version").head.contains("x-kubernetes-pf-flowschema-uid"));
+    for (path, text) in [
+        ("/", "\"/apis/apps/v1\""),
+        ("/statusz", "Binary version: v1."),
+        (
+            "/metrics/slis",
+            "kubernetes_healthcheck{name=\"etcd\",type=\"healthz\"} 1",
+        ),
+    ] {
+        assert!(api.get(path).body.contains(text), "{path}");
+        assert_eq!(api.http("GET", path, &["Impersonate-User: anna"], "").code, 403);
+    }
+    for (path, code) in [("/livez", "200"), ("/metrics", "401")] {
+        for protocol in ["--http1.1", "--http2"] {
+            let done = finish(api.anonymous_curl(path).args(["--head", protocol]), b"");
+            assert_eq!((done.code, done.out.split(' ').nth(1)), (0, Some(code)), "{done:?}");
+        }
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, header};
 use sampan_api::{
-    ApiError,
+    ApiError, Reason,
     rest::RestRequest,
     rpc::{
         self, cluster_client::ClusterClient, extensions_client::ExtensionsClient, objects_client::ObjectsClient,
@@ -10,6 +10,7 @@ use sampan_api::{
     },
 };
 use sampan_tls::ClientCertificate;
+use serde_json::{Value, json};
 use std::{
     convert::Infallible,
     sync::Arc,
@@ -88,6 +89,37 @@ impl Backend {
 
     pub fn cluster(&self) -> ClusterClient<Backend> {
         ClusterClient::new(self.clone()).max_decoding_message_size(usize::MAX)
+    }
+
+    /// Returns whether the client has a right that no call checks. `spec` is that of a SelfSubjectAccessReview.
+    pub async fn allows(&self, spec: Value) -> Result<bool, ApiError> {
+        let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview", "metadata": {}, "spec": spec});
+        let request = rpc::CreateRequest {
+            json: review.to_string().into(),
+            ..Default::default()
+        };
+        let reviewed = self.objects().create(request).await?.into_inner();
+        Ok(reviewed.object.unwrap_or_default().object()?.field_value("status")["allowed"] == true)
+    }
+
+    /// Checks the right to a path that the gateway answers by itself.
+    pub async fn authorize_path(&self, path: &str) -> Result<(), ApiError> {
+        if self
+            .allows(json!({"nonResourceAttributes": {"verb": "get", "path": path}}))
+            .await?
+        {
+            return Ok(());
+        }
+        Err(ApiError::new(
+            Reason::Forbidden,
+            format!("forbidden: the user cannot get path {path:?}"),
+        ))
+    }
+
+    /// Passes authentication and flow control, by a call that needs no right.
+    pub async fn admit(&self) -> Result<(), ApiError> {
+        self.cluster().version(rpc::VersionRequest::default()).await?;
+        Ok(())
     }
 
     /// Returns the served kinds of a group version and a plural; an empty text stands for all. Those of a version that an

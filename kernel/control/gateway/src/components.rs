@@ -1,7 +1,6 @@
 //! The deprecated kind ComponentStatus. Every server has all three components, so they are healthy while it is ready.
 use crate::{
     backend::Backend,
-    body,
     output::Output,
     query::Query,
     response::{self, Response},
@@ -85,14 +84,8 @@ pub async fn serve(api: &Backend, problem: Option<&str>, request: Parts) -> Resu
 /// Asks the server for the right to read. It has no such kind, but it reviews access to any resource.
 async fn authorize(api: &Backend, name: &str) -> Result<(), Failure> {
     let verb = if name.is_empty() { "list" } else { "get" };
-    let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview", "metadata": {},
-        "spec": {"resourceAttributes": {"verb": verb, "resource": PLURAL, "name": name}}});
-    let request = rpc::CreateRequest {
-        json: review.to_string().into(),
-        ..Default::default()
-    };
-    let reviewed = api.objects().create(request).await?.into_inner();
-    if body::parse(&reviewed.object.unwrap_or_default().json)?["status"]["allowed"] == true {
+    let spec = json!({"resourceAttributes": {"verb": verb, "resource": PLURAL, "name": name}});
+    if api.allows(spec).await? {
         return Ok(());
     }
     let message = format!("{PLURAL} is forbidden: the user cannot {verb} resource \"{PLURAL}\" at the cluster scope");

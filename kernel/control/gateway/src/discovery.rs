@@ -5,6 +5,7 @@ use crate::{
     output::MediaRange,
     response::{self, Response},
     status::Failure,
+    statusz,
     target::kind_of_subresource,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -141,6 +142,19 @@ pub async fn root(api: &Backend, is_legacy: bool, headers: &HeaderMap) -> Result
         json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": Vec::from_iter(groups.iter().map(Group::summary))})
     };
     Ok(response::json(StatusCode::OK, &document))
+}
+
+/// Answers `/` with the paths below it.
+pub async fn paths(api: &Backend) -> Result<Response, Failure> {
+    let fixed = ["/api", "/api/v1", "/apis", "/openapi/v2", "/openapi/v3"];
+    let mut paths = Vec::from_iter(fixed.into_iter().chain(statusz::PATHS).map(str::to_owned));
+    let (groups, _) = groups(api).await?;
+    for Group { name, versions } in groups.iter().filter(|group| !group.name.is_empty()) {
+        paths.push(format!("/apis/{name}"));
+        paths.extend(versions.iter().map(|version| format!("/apis/{name}/{}", version.name)));
+    }
+    paths.sort_unstable();
+    Ok(response::json(StatusCode::OK, &json!({"paths": paths})))
 }
 
 /// Answers `/apis/GROUP`.

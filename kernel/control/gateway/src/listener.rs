@@ -3,6 +3,7 @@ use crate::{
     backend::{Backend, Services},
     deadline,
     encoding::Encoding,
+    health::Check,
     metrics::{self, Measurement},
     response, router, streams,
 };
@@ -25,16 +26,26 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_HEADER_BYTES: u32 = 64 << 10;
 const MAX_STREAMS: u32 = 1000;
 
-type HealthCheck = Box<dyn Fn() -> Option<&'static str> + Send + Sync>;
+type HealthChecks = Box<dyn Fn() -> Vec<Check> + Send + Sync>;
 
 pub struct GatewayConfig {
     pub services: Services,
     /// The server's certificate, and the authority of the clients' certificates.
     pub credentials: Arc<Credentials>,
-    /// Returns why the server cannot serve objects, for `/readyz`.
-    pub why_not_ready: HealthCheck,
-    /// Returns why the server itself has failed, for `/livez` and `/healthz`.
-    pub why_not_live: HealthCheck,
+    pub started: jiff::Timestamp,
+    /// Runs the checks of `/readyz`.
+    pub readiness: HealthChecks,
+    /// Runs the checks of `/livez` and `/healthz`.
+    pub liveness: HealthChecks,
+}
+
+impl GatewayConfig {
+    pub(crate) fn checks(&self, endpoint: &str) -> Vec<Check> {
+        match endpoint {
+            "readyz" => (self.readiness)(),
+            _ => (self.liveness)(),
+        }
+    }
 }
 
 /// A running gateway. Dropping it closes its listeners and connections.
@@ -89,7 +100,10 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
             let routed = Box::pin(router::route(api, &config, request, &mut measurement));
             let answer = deadline::within(&uri, routed).await;
             let answer = answer.unwrap_or_else(|failure| failure.response());
-            let answer = response::after_flow_control(encoding.apply(answer).await, &rest);
+            let mut answer = response::after_flow_control(encoding.apply(answer).await, &rest);
+            if rest.method == "HEAD" {
+                response::remove_body(&mut answer);
+            }
             Ok::<_, Infallible>(measurement.finish(answer, &rest))
         })
     });

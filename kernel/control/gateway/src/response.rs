@@ -3,7 +3,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
-use hyper::body::Frame;
+use hyper::body::{Body as _, Frame};
 use sampan_api::rest::RestRequest;
 use serde_json::Value;
 use std::io;
@@ -75,6 +75,14 @@ pub fn streamed(
 ) -> Response {
     let body = StreamBody::new(chunks.map(|chunk| chunk.map(Frame::data)));
     with_body(StatusCode::OK, content_type, body.boxed_unsync())
+}
+
+/// Makes a response the answer to a HEAD. hyper does that only in HTTP/1.1.
+pub fn remove_body(response: &mut Response) {
+    let body = std::mem::take(response.body_mut());
+    if let Some(length @ 1..) = body.size_hint().exact() {
+        response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+    }
 }
 
 /// Adds `Warning` headers (RFC 7234), which kubectl prints.

@@ -3,7 +3,7 @@ use crate::{
     backend::Backend,
     body::{self, RequestBody},
     call::Call,
-    components, delete, discovery, extensions,
+    components, delete, discovery, extensions, health,
     listener::GatewayConfig,
     metrics::Measurement,
     openapi,
@@ -12,21 +12,13 @@ use crate::{
     read,
     response::{self, Response},
     status::Failure,
-    streams,
+    statusz, streams,
     target::{Target, next_segment},
     watch, write,
 };
 use http::{Method, Request, StatusCode, header};
 use hyper::body::Incoming;
 use sampan_api::{ApiError, Reason, rpc};
-
-/// Answers a health check, with `code` if it has found a problem.
-fn health(problem: Option<&'static str>, code: StatusCode) -> Response {
-    match problem {
-        Some(why) => response::text(code, why),
-        None => response::text(StatusCode::OK, "ok"),
-    }
-}
 
 /// Answers a request.
 pub async fn route(
@@ -38,19 +30,24 @@ pub async fn route(
     let request = body::receive_small(request).await?;
     let uri = request.uri().clone();
     let mut path = uri.path();
-    let is_get = request.method() == Method::GET;
+    let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
+    let has_credentials = api.has_certificate() || request.headers().contains_key(header::AUTHORIZATION);
     let first = next_segment(&mut path);
     match (first, path) {
-        ("version", "" | "/") if is_get => return Ok(response::json(StatusCode::OK, &discovery::version())),
-        ("readyz", "") if is_get => return Ok(health((config.why_not_ready)(), StatusCode::SERVICE_UNAVAILABLE)),
-        ("healthz" | "livez", "") if is_get => {
-            return Ok(health((config.why_not_live)(), StatusCode::INTERNAL_SERVER_ERROR));
+        ("version", "" | "/") if is_get => return version(&api, has_credentials).await,
+        _ if is_get && health::ENDPOINTS.contains(&first) => {
+            return health::serve(first, path, &Query::of(&uri), config.checks(first));
         }
-        ("healthz" | "livez" | "readyz", "/ping") if is_get => return Ok(response::text(StatusCode::OK, "ok")),
         // A role can open these to callers without credentials.
         (".well-known" | "openid", _) if is_get => return token_issuer(&api, uri.path()).await,
-        _ if !api.has_certificate() && !request.headers().contains_key(header::AUTHORIZATION) => {
-            return Err(ApiError::new(Reason::Unauthorized, "no credentials").into());
+        _ if !has_credentials => return Err(ApiError::new(Reason::Unauthorized, "no credentials").into()),
+        ("" | "statusz", "") | ("metrics", "/slis") if is_get => {
+            api.authorize_path(uri.path()).await?;
+            return match first {
+                "" => discovery::paths(&api).await,
+                "statusz" => Ok(statusz::serve(config.started, request.headers())),
+                _ => Ok(health::series(|endpoint| config.checks(endpoint))),
+            };
         }
         _ => {}
     }
@@ -59,7 +56,8 @@ pub async fn route(
             return discovery::root(&api, first == "api", request.headers()).await;
         }
         "api" if is_get && components::has_path(path) => {
-            return components::serve(&api, (config.why_not_ready)(), request.into_parts().0).await;
+            let problem = config.checks("readyz").into_iter().find_map(|(_, problem)| problem);
+            return components::serve(&api, problem, request.into_parts().0).await;
         }
         "api" => Some(next_segment(&mut path))
             .filter(|version| *version == "v1")
@@ -117,6 +115,17 @@ async fn within_version(
         return extensions::serve(&api, request).await;
     }
     Err(failure)
+}
+
+/// Answers `/version`. Wrong credentials count as none; valid ones subject the request to flow control.
+async fn version(api: &Backend, has_credentials: bool) -> Result<Response, Failure> {
+    if has_credentials
+        && let Err(error) = api.admit().await
+        && error.reason == Reason::TooManyRequests
+    {
+        return Err(error.into());
+    }
+    Ok(response::json(StatusCode::OK, &discovery::version()))
 }
 
 /// Answers with one of the documents by which others verify the tokens of ServiceAccounts.

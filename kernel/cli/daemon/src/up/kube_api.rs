@@ -65,8 +65,9 @@ pub fn serve(listener: TcpListener, server: &Server, settings: &Settings) -> Res
     let config = GatewayConfig {
         services: Services::new(server.local_service()),
         credentials: server.credentials().clone(),
-        why_not_ready: Box::new(move || readiness.why_not_ready()),
-        why_not_live: Box::new(move || liveness.why_not_live()),
+        started: jiff::Timestamp::now(),
+        readiness: Box::new(move || readiness.readiness()),
+        liveness: Box::new(move || liveness.liveness()),
     };
     Gateway::start(listeners, config).context("the Kubernetes API cannot start")
 }

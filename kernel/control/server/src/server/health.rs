@@ -9,6 +9,9 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 /// Interval between two updates of the gRPC health service.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The name of a check, and why it fails. The names are those of kube-apiserver's checks with the same purpose.
+type Check = (&'static str, Option<&'static str>);
+
 /// The checks of a server's health. Their reasons name no path, since callers need no credentials.
 #[derive(Clone)]
 pub struct Health {
@@ -17,23 +20,30 @@ pub struct Health {
 }
 
 impl Health {
-    /// Returns why the server is not live. A missing leader does not count: a restart would bring none.
-    pub fn why_not_live(&self) -> Option<&'static str> {
+    /// Checks that the server is live. A missing leader does not count: a restart would bring none.
+    pub fn liveness(&self) -> Vec<Check> {
         let why = "the server cannot write to its disk: see `sampan status`";
-        self.replica.failure().map(|_| why)
+        vec![("etcd", self.replica.failure().map(|_| why))]
     }
 
-    /// Returns why clients should use another server.
-    pub fn why_not_ready(&self) -> Option<&'static str> {
-        if self.serving.is_cancelled() {
-            Some("the server is shutting down, or was removed")
-        } else if let Some(why) = self.why_not_live() {
-            Some(why)
-        } else if self.replica.status().leader == 0 || !self.replica.has_leader() {
-            Some("the server sees no leader")
-        } else {
-            (self.replica.snapshot().revision() == 0).then_some("the server has not received the cluster's state")
-        }
+    /// Checks that clients should use this server.
+    pub fn readiness(&self) -> Vec<Check> {
+        let lacks_leader = self.replica.status().leader == 0 || !self.replica.has_leader();
+        let lacks_state = self.replica.snapshot().revision() == 0;
+        let is_ending = self.serving.is_cancelled();
+        let mut checks = self.liveness();
+        checks.extend([
+            ("etcd-readiness", lacks_leader.then_some("the server sees no leader")),
+            (
+                "informer-sync",
+                lacks_state.then_some("the server has not received the cluster's state"),
+            ),
+            (
+                "shutdown",
+                is_ending.then_some("the server is shutting down, or was removed"),
+            ),
+        ]);
+        checks
     }
 }
 

@@ -184,7 +184,7 @@ const CLUSTER_ROLES: &[(&str, &[Row], &[&str])] = &[
             (
                 "get",
                 PATHS,
-                "/healthz /healthz/* /livez /livez/* /metrics /metrics/slis /readyz /readyz/*",
+                "/healthz /healthz/* /livez /livez/* /metrics /metrics/slis /readyz /readyz/* /statusz",
             ),
             ("get", "", "nodes/metrics"),
         ],
