@@ -101,8 +101,12 @@ class Resource:
         return self._call("GET", (name, sub), **query)
 
     def list(self, **query):
-        """Returns the list object, with `items` and `metadata`."""
-        return self._call("GET", **query)
+        """Returns the list object, with `items` and `metadata`. The items get their type, as in client-go's dynamic client."""
+        found = self._call("GET", **query)
+        for item in found.get("items", []):
+            item.setdefault("apiVersion", found["apiVersion"])
+            item.setdefault("kind", found["kind"].removesuffix("List"))
+        return found
 
     def replace(self, body, sub=None, **query):
         return self._call("PUT", (body["metadata"]["name"], sub), body, **query)

@@ -64,7 +64,26 @@ fn kubectl_grants_roles_and_acts_as_others() {
             assert_eq!(theirs[field], ours[field], "{line}");
         }
     }
+    a_second_scheduler_has_its_roles_and_binds(&clients);
     tokens_work_until_their_account_is_deleted(&server, &clients);
+}
+
+fn a_second_scheduler_has_its_roles_and_binds(clients: &Clients) {
+    clients.ok("create clusterrolebinding second --clusterrole=system:kube-scheduler --user=second");
+    let second = ["Impersonate-User: second"];
+    let lease = |name| format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
+    let code = |name| clients.http("GET", &lease(name), &second, "").code;
+    assert_eq!(["kube-scheduler", "other"].map(code), [404, 403]);
+    clients
+        .post("/api/v1/nodes", &json!({"metadata": {"name": "n"}}))
+        .is(201);
+    clients.ok(r#"run p --image=i --overrides={"spec":{"schedulerName":"second"}}"#);
+    let binding = r#"{"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "p"}, "target": {"name": "n"}}"#;
+    // To validate a kind without the verb `patch`, kubectl would list the definitions.
+    let create = |user: &str| format!("--as {user} create --validate=false -f -");
+    assert!(clients.refused(&create("anna"), binding).contains("Forbidden"));
+    clients.ok_with(&create("second"), binding);
+    assert_eq!(clients.ok("get pod p -o jsonpath={.spec.nodeName}"), "n");
 }
 
 #[test]

@@ -134,6 +134,11 @@ fn lists_come_in_pages_forms_and_revisions() {
     let last = api.get(&format!("{maps}&limit=2&continue={token}")).is(200);
     assert_eq!((names(&first), names(&last)), (vec!["a", "b"], vec!["c"]));
     assert_eq!(revision(&first), revision(&last));
+    let item = &first["items"][1];
+    assert!(
+        item["metadata"] == second["metadata"] && item["kind"].is_null(),
+        "{item}"
+    );
     let at = format!("{maps}&resourceVersion={}", revision(&second));
     assert_eq!(
         names(&api.get(&format!("{at}&resourceVersionMatch=Exact")).is(200)),
@@ -170,6 +175,9 @@ fn watches_begin_and_end_as_informers_expect() {
     let bookmark = informer.next().unwrap()["object"].take();
     assert_eq!(bookmark["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
     assert_eq!(bookmark["kind"], "ConfigMap");
+    let table = api.watch(&format!("{maps}&{streaming}"), &[TABLE]).nth(1).unwrap();
+    let of_row = &table["object"]["rows"][0]["object"]["metadata"];
+    assert_eq!(of_row["annotations"], bookmark["metadata"]["annotations"]);
 
     let path = format!("{MAPS}/a");
     api.patch(&path, "merge-patch+json", &json!({"data": {"a": "1"}}))

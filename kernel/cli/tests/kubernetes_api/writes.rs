@@ -214,7 +214,10 @@ fn events_are_served_in_both_groups() {
         "second"
     );
     let found = api.get(&format!("{events}?fieldSelector=regarding.name%3Dp")).is(200);
-    assert_eq!(found["items"][0]["apiVersion"], "events.k8s.io/v1");
+    assert!(
+        found["items"][0]["note"] == "second" && found["items"][0]["kind"].is_null(),
+        "{found}"
+    );
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub fn version() -> Value {
 pub fn with_translated(mut kinds: Vec<rpc::Kind>) -> Vec<rpc::Kind> {
     kinds.extend(events::kind());
     kinds.extend(crate::autoscalers::kind());
-    kinds.push(crate::components::kind());
+    kinds.extend([crate::bindings::kind(), crate::components::kind()]);
     kinds
 }
 

@@ -6,6 +6,7 @@
 //! results and errors into Kubernetes' formats.
 mod autoscalers;
 mod backend;
+mod bindings;
 mod body;
 mod call;
 mod components;

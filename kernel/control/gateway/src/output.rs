@@ -18,7 +18,7 @@ use sampan_kinds::go_types::table::{Message, Table};
 use sampan_printers::Moment;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 const YAML: &str = "application/yaml";
 const META: &str = "meta.k8s.io/v1";
@@ -163,14 +163,14 @@ impl Output {
         self.with_items(&head, "rows", [json].into_iter()).map(Bytes::from)
     }
 
-    /// Returns the JSON of a bookmark: an object with nothing but this metadata.
-    pub fn bookmark(&self, metadata: &Value) -> Value {
-        let (api_version, kind) = match self.form {
-            Form::Objects => (self.kind.api_version.as_str(), self.kind.kind.as_str()),
-            Form::Metadata => (self.meta, "PartialObjectMetadata"),
-            Form::Table(..) => (self.meta, "Table"),
-        };
-        json!({"kind": kind, "apiVersion": api_version, "metadata": metadata})
+    /// Returns the JSON of a bookmark: an object with nothing but this metadata, or a Table with the row of one.
+    pub fn bookmark(&self, metadata: &Value, with_columns: bool) -> Result<Bytes, Failure> {
+        let object = json!({"kind": self.kind.kind, "apiVersion": self.kind.api_version, "metadata": metadata});
+        let json = Bytes::from(object.to_string());
+        match self.form {
+            Form::Objects => Ok(json),
+            Form::Metadata | Form::Table(..) => self.object(json, with_columns),
+        }
     }
 
     pub async fn respond(&self, code: StatusCode, object: Option<rpc::Object>) -> Result<Response, Failure> {
@@ -222,11 +222,22 @@ impl Output {
         text.pop();
         text.extend_from_slice(format!(",\"{field}\":[").as_bytes());
         text.reserve(items.iter().map(|item| item.len() + 1).sum::<usize>() + 2);
+        let rpc::Kind {
+            api_version,
+            kind,
+            custom,
+            ..
+        } = &*self.kind;
+        let omits_type = !custom && matches!(self.form, Form::Objects);
+        let start = omits_type.then(|| format!(r#"{{"apiVersion":"{api_version}","kind":"{kind}","#));
         for (at, item) in items.iter().enumerate() {
             if at > 0 {
                 text.push(b',');
             }
-            text.extend_from_slice(item);
+            match &start {
+                Some(start) => put_without_type(item, start, &mut text)?,
+                None => text.extend_from_slice(item),
+            }
         }
         text.extend_from_slice(b"]}");
         Ok(text)
@@ -307,6 +318,19 @@ impl Output {
             Format::Protobuf(of) => response::bytes(code, protobuf::MEDIA_TYPE, protobuf::object(of, &json)?),
         })
     }
+}
+
+/// Appends an object without `apiVersion` and `kind`, as lists of built-in kinds have it. Stored objects have both in `start`,
+/// so only translated ones are parsed.
+fn put_without_type(json: &[u8], start: &str, text: &mut Vec<u8>) -> Result<(), Failure> {
+    if let Some(rest) = json.strip_prefix(start.as_bytes()) {
+        text.push(b'{');
+        text.extend_from_slice(rest);
+        return Ok(());
+    }
+    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_slice(json).map_err(malformed)?;
+    fields.retain(|name, _| name != "apiVersion" && name != "kind");
+    serde_json::to_writer(text, &fields).map_err(malformed)
 }
 
 fn row_object(query: &Query) -> Result<RowObject, Failure> {

@@ -1,6 +1,7 @@
 //! Finds the handler of a request by its path and method.
 use crate::{
     backend::Backend,
+    bindings,
     body::{self, RequestBody},
     call::Call,
     components, delete, discovery, extensions, health,
@@ -13,7 +14,7 @@ use crate::{
     response::{self, Response},
     status::Failure,
     statusz, streams,
-    target::{Target, next_segment},
+    target::{Target, kind_of, next_segment},
     watch, write,
 };
 use http::{Method, Request, StatusCode, header};
@@ -169,13 +170,16 @@ fn verb_of(method: &Method, target: &Target, query: &Query) -> Option<&'static s
 
 async fn resource(
     api: Backend,
-    target: Target,
+    mut target: Target,
     mut request: Request<RequestBody>,
     measurement: &mut Measurement,
 ) -> Result<Response, Failure> {
     let query = Query::of(request.uri());
     let verb = verb_of(request.method(), &target, &query).ok_or_else(Failure::method_not_allowed)?;
     measurement.set_verb(verb);
+    if target.kind.resource == bindings::RESOURCE {
+        (target.kind, target.subresource) = (kind_of(&api, "v1", "pods").await?, "binding".to_owned());
+    }
     let handshake = if verb == "watch" {
         watch::handshake(&mut request)?
     } else {

@@ -77,7 +77,7 @@ fn decoded(segment: &str) -> Result<String, Failure> {
     }
 }
 
-async fn kind_of(api: &Backend, api_version: &str, plural: &str) -> Result<Arc<rpc::Kind>, Failure> {
+pub async fn kind_of(api: &Backend, api_version: &str, plural: &str) -> Result<Arc<rpc::Kind>, Failure> {
     let is_it = |kind: &rpc::Kind| kind.plural == plural && kind.api_version == api_version;
     // An extension server may have taken over the metrics.
     if let Some(kind) = BUILT_IN

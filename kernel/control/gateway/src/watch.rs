@@ -174,11 +174,8 @@ impl Encoder {
                 metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
             }
             if self.has_bookmarks {
-                self.put(
-                    event_type,
-                    self.output.bookmark(&metadata).to_string().as_bytes(),
-                    chunk,
-                )?;
+                // The first object has the columns again, for clients that skip bookmarks.
+                self.put(event_type, &self.output.bookmark(&metadata, self.is_first)?, chunk)?;
             }
             return Ok(());
         };

@@ -1,6 +1,6 @@
 //! Creates, replaces, patches and applies objects.
 use crate::{
-    autoscalers, body,
+    autoscalers, bindings, body,
     call::Call,
     events,
     response::{self, Response},
@@ -163,13 +163,17 @@ pub async fn create(call: &Call, body: Bytes) -> Result<Response, Failure> {
 }
 
 async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, Failure> {
+    let mut key = call.target.key();
+    if call.target.subresource == "binding" && key.name.is_empty() {
+        key.name = bindings::pod_name(&json)?;
+    }
     let request = rpc::CreateRequest {
         json,
         default_namespace: call.target.namespace.clone(),
         dry_run: call.query.dry_run("CreateOptions")?,
         field_validation: call.query.field_validation("CreateOptions")?.into(),
         subresource: call.target.subresource.clone(),
-        key: Some(call.target.key()),
+        key: Some(key),
         field_manager: call.query.field_manager("CreateOptions", &call.user_agent)?,
     };
     Ok(call.api.objects().create(request).await?.into_inner())

@@ -1,8 +1,10 @@
 //! Finds the default among StorageClasses or IngressClasses.
 use sampan_api::Selection;
 use sampan_state::Snapshot;
+use std::cmp::Reverse;
 
-/// Returns the name of the newest object of a resource that has this annotation with the value `true`.
+/// Returns the name of the newest object of a resource that has this annotation with the value `true`. Among those of one
+/// second the lowest name counts, as in Kubernetes.
 pub fn name(resource: &str, annotation: &str, state: &Snapshot) -> Option<String> {
     let selection = Selection::of(resource);
     let classes = state.list(&selection).map(|(_, class)| class);
@@ -13,6 +15,9 @@ pub fn name(resource: &str, annotation: &str, state: &Snapshot) -> Option<String
             .get(annotation)
             .is_some_and(|is| is == "true")
     });
-    let newest = defaults.max_by_key(|class| (class.metadata.creation_timestamp, class.metadata.resource_version));
-    newest.map(|class| class.metadata.name.clone())
+    let ranked = defaults.map(|class| {
+        let second = class.metadata.creation_timestamp.map(|time| time.as_millis() / 1000);
+        (Reverse(second), class.metadata.name.clone())
+    });
+    ranked.min().map(|(_, name)| name)
 }

@@ -86,7 +86,7 @@ impl Reconciliation<'_> {
         let classes = self.state.list(&Query::all(CLASSES)).into_iter();
         classes
             .filter(|class| class.annotation(DEFAULT_CLASS) == Some("true"))
-            .max_by_key(|class| (class.created_ms(), class.revision))
+            .max_by_key(|class| (class.created_ms(), std::cmp::Reverse(class.key.name.clone())))
     }
 
     fn bind_named(&mut self, claim: &Object, name: &str) {

@@ -299,12 +299,18 @@ pub fn check_subresource(
         // As in Kubernetes, the RoleBindings in a namespace apply to its object.
         on.namespace = on.name;
     }
-    // An update and a patch of a status reach the servers as the same call, as do the events of both API groups. So the right
-    // to either suffices.
+    // An update and a patch of a status reach the servers as the same call, as do the events of both API groups and both
+    // forms of a binding. So the right to either suffices.
     let other = match verb {
         Verb::UpdateStatus => Some(ResourceAction { verb: "patch", ..on }),
         _ if key.resource == "events" => Some(ResourceAction {
             group: "events.k8s.io",
+            ..on
+        }),
+        _ if key.resource == "pods" && on.subresource == "binding" => Some(ResourceAction {
+            resource: "bindings",
+            subresource: "",
+            name: "",
             ..on
         }),
         _ => None,

@@ -5,7 +5,7 @@ use crate::{autoscalers, events};
 use sampan_api::{kinds, rpc};
 use sampan_kinds::{
     go_types::table::{self, Message, Table},
-    schema::{Field, FieldType, ListMerge, Schema, Type},
+    schema::{Constraint, Field, FieldType, ListMerge, Schema, Type},
 };
 use serde_json::{Map, Value, json};
 use std::collections::HashSet;
@@ -189,6 +189,13 @@ impl Definitions {
         let mut schema = self.described(value, &paragraphs.join("\n\n"));
         if let Some(default) = &field.default {
             schema["default"] = default.clone();
+        }
+        if self.version == Version::V3 && matches!(field.value, FieldType::String) {
+            match &field.constraint {
+                Some(Constraint::OneOf(values)) => schema["enum"] = json!(values),
+                Some(Constraint::EmptyOrOneOf(values)) => schema["enum"] = values.iter().copied().chain([""]).collect(),
+                Some(Constraint::Range(..)) | None => {}
+            }
         }
         match (&field.value, field.merge) {
             (FieldType::List(_), ListMerge::Atomic) => schema["x-kubernetes-list-type"] = json!("atomic"),

@@ -57,6 +57,7 @@ fn every_kind_has_one_definition_and_every_reference_resolves() {
 fn lists_have_the_keys_of_patches_and_of_apply() {
     let v3 = parse(&document::v3(&all_kinds()));
     let field = |of: &str, name: &str| &v3["components"]["schemas"][format!("io.k8s.api.{of}")]["properties"][name];
+    assert_eq!(field("core.v1.PodSpec", "dnsPolicy")["enum"][0], "ClusterFirst");
     let ports = field("core.v1.Container", "ports");
     assert_eq!(ports["x-kubernetes-patch-merge-key"], "containerPort");
     assert_eq!(

@@ -122,9 +122,13 @@ async fn a_new_ingress_without_a_class_gets_the_default_one() {
     let mut client = server.objects();
     let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": "example.com/c"},
         "metadata": {"name": "usual", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}});
-    client.create(class).await.unwrap();
+    let mut other = class.clone();
+    other["metadata"]["name"] = json!("younger");
+    let first = written(&client.create(class).await.unwrap());
+    let second = written(&client.create(other).await.unwrap());
+    let is_tie = first["metadata"]["creationTimestamp"] == second["metadata"]["creationTimestamp"];
     for (name, annotations, expected) in [
-        ("plain", json!({}), json!("usual")),
+        ("plain", json!({}), json!(if is_tie { "usual" } else { "younger" })),
         (
             "annotated",
             json!({"kubernetes.io/ingress.class": "other"}),

@@ -1,4 +1,4 @@
-//! The roles and bindings that every cluster has, as far as Kubernetes' own are about kinds and components that exist here.
+//! The roles and bindings that every cluster has, as far as Kubernetes' own are of use here.
 use sampan_api::{ApiError, Object, rbac::Rule};
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ pub const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
 const AGGREGATE_TO: &str = "rbac.authorization.k8s.io/aggregate-to-";
 
-/// Verbs, an API group, and resources or paths. Spaces separate the entries.
+/// Verbs, API groups, and resources or paths. Spaces separate the entries. Resources may end with `=NAME` for one object.
 type Row = (&'static str, &'static str, &'static str);
 
 /// In place of the API group: the row is about paths.
@@ -16,6 +16,10 @@ const PATHS: &str = "/";
 const READ: &str = "get list watch";
 const WRITE: &str = "create delete deletecollection patch update";
 const READ_WRITE: &str = "create delete deletecollection get list patch update watch";
+const READ_UPDATE: &str = "get list patch update watch";
+
+/// The first of the two groups is the one without a name.
+const EVENTS: Row = ("create patch update", " events.k8s.io", "events");
 
 const VIEW: &[Row] = &[
     (
@@ -142,6 +146,76 @@ const NODE: &[Row] = &[
     ("get", "storage.k8s.io", "volumeattachments"),
 ];
 
+const SCHEDULER: &[Row] = &[
+    (READ, "", "namespaces nodes persistentvolumeclaims persistentvolumes"),
+    (READ, "", "pods replicationcontrollers services"),
+    ("create", "", "bindings pods/binding"),
+    ("delete", "", "pods"),
+    ("patch update", "", "pods/status"),
+    ("update", "", "pods/finalizers"),
+    EVENTS,
+    (READ, "apps", "replicasets statefulsets"),
+    ("create", "authentication.k8s.io", "tokenreviews"),
+    ("create", "authorization.k8s.io", "subjectaccessreviews"),
+    ("create", "coordination.k8s.io", "leases"),
+    ("get list update watch", "coordination.k8s.io", "leases=kube-scheduler"),
+    (READ, "policy", "poddisruptionbudgets"),
+    (READ, "resource.k8s.io", "deviceclasses resourceslices"),
+    (READ_UPDATE, "resource.k8s.io", "resourceclaims resourceclaims/status"),
+    ("create delete", "resource.k8s.io", "resourceclaims"),
+    (READ, "storage.k8s.io", "csidrivers csinodes csistoragecapacities"),
+    (READ, "storage.k8s.io", "volumeattachments"),
+];
+
+/// ClusterRoles without a binding, which the manifests of add-ons bind to their own accounts.
+const FOR_ADD_ONS: &[(&str, &[Row])] = &[
+    (
+        "system:certificates.k8s.io:kube-apiserver-client-approver",
+        &[(
+            "approve",
+            "certificates.k8s.io",
+            "signers=kubernetes.io/kube-apiserver-client",
+        )],
+    ),
+    ("system:heapster", &[(READ, "", "events namespaces nodes pods")]),
+    ("system:kube-aggregator", &[(READ, "", "endpoints services")]),
+    ("system:kube-dns", &[("list watch", "", "endpoints services")]),
+    ("system:kube-scheduler", SCHEDULER),
+    (
+        "system:kubelet-api-admin",
+        &[
+            ("get list proxy watch", "", "nodes"),
+            ("*", "", "nodes/configz nodes/healthz nodes/log nodes/metrics"),
+            ("*", "", "nodes/pods nodes/proxy nodes/stats"),
+        ],
+    ),
+    (
+        "system:node-bootstrapper",
+        &[(
+            "create get list watch",
+            "certificates.k8s.io",
+            "certificatesigningrequests",
+        )],
+    ),
+    (
+        "system:node-proxier",
+        &[
+            ("list watch", "", "endpoints services"),
+            (READ, "", "nodes"),
+            EVENTS,
+            ("list watch", "discovery.k8s.io", "endpointslices"),
+            ("list watch", "networking.k8s.io", "servicecidrs"),
+        ],
+    ),
+    (
+        "system:volume-scheduler",
+        &[
+            (READ_UPDATE, "", "persistentvolumeclaims persistentvolumes"),
+            (READ, "storage.k8s.io", "storageclasses"),
+        ],
+    ),
+];
+
 /// ClusterRoles with their rules, and the groups that a ClusterRoleBinding of the same name gives them to.
 const CLUSTER_ROLES: &[(&str, &[Row], &[&str])] = &[
     (
@@ -248,7 +322,9 @@ fn rules(rows: &[Row]) -> Vec<Rule> {
         if *group == PATHS {
             rule.paths = words(targets);
         } else {
-            (rule.api_groups, rule.resources) = (words(group), words(targets));
+            let mut parts = targets.split('=').map(words);
+            (rule.api_groups, rule.resources) = (words(group), parts.next().unwrap_or_default());
+            rule.resource_names = parts.next().unwrap_or_default();
         }
         rule
     };
@@ -287,6 +363,9 @@ pub fn objects() -> Result<Vec<Object>, ApiError> {
             all.push(binding.with_field("roleRef", &reference("ClusterRole", name)));
         }
     }
+    for (name, rows) in FOR_ADD_ONS {
+        all.push(object("ClusterRole", name, None)?.with_field("rules", &rules(rows)));
+    }
     for (name, rows, part_of) in AGGREGATED {
         let part = object("ClusterRole", &format!("system:aggregate-to-{name}"), Some(name))?;
         all.push(part.with_field("rules", &rules(rows)));
@@ -295,11 +374,7 @@ pub fn objects() -> Result<Vec<Object>, ApiError> {
     }
     let mut reader = object("Role", "extension-apiserver-authentication-reader", None)?;
     "kube-system".clone_into(&mut reader.metadata.namespace);
-    let mut rules = rules(&[(READ, "", "configmaps")]);
-    for rule in &mut rules {
-        rule.resource_names
-            .push("extension-apiserver-authentication".to_owned());
-    }
+    let rules = rules(&[(READ, "", "configmaps=extension-apiserver-authentication")]);
     all.push(reader.with_field("rules", &rules));
     Ok(all)
 }

@@ -126,10 +126,21 @@ impl Writer {
             let cause = Cause::new("target.name", "required");
             return Err(validate::invalid(&binding, vec![cause]));
         };
+        if !matches!(target["kind"].as_str(), None | Some("" | "Node")) {
+            return Err(validate::invalid(
+                &binding,
+                vec![Cause::new("target.kind", "must be Node")],
+            ));
+        }
         let pod = state.require(&key)?;
         check_uid(&key, &binding.metadata.uid, &pod)?;
         let review = sampan_admission::Request::create(who, &key, request.dry_run);
-        let warnings = self.admission.chain(&state).allow_binding(review, node).await?;
+        let mut warnings = self.admission.chain(&state).allow_binding(review, node).await?;
+        let (given, held) = (&binding.metadata, &pod.metadata);
+        for (given, held) in [(&given.labels, &held.labels), (&given.annotations, &held.annotations)] {
+            let new = given.keys().find(|name| given.get(*name) != held.get(*name));
+            warnings.extend(new.map(|name| format!("{name} is not copied from the Binding: patch the pod")));
+        }
         if !request.dry_run {
             let bind = Operation::Bind(Binding {
                 node: node.to_owned(),
