@@ -64,8 +64,70 @@ fn kubectl_grants_roles_and_acts_as_others() {
             assert_eq!(theirs[field], ours[field], "{line}");
         }
     }
+    impersonation_can_be_constrained(&clients);
+    reviews_and_token_requests_honour_all_fields(&clients);
     a_second_scheduler_has_its_roles_and_binds(&clients);
     tokens_work_until_their_account_is_deleted(&server, &clients);
+}
+
+fn impersonation_can_be_constrained(clients: &Clients) {
+    let users = ["authentication.k8s.io"];
+    let role = json!({"metadata": {"name": "deputy"}, "rules": [
+        {"apiGroups": users, "resources": ["users"], "resourceNames": ["anna"], "verbs": ["impersonate:user-info"]},
+        {"apiGroups": users, "resources": ["groups"], "verbs": ["impersonate:user-info"]},
+        {"apiGroups": users, "resources": ["nodes"], "resourceNames": ["n1"], "verbs": ["impersonate:arbitrary-node"]},
+        {"apiGroups": [""], "resources": ["*"], "verbs": ["impersonate-on:user-info:list", "impersonate-on:arbitrary-node:list"]},
+    ]});
+    clients
+        .post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role)
+        .is(201);
+    clients.ok("create clusterrolebinding deputy --clusterrole=deputy --serviceaccount=default:default");
+    let token = format!("Authorization: Bearer {}", clients.ok("create token default").trim());
+    for (user, group, path, code) in [
+        ("anna", "", "configmaps", 200),
+        ("anna", "devs", "configmaps", 200),
+        ("anna", "", "configmaps/kube-root-ca.crt", 403),
+        ("anna", "", "secrets", 403),
+        ("anna", "system:masters", "configmaps", 403),
+        (ROBOT, "", "configmaps", 403),
+        ("system:node:n1", "", "services", 200),
+        ("system:node:n1", "devs", "services", 403),
+        ("system:node:n2", "", "services", 403),
+    ] {
+        // curl leaves out a header without a value.
+        let (user, group) = (format!("Impersonate-User:{user}"), format!("Impersonate-Group:{group}"));
+        let curl = clients.anonymous_curl(&format!("/api/v1/namespaces/default/{path}"));
+        assert_eq!(
+            send(curl, "GET", &[&token, &user, &group], b"").code,
+            code,
+            "{user} {group} {path}"
+        );
+    }
+}
+
+fn reviews_and_token_requests_honour_all_fields(clients: &Clients) {
+    let review = |selector: Value| {
+        let on = json!({"verb": "list", "resource": "pods", "fieldSelector": selector});
+        let spec = json!({"user": "system:node:n1", "groups": ["system:nodes"], "resourceAttributes": on});
+        clients.post(
+            "/apis/authorization.k8s.io/v1/subjectaccessreviews",
+            &json!({"spec": spec}),
+        )
+    };
+    let among = |nodes: &[&str]| json!({"requirements": [{"key": "spec.nodeName", "operator": "In", "values": nodes}]});
+    let selectors = [
+        json!({"rawSelector": "spec.nodeName=n1"}),
+        among(&["n1"]),
+        among(&["n1", "n2"]),
+        Value::Null,
+    ];
+    let allowed = selectors.map(|selector| review(selector).is(201)["status"]["allowed"] == true);
+    assert_eq!(allowed, [true, true, false, false]);
+    review(json!({})).is(422);
+    let stale = json!({"metadata": {"uid": "earlier"}, "spec": {}});
+    clients
+        .post("/api/v1/namespaces/default/serviceaccounts/robot/token", &stale)
+        .is(409);
 }
 
 fn a_second_scheduler_has_its_roles_and_binds(clients: &Clients) {

@@ -233,8 +233,9 @@ impl Drop for Recording<'_> {
         }
         // These checks need no line: the gateway discovers kinds for each request, and `impersonatedUser` already records an
         // allowed impersonation.
-        let is_routine =
-            |check: &Check| check.allowed && (omits_allowed || check.target == "/apis" || check.verb == "impersonate");
+        let is_routine = |check: &Check| {
+            check.allowed && (omits_allowed || check.target == "/apis" || check.verb.starts_with("impersonate"))
+        };
         let mut notable = checks.iter().filter(|(check, _)| !is_routine(check)).peekable();
         if notable.peek().is_none() && checks.last().is_some_and(|(check, _)| check.verb == "impersonate") {
             self.write(&id, None);

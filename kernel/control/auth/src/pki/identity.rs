@@ -22,6 +22,9 @@ pub(super) const REQUEST_COMMENT: &str = "CertificateSigningRequest ";
 /// The key of that uid in [`Identity::extra`].
 const REQUEST_UID: &str = "sampan.dev/certificate-signing-request-uid";
 
+/// The OID of the attribute of a subject in which Kubernetes has the user's uid.
+const UID_ATTRIBUTE: &str = "1.3.6.1.4.1.57683.2";
+
 /// Larger certificates are refused.
 const MAX_CERTIFICATE: usize = 16 << 10;
 const MAX_NAME: usize = 320;
@@ -32,7 +35,7 @@ const MAX_GROUPS: usize = 32;
 pub struct Identity {
     pub user: String,
     pub groups: Vec<String>,
-    /// Tells the user from an earlier one of the same name; empty for certificates.
+    /// Tells the user from an earlier one of the same name; most certificates have none.
     pub uid: String,
     /// Further facts about the credential, such as the pod that a token is bound to.
     pub extra: BTreeMap<String, Vec<String>>,
@@ -57,6 +60,8 @@ pub enum IdentityError {
     NoUser,
     #[error("the client certificate's subject has an invalid group (organisation), or more than {MAX_GROUPS}")]
     Groups,
+    #[error("the client certificate's subject has an invalid uid, or several")]
+    Uid,
 }
 
 impl Identity {
@@ -111,10 +116,21 @@ impl Identity {
             (Some(name), None) => name.as_str().ok().and_then(text).ok_or(IdentityError::NoUser)?,
             _ => return Err(IdentityError::NoUser),
         };
+        let mut uids = subject
+            .iter_attributes()
+            .filter(|one| one.attr_type().to_id_string() == UID_ATTRIBUTE);
+        let uid = match (uids.next(), uids.next()) {
+            (None, _) => String::new(),
+            (Some(uid), None) => uid.as_str().ok().and_then(text).ok_or(IdentityError::Uid)?,
+            _ => return Err(IdentityError::Uid),
+        };
         let groups = subject.iter_organization().take(MAX_GROUPS + 1);
         let groups: Option<Vec<String>> = groups.map(|group| group.as_str().ok().and_then(text)).collect();
         match groups {
-            Some(groups) if groups.len() <= MAX_GROUPS => Ok(Identity::new(user, groups)),
+            Some(groups) if groups.len() <= MAX_GROUPS => Ok(Identity {
+                uid,
+                ..Identity::new(user, groups)
+            }),
             _ => Err(IdentityError::Groups),
         }
     }
@@ -167,6 +183,15 @@ mod tests {
         assert_eq!(who(&[NODES]).node(), Some("n1"));
         assert_eq!(who(&[]).node(), None);
         assert!(!who(&[NODES]).is_in(MASTERS));
+    }
+
+    #[test]
+    fn a_subject_can_have_a_uid() {
+        let mut params = rcgen::CertificateParams::default();
+        let attribute = rcgen::DnType::from_oid(&[1, 3, 6, 1, 4, 1, 57683, 2]);
+        params.distinguished_name.push(attribute, "42");
+        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        assert_eq!(Identity::of_certificate(certificate.der()).unwrap().uid, "42");
     }
 
     #[test]

@@ -235,7 +235,8 @@ async fn admit(
     if let Some(token) = &caller.token {
         token.bind_call();
     }
-    let impersonate = || impersonation::requested(&caller, &head.headers, || steps.replica.snapshot());
+    let request = head.extensions.get::<Arc<RestRequest>>().map(Arc::as_ref);
+    let impersonate = || impersonation::requested(&caller, &head.headers, request, || steps.replica.snapshot());
     let other = match recording {
         None => impersonate()?,
         Some(recording) => {
@@ -256,7 +257,7 @@ async fn admit(
     // Calls about objects are frequent and do not read `is_admin`, so they skip the look-up of roles.
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
     who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &steps.replica.snapshot()));
-    if let Some(request) = head.extensions.get::<Arc<RestRequest>>() {
+    if let Some(request) = request {
         who.is_rest = true;
         // Boxed, since the future of every call would have its size.
         Box::pin(steps.flow_control.admit(&who, request)).await?;

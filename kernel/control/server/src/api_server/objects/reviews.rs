@@ -5,7 +5,8 @@ use k8s_openapi::api::{
     authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec},
 };
 use sampan_api::{
-    ApiError, Cause, Key, Object,
+    ApiError, Cause, FieldSelector, Key, Object,
+    json::FieldValue,
     rbac::{ALL, Action, ResourceAction, Rule},
     rpc::{self, write_response::Outcome},
 };
@@ -105,7 +106,23 @@ fn access(caller: &Identity, review: &Object, state: &Snapshot) -> Result<Value,
         _ if named == Identity::default() => return wrong("user", "at least one of user or group must be specified"),
         _ => &named,
     };
-    let decision = authorization::decide(who, &action, state);
+    let given = review.field_value("spec");
+    let on = &given["resourceAttributes"];
+    for name in ["fieldSelector", "labelSelector"] {
+        let selector = &on[name];
+        if !selector.is_null()
+            && selector["rawSelector"].text().is_empty() == selector["requirements"].items().is_empty()
+        {
+            return wrong(
+                &format!("resourceAttributes.{name}"),
+                "needs either rawSelector or requirements",
+            );
+        }
+    }
+    let decision = match who.node() {
+        Some(node) if lists_pods_of(node, &action, &on["fieldSelector"]) => Decision::Allowed,
+        _ => authorization::decide(who, &action, state),
+    };
     let mut status = json!({"allowed": decision.is_allowed()});
     if let Some(reason) = Some(decision.reason()).filter(|reason| !reason.is_empty()) {
         status["reason"] = reason.into();
@@ -114,6 +131,18 @@ fn access(caller: &Identity, review: &Object, state: &Snapshot) -> Result<Value,
         status["denied"] = true.into();
     }
     Ok(status)
+}
+
+/// Returns whether a review asks for a list or a watch of only the pods on one node.
+fn lists_pods_of(node: &str, action: &Action<'_>, selector: &Value) -> bool {
+    let Action::Resource(on) = action else { return false };
+    let requirement = json!({"key": "spec.nodeName", "operator": "In", "values": [node]});
+    let raw = FieldSelector::parse(selector["rawSelector"].text());
+    matches!(
+        (on.verb, on.group, on.resource, on.subresource),
+        ("list" | "watch", "", "pods", "")
+    ) && (selector["requirements"].items().contains(&requirement)
+        || raw.is_ok_and(|raw| raw.demanded("spec.nodeName") == Some(node)))
 }
 
 fn rules(who: &Identity, review: &Object, state: &Snapshot) -> Result<Value, ApiError> {

@@ -1,5 +1,5 @@
 //! The subresource `token` of ServiceAccounts: answers TokenRequests.
-use super::{Writer, Written, response::response, rights};
+use super::{Writer, Written, change::check_uid, response::response, rights};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequestSpec};
 use sampan_admission::Request;
 use sampan_api::{
@@ -48,6 +48,7 @@ impl Writer {
             Err(_) => self.replica.barrier().await.and_then(|_| find()),
             found => found,
         }?;
+        check_uid(&key, &answer.metadata.uid, &account)?;
         let lifetime = *spec.expiration_seconds.get_or_insert(DEFAULT_LIFETIME);
         let audiences = spec.audiences.get_or_insert_default();
         let accounts = &self.authenticator.accounts;
