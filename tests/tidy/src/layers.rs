@@ -44,7 +44,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("kinds",       "api state printers"),
     ("patch",       "api state kinds"),
     ("keys",        "api tls state replica"),
-    ("auth",        "api tls state replica keys"),
+    ("auth",        "api tls state replica expressions keys"),
     ("webhooks",    "api tls state replica kinds auth"),
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
     ("admission-plugins", "api sandbox"),

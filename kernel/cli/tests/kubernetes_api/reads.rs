@@ -67,6 +67,22 @@ fn only_health_and_version_need_no_credentials() {
 }
 
 #[test]
+fn a_configuration_closes_the_paths_that_it_does_not_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("authentication.yaml");
+    let file = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration",
+        "anonymous": {"enabled": true, "conditions": [{"path": "/livez"}]}});
+    std::fs::write(&path, file.to_string()).unwrap();
+    let server = TestServer::with(dir, &["--no-agent", "--authentication-config", path.to_str().unwrap()]);
+    let Some(api) = Clients::of(&server) else { return };
+    for headers in [&[][..], &["Authorization: Bearer a.b.c"]] {
+        let code = |path| send(api.anonymous_curl(path), "GET", headers, b"").code;
+        assert_eq!(["/livez", "/readyz", "/version"].map(code), [200, 401, 401]);
+    }
+    assert_eq!(api.get("/readyz").code, 200);
+}
+
+#[test]
 fn a_small_body_is_read_before_a_refusal() {
     let Some((_server, api)) = control_plane() else { return };
     let mut curl = api.anonymous_curl(MAPS);

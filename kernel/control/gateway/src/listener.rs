@@ -32,6 +32,8 @@ pub struct GatewayConfig {
     pub services: Services,
     /// The server's certificate, and the authority of the clients' certificates.
     pub credentials: Arc<Credentials>,
+    /// If set, no other path is answered without credentials.
+    pub anonymous_paths: Option<Vec<String>>,
     pub started: jiff::Timestamp,
     /// Runs the checks of `/readyz`.
     pub readiness: HealthChecks,

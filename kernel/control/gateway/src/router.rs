@@ -34,6 +34,11 @@ pub async fn route(
     let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
     let has_credentials = api.has_certificate() || request.headers().contains_key(header::AUTHORIZATION);
     let first = next_segment(&mut path);
+    // Each answer below `/api` and `/apis` needs a call, which authenticates.
+    let lacks_path = |open: &Vec<String>| !open.iter().any(|open| open == uri.path());
+    if !matches!(first, "api" | "apis") && config.anonymous_paths.as_ref().is_some_and(lacks_path) {
+        api.admit().await?;
+    }
     match (first, path) {
         ("version", "" | "/") if is_get => return version(&api, has_credentials).await,
         _ if is_get && health::ENDPOINTS.contains(&first) => {

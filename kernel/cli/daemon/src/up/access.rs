@@ -1,9 +1,9 @@
-//! The flags of a server for its audit log, for the issuer of its tokens, and for an OpenID Connect provider.
+//! The flags of a server for its audit log, for the issuer of its tokens, and for OpenID Connect providers.
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use sampan_auth::{
     audit::{AuditConfig, Policy},
-    authentication::{IssuerConfig, OIDC_ALGORITHMS, OidcConfig},
+    authentication::{AuthenticationConfig, IssuerConfig, Mapping, OIDC_ALGORITHMS, OidcConfig, UserMapping},
 };
 use sampan_manifests::manifest;
 use sampan_output::terminal;
@@ -41,6 +41,9 @@ pub struct AccessArgs {
     /// URL of the tokens' keys in the discovery document [default: /openid/v1/jwks below the issuer]
     #[arg(long, value_name = "URL", value_parser = issuer_url)]
     service_account_jwks_uri: Option<String>,
+    /// AuthenticationConfiguration of apiserver.config.k8s.io/v1, for several providers or rules in CEL
+    #[arg(long, value_name = "FILE")]
+    pub(super) authentication_config: Option<PathBuf>,
     /// Accept the ID tokens of this OpenID Connect provider
     #[arg(long, value_name = "URL", requires = "oidc_client_id", value_parser = issuer_url)]
     oidc_issuer_url: Option<String>,
@@ -84,13 +87,25 @@ fn claim(text: &str) -> Result<(String, String), &'static str> {
     Ok((claim.to_owned(), value.to_owned()))
 }
 
-fn read_policy(path: &Path) -> Result<Policy> {
+/// Returns the name of a file, and its only document.
+fn read_one(path: &Path, expected: &str) -> Result<(String, manifest::Document)> {
     let name = path.display().to_string();
     let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
     let documents = manifest::parse_file(&name, &manifest::read_text(file, &name)?)?;
-    let [document] = documents.as_slice() else {
-        bail!("{name}: expected one Policy of audit.k8s.io/v1")
+    let Ok([document]) = <[_; 1]>::try_from(documents) else {
+        bail!("{name}: expected one {expected}")
     };
+    Ok((name, document))
+}
+
+fn read_authentication(path: &Path) -> Result<AuthenticationConfig> {
+    let (name, document) = read_one(path, "AuthenticationConfiguration")?;
+    AuthenticationConfig::from_value(&document.value)
+        .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))
+}
+
+fn read_policy(path: &Path) -> Result<Policy> {
+    let (name, document) = read_one(path, "Policy of audit.k8s.io/v1")?;
     let policy = Policy::from_value(&document.value)
         .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))?;
     for warning in policy.warnings() {
@@ -132,8 +147,21 @@ impl AccessArgs {
     }
 
     /// # Errors
-    /// If the file of the authorities cannot be read, or has no certificate.
-    pub fn oidc(self) -> Result<Option<OidcConfig>> {
+    /// If a file cannot be read or is invalid, or both the file and the flags name providers.
+    pub fn authentication(self) -> Result<Option<AuthenticationConfig>> {
+        let config = self.authentication_config.as_deref().map(read_authentication);
+        let mut config = config.transpose().context("--authentication-config")?;
+        if let Some(provider) = self.oidc()? {
+            let providers = &mut config.get_or_insert_default().providers;
+            if !providers.is_empty() {
+                bail!("--authentication-config names providers: move that of --oidc-issuer-url into the file");
+            }
+            providers.push(provider);
+        }
+        Ok(config)
+    }
+
+    fn oidc(self) -> Result<Option<OidcConfig>> {
         let Some((issuer_url, client_id)) = self.oidc_issuer_url.zip(self.oidc_client_id) else {
             return Ok(None);
         };
@@ -147,15 +175,27 @@ impl AccessArgs {
             let pem = read_small(&path, MAX_CA_FILE).with_context(wrong)?;
             pem.filter(|pem| pem.contains("BEGIN CERTIFICATE")).with_context(wrong)
         };
+        let name = self.oidc_username_claim;
+        let prefix = match self.oidc_username_prefix.as_deref().unwrap_or_default() {
+            "" if name != "email" => format!("{issuer_url}#"),
+            "-" => String::new(),
+            prefix => prefix.to_owned(),
+        };
+        let users = UserMapping {
+            required_claims: self.oidc_required_claim,
+            username: Mapping::Claim { name, prefix },
+            groups: self.oidc_groups_claim.map_or(Mapping::None, |name| Mapping::Claim {
+                name,
+                prefix: self.oidc_groups_prefix.unwrap_or_default(),
+            }),
+            ..UserMapping::default()
+        };
         Ok(Some(OidcConfig {
             issuer_url,
-            client_id,
+            discovery_url: None,
+            audiences: vec![client_id],
             ca_pem: self.oidc_ca_file.map(read).transpose()?,
-            username_claim: self.oidc_username_claim,
-            username_prefix: self.oidc_username_prefix.filter(|prefix| !prefix.is_empty()),
-            groups_claim: self.oidc_groups_claim,
-            groups_prefix: self.oidc_groups_prefix.unwrap_or_default(),
-            required_claims: self.oidc_required_claim,
+            users: users.into(),
             algorithms: self.oidc_signing_algs,
         }))
     }

@@ -229,6 +229,7 @@ impl UpArgs {
             ("--plugin-key", !self.plugin_key.is_empty()),
             ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
             ("--snapshot-recipient", !self.snapshots.snapshot_recipient.is_empty()),
+            ("--authentication-config", self.access.authentication_config.is_some()),
             ("--audit-log", self.access.audit_log.is_some()),
             ("--audit-policy-file", self.access.audit_policy_file.is_some()),
         ];
@@ -300,7 +301,7 @@ impl UpArgs {
             pressure,
             audit: self.access.audit()?,
             issuer: self.access.issuer(),
-            oidc: self.access.oidc()?,
+            authentication: self.access.authentication()?,
             agent: !self.no_agent,
             encryption_key_file: super::encryption_key::file(self.encryption_key_file)?,
             quota_bytes: self.quota.unwrap_or(sampan_replica::DEFAULT_QUOTA),

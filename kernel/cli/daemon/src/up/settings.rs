@@ -96,7 +96,7 @@ pub struct Settings {
     pub encryption_key_file: Option<PathBuf>,
     pub audit: Option<sampan_auth::audit::AuditConfig>,
     pub issuer: sampan_auth::authentication::IssuerConfig,
-    pub oidc: Option<sampan_auth::authentication::OidcConfig>,
+    pub authentication: Option<sampan_auth::authentication::AuthenticationConfig>,
     /// Lifetimes of the certificates that the server issues.
     pub lifetimes: Lifetimes,
     /// Compiler of Wasm: in this process by default, since only the `sampan` binary has the `__compile` subcommand.
@@ -150,7 +150,7 @@ impl Settings {
             config_file: None,
             audit: None,
             issuer: Default::default(),
-            oidc: None,
+            authentication: None,
             lifetimes: Lifetimes::default(),
             compiler: Compiler::Here(compile::precompiled()),
         }
@@ -197,7 +197,7 @@ impl Settings {
         config.max_pods = self.addresses_needed();
         config.audit.clone_from(&self.audit);
         config.issuer.clone_from(&self.issuer);
-        config.oidc.clone_from(&self.oidc);
+        config.oidc = self.authentication.clone().unwrap_or_default().providers;
         config.ranges = self.ranges;
         config.lifetimes = self.lifetimes;
         config.compiler = self.compiler.clone();
@@ -232,7 +232,10 @@ impl Settings {
             ("--audit-log", self.audit.is_some()),
             ("--service-account-issuer", !self.issuer.issuers.is_empty()),
             ("--service-account-jwks-uri", self.issuer.jwks_uri.is_some()),
-            ("--oidc-issuer-url", self.oidc.is_some()),
+            (
+                "--oidc-issuer-url or --authentication-config",
+                self.authentication.is_some(),
+            ),
             ("--plugin-key", !self.plugin_keys.is_empty()),
             ("--snapshot-every", self.snapshots.is_some()),
         ];

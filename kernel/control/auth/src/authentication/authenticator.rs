@@ -43,7 +43,7 @@ thread_local! {
 pub struct Authenticator {
     replica: ReplicaHandle,
     pub accounts: Arc<AccountTokens>,
-    oidc: Option<Oidc>,
+    oidc: Vec<Oidc>,
     /// Tokens that were accepted; each call checks them again. The gateway makes two calls for a write.
     parsed: Mutex<HashMap<String, Arc<Jwt>>>,
 }
@@ -54,12 +54,12 @@ impl Authenticator {
         authority: Arc<Authority>,
         keys: Arc<sampan_keys::SharedKeys>,
         issuer: IssuerConfig,
-        oidc: Option<OidcConfig>,
+        oidc: Vec<OidcConfig>,
     ) -> Self {
         Authenticator {
             replica,
             accounts: Arc::new(AccountTokens::new(authority, keys, issuer)),
-            oidc: oidc.map(Oidc::new),
+            oidc: oidc.into_iter().map(Oidc::new).collect(),
             parsed: Mutex::default(),
         }
     }
@@ -83,7 +83,7 @@ impl Authenticator {
             }
         } else {
             audiences.retain(|wanted| self.accounts.is_own(wanted));
-            let oidc = self.oidc.as_ref().filter(|oidc| oidc.has_issued(&token));
+            let oidc = self.oidc.iter().find(|oidc| oidc.has_issued(&token));
             // Boxed, since the future of every call would have its size.
             Box::pin(
                 oidc.ok_or(TokenError::Issuer)?

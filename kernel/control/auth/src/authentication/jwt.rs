@@ -30,6 +30,8 @@ pub enum TokenError {
     Gone(&'static str),
     #[error("its claim {0:?} is missing or not accepted")]
     Claim(String),
+    #[error("it breaks a rule: {0}")]
+    Rule(String),
     #[error("the keys of its issuer cannot be had: see the server's log")]
     NoKeys,
 }

@@ -1,11 +1,13 @@
 //! Authentication: finds the user of a client certificate, of a token, or of the headers of impersonation.
 mod account_tokens;
 mod authenticator;
+mod configuration;
 pub mod impersonation;
 mod jwt;
 mod oidc;
 
 pub use account_tokens::{AccountTokens, Claims, ISSUER, IssuerConfig, groups_in};
 pub use authenticator::{Authenticator, caller, of_certificate};
+pub use configuration::{AuthenticationConfig, ConfigError};
 pub use jwt::TokenError;
-pub use oidc::{ALGORITHMS as OIDC_ALGORITHMS, OidcConfig};
+pub use oidc::{ALGORITHMS as OIDC_ALGORITHMS, Mapping, OidcConfig, UserMapping};

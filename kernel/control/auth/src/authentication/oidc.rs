@@ -1,32 +1,27 @@
 //! Authenticates users by the ID tokens of an OpenID Connect provider.
 mod keys;
+mod users;
 
 pub use keys::ALGORITHMS;
+pub use users::{Mapping, Rule, UserMapping};
 
 use super::jwt::{Jwt, TokenError};
-use crate::pki::{AUTHENTICATED, Identity, Validity};
+use crate::pki::{Identity, Validity};
 use keys::IssuerKeys;
 use std::sync::Arc;
 
-/// Names with this prefix belong to the cluster, and no provider can give them.
-const RESERVED: &str = "system:";
-
-/// The provider, and how its claims become users: kube-apiserver's flags `--oidc-*`.
-#[derive(Clone, Debug, Default)]
+/// A provider, and how its claims become users.
+#[derive(Clone, Debug)]
 pub struct OidcConfig {
     /// An `https` URL, exactly as tokens have it in `iss`.
     pub issuer_url: String,
-    /// The audience that tokens must have.
-    pub client_id: String,
+    /// The URL of the discovery document, if it is not below the issuer.
+    pub discovery_url: Option<String>,
+    /// A token must have one of these.
+    pub audiences: Vec<String>,
     /// The authorities of the provider's certificate in PEM. None: those of this machine.
     pub ca_pem: Option<String>,
-    pub username_claim: String,
-    /// None: the issuer and `#`, unless the claim is `email`. `-` stands for no prefix.
-    pub username_prefix: Option<String>,
-    pub groups_claim: Option<String>,
-    pub groups_prefix: String,
-    /// Claims that tokens must have, with their values.
-    pub required_claims: Vec<(String, String)>,
+    pub users: Arc<UserMapping>,
     /// The accepted signature algorithms, a subset of [`ALGORITHMS`].
     pub algorithms: Vec<String>,
 }
@@ -40,7 +35,11 @@ impl Oidc {
     /// Does not contact the provider before one of its tokens arrives, so a server starts while the provider is down.
     pub fn new(config: OidcConfig) -> Self {
         Oidc {
-            keys: IssuerKeys::new(config.issuer_url.clone(), config.ca_pem.clone()),
+            keys: IssuerKeys::new(
+                config.issuer_url.clone(),
+                config.discovery_url.clone(),
+                config.ca_pem.clone(),
+            ),
             config,
         }
     }
@@ -56,46 +55,21 @@ impl Oidc {
             return Err(TokenError::Signature);
         }
         self.keys.verify(token).await?;
-        let wrong = |claim: &str| TokenError::Claim(claim.to_owned());
-        claims.get("exp").ok_or_else(|| wrong("exp"))?;
+        claims.get("exp").ok_or_else(|| TokenError::Claim("exp".to_owned()))?;
         token.check_times(now)?;
-        if !token.texts("aud").any(|audience| audience == config.client_id) {
+        if !token
+            .texts("aud")
+            .any(|audience| config.audiences.iter().any(|own| own == audience))
+        {
             return Err(TokenError::Audience);
         }
-        if let Some((claim, _)) = config
-            .required_claims
-            .iter()
-            .find(|(claim, value)| claims[claim] != *value)
-        {
-            return Err(wrong(claim));
-        }
-        let is_email = config.username_claim == "email";
-        if is_email && claims.get("email_verified").is_some_and(|verified| *verified != true) {
-            return Err(wrong("email_verified"));
-        }
-        let prefix = match config.username_prefix.as_deref() {
-            Some("-") => String::new(),
-            Some(prefix) => prefix.to_owned(),
-            None if is_email => String::new(),
-            None => format!("{}#", config.issuer_url),
-        };
-        let name = claims[&config.username_claim].as_str().filter(|name| !name.is_empty());
-        let user = name
-            .map(|name| prefix + name)
-            .filter(|user| !user.starts_with(RESERVED));
-        let groups = config.groups_claim.iter().flat_map(|claim| token.texts(claim));
-        let groups = groups.map(|group| format!("{}{group}", config.groups_prefix));
-        let groups = groups
-            .filter(|group| !group.starts_with(RESERVED))
-            .chain([AUTHENTICATED.to_owned()]);
-        let user = user.ok_or_else(|| wrong(&config.username_claim))?;
         Ok(Identity {
             token: Some(Arc::new(Validity {
                 key: None,
                 expires: token.expires(),
                 objects: Vec::new(),
             })),
-            ..Identity::new(user, groups.collect())
+            ..config.users.user(claims)?
         })
     }
 }

@@ -79,8 +79,8 @@ pub struct ServerConfig {
     pub encryption_key_file: Option<PathBuf>,
     /// The issuer of the tokens of ServiceAccounts.
     pub issuer: IssuerConfig,
-    /// The provider whose ID tokens are accepted.
-    pub oidc: Option<OidcConfig>,
+    /// The providers whose ID tokens are accepted.
+    pub oidc: Vec<OidcConfig>,
     /// Compiles plugins.
     pub compiler: Compiler,
     /// The worlds of nodes. The server tests their plugins before it stores them, and refuses those of unknown worlds.
@@ -123,7 +123,7 @@ impl ServerConfig {
             audit: None,
             encryption_key_file: None,
             issuer: IssuerConfig::default(),
-            oidc: None,
+            oidc: Vec::new(),
             compiler: Compiler::default(),
             node_worlds: &[],
             plugin_source: None,

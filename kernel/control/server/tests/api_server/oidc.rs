@@ -12,7 +12,7 @@ use ring::{
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use sampan_auth::{authentication::OidcConfig, pki::Authority};
+use sampan_auth::{authentication::AuthenticationConfig, pki::Authority};
 use sampan_server::Server;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -84,16 +84,14 @@ async fn provider(authority: &Authority, key: Arc<Mutex<Value>>) -> String {
 async fn start(issuer: &str, trusted: &Authority) -> TestServer {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config(dir.path());
-    config.oidc = Some(OidcConfig {
-        issuer_url: issuer.to_owned(),
-        client_id: "cluster".to_owned(),
-        ca_pem: Some(trusted.ca_pem()),
-        username_claim: "email".to_owned(),
-        groups_claim: Some("groups".to_owned()),
-        required_claims: vec![("tenant".to_owned(), "a".to_owned())],
-        algorithms: vec!["ES256".to_owned()],
-        ..OidcConfig::default()
-    });
+    let provider = |url: &str, audience: &str| {
+        json!({"issuer": {"url": url, "audiences": [audience], "certificateAuthority": trusted.ca_pem()},
+            "claimMappings": {"username": {"claim": "email", "prefix": ""}, "groups": {"claim": "groups", "prefix": ""}},
+            "claimValidationRules": [{"claim": "tenant", "requiredValue": "a"}]})
+    };
+    let file = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration",
+        "jwt": [provider(&format!("{issuer}/other"), "other"), provider(issuer, "cluster")]});
+    config.oidc = AuthenticationConfig::from_value(&file).unwrap().providers;
     let server = Some(Server::start(config).await.unwrap());
     TestServer { server, dir }
 }

@@ -44,6 +44,7 @@ struct Refusal {
 
 pub struct IssuerKeys {
     issuer: String,
+    discovery_url: String,
     ca_pem: Option<String>,
     /// The keys, and the end of the last attempt to fetch them. They stay while the provider does not answer.
     known: RwLock<(Arc<[Value]>, Option<Instant>)>,
@@ -52,8 +53,10 @@ pub struct IssuerKeys {
 }
 
 impl IssuerKeys {
-    pub fn new(issuer: String, ca_pem: Option<String>) -> Self {
+    pub fn new(issuer: String, discovery_url: Option<String>, ca_pem: Option<String>) -> Self {
+        let usual = || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         IssuerKeys {
+            discovery_url: discovery_url.unwrap_or_else(usual),
             issuer,
             ca_pem,
             known: RwLock::default(),
@@ -108,8 +111,8 @@ impl IssuerKeys {
 
     async fn fetch(&self) -> Result<Arc<[Value]>, FetchError> {
         let tls = self.tls()?;
-        let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
-        let document = get(&tls, &url).await?;
+        let url = &self.discovery_url;
+        let document = get(&tls, url).await?;
         if document["issuer"] != self.issuer {
             return Err(format!("{url} names the issuer {}", document["issuer"]).into());
         }
