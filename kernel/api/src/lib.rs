@@ -43,6 +43,7 @@ pub use fields::Fields;
 pub use key::{Key, is_name};
 pub use kinds::KindInfo;
 pub use meta::{Meta, OwnerReference};
+pub use node_selector;
 pub use object::Object;
 pub use plan::{Operation, Plan, Write};
 pub use pod_model;

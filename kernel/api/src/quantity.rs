@@ -1,6 +1,6 @@
 //! Quantities, and the resources of pods in the types of `k8s-openapi`. [`pod_model`] has the rules.
 use k8s_openapi::{
-    api::core::v1::{Container, PodSpec},
+    api::core::v1::{Container, PodSpec, ResourceRequirements},
     apimachinery::pkg::api::resource::Quantity,
 };
 use pod_model::{
@@ -19,9 +19,9 @@ pub fn containers(spec: &PodSpec) -> impl Iterator<Item = (Role, &Container)> {
     })
 }
 
-/// Returns a container's `requests` or `limits`.
-fn list<'a>(container: &'a Container, list: &str) -> Option<&'a BTreeMap<String, Quantity>> {
-    let resources = container.resources.as_ref()?;
+/// Returns the `requests` or `limits` of a container or a pod.
+fn list<'a>(resources: Option<&'a ResourceRequirements>, list: &str) -> Option<&'a BTreeMap<String, Quantity>> {
+    let resources = resources?;
     if list == "limits" {
         resources.limits.as_ref()
     } else {
@@ -38,9 +38,43 @@ pub fn entries(map: Option<&BTreeMap<String, Quantity>>) -> impl Iterator<Item =
 
 /// Returns a container's requests. Without a request the limit counts, as in Kubernetes.
 pub fn container_requests(container: &Container) -> BTreeMap<&str, &str> {
-    let mut both = BTreeMap::new();
-    both.extend(entries(list(container, "limits")).chain(entries(list(container, "requests"))));
+    let (mut both, resources) = (BTreeMap::new(), container.resources.as_ref());
+    both.extend(entries(list(resources, "limits")).chain(entries(list(resources, "requests"))));
     both
+}
+
+/// Returns `spec.resources`, unless it is empty.
+pub fn pod_level(spec: &PodSpec) -> Option<&ResourceRequirements> {
+    let is_set = |own: &&ResourceRequirements| own.requests.iter().chain(&own.limits).any(|list| !list.is_empty());
+    spec.resources.as_ref().filter(is_set)
+}
+
+/// Returns the requests that add up to a pod's without its overhead: its own, and those of its containers for other resources.
+pub fn request_parts(spec: &PodSpec) -> impl Iterator<Item = (Role, BTreeMap<&str, &str>)> {
+    let own = list(spec.resources.as_ref(), "requests");
+    let of_containers = containers(spec).map(move |(role, container)| {
+        let mut requests = container_requests(container);
+        requests.retain(|name, _| own.is_none_or(|own| !own.contains_key(*name)));
+        (role, requests)
+    });
+    of_containers.chain(own.map(|own| (Role::Main, entries(Some(own)).collect())))
+}
+
+/// Returns a pod's effective request of any resource with its overhead: CPU in thousandths, others in units.
+pub fn pod_request(spec: &PodSpec, name: &str) -> u64 {
+    let mut peak = Peak::<i64>::default();
+    for (role, requests) in request_parts(spec) {
+        peak.add(role, &requests.get(name).map_or(0, |text| amount(name, text)));
+    }
+    let overhead = spec.overhead.as_ref().and_then(|overhead| overhead.get(name));
+    let overhead = overhead.map_or(0, |quantity| amount(name, &quantity.0));
+    peak.total().saturating_add(overhead).unsigned_abs()
+}
+
+/// Parses a quantity of a resource: CPU in thousandths, others in units. An invalid or negative one counts as 0.
+pub fn amount(name: &str, text: &str) -> i64 {
+    let parsed = if name == "cpu" { millis(text) } else { units(text) };
+    parsed.unwrap_or(0).max(0)
 }
 
 /// Returns the effective requests of a pod with its overhead, and one pod.
@@ -49,8 +83,8 @@ pub fn container_requests(container: &Container) -> BTreeMap<&str, &str> {
 /// If a quantity is invalid.
 pub fn pod_requests(spec: &PodSpec) -> Result<Resources, ParseQuantityError> {
     let mut peak = Peak::default();
-    for (role, container) in containers(spec) {
-        peak.add(role, &Resources::from_quantities(container_requests(container))?);
+    for (role, requests) in request_parts(spec) {
+        peak.add(role, &Resources::from_quantities(requests)?);
     }
     let sum = peak
         .total()
@@ -58,15 +92,16 @@ pub fn pod_requests(spec: &PodSpec) -> Result<Resources, ParseQuantityError> {
     Ok(Resources { pods: 1, ..sum })
 }
 
-/// Returns a pod's effective limit of a resource with its overhead; `None` if no container has one. `parse` is [`units`] or
-/// [`millis`]. An invalid quantity counts as absent.
+/// Returns a pod's effective limit of a resource with its overhead; `None` if neither it nor a container has one. `parse` is
+/// [`units`] or [`millis`]. An invalid quantity counts as absent.
 pub fn pod_limit(spec: &PodSpec, name: &str, parse: fn(&str) -> Result<i64, ParseQuantityError>) -> Option<u64> {
     let amount = |map: Option<&BTreeMap<String, Quantity>>| Some(parse(&map?.get(name)?.0).ok()?.max(0));
     let mut peak = Peak::default();
     for (role, container) in containers(spec) {
-        peak.add(role, &amount(list(container, "limits")).unwrap_or(0));
+        peak.add(role, &amount(list(container.resources.as_ref(), "limits")).unwrap_or(0));
     }
-    let limit = Some(peak.total()).filter(|limit| *limit > 0)?;
+    let own = amount(list(spec.resources.as_ref(), "limits"));
+    let limit = own.or(Some(peak.total())).filter(|limit| *limit > 0)?;
     Some(
         limit
             .saturating_add(amount(spec.overhead.as_ref()).unwrap_or(0))
@@ -76,9 +111,12 @@ pub fn pod_limit(spec: &PodSpec, name: &str, parse: fn(&str) -> Result<i64, Pars
 
 /// Returns the QoS class of a pod. An invalid quantity counts as absent.
 pub fn qos_class(spec: &PodSpec) -> QosClass {
-    QosClass::of(containers(spec), |(_, container), which, name| {
-        wide_millis(&list(container, which)?.get(name)?.0).ok()
-    })
+    let amount =
+        |of: Option<&ResourceRequirements>, which: &str, name: &str| wide_millis(&list(of, which)?.get(name)?.0).ok();
+    match pod_level(spec) {
+        None => QosClass::of(containers(spec).map(|(_, one)| one.resources.as_ref()), amount),
+        own => QosClass::of([own], amount),
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 use super::{Related, page::Page};
 use sampan_api::{
     decode,
-    pod_model::{is_finished, resources::Peak},
+    pod_model::is_finished,
     quantity::{self, Resources, format_bytes, format_millis},
 };
 use sampan_kinds::node::roles;
@@ -186,14 +186,9 @@ fn other_resources(pods: &[&Doc], allocatable: &[(String, String)]) -> Vec<Vec<S
     let sums = |name: &str| {
         let mut sums = [0_u64; 2];
         for spec in &specs {
-            let mut requests = Peak::<i64>::default();
-            for (role, container) in quantity::containers(spec) {
-                let amount = quantity::container_requests(container).get(name).copied();
-                requests.add(role, &amount.map_or(0, units));
-            }
             let limit = quantity::pod_limit(spec, name, quantity::units).unwrap_or(0);
             sums = [
-                sums[0].saturating_add(requests.total().unsigned_abs()),
+                sums[0].saturating_add(quantity::pod_request(spec, name)),
                 sums[1].saturating_add(limit),
             ];
         }

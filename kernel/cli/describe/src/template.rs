@@ -269,6 +269,11 @@ fn variable_value(variable: &Value, container: &Value, pod: Option<&Value>) -> S
             );
         }
     }
+    if let Some(file) = from.get("fileKeyRef") {
+        let [key, path, volume] = ["/key", "/path", "/volumeName"].map(|field| text(file, field));
+        let optional = file["optional"] == true;
+        return format!("<set to the key '{key}' in file '{path}' of volume '{volume}'>\tOptional: {optional}");
+    }
     if let Some(field) = from.get("fieldRef") {
         let path = text(field, "/fieldPath");
         let value = pod.map_or("", |pod| metadata_value(pod, path));

@@ -23,13 +23,23 @@ fn pods_are_resized_and_measured() {
         scope.spawn(|| a_container_changes_in_place(&cluster));
         scope.spawn(|| a_policy_restarts_the_container(&cluster));
         scope.spawn(|| a_wasm_workload_needs_a_restart_for_memory(&cluster));
+        scope.spawn(|| containers_share_the_limits_of_their_pod(&cluster));
         a_busy_pod_is_measured(&cluster);
     });
+    let all = cluster.ok("get nodes -o jsonpath={.items[0].status.allocatable.memory}");
+    resize(&cluster, "live", "resources", &size("200m", &all));
+    has_condition(&cluster, "live", "PodResizePending", "Deferred");
     // A new agent knows the sizes: it restarts no container, and changes one in place.
     cluster.kill();
     cluster.again();
     resize(&cluster, "restarts", "resources", &size("300m", "48Mi"));
     has_size(&cluster, "restarts", &size("300m", "48Mi"), 2);
+    // The deferred resize waits until the other pods are gone.
+    has_condition(&cluster, "live", "PodResizePending", "Deferred");
+    assert_eq!(exec(&cluster, "live", LIMITS), "20000\n16777216\n");
+    cluster.ok("delete pods -l app!=live --grace-period=1");
+    let wanted = cluster.ok("get pod live -o jsonpath={.spec.containers[0].resources.limits.memory}");
+    has_size(&cluster, "live", &size("200m", &wanted), 0);
     cluster.finish();
 }
 
@@ -114,6 +124,38 @@ fn a_container_changes_in_place(cluster: &Cluster) {
         2
     );
     has_size(cluster, "live", &size("200m", "16Mi"), 0);
+}
+
+fn containers_share_the_limits_of_their_pod(cluster: &Cluster) {
+    let containers = ["c", "d"]
+        .map(|name| json!({"name": name, "image": IMAGE, "imagePullPolicy": "Never", "command": ["sh", "-c", SLEEP]}));
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "whole"},
+        "spec": {"containers": containers, "resources": size("100m", "64Mi")}});
+    let done = cluster.feed("apply -f -", &pod.to_string());
+    assert_eq!(done.code, 0, "{done:?}");
+    cluster.ok("wait pod/whole --for=condition=Ready --timeout=60s");
+    let uid = cluster.ok("get pod whole -o jsonpath={.metadata.uid}");
+    let files = [
+        ("", "cpu.max"),
+        ("", "memory.max"),
+        ("cpu", "cpu.cfs_quota_us"),
+        ("memory", "memory.limit_in_bytes"),
+    ];
+    let read =
+        |(dir, file)| fs::read_to_string(format!("/sys/fs/cgroup/{dir}/sampan/{uid}/{file}")).unwrap_or_default();
+    for (size, limits) in [
+        (size("100m", "64Mi"), "10000\n67108864\n"),
+        (size("300m", "32Mi"), "30000\n33554432\n"),
+        (size("200m", "128Mi"), "20000\n134217728\n"),
+    ] {
+        let patch = json!({"spec": {"resources": size}});
+        cluster.ok(&format!("patch pod whole --subresource resize -p {patch}"));
+        cluster.until("get pod whole -o json", |text| {
+            serde_json::from_str::<Value>(text).unwrap()["status"]["resources"] == size
+        });
+        assert_eq!(files.map(read).concat().replace(" 100000\n", "\n"), limits);
+        assert_eq!(exec(cluster, "whole", LIMITS), limits);
+    }
 }
 
 fn restart_for_memory() -> Value {

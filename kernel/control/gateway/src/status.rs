@@ -99,6 +99,10 @@ impl From<ApiError> for Failure {
         }
         match error.reason {
             Reason::Unauthorized => failure.message = "Unauthorized".to_owned(),
+            // Clients tell by this cause that a resize can never succeed.
+            Reason::Forbidden if error.message.contains("node didn't have enough allocatable resources") => {
+                failure.details["causes"] = json!([{"reason": "NodeCapacity"}]);
+            }
             Reason::Forbidden => explain_terminating(&mut failure),
             Reason::Timeout if error.message.starts_with("Too large resource version") => {
                 let cause = json!({"reason": "ResourceVersionTooLarge", "message": "Too large resource version"});

@@ -27,7 +27,7 @@ pub fn require_on_nodes(state: &Snapshot, feature: Feature, what: &str) -> Resul
 }
 
 /// Returns the level of a node's agent; `None` if no agent has registered it.
-fn level(node: &Object) -> Option<u32> {
+pub(crate) fn level(node: &Object) -> Option<u32> {
     // Only this member is parsed, since each new pod with such a field reads all nodes.
     let status = node.fields.get("status")?.get();
     let (_, rest) = status.split_once("\"containerRuntimeVersion\":")?;

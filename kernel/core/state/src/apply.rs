@@ -19,7 +19,7 @@ use crate::{
     merge::merge_patch,
     names,
     snapshot::Snapshot,
-    view::PodView,
+    view::{PodView, has_pod_resources},
 };
 use sampan_api::{
     ApiError, Cause, Key, MAX_OBJECT_BYTES, Meta, Object, Operation, Reason, Revision, Write, definition, kinds,
@@ -331,7 +331,10 @@ impl<'a> Draft<'a> {
         let counts_changes = &*key.resource != "events" || self.level() < u64::from(EVENT_GENERATION_LEVEL);
         next.metadata.generation = kept.generation + i64::from(!same && counts_changes);
         if !same && &*key.resource == "pods" {
-            check_node(&key, &stored, &next)?;
+            if check_node(&key, &stored, &next)? && has_pod_resources(self.level()) {
+                // As with a binding, getting a node is no new generation.
+                next.metadata.generation = kept.generation;
+            }
             self.check_growth(&key, &stored, &next)?;
         }
         let ending = next.metadata.deletion_timestamp.is_some() && next.metadata.finalizers.is_empty();
@@ -386,12 +389,12 @@ fn check_kind(key: &Key, object: &Object) -> Result<(), ApiError> {
     }
 }
 
-/// Refuses to change the node of a bound pod.
-fn check_node(key: &Key, stored: &Object, next: &Object) -> Result<(), ApiError> {
+/// Refuses to change the node of a bound pod. Returns whether the pod gets a node.
+fn check_node(key: &Key, stored: &Object, next: &Object) -> Result<bool, ApiError> {
     let node = |pod: &Object| PodView::of(pod).map(|view| view.node).unwrap_or_default();
     let (is, would_be) = (node(stored), node(next));
     if is.is_empty() || is == would_be {
-        return Ok(());
+        return Ok(is != would_be);
     }
     let cause = Cause::new("spec.nodeName", format!("field is immutable: it is \"{is}\""));
     Err(ApiError::invalid(

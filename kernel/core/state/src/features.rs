@@ -123,6 +123,11 @@ pub enum Feature {
     /// Changes of a bound pod's resources. A server of level 8 does not check them against the node when it applies them, so
     /// its state would diverge.
     Resize,
+    /// `spec.resources`, resizes that wait for room, and the generation of a pod that fails at its binding. A server of level 11
+    /// counts or refuses these differently, so its state would diverge.
+    PodResources,
+    /// `restartPolicyRules`, which an agent of level 11 ignores, and `fileKeyRef`, which it refuses.
+    RestartRulesAndEnvFiles,
     /// Requests of pods with sidecars as in Kubernetes. A server of level 6 adds them up differently, and accepts bindings that
     /// others refuse.
     Sidecars,
@@ -187,6 +192,7 @@ impl Feature {
             Feature::PodFinalizers => crate::FINALIZERS_LEVEL,
             Feature::ScaleToZero => 9,
             Feature::CustomScaleTargets => 10,
+            Feature::PodResources | Feature::RestartRulesAndEnvFiles => 12,
             Feature::Resize => crate::RESIZE_LEVEL,
             Feature::Sidecars => crate::SIDECARS_LEVEL,
             Feature::Defaults => 7,

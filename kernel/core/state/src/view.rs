@@ -1,7 +1,7 @@
 //! The fields of pods and nodes that the state machine uses. Only these are parsed, and only here.
 mod amounts;
 
-use crate::resource_list::ResourceList;
+use crate::{features::Feature, resource_list::ResourceList};
 use amounts::{Amounts, Text};
 use sampan_api::{
     Object,
@@ -14,6 +14,7 @@ use sampan_api::{
     quantity::{ParseQuantityError, Resources},
 };
 use serde::{Deserialize, de::IgnoredAny};
+use serde_json::value::RawValue;
 use std::borrow::Cow;
 
 /// The feature level from which on a pod with sidecars requests what it does in Kubernetes. Builds below it add the requests up
@@ -29,6 +30,8 @@ pub struct PodView {
     pub requests: ResourceList,
     /// The requests as builds below [`SIDECARS_LEVEL`] compute them.
     legacy_requests: ResourceList,
+    /// The requests without `spec.resources`, if that has any.
+    container_requests: Option<ResourceList>,
     /// An extended resource whose requested amount is not a quantity; it counts as 0.
     pub unreadable: Option<String>,
     /// Whether it has scheduling gates.
@@ -94,8 +97,10 @@ impl PodView {
         let spec: Option<PodSpec<'_>> = serde_json::from_str(spec.get())?;
         let spec = spec.unwrap_or_default();
         let mut unreadable = None;
-        let (requests, legacy_requests) = spec.requests(&mut unreadable)?;
+        let (mut requests, legacy_requests) = spec.requests(&mut unreadable)?;
+        let own = spec.with_own_requests(&requests);
         Ok(PodView {
+            container_requests: own.map(|own| std::mem::replace(&mut requests, own)),
             gated: spec.scheduling_gates.is_some_and(|gates| !gates.is_empty()),
             unreadable,
             node: spec.node_name.map(|name| name.0.into_owned()).unwrap_or_default(),
@@ -111,6 +116,8 @@ impl PodView {
     pub fn at_level(mut self, level: u64) -> Self {
         if level < u64::from(SIDECARS_LEVEL) {
             self.requests = std::mem::take(&mut self.legacy_requests);
+        } else if !has_pod_resources(level) {
+            self.requests = self.container_requests.take().unwrap_or(self.requests);
         }
         self
     }
@@ -141,6 +148,10 @@ impl NodeView {
             has: amounts.resources(&mut None).unwrap_or_default(),
         }
     }
+}
+
+pub fn has_pod_resources(level: u64) -> bool {
+    level >= u64::from(Feature::PodResources.level())
 }
 
 /// Returns whether a pod has succeeded or failed.
@@ -192,6 +203,9 @@ struct PodSpec<'a> {
     init_containers: Option<Vec<Container<'a>>>,
     #[serde(borrow)]
     overhead: Option<Amounts<'a>>,
+    /// Unparsed, since older builds read a spec whatever this field holds.
+    #[serde(borrow)]
+    resources: Option<&'a RawValue>,
     scheduling_gates: Option<Vec<IgnoredAny>>,
 }
 
@@ -214,6 +228,23 @@ struct Demands<'a> {
 }
 
 impl PodSpec<'_> {
+    /// Returns `sum` with the requests of `spec.resources`, if there are any. Validation keeps them at or above the containers'.
+    fn with_own_requests(&self, sum: &ResourceList) -> Option<ResourceList> {
+        let own = serde_json::from_str::<Demands<'_>>(self.resources?.get())
+            .ok()?
+            .requests?;
+        let overhead = self
+            .overhead
+            .as_ref()
+            .and_then(|overhead| overhead.resources(&mut None).ok());
+        Some(
+            own.resources(&mut None)
+                .ok()?
+                .plus(&overhead.unwrap_or_default())
+                .max(sum),
+        )
+    }
+
     /// Returns the requests, and those that builds below [`SIDECARS_LEVEL`] compute: these count no sidecar beside an init
     /// container, and add each sidecar to the highest amount before it.
     fn requests(&self, unreadable: &mut Option<String>) -> Result<(ResourceList, ResourceList), ParseQuantityError> {
@@ -287,6 +318,7 @@ mod tests {
             json!({"containers": [container("requests", "100m"), container("limits", "2")]}),
             json!({"containers": [container("requests", "1")], "initContainers": [container("limits", "3"), sidecar]}),
             json!({"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}, "limits": {"memory": "1Gi", "cpu": "9"}}}]}),
+            json!({"containers": [{"name": "c"}], "resources": {"requests": {"cpu": "2"}}, "overhead": {"cpu": "5m"}}),
             json!({"containers": [{"name": "c", "resources": null}], "overhead": {"cpu": "5m", "ephemeral-storage": "1Gi"}}),
         ] {
             let typed = pod_object(spec.clone()).field("spec").unwrap();

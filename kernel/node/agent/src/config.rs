@@ -97,6 +97,8 @@ pub struct AgentConfig {
     pub max_pods: u32,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Longest delay before the restart of a container, if less than five minutes.
+    pub max_restart_delay: Option<Duration>,
     /// Most processes and threads of each new pod.
     pub pod_max_pids: Option<u32>,
     /// If true, the agent stores the Secrets of pods and the certificates of Ingresses on disk, and reads them when it
@@ -163,6 +165,7 @@ impl AgentConfig {
             api: Vec::new(),
             max_pods: sampan_api::dual_stack::DEFAULT_MAX_PODS,
             allowed_unsafe_sysctls: Vec::new(),
+            max_restart_delay: None,
             pod_max_pids: None,
             stores_secrets: false,
             pressure: PressureConfig::default(),

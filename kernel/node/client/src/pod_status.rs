@@ -6,7 +6,8 @@ use serde_json::Value;
 use std::{collections::HashMap, ops::RangeInclusive};
 
 /// The types of the conditions of a pod that its node writes.
-pub const NODE_CONDITIONS: [&str; 7] = [
+pub const NODE_CONDITIONS: [&str; 8] = [
+    "AllContainersRestarting",
     "PodResizePending",
     "PodResizeInProgress",
     "PodReadyToStartContainers",

@@ -7,7 +7,7 @@ mod runtime;
 mod usage;
 
 pub use detect::{ControllerState, Hierarchy, controllers};
-pub use limit::{resize, set_weight};
+pub use limit::{limit_pod, resize, set_weight};
 pub use runtime::RuntimeCgroup;
 pub use usage::{DiskTraffic, Meter, Throttling, Usage};
 

@@ -21,8 +21,11 @@ pub fn is_starting(pod: &Object, since_ms: u64) -> bool {
     }
 }
 
-/// Returns the request of one container, or of all containers and sidecars, in thousandths.
+/// Returns the request of one container, or else of the pod or all its containers and sidecars, in thousandths.
 pub fn request(pod: &Object, resource: &str, only: Option<&str>) -> Result<f64, String> {
+    if let (None, Some(own)) = (only, quantity::parse(&pod.spec()["resources"]["requests"][resource])) {
+        return Ok(own);
+    }
     let containers = containers::long_running(pod.spec());
     let counted = containers.filter(|container| only.is_none_or(|name| container["name"] == name));
     let requests = counted.map(|container| {

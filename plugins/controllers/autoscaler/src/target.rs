@@ -16,6 +16,7 @@ const POD: &[&str] = &[
     "metadata",
     "spec.containers",
     "spec.initContainers",
+    "spec.resources",
     "status.phase",
     "status.startTime",
     "status.conditions",

@@ -1,7 +1,7 @@
 //! The names and sums on which `sampan federation`, the controller `federation` and the worker agree.
 //! `kernel/cli/federation/definitions.yaml` has the schemas of the kinds.
 use pod_model::{
-    containers,
+    containers, pod_level,
     resources::{Peak, Resources},
 };
 use serde_json::Value;
@@ -128,7 +128,7 @@ pub fn quantities(map: &Value) -> Resources {
     Resources::from_quantities(pairs.map(|(name, amount)| (name.as_str(), text(amount)))).unwrap_or_default()
 }
 
-/// Returns what the containers of a pod's spec request. A limit stands for a missing request, as in a pod made from a template.
+/// Returns what a pod's spec requests. A limit stands for a missing request, as in a pod made from a template.
 pub fn requests(spec: &Value) -> Resources {
     let mut peak = Peak::<Resources>::default();
     for (role, container) in containers::of_json(spec) {
@@ -141,8 +141,10 @@ pub fn requests(spec: &Value) -> Resources {
         };
         peak.add(role, &amount);
     }
+    let mut completed = spec.clone();
+    pod_level::complete(&mut completed);
     Resources {
         pods: 1,
-        ..peak.total()
+        ..peak.total().max(quantities(&completed["resources"]["requests"]))
     }
 }

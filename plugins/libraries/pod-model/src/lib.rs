@@ -4,9 +4,11 @@
 //! do no I/O. The replicated state calls them while it applies the log: a change of a result needs a feature level there.
 pub mod conditions;
 pub mod containers;
+pub mod pod_level;
 pub mod qos;
 pub mod quantity;
 pub mod references;
+pub mod resize;
 pub mod resources;
 pub mod tolerations;
 

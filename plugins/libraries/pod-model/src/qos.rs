@@ -1,10 +1,10 @@
 //! The quality-of-service class of a pod.
 //!
 //! Source: `ComputePodQOS` in <https://github.com/kubernetes/kubernetes/blob/master/pkg/apis/core/v1/helper/qos/qos.go>
-use crate::{containers, quantity};
+use crate::{containers, pod_level, quantity};
 use serde_json::Value;
 
-/// The class of a pod, by the CPU and memory of all its containers. An amount of zero counts as none.
+/// The class of a pod, by its own CPU and memory, or else by those of all its containers. An amount of zero counts as none.
 ///
 /// ```
 /// use pod_model::qos::QosClass;
@@ -50,14 +50,15 @@ impl QosClass {
 
     /// Returns the class of a pod's spec. An invalid quantity counts as absent.
     pub fn of_json(spec: &Value) -> Self {
-        QosClass::of(
-            containers::of_json(spec),
-            |(_, container), list, name| match &container["resources"][list][name] {
-                Value::String(text) => quantity::wide_millis(text).ok(),
-                Value::Number(number) => quantity::wide_millis(&number.to_string()).ok(),
-                _ => None,
-            },
-        )
+        let amount = |of: &Value, list: &str, name: &str| match &of["resources"][list][name] {
+            Value::String(text) => quantity::wide_millis(text).ok(),
+            Value::Number(number) => quantity::wide_millis(&number.to_string()).ok(),
+            _ => None,
+        };
+        if pod_level::is_set(spec) {
+            return QosClass::of([spec], amount);
+        }
+        QosClass::of(containers::of_json(spec).map(|(_, container)| container), amount)
     }
 
     /// Returns the value of `status.qosClass`.

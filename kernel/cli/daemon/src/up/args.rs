@@ -93,6 +93,9 @@ pub struct UpArgs {
     /// Most processes and threads of each new pod on this node [default: no limit]
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["no_agent", "rootless"], value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
     pod_max_pids: Option<u32>,
+    /// Longest delay before the restart of a container that keeps ending, from 1s to 5m [default: 5m]
+    #[arg(long, value_name = "TIME", conflicts_with = "no_agent", value_parser = restart_period)]
+    max_container_restart_period: Option<Duration>,
     /// Sysctls that pods on this node may set besides the safe ones, as in 'net.core.somaxconn,kernel.msg*'
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     allowed_unsafe_sysctls: Vec<SysctlPattern>,
@@ -285,6 +288,7 @@ impl UpArgs {
             ranges: ranges::parse(&self.cluster_cidr, &self.service_cidr)?,
             pod_cidr: self.pod_cidr,
             pod_max_pids: self.pod_max_pids,
+            max_restart_delay: self.max_container_restart_period,
             allowed_unsafe_sysctls: self.allowed_unsafe_sysctls,
             insecure_registries: self.insecure_registry,
             registry_mirrors: self.registry_mirror,
@@ -315,4 +319,10 @@ impl UpArgs {
             ..Settings::new(data)
         })
     }
+}
+
+fn restart_period(text: &str) -> Result<Duration> {
+    let period = age::parse_duration(text)?;
+    anyhow::ensure!((1..=300).contains(&period.as_secs()), "expected 1s to 5m");
+    Ok(period)
 }

@@ -50,6 +50,8 @@ pub struct Settings {
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// Most processes and threads of each new pod.
     pub pod_max_pids: Option<u32>,
+    /// Longest delay before the restart of a container.
+    pub max_restart_delay: Option<Duration>,
     /// If true, the node stores Secrets on its disk. It reads them when it starts and reaches no server.
     pub stores_secrets: bool,
     /// Parent cgroup of the pods.
@@ -123,6 +125,7 @@ impl Settings {
             max_pods: None,
             allowed_unsafe_sysctls: Vec::new(),
             pod_max_pids: None,
+            max_restart_delay: None,
             stores_secrets: false,
             cgroup: "sampan".to_owned(),
             insecure_registries: Vec::new(),
@@ -283,6 +286,7 @@ impl Settings {
             "--pod-max-pids needs root, for cgroups"
         );
         config.pod_max_pids = self.pod_max_pids;
+        config.max_restart_delay = self.max_restart_delay;
         config.allowed_unsafe_sysctls.clone_from(&self.allowed_unsafe_sysctls);
         config.insecure_registries.clone_from(&self.insecure_registries);
         config.registry_ca.clone_from(&self.registry_ca);

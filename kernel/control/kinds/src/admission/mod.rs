@@ -174,12 +174,13 @@ fn keep_template(stored: &Document, completed: &Document, next: &mut Document) {
 /// with that pod, so it sees no change of resources.
 ///
 /// # Errors
-/// `Invalid`, with each field that a resize may not change in this way; as [`features::require`].
+/// `Invalid`, with each field that a resize may not change in this way; `Forbidden` if the node is too small; as [`features::require`].
 pub fn check_resize(stored: &Document, next: &mut Document, state: &Snapshot) -> Result<Document, ApiError> {
     features::require(state, Feature::Resize)?;
     validate::update(stored, next)?;
     schema::set_defaults(next);
     pod::resize::check(&with_defaults(stored), next)?;
+    pod::resize::admit(stored, next, state)?;
     Ok(pod::resize::with_sizes(stored, next))
 }
 

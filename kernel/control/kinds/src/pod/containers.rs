@@ -1,4 +1,5 @@
 //! Rules of a container's probes, lifecycle hooks, restart and resize policies and environment variables.
+use super::volumes::within_volume;
 use crate::{Causes, Document, FieldValue, agent_level::require_on_nodes, names::is_qualified_name};
 use sampan_api::{
     ApiError,
@@ -39,9 +40,9 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
     for (number, container) in spec["containers"].indexed() {
         let at = format!("{path}.containers[{number}]");
         handlers(&at, container, causes);
-        causes.by_schema(&at, container, "Container.restartPolicy");
+        restart_policy(&at, container, causes);
         resize_policy(&at, container, spec["restartPolicy"] != "Never", causes);
-        variables(&at, container, causes);
+        variables(&at, container, spec, causes);
     }
     for (number, container) in spec["initContainers"].indexed() {
         let at = format!("{path}.initContainers[{number}]");
@@ -56,9 +57,9 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
             }
         }
         let restarts = is_json_sidecar(container) && spec["restartPolicy"] != "Never";
-        causes.by_schema(&at, container, "Container.restartPolicy");
+        restart_policy(&at, container, causes);
         resize_policy(&at, container, restarts, causes);
-        variables(&at, container, causes);
+        variables(&at, container, spec, causes);
     }
 }
 
@@ -82,6 +83,61 @@ pub(super) fn admit(pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
         )?;
     }
     Ok(())
+}
+
+/// Checks that all agents know the restart rules and the variables from files that a pod gains.
+///
+/// # Errors
+/// As [`require_on_nodes`].
+pub(super) fn admit_rules_and_files(
+    stored: Option<&Document>,
+    pod: &Document,
+    state: &Snapshot,
+) -> Result<(), ApiError> {
+    let has_any = |pod: &Document| {
+        let lists = ["containers", "initContainers", "ephemeralContainers"].into_iter();
+        lists.flat_map(|list| pod["spec"][list].items()).any(|container| {
+            let is_from_file = |variable: &Value| variable["valueFrom"]["fileKeyRef"].is_object();
+            !container["restartPolicyRules"].items().is_empty() || container["env"].items().iter().any(is_from_file)
+        })
+    };
+    if has_any(pod) && !stored.is_some_and(has_any) {
+        require_on_nodes(
+            state,
+            Feature::RestartRulesAndEnvFiles,
+            "restartPolicyRules or fileKeyRef",
+        )?;
+    }
+    Ok(())
+}
+
+fn restart_policy(at: &str, container: &Value, causes: &mut Causes) {
+    causes.by_schema(at, container, "Container.restartPolicy");
+    let rules = &container["restartPolicyRules"];
+    if !rules.items().is_empty() && container["restartPolicy"].is_null() {
+        causes.add(
+            format!("{at}.restartPolicy"),
+            "required: must specify restartPolicy when restart rules are used",
+        );
+    }
+    at_most(format_args!("{at}.restartPolicyRules"), rules, 20, causes);
+    for (number, rule) in rules.indexed() {
+        let (at, codes) = (format!("{at}.restartPolicyRules[{number}]"), &rule["exitCodes"]);
+        causes.required_by_schema(&at, rule, "ContainerRestartRule.action");
+        causes.required_by_schema(
+            format!("{at}.exitCodes"),
+            codes,
+            "ContainerRestartRuleOnExitCodes.operator",
+        );
+        at_most(format_args!("{at}.exitCodes.values"), &codes["values"], 255, causes);
+    }
+}
+
+fn at_most(field: impl Display, list: &Value, most: usize, causes: &mut Causes) {
+    let count = list.items().len();
+    if count > most {
+        causes.add(field, format!("Too many: {count}: must have at most {most} items"));
+    }
 }
 
 fn resize_policy(at: &str, container: &Value, may_restart: bool, causes: &mut Causes) {
@@ -119,7 +175,7 @@ fn handlers(at: &str, container: &Value, causes: &mut Causes) {
     }
 }
 
-pub(super) fn variables(at: &str, container: &Value, causes: &mut Causes) {
+pub(super) fn variables(at: &str, container: &Value, spec: &Value, causes: &mut Causes) {
     for (number, variable) in container["env"].indexed() {
         let at = format!("{at}.env[{number}].valueFrom");
         let source = &variable["valueFrom"];
@@ -133,8 +189,44 @@ pub(super) fn variables(at: &str, container: &Value, causes: &mut Causes) {
             &FIELDS_OF_VARIABLES,
             causes,
         );
+        if !source["fileKeyRef"].is_null() {
+            file_key_ref(&format!("{at}.fileKeyRef"), &source["fileKeyRef"], spec, causes);
+        }
         causes.exactly_one(at, source, &SOURCES);
     }
+}
+
+fn file_key_ref(at: &str, reference: &Value, spec: &Value, causes: &mut Causes) {
+    causes.required(at, reference, &["key", "path", "volumeName"]);
+    within_volume(
+        format!("{at}.path"),
+        reference["path"].text().trim_start_matches('/'),
+        causes,
+    );
+    if reference["key"]
+        .text()
+        .contains(|one: char| one == '=' || !(' '..='~').contains(&one))
+    {
+        causes.add(
+            format!("{at}.key"),
+            "must consist of printable ASCII characters other than '='",
+        );
+    }
+    let name = reference["volumeName"].text();
+    let message = match spec["volumes"].items().iter().find(|volume| volume["name"] == name) {
+        None if !name.is_empty() => format!("Not found: \"{name}\""),
+        // A volume without a type becomes an emptyDir.
+        Some(volume)
+            if volume["emptyDir"].is_null()
+                && volume
+                    .entries()
+                    .any(|(field, value)| field != "name" && !value.is_null()) =>
+        {
+            format!("\"{name}\": referenced volume must be of type emptyDir")
+        }
+        _ => return,
+    };
+    causes.add(format!("{at}.volumeName"), message);
 }
 
 /// Checks a reference to a field of the pod. Single labels and annotations are allowed besides the known fields.
@@ -304,6 +396,32 @@ mod tests {
             ),
         ] {
             one("containers", &more, field, expected);
+        }
+    }
+
+    #[test]
+    fn restart_rules_and_files_are_checked_and_need_their_level() {
+        let rule = json!({"action": "Restart", "exitCodes": {"operator": "In", "values": [3]}});
+        let rules = |rules: Value| json!({"restartPolicy": "Never", "restartPolicyRules": rules});
+        let file =
+            json!({"env": [{"name": "A", "valueFrom": {"fileKeyRef": {"volumeName": "v", "path": "a", "key": "A"}}}]});
+        assert_eq!(wrong("initContainers", &rules(json!([rule]))), []);
+        for (more, field, expected) in [
+            (json!({"restartPolicyRules": [rule]}), "restartPolicy", "required"),
+            (rules(json!(vec![&rule; 21])), "restartPolicyRules", "at most 20"),
+            (
+                rules(json!([{"action": "Restart"}])),
+                "restartPolicyRules[0].exitCodes.operator",
+                "required",
+            ),
+            (file, "env[0].valueFrom.fileKeyRef.volumeName", "Not found"),
+        ] {
+            one("containers", &more, field, expected);
+            let pod =
+                json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"containers": [more]}});
+            let pod = crate::Document::from_value(pod).unwrap();
+            super::admit_rules_and_files(None, &pod, &crate::testing::cluster()).unwrap();
+            super::admit_rules_and_files(None, &pod, &sampan_state::Snapshot::default()).unwrap_err();
         }
     }
 

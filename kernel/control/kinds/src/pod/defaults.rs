@@ -1,6 +1,6 @@
 //! Defaults of pods and pod templates that depend on other fields, as Kubernetes' API server sets them.
 use crate::strategy::{Defaulter, Defaults, text};
-use sampan_api::image::default_pull_policy;
+use sampan_api::{image::default_pull_policy, pod_model::pod_level};
 use serde_json::{Map, Value, json};
 
 pub const BY_TYPE: &[(&str, Defaulter)] = &[
@@ -48,8 +48,9 @@ fn volume_source(volume: &mut Map<String, Value>) -> Defaults {
 /// Sets the defaults that pods have, but not the templates of pods. Returns whether any were missing.
 pub fn complete_pod(spec: &mut Value) -> bool {
     let on_host = spec["hostNetwork"] == true;
+    let mut changed = pod_level::complete(spec);
     let Some(spec) = spec.as_object_mut() else { return false };
-    let mut changed = !spec.contains_key("enableServiceLinks");
+    changed |= !spec.contains_key("enableServiceLinks");
     spec.entry("enableServiceLinks").or_insert(true.into());
     let grace = spec.get_mut("terminationGracePeriodSeconds");
     if let Some(grace) = grace.filter(|grace| grace.as_i64().is_some_and(i64::is_negative)) {

@@ -20,7 +20,7 @@ pub(crate) fn validate(path: &str, spec: &Value, is_template: bool, causes: &mut
                 "is not allowed in a pod template: add it to a pod with `sampan debug`",
             );
         }
-        containers::variables(&at, container, causes);
+        containers::variables(&at, container, spec, causes);
         let target = container["targetContainerName"].text();
         if !target.is_empty() && !others.contains(target) {
             let message = format!("\"{target}\" is not a container or init container of the pod");

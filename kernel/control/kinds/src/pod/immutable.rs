@@ -72,8 +72,11 @@ fn is_bound(spec: &Value) -> bool {
     !spec["nodeName"].text().is_empty()
 }
 
-/// Checks an update of a pod without a node, which may change all but the resources of its containers.
+/// Checks an update of a pod without a node, which may change all but its resources and those of its containers.
 fn unbound_pod(stored: &Value, next: &Value, causes: &mut Causes) {
+    if stored["resources"] != next["resources"] {
+        causes.immutable("spec.resources", ": use the subresource resize");
+    }
     for list in ["containers", "initContainers"] {
         let [before, after] = [stored, next].map(|spec| spec[list].items().iter());
         for (at, (old, new)) in before.zip(after).enumerate() {

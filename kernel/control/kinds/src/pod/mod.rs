@@ -8,6 +8,7 @@ pub mod explicit;
 mod hosts;
 mod immutable;
 pub(crate) mod resize;
+mod resources;
 mod runtime_class;
 pub(crate) mod scheduling;
 mod seccomp;
@@ -93,6 +94,7 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     volumes::volumes(path, spec, causes);
     volumes::claims(path, spec, causes);
     containers::containers(path, spec, causes);
+    resources::validate(path, spec, causes);
     ephemeral::validate(path, spec, is_template, causes);
     seccomp::validate(path, spec, causes);
     hosts::hostname_override(path, spec, causes);
@@ -105,6 +107,8 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
 fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     let Request { key, state, .. } = *request;
     wasm::admit(request, pod)?;
+    resources::admit(request.stored, pod, state)?;
+    containers::admit_rules_and_files(request.stored, pod, state)?;
     if let Some(stored) = request.stored {
         runtime_class::keep_handler(stored, pod);
         dormant::admit(request, pod)?;

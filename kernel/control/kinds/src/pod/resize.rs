@@ -1,13 +1,10 @@
-//! The subresource `resize`, which changes the CPU and memory of a pod's containers by Kubernetes' rules.
+//! The subresource `resize`, which changes the CPU and memory of a pod and its containers by Kubernetes' rules.
 //!
-//! This module compares the two specs only. The state checks the new amounts against the node, the quotas and the LimitRanges
-//! when it applies the write.
-use crate::{Causes, Document, FieldValue};
-use sampan_api::{
-    ApiError,
-    pod_model::{containers::is_json_sidecar, qos::QosClass},
-    quantity,
-};
+//! The state checks the new amounts against the quotas and the LimitRanges when it applies the write. The node defers a resize
+//! until it has room.
+use crate::{Causes, Document, FieldValue, agent_level};
+use sampan_api::{ApiError, Key, pod_model::qos::QosClass, quantity};
+use sampan_state::{Snapshot, features::Feature};
 use serde_json::Value;
 
 /// The lists whose containers can be resized.
@@ -19,7 +16,7 @@ const FIELDS: [&str; 2] = ["resources", "resizePolicy"];
 /// The resources whose amounts can change.
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
-/// Returns a copy of `pod` in which each container has the [`FIELDS`] of the container with the same name in `sized`.
+/// Returns a copy of `pod` with the resources of `sized`, and the [`FIELDS`] of its containers with the same names.
 pub fn with_sizes(pod: &Document, sized: &Document) -> Document {
     let mut copy = pod.clone();
     copy.update("spec", |spec| {
@@ -29,20 +26,25 @@ pub fn with_sizes(pod: &Document, sized: &Document) -> Document {
                     .items()
                     .iter()
                     .find(|given| given["name"] == container["name"]);
-                let (Some(given), Some(container)) = (given, container.as_object_mut()) else {
-                    continue;
-                };
-                for field in FIELDS {
-                    match given.get(field) {
-                        Some(value) => container.insert(field.to_owned(), value.clone()),
-                        None => container.remove(field),
-                    };
+                if let Some(given) = given {
+                    copy_fields(given, container, &FIELDS);
                 }
             }
         }
+        copy_fields(&sized["spec"], spec, &["resources"]);
         *spec != pod["spec"]
     });
     copy
+}
+
+fn copy_fields(from: &Value, to: &mut Value, fields: &[&str]) {
+    let Some(to) = to.as_object_mut() else { return };
+    for &field in fields {
+        match from.get(field) {
+            Some(value) => to.insert(field.to_owned(), value.clone()),
+            None => to.remove(field),
+        };
+    }
 }
 
 /// Returns the pod that a write of `given` to the subresource makes of `stored`. It ignores all of `given` but the sizes.
@@ -50,13 +52,22 @@ pub fn with_sizes(pod: &Document, sized: &Document) -> Document {
 /// # Errors
 /// `Invalid` if the two have different containers.
 pub fn resized(stored: &Document, given: &Document) -> Result<Document, ApiError> {
+    let mut causes = Causes::default();
     for list in LISTS {
-        let [before, after] = [stored, given].map(|pod| pod["spec"][list].items().iter().map(|one| &one["name"]));
-        if before.ne(after) {
-            let message = "containers may not be added, removed, renamed or reordered on resize";
-            return Err(stored.invalid(format!("spec.{list}"), message));
+        let [before, after] = [stored, given].map(|pod| pod["spec"][list].items());
+        if before.len() != after.len() {
+            causes.add(
+                format!("spec.{list}"),
+                format!("Forbidden: {list} may not be added or removed on resize"),
+            );
+            continue;
+        }
+        for at in (0..before.len()).filter(|at| before[*at]["name"] != after[*at]["name"]) {
+            let message = format!("Forbidden: {list} may not be renamed or reordered on resize");
+            causes.add(format!("spec.{list}[{at}].name"), message);
         }
     }
+    causes.conclude(stored)?;
     Ok(with_sizes(stored, given))
 }
 
@@ -66,13 +77,10 @@ pub fn check(stored: &Document, next: &Document) -> Result<(), ApiError> {
     for list in LISTS {
         for ((at, old), new) in before[list].indexed().zip(after[list].items()) {
             let field = format!("spec.{list}[{at}].resources");
-            if list == "initContainers" && !is_json_sidecar(old) && old["resources"] != new["resources"] {
-                causes.add(field, "resources for non-sidecar init containers are immutable");
-            } else {
-                check_resources(&field, &old["resources"], &new["resources"], &mut causes);
-            }
+            check_resources(&field, &old["resources"], &new["resources"], &mut causes);
         }
     }
+    check_resources("spec.resources", &before["resources"], &after["resources"], &mut causes);
     let (was, would_be) = (QosClass::of_json(before).as_str(), QosClass::of_json(after).as_str());
     if was != would_be {
         let message =
@@ -80,6 +88,35 @@ pub fn check(stored: &Document, next: &Document) -> Result<(), ApiError> {
         causes.add("spec", message);
     }
     causes.conclude(next)
+}
+
+/// Checks that the pod's node can ever grant a resize.
+///
+/// # Errors
+/// `Forbidden` with the amounts; as [`agent_level::require_on_nodes`].
+pub fn admit(stored: &Document, next: &Document, state: &Snapshot) -> Result<(), ApiError> {
+    super::resources::admit(Some(stored), next, state)?;
+    let node_name = next["spec"]["nodeName"].text();
+    let Some(node) = state.get(&Key::new("nodes", "", node_name)) else {
+        return Ok(());
+    };
+    let (before, after) = (stored.to_object().field("spec")?, next.to_object().field("spec")?);
+    let (status, used) = (node.field_value("status"), state.usage(node_name));
+    let is_older = agent_level::level(&node).is_some_and(|level| level < Feature::PodResources.level());
+    for (name, used) in [("cpu", used.milli_cpu), ("memory", used.memory)] {
+        let [held, wanted] = [&before, &after].map(|spec| quantity::pod_request(spec, name));
+        let has = quantity::amount(name, status["allocatable"][name].text()).unsigned_abs();
+        let why = if wanted > held.max(has) {
+            format!("node didn't have enough allocatable resources: {name}, requested: {wanted}, allocatable: {has}")
+        } else if is_older && wanted.saturating_sub(held) > has.saturating_sub(used) {
+            format!("node {node_name} has too little {name} free, and its agent cannot defer a resize: upgrade it")
+        } else {
+            continue;
+        };
+        let key = Key::new("pods", &stored.metadata.namespace, &stored.metadata.name);
+        return Err(super::forbidden(&key, next, &why));
+    }
+    Ok(())
 }
 
 fn check_resources(field: &str, old: &Value, new: &Value, causes: &mut Causes) {
@@ -90,12 +127,12 @@ fn check_resources(field: &str, old: &Value, new: &Value, causes: &mut Causes) {
             .filter_map(|one| one[list].as_object())
             .flat_map(|list| list.keys());
         if names.any(|name| !RESOURCES.contains(&name.as_str()) && old[list][name] != new[list][name]) {
-            causes.add(field, "only cpu and memory resources are mutable");
+            causes.add(field, "Forbidden: only cpu and memory resources are mutable");
         } else if RESOURCES
             .iter()
             .any(|name| is_set(&old[list][name]) && !is_set(&new[list][name]))
         {
-            causes.add(field, format!("resource {list} cannot be removed"));
+            causes.add(field, format!("Forbidden: resource {list} cannot be removed"));
         }
     }
 }

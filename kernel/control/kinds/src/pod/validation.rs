@@ -93,7 +93,7 @@ fn host_ports(path: &str, spec: &Value, causes: &mut Causes) {
     }
 }
 
-fn quantities(at: Arguments<'_>, resources: &Value, causes: &mut Causes) {
+pub(super) fn quantities(at: Arguments<'_>, resources: &Value, causes: &mut Causes) {
     for list in ["requests", "limits"] {
         for (name, value) in resources[list].entries() {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

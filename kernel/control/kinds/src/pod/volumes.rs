@@ -146,7 +146,7 @@ fn files(at: &str, source: &Value, causes: &mut Causes) {
 }
 
 /// Checks that a path cannot lead out of its volume.
-fn within_volume(field: String, path: &str, causes: &mut Causes) {
+pub(super) fn within_volume(field: String, path: &str, causes: &mut Causes) {
     if path.starts_with('/') {
         causes.add(field, format!("\"{path}\": must be a relative path"));
     } else if path.split('/').any(|part| part == "..") {

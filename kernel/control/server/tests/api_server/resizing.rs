@@ -57,7 +57,7 @@ async fn a_resize_follows_the_rules_and_fits_node_quota_and_limit_range() {
     for (spec, expected) in [
         (
             sized(&json!({"requests": {"cpu": "4100m"}, "limits": {"cpu": "5"}})),
-            "node n1 is full",
+            "enough allocatable resources: cpu, requested: 4100, allocatable: 4000",
         ),
         (sized(&json!({"limits": {"cpu": "7"}})), "exceeded quota: n1"),
         (
@@ -75,10 +75,6 @@ async fn a_resize_follows_the_rules_and_fits_node_quota_and_limit_range() {
             sized(&json!({"limits": {"ephemeral-storage": "1Gi"}})),
             "only cpu and memory",
         ),
-        (
-            json!({"initContainers": [{"name": "init", "resources": {"limits": {"cpu": "2"}}}]}),
-            "non-sidecar init containers",
-        ),
         (json!({"containers": [{"name": "b", "image": "i"}]}), "may not be added"),
         (
             json!({"containers": [{"name": "a", "resizePolicy": policy}]}),
@@ -93,6 +89,7 @@ async fn a_resize_follows_the_rules_and_fits_node_quota_and_limit_range() {
     assert!(error.to_string().contains("through the subresource resize"), "{error}");
     assert_eq!(objects.get("pods", "p").await.unwrap(), before);
 
+    larger["initContainers"] = json!([{"name": "init", "resources": {"limits": {"cpu": "2"}}}]);
     larger["containers"][0]["image"] = "ignored".into();
     patch(&mut objects, "resize", larger).await.unwrap();
     let container = objects.get("pods", "p").await.unwrap()["spec"]["containers"][0].take();
@@ -141,5 +138,49 @@ async fn a_pod_that_a_client_binds_to_a_full_node_fails_there() {
     assert_eq!(failed["spec"]["nodeName"], "n1");
     assert_eq!(failed["status"]["phase"], "Failed");
     assert_eq!(failed["status"]["reason"], "OutOfcpu");
+    assert_eq!(failed["metadata"]["generation"], 1);
+    test.stop().await;
+}
+
+#[tokio::test]
+async fn the_resources_of_a_whole_pod_count_in_place_of_its_containers() {
+    let test = TestServer::start().await;
+    let mut objects = test.objects();
+    create(&mut objects).await;
+    let whole = |limits: Value| {
+        let mut pod = pod_on("whole", "n1");
+        pod["spec"]["resources"] = json!({"limits": limits, "requests": {"memory": limits["memory"]}});
+        pod
+    };
+    for (limits, expected) in [
+        (json!({"cpu": "5", "memory": "1Gi"}), "exceeded quota"),
+        (json!({"cpu": "1", "memory": "1Mi"}), "with the defaults of LimitRanges"),
+        (
+            json!({"ephemeral-storage": "1", "memory": "1Gi"}),
+            "set it in a container",
+        ),
+    ] {
+        let error = objects.create(whole(limits)).await.unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+    let limits = json!({"cpu": "3", "memory": "1Gi"});
+    objects.create(whole(limits.clone())).await.unwrap();
+    let pod = objects.get("pods", "whole").await.unwrap();
+    assert_eq!(pod["spec"]["resources"]["requests"], limits);
+    assert_eq!(pod["status"]["qosClass"], "Guaranteed");
+
+    let own =
+        |request: &str, limit: &str| json!({"resources": {"requests": {"cpu": request}, "limits": {"cpu": limit}}});
+    for (spec, expected) in [
+        (own("500m", "3"), "aggregate container requests of 1"),
+        (own("1", "1"), "pod limits of 1"),
+    ] {
+        let error = patch(&mut objects, "resize", spec).await.unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+    // The node is full, and its agent would defer this.
+    patch(&mut objects, "resize", own("2", "3")).await.unwrap();
+    let quota = objects.get("resourcequotas", "n1").await.unwrap();
+    assert_eq!(quota["status"]["used"]["limits.cpu"], "6");
     test.stop().await;
 }

@@ -13,7 +13,7 @@ use crate::{
     symbols::Symbols,
 };
 use k8s_openapi::api::core::v1::PodSpec;
-use sampan_api::{Object, decode, plugin::DEFAULT_SCHEDULER};
+use sampan_api::{Object, decode, plugin::DEFAULT_SCHEDULER, pod_model::resize};
 use sampan_sandbox::scheduler::{ClassId, MAX_SPREAD};
 use serde_json::Value;
 use std::{
@@ -104,6 +104,8 @@ impl PodSpecCache {
         symbols: &mut Symbols,
         classes: &mut Classes,
     ) -> (Arc<PodInfo>, Option<ClassId>) {
+        let resizing = with_applied_requests(object);
+        let object = resizing.as_ref().unwrap_or(object);
         let text = object.fields.get("spec").map_or("{}", |raw| raw.get());
         let digest = self.digest(object, pod_state::without_node(text));
         if let Some(info) = self.shapes.get(&digest) {
@@ -146,6 +148,12 @@ impl PodSpecCache {
         let [high, low] = &self.hashers;
         (u128::from(half(high)) << 64) | u128::from(half(low))
     }
+}
+
+/// A pod keeps the room of its former requests until its node has lowered them.
+fn with_applied_requests(pod: &Object) -> Option<Object> {
+    let mut spec = (pod.metadata.generation > 1).then(|| pod.field_value("spec"))?;
+    resize::include_applied(&mut spec, &pod.field_value("status")).then(|| pod.clone().with_field("spec", &spec))
 }
 
 /// Returns the uid of the workload that a pod is a replica of.

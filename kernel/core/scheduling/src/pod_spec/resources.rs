@@ -3,11 +3,8 @@
 use crate::symbols::Symbols;
 use k8s_openapi::{api::core::v1::PodSpec, apimachinery::pkg::api::resource::Quantity};
 use sampan_api::{
-    pod_model::{
-        containers::Role,
-        resources::{self, Peak},
-    },
-    quantity::{ParseQuantityError, container_requests, containers, entries, millis, units},
+    pod_model::resources::{self, Peak},
+    quantity::{ParseQuantityError, container_requests, entries, millis, request_parts, units},
 };
 use sampan_sandbox::scheduler::{Amount, PodClass, Resources};
 use std::collections::BTreeMap;
@@ -102,12 +99,13 @@ impl resources::Amount for Amounts {
 /// If a value is not a quantity.
 pub fn of_pod(spec: &PodSpec) -> Result<(Amounts, u64, u64), ParseQuantityError> {
     let (mut peak, mut assumed_cpu, mut assumed_memory) = (Peak::default(), 0, 0);
-    for (role, container) in containers(spec) {
-        let requests = container_requests(container);
-        if role == Role::Main {
-            assumed_cpu += SCORED_CPU * u64::from(!requests.contains_key("cpu"));
-            assumed_memory += SCORED_MEMORY * u64::from(!requests.contains_key("memory"));
-        }
+    let own = spec.resources.as_ref().and_then(|own| own.requests.as_ref());
+    for requests in spec.containers.iter().map(container_requests) {
+        let lacks = |name: &str| !requests.contains_key(name) && own.is_none_or(|own| !own.contains_key(name));
+        assumed_cpu += SCORED_CPU * u64::from(lacks("cpu"));
+        assumed_memory += SCORED_MEMORY * u64::from(lacks("memory"));
+    }
+    for (role, requests) in request_parts(spec) {
         peak.add(role, &Amounts::parse(requests)?);
     }
     let overhead = Amounts::parse(entries(spec.overhead.as_ref()))?;
@@ -174,6 +172,14 @@ mod tests {
         let init = container(json!({"cpu": "250m", "memory": "4Ki"}));
         let spec = json!({"containers": [one, two], "initContainers": [init], "overhead": {"cpu": "5m"}});
         assert_eq!(asked(spec), (305, 4096, 305, 4096 + SCORED_MEMORY));
+    }
+
+    #[test]
+    fn a_request_of_the_pod_replaces_those_of_its_containers() {
+        let containers = [container(json!({"cpu": "100m", "memory": "1Ki"})), container(json!({}))];
+        let spec =
+            json!({"containers": containers, "resources": {"requests": {"cpu": "1"}}, "overhead": {"cpu": "5m"}});
+        assert_eq!(asked(spec), (1005, 1024, 1005, 1024 + SCORED_MEMORY));
     }
 
     #[test]

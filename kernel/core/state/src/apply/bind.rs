@@ -8,7 +8,7 @@ use crate::{
     priority,
     resource_list::ResourceList,
     snapshot::Snapshot,
-    view::{NodeView, PodView, Taint, is_finished},
+    view::{NodeView, PodView, Taint, has_pod_resources, is_finished},
 };
 use sampan_api::{
     ApiError, Key, Object, Reason,
@@ -79,9 +79,10 @@ impl Draft<'_> {
         self.put(key, pod)
     }
 
-    /// Refuses a change of a bound pod that adds more to its requests than its node has free.
+    /// Refuses a change of a bound pod that adds more to its requests than its node has free, at the levels at which
+    /// no node defers a resize.
     pub(super) fn check_growth(&self, key: &Key, stored: &Object, next: &Object) -> Result<(), ApiError> {
-        if self.level() < u64::from(RESIZE_LEVEL) {
+        if self.level() < u64::from(RESIZE_LEVEL) || has_pod_resources(self.level()) {
             return Ok(());
         }
         let (Some((name, before)), Some((_, after))) = (counts(stored, self.level()), counts(next, self.level()))

@@ -66,7 +66,7 @@ impl Draft<'_> {
         let forbidden = |why: LimitViolation| ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}"));
         if matches!(&*key.resource, "pods" | CLAIMS) {
             let ranges = self.others(LIMIT_RANGES, key);
-            limit_range::enforce(&ranges, before, object).map_err(forbidden)?;
+            limit_range::enforce(&ranges, before, object, self.level()).map_err(forbidden)?;
         }
         self.charge(key, Some(object)).map_err(forbidden)
     }

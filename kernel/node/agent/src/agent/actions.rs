@@ -66,6 +66,12 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
             let result = resize::resize(&node, &desired, index, changes_memory_limit).await;
             node.report(&desired.uid, Report::Resized { index, attempt, result });
         }),
+        Action::ResizePod => spawn(async move {
+            node.report(
+                &desired.uid,
+                Report::PodResized(resize::resize_pod(&node, &desired).await),
+            );
+        }),
         Action::UpdateVolumes if desired.is_dormant => spawn(async move {
             let update = async { Box::pin(volumes::update(node.clone(), desired, ips)).await };
             node.turns.dormant_volumes.run(update).await;

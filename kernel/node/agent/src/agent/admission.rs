@@ -1,13 +1,17 @@
-//! Rejects pods that cannot run on this node: those for another operating system, with a forbidden sysctl, or with a host port
-//! that another pod has. Reasons and messages are Kubernetes'.
-use super::pod_controller::PodEntry;
+//! Rejects pods that cannot run on this node: those for another operating system, with a forbidden sysctl, with a host port
+//! that another pod has, or too large. Reasons and messages are Kubernetes'.
+use super::{allocation, pod_controller::PodEntry};
 use crate::{
-    config::AgentConfig,
+    node::Node,
     pod::sysctls,
+    pressure::is_critical,
     reconcile::{Deletion, Desired},
 };
+use sampan_api::{Object, json::FieldValue, node_selector};
 use sampan_network::host_ports;
 use sampan_node_plugins::network::Protocol;
+use serde_json::json;
+use std::collections::HashMap;
 
 /// Why a pod is rejected.
 pub struct Refusal {
@@ -15,11 +19,12 @@ pub struct Refusal {
     pub message: String,
 }
 
-/// Checks whether a new pod can run on this node, beside the others.
-pub fn refusal<'a>(
+/// Checks whether a new pod can run on this node, beside the others. `stored` is the `Node` object.
+pub fn refusal(
     desired: &Desired,
-    config: &AgentConfig,
-    others: impl Iterator<Item = &'a PodEntry>,
+    node: &Node,
+    stored: Option<&Object>,
+    pods: &HashMap<String, PodEntry>,
 ) -> Option<Refusal> {
     let os = desired.pod.spec.as_ref().and_then(|spec| spec.os.as_ref());
     if os.is_some_and(|os| !matches!(os.name.as_str(), "" | "linux")) {
@@ -28,13 +33,66 @@ pub fn refusal<'a>(
             message: "Failed to admit pod as the OS field doesn't match node OS".to_owned(),
         });
     }
-    if let Some(message) = sysctls::forbidden(&desired.pod, &config.allowed_unsafe_sysctls) {
+    if let Some(message) = sysctls::forbidden(&desired.pod, &node.config.allowed_unsafe_sysctls) {
         return Some(Refusal {
             reason: "SysctlForbidden",
             message,
         });
     }
-    port_conflict(desired, others)
+    port_conflict(desired, pods.values()).or_else(|| {
+        // The servers have checked a pod that has got its node by a binding.
+        let mut conditions = desired
+            .pod
+            .status
+            .iter()
+            .flat_map(|status| status.conditions.iter().flatten());
+        let stored = stored.filter(|_| conditions.all(|condition| condition.type_ != "PodScheduled"))?;
+        // The object that a join has created lacks the labels until the first registration.
+        let is_registered = !stored.field_value("status")["nodeInfo"].is_null();
+        lack_of_room(desired, node, stored, pods).or_else(|| other_labels(desired, stored).filter(|_| is_registered))
+    })
+}
+
+fn lack_of_room(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<String, PodEntry>) -> Option<Refusal> {
+    let (mut allocatable, devices) = (
+        node.identity.status["allocatable"].clone(),
+        node.identity.devices.borrow(),
+    );
+    for (name, amount) in stored.field_value("status")["allocatable"].entries() {
+        // A pod waits for devices, since their plugin may only be restarting.
+        if !devices.contains_key(name) {
+            allocatable[name] = amount.clone();
+        }
+    }
+    let lack = allocation::insufficient(desired, &allocatable, pods).filter(|_| !is_critical(&desired.pod))?;
+    let reason = match lack.resource.as_str() {
+        "cpu" => "OutOfcpu",
+        "memory" => "OutOfmemory",
+        "ephemeral-storage" => "OutOfephemeral-storage",
+        "pods" => "OutOfpods",
+        _ => "OutOfExtendedResources",
+    };
+    Some(Refusal {
+        reason,
+        message: lack.to_string(),
+    })
+}
+
+fn other_labels(desired: &Desired, stored: &Object) -> Option<Refusal> {
+    let spec = desired.pod.spec.as_ref()?;
+    let label = |key: &str| stored.metadata.labels.get(key).map(String::as_str);
+    let affinity = json!(spec.affinity);
+    let terms = affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"].items();
+    let matches = spec
+        .node_selector
+        .iter()
+        .flatten()
+        .all(|(key, value)| label(key) == Some(value.as_str()))
+        && (terms.is_empty() || node_selector::matches_any(terms, &stored.metadata.name, label));
+    (!matches).then(|| Refusal {
+        reason: "NodeAffinity",
+        message: "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector".to_owned(),
+    })
 }
 
 /// Checks the host ports of a pod, which may have been bound without the scheduler (`spec.nodeName`).

@@ -72,7 +72,7 @@ impl ContainerSpecBuilder {
         let is_wasm = self.wasm_kind.is_some();
         crate::pod::runtime_class::check_image(&self.desired.pod, &self.container.name, self.wasm_kind)?;
         let places = volumes::set_up(&self.desired.pod, &self.facts, &self.sources, &self.volumes_dir()?)?;
-        let variables = env::variables(&self.desired.pod, &self.container, &self.facts, &self.sources)?;
+        let variables = env::variables(&self.desired.pod, &self.container, &self.facts, &self.sources, &places)?;
         let limits = limits::limits(&self.desired.pod, &self.container, node.identity.memory)?;
         let log = self.log()?;
         let base = ContainerSpec {

@@ -3,11 +3,13 @@ mod actions;
 mod addresses;
 mod admission;
 mod adopt;
+mod allocation;
 mod container_spec;
 mod devices;
 mod directory;
 mod dormant;
 mod pod_controller;
+mod pod_watch;
 mod pulls;
 mod removal;
 mod resize;
@@ -47,8 +49,7 @@ use crate::{
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use pod_controller::PodController;
-use sampan_api::rpc;
-use sampan_client::{BatchWriter, ControlPlane, WatchEvent, list_and_watch};
+use sampan_client::{BatchWriter, ControlPlane, WatchEvent};
 use sampan_container::{ImageError, Store};
 use sampan_network::{
     Network, NodeAddress, PreparedNetwork, ReadyUids, Teardown, dns,
@@ -424,7 +425,7 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
 /// may be given to another machine, so the agent stops all pods and follows nothing by that name.
 async fn follow_until_deleted(node: Arc<Node>, ready: watch::Sender<bool>) {
     let plane = &node.plane;
-    let pods = list_and_watch_pods(plane.clone(), node.config.name.clone(), node.inputs.clone());
+    let pods = pod_watch::follow(plane.clone(), node.config.name.clone(), node.inputs.clone());
     tokio::select! {
         () = keep_registered(plane.clone(), node.identity.clone(), node.node_address.clone(), ready) => {}
         _ = futures::future::join3(pods, node.storage.clone().follow(), serve::offer_tunnels(&node)) => return,
@@ -480,17 +481,4 @@ async fn collect(node: Arc<Node>) {
         Ok(_) => {}
         Err(error) => tracing::warn!(%error, "cannot remove unused images"),
     }
-}
-
-async fn list_and_watch_pods(plane: ControlPlane, node: String, inputs: mpsc::UnboundedSender<AgentEvent>) {
-    let (changes, mut receiver) = mpsc::channel(64);
-    let selection = rpc::Selection::of("pods").with_fields(format!("spec.nodeName={node}"));
-    let pass_on = async {
-        while let Some(change) = receiver.recv().await {
-            if inputs.send(AgentEvent::Change(change)).is_err() {
-                return;
-            }
-        }
-    };
-    tokio::join!(list_and_watch(plane, selection, changes), pass_on);
 }

@@ -1,5 +1,9 @@
 //! The agent's main loop: takes desired state and reports, and emits actions and statuses, one pod at a time.
-use super::{actions, addresses, admission, source_watches::SourceWatches};
+use super::{
+    actions, addresses, admission,
+    allocation::{self, PendingResizes},
+    source_watches::SourceWatches,
+};
 use crate::{
     clock::{self, Offsets},
     node::{Node, event::AgentEvent, record::PodRecord, view::PodView},
@@ -69,6 +73,9 @@ pub struct PodController {
     timers: BTreeSet<(Millis, String)>,
     endpoints: ReadyUids,
     sources: SourceWatches,
+    resizes: PendingResizes,
+    /// See [`AgentEvent::Node`].
+    stored_node: Option<Box<Object>>,
     /// The offsets of the clock that the statuses and tokens were made with.
     offsets: Offsets,
     /// Whether the node stops all its pods.
@@ -87,6 +94,8 @@ impl PodController {
             timers: BTreeSet::new(),
             endpoints: ReadyUids::default(),
             sources: SourceWatches::default(),
+            resizes: PendingResizes::default(),
+            stored_node: None,
             is_shutting_down: false,
             when_empty: None,
         }
@@ -115,6 +124,7 @@ impl PodController {
                 let due: Vec<String> = due.map(|(_, uid)| uid.clone()).collect();
                 due.iter().for_each(|uid| self.sync_pod(uid));
             }
+            self.grant_resizes();
             if self.pods.is_empty()
                 && let Some(done) = self.when_empty.take()
             {
@@ -136,6 +146,7 @@ impl PodController {
     fn take(&mut self, input: AgentEvent) {
         match input {
             AgentEvent::Change(change) => self.change(change),
+            AgentEvent::Node(node) => self.stored_node = node,
             AgentEvent::Report { uid, report } => self.apply_report(&uid, report),
             AgentEvent::ShimConnected { uid, link } => {
                 if let Some(entry) = self.pods.get_mut(&uid) {
@@ -216,7 +227,8 @@ impl PodController {
                     if is_restored || was_marked_not_ready(&desired, entry.shown.as_ref()) {
                         entry.shown = None;
                     }
-                    entry.desired = desired;
+                    self.resizes.update(entry, desired);
+                    self.grant_resizes();
                 }
             }
             None if self.is_shutting_down || desired.is_kept_by_finalizers() => return,
@@ -233,9 +245,20 @@ impl PodController {
         self.sync_pod(&uid);
     }
 
+    fn grant_resizes(&mut self) {
+        for (uid, cause) in self
+            .resizes
+            .grant(&self.node.identity.status["allocatable"], &mut self.pods)
+        {
+            let event = cause.map(|cause| Action::Event(PodEvent::warning(None, "ResizeDeferred", cause)));
+            self.perform(&uid, Vec::from_iter(event));
+            self.sync_pod(&uid);
+        }
+    }
+
     /// Returns the state of a new pod, which is rejected if it cannot run here.
     fn admit(&self, desired: &Desired, now: Millis) -> Actual {
-        let Some(refusal) = admission::refusal(desired, &self.node.config, self.pods.values()) else {
+        let Some(refusal) = admission::refusal(desired, &self.node, self.stored_node.as_deref(), &self.pods) else {
             return Actual::new(desired, now);
         };
         let (reason, message) = (refusal.reason, refusal.message);
@@ -327,6 +350,7 @@ impl PodController {
         let Some(entry) = self.pods.get_mut(uid) else { return };
         let _span = entry.span.clone().entered();
         entry.actual.wall = self.offsets.wall;
+        entry.actual.max_restart_delay = self.node.config.max_restart_delay.map(|most| most.as_secs() * 1000);
         entry.actual.set_endpoint(self.endpoints.contains(uid), now);
         entry.actual.is_asleep = self.node.keepers.is_asleep(uid);
         let accepted = || accepted_connections(&self.node, &entry.desired);
@@ -343,6 +367,10 @@ impl PodController {
         }
         self.timers.extend(wake_at.map(|at| (at, uid.to_owned())));
         entry.update_weight(&self.node);
+        if !allocation::holds_room(entry) {
+            self.resizes.remove(entry);
+            self.resizes.may_fit = true;
+        }
         match &entry.actual.stop {
             None => self.sources.add(&self.node, &entry.desired),
             Some(stop) => {

@@ -1,11 +1,13 @@
-//! Changes the cgroup of a running container.
+//! Changes the cgroup of a running container, and that of a pod with resources of its own.
 use super::{container_spec::shim_limits, wasm};
 use crate::{
     node::Node,
-    pod::limits::limits,
+    pod::limits::{limits, pod_limits},
     reconcile::{Desired, Index, ResizeResult},
 };
+use parking_lot::Mutex;
 use sampan_keeper::protocol::Request;
+use std::io;
 use tokio::task::spawn_blocking;
 
 /// Gives a container the requests and limits of its spec.
@@ -34,6 +36,9 @@ pub async fn resize(node: &Node, desired: &Desired, index: Index, changes_memory
         let answer = keeper.call(&desired.uid, Request::Resize(limits)).await;
         answer.map(drop).map_err(|error| error.to_string())
     } else {
+        if let Err(error) = limit_pod(node, desired, true).await {
+            return ResizeResult::Failed(error.to_string());
+        }
         let cgroup = format!("{}/{name}", node.cgroup(&desired.uid));
         let work = move || sampan_shim::resize_cgroup(&cgroup, &limits).map_err(|error| error.to_string());
         spawn_blocking(work)
@@ -44,4 +49,39 @@ pub async fn resize(node: &Node, desired: &Desired, index: Index, changes_memory
         Ok(()) => ResizeResult::Done,
         Err(error) => ResizeResult::Failed(format!("cannot resize container {name}: {error}")),
     }
+}
+
+/// Gives a pod the limits of its spec, after its containers.
+pub async fn resize_pod(node: &Node, desired: &Desired) -> ResizeResult {
+    match limit_pod(node, desired, false).await {
+        Ok(()) => ResizeResult::Done,
+        Err(error) => ResizeResult::Failed(error.to_string()),
+    }
+}
+
+/// Calls [`sampan_shim::limit_pod_cgroup`] if the pod has resources and a cgroup of its own.
+pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool) -> io::Result<()> {
+    // Of containers that start together, the last writer must have counted all runners.
+    static WRITING: Mutex<()> = Mutex::new(());
+    let limits = desired.pod.spec.as_ref().and_then(pod_limits);
+    let Some(mut limits) = limits.filter(|_| !node.config.rootless && !desired.is_dormant) else {
+        return Ok(());
+    };
+    let cgroup = node.cgroup(&desired.uid);
+    let files = Vec::from_iter(
+        desired
+            .containers
+            .iter()
+            .map(|spec| wasm::spec_file(node, &desired.uid, &spec.name)),
+    );
+    let work = move || {
+        let _writing = WRITING.lock();
+        let runners = files.iter().filter(|file| file.exists()).count() as u64;
+        limits.memory = limits
+            .memory
+            .map(|memory| memory.saturating_add(runners * wasm::RUNNER_MEMORY));
+        sampan_shim::limit_pod_cgroup(&cgroup, &shim_limits(&limits), before_container)
+    };
+    let written = spawn_blocking(work).await?;
+    written.map_err(|error| io::Error::other(format!("cannot set the limits of the pod: {error}")))
 }

@@ -1,7 +1,7 @@
 //! Starts a container: builds its spec from the pod and the image, and sends it to the pod's shim.
 use super::{
     container_spec::{ContainerSpecBuilder, not_created},
-    devices, tokens,
+    devices, resize, tokens,
 };
 use crate::{
     node::{Node, objects::SourceError},
@@ -157,7 +157,7 @@ async fn create(
     for message in builder.unsupported().into_iter().chain(edits.warnings.clone()) {
         warn("Unsupported", message);
     }
-    let (pod, span) = (builder.desired.pod.clone(), tracing::Span::current());
+    let (desired, span) = (builder.desired.clone(), tracing::Span::current());
     // The image lease is released once the spec is built: by then the image is recorded as used by the pod.
     let (mut spec, listen) = spawn_blocking(move || span.in_scope(|| builder.spec(prepared)))
         .await
@@ -165,8 +165,9 @@ async fn create(
     edits.apply(&mut spec, |name| {
         container.env.iter().flatten().any(|own| own.name == name)
     });
+    resize::limit_pod(&node, &desired, true).await.map_err(not_created)?;
     let started = match link {
-        ShimClient::Own(_) => link.call(request(&pod, spec)).await,
+        ShimClient::Own(_) => link.call(request(&desired.pod, spec)).await,
         ShimClient::Kept { keeper, uid } => {
             let spec = Box::new(spec);
             keeper.call(uid, KeeperRequest::Start { spec, listen }).await

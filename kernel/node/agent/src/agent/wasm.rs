@@ -30,7 +30,7 @@ use std::{
 };
 
 /// Memory of the runner itself, in bytes. It is added to the container's limit, which counts for the component alone.
-const RUNNER_MEMORY: u64 = 64 << 20;
+pub const RUNNER_MEMORY: u64 = 64 << 20;
 /// Port of an HTTP component whose container names none.
 const DEFAULT_PORT: u16 = 8080;
 /// As [`DEFAULT_PORT`] for a Spin application, which has this port in SpinKube.

@@ -33,6 +33,13 @@ use tokio::sync::{mpsc, watch};
 /// Limit of the immediate attempts to update a `Node` object that others change at the same time.
 const MAX_ATTEMPTS: u32 = 5;
 
+/// Kubernetes' scheduler gives a pod only to a node that declares the features which it needs.
+const DECLARED_FEATURES: [&str; 3] = [
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
+
 /// The constant part of the `Node` object.
 #[derive(Clone, Debug)]
 pub struct NodeInfo {
@@ -97,6 +104,7 @@ impl NodeInfo {
                 {"type": "Hostname", "address": config.name},
             ],
             "daemonEndpoints": endpoints,
+            "declaredFeatures": DECLARED_FEATURES,
             "features": {"supplementalGroupsPolicy": true},
             "nodeInfo": system_info(&architecture),
             "runtimeHandlers": runtime_handlers(config),

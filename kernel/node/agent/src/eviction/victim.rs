@@ -3,7 +3,7 @@
 use crate::{
     node::Node,
     pressure::{Shortage, Signal, is_critical, priority},
-    reconcile::{Desired, Role},
+    reconcile::Desired,
 };
 use std::cmp::Reverse;
 
@@ -41,25 +41,9 @@ fn first<'a>(pods: impl Iterator<Item = (&'a Desired, u64)>, signal: Signal) -> 
     })
 }
 
-/// Returns what the containers that run side by side request, or an init container if that is more.
 fn request(desired: &Desired, signal: Signal) -> u64 {
-    let of_container = |index| {
-        let resources = desired.container(index)?.resources.as_ref()?;
-        // A missing request equals the limit.
-        let mut lists = resources.requests.iter().chain(&resources.limits);
-        let quantity = lists.find_map(|list| list.get(signal.resource()))?;
-        u64::try_from(sampan_api::quantity::units(&quantity.0).ok()?).ok()
-    };
-    let (mut together, mut alone) = (0_u64, 0);
-    for (index, spec) in desired.containers.iter().enumerate() {
-        let with_it = together.saturating_add(of_container(index).unwrap_or(0));
-        if spec.role == Role::Init {
-            alone = with_it.max(alone)
-        } else {
-            together = with_it
-        }
-    }
-    together.max(alone)
+    let spec = desired.pod.spec.as_ref();
+    spec.map_or(0, |spec| sampan_api::quantity::pod_request(spec, signal.resource()))
 }
 
 /// Returns what each pod uses. Without cgroups, memory and processes count as 0.

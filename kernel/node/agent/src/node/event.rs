@@ -3,7 +3,7 @@ use crate::{
     reconcile::{Actual, Desired, Report, StopCause},
     runtime::{self, ShimClient},
 };
-use sampan_api::Key;
+use sampan_api::{Key, Object};
 use sampan_client::WatchEvent;
 use sampan_network::ReadyUids;
 use tokio::sync::oneshot;
@@ -11,6 +11,8 @@ use tokio::sync::oneshot;
 pub enum AgentEvent {
     /// A change of the pods that are bound to this node.
     Change(WatchEvent),
+    /// The current `Node` object, before a pod that no scheduler has checked against it. `None` if no server answers.
+    Node(Option<Box<Object>>),
     Report {
         uid: String,
         report: Report,

@@ -1,5 +1,7 @@
 //! Environment variables of a container.
-use super::{ConfigError, DownwardApiContext, Sources, command::expand, fields, service_env};
+use super::{
+    ConfigError, DownwardApiContext, Sources, command::expand, env_file, fields, service_env, volumes::VolumePaths,
+};
 use k8s_openapi::api::core::v1::{self as core, Pod};
 use std::collections::BTreeMap;
 
@@ -16,6 +18,7 @@ pub fn variables(
     container: &core::Container,
     facts: &DownwardApiContext,
     sources: &Sources,
+    volumes: &VolumePaths,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut variables = service_env::variables(pod, &sources.services);
     for from in container.env_from.iter().flatten() {
@@ -36,6 +39,10 @@ pub fn variables(
     }
     for variable in container.env.iter().flatten() {
         let value = match &variable.value_from {
+            Some(core::EnvVarSource {
+                file_key_ref: Some(selector),
+                ..
+            }) => env_file::value(selector, volumes)?,
             Some(from) => value_from(pod, container, facts, sources, from)?,
             None => Some(expand(variable.value.as_deref().unwrap_or_default(), &variables)),
         };
@@ -72,7 +79,7 @@ fn value_from(
         ("Secret", &selector.name, &selector.key, selector.optional, data)
     } else {
         return Err(ConfigError::config(
-            "unsupported valueFrom: expected configMapKeyRef, secretKeyRef, fieldRef or resourceFieldRef",
+            "unsupported valueFrom: expected configMapKeyRef, secretKeyRef, fileKeyRef, fieldRef or resourceFieldRef",
         ));
     };
     let Some(mut data) = data else { return Ok(None) };
@@ -127,7 +134,7 @@ mod tests {
             pod_ips: vec!["10.42.0.2".into()],
             ..DownwardApiContext::default()
         };
-        variables(&pod, &container, &facts, &sources()).map_err(|error| error.message)
+        variables(&pod, &container, &facts, &sources(), &VolumePaths::new()).map_err(|error| error.message)
     }
 
     #[test]

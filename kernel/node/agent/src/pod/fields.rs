@@ -58,7 +58,7 @@ fn listed(map: Option<&BTreeMap<String, String>>) -> String {
     lines.join("\n")
 }
 
-/// Returns the value of a `resourceFieldRef`. If a limit is not set, the node's capacity is returned.
+/// Returns the value of a `resourceFieldRef`. A missing limit is the pod's, or else the node's capacity.
 ///
 /// # Errors
 /// If the container, resource or divisor is invalid.
@@ -86,7 +86,7 @@ pub fn resource(
     let (kind, name) = selector.resource.split_once('.').unwrap_or(("", ""));
     let find = |map: &Option<BTreeMap<String, Quantity>>| map.as_ref().and_then(|map| map.get(name)).cloned();
     let quantity = match kind {
-        "limits" => find(&resources.limits),
+        "limits" => find(&resources.limits).or_else(|| find(&spec?.resources.as_ref()?.limits)),
         "requests" => find(&resources.requests).or_else(|| find(&resources.limits)),
         _ => return Err(wrong_resource(&selector.resource)),
     };

@@ -68,6 +68,7 @@ mod tests {
     async fn a_hook_pauses_or_asks_over_http() {
         let begun = Instant::now();
         assert_eq!(hook(json!({"sleep": {"seconds": 1}})).await, Ok(()));
+        assert_eq!(hook(json!({"sleep": {"seconds": 0}})).await, Ok(()));
         assert!(begun.elapsed() >= Duration::from_secs(1));
 
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -24,6 +24,12 @@ pub struct Actual {
     pub accepted: Option<Accepted>,
     /// The pod is dormant, and its running container has no process.
     pub is_asleep: bool,
+    /// The size of the pod's cgroup.
+    pub resize: Resize,
+    /// The lack of room for which the node has not granted a resize. [`Desired`] has the former size meanwhile.
+    pub deferral: Option<String>,
+    /// The node's limit of the delay before a restart.
+    pub max_restart_delay: Option<Millis>,
     /// Set while the pod is being stopped.
     pub stop: Option<Stop>,
     /// The final result. Phase, reason and message no longer change.
@@ -298,6 +304,7 @@ impl Actual {
             sandbox: Sandbox::Absent { not_before: 0 },
             containers: vec![Container::default(); desired.containers.len()],
             start_time: Some(now),
+            resize: Resize::new(desired.size.clone()),
             ..Actual::default()
         }
     }
@@ -337,6 +344,17 @@ impl Actual {
             waits && !container.ran && container.last.is_none()
         };
         self.terminal.is_some() && self.containers.iter().all(idle)
+    }
+
+    /// Returns the time at which a container starts again whose run has ended at `finished_at`.
+    pub(super) fn restart_time(&self, index: usize, finished_at: Millis) -> Millis {
+        let latest = finished_at.saturating_add(self.max_restart_delay.unwrap_or(Millis::MAX));
+        self.containers[index].backoff.until(finished_at).min(latest)
+    }
+
+    /// Returns the time since which a resize is pending.
+    pub fn pending_since(&self) -> Option<Millis> {
+        self.conditions.get(super::resize::PENDING).map(|(_, since)| *since)
     }
 
     /// Returns whether any container may be running.

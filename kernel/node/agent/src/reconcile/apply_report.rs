@@ -16,6 +16,7 @@ pub fn apply_report(desired: &Desired, actual: &mut Actual, report: Report, now:
             actual.sandbox = Sandbox::Removed;
             end_all(actual, now, "the pod's sandbox was removed");
         }
+        Report::PodResized(result) => resize::ended(actual, None, result, now, &mut step),
         Report::VolumesUpdated => periodic::volumes_updated(actual, true, now),
         Report::VolumesFailed => periodic::volumes_updated(actual, false, now),
         Report::TrustChanged => actual.volumes.expedite(),
@@ -78,7 +79,7 @@ fn apply_to_container(
             succeeded,
         } if runs(actual, index, attempt) => hook::ended(desired, actual, (index, hook), succeeded, now, step),
         Report::Resized { index, attempt, result } if runs(actual, index, attempt) => {
-            resize::ended(actual, index, result, now, step)
+            resize::ended(actual, Some(index), result, now, step)
         }
         // The others are about an earlier run, or about the pod.
         _ => {}

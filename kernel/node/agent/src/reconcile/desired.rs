@@ -1,6 +1,7 @@
 //! Desired state of a pod, read once from its object.
 use super::{Millis, resize::Size};
 use crate::pod::{
+    limits::pod_resources,
     storage::storage_limit,
     volumes::{is_from_api, is_on_disk},
 };
@@ -26,6 +27,8 @@ pub struct Desired {
     /// Init containers and sidecars in their order, then the main containers, then the ephemeral ones.
     pub containers: Vec<ContainerSpec>,
     ephemeral: Vec<core::Container>,
+    /// Empty unless the pod has resources of its own.
+    pub size: Size,
     /// True if it has volumes with files of ConfigMaps, Secrets, tokens or the downward API.
     pub has_api_volumes: bool,
     /// True if it has limits of local storage that the kernel does not enforce.
@@ -86,6 +89,7 @@ pub struct ContainerSpec {
     pub role: Role,
     /// Its own policy, or the pod's.
     pub restart: Restart,
+    pub restart_rules: Vec<core::ContainerRestartRule>,
     pub image: String,
     /// Whether each start contacts the registry.
     pub pull_always: bool,
@@ -167,21 +171,27 @@ impl Desired {
     pub fn new(pod: Arc<Pod>) -> Self {
         let spec = pod.spec.clone().unwrap_or_default();
         let restart = Restart::named(spec.restart_policy.as_deref()).unwrap_or(Restart::Always);
+        let size = Size::of(pod_resources(&spec).as_ref());
         let init = spec.init_containers.iter().flatten().map(|container| {
             let sidecar = is_sidecar(container.restart_policy.as_deref());
-            ContainerSpec::new(container, if sidecar { Role::Sidecar } else { Role::Init }, restart)
+            ContainerSpec::new(
+                container,
+                if sidecar { Role::Sidecar } else { Role::Init },
+                restart,
+                &size,
+            )
         });
         let ephemeral = crate::pod::ephemeral::containers(&spec);
         let containers = init
             .chain(
                 spec.containers
                     .iter()
-                    .map(|c| ContainerSpec::new(c, Role::Main, restart)),
+                    .map(|c| ContainerSpec::new(c, Role::Main, restart, &size)),
             )
             .chain(
                 ephemeral
                     .iter()
-                    .map(|c| ContainerSpec::new(c, Role::Ephemeral, restart)),
+                    .map(|c| ContainerSpec::new(c, Role::Ephemeral, restart, &size)),
             )
             .collect();
         let grace = seconds(spec.termination_grace_period_seconds.unwrap_or(30));
@@ -201,6 +211,7 @@ impl Desired {
             active_deadline: spec.active_deadline_seconds.map(seconds),
             containers,
             ephemeral,
+            size,
             has_api_volumes: spec.volumes.iter().flatten().any(is_from_api)
                 || crate::pod::api_access::automounts(&spec),
             limits_storage: limits_storage(&spec),
@@ -247,7 +258,7 @@ fn limits_storage(spec: &core::PodSpec) -> bool {
 }
 
 impl ContainerSpec {
-    fn new(container: &core::Container, role: Role, of_pod: Restart) -> Self {
+    fn new(container: &core::Container, role: Role, of_pod: Restart, pod_size: &Size) -> Self {
         let image = container.image.clone().unwrap_or_default();
         // Init containers have neither probes nor hooks, unless they are sidecars.
         let probe = |probe: &Option<core::Probe>| probe.clone().filter(|_| role != Role::Init).map(Probe::new);
@@ -255,7 +266,8 @@ impl ContainerSpec {
         let policies = container.resize_policy.iter().flatten();
         let restarting = policies.filter(|policy| policy.restart_policy == "RestartContainer");
         ContainerSpec {
-            size: Size::of(container.resources.as_ref()),
+            size: Size::of(container.resources.as_ref()).within(pod_size),
+            restart_rules: container.restart_policy_rules.clone().unwrap_or_default(),
             restarts_for: restarting.map(|policy| policy.resource_name.clone()).collect(),
             name: container.name.clone(),
             role,

@@ -12,6 +12,7 @@ mod periodic;
 mod probe;
 mod replace;
 mod resize;
+mod restart_rules;
 mod restore;
 mod status;
 mod step;
@@ -55,6 +56,8 @@ pub enum Action {
         attempt: u32,
         changes_memory_limit: bool,
     },
+    /// Give the pod's cgroup the limits of its spec.
+    ResizePod,
     /// Run a probe of the container.
     Probe {
         index: Index,
@@ -151,6 +154,7 @@ pub enum Report {
         attempt: u32,
         result: ResizeResult,
     },
+    PodResized(ResizeResult),
     VolumesUpdated,
     /// The volumes could not be updated.
     VolumesFailed,

@@ -1,23 +1,26 @@
 //! Brings running containers to the requests and limits of their spec: in place, or by a restart if their
-//! `resizePolicy` asks for one.
-use super::{Action, Actual, Desired, Index, Millis, ReconcileOutcome, stop};
+//! `resizePolicy` asks for one. The limits of a pod rise before those of its containers, and fall after them.
+use super::{Action, Actual, Desired, Index, Millis, ReconcileOutcome, State, stop};
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::api::resource::Quantity};
 use std::collections::BTreeMap;
 
 pub(super) const PENDING: &str = "PodResizePending";
 pub(super) const IN_PROGRESS: &str = "PodResizeInProgress";
+pub(super) const DEFERRED: &str = "Deferred";
 
 /// Delay after a failed change, which may succeed once the container uses less memory.
 const RETRY_DELAY: Millis = 2_000;
 
-/// The requests and limits of a container.
+/// The requests and limits of a container or a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     requests: BTreeMap<String, String>,
     limits: BTreeMap<String, String>,
+    /// The limits of its pod that a container lacks.
+    inherited: BTreeMap<String, String>,
 }
 
-/// The size of a container's run, and its change.
+/// The size of a container's run or of a pod, and its change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resize {
     applied: Size,
@@ -31,6 +34,7 @@ enum Progress {
     #[default]
     Idle,
     UnderWay(Size),
+    /// The change may be applied in part, and is tried again at this time.
     Failed(Size, Millis),
     Infeasible(Size),
     /// The container is being replaced.
@@ -55,7 +59,18 @@ impl Size {
         Size {
             requests: texts(resources.and_then(|resources| resources.requests.as_ref())),
             limits: texts(resources.and_then(|resources| resources.limits.as_ref())),
+            inherited: BTreeMap::new(),
         }
+    }
+
+    pub(super) fn within(mut self, pod: &Size) -> Self {
+        self.inherited.clone_from(&pod.limits);
+        self.inherited.retain(|name, _| !self.limits.contains_key(name));
+        self
+    }
+
+    fn limit(&self, resource: &str) -> Option<&String> {
+        self.limits.get(resource).or(self.inherited.get(resource))
     }
 
     pub(super) fn resources(&self) -> core::ResourceRequirements {
@@ -73,8 +88,7 @@ impl Size {
     }
 
     fn differs(&self, other: &Size, resource: &str) -> bool {
-        self.requests.get(resource) != other.requests.get(resource)
-            || self.limits.get(resource) != other.limits.get(resource)
+        self.requests.get(resource) != other.requests.get(resource) || self.limit(resource) != other.limit(resource)
     }
 }
 
@@ -133,15 +147,50 @@ pub(super) fn schedule(desired: &Desired, actual: &mut Actual, now: Millis, step
             step.act(Action::Resize {
                 index,
                 attempt: container.attempt,
-                changes_memory_limit: resize.applied.limits.get("memory") != spec.size.limits.get("memory"),
+                changes_memory_limit: resize.applied.limit("memory") != spec.size.limit("memory"),
             });
         }
     }
 }
 
-/// Applies the result of a change in place.
-pub(super) fn ended(actual: &mut Actual, index: Index, result: ResizeResult, now: Millis, step: &mut ReconcileOutcome) {
-    let resize = &mut actual.containers[index].resize;
+/// Changes the pod's cgroup once its containers have their sizes.
+pub(super) fn schedule_pod(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
+    let resize = &mut actual.resize;
+    let due = match &resize.progress {
+        Progress::UnderWay(_) => return,
+        Progress::Idle if resize.applied == desired.size => return,
+        Progress::Failed(size, retry_at) if *size == desired.size => *retry_at,
+        _ => {
+            // Containers set the pod's limits as far as they can, so these are written even if the resize is taken back.
+            (resize.progress, resize.error) = (Progress::Failed(desired.size.clone(), now), None);
+            now
+        }
+    };
+    let is_changing = actual.containers.iter().any(|container| match container.state {
+        State::Starting(_) => true,
+        State::Running { .. } => container.resize.progress != Progress::Idle,
+        State::Waiting(_) | State::Terminated(_) => false,
+    });
+    if now < due {
+        step.wake(due);
+    } else if !is_changing && actual.is_alive() {
+        actual.resize.progress = Progress::UnderWay(desired.size.clone());
+        step.act(Action::ResizePod);
+    }
+}
+
+/// Applies the result of a change in place of a container, or else of the pod.
+pub(super) fn ended(
+    actual: &mut Actual,
+    index: Option<Index>,
+    result: ResizeResult,
+    now: Millis,
+    step: &mut ReconcileOutcome,
+) {
+    let (resize, owner) = match index {
+        Some(index) => (&mut actual.containers[index].resize, "container"),
+        None => (&mut actual.resize, "pod"),
+    };
     let Progress::UnderWay(size) = resize.progress.clone() else {
         return;
     };
@@ -151,9 +200,9 @@ pub(super) fn ended(actual: &mut Actual, index: Index, result: ResizeResult, now
             // The downward API shows requests and limits.
             actual.volumes.expedite();
             return step.inform(
-                Some(index),
+                index,
                 "ResizeCompleted",
-                "Changed the container's resources in place",
+                format!("Changed the {owner}'s resources in place"),
             );
         }
         ResizeResult::Failed(message) => (Progress::Failed(size, now + RETRY_DELAY), "ResizeError", message),
@@ -161,27 +210,29 @@ pub(super) fn ended(actual: &mut Actual, index: Index, result: ResizeResult, now
     };
     resize.progress = progress;
     if resize.error.replace(message.clone()).as_ref() != Some(&message) {
-        step.warn(Some(index), reason, message);
+        step.warn(index, reason, message);
     }
 }
 
-/// Returns the type, the reason and the message of the pod's condition, while a container's size is not that of its spec.
-pub(super) fn condition(actual: &Actual) -> Option<(&'static str, Option<String>, Option<String>)> {
+/// Returns the reason and the message of [`PENDING`] or [`IN_PROGRESS`], if the pod has that condition.
+pub(super) fn condition(actual: &Actual, kind: &str) -> Option<(Option<String>, Option<String>)> {
+    let is_pending = kind == PENDING;
+    if is_pending && actual.deferral.is_some() {
+        return Some((Some(DEFERRED.to_owned()), actual.deferral.clone()));
+    }
     let running = actual
         .containers
         .iter()
         .filter(|container| container.state.is_running());
-    let changing = running
+    let all = running
         .map(|container| &container.resize)
-        .filter(|resize| resize.progress != Progress::Idle);
-    let resize = changing.max_by_key(|resize| resize.error.is_some())?;
-    let (kind, reason) = match resize.progress {
-        Progress::Infeasible(_) => (PENDING, "Infeasible"),
-        _ => (IN_PROGRESS, "Error"),
-    };
-    Some((
-        kind,
-        resize.error.as_ref().map(|_| reason.to_owned()),
-        resize.error.clone(),
-    ))
+        .chain(actual.is_alive().then_some(&actual.resize));
+    let changing = all.filter(|resize| match resize.progress {
+        Progress::Idle => false,
+        Progress::Infeasible(_) => is_pending,
+        _ => !is_pending,
+    });
+    let error = changing.max_by_key(|resize| resize.error.is_some())?.error.clone();
+    let reason = if is_pending { "Infeasible" } else { "Error" };
+    Some((error.is_some().then(|| reason.to_owned()), error))
 }

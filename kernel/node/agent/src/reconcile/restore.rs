@@ -3,7 +3,8 @@ use super::{
     Actual, Container, Desired, Exit, Image, Millis, Sandbox, State, StopCause, Terminated, Waiting,
     actual::{Stop, Terminal},
     apply_report, probe,
-    resize::{Resize, Size},
+    resize::{DEFERRED, Resize, Size},
+    restart_rules,
 };
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::apis::meta::v1::Time};
 use sampan_api::pod_model::is_finished;
@@ -44,20 +45,9 @@ pub fn restore(
     {
         actual.ips.push(ip);
     }
-    for condition in status.conditions.iter().flatten() {
-        let since = condition
-            .last_transition_time
-            .as_ref()
-            .map_or(now, |at| millis(at, now));
-        actual
-            .conditions
-            .insert(condition.type_.clone(), (condition.status == "True", since));
-        // The servers may not have received this status.
-        if condition.reason.as_deref() == Some(TERMINATED_BY_NODE) {
-            actual.disruption.clone_from(&condition.message);
-        }
-    }
+    conditions(&mut actual, status, now);
     actual.initialized = actual.conditions.get("Initialized").is_some_and(|(holds, _)| *holds);
+    actual.resize = Resize::new(Size::of(status.resources.as_ref()));
     let statuses = status
         .init_container_statuses
         .iter()
@@ -66,7 +56,7 @@ pub fn restore(
         .chain(status.ephemeral_container_statuses.iter().flatten());
     for seen in statuses {
         if let Some(index) = desired.index_of(&seen.name) {
-            actual.containers[index] = container(desired, index, seen, now);
+            actual.containers[index] = container(desired, index, seen, actual.resize.applied(), now);
         }
     }
     actual.sandbox = if shim_lives { Sandbox::Ready } else { Sandbox::Lost };
@@ -94,6 +84,25 @@ pub fn restore(
     actual
 }
 
+fn conditions(actual: &mut Actual, status: &core::PodStatus, now: Millis) {
+    for condition in status.conditions.iter().flatten() {
+        let since = condition
+            .last_transition_time
+            .as_ref()
+            .map_or(now, |at| millis(at, now));
+        actual
+            .conditions
+            .insert(condition.type_.clone(), (condition.status == "True", since));
+        if condition.reason.as_deref() == Some(DEFERRED) {
+            actual.deferral.clone_from(&condition.message);
+        }
+        // The servers may not have received this status.
+        if condition.reason.as_deref() == Some(TERMINATED_BY_NODE) {
+            actual.disruption.clone_from(&condition.message);
+        }
+    }
+}
+
 fn adopt(desired: &Desired, actual: &mut Actual, survivors: Vec<RestoredContainer>, now: Millis) {
     let known: Vec<_> = survivors
         .iter()
@@ -103,6 +112,15 @@ fn adopt(desired: &Desired, actual: &mut Actual, survivors: Vec<RestoredContaine
         let Some(container) = actual.containers.get_mut(survivor.index) else {
             continue;
         };
+        // A restart of all containers has dealt with this run, whatever its exit code.
+        if restart_rules::may_restart_all(desired)
+            && container
+                .last
+                .as_ref()
+                .is_some_and(|last| last.container_id == survivor.container_id)
+        {
+            continue;
+        }
         // Only the latest run counts.
         if survivor.attempt < container.attempt
             || (survivor.attempt == container.attempt && container.state.ended().is_some())
@@ -142,9 +160,12 @@ fn adopt(desired: &Desired, actual: &mut Actual, survivors: Vec<RestoredContaine
     }
 }
 
-fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, now: Millis) -> Container {
+fn container(desired: &Desired, index: usize, seen: &core::ContainerStatus, pod: &Size, now: Millis) -> Container {
     // An agent that could not resize containers has reported no resources.
-    let reported = seen.resources.as_ref().map(|resources| Size::of(Some(resources)));
+    let reported = seen
+        .resources
+        .as_ref()
+        .map(|resources| Size::of(Some(resources)).within(pod));
     let mut container = Container {
         resize: Resize::new(reported.unwrap_or_else(|| desired.containers[index].size.clone())),
         attempt: u32::try_from(seen.restart_count).unwrap_or(0),

@@ -1,6 +1,7 @@
 //! Builds a pod's status as Kubernetes defines it.
 use super::{
     Actual, Container, ContainerSpec, Desired, Millis, Role, Sandbox, State, StopCause, Terminated, Waiting, resize,
+    restart_rules,
 };
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use sampan_api::{
@@ -28,7 +29,15 @@ pub fn status(desired: &Desired, actual: &mut Actual, host_ips: &[String], now: 
     let phase = phase(desired, actual);
     let conditions = conditions(desired, actual, phase, now);
     let terminal = actual.terminal.as_ref();
+    let has_resources = desired.pod.spec.as_ref().and_then(quantity::pod_level).is_some();
+    let size = if actual.is_alive() {
+        actual.resize.applied()
+    } else {
+        &desired.size
+    };
     core::PodStatus {
+        resources: has_resources.then(|| size.resources()),
+        allocated_resources: desired.size.resources().requests,
         phase: Some(phase.to_owned()),
         reason: terminal.and_then(|t| t.reason.clone()),
         message: terminal.and_then(|t| t.message.clone()),
@@ -202,7 +211,7 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
     if deleted && !actual.is_alive() && mains().any(|(_, container)| container.state.ended().is_some()) {
         return outcome(mains().all(|(_, container)| container.state.ended().is_some_and(Terminated::has_succeeded)));
     }
-    if !actual.initialized {
+    if !actual.initialized && !restart_rules::may_restart_all(desired) {
         return "Pending";
     }
     let began = |container: &Container| match &container.state {
@@ -271,7 +280,7 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
         .map(|(name, value)| condition(actual, name, value, now))
         .collect();
     list.push(scheduled);
-    list.extend(resizing(actual, now));
+    list.extend(changes(desired, actual, now));
     for condition in &mut list {
         condition.observed_generation = desired.pod.metadata.generation;
     }
@@ -288,16 +297,32 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
     list
 }
 
-/// Returns the condition of a resize that is not complete.
-fn resizing(actual: &mut Actual, now: Millis) -> Option<core::PodCondition> {
-    let current = resize::condition(actual);
+/// Returns the conditions of a resize that is not complete, and of the restart of all containers.
+fn changes(desired: &Desired, actual: &mut Actual, now: Millis) -> Vec<core::PodCondition> {
+    let mut list = Vec::new();
     for kind in [resize::PENDING, resize::IN_PROGRESS] {
-        if current.as_ref().is_none_or(|(current, ..)| *current != kind) {
+        if let Some(because) = resize::condition(actual, kind) {
+            list.push(condition(actual, kind, (true, because), now));
+        } else {
             actual.conditions.remove(kind);
         }
     }
-    let (kind, reason, message) = current?;
-    Some(condition(actual, kind, (true, (reason, message)), now))
+    if restart_rules::may_restart_all(desired) {
+        let trigger = restart_rules::trigger(desired, actual);
+        let because = trigger.map(|index| {
+            (
+                "RestartAllContainersStarted".to_owned(),
+                restart_rules::cause(desired, index),
+            )
+        });
+        list.push(condition(
+            actual,
+            "AllContainersRestarting",
+            (trigger.is_some(), because.unzip()),
+            now,
+        ));
+    }
+    list
 }
 
 fn names<'a>(

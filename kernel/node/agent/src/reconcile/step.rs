@@ -5,7 +5,7 @@ use super::{
     actual::{Stop, Terminal},
     hook, periodic, probe, replace,
     resize::{self, Resize},
-    stop,
+    restart_rules, stop,
 };
 
 /// Returns what to do now for a pod. Started actions are recorded in `actual`, so that they are not started twice.
@@ -17,7 +17,8 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
     stop::notice(desired, actual, now, &mut step);
     replace::resume(actual);
     finish(desired, actual, now);
-    if actual.stop.is_none() && actual.terminal.is_none() {
+    let is_restarting = restart_rules::restart_all(desired, actual, now, &mut step);
+    if actual.stop.is_none() && actual.terminal.is_none() && !is_restarting {
         create_sandbox(actual, now, &mut step);
         replace::follow_images(desired, actual, now, &mut step);
         images(desired, actual, now, &mut step);
@@ -25,6 +26,7 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
             start(desired, actual, now, &mut step);
         }
         resize::schedule(desired, actual, now, &mut step);
+        resize::schedule_pod(desired, actual, now, &mut step);
         probe::schedule(desired, actual, now, &mut step);
         periodic::schedule(desired, actual, now, &mut step);
     } else if desired.deletion != Deletion::Gone && !actual.is_shutting_down() {
@@ -119,6 +121,7 @@ fn restarts(spec: &ContainerSpec, ended: &Terminated) -> RestartDecision {
         Role::Ephemeral => return RestartDecision::Done,
         Role::Main => spec.restart == Restart::Always,
     };
+    let always = always || restart_rules::action(spec, ended).is_some();
     match (always, ended.has_succeeded(), spec.restart) {
         (true, ..) => RestartDecision::Run,
         (false, true, _) => RestartDecision::Done,
@@ -152,6 +155,8 @@ fn start(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut Reconci
 /// Starts a container that should run, unless something prevents it.
 fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, step: &mut ReconcileOutcome) {
     let spec = &desired.containers[index];
+    let ended = actual.containers[index].state.ended();
+    let due = ended.map_or(0, |ended| actual.restart_time(index, ended.finished_at));
     let container = &mut actual.containers[index];
     match &container.state {
         State::Starting(_) | State::Running { .. } => return,
@@ -161,11 +166,10 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
             if restarts(spec, ended) != RestartDecision::Run {
                 return;
             }
-            let due = container.backoff.until(ended.finished_at);
             if now < due {
                 let message = format!(
                     "back-off {} restarting failed container={} pod={}",
-                    span(container.backoff.delay()),
+                    span(due - ended.finished_at),
                     spec.name,
                     desired.full_name()
                 );
@@ -216,11 +220,15 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
 /// Returns whether a container has ended and will not run again in this sandbox.
 pub fn has_finished(desired: &Desired, actual: &Actual, index: Index) -> bool {
     let ended = actual.containers[index].state.ended();
-    ended.is_some_and(|ended| restarts(&desired.containers[index], ended) != RestartDecision::Run)
+    !restart_rules::may_restart_all(desired)
+        && ended.is_some_and(|ended| restarts(&desired.containers[index], ended) != RestartDecision::Run)
 }
 
 /// Returns whether the pod has succeeded, once all containers that had to run have ended.
 pub(super) fn result(desired: &Desired, actual: &Actual) -> Option<bool> {
+    if restart_rules::trigger(desired, actual).is_some() {
+        return None;
+    }
     let mut succeeded = true;
     let mut all_done = true;
     for (spec, container) in desired.containers.iter().zip(&actual.containers) {

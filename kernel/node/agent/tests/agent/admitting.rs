@@ -1,4 +1,4 @@
-//! Tests of the node's limits on pods: free host ports, and the number of addresses.
+//! Tests of the node's limits on pods: free host ports and resources, and the number of addresses.
 use crate::support::{SLEEP, TestNode, container};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -123,4 +123,40 @@ async fn a_node_says_no_more_pods_than_its_range_has_addresses_for() {
         assert_eq!(role.is_string(), pods == "5", "{role}");
         bench.finish().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_that_names_a_node_on_which_it_does_not_fit_fails() {
+    let mut bench = TestNode::prepare(true).await;
+    bench.start_agent().await;
+    let status = bench.plane.get("nodes", "n1").unwrap()["status"].take();
+    assert_eq!(status["declaredFeatures"][0], "InPlacePodLevelResourcesVerticalScaling");
+    let cores = &status["allocatable"]["cpu"];
+    let (all, main) = (
+        json!({"requests": {"cpu": cores}}),
+        json!({"name": "c", "image": "none:1", "imagePullPolicy": "Never"}),
+    );
+    for (name, mut spec, reason) in [
+        (
+            "first",
+            json!({"resources": all, "nodeSelector": {"kubernetes.io/os": "linux"}}),
+            None,
+        ),
+        ("second", json!({"resources": all}), Some("OutOfcpu")),
+        ("small", json!({}), None),
+        (
+            "elsewhere",
+            json!({"nodeSelector": {"zone": "b"}}),
+            Some("NodeAffinity"),
+        ),
+    ] {
+        spec["containers"] = json!([main]);
+        bench.create_pod(name, spec);
+        let pod = bench
+            .plane
+            .until("pods", name, |pod| pod["status"]["startTime"].is_string())
+            .await;
+        assert_eq!(pod["status"]["reason"].as_str(), reason, "{name}");
+    }
+    bench.finish().await;
 }

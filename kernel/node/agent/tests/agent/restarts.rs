@@ -1,5 +1,5 @@
 //! Tests of restarts of agents, shims and the control plane, which pods outlive.
-use crate::support::{SLEEP, TestNode};
+use crate::support::{SLEEP, TestNode, container};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -239,8 +239,11 @@ async fn an_agent_that_dies_over_an_address_neither_loses_it_nor_gives_it_twice(
     assert!(addresses.contains(&kept));
     waits::until_async!(let found = interfaces(&bench); found.len() == 5,
         within std::time::Duration::from_secs(30), every 20 ms, "an interface for each: {found:?}");
-    // All addresses are taken, so the next pod waits until one is free.
-    bench.create_script("full", "Always", SLEEP);
+    // All addresses are taken, so the next pod waits until one is free. Only a critical one is not rejected.
+    bench.create_pod(
+        "full",
+        json!({"priority": 2_000_000_000, "containers": [container("main", SLEEP)]}),
+    );
     let waits = |_: &Value| {
         let events = bench.plane.events("full");
         events

@@ -98,3 +98,25 @@ async fn the_removal_of_a_volume_does_not_reach_what_is_mounted_in_it() {
     assert!(outside.path().join("rows").exists());
     bench.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_containers_restart_with_new_variables_from_a_file() {
+    let Some(bench) = TestNode::start().await else { return };
+    let mut init = container("init", r#"echo -n x >>/v/runs; echo "RUNS='$(cat /v/runs)'" >/v/a.env"#);
+    init["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
+    let variable = |name: &str, path: &str, optional: bool| json!({"name": name, "valueFrom": {"fileKeyRef": {"volumeName": "v", "path": path, "key": "RUNS", "optional": optional}}});
+    let mut main = container("main", "echo $A ${B-none}; [ $A = xx ] || exit 42");
+    main["env"] = json!([variable("A", "a.env", false), variable("B", "b.env", true)]);
+    main["restartPolicy"] = "Never".into();
+    main["restartPolicyRules"] =
+        json!([{"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}}]);
+    let mut sidecar = container("sidecar", SLEEP);
+    sidecar["restartPolicy"] = "Always".into();
+    let spec = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 1, "initContainers": [init, sidecar],
+        "containers": [main], "volumes": [{"name": "v", "emptyDir": {}}]});
+    bench.create_pod("again", spec);
+    let pod = bench.plane.until_phase("again", "Succeeded").await;
+    assert_eq!(bench.log(&pod, 1), "xx none\n");
+    assert_eq!(pod["status"]["initContainerStatuses"][1]["restartCount"], 1);
+    bench.finish().await;
+}

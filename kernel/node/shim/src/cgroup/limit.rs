@@ -6,6 +6,9 @@ use std::{fs, io, path::Path, sync::LazyLock};
 /// Default CPU period, in microseconds.
 const DEFAULT_PERIOD: u64 = 100_000;
 
+/// The table of mounts grows with the pods, so it is read once for the calls that a pod's start waits for.
+static HIERARCHY: LazyLock<Hierarchy> = LazyLock::new(Hierarchy::detect);
+
 /// Returns whether a limit depends on one of these controllers. A weight does not count, since it has no effect without
 /// contention.
 pub fn requires_any(limits: &Limits, controllers: &[&str]) -> bool {
@@ -20,12 +23,17 @@ pub fn requires_any(limits: &Limits, controllers: &[&str]) -> bool {
 /// Writes the limits that these controllers enforce.
 pub fn apply(dir: &Path, v2: bool, controllers: &[&str], limits: &Limits) -> io::Result<()> {
     for controller in controllers {
-        for (file, value, needed) in files(controller, v2, limits) {
-            match fs::write(dir.join(file), value) {
-                Err(error) if needed => return Err(error),
-                // Optional features, such as swap accounting, which the kernel may lack.
-                _ => {}
-            }
+        write(dir, files(controller, v2, limits))?;
+    }
+    Ok(())
+}
+
+fn write(dir: &Path, files: Vec<(impl AsRef<Path>, String, bool)>) -> io::Result<()> {
+    for (file, value, needed) in files {
+        match fs::write(dir.join(file), value) {
+            Err(error) if needed => return Err(error),
+            // Optional features, such as swap accounting, which the kernel may lack.
+            _ => {}
         }
     }
     Ok(())
@@ -51,6 +59,40 @@ pub fn look_up(dir: &Path, v2: bool, controllers: &[&str]) {
 /// If the container uses more memory than its new limit, since the kernel would kill it; if the kernel refuses a limit.
 pub fn resize(name: &str, limits: &Limits) -> io::Result<()> {
     resize_in(&Hierarchy::detect(), name, limits)
+}
+
+/// Limits a pod's cgroup, such as `sampan/<uid>`. With `before_container` it is created, and keeps a higher limit that it
+/// cannot lose yet: version 1 allows no CPU quota below that of a container.
+///
+/// # Errors
+/// As [`resize`].
+pub fn limit_pod(name: &str, limits: &Limits, before_container: bool) -> io::Result<()> {
+    limit_pod_in(&HIERARCHY, name, limits, before_container)
+}
+
+fn limit_pod_in(hierarchy: &Hierarchy, name: &str, limits: &Limits, before_container: bool) -> io::Result<()> {
+    hierarchy.missing(limits).map_err(|error| io::Error::other(error.0))?;
+    let may_pass =
+        |error: &io::Error| matches!(error.kind(), io::ErrorKind::ResourceBusy | io::ErrorKind::InvalidInput);
+    for mount in &hierarchy.mounts {
+        for &controller in mount.controllers.iter().filter(|one| requires_any(limits, &[**one])) {
+            if before_container {
+                mount.make(name)?;
+            }
+            let (dir, mut files) = (mount.path.join(name), files(controller, mount.v2, limits));
+            // A lack of memory ends one container, and not the pod.
+            files.retain(|(file, ..)| *file != "memory.oom.group");
+            let prepared = match controller {
+                "memory" => prepare_memory(hierarchy, name, limits),
+                _ => Ok(()),
+            };
+            match prepared.and_then(|()| write(&dir, files)) {
+                Err(error) if before_container && may_pass(&error) => {}
+                written => written?,
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Hierarchy {
@@ -79,8 +121,6 @@ impl Hierarchy {
 /// Sets the weight of a pod's cgroup, such as `sampan/<uid>`, in [`Limits::cpu_shares`]. The weights of its containers
 /// count only among themselves. Does nothing where the pod has no cgroup with the controller `cpu`.
 pub fn set_weight(name: &str, shares: u64) {
-    // The table of mounts grows with the pods, and a pod's first status waits for this call.
-    static HIERARCHY: LazyLock<Hierarchy> = LazyLock::new(Hierarchy::detect);
     set_weight_in(&HIERARCHY, name, shares);
 }
 
@@ -100,24 +140,31 @@ fn set_weight_in(hierarchy: &Hierarchy, name: &str, shares: u64) {
 
 fn resize_in(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Result<()> {
     hierarchy.missing(limits).map_err(|error| io::Error::other(error.0))?;
-    if let Some((limit, used)) = limits.memory.zip(usage_of(hierarchy, name).memory)
-        && used > limit
-    {
-        return Err(io::Error::other(format!(
-            "it uses more memory than its new limit of {limit} bytes"
-        )));
-    }
+    prepare_memory(hierarchy, name, limits)?;
     for mount in &hierarchy.mounts {
-        let dir = mount.path.join(name);
-        if let Some(memory) = limits
-            .memory
-            .filter(|_| !mount.v2 && mount.controllers.contains(&"memory"))
-        {
-            // Version 1 requires memory plus swap to be at least the memory limit, so an increase sets it first. A
-            // decrease fails here, and `apply` sets it after the memory limit.
-            let _ = fs::write(dir.join("memory.memsw.limit_in_bytes"), memory.to_string());
-        }
-        apply(&dir, mount.v2, &mount.controllers, limits)?;
+        apply(&mount.path.join(name), mount.v2, &mount.controllers, limits)?;
+    }
+    Ok(())
+}
+
+/// Precedes a change of the memory limit.
+fn prepare_memory(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Result<()> {
+    let Some(limit) = limits.memory else { return Ok(()) };
+    if usage_of(hierarchy, name).memory > Some(limit) {
+        let message = format!("attempting to set memory limit ({limit}) below current usage");
+        return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
+    }
+    if let Some(mount) = hierarchy
+        .mounts
+        .iter()
+        .find(|mount| !mount.v2 && mount.controllers.contains(&"memory"))
+    {
+        // Version 1 requires memory plus swap to be at least the memory limit, so an increase sets it first. A
+        // decrease fails here, and is written again after the memory limit.
+        let _ = fs::write(
+            mount.path.join(name).join("memory.memsw.limit_in_bytes"),
+            limit.to_string(),
+        );
     }
     Ok(())
 }
@@ -200,6 +247,23 @@ mod tests {
         };
         assert_eq!(resize(6000), (true, "6000".to_owned()));
         assert_eq!(resize(4000), (false, "6000".to_owned()));
+    }
+
+    #[test]
+    fn a_pod_is_limited_without_being_killed_as_a_whole() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = format!("1 1 0:1 / {} rw - cgroup2 cgroup2 rw", dir.path().display());
+        let hierarchy = Hierarchy::parse(&table, |_| "cpu memory pids".to_owned());
+        let (pod, limits) = (dir.path().join("pod"), |memory| Limits {
+            memory: Some(memory),
+            ..Limits::default()
+        });
+        limit_pod_in(&hierarchy, "pod", &limits(6000), true).unwrap();
+        fs::write(pod.join("memory.current"), "5000\n").unwrap();
+        limit_pod_in(&hierarchy, "pod", &limits(4000), true).unwrap();
+        limit_pod_in(&hierarchy, "pod", &limits(4000), false).unwrap_err();
+        assert_eq!(fs::read_to_string(pod.join("memory.max")).unwrap(), "6000");
+        assert!(!pod.join("memory.oom.group").exists());
     }
 
     #[test]

@@ -1,4 +1,5 @@
 //! Requests and limits in thousandths of their unit.
+use crate::view::has_pod_resources;
 use sampan_api::{
     pod_model::{self, resources::Peak},
     quantity,
@@ -44,11 +45,18 @@ pub fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
     millis(&of["resources"][list][name])
 }
 
-/// Returns the highest sum over the containers of a pod's spec that run at the same time, plus its overhead.
-pub fn pod_amount(pod: &Value, list: &str, name: &str) -> i64 {
+/// Returns whether a pod's spec has requests or limits of its own that count at a feature level.
+pub fn has_own_amounts(pod: &Value, level: u64) -> bool {
+    has_pod_resources(level) && pod_model::pod_level::is_set(pod)
+}
+
+/// Returns the own amount of a pod's spec, or the highest sum over its containers that run at the same time, plus its overhead.
+pub fn pod_amount(pod: &Value, list: &str, name: &str, level: u64) -> i64 {
+    let own = amount(pod, list, name).filter(|_| has_pod_resources(level));
     let mut peak = Peak::default();
     for (role, container) in pod_model::containers::of_json(pod) {
         peak.add(role, &amount(container, list, name).unwrap_or(0));
     }
-    peak.total().saturating_add(millis(&pod["overhead"][name]).unwrap_or(0))
+    own.unwrap_or(peak.total())
+        .saturating_add(millis(&pod["overhead"][name]).unwrap_or(0))
 }

@@ -1,10 +1,10 @@
 //! Applies LimitRanges: the defaults of new pods, and the bounds of containers, pods and claims.
 use super::{
     LimitViolation,
-    amounts::{amount, containers, entries, items, millis, pod_amount, text},
+    amounts::{amount, containers, entries, has_own_amounts, items, millis, pod_amount, text},
 };
 use crate::merge::merge_patch;
-use sampan_api::Object;
+use sampan_api::{Object, pod_model::pod_level};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -15,7 +15,12 @@ const MAX_NAMED: usize = 32;
 ///
 /// # Errors
 /// The bounds that it breaks.
-pub fn enforce(ranges: &[&Object], before: Option<&Object>, object: &mut Object) -> Result<(), LimitViolation> {
+pub fn enforce(
+    ranges: &[&Object],
+    before: Option<&Object>,
+    object: &mut Object,
+    level: u64,
+) -> Result<(), LimitViolation> {
     if ranges.is_empty() {
         return Ok(());
     }
@@ -36,6 +41,13 @@ pub fn enforce(ranges: &[&Object], before: Option<&Object>, object: &mut Object)
         for (name, item) in limits() {
             add_defaults(&mut spec, item).map_err(|why| LimitViolation(format!("{why} (LimitRange {name})")))?;
         }
+        if has_own_amounts(&spec, level)
+            && let Some((field, why)) = pod_level::conflicts(&spec).first()
+        {
+            return Err(LimitViolation(format!(
+                "with the defaults of LimitRanges, spec.{field} {why}"
+            )));
+        }
         object.set_field("spec", &spec);
     }
     let mut broken = BTreeSet::new();
@@ -46,7 +58,7 @@ pub fn enforce(ranges: &[&Object], before: Option<&Object>, object: &mut Object)
                 .take(MAX_NAMED)
                 .collect(),
             Some("Pod") if is_pod => check(item, |list, name| {
-                Some(pod_amount(&spec, list, name)).filter(|sum| *sum > 0)
+                Some(pod_amount(&spec, list, name, level)).filter(|sum| *sum > 0)
             }),
             Some("PersistentVolumeClaim") if !is_pod => check(item, |list, name| amount(&spec, list, name)),
             _ => Vec::new(),

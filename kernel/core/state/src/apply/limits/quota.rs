@@ -1,7 +1,7 @@
 //! The usage of one ResourceQuota.
 use super::{
     LimitViolation,
-    amounts::{amount, containers, entries, items, millis, pod_amount, text},
+    amounts::{amount, containers, entries, has_own_amounts, items, millis, pod_amount, text},
 };
 use crate::view::holds_quota;
 use sampan_api::{Object, pod_model::qos::QosClass, quota::Measure};
@@ -68,7 +68,7 @@ impl Quota {
             [before, after].map(|object| object.map(|object| self.usage(resource, object)).unwrap_or_default());
         if let (None, Some(created)) = (before, after) {
             let lacking = Vec::from_iter(new.keys().filter_map(|name| unspecified(name, created)));
-            if !lacking.is_empty() {
+            if !lacking.is_empty() && !has_own_amounts(&created.field_value("spec"), self.level) {
                 let message = format!("failed quota: {}: must specify {}", self.name, lacking.join("; "));
                 return Err(LimitViolation(message));
             }
@@ -102,8 +102,8 @@ impl Quota {
     fn usage(&self, resource: &str, object: &Object) -> Usage {
         let spec = object.field_value("spec");
         let mut requirements = items(&self.spec["scopeSelector"]["matchExpressions"]);
-        let is_covered = items(&self.spec["scopes"]).all(|scope| is_in_scope(object, &spec, scope))
-            && requirements.all(|requirement| meets(object, &spec, requirement));
+        let is_covered = items(&self.spec["scopes"]).all(|scope| is_in_scope(object, &spec, scope, self.level))
+            && requirements.all(|requirement| meets(object, &spec, requirement, self.level));
         let measures = self
             .measures()
             .filter(|(_, measure)| is_covered && measure.resource() == resource);
@@ -138,7 +138,7 @@ fn measured(measure: Measure<'_>, object: &Object, spec: &Value, level: u64) -> 
         Measure::Claims { class } | Measure::Storage { class: Some(class) } if spec["storageClassName"] != class => 0,
         Measure::LoadBalancers if spec["type"] != "LoadBalancer" => 0,
         Measure::Objects(_) | Measure::Pods | Measure::Claims { .. } | Measure::LoadBalancers => ONE,
-        Measure::Compute { list, name } => pod_amount(spec, list, name),
+        Measure::Compute { list, name } => pod_amount(spec, list, name, level),
         Measure::Storage { .. } => amount(spec, "requests", "storage").unwrap_or(0),
         Measure::NodePorts => items(&spec["ports"])
             .map(|port| ONE * i64::from(port["nodePort"].as_i64() > Some(0)))
@@ -158,7 +158,7 @@ pub fn attributes_classes(spec: &Value, claim: &Object) -> Vec<Value> {
     names.into_iter().filter(is_name).cloned().collect()
 }
 
-fn meets(object: &Object, spec: &Value, requirement: &Value) -> bool {
+fn meets(object: &Object, spec: &Value, requirement: &Value, level: u64) -> bool {
     let scope = &requirement["scopeName"];
     let classes = match scope.as_str() {
         Some("VolumeAttributesClass") => attributes_classes(spec, object),
@@ -168,13 +168,16 @@ fn meets(object: &Object, spec: &Value, requirement: &Value) -> bool {
     match requirement["operator"].as_str() {
         Some("In") => classes.iter().any(is_listed),
         Some("NotIn") => classes.is_empty() || !classes.iter().all(is_listed),
-        Some("DoesNotExist") => !is_in_scope(object, spec, scope),
-        _ => is_in_scope(object, spec, scope),
+        Some("DoesNotExist") => !is_in_scope(object, spec, scope, level),
+        _ => is_in_scope(object, spec, scope, level),
     }
 }
 
-fn is_in_scope(object: &Object, spec: &Value, scope: &Value) -> bool {
+fn is_in_scope(object: &Object, spec: &Value, scope: &Value, level: u64) -> bool {
     let class = || {
+        if has_own_amounts(spec, level) {
+            return QosClass::of_json(spec);
+        }
         QosClass::of(containers(spec), |one, list, name| {
             amount(one, list, name).map(i128::from)
         })

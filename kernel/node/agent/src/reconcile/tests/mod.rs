@@ -5,6 +5,7 @@ mod lifecycle;
 mod periodic;
 mod probes;
 mod replacing;
+mod restart_rules;
 mod restarts;
 mod restoring;
 mod stopping;
@@ -110,6 +111,7 @@ impl Fixture {
                     attempt,
                     result: ResizeResult::Done,
                 },
+                Action::ResizePod => Report::PodResized(ResizeResult::Done),
                 Action::UpdateVolumes => Report::VolumesUpdated,
                 Action::MeasureStorage => Report::StorageMeasured { excess: None },
                 Action::Kill { index } => self.exit_report(index, 137, 9),

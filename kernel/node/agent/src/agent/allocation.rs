@@ -1,0 +1,175 @@
+//! Divides the node's resources among its pods. A pod's [`Desired`] has the size that it was granted, so that size is in its
+//! record and holds for containers that restart. A larger one waits here for room.
+use super::pod_controller::PodEntry;
+use crate::{
+    pressure::priority,
+    reconcile::{Deletion, Desired, Millis, qos_class},
+};
+use k8s_openapi::api::core::v1::PodSpec;
+use sampan_api::{json::FieldValue, pod_model::qos::QosClass, quantity};
+use serde_json::Value;
+use std::{cmp::Reverse, collections::HashMap};
+
+#[derive(Debug, thiserror::Error)]
+#[error("Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, capacity: {capacity}")]
+pub struct Insufficient {
+    pub resource: String,
+    requested: u64,
+    used: u64,
+    capacity: u64,
+}
+
+/// Returns whether a pod's requests count, as they do for the scheduler.
+pub fn holds_room(entry: &PodEntry) -> bool {
+    entry.desired.deletion != Deletion::Gone && entry.actual.terminal.is_none() && !entry.actual.forgotten
+}
+
+fn request(pod: &Desired, resource: &str) -> u64 {
+    match &pod.pod.spec {
+        Some(spec) if resource != "pods" => quantity::pod_request(spec, resource),
+        _ => 1,
+    }
+}
+
+/// Returns a resource of which a pod wants more than it has, and than the other pods leave.
+pub fn insufficient(wanted: &Desired, allocatable: &Value, pods: &HashMap<String, PodEntry>) -> Option<Insufficient> {
+    allocatable.entries().find_map(|(resource, capacity)| {
+        let granted = pods.get(&wanted.uid).map_or(0, |own| request(&own.desired, resource));
+        let requested = Some(request(wanted, resource)).filter(|requested| *requested > granted)?;
+        let others = pods
+            .values()
+            .filter(|other| holds_room(other) && other.desired.uid != wanted.uid);
+        let used = others
+            .map(|other| request(&other.desired, resource))
+            .fold(0, u64::saturating_add);
+        let capacity = quantity::amount(resource, capacity.as_str()?).unsigned_abs();
+        (requested > capacity.saturating_sub(used)).then(|| Insufficient {
+            resource: resource.clone(),
+            requested,
+            used,
+            capacity,
+        })
+    })
+}
+
+/// The resizes that the node has not granted.
+#[derive(Default)]
+pub struct PendingResizes {
+    /// The pods with their new sizes, by uid.
+    wanted: HashMap<String, Desired>,
+    /// True if a resize may fit that did not at the last attempt.
+    pub may_fit: bool,
+}
+
+impl PendingResizes {
+    /// Gives an entry the new version of its pod, but for a size that needs more room.
+    pub fn update(&mut self, entry: &mut PodEntry, next: Desired) {
+        let changes = ["cpu", "memory"].map(|name| request(&next, name).cmp(&request(&entry.desired, name)));
+        self.may_fit |= changes.iter().any(|change| change.is_ne());
+        if changes.iter().any(|change| change.is_gt()) {
+            let mut pod = (*next.pod).clone();
+            if let Some((spec, granted)) = pod.spec.as_mut().zip(entry.desired.pod.spec.as_ref()) {
+                copy_sizes(granted, spec);
+            }
+            entry.desired = Desired::compact(pod);
+            self.wanted.insert(next.uid.clone(), next);
+        } else {
+            self.remove(entry);
+            entry.desired = next;
+        }
+    }
+
+    pub fn remove(&mut self, entry: &mut PodEntry) {
+        self.wanted.remove(&entry.desired.uid);
+        entry.actual.deferral = None;
+    }
+
+    /// Grants the resizes that fit, in the kubelet's order: by priority, then guaranteed pods, then the longest wait. Returns the
+    /// uids of all that were pending, with the cause for those that are newly deferred.
+    pub fn grant(
+        &mut self,
+        allocatable: &Value,
+        pods: &mut HashMap<String, PodEntry>,
+    ) -> Vec<(String, Option<String>)> {
+        if !std::mem::take(&mut self.may_fit) {
+            return Vec::new();
+        }
+        let mut uids = Vec::from_iter(self.wanted.keys().cloned());
+        uids.sort_by_cached_key(|uid| {
+            let PodEntry { desired, actual, .. } = pods.get(uid)?;
+            let is_guaranteed = qos_class(&desired.pod) == QosClass::Guaranteed;
+            Some((
+                Reverse((priority(&desired.pod), is_guaranteed)),
+                actual.pending_since().unwrap_or(Millis::MAX),
+            ))
+        });
+        // A resize may free one resource as it takes another, so each begins the search anew.
+        while let Some(uid) = uids.iter().find(|uid| {
+            self.wanted
+                .get(*uid)
+                .is_some_and(|pod| insufficient(pod, allocatable, pods).is_none())
+        }) {
+            if let Some((granted, entry)) = self.wanted.remove(uid).zip(pods.get_mut(uid)) {
+                (entry.desired, entry.actual.deferral) = (granted, None);
+            }
+        }
+        let mut defer = |uid: &String| {
+            let cause = insufficient(self.wanted.get(uid)?, allocatable, pods)?.to_string();
+            pods.get_mut(uid)?
+                .actual
+                .deferral
+                .replace(cause.clone())
+                .is_none()
+                .then_some(cause)
+        };
+        uids.iter().map(|uid| (uid.clone(), defer(uid))).collect()
+    }
+}
+
+fn copy_sizes(from: &PodSpec, to: &mut PodSpec) {
+    to.resources.clone_from(&from.resources);
+    let containers = to.containers.iter_mut().chain(to.init_containers.iter_mut().flatten());
+    for (container, (_, source)) in containers.zip(quantity::containers(from)) {
+        container.resources.clone_from(&source.resources);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reconcile::{Actual, status};
+    use serde_json::json;
+
+    fn pod(uid: &str, cpu: &str) -> Desired {
+        let list = if uid == "guaranteed" { "limits" } else { "requests" };
+        let container = json!({"name": "c", "resources": {list: {"cpu": cpu, "memory": "1"}}});
+        let spec = json!({"containers": [container], "priority": i32::from(uid == "important")});
+        Desired::compact(serde_json::from_value(json!({"metadata": {"uid": uid}, "spec": spec})).unwrap())
+    }
+
+    #[test]
+    fn resizes_are_granted_by_priority_class_and_wait() {
+        let uids = ["large", "early", "late", "guaranteed", "important"];
+        let entry = |pod: Desired| PodEntry::new(pod.clone(), Actual::new(&pod, 0), None);
+        let mut pods = HashMap::from(uids.map(|uid| (uid.to_owned(), entry(pod(uid, "1")))));
+        let (mut pending, mut now) = (PendingResizes::default(), 0);
+        // Returns the pods that are large afterwards.
+        let mut resize = |uid: &str, cpu: &str| {
+            pending.update(pods.get_mut(uid).unwrap(), pod(uid, cpu));
+            pending.grant(&json!({"cpu": "9"}), &mut pods);
+            let entry = pods.get_mut(uid).unwrap();
+            now += 1;
+            status(&entry.desired, &mut entry.actual, &[], now);
+            Vec::from_iter(
+                uids.into_iter()
+                    .filter(|uid| request(&pods[*uid].desired, "cpu") == 5000),
+            )
+        };
+        for uid in uids {
+            assert_eq!(resize(uid, "5"), ["large"]);
+        }
+        for pair in ["large", "important", "guaranteed", "early", "late"].windows(2) {
+            assert_eq!(resize(pair[0], "1"), [pair[1]]);
+        }
+    }
+}
