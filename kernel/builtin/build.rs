@@ -1,4 +1,4 @@
-//! Builds everything that the binary contains: plugins, Wasm workloads, and two small static binaries (the shim and the
+//! Builds the parts of the Linux binary: plugins, Wasm workloads, and two small static binaries (the shim and the
 //! demo's web server).
 use anyhow::{Context, Result};
 use sampan_nested_build::{Build, Declaration, Nested, copy_changed, table, write_changed};
@@ -6,11 +6,11 @@ use sha2::{Digest, Sha256};
 use std::{
     env, fs,
     hash::{DefaultHasher, Hash, Hasher},
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 /// Plugins that a command loads into a cluster. Each has a `static` in `src/lib.rs`.
-const OF_COMMANDS: &[&str] = &["federation", "hostile-loop"];
+const OF_COMMANDS: &[&str] = &["hostile-loop"];
 
 /// The level x86-64-v3 of the x86-64 psABI, as Cranelift names its features.
 const X86_64_V3: [&str; 12] = [
@@ -26,20 +26,6 @@ const X86_64_V3: [&str; 12] = [
     "has_bmi1",
     "has_bmi2",
     "has_lzcnt",
-];
-
-/// The files from which plugins outside of this repository are built, with the templates of the worlds.
-const SDK: [&str; 10] = [
-    "plugins/Cargo.lock",
-    "plugins/Cargo.toml",
-    "plugins/libraries/cluster-model",
-    "plugins/libraries/label-selector",
-    "plugins/libraries/pod-model",
-    "plugins/sdk/Cargo.toml",
-    "plugins/sdk/src",
-    "plugins/worlds",
-    "rust-toolchain.toml",
-    "wit",
 ];
 
 fn main() -> Result<()> {
@@ -77,10 +63,6 @@ fn main() -> Result<()> {
     fs::write(out.join("precompiled.rs"), precompile(out, &names)?)?;
     fs::write(out.join("plugins.rs"), table(&names))?;
     fs::write(out.join("declared.rs"), declared(&names, &declarations))?;
-    let is_template = |path: &String| path.contains("/template/");
-    let (templates, sdk): (Vec<_>, Vec<_>) = files(&nested.root, &SDK)?.into_iter().partition(is_template);
-    fs::write(out.join("sdk.rs"), texts(&nested.root, &sdk))?;
-    fs::write(out.join("templates.rs"), texts(&nested.root, &templates))?;
     Ok(())
 }
 
@@ -111,13 +93,7 @@ fn declared(names: &[&str], declarations: &[&Declaration]) -> String {
 
 /// Builds the Wasm workloads of `images/`.
 fn build_workloads(nested: &Nested) -> Result<()> {
-    let workloads = [
-        "sampan-image-hello",
-        "sampan-image-primes",
-        "sampan-image-gate",
-        "sampan-image-shipper",
-        "sampan-image-federation",
-    ];
+    let workloads = ["sampan-image-hello", "sampan-image-primes", "sampan-image-gate"];
     let images = Build {
         workspace: "images",
         packages: &workloads,
@@ -128,8 +104,6 @@ fn build_workloads(nested: &Nested) -> Result<()> {
     copy_changed(&built.join("sampan_image_hello.wasm"), &out.join("hello.wasm"))?;
     copy_changed(&built.join("sampan_image_gate.wasm"), &out.join("gate.wasm"))?;
     copy_changed(&built.join("sampan-image-primes.wasm"), &out.join("primes.wasm"))?;
-    copy_changed(&built.join("sampan-image-shipper.wasm"), &out.join("shipper.wasm"))?;
-    copy_changed(&built.join("sampan-image-federation.wasm"), &out.join("worker.wasm"))?;
     Ok(())
 }
 
@@ -175,35 +149,4 @@ fn precompile(out: &Path, names: &[&str]) -> Result<String> {
         rows += &format!("(\"sha256:{digest}\", PLUGINS[{index}].1, code!(\"/{file}\")),");
     }
     Ok(format!("&[{rows}]"))
-}
-
-/// Returns the paths in the repository of all files in some of its directories.
-fn files(root: &Path, of: &[&str]) -> Result<Vec<String>> {
-    let mut files = Vec::new();
-    let mut left: Vec<PathBuf> = of.iter().map(|path| root.join(path)).collect();
-    while let Some(path) = left.pop() {
-        if path.is_dir() {
-            let entries = fs::read_dir(&path).with_context(|| format!("cannot read {}", path.display()))?;
-            for entry in entries {
-                left.push(entry?.path());
-            }
-        } else {
-            files.push(path);
-        }
-    }
-    files.sort();
-    let name = |path: &PathBuf| -> Result<String> {
-        Ok(path
-            .strip_prefix(root)?
-            .to_str()
-            .context("a name that is no UTF-8")?
-            .to_owned())
-    };
-    files.iter().map(name).collect()
-}
-
-/// Returns a table of the paths and texts of files as Rust source.
-fn texts(root: &Path, files: &[String]) -> String {
-    let row = |name: &String| format!("({name:?}, include_str!({:?})),", root.join(name).display());
-    format!("&[{}]", files.iter().map(row).collect::<String>())
 }

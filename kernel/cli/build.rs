@@ -1,10 +1,11 @@
-//! Gives the binary the commit that is checked out, as `SAMPAN_COMMIT`, and the options of its link.
+//! Gives each binary the commit that is checked out, as `SAMPAN_COMMIT`, and the options of its link.
 use std::{env, path::Path, process::Command};
 
 fn main() {
-    println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-changed=Cargo.toml");
     // Sources without `.git` may lie inside the repository of another project.
-    let commit = Path::new("../../.git").exists().then(|| rev_parse(&["HEAD"])).flatten();
+    let is_clone = rev_parse(&["--show-prefix"]).is_some_and(|path| path.starts_with("kernel/cli/"));
+    let commit = is_clone.then(|| rev_parse(&["HEAD"])).flatten();
     if commit.is_some() {
         for name in ["HEAD", "refs/heads", "reftable"] {
             // A path that does not exist would rerun this script in each build.

@@ -1,13 +1,11 @@
-//! Everything that the binary contains: the built-in plugins, the shim, the log shipper, the federation's controller and
-//! worker, the demo's images, and the SDK's sources.
+//! The parts of the Linux binary beside [`sampan_addons`]: the built-in plugins, the shim, and the demo's images.
 //!
 //! `build.rs` builds it from `plugins/`, `kernel/node/shim` and `images/`. The same source gives the same digests in any
 //! folder, so a server of another build replaces only the plugins that have changed. The plugins that only tests use are
 //! in `tests/plugins`.
 use sampan_api::plugin::{BuiltinPlugin, Mode, World};
 
-/// A component's name and bytes.
-pub type Component = (&'static str, &'static [u8]);
+pub use sampan_addons::{Component, FEDERATION_CONTROLLER, IMAGES};
 
 /// The components of the built-in plugins, by name: the crates below `plugins/` with `[package.metadata.sampan]`.
 pub static PLUGINS: &[Component] = include!(concat!(env!("OUT_DIR"), "/plugins.rs"));
@@ -36,15 +34,6 @@ pub static POLICY_ADAPTER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/ada
 /// The demo's scheduler with an endless loop.
 pub static ENDLESS_LOOP: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/hostile-loop.wasm"));
 
-/// Path in the repository, and text, of a file.
-pub type Source = (&'static str, &'static str);
-
-/// The sources of the SDK and the contracts, for `sampan plugin new`.
-pub static SDK: &[Source] = include!(concat!(env!("OUT_DIR"), "/sdk.rs"));
-
-/// The files of `plugins/worlds/WORLD/template`, for `sampan plugin new`.
-pub static TEMPLATES: &[Source] = include!(concat!(env!("OUT_DIR"), "/templates.rs"));
-
 /// The pod shim, a static binary for this machine.
 pub static SHIM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/sampan-shim"));
 
@@ -59,24 +48,6 @@ pub static GATE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/gate.wasm"));
 
 /// The demo's wasi:cli command.
 pub static PRIMES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/primes.wasm"));
-
-/// The log shipper, a wasi:cli command.
-pub static SHIPPER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/shipper.wasm"));
-
-/// The placement controller of a federation, which `sampan federation join` loads.
-pub static FEDERATION_CONTROLLER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/federation.wasm"));
-
-/// The worker of a federation, a wasi:cli command.
-pub static FEDERATION_WORKER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/worker.wasm"));
-
-/// The log shipper, with the repository of its image.
-pub static SHIPPER_IMAGE: Component = ("localhost/sampan/log-shipper", SHIPPER);
-
-/// The federation's worker, with the repository of its image.
-pub static WORKER_IMAGE: Component = ("localhost/sampan/federation-worker", FEDERATION_WORKER);
-
-/// The images that a node builds by itself when a pod needs them.
-pub static IMAGES: &[Component] = &[SHIPPER_IMAGE, WORKER_IMAGE];
 
 /// Returns a component from one of the tables.
 pub fn component(table: &[Component], name: &str) -> Option<&'static [u8]> {

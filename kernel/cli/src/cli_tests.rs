@@ -18,6 +18,23 @@ fn the_command_is_well_formed() {
 }
 
 #[test]
+fn the_client_has_each_command_or_says_that_it_needs_linux() {
+    let (all, client) = (command(), client::command());
+    let visible = all.get_subcommands().filter(|sub| !sub.is_hide_set());
+    for name in visible
+        .map(clap::Command::get_name)
+        .filter(|name| client.find_subcommand(name).is_none())
+    {
+        let error = client.clone().try_get_matches_from(["sampan", name]).unwrap_err();
+        let advice = sampan_commands::commands::unsupported::instead(&[name.to_owned()], &error, &client);
+        assert!(
+            advice.is_some_and(|text| text.contains("needs the Linux build")),
+            "{name}"
+        );
+    }
+}
+
+#[test]
 fn usual_command_lines_are_parsed() {
     for line in [
         "sampan get po,deploy -A -o wide",

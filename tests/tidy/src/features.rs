@@ -7,7 +7,10 @@ const HACK: &str = "workspace-hack";
 pub fn without_workspace_hack(metadata: &serde_json::Value) -> Vec<String> {
     let has_it = |package: &&serde_json::Value| {
         let mut dependencies = package["dependencies"].as_array().into_iter().flatten();
-        package["name"] == HACK || dependencies.any(|dependency| dependency["name"] == HACK)
+        // The client has no tests, and its build would get the features of the node's crates.
+        package["name"] == HACK
+            || package["name"] == crate::CLIENT
+            || dependencies.any(|dependency| dependency["name"] == HACK)
     };
     let packages = metadata["packages"].as_array().into_iter().flatten();
     let lacking = packages.filter(|package| !has_it(package));

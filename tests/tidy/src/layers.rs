@@ -13,6 +13,9 @@ pub const MAX_CORE_LINES: usize = 27_000;
 /// The maximum number of lines of a crate, without tests.
 const MAX_CRATE_LINES: usize = 19_000;
 
+/// The package of the client for macOS and Windows.
+pub const CLIENT: &str = "sampan-client-binary";
+
 /// Crates that every crate may import.
 const LIBRARIES: &str = "atomic-file backoff heap http metrics mount-table supervision";
 
@@ -28,6 +31,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("tls",         ""),
     ("yaml",        ""),
     ("http",        "tls"),
+    ("oci",         "tls"),
     ("api",         ""),
     ("tunnel",      "api tls"),
     // core
@@ -51,7 +55,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom admission-plugins"),
     ("node-clients", "api tls tunnel replica webhooks"),
     ("pod-metrics", "api state replica kinds custom node-clients"),
-    ("backup",      "api tls state replica keys"),
+    ("snapshot-file", "api tls state"),
+    ("backup",      "api tls state replica keys snapshot-file"),
     ("replay",      "api state sandbox scheduling backup"),
     ("flow-control", "api state replica kinds auth custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
@@ -59,7 +64,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
-    ("container",   "tls"),
+    ("container",   "oci"),
     ("devices",     "shim"),
     ("netlink",     ""),
     ("overlay",     "tls"),
@@ -77,24 +82,32 @@ const IMPORTS: &[(&str, &str)] = &[
                      runtime kubelet-api"),
     // cli
     ("nested-build", ""),
-    ("builtin",     "api"),
+    ("addons",      ""),
+    ("builtin",     "api addons"),
+    ("system",      ""),
     ("hosts",       "netlink"),
     ("go-template", ""),
     ("output",      "api printers"),
     ("manifests",   "api yaml printers output"),
-    ("session",     "api tls yaml printers client output manifests"),
+    ("session",     "api tls yaml printers system output manifests"),
+    ("remote",      "api system output manifests session"),
     ("describe",    "api printers kinds output manifests"),
-    ("dashboard",   "api printers kinds builtin manifests session"),
+    ("dashboard",   "api printers kinds addons manifests session"),
     ("federation",  "tls output manifests"),
     ("kustomize",   "api patch output manifests"),
     ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
                      kinds node-plugins backup output manifests session"),
     ("formats",     "api printers kinds go-template output manifests"),
-    ("authoring",   "api adapters admission-plugins sandbox replay printers node-plugins builtin output manifests formats"),
+    ("authoring",   "api adapters addons output manifests formats"),
+    ("plugin-test", "api adapters admission-plugins sandbox replay printers node-plugins builtin output manifests formats \
+                     authoring"),
+    ("commands",    "api tls oci printers kinds patch snapshot-file addons system output manifests session remote describe \
+                     dashboard federation kustomize formats authoring"),
+    ("client-binary", "api commands"),
     ("demo",        "api container hosts builtin session daemon"),
-    ("sampan",      "api tls replay printers kinds patch shim container wasm keeper data-plane builtin output manifests session \
-                     describe dashboard federation kustomize dockerfile daemon formats authoring demo"),
+    ("sampan",      "api tls replay shim container wasm keeper data-plane builtin output session dockerfile daemon \
+                     authoring plugin-test commands demo"),
 ];
 
 /// Returns the row of a package.

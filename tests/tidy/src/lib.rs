@@ -11,7 +11,7 @@ mod test_programs;
 
 pub use circles::{ONE_WAY_CRATES, circles};
 pub use features::{other_features, without_workspace_hack};
-pub use layers::{CORE, MAX_CORE_LINES, forbidden_imports, large_crates, lines_without_tests};
+pub use layers::{CLIENT, CORE, MAX_CORE_LINES, forbidden_imports, large_crates, lines_without_tests};
 pub use pod_fields::{POD_DIR, test_names, untested_pod_fields};
 use std::{
     fs,

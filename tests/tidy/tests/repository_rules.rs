@@ -46,6 +46,24 @@ fn imports_follow_the_table() {
 }
 
 #[test]
+fn the_client_imports_no_crate_of_nodes() {
+    let of_nodes = |package| {
+        let tree = cargo(&["tree", "--package", package, "--edges=no-dev", "--prefix=none"], "");
+        let names = [
+            "/kernel/node/",
+            "wasmtime ",
+            "sampan-heap ",
+            "sampan-metrics ",
+            "sampan-mount-table ",
+        ];
+        let found = tree.lines().filter(|line| names.iter().any(|name| line.contains(name)));
+        Vec::from_iter(found.map(str::to_owned))
+    };
+    assert!(!of_nodes("sampan").is_empty());
+    none("reach these through the trait `Binary`", of_nodes(tidy::CLIENT));
+}
+
+#[test]
 fn sibling_modules_import_each_other_one_way() {
     let (root, files) = (tidy::root(), tidy::sources(&tidy::root()));
     for src in tidy::ONE_WAY_CRATES {

@@ -30,12 +30,11 @@ pub struct Nested {
 }
 
 impl Nested {
-    /// Reads the environment of a build script whose crate is two folders below the top of the repository. Cargo runs the script
-    /// again when the plugins, the images or the toolchain change.
+    /// Reads the environment of a build script. Cargo runs the script again when the plugins, the images or the toolchain change.
     pub fn from_env() -> Result<Self> {
-        let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?)
-            .join("../..")
-            .canonicalize()?;
+        let package = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).canonicalize()?;
+        let root = package.ancestors().find(|dir| dir.join("Cargo.lock").is_file());
+        let root = root.context("the repository has no Cargo.lock")?.to_owned();
         let out = PathBuf::from(env::var("OUT_DIR")?);
         let target_dir = target_dir(&out)?.join("guests");
         let nested = Nested { root, out, target_dir };

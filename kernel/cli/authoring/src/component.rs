@@ -57,13 +57,6 @@ pub fn read(path: &Path) -> Result<Vec<u8>> {
     })
 }
 
-/// As [`read`], and makes a component of a policy for Kubewarden or OPA, as a server does.
-pub(crate) fn read_adapted(path: &Path) -> Result<Vec<u8>> {
-    let bytes = read(path)?;
-    let adapted = sampan_adapters::adapt(&bytes, sampan_builtin::POLICY_ADAPTER);
-    Ok(adapted.with_context(|| path.display().to_string())?.unwrap_or(bytes))
-}
-
 /// As [`read`], and makes one module of OPA's bundle, since the layer of a plugin's image is Wasm.
 ///
 /// # Errors

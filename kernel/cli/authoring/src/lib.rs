@@ -1,8 +1,6 @@
-//! The commands for authors of plugins that need no cluster: `plugin new`, `plugin test` and `plugin replay`.
+//! The files of plugins and their projects: `plugin new`, and the parts that other commands for authors share.
+pub mod args;
 pub mod component;
 pub mod figures;
-mod harness;
 pub mod package;
 pub mod project;
-pub mod replay;
-pub mod test_command;

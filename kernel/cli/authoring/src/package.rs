@@ -10,7 +10,7 @@ use std::{
 /// # Errors
 /// If the package lacks the plugin, or its build fails.
 pub fn directory(name: &str) -> Result<PathBuf> {
-    if name.contains('/') {
+    if name.contains(std::path::is_separator) {
         built(Path::new(name))
     } else {
         packaged(name)

@@ -1,9 +1,6 @@
 //! Images that a build begins with or copies from. They are pulled into a store of their own.
-use crate::{
-    credentials,
-    error::{At, Error, Result, refuse},
-};
-use sampan_container::{BaseImage, Progress, PullOptions, Reference, Store};
+use crate::error::{At, Error, Result, refuse};
+use sampan_container::{Auth, BaseImage, Progress, PullOptions, Reference, Store};
 use sampan_output::progress;
 use std::collections::HashMap;
 use tempfile::TempDir;
@@ -35,7 +32,7 @@ impl Images {
         let reference: Reference = name.parse()?;
         let store = self.store()?;
         let options = PullOptions {
-            auth: credentials::of_user(),
+            auth: Auth::of_user(),
             ..PullOptions::default()
         };
         let bar = progress::bytes(&format!("pulling {}", reference.familiar()), 0);

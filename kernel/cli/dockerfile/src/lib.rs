@@ -1,7 +1,6 @@
 //! Builds an image from a Dockerfile: copies files and sets the configuration, but runs no programs.
 mod builder;
 mod context;
-pub mod credentials;
 mod error;
 mod images;
 mod instruction;

@@ -1,12 +1,13 @@
 //! The directory of a kustomization. Files are only read within it, so that a kustomization from elsewhere cannot make
 //! a ConfigMap of any file. Bases are other directories.
 use crate::error::{Error, Result, refuse, unreadable};
-use rustix::{
-    fs::{Mode, OFlags, ResolveFlags, openat2},
-    io::Errno,
+use cap_primitives::{
+    ambient_authority,
+    fs::{OpenOptions, open, open_ambient_dir},
 };
 use std::{
     fs::File,
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
@@ -51,14 +52,14 @@ impl Directory {
     fn at(shown: PathBuf, referrers: Vec<PathBuf>) -> Result<Self> {
         let failed = unreadable(format!("the directory {}", shown.display()));
         let canonical = std::fs::canonicalize(&shown).map_err(&failed)?;
-        let handle = File::open(&canonical).map_err(&failed)?;
-        if !handle.metadata().map_err(&failed)?.is_dir() {
+        if !canonical.is_dir() {
             refuse!(
                 Invalid,
                 "{} is not a directory: -k needs one with a kustomization.yaml",
                 shown.display()
             );
         }
+        let handle = open_ambient_dir(&canonical, ambient_authority()).map_err(&failed)?;
         Ok(Directory {
             shown,
             canonical,
@@ -127,14 +128,14 @@ impl Directory {
         if name.contains("://") {
             return Err(remote(name));
         }
-        let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-        let opened = openat2(&self.handle, name, flags, Mode::empty(), ResolveFlags::BENEATH);
-        let file = opened.map(File::from).map_err(|error| match error {
-            Errno::XDEV => Error::Invalid(format!(
+        let opened = open(&self.handle, Path::new(name), OpenOptions::new().read(true));
+        let file = opened.map_err(|error| match (error.kind(), error.raw_os_error()) {
+            // This error of cap-primitives stands for a path that leads outside.
+            (ErrorKind::PermissionDenied, None) => Error::Invalid(format!(
                 "{} is not in the directory of the kustomization: copy it there, or make its directory a base",
                 shown.display()
             )),
-            error => unreadable(shown.display())(error.into()),
+            _ => unreadable(shown.display())(error),
         })?;
         if file.metadata().is_ok_and(|metadata| metadata.is_dir()) {
             refuse!(Invalid, "{} is a directory", shown.display());

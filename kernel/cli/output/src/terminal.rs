@@ -1,5 +1,4 @@
 //! Terminal output: colours, warnings, errors, and closed pipes.
-#![allow(unsafe_code)] // signal(2) and sigaction(2) have no safe wrappers.
 use sampan_api::rpc::NodeProblem;
 use std::{
     cell::RefCell,
@@ -110,34 +109,16 @@ pub fn error_line(text: &str) {
     }
 }
 
-/// Restores the default action of SIGPIPE, so that `sampan get pods | head -1` ends quietly. Not for servers, which
-/// must survive a closed pipe.
-pub fn restore_sigpipe() {
-    // SAFETY: called from `main` while the process has one thread; SIG_DFL is a valid disposition.
-    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
-}
-
-/// Ignores SIGPIPE again, for a command that must clean up. A write to a closed pipe then returns an error.
-pub fn ignore_sigpipe() {
-    // SAFETY: SIG_IGN is a valid disposition, and runs no code.
-    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
-}
-
-/// Returns whether SIGHUP is ignored, as under `nohup`.
-pub fn is_sighup_ignored() -> bool {
-    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the current one there.
-    unsafe {
-        let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
-    }
-}
-
 /// Ends the process with this code if stdout cannot be written, as on a full disk: `print!` panics then.
 pub fn end_if_stdout_fails(code: u8) {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let message = panic.payload().downcast_ref::<String>();
         match message.and_then(|message| message.strip_prefix("failed printing to ")) {
+            // Windows has no SIGPIPE, but these errors for a closed pipe.
+            Some(reason) if cfg!(windows) && (reason.ends_with(" 232)") || reason.ends_with(" 109)")) => {
+                std::process::exit(code.into())
+            }
             Some(reason) => {
                 error_line(&format!("error: cannot write to {reason}"));
                 std::process::exit(code.into());

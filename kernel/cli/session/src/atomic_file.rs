@@ -4,7 +4,6 @@ use sampan_atomic_file::{Fsync, NamedTempFile, commit, commit_new};
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::{MetadataExt, fchown},
     path::{Path, PathBuf},
 };
 
@@ -42,10 +41,8 @@ impl AtomicFile {
         let place = follow_links(place)?;
         let dir = directory_of(&place);
         let temporary = sampan_atomic_file::create_in(dir, prefix).with_context(|| cannot(dir))?;
-        // Under sudo a user's file stays the user's, but not in a directory such as /tmp, where anyone could have put it.
-        if let Some(old) = existing.filter(|old| dir.metadata().is_ok_and(|dir| dir.uid() == old.uid())) {
-            // Only root may give a file away.
-            let _ = fchown(temporary.as_file(), Some(old.uid()), Some(old.gid()));
+        if let Some(old) = &existing {
+            sampan_system::files::keep_owner(temporary.as_file(), old, dir);
         }
         Ok(AtomicFile {
             temporary,

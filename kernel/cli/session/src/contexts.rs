@@ -144,7 +144,7 @@ pub fn path(given: Option<&Path>) -> Result<PathBuf> {
     }
     let home = std::env::home_dir().filter(|home| !home.as_os_str().is_empty());
     let home = home.context("no home directory is known: set HOME, SAMPAN_CONFIG or --config")?;
-    Ok(home.join(".sampan/config"))
+    Ok(home.join(".sampan").join("config"))
 }
 
 impl Contexts {

@@ -7,8 +7,10 @@ pub mod discovery;
 pub mod dormant;
 pub mod failure;
 mod global;
+pub mod owner_pods;
 pub mod plugin_upload;
 mod session;
+pub mod targets;
 
 pub use context_selection::ContextSelection;
 pub use global::Global;

@@ -4,22 +4,18 @@
 //! keeps its authority if the file has the keys.
 //!
 //! Keeps the invariant S18 of `docs/internals/backup.md`.
-use crate::{
+use sampan_api::{Key, Object, kinds::JOIN_TOKENS};
+use sampan_atomic_file::ignoring;
+use sampan_replica::{CHECKPOINTS, ReplicaConfig, clock, peers, write_checkpoint};
+use sampan_snapshot_file::{
     SnapshotFile,
     error::{BackupError, invalid, io_error},
-};
-use sampan_api::{Key, Object, Selection, kinds::JOIN_TOKENS};
-use sampan_atomic_file::ignoring;
-use sampan_replica::{
-    CHECKPOINTS, ReplicaConfig, clock,
-    peers::{self, Peer, members},
-    write_checkpoint,
+    name_in,
 };
 use sampan_state::{features, restore_as_new_cluster, skip_used_revisions};
 use sampan_tls::files::{private_dir, read_small, write_private};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -41,65 +37,9 @@ pub struct Names {
     pub cluster_name: Option<String>,
 }
 
-/// Summary of a snapshot file.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Contents {
-    /// Id of the cluster, and the name that the id contains.
-    pub cluster: String,
-    pub cluster_name: String,
-    pub revision: u64,
-    /// Index of the last log entry included.
-    pub index: u64,
-    pub term: u64,
-    pub voters: Vec<u64>,
-    pub members: Vec<Peer>,
-    /// A rotation of the authority was under way.
-    pub is_rotating: bool,
-    /// Number of objects by resource.
-    pub objects: BTreeMap<String, u64>,
-    pub blobs: u64,
-    pub blob_bytes: u64,
-    /// Size of the file.
-    pub bytes: u64,
-}
-
 /// Returns a unique id for a new cluster.
 pub fn new_cluster(name: &str) -> String {
     format!("{name}-{:032x}", rand::random::<u128>())
-}
-
-/// Returns the name that a cluster's id contains.
-fn name_in(cluster: &str) -> &str {
-    match cluster.rsplit_once('-') {
-        Some((name, id)) if id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => name,
-        _ => cluster,
-    }
-}
-
-impl Contents {
-    pub fn of(file: &SnapshotFile) -> Self {
-        let (state, header) = (file.store.snapshot(), file.header.clone());
-        let mut objects = BTreeMap::new();
-        for (key, _) in state.list(&Selection::of("*")) {
-            *objects.entry(key.resource.to_string()).or_default() += 1;
-        }
-        let blobs = state.blobs().filter_map(|digest| state.blob(digest));
-        let status = state.get(&features::key()).unwrap_or_default().field_value("status");
-        Contents {
-            cluster_name: name_in(&header.cluster).to_owned(),
-            cluster: header.cluster,
-            revision: header.revision,
-            index: header.index,
-            term: header.term,
-            voters: header.members.map(|members| members.voters).unwrap_or_default(),
-            members: members(&state),
-            is_rotating: status["authority"]["step"].as_str().is_some_and(|step| step != "Done"),
-            objects,
-            blobs: state.blobs().count() as u64,
-            blob_bytes: blobs.map(|blob| blob.len() as u64).sum(),
-            bytes: file.bytes,
-        }
-    }
 }
 
 /// Returns whether an object is restored: Member objects are of the old servers, and tokens may have been used or revoked since.

@@ -2,16 +2,16 @@
 //! keeps the newest few, and reports how that went.
 //!
 //! Keeps the invariant B2 of `docs/internals/backup.md`.
-use crate::{
-    BackupError, ClusterKeys, Encoder, Encryption, Target,
-    error::{io_error, read_text},
-    target::{UNFINISHED, blocking},
-};
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use parking_lot::Mutex;
 use sampan_api::rpc::ScheduledSnapshots;
 use sampan_metrics::{Exposition, Labels, Value::Gauge};
 use sampan_replica::{ReplicaHandle, peers::LocalMember};
+use sampan_snapshot_file::{
+    BackupError, ClusterKeys, Encoder, Encryption, Target,
+    error::{io_error, read_text},
+    target::{UNFINISHED, blocking},
+};
 use sampan_state::encode_checkpoint;
 use sampan_tls::files::write_private;
 use std::{io::Write, path::PathBuf, sync::Arc, time::Duration};

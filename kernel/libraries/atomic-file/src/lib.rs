@@ -1,13 +1,17 @@
 //! Files that are written under a temporary name and then renamed, so that readers see the old or the new content.
 //!
-//! Temporary files have mode 0600, and are removed when they are dropped. A killed process leaves its temporary file
+//! Temporary files are private, and are removed when they are dropped. A killed process leaves its temporary file
 //! behind, so callers choose a name that their next write reuses or their cleanup finds.
+#[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
+mod system;
+
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
     path::Path,
 };
+pub use system::private_dir;
 pub use tempfile::NamedTempFile;
 use tempfile::TempPath;
 
@@ -38,7 +42,7 @@ pub fn write(path: &Path, temporary: &Path, content: &[u8], fsync: Fsync) -> io:
 
 /// Creates a temporary file, or truncates the one that a killed process left.
 pub fn create(temporary: &Path) -> io::Result<NamedTempFile> {
-    open(temporary, OpenOptions::new().create(true).truncate(true))
+    open(temporary, false)
 }
 
 /// Creates a temporary file.
@@ -46,16 +50,18 @@ pub fn create(temporary: &Path) -> io::Result<NamedTempFile> {
 /// # Errors
 /// I/O, or if it exists.
 pub fn create_new(temporary: &Path) -> io::Result<NamedTempFile> {
-    open(temporary, OpenOptions::new().create_new(true))
+    open(temporary, true)
 }
 
 /// Creates a temporary file whose name is `prefix` and random characters.
 pub fn create_in(dir: &Path, prefix: &str) -> io::Result<NamedTempFile> {
-    tempfile::Builder::new().prefix(prefix).tempfile_in(dir)
+    tempfile::Builder::new()
+        .prefix(prefix)
+        .make_in(dir, |path| system::create_private(path, true))
 }
 
-fn open(path: &Path, options: &mut OpenOptions) -> io::Result<NamedTempFile> {
-    let file = options.read(true).write(true).mode(0o600).open(path)?;
+fn open(path: &Path, is_new: bool) -> io::Result<NamedTempFile> {
+    let file = system::create_private(path, is_new)?;
     Ok(NamedTempFile::from_parts(file, TempPath::try_from_path(path)?))
 }
 
@@ -118,7 +124,7 @@ fn sync_name(path: &Path) -> io::Result<()> {
 /// Syncs the names in a directory. The empty path is the current directory.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     let is_current = dir.as_os_str().is_empty();
-    File::open(if is_current { Path::new(".") } else { dir })?.sync_all()
+    system::sync_dir(if is_current { Path::new(".") } else { dir })
 }
 
 /// Turns an error of one kind into a success, so that a step that a killed process has done can be repeated.

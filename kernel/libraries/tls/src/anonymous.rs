@@ -2,10 +2,10 @@
 //!
 //! Only a request that was granted counts as use: bytes alone would not do, since HTTP/2 exchanges pings.
 use parking_lot::Mutex;
+use socket2::SockRef;
 use std::{
     io,
     net::{Shutdown, SocketAddr, TcpStream},
-    os::fd::AsFd,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -58,7 +58,7 @@ impl AnonymousConnections {
     /// Adds a connection, and returns the task that closes it when it is idle. Dropping that removes the connection.
     pub(crate) fn add(&self, stream: &tokio::net::TcpStream) -> io::Result<JoinSet<()>> {
         let connection = Arc::new(Connection {
-            stream: stream.as_fd().try_clone_to_owned()?.into(),
+            stream: SockRef::from(stream).try_clone()?.into(),
             peer: stream.peer_addr()?,
             usage: Mutex::new(Usage {
                 was_granted: false,

@@ -5,11 +5,12 @@ use crate::credentials::KeyPair;
 use sampan_atomic_file::Fsync;
 use std::{
     fs, io,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     time::Duration,
 };
 use tokio::sync::watch;
+
+pub use sampan_atomic_file::private_dir;
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -17,11 +18,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const MAX_PAIR: u64 = 64 << 10;
 
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
-
-/// Creates a directory and its parents, with mode 0700.
-pub fn private_dir(dir: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
-}
 
 /// Writes a file with mode 0600 under a temporary name, syncs it, and renames it. The next write reuses that name, so a file
 /// must have one writer at a time.

@@ -21,6 +21,7 @@ mod proxies;
 mod renewal;
 mod request;
 mod revocation;
+pub mod servers;
 mod socket;
 mod trusting;
 mod unverified;

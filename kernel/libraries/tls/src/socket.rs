@@ -1,8 +1,8 @@
 //! The TCP socket below a TLS connection. It reads ahead while data streams in, because rustls asks for 4 KiB at a time.
+use socket2::SockRef;
 use std::{
     io::{self, IoSlice},
     ops::Deref,
-    os::fd::AsFd,
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -51,7 +51,7 @@ impl Socket {
     /// # Errors
     /// If the process has no file descriptors left.
     pub fn register_here(&mut self) -> io::Result<()> {
-        self.stream = TcpStream::from_std(self.stream.as_fd().try_clone_to_owned()?.into())?;
+        self.stream = TcpStream::from_std(SockRef::from(&self.stream).try_clone()?.into())?;
         Ok(())
     }
 

@@ -1,5 +1,4 @@
 //! Connection to the control plane, made on demand and again after it was lost.
-use crate::Servers;
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Plan, Reason, Revision, SERVERS_HOST,
@@ -9,29 +8,23 @@ use sampan_api::{
     },
     service_account,
 };
-use sampan_tls::{Credentials, CredentialsError, Dialer, Tcp};
+use sampan_tls::{
+    Credentials, CredentialsError, Dialer, Tcp,
+    servers::{Servers, endpoint},
+};
 use serde_json::json;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::sync::watch;
-use tonic::{
-    Response, Status,
-    transport::{Channel, Endpoint},
-};
+use tonic::{Response, Status, transport::Channel};
 
 /// Size limit of a message, such as a list of many pods.
 const MAX_MESSAGE: usize = 64 << 20;
 
-/// Timeout of a connection: it may try several servers, and includes the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Interval and timeout of keep-alive pings, which detect a server whose packets are silently dropped.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The same for a tunnel, whose pings also keep its mapping in a NAT router. They may wait behind data on a slow link.
+/// Interval and timeout of a tunnel's pings, which also keep its mapping in a NAT router. They may wait behind data
+/// on a slow link.
 const TUNNEL_KEEP_ALIVE: Duration = Duration::from_secs(20);
 
 /// Timeout of reading an object.
@@ -46,15 +39,6 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Shortest interval between two switches to another server. While there is no leader, each server fails, and more
 /// switches would only load them.
 const SWITCH_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Returns the settings of a channel to the servers. The connector chooses the server, so the address is not used.
-pub fn endpoint() -> Endpoint {
-    Endpoint::from_static("http://servers.sampan")
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
-}
 
 /// Returns whether a call has failed without a server's decision, so that a node may use what it has stored. A connection
 /// that breaks during a call ends it with `Internal`.

@@ -5,17 +5,16 @@ mod control_plane;
 mod events;
 mod pending_writes;
 mod pod_status;
-mod servers;
 #[cfg(test)]
 mod unreachable_plane;
 mod watch;
 mod writer;
 
 pub use backoff::Backoff;
-pub use control_plane::{ControlPlane, endpoint, is_unanswered};
+pub use control_plane::{ControlPlane, is_unanswered};
 pub use events::{NodeEvent, ObjectReference};
 pub use pod_status::{NODE_CONDITIONS, TERMINATED_BY_NODE};
-pub use servers::Servers;
+pub use sampan_tls::servers::Servers;
 pub use watch::{WatchEvent, list_and_watch, watch_revisions};
 pub use writer::BatchWriter;
 

@@ -5,22 +5,22 @@ mod base;
 mod files;
 mod folder;
 mod owner;
-mod wasm;
 
 use crate::{
+    archive::{Archive, TEMPORARY_PREFIX},
     config::{ConfigFile, ImageConfig, RootFs, RuntimeConfig},
     digest::Digest,
     error::{ImageError, Result, blocking},
     files::Files,
-    load::{CONTAINERD_NAME, REF_NAME},
-    manifest::{Descriptor, Index, Manifest, OCI_CONFIG, OCI_INDEX, OCI_MANIFEST, WASM_CONFIG, WASM_LAYER},
+    manifest::{Descriptor, EPOCH, Manifest, OCI_CONFIG, OCI_MANIFEST, WASM_CONFIG, WASM_LAYER},
     platform::Platform,
     reference::Reference,
     store::{Blobs, Image, Store},
+    wasm,
 };
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -29,12 +29,6 @@ use std::{
 
 pub use base::{BaseImage, BaseLayers};
 pub use owner::resolve_owner;
-
-/// The names of temporary files and directories of builds begin with this. They may be in a folder that is packed, and
-/// are left out.
-pub const TEMPORARY_PREFIX: &str = ".sampan-build-";
-/// A fixed creation time, so that builds are reproducible.
-const EPOCH: &str = "1970-01-01T00:00:00Z";
 
 /// Source of a build.
 #[derive(Clone, Debug)]
@@ -117,12 +111,12 @@ fn assemble(blobs: &Blobs, source: &BuildSource, lease: &mut dyn FnMut(Digest)) 
         }
         BuildSource::Wasm { path } => {
             let bytes = wasm::read(path)?;
-            let outline = wasm::outline(&bytes, path)?;
+            let config = wasm::config(&bytes, path)?;
             let digest = Digest::of(&bytes);
             lease(digest);
             blobs.put(&bytes)?;
             let layer = Descriptor::new(WASM_LAYER, digest, bytes.len() as u64);
-            (to_json(&outline.config(EPOCH, digest))?, WASM_CONFIG, vec![layer])
+            (config, WASM_CONFIG, vec![layer])
         }
     };
     let mut put = |bytes: &[u8], media_type: &str| {
@@ -133,11 +127,6 @@ fn assemble(blobs: &Blobs, source: &BuildSource, lease: &mut dyn FnMut(Digest)) 
     let config = put(&config, config_type)?;
     let manifest = Manifest::new(config, layers, BTreeMap::new());
     put(&to_json(&manifest)?, OCI_MANIFEST)
-}
-
-/// Returns the config of the artifact that has this Wasm as its layer. `path` names it in errors.
-pub(crate) fn wasm_config(bytes: &[u8], path: &Path) -> Result<Vec<u8>> {
-    to_json(&wasm::outline(bytes, path)?.config(EPOCH, Digest::of(bytes)))
 }
 
 fn to_json(value: &impl Serialize) -> Result<Vec<u8>> {
@@ -198,34 +187,13 @@ fn write_archive(
     reference: &Reference,
     manifest: &Descriptor,
 ) -> std::io::Result<()> {
-    let mut described = manifest.clone();
-    described
-        .annotations
-        .insert(CONTAINERD_NAME.to_owned(), reference.to_string());
-    described
-        .annotations
-        .insert(REF_NAME.to_owned(), reference.tag().unwrap_or("latest").to_owned());
-    let index = Index {
-        schema_version: 2,
-        media_type: OCI_INDEX.to_owned(),
-        manifests: vec![described],
-    };
-    let mut tar = tar::Builder::new(file.as_file());
-    let mut add = |name: &str, size: u64, content: &mut dyn std::io::Read| {
-        let mut header = folder::header(tar::EntryType::Regular, 0o644, size);
-        tar.append_data(&mut header, name, content)
-    };
-    let layout = serde_json::to_vec(&json!({ "imageLayoutVersion": "1.0.0" }))?;
-    add("oci-layout", layout.len() as u64, &mut layout.as_slice())?;
-    let index = serde_json::to_vec(&index)?;
-    add("index.json", index.len() as u64, &mut index.as_slice())?;
+    let mut archive = Archive::begin(file.as_file(), reference, manifest)?;
     let document = blobs.document(&manifest.digest).map_err(std::io::Error::other)?;
     let parsed = Manifest::parse(&document, "manifest").map_err(std::io::Error::other)?;
     let mut all: Vec<&Descriptor> = parsed.blobs().chain([manifest]).collect();
     all.sort_by_key(|blob| blob.digest);
     for blob in all {
-        let mut content = File::open(blobs.path(&blob.digest))?;
-        add(&format!("blobs/sha256/{}", blob.digest.hex()), blob.size, &mut content)?;
+        archive.add(blob, File::open(blobs.path(&blob.digest))?)?;
     }
-    tar.finish()
+    archive.finish()
 }

@@ -1,10 +1,5 @@
 //! The images of components that the binary carries. No registry has them, so a node that lacks one builds it.
-use crate::{BuildSource, Digest, ImageError, Reference, Result, Store, error::blocking};
-
-/// Returns the name of a component's image. The tag changes with the program, so that a newer one is rolled out.
-pub fn builtin_name((repository, wasm): (&str, &[u8])) -> String {
-    format!("{repository}:{}", &Digest::of(wasm).hex()[..12])
-}
+use crate::{BuildSource, ImageError, Reference, Result, Store, builtin_name, error::blocking};
 
 impl Store {
     /// Builds a missing image if `builtin` has a component for its repository. Returns a warning if the tag is that of

@@ -1,5 +1,5 @@
-//! OCI images: names as Docker reads them, a registry client, a content-addressed store, safe unpacking into overlay
-//! lowers, archives of images and of volumes, and building.
+//! The images of a node: a content-addressed store, safe unpacking into overlay lowers, archives of images and of volumes,
+//! and building. Names, manifests and the registry client are in [`sampan_oci`].
 //!
 //! A node needs four calls: [`Store::open`], [`Store::pull`] (or [`Store::load`], [`Store::build`]), [`Store::prepare`]
 //! just before a container starts, and [`Store::remove`]. Pulling over TLS needs a process-wide rustls provider.
@@ -10,49 +10,35 @@
 //! - Content is never collected while a lease, the index or one of the caller's used digests refers to it.
 //! - No path outside the target directory is ever written when a layer is unpacked.
 
-pub mod artifact;
-mod auth;
 mod build;
 mod builtin;
 mod config;
-mod cosign;
-mod digest;
-mod error;
 mod files;
 mod load;
-mod manifest;
 mod merged;
-mod mirror;
-mod platform;
 mod pull;
-mod pull_options;
-mod reference;
-mod registry;
 mod rootfs;
-mod selection;
 mod signal;
 mod spin;
 mod store;
+mod stored_manifest;
 mod unpack;
 mod user;
 pub mod volume_archive;
 
-pub use auth::{Auth, CredentialProvider, InvalidProviders, PodAccount};
-pub use build::{BaseImage, BaseLayers, BuildSource, TEMPORARY_PREFIX, build_archive, resolve_owner};
-pub use builtin::builtin_name;
+use sampan_oci::{archive, digest, error, manifest, platform, pull_options, reference, registry, selection, wasm};
+
+pub use build::{BaseImage, BaseLayers, BuildSource, build_archive, resolve_owner};
 pub use config::ImageConfig;
-pub use cosign::PublicKey;
-pub use digest::{Digest, InvalidDigest};
-pub use error::{ImageError, Result};
 pub use files::{FileContent, FileEntry, FileKind, Files, LocalFile, files_below};
-pub use manifest::MAX_LAYERS;
-pub use mirror::Mirror;
-pub use platform::Platform;
 pub use pull::Progress;
-pub use pull_options::PullOptions;
-pub use reference::Reference;
-pub use registry::RetryTimes;
 pub use rootfs::{Prepared, PreparedComponent};
+pub use sampan_oci::{
+    Auth, CredentialProvider, Digest, ImageError, InvalidDigest, InvalidProviders, MAX_LAYERS, Mirror, Platform,
+    PodAccount, PublicKey, PullOptions, Reference, Result, RetryTimes,
+    archive::TEMPORARY_PREFIX,
+    artifact::{self, builtin_name},
+};
 pub use signal::signal_number;
 pub use spin::SpinComponent;
 pub use store::{Image, Kind, Lease, Removed, Store};

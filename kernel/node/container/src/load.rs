@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+use crate::archive::{CONTAINERD_NAME, REF_NAME};
 use crate::config::ConfigFile;
 use crate::digest::Digest;
 use crate::error::{ImageError, Result, blocking};
@@ -20,10 +21,6 @@ use crate::reference::Reference;
 use crate::store::{Image, Lease, Store};
 use crate::unpack::{self, Item};
 
-/// Annotation by which containerd names the images of a layout.
-pub(crate) const CONTAINERD_NAME: &str = "io.containerd.image.name";
-/// Annotation with a tag or a whole name, depending on the tool that wrote it.
-pub(crate) const REF_NAME: &str = "org.opencontainers.image.ref.name";
 /// Limit of links that are followed one after another.
 const MAX_LINKS: usize = 8;
 

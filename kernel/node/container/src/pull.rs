@@ -11,6 +11,7 @@ use crate::{
     registry::{Backoff, Registry, RequestFailure, transfer_time},
     selection::Selected,
     store::{BlobWriter, Image, Store},
+    stored_manifest,
 };
 use bytes::Bytes;
 use futures::{
@@ -68,7 +69,7 @@ impl Store {
         for mirror in options.mirrors.iter().filter(|mirror| mirror.serves(reference)) {
             let pull = async {
                 let registry = Registry::connect_mirror(mirror, reference, options).await?;
-                if let Some(stored) = Selected::stored(self, &registry, reference, wanted).await {
+                if let Some(stored) = stored_manifest::find(self, &registry, reference, wanted).await {
                     return self.pull_from(&registry, stored, reference, options, report).await;
                 }
                 let top = registry.first_document(wanted).await?;
@@ -84,7 +85,7 @@ impl Store {
             }
         }
         let registry = Registry::connect(reference, options).await?;
-        if let Some(stored) = Selected::stored(self, &registry, reference, wanted).await {
+        if let Some(stored) = stored_manifest::find(self, &registry, reference, wanted).await {
             return self.pull_from(&registry, stored, reference, options, report).await;
         }
         let top = registry
@@ -216,7 +217,7 @@ struct Download<'a, F> {
 impl<F: Fn(u64)> Download<'_, F> {
     /// Completes and stores the blob. Each attempt resumes where the last one stopped, if the registry supports it.
     async fn run(&self, writer: BlobWriter) -> Result<()> {
-        let (mut writer, mut backoff) = (Some(writer), Backoff::new());
+        let (mut writer, mut backoff) = (Some(writer), Backoff::default());
         let writer = loop {
             let before = writer.as_ref().map_or(0, BlobWriter::written);
             match self.attempt(&mut writer).await {

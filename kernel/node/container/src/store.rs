@@ -19,7 +19,7 @@ mod names;
 mod single_flight;
 
 use crate::{
-    auth::Auth,
+    Auth,
     digest::Digest,
     error::{ImageError, Result, blocking},
     manifest::Descriptor,

@@ -61,7 +61,7 @@ pub fn of(language: Language, world: World) -> Result<Vec<(&'static str, String)
 /// Returns the templates of a world, in all languages.
 fn of_world(world: World) -> impl Iterator<Item = (&'static str, &'static str)> {
     let folder = format!("plugins/worlds/{world}/template/");
-    let all = sampan_builtin::TEMPLATES.iter();
+    let all = sampan_addons::TEMPLATES.iter();
     all.filter_map(move |(path, text)| Some((path.strip_prefix(&folder)?, *text)))
 }
 

@@ -9,7 +9,7 @@ const TOP: [&str; 2] = ["plugins/Cargo.lock", "rust-toolchain.toml"];
 /// Returns the SDK with all contracts: path and text.
 pub fn sdk() -> Result<Vec<(String, String)>> {
     let mut all = Vec::new();
-    for (path, text) in sampan_builtin::SDK {
+    for (path, text) in sampan_addons::SDK {
         let text = match *path {
             "plugins/Cargo.toml" => members(text)?,
             "rust-toolchain.toml" => targets(text),
@@ -55,7 +55,7 @@ pub fn contracts(world: World) -> Result<Vec<(String, String)>> {
 
 /// Returns the text of a file below `wit/`.
 fn wit(source: &str) -> Result<&'static str> {
-    let found = sampan_builtin::SDK
+    let found = sampan_addons::SDK
         .iter()
         .find(|(path, _)| path.strip_prefix("wit/") == Some(source));
     Ok(found.with_context(|| format!("the binary lacks wit/{source}"))?.1)
@@ -63,7 +63,7 @@ fn wit(source: &str) -> Result<&'static str> {
 
 /// Returns the SDK's workspace manifest, reduced to the vendored members.
 fn members(manifest: &str) -> Result<String> {
-    let vendored = sampan_builtin::SDK.iter().filter_map(|(path, _)| {
+    let vendored = sampan_addons::SDK.iter().filter_map(|(path, _)| {
         let member = path.strip_prefix("plugins/")?.strip_suffix("/Cargo.toml")?;
         Some(format!("    \"{member}\",\n"))
     });

@@ -41,7 +41,6 @@ pub use readiness::is_node_ready;
 pub use rejoin::running_server;
 pub use servers::{node_access, replace as replace_servers};
 pub use settings::Settings;
-pub use snapshots::S3Args;
 
 use crate::{compile, pod_limits};
 use anyhow::Result;

@@ -1,7 +1,7 @@
-//! The flags of scheduled snapshots, and those of S3, which `sampan snapshot` also has.
+//! The flags of scheduled snapshots.
 use anyhow::{Result, ensure};
 use clap::Args;
-use sampan_backup::{Encryption, Recipient, Target, s3, schedule::SnapshotSchedule};
+use sampan_backup::{Encryption, Recipient, S3Args, Target, s3, schedule::SnapshotSchedule};
 use sampan_printers::age;
 use std::{
     path::{Path, PathBuf},
@@ -33,34 +33,6 @@ pub struct ScheduleArgs {
     snapshot_without_keys: bool,
     #[command(flatten)]
     s3: S3Args,
-}
-
-#[derive(Debug, Args)]
-pub struct S3Args {
-    /// URL of the S3 server for backups [default: $AWS_ENDPOINT_URL, else AWS]
-    #[arg(long, value_name = "URL", value_parser = s3::endpoint)]
-    s3_endpoint: Option<s3::Endpoint>,
-    /// Region of the bucket [default: $AWS_REGION, else us-east-1]
-    #[arg(long, value_name = "REGION")]
-    s3_region: Option<String>,
-    /// File with aws_access_key_id and aws_secret_access_key [default: $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, else
-    /// ~/.aws/credentials]
-    #[arg(long, value_name = "FILE")]
-    s3_credentials: Option<PathBuf>,
-    /// File with CA certificates of the S3 server, in PEM
-    #[arg(long, value_name = "FILE")]
-    s3_ca: Option<PathBuf>,
-}
-
-impl S3Args {
-    pub fn config(&self) -> s3::Config {
-        s3::Config {
-            endpoint: self.s3_endpoint.clone(),
-            region: self.s3_region.clone(),
-            credentials: self.s3_credentials.clone(),
-            ca: self.s3_ca.clone(),
-        }
-    }
 }
 
 fn interval(text: &str) -> Result<Duration, String> {

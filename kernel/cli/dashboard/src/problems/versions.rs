@@ -1,6 +1,6 @@
 //! The parts that a command has installed from its binary, and that an upgrade of the servers leaves at their version.
 use super::Problem;
-use sampan_builtin::{FEDERATION_CONTROLLER, SHIPPER_IMAGE, WORKER_IMAGE};
+use sampan_addons::{FEDERATION_CONTROLLER, SHIPPER_IMAGE, WORKER_IMAGE};
 use sampan_manifests::doc::Doc;
 use sha2::{Digest, Sha256};
 

@@ -2,10 +2,10 @@
 use super::{Contexts, edit};
 use crate::atomic_file::{AtomicFile, directory_of, follow_links};
 use anyhow::{Context, Result, anyhow, bail};
+use sampan_system::files;
 use std::{
-    fs::{DirBuilder, File, Permissions, TryLockError},
+    fs::{File, TryLockError},
     io::{ErrorKind, Read, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -28,8 +28,7 @@ const UTF_16_BE: &[u8] = b"\xfe\xff";
 impl Contexts {
     /// As [`Contexts::read`], and warns if other users can read the keys in the file.
     pub fn load(path: &Path) -> Result<Self> {
-        let mode = path.metadata().map_or(0, |file| file.mode() & 0o777);
-        if mode & 0o077 != 0 {
+        if let Some(mode) = path.metadata().ok().as_ref().and_then(files::shared_mode) {
             let path = path.display();
             sampan_output::terminal::warn(&format!(
                 "{path} contains keys and can be read by other users (mode {mode:o}): run `chmod 600 {path}`"
@@ -162,11 +161,8 @@ fn write(path: &Path, bytes: &[u8], may_share: bool) -> Result<()> {
     let mut file = AtomicFile::begin(path, ".config-", true)?;
     file.file().write_all(bytes).with_context(what)?;
     if let Ok(old) = path.metadata() {
-        let mode = old.mode() & 0o777;
-        if may_share && file.file().metadata().is_ok_and(|new| new.gid() == old.gid()) {
-            // Some file systems have no modes.
-            let _ = file.file().set_permissions(Permissions::from_mode(mode));
-        } else if mode & 0o077 != 0 {
+        let is_kept = may_share && files::keep_mode(file.file(), &old);
+        if !is_kept && let Some(mode) = files::shared_mode(&old) {
             let path = path.display();
             sampan_output::terminal::warn(&format!(
                 "{path} contains keys, so its mode is now 600 and not {mode:o}"
@@ -179,14 +175,14 @@ fn write(path: &Path, bytes: &[u8], may_share: bool) -> Result<()> {
 /// Creates the directory of a file, and returns it.
 fn create_directory(file: &Path) -> Result<PathBuf> {
     let dir = directory_of(&follow_links(file)?).to_owned();
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
+    let created = sampan_atomic_file::private_dir(&dir);
     created.with_context(|| format!("cannot create {}", dir.display()))?;
     Ok(dir)
 }
 
 /// Locks the file's directory, since each write replaces the file itself. Some file systems have no such locks.
 fn lock(dir: &Path) -> Option<File> {
-    let (dir, began) = (File::open(dir).ok()?, Instant::now());
+    let (dir, began) = (files::lock_of(dir).ok()?, Instant::now());
     while matches!(dir.try_lock(), Err(TryLockError::WouldBlock)) && began.elapsed() < LOCK_TIMEOUT {
         std::thread::sleep(LOCK_RETRY_DELAY);
     }

@@ -7,7 +7,7 @@ use crate::{
 use anyhow::{Context, Result, anyhow, bail};
 use http::Uri;
 use sampan_api::{ApiError, rpc};
-use sampan_client::Servers;
+use sampan_tls::servers::Servers;
 use sampan_tls::{Credentials, KeyPair, Proxies};
 use std::{error::Error, io, sync::Arc};
 use tonic::{ConnectError, Status, transport::Channel};
@@ -37,7 +37,7 @@ pub fn channel_to(access: &Access, servers: Servers) -> Result<Channel> {
         name => name.to_owned(),
     };
     let dialer = credentials(access)?.dialer(servers.with_proxies(Proxies::from_env()), &host)?;
-    let endpoint = sampan_client::endpoint()
+    let endpoint = sampan_tls::servers::endpoint()
         .max_frame_size(rpc::MAX_FRAME_SIZE)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);

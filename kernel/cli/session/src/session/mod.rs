@@ -32,8 +32,8 @@ use sampan_api::{
         volumes_client::VolumesClient, write_response::Outcome,
     },
 };
-use sampan_client::Servers;
 use sampan_manifests::doc::Doc;
+use sampan_tls::servers::Servers;
 use serde_json::Value;
 use std::{
     sync::{

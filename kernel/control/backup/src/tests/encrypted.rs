@@ -144,3 +144,13 @@ async fn the_first_encrypted_formats_open() {
     }
     replica.shutdown().await;
 }
+
+#[test]
+fn the_keys_of_a_cluster_include_the_shared_keys() {
+    let server = tempfile::tempdir().unwrap();
+    for name in ["ca.crt", "ca.key", sampan_keys::SHARED_KEYS_FILE] {
+        fs::write(server.path().join(name), "key").unwrap();
+    }
+    let keys = String::from_utf8(ClusterKeys::read(server.path()).unwrap().encode()).unwrap();
+    assert!(keys.contains(sampan_keys::SHARED_KEYS_FILE), "{keys}");
+}

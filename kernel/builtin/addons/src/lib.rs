@@ -1,0 +1,32 @@
+//! The files that commands install in a cluster or write into a project: the log shipper, the federation's controller and
+//! worker, and the SDK's sources. They are the same for every target.
+
+/// A component's name and bytes.
+pub type Component = (&'static str, &'static [u8]);
+
+/// Path in the repository, and text, of a file.
+pub type Source = (&'static str, &'static str);
+
+/// The sources of the SDK and the contracts, for `sampan plugin new`.
+pub static SDK: &[Source] = include!(concat!(env!("OUT_DIR"), "/sdk.rs"));
+
+/// The files of `plugins/worlds/WORLD/template`, for `sampan plugin new`.
+pub static TEMPLATES: &[Source] = include!(concat!(env!("OUT_DIR"), "/templates.rs"));
+
+/// The log shipper, a wasi:cli command.
+pub static SHIPPER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/shipper.wasm"));
+
+/// The placement controller of a federation, which `sampan federation join` loads.
+pub static FEDERATION_CONTROLLER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/federation.wasm"));
+
+/// The worker of a federation, a wasi:cli command.
+pub static FEDERATION_WORKER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/worker.wasm"));
+
+/// The log shipper, with the repository of its image.
+pub static SHIPPER_IMAGE: Component = ("localhost/sampan/log-shipper", SHIPPER);
+
+/// The federation's worker, with the repository of its image.
+pub static WORKER_IMAGE: Component = ("localhost/sampan/federation-worker", FEDERATION_WORKER);
+
+/// The images that a node builds by itself when a pod needs them.
+pub static IMAGES: &[Component] = &[SHIPPER_IMAGE, WORKER_IMAGE];

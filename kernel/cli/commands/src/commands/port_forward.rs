@@ -1,0 +1,272 @@
+//! `port-forward`: forwards local ports to a pod.
+use crate::{owner_pods, targets};
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use futures::StreamExt;
+use sampan_api::rpc::PortForwardRequest;
+use sampan_manifests::doc::{Doc, list};
+use sampan_output::terminal;
+use sampan_session::Session;
+use sampan_system::process::NO_ADDRESS_FAMILY;
+use serde_json::Value;
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    str::FromStr,
+    sync::Arc,
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream, tcp::OwnedReadHalf},
+};
+
+const EXAMPLES: &str = "Examples:
+  sampan port-forward web-6d4cf56db6-abcde 8080:80
+  sampan port-forward svc/web 8080:http            # a Service's port, by number or name
+  sampan port-forward deploy/web 8080 :5432        # the same local port; any local port
+  sampan port-forward --address 0.0.0.0 pod/db 5432";
+
+/// Maximum number of bytes per message.
+const CHUNK_BYTES: usize = 32 << 10;
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct PortForwardArgs {
+    /// A pod, or a resource with pods as TYPE/NAME
+    #[arg(value_name = "POD | TYPE/NAME")]
+    target: String,
+    /// Ports to forward: REMOTE, LOCAL:REMOTE, or :REMOTE for a random local port
+    #[arg(value_name = "[LOCAL:]REMOTE", required = true)]
+    ports: Vec<Ports>,
+    /// Addresses to listen on (comma separated); localhost means 127.0.0.1 and, if available, ::1
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', default_value = "localhost")]
+    address: Vec<String>,
+}
+
+/// A local port, and a port of the pod by number or name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Ports {
+    local: Option<u16>,
+    remote: String,
+}
+
+impl FromStr for Ports {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || format!("invalid port \"{text}\": expected REMOTE, LOCAL:REMOTE or :REMOTE");
+        let (local, remote) = text.split_once(':').unwrap_or((text, text));
+        if remote.is_empty() {
+            return Err(wrong());
+        }
+        let local = match (local, local == remote) {
+            ("", _) => Some(0),
+            // For a named port, the local port is chosen once its number is known.
+            (local, true) => local.parse().ok(),
+            (local, false) => Some(local.parse().map_err(|_| wrong())?),
+        };
+        Ok(Ports {
+            local,
+            remote: remote.to_owned(),
+        })
+    }
+}
+
+/// The pod that connections are forwarded to.
+struct ForwardTarget {
+    session: Session,
+    namespace: String,
+    pod: String,
+}
+
+pub async fn run(args: PortForwardArgs, session: &Session) -> Result<()> {
+    let key = targets::pod_or_typed(&args.target, &session.namespace)?;
+    let named = session.get(&key).await?;
+    let pod = match named.kind.kind {
+        "Pod" => named.clone(),
+        _ => owner_pods::pods_of(&named, session).await?.remove(0),
+    };
+    let way = Arc::new(ForwardTarget {
+        session: session.clone(),
+        namespace: pod.namespace().to_owned(),
+        pod: pod.name().to_owned(),
+    });
+    let places = args.address.iter().map(|text| addresses(text));
+    let places = places.collect::<Result<Vec<_>>>()?;
+    let mut listeners = Vec::new();
+    for ports in &args.ports {
+        let remote = remote(&named, &pod, &ports.remote)?;
+        let mut local = ports.local.unwrap_or(remote);
+        for place in &places {
+            for listener in listen(place, local).await? {
+                let at = listener.local_addr()?;
+                println!("Forwarding from {at} -> {remote}");
+                // A random port is the same on all addresses.
+                local = at.port();
+                listeners.push(accept(listener, remote, way.clone()));
+            }
+        }
+    }
+    futures::future::try_join_all(listeners).await?;
+    Ok(())
+}
+
+/// Parses an address to listen on. `localhost` gives two, of which one must be available.
+fn addresses(text: &str) -> Result<Vec<IpAddr>> {
+    if text == "localhost" {
+        return Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
+    }
+    let address = text.trim_start_matches('[').trim_end_matches(']').parse();
+    Ok(vec![address.with_context(|| {
+        format!("\"{text}\" is not an address to listen on")
+    })?])
+}
+
+/// Listens on the same port of all addresses.
+async fn listen(place: &[IpAddr], mut port: u16) -> Result<Vec<TcpListener>> {
+    let (mut listeners, mut failures) = (Vec::new(), Vec::new());
+    for address in place {
+        let at = SocketAddr::new(*address, port);
+        let bound = TcpListener::bind(at).await.and_then(|listener| {
+            port = listener.local_addr()?.port();
+            Ok(listener)
+        });
+        match bound {
+            Ok(listener) => listeners.push(listener),
+            Err(error) => failures.push((at, error)),
+        }
+    }
+    let listen_error = |at: SocketAddr| format!("unable to listen on {at}: is the port in use?");
+    if listeners.is_empty()
+        && let Some((at, error)) = failures.pop()
+    {
+        return Err(error).context(listen_error(at));
+    }
+    // No warning on hosts without IPv6.
+    for (at, error) in failures {
+        if error.kind() != std::io::ErrorKind::AddrNotAvailable && error.raw_os_error() != Some(NO_ADDRESS_FAMILY) {
+            terminal::warn(&format!("{}: {error}", listen_error(at)));
+        }
+    }
+    Ok(listeners)
+}
+
+/// Returns the number of the pod's port; for a port of a Service, that of its target port.
+fn remote(named: &Doc, pod: &Doc, wanted: &str) -> Result<u16> {
+    let number = |value: &Value| value.as_u64().and_then(|number| u16::try_from(number).ok());
+    let mut wanted = wanted.to_owned();
+    if named.kind.kind == "Service" {
+        let port = owner_pods::service_port(named, &wanted)?;
+        match &port["targetPort"] {
+            Value::String(name) => wanted.clone_from(name),
+            target => wanted = number(target).or(number(&port["port"])).unwrap_or_default().to_string(),
+        }
+    }
+    if let Ok(number) = wanted.parse::<u16>()
+        && number > 0
+    {
+        return Ok(number);
+    }
+    let containers = list(&pod.value, "/spec/containers");
+    let ports: Vec<Value> = containers
+        .iter()
+        .flat_map(|container| list(container, "/ports").to_vec())
+        .collect();
+    let found = ports.iter().find(|port| port["name"] == *wanted);
+    match found.and_then(|port| number(&port["containerPort"])) {
+        Some(number) => Ok(number),
+        None => bail!(
+            "pod {} has no port {wanted}: it has {}",
+            pod.name(),
+            owner_pods::format_ports(&ports, "containerPort")
+        ),
+    }
+}
+
+async fn accept(listener: TcpListener, port: u16, way: Arc<ForwardTarget>) -> Result<()> {
+    loop {
+        let (stream, _) = listener.accept().await?;
+        println!("Handling connection for {}", listener.local_addr()?.port());
+        let way = way.clone();
+        tokio::spawn(async move {
+            if let Err(error) = carry(stream, port, &way).await {
+                sampan_session::failure::print_error(&error);
+            }
+        });
+    }
+}
+
+/// Forwards the data of one connection in both directions.
+async fn carry(stream: TcpStream, port: u16, way: &ForwardTarget) -> Result<()> {
+    stream.set_nodelay(true)?;
+    let (reads, mut writes) = stream.into_split();
+    let first = PortForwardRequest {
+        namespace: way.namespace.clone(),
+        pod: way.pod.clone(),
+        port: port.into(),
+        ..PortForwardRequest::default()
+    };
+    let pieces = futures::stream::iter([first]).chain(futures::stream::unfold(reads, next));
+    let answers = way.session.runtime().port_forward(pieces).await;
+    let mut answers = answers.map_err(|status| way.session.error(status))?.into_inner();
+    while let Some(answer) = answers.message().await.map_err(|status| way.session.error(status))? {
+        // The local client has disconnected.
+        if writes.write_all(&answer.data).await.is_err() {
+            return Ok(());
+        }
+    }
+    let _ = writes.shutdown().await;
+    Ok(())
+}
+
+async fn next(mut reads: OwnedReadHalf) -> Option<(PortForwardRequest, OwnedReadHalf)> {
+    let mut piece = vec![0; CHUNK_BYTES];
+    match reads.read(&mut piece).await {
+        Ok(0) | Err(_) => None,
+        Ok(length) => {
+            piece.truncate(length);
+            let request = PortForwardRequest {
+                data: piece.into(),
+                ..PortForwardRequest::default()
+            };
+            Some((request, reads))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn any_port_is_the_same_in_both_families() {
+        let place = addresses("localhost").unwrap();
+        let listeners = listen(&place, 0).await.unwrap();
+        let ports: Vec<u16> = listeners.iter().map(|l| l.local_addr().unwrap().port()).collect();
+        assert!(
+            !ports.is_empty() && ports.iter().all(|port| *port == ports[0]),
+            "{ports:?}"
+        );
+        // If one address is in use, the other one is enough.
+        let error = listen(&place[..1], ports[0]).await.unwrap_err();
+        assert!(error.to_string().contains("is the port in use?"), "{error}");
+        drop(listeners);
+        let _taken = TcpListener::bind((place[0], ports[0])).await.unwrap();
+        let left = listen(&place, ports[0]).await;
+        assert_eq!(left.is_ok(), ports.len() == 2, "{left:?}");
+        assert_eq!(addresses("[::1]").unwrap(), addresses("::1").unwrap());
+        assert!(addresses("here").unwrap_err().to_string().contains("\"here\""));
+    }
+
+    #[test]
+    fn ports_as_kubectl_takes_them() {
+        let of = |text: &str| text.parse::<Ports>().map(|ports| (ports.local, ports.remote));
+        assert_eq!(of("80"), Ok((Some(80), "80".to_owned())));
+        assert_eq!(of("8080:80"), Ok((Some(8080), "80".to_owned())));
+        assert_eq!(of(":80"), Ok((Some(0), "80".to_owned())));
+        assert_eq!(of("http"), Ok((None, "http".to_owned())));
+        assert_eq!(of("8080:http"), Ok((Some(8080), "http".to_owned())));
+        for wrong in ["8080:", "x:80", "70000:80"] {
+            assert!(of(wrong).unwrap_err().contains("LOCAL:REMOTE"), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! `snapshot save`: receives the state from a server, encrypts it here, and writes it to a file, to stdout or to S3.
+use super::files;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use clap::Args;
+use sampan_api::rpc;
+use sampan_output::{
+    progress::{self, size},
+    terminal,
+};
+use sampan_session::{Session, atomic_file::AtomicFile};
+use sampan_snapshot_file::{ChecksumVerifier, Encoder, Encryption, Recipient, S3Args};
+use std::{
+    io::{IsTerminal, Write},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tonic::Streaming;
+
+/// Timeout between two messages of the stream.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+const CANNOT_WRITE: &str = "cannot write the snapshot";
+
+#[derive(Debug, Args)]
+pub struct SaveArgs {
+    /// File to write, or s3://BUCKET/KEY; - means stdout
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Overwrite an existing file
+    #[arg(long)]
+    force: bool,
+    /// Encrypt to this public key of age; may be repeated
+    #[arg(short = 'r', long, value_name = "KEY")]
+    recipient: Vec<Recipient>,
+    /// Encrypt to the public keys in this file
+    #[arg(short = 'R', long, value_name = "FILE")]
+    recipients_file: Vec<PathBuf>,
+    /// Encrypt with the passphrase in this file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["recipient", "recipients_file"])]
+    passphrase_file: Option<PathBuf>,
+    /// Leave the cluster's keys out of an encrypted snapshot
+    #[arg(long)]
+    without_keys: bool,
+    #[command(flatten)]
+    s3: S3Args,
+}
+
+impl SaveArgs {
+    fn encryption(&self) -> Result<Option<Encryption>> {
+        let mut recipients = self.recipient.clone();
+        for path in &self.recipients_file {
+            recipients.extend(Recipient::read_all(path)?);
+        }
+        if let Some(path) = &self.passphrase_file {
+            recipients.push(Recipient::of_passphrase_file(path)?);
+        }
+        Ok(Encryption::new(recipients, !self.without_keys))
+    }
+}
+
+pub async fn run(args: &SaveArgs, session: &Session) -> Result<()> {
+    let encryption = args.encryption()?;
+    let (encryption, shown) = (encryption.as_ref(), args.file.display());
+    if args.file == Path::new("-") {
+        let mut out = std::io::stdout();
+        ensure!(
+            !out.is_terminal(),
+            "refusing to write a binary snapshot to a terminal: specify a file, or use a pipe as in `sampan snapshot \
+             save - | …`"
+        );
+        terminal::note(&receive(session, encryption, &mut out).await?);
+    } else if let Some((client, name)) = files::object(&args.file, &args.s3)? {
+        let is_taken = !args.force && client.list(&name).await?.iter().any(|file| file.name == name);
+        ensure!(
+            !is_taken,
+            "{shown} already exists: choose another name, or overwrite it with --force"
+        );
+        let mut content = Vec::new();
+        let summary = receive(session, encryption, &mut content).await?;
+        let spinner = progress::spinner(&format!("uploading {}", size(content.len() as u64)));
+        let stored = client.put(&name, content).await;
+        spinner.finish_and_clear();
+        stored?;
+        println!("{shown}: {summary}");
+    } else {
+        let mut temporary = AtomicFile::begin(&args.file, ".snapshot-", args.force)?;
+        let summary = tokio::select! {
+            summary = receive(session, encryption, temporary.file()) => summary?,
+            _ = tokio::signal::ctrl_c() => bail!("interrupted: no file written"),
+        };
+        temporary.keep()?;
+        println!("{shown}: {summary}");
+    }
+    if encryption.is_none() {
+        terminal::warn(
+            "the snapshot is not encrypted: its Secrets are readable, and it lacks the cluster's keys. Give --recipient or \
+             --passphrase-file",
+        );
+    }
+    Ok(())
+}
+
+/// Writes the snapshot that the server streams, verifies its checksum, and returns a line about it.
+async fn receive(session: &Session, encryption: Option<&Encryption>, out: &mut dyn Write) -> Result<String> {
+    let with_keys = encryption.is_some_and(|encryption| encryption.with_keys);
+    let request = rpc::SnapshotRequest { with_keys };
+    let mut stream = session.once(session.cluster().snapshot(request)).await?;
+    let first = next(&mut stream, session)
+        .await?
+        .context("the server sent no snapshot")?;
+    if with_keys && first.keys.is_empty() {
+        bail!("the server is too old to send the cluster's keys: upgrade it, or add --without-keys");
+    }
+    let mut encoder = match encryption {
+        Some(encryption) => Encoder::encrypted(out, encryption, &first.keys).context(CANNOT_WRITE)?,
+        None => Encoder::Plain(out),
+    };
+    let (bar, mut check) = (progress::stream("snapshot"), ChecksumVerifier::default());
+    let mut chunk = Some(first.data);
+    while let Some(data) = chunk {
+        check.push(&data);
+        encoder.push(&data).context(CANNOT_WRITE)?;
+        bar.inc(data.len() as u64);
+        chunk = next(&mut stream, session).await?.map(|piece| piece.data);
+    }
+    bar.finish_and_clear();
+    let bytes = check.finish().context("the received snapshot is invalid")?;
+    encoder.finish().context(CANNOT_WRITE)?;
+    let form = match encryption {
+        Some(_) if with_keys => " before compression, encrypted, with the cluster's keys",
+        Some(_) => " before compression, encrypted",
+        None => "",
+    };
+    Ok(format!(
+        "revision {} of {}, {}{form}",
+        first.revision,
+        first.cluster,
+        size(bytes)
+    ))
+}
+
+async fn next(stream: &mut Streaming<rpc::SnapshotPiece>, session: &Session) -> Result<Option<rpc::SnapshotPiece>> {
+    let next = tokio::time::timeout(IDLE_TIMEOUT, stream.message()).await;
+    let next = next.map_err(|_| anyhow!("timed out: no data from {} for {IDLE_TIMEOUT:?}", session.server))?;
+    next.map_err(|status| session.error(status))
+}

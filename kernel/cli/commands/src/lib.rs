@@ -1,0 +1,16 @@
+//! The commands of the client, for Linux, macOS and Windows.
+//!
+//! Each is a module of [`commands`]. It parses resource arguments with [`sampan_session::targets`], sends requests through
+//! a [`sampan_session::Session`], and prints objects with [`sampan_formats`]. The steps that need the code of servers and nodes
+//! are behind [`Binary`].
+mod binary;
+pub mod cli;
+pub mod command_line;
+pub mod commands;
+mod several_contexts;
+mod time_limit;
+
+use sampan_remote as remote;
+use sampan_session::{owner_pods, targets};
+
+pub use binary::{Binary, Step};

@@ -1,0 +1,23 @@
+//! The client's use of its operating system. `unix/` (Linux and macOS) and `windows/` have the same interface, which
+//! `unix/` documents.
+#[cfg_attr(unix, path = "unix/mod.rs")]
+#[cfg_attr(windows, path = "windows/mod.rs")]
+mod native;
+
+pub use native::{files, process, terminal};
+
+/// A request to end, with its number on Linux and macOS.
+#[derive(Clone, Copy, Debug)]
+pub enum Signal {
+    /// The terminal was closed.
+    Hangup = 1,
+    /// Ctrl-C.
+    Interrupt = 2,
+    /// Ctrl-\, or Ctrl-Break on Windows.
+    Quit = 3,
+    /// On Windows, the system shuts down.
+    Terminate = 15,
+}
+
+/// The number of the signal for a write to a closed pipe.
+pub const SIGPIPE: i32 = 13;

@@ -1,0 +1,4 @@
+//! The implementation for Windows.
+pub mod files;
+pub mod process;
+pub mod terminal;

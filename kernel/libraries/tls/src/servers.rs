@@ -1,0 +1,229 @@
+//! Connector to the control plane's servers, which tries the next server when one is unreachable.
+use crate::Proxies;
+use http::Uri;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use std::{
+    future::Future,
+    io,
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+use tokio::net::TcpStream;
+use tonic::transport::Endpoint;
+
+/// Timeout of a connection to one server, after which the next is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same through a proxy.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Timeout of a connection: it may try several servers, and includes the TLS handshake.
+const CHANNEL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Interval and timeout of keep-alive pings, which detect a server whose packets are silently dropped.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the settings of a channel to the servers. The connector chooses the server, so the address is not used.
+pub fn endpoint() -> Endpoint {
+    Endpoint::from_static("http://servers.sampan")
+        .connect_timeout(CHANNEL_TIMEOUT)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_while_idle(true)
+}
+
+/// Servers by `HOST:PORT`. Clones share the list. Each connection starts with the server after the one tried last, so a
+/// client that reconnects leaves its server.
+#[derive(Clone, Debug)]
+pub struct Servers {
+    list: Arc<Mutex<ServerList>>,
+    proxies: Option<Arc<Proxies>>,
+}
+
+#[derive(Debug)]
+struct ServerList {
+    addresses: Vec<String>,
+    /// The server tried last, by address, since a new list may have another order.
+    last: Option<String>,
+    /// The remote address of the last direct connection.
+    reached: Option<SocketAddr>,
+}
+
+impl Servers {
+    /// Parses a list in the format of contexts: `https://A:7443,https://B:7443`, with or without the scheme.
+    pub fn parse(list: &str) -> Self {
+        let addresses = list
+            .split(',')
+            .map(|server| server.trim().trim_start_matches("https://").trim_end_matches('/'))
+            .filter(|server| !server.is_empty());
+        let list = ServerList {
+            addresses: addresses.map(str::to_owned).collect(),
+            last: None,
+            reached: None,
+        };
+        Servers {
+            list: Arc::new(Mutex::new(list)),
+            proxies: None,
+        }
+    }
+
+    /// Uses a proxy if no server is reached directly. Many machines have a proxy that does not reach their own network.
+    #[must_use]
+    pub fn with_proxies(mut self, proxies: Proxies) -> Self {
+        self.proxies = Some(Arc::new(proxies));
+        self
+    }
+
+    pub fn all(&self) -> Vec<String> {
+        self.list.lock().addresses.clone()
+    }
+
+    /// Returns the address at which a server was last reached directly. It is known without a lookup of the server's name.
+    pub fn last_reached(&self) -> Option<SocketAddr> {
+        self.list.lock().reached
+    }
+
+    /// Replaces the list, unless `servers` is empty. Returns whether it changed.
+    pub fn replace(&self, servers: Vec<String>) -> bool {
+        let mut list = self.list.lock();
+        let changes = !servers.is_empty() && list.addresses != servers;
+        if changes {
+            list.addresses = servers;
+        }
+        changes
+    }
+
+    /// Returns all servers in the order in which the next connection tries them.
+    fn next_order(&self) -> Vec<String> {
+        let list = self.list.lock();
+        let mut order = list.addresses.clone();
+        let last = order.iter().position(|server| Some(server) == list.last.as_ref());
+        order.rotate_left(last.map_or(0, |last| last + 1));
+        order
+    }
+
+    async fn connect(self) -> io::Result<TokioIo<TcpStream>> {
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "no server is known");
+        for server in self.next_order() {
+            // Before the attempt: if the caller gives up during it, the next connection continues with the next server.
+            self.list.lock().last = Some(server.clone());
+            let error = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&server)).await {
+                Ok(Ok(stream)) => {
+                    stream.set_nodelay(true)?;
+                    self.list.lock().reached = stream.peer_addr().ok();
+                    return Ok(TokioIo::new(stream));
+                }
+                Ok(Err(error)) => error,
+                Err(_) => io::ErrorKind::TimedOut.into(),
+            };
+            failure = io::Error::new(error.kind(), format!("{server}: {error}"));
+        }
+        self.connect_through_proxy(failure).await.map(TokioIo::new)
+    }
+
+    async fn connect_through_proxy(&self, direct: io::Error) -> io::Result<TcpStream> {
+        let mut message = direct.to_string();
+        for server in self.next_order() {
+            if let Some((host, Ok(port))) = server.rsplit_once(':').map(|(host, port)| (host, port.parse()))
+                && let Some(proxy) = self.proxies.as_ref().and_then(|all| all.choose(true, host, port))
+            {
+                self.list.lock().last = Some(server.clone());
+                message = match tokio::time::timeout(PROXY_TIMEOUT, proxy.plain_tunnel(host, port)).await {
+                    Ok(Ok(stream)) => return Ok(stream),
+                    Ok(Err(error)) => format!("{direct}; {error}"),
+                    Err(_) => format!("{direct}; {}", proxy.explain(host, "timed out")),
+                };
+            }
+        }
+        Err(io::Error::new(direct.kind(), message))
+    }
+}
+
+impl tower::Service<Uri> for Servers {
+    type Response = TokioIo<TcpStream>;
+    type Error = io::Error;
+    type Future = Pin<Box<dyn Future<Output = io::Result<TokioIo<TcpStream>>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        Box::pin(self.clone().connect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::net::TcpListener;
+    use tower::Service as _;
+
+    /// Returns an address that refuses connections.
+    fn closed() -> SocketAddr {
+        ports::reserve().unwrap()
+    }
+
+    async fn listener() -> (TcpListener, SocketAddr) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        (listener, address)
+    }
+
+    async fn connect(servers: &mut Servers) -> io::Result<SocketAddr> {
+        let stream = servers.call(Uri::from_static("https://any")).await?;
+        stream.inner().peer_addr()
+    }
+
+    #[tokio::test]
+    async fn an_unreachable_server_is_skipped() {
+        let (_listener, open) = listener().await;
+        let closed = closed();
+        let mut servers = Servers::parse(&format!("https://{closed}, {open}"));
+        for _ in 0..4 {
+            assert_eq!(connect(&mut servers).await.unwrap(), open);
+        }
+        servers.replace(vec![closed.to_string()]);
+        let error = connect(&mut servers).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
+        assert!(error.to_string().contains(&closed.to_string()), "{error}");
+        assert_eq!(servers.last_reached(), Some(open));
+    }
+
+    #[tokio::test]
+    async fn a_proxy_is_used_only_if_no_server_is_reached_directly() {
+        use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+        let ((proxy, at), (_listener, open)) = (listener().await, listener().await);
+        let proxies = Proxies::from_variables(|name| (name == "HTTPS_PROXY").then(|| at.to_string()));
+        // The kernel refuses TCP to a multicast address without sending a packet.
+        let far = "224.0.0.1:7443";
+        let mut servers = Servers::parse(&format!("{far},{open}")).with_proxies(proxies);
+        assert_eq!(connect(&mut servers).await.unwrap(), open);
+        servers.replace(vec![far.to_owned()]);
+        let serve = tokio::spawn(async move {
+            let (mut stream, mut head) = (BufReader::new(proxy.accept().await.unwrap().0), String::new());
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            (head, stream)
+        });
+        assert_eq!(connect(&mut servers).await.unwrap(), at);
+        assert!(serve.await.unwrap().0.starts_with(&format!("CONNECT {far} ")));
+    }
+
+    #[tokio::test]
+    async fn a_new_connection_goes_to_another_server() {
+        let ((_first, first), (_second, second)) = (listener().await, listener().await);
+        // With an unreachable server in the list, and after the list has got another order.
+        let mut servers = Servers::parse(&format!("{},{first},{second}", closed()));
+        assert_eq!(connect(&mut servers).await.unwrap(), first);
+        assert_eq!(connect(&mut servers).await.unwrap(), second);
+        servers.replace(vec![first.to_string(), second.to_string()]);
+        assert_eq!(connect(&mut servers).await.unwrap(), first);
+        servers.replace(vec![second.to_string(), first.to_string()]);
+        assert_eq!(connect(&mut servers).await.unwrap(), second);
+    }
+}
