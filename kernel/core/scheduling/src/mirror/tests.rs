@@ -337,3 +337,16 @@ fn long_lists_of_values_are_split_and_other_excess_gets_a_warning() {
     let warning = crate::limit_warning(&spec("In", 2049));
     assert!(warning.unwrap().ends_with("the limit is 32"));
 }
+
+#[test]
+fn a_resized_pod_keeps_its_room_until_its_node_has_shrunk_it() {
+    let sized = |cpu: &str| json!([{"name": "c", "resources": {"requests": {"cpu": cpu}}}]);
+    let mut pod = pod_object("p", json!({"nodeName": "n", "containers": sized("1")}));
+    pod.metadata.generation = 2;
+    let mut mirror = Mirror::default();
+    for (applied, counted) in [("2", 2000), ("500m", 1000)] {
+        pod.set_field("status", &json!({"containerStatuses": sized(applied)}));
+        let class = mirror.read(&pod).class;
+        assert_eq!(mirror.classes.get(class).unwrap().wire.requests.milli_cpu, counted);
+    }
+}

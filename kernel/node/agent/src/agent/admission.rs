@@ -5,7 +5,7 @@ use crate::{
     node::Node,
     pod::sysctls,
     pressure::is_critical,
-    reconcile::{Deletion, Desired},
+    reconcile::{Deletion, Desired, Millis},
 };
 use sampan_api::{Object, json::FieldValue, node_selector};
 use sampan_network::host_ports;
@@ -51,6 +51,18 @@ pub fn refusal(
         let is_registered = !stored.field_value("status")["nodeInfo"].is_null();
         lack_of_room(desired, node, stored, pods).or_else(|| other_labels(desired, stored).filter(|_| is_registered))
     })
+}
+
+/// Returns how long a rejected pod stays pending. A controller replaces a failed pod at once and with the same result, so the delay
+/// doubles with each rejected pod of that controller, up to about four minutes.
+pub fn failure_delay(desired: &Desired, pods: &HashMap<String, PodEntry>) -> Millis {
+    let owners = &desired.pod.metadata.owner_references;
+    let is_sibling = |other: &&PodEntry| owners.is_some() && other.desired.pod.metadata.owner_references == *owners;
+    let rejected = pods
+        .values()
+        .filter(is_sibling)
+        .filter(|other| other.actual.never_began());
+    (1000 << rejected.take(8).count()) - 1000
 }
 
 fn lack_of_room(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<String, PodEntry>) -> Option<Refusal> {
@@ -127,4 +139,26 @@ fn port_conflict<'a>(desired: &Desired, others: impl Iterator<Item = &'a PodEntr
             port.number, holder.namespace, holder.name
         ),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reconcile::Actual;
+
+    #[test]
+    fn the_pods_of_one_controller_fail_ever_later() {
+        let mut pods = HashMap::new();
+        let delays = ["a", "a", "b", "a"].map(|owner| {
+            let pod = json!({"metadata": {"ownerReferences": [{"uid": owner}]}});
+            let desired = Desired::compact(serde_json::from_value(pod).unwrap());
+            let (delay, actual) = (
+                failure_delay(&desired, &pods),
+                Actual::refused(&desired, "", String::new(), 0),
+            );
+            pods.insert(pods.len().to_string(), PodEntry::new(desired, actual, None));
+            delay
+        });
+        assert_eq!(delays, [0, 1000, 0, 3000]);
+    }
 }

@@ -34,6 +34,8 @@ pub struct PodEntry {
     /// Entered for all work on the pod, and inherited by its tasks.
     span: tracing::Span,
     wake_at: Option<Millis>,
+    /// Time before which a rejected pod gets no status.
+    fails_at: Option<Millis>,
     /// Weight that the cgroup of the current sandbox has got.
     cpu_shares: Option<u64>,
 }
@@ -48,6 +50,7 @@ impl PodEntry {
             shown: None,
             may_be_avoided: false,
             wake_at: None,
+            fails_at: None,
             cpu_shares: None,
         }
     }
@@ -239,7 +242,10 @@ impl PodController {
                     Some(status) => reconcile::restore(&desired, status, Vec::new(), false, now),
                     None => self.admit(&desired, now),
                 };
-                self.pods.insert(uid.clone(), PodEntry::new(desired, actual, None));
+                let is_rejected = status.is_none() && actual.terminal.is_some();
+                let mut entry = PodEntry::new(desired, actual, None);
+                entry.fails_at = is_rejected.then(|| now + admission::failure_delay(&entry.desired, &self.pods));
+                self.pods.insert(uid.clone(), entry);
             }
         }
         self.sync_pod(&uid);
@@ -361,7 +367,10 @@ impl PodController {
             // A sandbox that has failed leaves the pod its addresses.
             tokio::spawn(addresses::release(self.node.clone(), uid.to_owned()));
         }
-        let wake_at = step.wake_at.filter(|_| !entry.actual.forgotten);
+        entry.fails_at = entry
+            .fails_at
+            .filter(|at| now < *at && entry.desired.deletion == Deletion::No);
+        let wake_at = step.wake_at.or(entry.fails_at).filter(|_| !entry.actual.forgotten);
         if let Some(at) = std::mem::replace(&mut entry.wake_at, wake_at) {
             self.timers.remove(&(at, uid.to_owned()));
         }
@@ -407,7 +416,7 @@ impl PodController {
         let Some(entry) = self.pods.get_mut(uid) else { return };
         let desired = &entry.desired;
         let status = reconcile::status(desired, &mut entry.actual, &self.node.node_address.texts(), now);
-        if entry.shown.as_ref() == Some(&status) {
+        if entry.shown.as_ref() == Some(&status) || entry.fails_at.is_some() {
             return;
         }
         let before = entry.shown.as_ref().and_then(|shown| shown.phase.as_deref());
