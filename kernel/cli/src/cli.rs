@@ -3,7 +3,7 @@ use crate::wasm;
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use sampan_commands::cli::{self as client, log};
-use sampan_daemon::{doctor, install, up};
+use sampan_daemon::{doctor, in_container, install, up};
 use sampan_session::Global;
 use std::process::ExitCode;
 
@@ -41,6 +41,8 @@ pub enum Command {
     Install(install::InstallArgs),
     /// Stop the service and its pods, and remove them from this machine
     Uninstall(install::UninstallArgs),
+    /// Create, list and delete throwaway clusters on this machine, or run a command with one
+    Cluster(sampan_cluster::ClusterArgs),
     /// Run a demo on a temporary cluster
     Demo(sampan_demo::DemoArgs),
     /// Check whether this machine can run a node
@@ -56,6 +58,9 @@ pub enum Command {
 /// Runs a command in a tokio runtime: a multi-threaded one for servers, else one of a single thread.
 pub(crate) fn run(command: Command, global: &Global) -> Result<ExitCode> {
     log(global.verbose, matches!(command, Command::Up(_) | Command::Join(_)));
+    if matches!(command, Command::Up(_) | Command::Join(_)) && in_container::is_init() {
+        return in_container::run_as_init();
+    }
     if let Command::Demo(args) = &command {
         sampan_demo::enter_own_network(args);
     }
@@ -93,6 +98,7 @@ async fn dispatch(command: Command, global: &Global) -> Result<ExitCode> {
         Command::Join(args) => done(up::join(args, global).await),
         Command::Install(args) => done(install::install(args, global).await),
         Command::Uninstall(args) => done(install::uninstall(args, global).await),
+        Command::Cluster(args) => sampan_cluster::run(args, global).await,
         Command::Demo(args) => sampan_demo::run(args).await,
         Command::Doctor(args) => doctor::run(&args),
         Command::Wasm(args) => Ok(wasm::run(&args)),

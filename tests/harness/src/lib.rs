@@ -13,4 +13,5 @@ pub mod paths;
 pub mod permit;
 pub mod registry;
 pub mod test_server;
+pub mod throwaway;
 pub mod tools;

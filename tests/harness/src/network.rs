@@ -1,7 +1,7 @@
 //! Hosts made of network namespaces that are connected by a bridge. The test's own threads run in a namespace on the
 //! same bridge, so the tests do not touch the machine's own network.
 use sampan_hosts::{Bridge, Namespace};
-use std::{collections::BTreeMap, fs::File, path::Path, process::Command};
+use std::{collections::BTreeMap, fs::File, net::TcpListener, path::Path, process::Command};
 
 /// The number of the namespace in which the test's threads run.
 pub const OURS: usize = 250;
@@ -81,6 +81,11 @@ impl Network {
             .arg(format!("--net={}", self.0[&host].path().display()))
             .arg(program);
         command
+    }
+
+    /// Listens on a TCP port of a host.
+    pub fn listen(&self, host: usize, port: u16) -> TcpListener {
+        self.0[&host].run(|| TcpListener::bind((ip(host), port))).unwrap()
     }
 
     /// Replaces a host's address.

@@ -97,7 +97,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("kustomize",   "api patch output manifests"),
     ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
-                     kinds node-plugins backup output manifests session"),
+                     kinds node-plugins backup output manifests session hosts"),
     ("formats",     "api printers kinds go-template output manifests"),
     ("authoring",   "api adapters addons output manifests formats"),
     ("plugin-test", "api adapters admission-plugins sandbox replay printers node-plugins builtin output manifests formats \
@@ -105,9 +105,10 @@ const IMPORTS: &[(&str, &str)] = &[
     ("commands",    "api tls oci printers kinds patch snapshot-file addons system output manifests session remote describe \
                      dashboard federation kustomize formats authoring"),
     ("client-binary", "api commands"),
+    ("cluster",     "api tls printers netlink node-plugins data-plane network hosts system output session daemon formats"),
     ("demo",        "api container hosts builtin session daemon"),
     ("sampan",      "api tls replay shim container wasm keeper data-plane builtin output session dockerfile daemon \
-                     authoring plugin-test commands demo"),
+                     authoring plugin-test commands demo cluster"),
 ];
 
 /// Returns the row of a package.

@@ -2,6 +2,7 @@
 //! the agent. Other commands reach a server's data directory through [`backup`] and [`renewal`].
 pub mod compile;
 pub mod doctor;
+pub mod in_container;
 pub mod install;
 mod pod_limits;
 pub mod renewal;

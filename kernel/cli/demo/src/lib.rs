@@ -82,6 +82,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     };
     let step = report.step("stop the cluster, and check for leftovers");
     cluster.stop(true).await;
+    sampan_daemon::in_container::unmount_layers(&home.path().join("data"));
     let left = what_is_left(&home.path().join("data"), &cgroup).await;
     home.close().context("cannot remove the temporary directory")?;
     step.done(if left.is_empty() { "nothing" } else { "something" });

@@ -1,7 +1,8 @@
 //! Finds the processes, mounts, interfaces and cgroups of a node on this machine, and removes processes and cgroups.
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
-    process::{Pid, PidfdFlags, Signal, getpid, pidfd_open, pidfd_send_signal},
+    io::Errno,
+    process::{Pid, PidfdFlags, Signal, getpid, pidfd_open, pidfd_send_signal, test_kill_process},
 };
 use sampan_atomic_file::ignoring;
 use sampan_mount_table::MountTable;
@@ -49,9 +50,10 @@ pub fn processes(matches: impl Fn(&str) -> bool) -> Vec<i32> {
         .collect()
 }
 
-/// Kills these [`processes`], waits for their end, and returns their number.
+/// Kills those of these [`processes`] that this user may signal, waits for their end, and returns their number.
 pub fn kill(matches: impl Fn(&str) -> bool) -> usize {
-    let found = processes(&matches);
+    let mut found = processes(&matches);
+    found.retain(|pid| Pid::from_raw(*pid).map(test_kill_process) != Some(Err(Errno::PERM)));
     let kill_one = |pid: &i32| {
         let process = pidfd_open(Pid::from_raw(*pid)?, PidfdFlags::empty()).ok()?;
         // The number may have gone to another process since the search.

@@ -147,6 +147,18 @@ pub fn path(given: Option<&Path>) -> Result<PathBuf> {
     Ok(home.join(".sampan").join("config"))
 }
 
+/// Returns the files that kubectl reads.
+pub fn kubeconfig_paths() -> Vec<PathBuf> {
+    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
+    let mut paths: Vec<_> = std::env::split_paths(&listed)
+        .filter(|path| !path.as_os_str().is_empty())
+        .collect();
+    if paths.is_empty() {
+        paths.extend(std::env::home_dir().map(|home| home.join(".kube/config")));
+    }
+    paths
+}
+
 impl Contexts {
     /// Returns the context of that name, or the current one.
     ///

@@ -7,12 +7,14 @@ use harness::{
     paths::root,
     registry::{Registry, TOOLS, run},
     test_server::TIMEOUT,
+    throwaway::Home,
     tools::have,
 };
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::{
     fs,
     os::fd::AsFd,
+    path::Path,
     sync::LazyLock,
     thread,
     time::{Duration, Instant},
@@ -52,9 +54,12 @@ fn the_first_application_and_the_swap_of_the_readme_work_as_written() {
     let readme = read("README.md");
     let (_, sections) = readme.split_once("\n## A first application\n").unwrap();
     let (sections, _) = sections.split_once("\n## Limits\n").unwrap();
-    // The README leaves its application running.
-    let clean_up = "\n```sh\nsampan delete -f examples/web\n```\n";
-    follow(&format!("{sections}{clean_up}"));
+    if possible() && have(&["curl", "kubectl"]) {
+        let _network = Network::new(0);
+        let home = Home::default();
+        run_blocks(sections, home.path(), || {});
+        assert_eq!(home.ok("cluster list -o name"), "");
+    }
 }
 
 #[test]
@@ -98,7 +103,8 @@ fn follow(page: &str) {
             fs::write(&archive, &*POSTGRES).unwrap();
             cluster.ok(&format!("image load -i {}", archive.display()));
         }
-        run_blocks(page, &mut cluster);
+        let home = cluster.dir.path().to_owned();
+        run_blocks(page, &home, || cluster.note());
         let left = "get all,ingresses,secrets,pvc,pv,crd -o name";
         cluster.until(left, |names| names.trim() == "service/kubernetes");
         cluster.finish();
@@ -108,10 +114,10 @@ fn follow(page: &str) {
     played.unwrap_or_else(|cause| std::panic::resume_unwind(cause));
 }
 
-fn run_blocks(page: &str, cluster: &mut Cluster) {
+fn run_blocks(page: &str, home: &Path, mut after_each: impl FnMut()) {
     let mut shell = Shell {
         dir: root(),
-        home: cluster.dir.path().to_owned(),
+        home: home.to_owned(),
     };
     let mut blocks = blocks(page).into_iter().peekable();
     assert!(blocks.peek().is_some(), "the page has no commands");
@@ -129,6 +135,6 @@ fn run_blocks(page: &str, cluster: &mut Cluster) {
             assert!(commands.lines().all(only_reads) && Instant::now() < end, "{why}");
             thread::sleep(Duration::from_millis(100));
         }
-        cluster.note();
+        after_each();
     }
 }

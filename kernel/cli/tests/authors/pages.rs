@@ -96,6 +96,7 @@ impl Shell {
         bash.env("PATH", path)
             .env("SAMPAN_CONFIG", self.home.join("config"))
             .env("KUBECONFIG", self.home.join("kubeconfig"))
+            .env("SAMPAN_CLUSTERS", self.home.join("clusters"))
             .env("CURL_HOME", &self.home)
             .env("KUBECACHEDIR", self.home.join("kubectl"))
             .envs([("NO_COLOR", "1"), ("LC_ALL", "C"), ("no_proxy", "localhost")]);

@@ -37,5 +37,6 @@ mod sessions;
 mod shared_volumes;
 mod stalled_disk;
 pub mod steady_clients;
+mod throwaway;
 mod volume_moves;
 mod volume_trial;

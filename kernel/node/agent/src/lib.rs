@@ -36,4 +36,4 @@ pub use agent::{Agent, RemovalError, StartError, StoppedNode, last_pod_range, re
 pub use config::{AgentConfig, Registration, sweep_network};
 pub use control::{UNREACHABLE_ADVICE, known_servers};
 pub use pod::sysctls::{NotNamespaced, SysctlPattern};
-pub use sampan_shim::{ControllerState, cgroup_controllers};
+pub use sampan_shim::{ControllerState, cgroup_controllers, delegate_cgroups};

@@ -241,8 +241,8 @@ fn unpack_once(inner: &Arc<Inner>, layer: &Layer, below: &[PathBuf]) -> Result<(
     if path.is_dir() {
         return Ok(());
     }
-    let aside = tempfile::Builder::new().prefix("layer-").tempdir_in(inner.tmp());
-    let aside = aside.map_err(|error| ImageError::io("creating a directory in", inner.tmp(), error))?;
+    let aside = tempfile::Builder::new().prefix("layer-").tempdir_in(inner.layers_tmp());
+    let aside = aside.map_err(|error| ImageError::io("creating a directory in", inner.layers_tmp(), error))?;
     let target = aside.path().join("it");
     fs::create_dir(&target).map_err(|error| ImageError::io("creating", &target, error))?;
     let what = format!("layer {}", layer.blob.digest);

@@ -36,7 +36,7 @@ use std::{
     collections::{HashMap, HashSet},
     fmt,
     fs::{self, DirBuilder, File, OpenOptions, Permissions},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -152,6 +152,7 @@ impl Store {
             root,
         };
         let store = Self { inner: Arc::new(inner) };
+        make_private_dir(&store.inner.layers_tmp())?;
         store.inner.sweep_unfinished()?;
         Ok(store)
     }
@@ -293,6 +294,18 @@ impl Store {
 impl Inner {
     pub(crate) fn tmp(&self) -> PathBuf {
         self.root.join("tmp")
+    }
+
+    /// Returns the directory for unfinished layers. A rename cannot cross mounts, so it is among the layers if these have a file
+    /// system of their own.
+    pub(crate) fn layers_tmp(&self) -> PathBuf {
+        let layers = self.root.join("layers");
+        let device = |dir: &Path| fs::metadata(dir).map(|found| found.dev()).ok();
+        if device(&layers) == device(&self.root) {
+            self.tmp()
+        } else {
+            layers.join("tmp")
+        }
     }
 
     pub(crate) fn layer_path(&self, chain_id: &Digest) -> PathBuf {

@@ -6,7 +6,7 @@ mod limit;
 mod runtime;
 mod usage;
 
-pub use detect::{ControllerState, Hierarchy, controllers};
+pub use detect::{ControllerState, Hierarchy, controllers, delegate};
 pub use limit::{limit_pod, resize, set_weight};
 pub use runtime::RuntimeCgroup;
 pub use usage::{DiskTraffic, Meter, Throttling, Usage};

@@ -44,8 +44,8 @@ mod user_namespace;
 
 pub use cgroup::{
     ControllerState, DiskTraffic, Meter as CgroupMeter, RuntimeCgroup, Throttling, Usage as CgroupUsage,
-    controllers as cgroup_controllers, limit_pod as limit_pod_cgroup, resize as resize_cgroup,
-    set_weight as set_cgroup_weight, sweep as sweep_cgroups,
+    controllers as cgroup_controllers, delegate as delegate_cgroups, limit_pod as limit_pod_cgroup,
+    resize as resize_cgroup, set_weight as set_cgroup_weight, sweep as sweep_cgroups,
 };
 pub use client::{Client, ClientError, Launched, launch};
 pub use files::read_exit;

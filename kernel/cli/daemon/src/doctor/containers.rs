@@ -8,7 +8,7 @@ use sampan_agent::{
 use std::{fs, path::Path};
 
 /// File systems that overlayfs refuses for a writable layer, by their numbers in statfs(2).
-const NO_UPPER_LAYER: [(i128, &str); 2] = [(0x794c_7630, "overlayfs"), (0x6969, "NFS")];
+const NO_UPPER_LAYER: [(i128, &str); 1] = [(0x6969, "NFS")];
 
 pub fn cgroups(root: bool) -> Finding {
     if !root {
@@ -33,9 +33,10 @@ fn version(mounts: &str) -> Option<&'static str> {
 
 fn cgroups_of(version: Option<&str>, controllers: &[(&str, ControllerState)]) -> Finding {
     let check = "cgroups";
+    // A node empties an occupied cgroup at its start.
     let lacking = controllers
         .iter()
-        .filter(|(_, state)| *state != ControllerState::Usable);
+        .filter(|(_, state)| !matches!(state, ControllerState::Usable | ControllerState::Occupied));
     let (names, states): (Vec<&str>, Vec<ControllerState>) = lacking.copied().unzip();
     let (why, remedy) = match (version, states.first()) {
         (version, None) => return Finding::ok(check, format!("{}, with cpu memory pids", version.unwrap_or_default())),
@@ -43,10 +44,6 @@ fn cgroups_of(version: Option<&str>, controllers: &[(&str, ControllerState)]) ->
         (Some(version), Some(ControllerState::ReadOnly)) => (
             format!("{version}, read-only"),
             "in a container: run the container privileged, with its own cgroup namespace",
-        ),
-        (Some(version), Some(ControllerState::Occupied)) => (
-            format!("{version}, with processes in the top cgroup"),
-            "in a container: move its processes into a cgroup below /sys/fs/cgroup first",
         ),
         (Some(version), Some(_)) => (
             format!("{version}, without {}", names.join(", ")),
@@ -68,6 +65,13 @@ pub fn overlay(root: bool, data: &Path) -> Finding {
     let kind = rustix::fs::statfs(existing(&data.join("node/pods"))).map(|disk| i128::from(disk.f_type));
     let refused = NO_UPPER_LAYER.iter().find(|(number, _)| kind == Ok(*number));
     let (why, remedy) = match (overlay_in(Path::new("/"), &release), refused) {
+        (Some(_), None) if root && crate::in_container::is_on_overlayfs(existing(&data.join("node"))) => {
+            let found = format!(
+                "{} is on it: the layers of containers are kept in memory",
+                data.display()
+            );
+            return Finding::warn(check, found, "put the data directory on a volume");
+        }
         (Some(found), None) => return Finding::ok(check, found),
         (Some(_), Some((_, name))) => (
             format!("cannot write to {name}, which {} is on", data.display()),

@@ -96,6 +96,9 @@ pub struct UpArgs {
     /// Longest delay before the restart of a container that keeps ending, from 1s to 5m [default: 5m]
     #[arg(long, value_name = "TIME", conflicts_with = "no_agent", value_parser = restart_period)]
     max_container_restart_period: Option<Duration>,
+    /// Parent cgroup of the pods; `sampan cluster` gives each of its nodes another
+    #[arg(long, hide = true, value_name = "PATH", default_value = "sampan")]
+    cgroup_root: String,
     /// Sysctls that pods on this node may set besides the safe ones, as in 'net.core.somaxconn,kernel.msg*'
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     allowed_unsafe_sysctls: Vec<SysctlPattern>,
@@ -287,6 +290,7 @@ impl UpArgs {
             cluster_name: data_dir::node_name(cluster_name.as_deref().unwrap_or("sampan"))?,
             ranges: ranges::parse(&self.cluster_cidr, &self.service_cidr)?,
             pod_cidr: self.pod_cidr,
+            cgroup: self.cgroup_root,
             pod_max_pids: self.pod_max_pids,
             max_restart_delay: self.max_container_restart_period,
             allowed_unsafe_sysctls: self.allowed_unsafe_sysctls,

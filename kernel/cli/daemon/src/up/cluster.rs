@@ -3,6 +3,7 @@ use super::{
     Settings, addresses, data_dir, kube_api, max_pods, ports, quorum, ranges, readiness, saved_flags::SavedFlags,
     servers,
 };
+use crate::in_container;
 use anyhow::{Context, Result, bail};
 use sampan_agent::{Agent, AgentConfig};
 use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT};
@@ -68,6 +69,10 @@ impl Cluster {
         // Fails if a provider is installed already, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         data_dir::prepare(&settings.data)?;
+        if settings.agent && !settings.rootless {
+            in_container::delegate_cgroups();
+            in_container::mount_layers(&settings.data);
+        }
         let enrolled = enrolled(&settings.data)?;
         if let Some(enrolled) = enrolled
             .as_ref()

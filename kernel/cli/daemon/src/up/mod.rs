@@ -184,7 +184,7 @@ fn print_line(line: &str) {
 }
 
 /// Raises the limit of open files to its maximum, since each watch and each pod needs some.
-fn raise_file_limit() {
+pub fn raise_file_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     // With the old limit, fewer watches and pods are possible.

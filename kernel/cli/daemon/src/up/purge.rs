@@ -20,6 +20,7 @@ const MARKS: [&str; 3] = [saved_flags::FILE, "enrolled.json", "server/cluster"];
 /// If a file system is mounted in it, which deletes nothing, or if a file cannot be removed.
 pub fn purge(data: &Path) -> Result<()> {
     if MARKS.iter().any(|mark| data.join(mark).exists()) {
+        crate::in_container::unmount_layers(data);
         let mounts = MountTable::read().context("cannot read the table of mounts")?;
         if let Some(mount) = mounts.below(&data.canonicalize()?).next() {
             bail!(

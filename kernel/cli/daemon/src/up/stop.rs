@@ -20,7 +20,7 @@ pub async fn stop(cluster: Cluster, stop_pods: bool) {
             print_line("stopping the node and its pods; a second signal does not wait for them");
             cluster.stop(true).await;
         }
-        Some(pods_timeout) if host_shuts_down().await => {
+        Some(pods_timeout) if crate::in_container::ends_container() || host_shuts_down().await => {
             notify::still_stopping(pods_timeout);
             print_line("the host shuts down: stopping the containers, which the next `sampan up` starts again");
             cluster.stop_with_host().await;

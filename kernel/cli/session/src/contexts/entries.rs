@@ -139,6 +139,22 @@ impl Contexts {
         true
     }
 
+    /// Removes a cluster with all its contexts, if `is_meant` accepts its URL and its authority. The user goes too, unless
+    /// another context has it.
+    pub fn remove_cluster(&mut self, name: &str, user: &str, is_meant: impl Fn(&str, &str) -> bool) {
+        let Some(index) = self.clusters.iter().position(|known| {
+            let ca_pem = decode(&known.cluster.certificate_authority_data).unwrap_or_default();
+            known.name == name && is_meant(&known.cluster.server, &ca_pem)
+        }) else {
+            return;
+        };
+        self.clusters.remove(index);
+        self.contexts.retain(|known| known.context.cluster != name);
+        if self.contexts.iter().all(|known| known.context.user != user) {
+            self.users.retain(|known| known.name != user);
+        }
+    }
+
     /// Exchanges the names of two contexts, of their clusters and of their users, also where other contexts refer to them.
     fn swap_names(&mut self, one: &str, other: &str) {
         let swap = |name: &mut String, pair: &[String; 2]| {

@@ -34,7 +34,10 @@ pub const FIRST_MEMBER: u64 = 1;
 /// A learner at most this many entries behind becomes a voter: it receives them within a moment.
 const CAUGHT_UP: u64 = 200;
 
-/// Delay between two steps.
+/// Delay between two steps while a server joins.
+const JOIN_DELAY: Duration = Duration::from_millis(10);
+
+/// Delay between other steps.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The next step towards the members in the state.
@@ -125,6 +128,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<sampan_replica::peers::Peer
         let pause = async {
             match step {
                 None if risen => changed(&replica, state).await,
+                Some(MembershipStep::Learn(_) | MembershipStep::Promote(_)) => tokio::time::sleep(JOIN_DELAY).await,
                 _ => tokio::time::sleep(RETRY_DELAY).await,
             }
         };

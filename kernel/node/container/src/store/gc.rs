@@ -68,8 +68,8 @@ impl Inner {
             roots.extend(pins.keys());
             let kept = self.mark(roots);
             self.drop_blobs(&kept, &mut removed)?;
-            self.set_aside("layers", &kept, &mut garbage)?;
-            self.set_aside("modules", &kept, &mut garbage)?;
+            self.set_aside("layers", &self.layers_tmp(), &kept, &mut garbage)?;
+            self.set_aside("modules", &self.tmp(), &kept, &mut garbage)?;
         }
         for path in garbage {
             removed.freed_bytes += disk_usage(&path);
@@ -127,14 +127,14 @@ impl Inner {
 
     /// Moves unneeded entries to the temporary directory, so that a layer is complete or absent. The next start removes
     /// what remains there.
-    fn set_aside(&self, name: &str, kept: &HashSet<Digest>, garbage: &mut Vec<PathBuf>) -> Result<()> {
+    fn set_aside(&self, name: &str, tmp: &Path, kept: &HashSet<Digest>, garbage: &mut Vec<PathBuf>) -> Result<()> {
         for (digest, path) in entries(&self.root.join(name))? {
-            if digest.is_some_and(|digest| kept.contains(&digest)) {
+            if path == tmp || digest.is_some_and(|digest| kept.contains(&digest)) {
                 continue;
             }
-            let aside = tempfile::Builder::new().prefix("gone-").tempdir_in(self.tmp());
+            let aside = tempfile::Builder::new().prefix("gone-").tempdir_in(tmp);
             let aside = aside
-                .map_err(|error| ImageError::io("creating a directory in", self.tmp(), error))?
+                .map_err(|error| ImageError::io("creating a directory in", tmp, error))?
                 .keep();
             fs::rename(&path, aside.join("it")).map_err(|error| ImageError::io("moving", &path, error))?;
             garbage.push(aside);
@@ -152,8 +152,8 @@ impl Inner {
 
     /// Removes unfinished files of a killed process. The store's lock is held, so no other process uses them.
     pub(super) fn sweep_unfinished(&self) -> Result<()> {
-        for (_, path) in entries(&self.tmp())? {
-            remove_tree(&path)?;
+        for tmp in [self.tmp(), self.layers_tmp()] {
+            entries(&tmp)?.iter().try_for_each(|(_, path)| remove_tree(path))?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 use super::{
     layout::kind,
     nft::{
-        Batch, Element, Expression, Hook, HookPoint, SendError, Socket, Verdict,
+        Batch, Element, Expression, Hook, HookPoint, Socket, Verdict,
         expression::STATE_NEW,
         set::{Field, MapValue},
     },
@@ -60,7 +60,7 @@ impl HoldingTable {
             batch.chain(chain, Some(point));
             rules(enqueue).iter().for_each(|rule| batch.rule(chain, rule));
         }
-        self.submit(&mut batch)
+        Ok(self.socket.submit(&mut batch)?)
     }
 
     /// Holds the connections to exactly these frontends.
@@ -77,22 +77,9 @@ impl HoldingTable {
                 batch.remove(&set, [(u32::MAX, &element)]);
             }
         }
-        self.submit(&mut batch)?;
+        self.socket.submit(&mut batch)?;
         self.held = held;
         Ok(())
-    }
-
-    fn submit(&mut self, batch: &mut Batch) -> io::Result<()> {
-        self.socket.submit(batch).map_err(|error| match error {
-            SendError::Io(error) => error,
-            SendError::Refused(refusal) => {
-                let cause = io::Error::from_raw_os_error(refusal.code);
-                io::Error::other(format!("the kernel refused {}: {cause}", refusal.what))
-            }
-            SendError::Raced | SendError::TooLarge(_) | SendError::Unknown => {
-                io::Error::other("the kernel did not confirm the change")
-            }
-        })
     }
 }
 

@@ -68,6 +68,15 @@ fn with_remedy(found: &DroppingChain) -> Firewall {
     }
 }
 
+fn forwarding(interface: &str) -> Vec<(&'static str, String)> {
+    // From other interfaces only replies pass, and connections to Services and host ports.
+    let known = "-m conntrack --ctstate RELATED,ESTABLISHED,DNAT";
+    vec![
+        ("FORWARD", format!("-i {interface} -j ACCEPT")),
+        ("FORWARD", format!("-o {interface} {known} -j ACCEPT")),
+    ]
+}
+
 /// A node's rules in the host's firewall.
 pub struct HostFirewall {
     /// The rules with their chains, as `iptables -S` prints them.
@@ -82,13 +91,7 @@ pub struct HostFirewall {
 impl HostFirewall {
     /// `pod_prefix` begins the names of the pods' interfaces, and `overlay` is the interface to other nodes.
     pub fn new(pod_prefix: &str, overlay: &str, with_v6: bool) -> Self {
-        let mut rules = Vec::new();
-        for interface in [&format!("{pod_prefix}+"), overlay] {
-            rules.push(("FORWARD", format!("-i {interface} -j ACCEPT")));
-            // From other interfaces only replies pass, and connections to Services and host ports.
-            let known = "-m conntrack --ctstate RELATED,ESTABLISHED,DNAT";
-            rules.push(("FORWARD", format!("-o {interface} {known} -j ACCEPT")));
-        }
+        let mut rules = [forwarding(&format!("{pod_prefix}+")), forwarding(overlay)].concat();
         for by in ["udp", "tcp"] {
             rules.push((
                 "INPUT",
@@ -100,6 +103,15 @@ impl HostFirewall {
             "INPUT",
             format!("-i {pod_prefix}+ -m conntrack --ctstate DNAT -j ACCEPT"),
         ));
+        Self::with_rules(rules, with_v6)
+    }
+
+    /// Returns the rules for the interface to a subnet whose router is this machine.
+    pub fn of_subnet(interface: &str) -> Self {
+        Self::with_rules(forwarding(interface), false)
+    }
+
+    fn with_rules(rules: Vec<(&'static str, String)>, with_v6: bool) -> Self {
         HostFirewall {
             rules,
             with_v6,

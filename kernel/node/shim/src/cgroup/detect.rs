@@ -21,6 +21,9 @@ const EXPECTED_V2: [&str; 2] = ["cpuset", "io"];
 /// read-only device.
 const PRIVILEGED: [&str; 3] = ["blkio", "devices", "freezer"];
 
+/// Most attempts to empty a cgroup whose processes fork meanwhile.
+const MAX_MOVES: usize = 100;
+
 /// The hierarchies that have at least one of these controllers.
 #[derive(Clone, Debug, Default)]
 pub struct Hierarchy {
@@ -50,6 +53,36 @@ pub enum ControllerState {
 /// Returns the states of the controllers `cpu`, `memory` and `pids` on this host.
 pub fn controllers() -> [(&'static str, ControllerState); 3] {
     Hierarchy::detect().states()
+}
+
+/// Moves the processes of an [occupied](ControllerState::Occupied) cgroup to its child `init`, and enables its controllers. From
+/// then on the kernel refuses processes there, and runtimes start further ones beside the container's first.
+///
+/// # Errors
+/// If the kernel refuses, or processes keep arriving.
+pub fn delegate() -> io::Result<()> {
+    let mounts = Hierarchy::detect().mounts;
+    let Some(top) = mounts.iter().find(|mount| mount.state() == ControllerState::Occupied) else {
+        return Ok(());
+    };
+    let leaf = top.path.join("init");
+    fs::create_dir_all(&leaf)?;
+    for _ in 0..MAX_MOVES {
+        for pid in processes(&top.path) {
+            match fs::write(leaf.join("cgroup.procs"), pid.to_string()) {
+                Err(error) if error.raw_os_error() == Some(libc::ESRCH) => {}
+                moved => moved?,
+            }
+        }
+        top.enable_below(&top.path);
+        if !fs::read(top.path.join("cgroup.subtree_control"))?
+            .trim_ascii()
+            .is_empty()
+        {
+            return Ok(());
+        }
+    }
+    Err(io::ErrorKind::ResourceBusy.into())
 }
 
 impl Hierarchy {

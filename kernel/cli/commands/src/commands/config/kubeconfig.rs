@@ -5,7 +5,7 @@ use clap::Args;
 use sampan_api::{DEFAULT_NAMESPACE, SERVERS_HOST};
 use sampan_session::{
     Global, Session,
-    contexts::{Access, Contexts},
+    contexts::{Access, Contexts, kubeconfig_paths},
 };
 use std::{
     net::SocketAddr,
@@ -72,7 +72,7 @@ fn write(args: KubeconfigArgs, address: &str, global: &Global) -> Result<()> {
         namespace: if is_chosen { session.namespace } else { String::new() },
         ..global.access()?
     };
-    let paths = args.output.map_or_else(default_paths, |path| vec![path]);
+    let paths = args.output.map_or_else(kubeconfig_paths, |path| vec![path]);
     let (path, later) = paths
         .split_first()
         .context("there is no home directory: name a file with --output")?;
@@ -96,18 +96,6 @@ fn write(args: KubeconfigArgs, address: &str, global: &Global) -> Result<()> {
         path.display()
     );
     Ok(())
-}
-
-/// Returns the files that kubectl reads.
-fn default_paths() -> Vec<PathBuf> {
-    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let mut paths: Vec<_> = std::env::split_paths(&listed)
-        .filter(|path| !path.as_os_str().is_empty())
-        .collect();
-    if paths.is_empty() {
-        paths.extend(std::env::home_dir().map(|home| home.join(".kube/config")));
-    }
-    paths
 }
 
 /// Puts a context into a config, and makes it the current one. All else stays as it is.

@@ -2,7 +2,8 @@
 
 /// Commands that are not kubectl's. The flags of all commands are not looked up for them: `sampan up --token` is a
 /// different mistake.
-const OWN_COMMANDS: [&str; 13] = [
+const OWN_COMMANDS: [&str; 14] = [
+    "cluster",
     "dashboard",
     "demo",
     "doctor",

@@ -54,6 +54,21 @@ impl SendError {
     }
 }
 
+impl From<SendError> for io::Error {
+    fn from(error: SendError) -> Self {
+        match error {
+            SendError::Io(error) => error,
+            SendError::Refused(refusal) => {
+                let cause = io::Error::from_raw_os_error(refusal.code);
+                io::Error::other(format!("the kernel refused {}: {cause}", refusal.what))
+            }
+            SendError::Raced | SendError::TooLarge(_) | SendError::Unknown => {
+                io::Error::other("the kernel did not confirm the change")
+            }
+        }
+    }
+}
+
 /// A socket in the network namespace that the thread was in when it was opened.
 pub(in crate::datapath) struct Socket {
     pub(super) socket: rtnetlink::sys::Socket,
