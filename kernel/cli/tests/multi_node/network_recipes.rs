@@ -97,6 +97,7 @@ fn usual_services_and_policies_do_what_they_say() {
         services::endpoints_are_written_and_mirrored(group, &places).await;
         services::health_checks_count_local_endpoints(group, &places).await;
         services::connections_prefer_their_node(group, &places).await;
+        services::a_further_range_is_served(group, &places).await;
         services::traces_cross_namespaces(group);
         policies::recipes_hold(group, &places);
         drop(places);

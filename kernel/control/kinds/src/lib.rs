@@ -62,7 +62,7 @@ mod runtime_class;
 mod secret;
 pub mod service;
 mod service_account;
-mod service_cidr;
+pub mod service_cidr;
 mod stateful_set;
 pub mod storage_class;
 mod volume_snapshot;

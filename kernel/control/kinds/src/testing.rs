@@ -52,3 +52,16 @@ pub fn workload_spec() -> Value {
     let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     json!({"selector": {"matchLabels": labels}, "template": template})
 }
+
+/// Returns a state with one more object.
+pub fn with(state: &Snapshot, object: &Value) -> Snapshot {
+    let object = Object::from_value(object).unwrap();
+    let key = Key::new(
+        object.kind_info().unwrap().resource,
+        &object.metadata.namespace,
+        &object.metadata.name,
+    );
+    state
+        .after(&Plan::from(Write::new(key, Operation::Create(object))), 0)
+        .unwrap()
+}

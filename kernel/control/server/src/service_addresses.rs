@@ -1,23 +1,16 @@
-//! The ServiceCIDR and the IPAddress that a new cluster starts with, and the admission of both kinds.
+//! The ServiceCIDR and the IPAddress that a new cluster starts with.
 //!
 //! The state's own claims decide which Service has an address. The controller `service-addresses` makes the objects follow them.
 use crate::{conditions::Condition, new_object};
-use sampan_api::{ApiError, Cause, Key, Object, Operation, Plan, Write, json::FieldValue, ranges::covers};
-use sampan_kinds::validate;
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Write};
+use sampan_kinds::service_cidr::{ADDRESSES, CIDRS, DEFAULT_CIDR, spec_for};
 use sampan_state::{
     Snapshot,
     claims::{self, Claim},
     features::{self, Feature},
     ranges,
 };
-use serde_json::{Value, json};
-use std::net::IpAddr;
-
-pub const CIDRS: &str = "servicecidrs.networking.k8s.io";
-pub const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
-
-/// The ServiceCIDR with the cluster's ranges.
-const DEFAULT_CIDR: &str = "kubernetes";
+use serde_json::json;
 
 /// Returns the plan that creates the default ServiceCIDR, if it is missing.
 ///
@@ -60,49 +53,4 @@ pub fn missing_addresses(key: &Key, service: &Object, state: &Snapshot) -> Resul
         }
     }
     Ok(writes)
-}
-
-fn spec_for(service: &Key) -> Value {
-    json!({"parentRef": {"resource": claims::RESOURCE, "namespace": &*service.namespace, "name": &*service.name}})
-}
-
-fn is_within(own: &[String], address: IpAddr) -> bool {
-    is_covered(own, &format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 }))
-}
-
-fn is_covered(own: &[String], range: &str) -> bool {
-    own.iter().any(|own| covers(own, range) == Some(true))
-}
-
-/// Checks that a new ServiceCIDR or IPAddress declares nothing that the cluster would ignore.
-///
-/// # Errors
-/// `Invalid`, with the cluster's ranges.
-pub fn admit(object: &Object, state: &Snapshot) -> Result<(), ApiError> {
-    let (own, name) = (ranges::of(state).services.texts(), &object.metadata.name);
-    let cidrs = object.field_value("spec")["cidrs"].take();
-    let mut given = cidrs.strings();
-    let names_holder =
-        |address| state.holder(&Claim::Address(address)).map(spec_for) == Some(object.field_value("spec"));
-    let (field, why) = match object.kind.as_str() {
-        "IPAddress"
-            if name
-                .parse()
-                .is_ok_and(|address| is_within(&own, address) && !names_holder(address)) =>
-        {
-            (
-                "metadata.name",
-                "only Services can hold an address of these ranges: create one with this clusterIP",
-            )
-        }
-        "ServiceCIDR" if given.any(|range| !is_covered(&own, range)) || name == DEFAULT_CIDR && cidrs != json!(own) => {
-            (
-                "spec.cidrs",
-                "nodes route no others: `sampan up --service-cidr` sets the ranges of a new cluster",
-            )
-        }
-        _ => return Ok(()),
-    };
-    let cause = Cause::new(field, format!("Services have the ranges {}, and {why}", own.join(", ")));
-    Err(validate::invalid(object, vec![cause]))
 }

@@ -93,6 +93,8 @@ pub enum Feature {
     DormantPods,
     /// ServiceCIDRs and IPAddresses. A server of level 9 refuses them when it applies them.
     ServiceRanges,
+    /// ServiceCIDRs beyond the cluster's ranges. An agent of level 11 refuses the plan for a Service with such an address.
+    FurtherServiceRanges,
     /// Snapshots of CSI drivers, and the definition of VolumeSnapshot. A server of level 10 takes that for a custom kind, so its
     /// state would diverge.
     CsiSnapshots,
@@ -180,6 +182,7 @@ impl Feature {
             Feature::Aggregation | Feature::FlowControl => 10,
             Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::CsiSnapshots => 11,
+            Feature::FurtherServiceRanges => 12,
             Feature::EphemeralContainers => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => crate::MANAGED_FIELDS_LEVEL,

@@ -13,6 +13,11 @@ use std::{
 #[derive(Clone, Default)]
 pub struct ClusterBounds {
     bounds: Bounds,
+    /// The cluster's own ranges of Services.
+    service_ranges: Vec<Range>,
+    /// The cluster IPs beyond those, of further ServiceCIDRs. They are read from the Services, since a watch of ServiceCIDRs
+    /// could be behind that of Services.
+    further: BTreeMap<Key, Vec<Range>>,
     /// The external addresses of each Service. Several Services may have the same one.
     external: BTreeMap<Key, Vec<Address>>,
     /// The addresses of each load balancer.
@@ -36,6 +41,7 @@ impl ClusterBounds {
                 service_ranges: bounds.service_ranges.clone(),
                 ..ingress::Bounds::default()
             },
+            service_ranges: bounds.service_ranges.clone(),
             bounds,
             ..Self::default()
         }
@@ -96,9 +102,16 @@ impl ClusterBounds {
     }
 
     fn service(&mut self, key: &Key, service: Option<&Object>) {
+        let spec = service.map(|service| service.field_value("spec")).unwrap_or_default();
+        let mut further = addresses(&spec["clusterIPs"]);
+        further.retain(|address| !self.service_ranges.iter().any(|range| range.contains(*address)));
+        if replaced(&mut self.further, key, further.into_iter().map(alone).collect()) {
+            let all = self.service_ranges.iter().chain(self.further.values().flatten());
+            self.bounds.service_ranges = all.copied().collect();
+            self.ingress.service_ranges.clone_from(&self.bounds.service_ranges);
+        }
         // Few Services have external addresses.
-        let addresses = service.map(external_addresses).unwrap_or_default();
-        if replaced(&mut self.external, key, addresses) {
+        if replaced(&mut self.external, key, addresses(&spec["externalIPs"])) {
             self.bounds.external_addresses = self.external.values().flatten().copied().collect();
         }
         let addresses = service.map(balancer_addresses).unwrap_or_default();
@@ -171,10 +184,8 @@ fn balancer_addresses(service: &Object) -> Vec<Address> {
     addresses.map(Address::from).collect()
 }
 
-fn external_addresses(service: &Object) -> Vec<Address> {
-    let spec = service.field_value("spec");
-    let addresses = spec["externalIPs"].items().iter();
-    let addresses = addresses.filter_map(|address| address.as_str()?.parse::<IpAddr>().ok());
+fn addresses(list: &serde_json::Value) -> Vec<Address> {
+    let addresses = list.strings().filter_map(|text| text.parse::<IpAddr>().ok());
     addresses.map(Address::from).collect()
 }
 

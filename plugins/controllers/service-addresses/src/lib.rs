@@ -1,12 +1,11 @@
 //! The controller `service-addresses`: shows the ranges and addresses of Services as objects, the ServiceCIDR `kubernetes` and
-//! an IPAddress for each cluster IP.
+//! an IPAddress for each cluster IP. It keeps a further ServiceCIDR while a Service depends on it.
 //!
 //! The servers decide which Service has an address. These objects follow the Services, so no write waits for one.
 use sampan_sdk::{
     Value,
-    controller::{
-        Access, Controller, Description, Key, Object, Operation, Plan, Query, Snapshot, Watch, Write, description,
-    },
+    controller::{Access, Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+    pod_model::conditions,
     serde_json::json,
     time,
 };
@@ -19,6 +18,12 @@ const CLUSTERS: &str = "clusters.sampan.dev";
 
 /// The ServiceCIDR with the cluster's ranges.
 const DEFAULT_CIDR: &str = "kubernetes";
+
+const PROTECTION: &str = "networking.k8s.io/service-cidr-finalizer";
+
+/// The label of the IPAddresses of Services, and its value.
+const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
+const SERVERS: &str = "servers.sampan.dev";
 
 /// The range of a cluster whose Cluster object names none.
 const DEFAULT_RANGE: &str = "10.96.0.0/12";
@@ -35,6 +40,9 @@ const DEBOUNCE_MS: u64 = 1000;
 
 /// The maximum number of writes in a plan.
 const MAX_BATCH: usize = 500;
+
+/// The Service of each cluster IP.
+type Holders = BTreeMap<IpAddr, Key>;
 
 #[derive(Default)]
 pub struct ServiceAddresses;
@@ -62,7 +70,12 @@ impl Controller for ServiceAddresses {
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
         if key.resource != ALL {
-            plan.requeue_after(&Key::new(ALL, "", ""), DEBOUNCE_MS);
+            let delay_ms = if key.resource == CIDRS && key.name != DEFAULT_CIDR {
+                0
+            } else {
+                DEBOUNCE_MS
+            };
+            plan.requeue_after(&Key::new(ALL, "", ""), delay_ms);
             return Ok(plan);
         }
         let clusters = snapshot.list(&Query::all(CLUSTERS));
@@ -72,8 +85,9 @@ impl Controller for ServiceAddresses {
         }
         let ranges = status["ranges"]["services"].as_str().unwrap_or(DEFAULT_RANGE);
         let ranges: Vec<&str> = ranges.split(',').collect();
-        update_cidrs(&mut plan, &ranges, snapshot, now_ms);
-        update_addresses(&mut plan, &ranges, snapshot);
+        let holders = holders(snapshot);
+        update_cidrs(&mut plan, &ranges, &holders, snapshot, now_ms);
+        update_addresses(&mut plan, &ranges, holders, snapshot);
         if plan.writes.len() > MAX_BATCH {
             plan.writes.truncate(MAX_BATCH);
             plan.requeue_after(key, 0);
@@ -82,8 +96,8 @@ impl Controller for ServiceAddresses {
     }
 }
 
-/// Creates the default ServiceCIDR, and gives each one the condition `Ready`.
-fn update_cidrs(plan: &mut Plan, ranges: &[&str], snapshot: &dyn Snapshot, now_ms: u64) {
+/// Creates the default ServiceCIDR, gives each one the condition `Ready`, and each other one the finalizer.
+fn update_cidrs(plan: &mut Plan, ranges: &[&str], holders: &Holders, snapshot: &dyn Snapshot, now_ms: u64) {
     let mut cidrs = snapshot.list(&Query::all(CIDRS));
     if cidrs.iter().all(|cidr| cidr.name() != DEFAULT_CIDR) {
         let cidr = json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR",
@@ -91,21 +105,62 @@ fn update_cidrs(plan: &mut Plan, ranges: &[&str], snapshot: &dyn Snapshot, now_m
         plan.create(CIDRS, "", cidr.clone());
         cidrs.push(Object::new(Key::new(CIDRS, "", DEFAULT_CIDR), 0, cidr));
     }
-    for cidr in cidrs.into_iter().filter(|cidr| cidr.condition("Ready").is_none()) {
-        let mut conditions = cidr.status()["conditions"].as_array().cloned().unwrap_or_default();
-        conditions.push(json!({"type": "Ready", "status": "True", "reason": "InUse",
-            "message": "Services get addresses of these ranges", "lastTransitionTime": time::format(now_ms)}));
-        plan.writes.push(Write {
-            key: cidr.key,
-            operation: Operation::PatchStatus(json!({"status": {"conditions": conditions}})),
-            expect: cidr.revision,
-        });
+    let remaining = cidrs.iter().filter(|cidr| !cidr.is_deleting()).flat_map(ranges_of);
+    let remaining: Vec<&str> = remaining.chain(ranges.iter().copied()).collect();
+    for cidr in &cidrs {
+        if !cidr.is_deleting() {
+            set_protected(plan, cidr, cidr.name() != DEFAULT_CIDR);
+            set_ready(
+                plan,
+                cidr,
+                ("True", "InUse"),
+                "Services get addresses of these ranges",
+                now_ms,
+            );
+            continue;
+        }
+        let own = ranges_of(cidr);
+        let mut holders = holders.iter();
+        match holders.find(|(address, _)| is_within(&own, **address) && !is_within(&remaining, **address)) {
+            Some((address, service)) => {
+                let message = format!(
+                    "the Service {}/{} has the address {address}: delete it, or create another ServiceCIDR with that address",
+                    service.namespace, service.name
+                );
+                set_ready(plan, cidr, ("False", "Terminating"), &message, now_ms);
+            }
+            None => set_protected(plan, cidr, false),
+        }
     }
 }
 
-/// Deletes the IPAddresses within the ranges that name a wrong Service, and creates the missing ones.
-fn update_addresses(plan: &mut Plan, ranges: &[&str], snapshot: &dyn Snapshot) {
-    let mut holders = BTreeMap::<IpAddr, Key>::new();
+fn ranges_of(cidr: &Object) -> Vec<&str> {
+    let ranges = cidr.spec()["cidrs"].as_array().into_iter().flatten();
+    ranges.filter_map(Value::as_str).collect()
+}
+
+fn set_protected(plan: &mut Plan, cidr: &Object, is_protected: bool) {
+    let mut finalizers = cidr.finalizers();
+    if finalizers.contains(&PROTECTION) != is_protected {
+        finalizers.retain(|name| *name != PROTECTION);
+        finalizers.extend(is_protected.then_some(PROTECTION));
+        plan.patch(cidr, json!({"metadata": {"finalizers": finalizers}}));
+    }
+}
+
+fn set_ready(plan: &mut Plan, cidr: &Object, (status, reason): (&str, &str), message: &str, now_ms: u64) {
+    if cidr
+        .condition("Ready")
+        .is_none_or(|ready| ready["status"] != status || ready["message"] != message)
+    {
+        let ready = json!({"type": "Ready", "status": status, "reason": reason, "message": message,
+            "lastTransitionTime": time::format(now_ms)});
+        plan.patch_status(cidr, json!({"conditions": conditions::with_last(cidr.status(), ready)}));
+    }
+}
+
+fn holders(snapshot: &dyn Snapshot) -> Holders {
+    let mut holders = Holders::new();
     for service in snapshot.list(&Query::all(SERVICES).only(&["spec.clusterIP", "spec.clusterIPs"])) {
         let spec = service.spec();
         let texts = spec["clusterIPs"]
@@ -116,20 +171,27 @@ fn update_addresses(plan: &mut Plan, ranges: &[&str], snapshot: &dyn Snapshot) {
         let addresses = texts.filter_map(|text| text.as_str()?.parse().ok());
         holders.extend(addresses.map(|address| (address, service.key.clone())));
     }
-    for stored in snapshot.list(&Query::all(ADDRESSES).only(&["metadata.deletionTimestamp", "spec"])) {
+    holders
+}
+
+/// Deletes the IPAddresses that name a wrong Service, and creates the missing ones.
+fn update_addresses(plan: &mut Plan, ranges: &[&str], mut holders: Holders, snapshot: &dyn Snapshot) {
+    for stored in snapshot.list(&Query::all(ADDRESSES).only(&["metadata.deletionTimestamp", "metadata.labels", "spec"]))
+    {
         let Ok(address) = stored.name().parse() else { continue };
-        // If another Service has the address now, the next call creates its object.
-        let is_current = holders
-            .remove(&address)
-            .is_some_and(|holder| spec_for(&holder) == *stored.spec());
-        if !is_current && !stored.is_deleting() && ranges.iter().any(|range| contains(range, address)) {
+        let is_wrong = match holders.remove(&address) {
+            // If another Service has the address now, the next call creates its object.
+            Some(holder) => spec_for(&holder) != *stored.spec(),
+            None => is_within(ranges, address) || stored.labels().get(MANAGED_BY).is_some_and(|by| by == SERVERS),
+        };
+        if is_wrong && !stored.is_deleting() {
             plan.delete(&stored);
         }
     }
     for (address, holder) in holders.into_iter().take(MAX_BATCH + 1) {
         let labels = json!({
             "ipaddress.kubernetes.io/ip-family": if address.is_ipv4() { "IPv4" } else { "IPv6" },
-            "ipaddress.kubernetes.io/managed-by": "servers.sampan.dev",
+            MANAGED_BY: SERVERS,
         });
         let object = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
             "metadata": {"name": address.to_string(), "labels": labels}, "spec": spec_for(&holder)});
@@ -139,6 +201,10 @@ fn update_addresses(plan: &mut Plan, ranges: &[&str], snapshot: &dyn Snapshot) {
 
 fn spec_for(service: &Key) -> Value {
     json!({"parentRef": {"resource": SERVICES, "namespace": service.namespace, "name": service.name}})
+}
+
+fn is_within(ranges: &[&str], address: IpAddr) -> bool {
+    ranges.iter().any(|range| contains(range, address))
 }
 
 /// Returns whether a range such as `10.96.0.0/12` contains an address.

@@ -1,13 +1,15 @@
 //! Chooses free addresses and node ports for Services.
+use crate::service_cidr;
 use sampan_api::{
-    ApiError, Reason, Selection,
+    ApiError, Key, Reason, Selection,
     dual_stack::DualStackRange,
     ranges::{self, IpNet},
 };
 use sampan_state::{Snapshot, claims::Claim};
 use serde::Deserialize;
 use std::{
-    collections::BTreeSet,
+    cell::OnceCell,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     ops::RangeInclusive,
 };
@@ -16,10 +18,14 @@ use std::{
 const RANDOM_ATTEMPTS: usize = 32;
 
 /// The ranges of addresses and node ports for Services.
-#[derive(Clone, Debug)]
 pub struct ServiceRanges {
     pub addresses: DualStackRange,
     pub node_ports: RangeInclusive<u16>,
+    /// The ranges of further ServiceCIDRs.
+    further: Vec<IpNet>,
+    state: Snapshot,
+    /// The addresses of machines, read at most once. A machine may get one in a further range after its creation.
+    machines: OnceCell<BTreeMap<IpAddr, Key>>,
 }
 
 /// The fields read from a node's status.
@@ -77,44 +83,72 @@ impl ServiceRanges {
         format!("{port}: provided port is not in the valid range. The range of valid ports is {first}-{last}")
     }
 
-    /// Returns these ranges of addresses, with the default range of node ports.
-    pub fn of(addresses: DualStackRange) -> Self {
+    pub fn of(state: &Snapshot) -> Self {
         ServiceRanges {
-            addresses,
+            addresses: sampan_state::ranges::of(state).services,
             node_ports: ranges::NODE_PORTS,
+            further: service_cidr::further_ranges(state),
+            state: state.clone(),
+            machines: OnceCell::new(),
         }
     }
 
-    /// Returns the range of an IP family.
-    pub fn of_family(&self, is_v6: bool) -> Option<IpNet> {
-        self.addresses.iter().find(|range| range.addr().is_ipv6() == is_v6)
+    /// Returns the ranges of an IP family, the cluster's own first.
+    fn of_family(&self, is_v6: bool) -> impl Iterator<Item = IpNet> {
+        let all = self.addresses.iter().chain(self.further.iter().copied());
+        all.filter(move |range| range.addr().is_ipv6() == is_v6)
     }
 
-    /// Returns whether a Service may have this address.
+    /// Names the ranges of an IP family; `None` if the cluster has none.
+    pub fn describe(&self, is_v6: bool) -> Option<String> {
+        let texts = Vec::from_iter(self.of_family(is_v6).map(|range| range.to_string()));
+        (!texts.is_empty()).then(|| texts.join(" or "))
+    }
+
+    /// Returns whether an address is in a range, and neither its first nor its last.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let Some(range) = self.of_family(address.is_ipv6()) else {
-            return false;
-        };
-        // Neither the first address of the range nor the last.
-        range.contains(&address) && address != range.network() && address != range.broadcast()
+        self.of_family(address.is_ipv6())
+            .any(|range| range.contains(&address) && address != range.network() && address != range.broadcast())
     }
 
-    /// Chooses a free address.
+    /// Returns whether an address is the first or the last of a range.
+    pub fn is_reserved(&self, address: IpAddr) -> bool {
+        self.of_family(address.is_ipv6())
+            .any(|range| address == range.network() || address == range.broadcast())
+    }
+
+    /// Returns the machine that has an address. No machine starts with one in the cluster's own ranges.
+    pub fn machine_at(&self, address: IpAddr) -> Option<&Key> {
+        if self.addresses.iter().any(|range| range.contains(&address)) {
+            return None;
+        }
+        self.machines
+            .get_or_init(|| service_cidr::machine_addresses(&self.state))
+            .get(&address)
+    }
+
+    /// Chooses a free address of an IP family.
     ///
     /// # Errors
     /// `Forbidden` if none is free.
-    pub fn free_address(&self, range: IpNet, state: &Snapshot) -> Result<IpAddr, ApiError> {
+    pub fn free_address(&self, is_v6: bool) -> Result<IpAddr, ApiError> {
+        self.of_family(is_v6)
+            .find_map(|range| self.free_in(range))
+            .ok_or_else(|| {
+                let all = self.describe(is_v6).unwrap_or_default();
+                let message =
+                    format!("no address is free in {all}: delete Services that are not needed, or add a ServiceCIDR");
+                ApiError::new(Reason::Forbidden, message)
+            })
+    }
+
+    fn free_in(&self, range: IpNet) -> Option<IpAddr> {
         let (first, end) = (first_given(range), size(range) - 1);
-        let free = |offset: &u32| state.holder(&Claim::Address(at(range, *offset))).is_none();
-        let drawn = (0..RANDOM_ATTEMPTS).map(|_| rand::random_range(first..end)).find(free);
-        let found = drawn.or_else(|| (first..end).chain(1..first).find(free));
-        let none = || {
-            ApiError::new(
-                Reason::Forbidden,
-                format!("no address is free in {range}: delete Services that are not needed"),
-            )
-        };
-        found.map(|offset| at(range, offset)).ok_or_else(none)
+        let drawn = (0..RANDOM_ATTEMPTS).map(|_| rand::random_range(first..end));
+        let mut addresses = drawn.chain(first..end).chain(1..first).map(|offset| at(range, offset));
+        addresses.find(|address| {
+            self.state.holder(&Claim::Address(*address)).is_none() && self.machine_at(*address).is_none()
+        })
     }
 
     /// Chooses a free node port. `own` are the claims of the Service, `daemons` the ports of [`daemon_ports`].

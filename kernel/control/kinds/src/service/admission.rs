@@ -10,7 +10,6 @@ use sampan_api::{ApiError, Reason};
 use sampan_state::{
     Snapshot,
     claims::{self, Claim},
-    ranges,
 };
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -25,7 +24,7 @@ pub fn was_taken(error: &ApiError) -> bool {
 }
 
 pub fn admit(request: &Request<'_>, service: &mut Document) -> Result<(), ApiError> {
-    let ranges = ServiceRanges::of(ranges::of(request.state).services);
+    let ranges = ServiceRanges::of(request.state);
     complete(service, request.stored, request.state, &ranges)
 }
 
@@ -78,7 +77,7 @@ fn complete(
         service.set("spec", spec);
         return Ok(());
     };
-    wanted.assign_to(&mut spec, ranges, state)?;
+    wanted.assign_to(&mut spec, ranges)?;
     default(&mut spec, "internalTrafficPolicy", json!("Cluster"));
     if kind != "ClusterIP" {
         default(&mut spec, "externalTrafficPolicy", json!("Cluster"));
@@ -278,10 +277,8 @@ mod tests {
 
     /// Returns the node port that a new Service gets, of 30000 to 30009.
     fn node_port(protocol: &str, state: &Snapshot) -> u64 {
-        let ranges = ServiceRanges {
-            node_ports: 30_000..=30_009,
-            ..ServiceRanges::of(ranges::of(state).services)
-        };
+        let mut ranges = ServiceRanges::of(state);
+        ranges.node_ports = 30_000..=30_009;
         let spec = json!({"type": "NodePort", "ports": [{"port": 80, "protocol": protocol}]});
         let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec});
         let mut service = Document::from_value(service).unwrap();
@@ -303,7 +300,7 @@ mod tests {
     #[test]
     fn a_change_of_the_type_releases_what_the_former_type_held() {
         let state = crate::testing::cluster();
-        let ranges = ServiceRanges::of(ranges::of(&state).services);
+        let ranges = ServiceRanges::of(&state);
         let completed = |spec: Value, stored: Option<&Document>| {
             let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec});
             let mut service = Document::from_value(service).unwrap();

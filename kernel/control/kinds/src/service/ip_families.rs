@@ -4,7 +4,6 @@
 use super::addresses::ServiceRanges;
 use crate::{Causes, FieldValue};
 use sampan_api::ApiError;
-use sampan_state::Snapshot;
 use serde_json::{Map, Value, json};
 use std::net::IpAddr;
 
@@ -82,7 +81,7 @@ impl Reading<'_> {
         let mut addresses = if is_headless {
             Vec::new()
         } else {
-            self.addresses(&named)
+            self.addresses(&named, &had)
         };
         let (mut families, has_requested_families) = self.families(&addresses);
         let asked = self.policy(families.len().max(addresses.len()));
@@ -127,29 +126,33 @@ impl Reading<'_> {
         }
     }
 
-    /// Returns the requested addresses, and reports those outside the cluster's ranges.
-    fn addresses(&mut self, named: &[&str]) -> Vec<IpAddr> {
+    /// Returns the requested addresses, and reports those outside the ranges. A Service keeps an address whose ServiceCIDR is gone.
+    fn addresses(&mut self, named: &[&str], had: &[&str]) -> Vec<IpAddr> {
         let mut found = Vec::new();
         for (at, text) in named.iter().enumerate() {
-            match text.parse::<IpAddr>() {
-                Ok(address) if self.ranges.contains(address) => found.push(address),
-                parsed => {
-                    let is_v6 = parsed.is_ok_and(|address| address.is_ipv6());
-                    let all = self.ranges.of_family(is_v6);
-                    let message = match all {
-                        Some(range) => {
-                            format!("\"{text}\" is not an address in {range}: leave it out to get a free one")
-                        }
-                        None => format!(
-                            "\"{text}\" is an {} address, and this cluster has no such range",
-                            name(is_v6)
-                        ),
-                    };
-                    match at {
-                        0 => self.cause("clusterIP", message),
-                        _ => self.cause(&format!("clusterIPs[{at}]"), message),
-                    }
+            let message = match text.parse::<IpAddr>() {
+                Ok(address) if had.contains(text) => {
+                    found.push(address);
+                    continue;
                 }
+                Ok(address) if self.ranges.contains(address) => {
+                    found.push(address);
+                    let Some(machine) = self.ranges.machine_at(address) else {
+                        continue;
+                    };
+                    format!("\"{text}\" is an address of {machine}: leave it out to get a free one")
+                }
+                Ok(address) if self.ranges.is_reserved(address) => format!(
+                    "\"{text}\" is reserved, as the first or last address of its range: leave it out to get a free one"
+                ),
+                parsed => match self.ranges.describe(parsed.is_ok_and(|address| address.is_ipv6())) {
+                    Some(all) => format!("\"{text}\" is not an address in {all}: leave it out to get a free one"),
+                    None => format!("\"{text}\" is an IPv6 address, and this cluster has no such range"),
+                },
+            };
+            match at {
+                0 => self.cause("clusterIP", message),
+                _ => self.cause(&format!("clusterIPs[{at}]"), message),
             }
         }
         if named.len() > 2 {
@@ -201,7 +204,7 @@ impl Reading<'_> {
 
     fn check_ranges(&mut self, families: &[bool]) {
         for (at, is_v6) in families.iter().enumerate() {
-            if self.ranges.of_family(*is_v6).is_none() {
+            if *is_v6 && !self.ranges.addresses.is_dual() {
                 let message = format!("this cluster has no {} range", name(*is_v6));
                 self.cause(&format!("ipFamilies[{at}]"), message);
             }
@@ -234,25 +237,14 @@ impl Wanted {
     ///
     /// # Errors
     /// `Forbidden` if no address is free.
-    pub fn assign_to(
-        self,
-        spec: &mut Map<String, Value>,
-        ranges: &ServiceRanges,
-        state: &Snapshot,
-    ) -> Result<(), ApiError> {
+    pub fn assign_to(self, spec: &mut Map<String, Value>, ranges: &ServiceRanges) -> Result<(), ApiError> {
         let mut given: Vec<String> = Vec::new();
         match &self.addresses {
             None => given.push(NONE.to_owned()),
             Some(addresses) => {
                 for (at, is_v6) in self.families.iter().enumerate() {
-                    let requested_address = addresses.get(at).copied().map(Ok);
-                    let free = || {
-                        let range = ranges.of_family(*is_v6);
-                        range.map(|range| ranges.free_address(range, state))
-                    };
-                    if let Some(address) = requested_address.or_else(free) {
-                        given.push(address?.to_string());
-                    }
+                    let requested = addresses.get(at).copied();
+                    given.push(requested.map_or_else(|| ranges.free_address(*is_v6), Ok)?.to_string());
                 }
             }
         }

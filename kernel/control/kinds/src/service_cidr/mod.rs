@@ -1,4 +1,11 @@
-//! ServiceCIDRs and IPAddresses. The server checks them against the cluster's ranges.
+//! ServiceCIDRs and IPAddresses.
+mod admission;
+#[cfg(test)]
+mod tests;
+
+pub use admission::{ADDRESSES, CIDRS, DEFAULT_CIDR, is_served_at, spec_for};
+pub(crate) use admission::{further_ranges, machine_addresses};
+
 use crate::{Causes, Document, FieldValue, Strategy};
 use sampan_api::ranges;
 use sampan_printers::columns::{AGE, NAME, standard};
@@ -8,7 +15,8 @@ pub(crate) const SERVICE_CIDR: Strategy = Strategy {
     kinds: &["ServiceCIDR"],
     schema: include_str!("schema.txt"),
     validate: validate_ranges,
-    immutable: &["spec.cidrs"],
+    check_immutable,
+    admit: admission::admit_ranges,
     columns: &[NAME, standard("CIDRS", |o, _| o["spec"]["cidrs"].joined()), AGE],
     ..Strategy::DEFAULT
 };
@@ -18,6 +26,7 @@ pub(crate) const IP_ADDRESS: Strategy = Strategy {
     is_freely_named: true,
     validate: validate_address,
     immutable: &["spec.parentRef"],
+    admit: admission::admit_address,
     columns: &[
         NAME,
         standard("PARENTREF", |o, _| {
@@ -51,6 +60,18 @@ fn validate_ranges(object: &Document, causes: &mut Causes) {
             }
         };
         causes.add(format!("spec.cidrs[{at}]"), message);
+    }
+}
+
+fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
+    if !next["spec"]["cidrs"]
+        .items()
+        .starts_with(stored["spec"]["cidrs"].items())
+    {
+        causes.immutable(
+            "spec.cidrs",
+            ", but for adding a range of the other family: create another ServiceCIDR",
+        );
     }
 }
 

@@ -116,6 +116,10 @@ impl Membership {
             if attempt.role == Role::Node && sampan_auth::authorization::runs_agent(name, &state) == Some(true) {
                 return Err(explained(ApiError::already_exists(&Key::new("nodes", "", name)), name));
             }
+            if !sampan_kinds::service_cidr::is_served_at(attempt.build.level, &state) {
+                let message = attempt.build.too_old(Feature::FurtherServiceRanges.level());
+                return Err(ApiError::new(Reason::Invalid, message));
+            }
             let (machine, welcome) = match attempt.role {
                 Role::Node => self.node(attempt, &state).await?,
                 Role::Server => self.server(attempt, &state)?,

@@ -127,6 +127,8 @@ async fn invalid_families_and_addresses_are_reported_by_field() {
             "spec.clusterIPs[1]",
             "not an address in fd96::/112",
         ),
+        (json!({"clusterIP": "10.97.0.0"}), "spec.clusterIP", "is reserved"),
+        (json!({"clusterIP": "fd96::ffff"}), "spec.clusterIP", "is reserved"),
         (json!({"clusterIP": "fd96::99"}), "spec.clusterIP", "\"has\""),
     ] {
         let error = client.create(service("x", &spec)).await.unwrap_err();

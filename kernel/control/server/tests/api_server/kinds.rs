@@ -149,7 +149,7 @@ async fn the_ranges_and_addresses_of_services_are_the_real_ones() {
         )
     };
     for (wrong, field) in [
-        (cidr("203.0.113.0/24"), "spec.cidrs"),
+        (cidr("10.8.3.0/24"), "spec.cidrs"),
         (cidr("10.9.0.1/24"), "spec.cidrs[0]"),
         (address("10.9.0.7"), "metadata.name"),
         (address("FE80::1"), "metadata.name"),
@@ -184,6 +184,50 @@ async fn the_ranges_and_addresses_of_services_are_the_real_ones() {
         Reason::NotFound
     );
     client.get("ip", "fe80::1").await.unwrap();
+    test.stop().await;
+}
+
+#[tokio::test]
+async fn a_further_range_gives_addresses_and_stays_while_one_is_used() {
+    let test = TestServer::start_as(|dir| config_with("service-addresses", dir)).await;
+    let mut client = test.objects();
+    let cidr = |range: &str| {
+        object(
+            "networking.k8s.io/v1",
+            "ServiceCIDR",
+            "more",
+            json!({"spec": {"cidrs": [range]}}),
+        )
+    };
+    let service = |name: &str, address: &str| {
+        object(
+            "v1",
+            "Service",
+            name,
+            json!({"spec": {"ports": [{"port": 80}], "clusterIP": address}}),
+        )
+    };
+    client.create(cidr("203.0.113.0/24")).await.unwrap();
+    client.create(service("web", "203.0.113.10")).await.unwrap();
+    client
+        .until("ip", "203.0.113.10", |ip| ip["spec"]["parentRef"]["name"] == "web")
+        .await;
+    client.delete("servicecidrs", "more").await.unwrap();
+    client
+        .until("servicecidrs", "more", |cidr| {
+            cidr["status"]["conditions"][0]["reason"] == "Terminating"
+        })
+        .await;
+    let refused = client.create(service("late", "203.0.113.11")).await.unwrap_err();
+    assert_eq!(wrong_fields(refused), "spec.clusterIP");
+    let ports = json!({"spec": {"ports": [{"port": 81}]}});
+    client.patch("services", "web", PatchType::Merge, ports).await.unwrap();
+    client.delete("services", "web").await.unwrap();
+    for (resource, name) in [("servicecidrs", "more"), ("ip", "203.0.113.10")] {
+        waits::until_async!(let found = client.get(resource, name).await; found.is_err(),
+            within std::time::Duration::from_secs(90), every 20 ms, "{found:?} stays")
+        .unwrap_err();
+    }
     test.stop().await;
 }
 

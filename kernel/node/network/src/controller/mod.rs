@@ -364,7 +364,7 @@ impl NetworkController {
             nodes: &self.cluster_bounds.bounds().nodes,
             own: self.me.pod_ranges.clone(),
             cluster: self.cluster.clone(),
-            services: self.me.service_ranges.clone(),
+            services: self.cluster_bounds.bounds().service_ranges.clone(),
         };
         here.trace(packet, at)
     }

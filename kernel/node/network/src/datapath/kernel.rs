@@ -140,7 +140,7 @@ impl KernelDatapath {
     /// Returns whether no other program has changed our table and routes. Takes microseconds if no firewall of this
     /// network namespace has changed, else a listing.
     pub fn is_intact(&mut self) -> Result<bool, DatapathError> {
-        Ok(self.table_is_intact()? && self.routes.are(&self.state.routes)?)
+        Ok(self.table_is_intact()? && self.routes.are(&self.state.routed)?)
     }
 
     /// Recreates the table and routes if other programs changed them, and enables forwarding if it is disabled.
@@ -187,7 +187,7 @@ impl KernelDatapath {
             let (next, changes) = next.rebuild(&self.settings)?;
             return self.replace_all(next, changes);
         };
-        let undo = self.routes.change(&self.state.routes, &next.routes)?;
+        let undo = self.routes.change(&self.state.routed, &next.routed)?;
         match self.submit_change(known, &changes) {
             Ok(Some(bytes)) => {
                 self.take(next, changes);
@@ -251,7 +251,7 @@ impl KernelDatapath {
     }
 
     fn replace_all(&mut self, next: State, mut changes: Changes) -> Result<ChangeResult, DatapathError> {
-        let undo = self.routes.reconcile(&next.routes)?;
+        let undo = self.routes.reconcile(&next.routed)?;
         let replaces = self.known.is_some() || !matches!(self.socket.table_handle(&self.settings.table), Ok(None));
         // Without a previous table there are no stale connections.
         changes.left.any &= replaces;

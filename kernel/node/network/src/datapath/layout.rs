@@ -8,7 +8,7 @@ use super::{
     services::COUNTED,
     settings::Settings,
 };
-use sampan_node_plugins::network::Family;
+use sampan_node_plugins::network::{Family, Range};
 
 /// Maximum number of recorded session affinities, for all Services. Further clients get a random backend.
 const MAX_AFFINITY_ENTRIES: u32 = 262_144;
@@ -174,16 +174,24 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
             let sentinel = Element::value(PacketRegisters(family).sentinel_key(), number(REJECT));
             changes.add(&named(side, family), sentinel);
         }
-        let all = |set| intervals::changes(&Vec::new(), &intervals::joined(set, family), family).1;
-        changes.add_all(&named("own", family), all(&settings.pod_ranges));
-        let rejected = all(&settings.service_ranges).into_iter().map(|element| Element {
-            data: (!element.is_end).then(|| Data::Verdict(Verdict::Goto("rejecting".to_owned()))),
-            ..element
-        });
-        changes.add_all(&named("services", family), rejected);
+        changes.add_all(&named("own", family), elements(&settings.pod_ranges, family));
+        reject(&settings.service_ranges, family, changes);
     }
     without_backend(changes);
     Ok(())
+}
+
+pub(super) fn elements(ranges: &[Range], family: Family) -> Vec<Element> {
+    intervals::changes(&Vec::new(), &intervals::joined(ranges, family), family).1
+}
+
+/// Rejects the connections to these ranges that find no frontend.
+pub(super) fn reject(ranges: &[Range], family: Family, changes: &mut Changes) {
+    let rejected = elements(ranges, family).into_iter().map(|element| Element {
+        data: (!element.is_end).then(|| Data::Verdict(Verdict::Goto("rejecting".to_owned()))),
+        ..element
+    });
+    changes.add_all(&named("services", family), rejected);
 }
 
 /// Adds the handling of connections to frontends that have no shape.

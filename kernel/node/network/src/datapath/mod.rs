@@ -23,6 +23,7 @@ mod connections;
 mod conntrack;
 mod error;
 mod forwarding;
+mod further;
 mod holding;
 mod intervals;
 mod kernel;

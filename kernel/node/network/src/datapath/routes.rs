@@ -1,4 +1,4 @@
-//! Routes to other nodes' pods. All lead into the overlay's interface, and the overlay selects the node.
+//! Routes to other nodes' pods and to further cluster IPs. All lead into the overlay's interface, and the overlay selects the node.
 use super::{DatapathError, settings::Settings};
 use imbl::OrdSet;
 use rtnetlink::{

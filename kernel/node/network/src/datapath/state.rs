@@ -3,6 +3,7 @@
 use super::{
     DatapathError, PodLink,
     changes::{Changes, TableCounts},
+    further::FurtherClusterIps,
     intervals::{self, Intervals},
     layout,
     pods::{self, Pods},
@@ -20,7 +21,11 @@ pub(super) type Changed<'a> = BTreeMap<EntryKey, Option<&'a Entry>>;
 
 #[derive(Clone, Default)]
 pub(super) struct State {
-    pub(super) routes: OrdSet<Range>,
+    /// The ranges of other nodes' pods.
+    routes: OrdSet<Range>,
+    further: FurtherClusterIps,
+    /// The ranges that lead into the overlay: those of `routes` and of `further`.
+    pub(super) routed: OrdSet<Range>,
     pub(super) frontends: Frontends,
     policies: Policies,
     pods: Pods,
@@ -57,6 +62,7 @@ impl State {
     pub(super) fn rebuild(&self, settings: &Settings) -> Result<(State, Changes), DatapathError> {
         let (mut state, mut changes) = State::begin(settings)?;
         state.change_routes(self.routes.clone(), settings, &mut changes);
+        state.change_further(self.further.clone(), &mut changes);
         state.frontends.take_over(&self.frontends, &mut changes);
         state.policies.take_over(&self.policies, &mut changes).map_err(unfit)?;
         let keys: Vec<PodKey> = self.pods.keys().cloned().collect();
@@ -67,6 +73,7 @@ impl State {
     fn change_routes(&mut self, routes: OrdSet<Range>, settings: &Settings, changes: &mut Changes) {
         let before = FAMILIES.map(|family| self.cluster(settings, family));
         self.routes = routes;
+        self.routed = self.routes.clone().union(self.further.ranges());
         changes.clear_origin();
         for (family, before) in FAMILIES.into_iter().zip(before) {
             let set = named("cluster", family);
@@ -74,6 +81,12 @@ impl State {
             changes.remove_all(&set, gone);
             changes.add_all(&set, fresh);
         }
+    }
+
+    fn change_further(&mut self, further: FurtherClusterIps, changes: &mut Changes) {
+        further.record(&self.further, changes);
+        self.routed = self.routes.clone().union(further.ranges());
+        self.further = further;
     }
 
     /// Applies changed entries, and records the differences of the table.
@@ -99,6 +112,15 @@ impl State {
         }
         if routes != self.routes {
             self.change_routes(routes, settings, changes);
+        }
+        let (mut further, mut has_other_addresses) = (self.further.clone(), false);
+        for (key, frontend) in &frontends {
+            has_other_addresses |= further.set(key, *frontend, settings);
+        }
+        if has_other_addresses {
+            self.change_further(further, changes);
+        } else {
+            self.further = further;
         }
         self.frontends.change(frontends, settings, changes);
         self.policies.change_peers(peers, changes);

@@ -1,6 +1,6 @@
 //! Connections without a backend, or from sources that are not allowed.
 use crate::datapath::{entries::*, lab::*, traffic::*};
-use sampan_node_plugins::network::{Fallback, Frontend, Protocol, Scope};
+use sampan_node_plugins::network::{EntryKey, Fallback, Frontend, Op, Protocol, Scope};
 use std::io;
 
 #[test]
@@ -37,6 +37,31 @@ fn an_unassigned_service_address_is_rejected() {
     let lab = Lab::of(1);
     assert_refused(&lab.pods[0].namespace, "10.96.7.7", 80);
     assert_refused(&lab.node, "10.96.7.7", 80);
+}
+
+#[test]
+fn further_cluster_ips_are_routed_and_refuse_other_ports() {
+    or_skip!();
+    let mut lab = Lab::with(2, |settings| settings.overlay_interface = Some("overlay0".to_owned()));
+    lab.node.ip("tuntap add overlay0 mode tun");
+    lab.node.ip("link set overlay0 up");
+    let serving = pool(&[lab.pods[1].address()]);
+    let adjacent =
+        ["172.30.0.1", "172.30.0.2", "172.30.0.3"].map(|address| at(address, Protocol::Tcp, serving.clone()));
+    let removal = [Op::Remove(EntryKey::Frontend(adjacent[1].key))];
+    lab.set(&entries(adjacent));
+    assert!(!lab.act(|datapath| datapath.change(&removal)).unwrap().repaired);
+    let routes = lab.node.show("route");
+    assert!(
+        routes.contains("172.30.0.3") && !routes.contains("172.30.0.2"),
+        "{routes}"
+    );
+    for address in ["172.30.0.1", "172.30.0.3"] {
+        assert_eq!(ask(&lab.pods[0].namespace, address, 80).0, "pod3");
+        assert_refused(&lab.pods[0].namespace, address, 81);
+        lab.node.ip(&format!("route del {address}"));
+        assert!(lab.act(|datapath| datapath.repair()).unwrap().repaired);
+    }
 }
 
 #[test]

@@ -34,7 +34,7 @@ impl Address {
         }
     }
 
-    pub(crate) fn width(self) -> u8 {
+    pub fn width(self) -> u8 {
         match self {
             Address::V4(_) => 32,
             Address::V6(_) => 128,

@@ -4,7 +4,7 @@ use super::{
     change::Change,
     policies::{self, PluginWrites},
 };
-use crate::{api_server::aggregation, service_addresses};
+use crate::api_server::aggregation;
 use futures::{FutureExt, future::BoxFuture};
 use sampan_admission::{Request, signing_requests};
 use sampan_api::{ApiError, Key, Object, Write, definition, plugin};
@@ -108,13 +108,6 @@ pub fn of(resource: &str) -> &'static Hooks {
         },
         sampan_flow_control::SCHEMAS | sampan_flow_control::LEVELS => &Hooks {
             check: |key, stored, next, _| sampan_flow_control::check(key, stored, next),
-            ..DEFAULT
-        },
-        service_addresses::CIDRS | service_addresses::ADDRESSES => &Hooks {
-            check: |_, stored, next, state| match stored {
-                None => service_addresses::admit(next, state),
-                Some(_) => Ok(()),
-            },
             ..DEFAULT
         },
         "pods.metrics.k8s.io" | "nodes.metrics.k8s.io" => &Hooks {
