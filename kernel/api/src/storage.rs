@@ -47,6 +47,12 @@ pub const ROOM: &str = "storage.sampan.dev/room";
 /// The provisioner of classes whose volumes an administrator creates.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
+/// Returns whether a claim's data source needs a volume populator: provisioners copy only claims and VolumeSnapshots.
+pub fn needs_populator(source: &Value) -> bool {
+    let group = source["apiGroup"].as_str().unwrap_or_default();
+    !group.is_empty() && (group != "snapshot.storage.k8s.io" || source["kind"] != "VolumeSnapshot")
+}
+
 /// A pod's volume that refers to a PersistentVolumeClaim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodClaim {

@@ -38,23 +38,32 @@ pub(crate) fn claim_spec(at: &str, spec: &Value, causes: &mut Causes) {
     for field in ["storageClassName", "volumeAttributesClassName", "volumeName"] {
         causes.optional_name(format_args!("{at}.{field}"), &spec[field]);
     }
-    for field in ["dataSource", "dataSourceRef"]
-        .into_iter()
-        .filter(|field| !spec[field].is_null())
-    {
-        let text = |name: &str| spec[field][name].text();
-        causes.name(format_args!("{at}.{field}.name"), text("name"));
-        if !matches!(
-            (text("apiGroup"), text("kind")),
-            ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
-        ) {
-            let message =
-                "expected a PersistentVolumeClaim, or a VolumeSnapshot with the apiGroup snapshot.storage.k8s.io";
+    data_sources(at, spec, causes);
+}
+
+fn data_sources(at: &str, spec: &Value, causes: &mut Causes) {
+    let (source, reference) = (&spec["dataSource"], &spec["dataSourceRef"]);
+    for (field, given) in [("dataSource", source), ("dataSourceRef", reference)] {
+        if given.is_null() {
+            continue;
+        }
+        causes.name(format_args!("{at}.{field}.name"), given["name"].text());
+        if !given["apiGroup"].text().is_empty() {
+            causes.name(format_args!("{at}.{field}.apiGroup"), given["apiGroup"].text());
+            causes.required(format_args!("{at}.{field}"), given, &["kind"]);
+        } else if given["kind"] != "PersistentVolumeClaim" {
+            let message = "must be 'PersistentVolumeClaim' when referencing the default apiGroup: a VolumeSnapshot has the apiGroup \
+                           snapshot.storage.k8s.io";
             causes.add(format!("{at}.{field}"), message);
         }
     }
-    let (source, other) = (&spec["dataSource"], &spec["dataSourceRef"]);
-    if !source.is_null() && !other.is_null() && ["kind", "name"].iter().any(|field| source[field] != other[field]) {
+    let differs = |field: &&str| source[field].text() != reference[field].text();
+    if reference.is_null() && storage::needs_populator(source) {
+        // Kubernetes drops such a source, and makes an empty volume.
+        let message =
+            "expected a PersistentVolumeClaim or a VolumeSnapshot: name the object of a populator in dataSourceRef";
+        causes.add(format!("{at}.dataSource"), message);
+    } else if !source.is_null() && !reference.is_null() && ["apiGroup", "kind", "name"].iter().any(differs) {
         causes.add(
             format!("{at}.dataSourceRef"),
             "differs from dataSource: leave one of them out",

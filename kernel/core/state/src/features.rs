@@ -59,6 +59,8 @@ pub enum Feature {
     VolumeAttributes,
     /// Moves of volumes between nodes. A server of level 8 schedules pods to a volume that is moving, and never finishes the move.
     VolumeMoves,
+    /// Claims whose data source is of any kind. The binder of level 11 takes such a source for a claim, and copies that.
+    Populators,
     /// Volumes of the type `image`. A server of level 8 refuses them in the pods that controllers create.
     ImageVolumes,
     /// `mountPropagation: Bidirectional`. An agent of level 10 keeps the container's mounts to itself.
@@ -182,7 +184,7 @@ impl Feature {
             Feature::Aggregation | Feature::FlowControl => 10,
             Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::CsiSnapshots => 11,
-            Feature::FurtherServiceRanges => 12,
+            Feature::FurtherServiceRanges | Feature::Populators => 12,
             Feature::EphemeralContainers => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => crate::MANAGED_FIELDS_LEVEL,

@@ -3,8 +3,8 @@ use crate::{
     RETRY_MS, Reconciliation,
     objects::{
         CLASSES, PROVISIONING, SELECTED_NODE, VOLUMES, annotation, attributes_class, capacity, claim_ref, data_bytes,
-        data_error, data_source, has_driver, is_block, is_for, items, node_of, request, selector, selects, text,
-        volumes_of,
+        data_error, data_source, has_driver, is_block, is_for, items, node_of, populator_source, request, selector,
+        selects, text, volumes_of,
     },
     provision, remote,
 };
@@ -40,7 +40,7 @@ impl Reconciliation<'_> {
         let is_late = class
             .as_ref()
             .is_some_and(|class| class.json["volumeBindingMode"] == "WaitForFirstConsumer");
-        let waits = is_late && node.is_none() && (is_external || !is_copy);
+        let waits = is_late && node.is_none() && (is_external || !is_copy || populator_source(claim).is_some());
         let (named, free) = self.volumes_open_to(claim, !waits && !is_copy);
         let reserved = named
             .iter()
@@ -65,6 +65,8 @@ impl Reconciliation<'_> {
         {
             // Clears the selected node, or the scheduler would send the next pod there again.
             self.plan.patch(claim, annotation(SELECTED_NODE, None));
+        } else if let Some(source) = populator_source(claim).filter(|_| class.is_some()) {
+            self.leave_to_populator(claim, source);
         } else if let Some(class) = class.as_ref().filter(|_| is_external) {
             self.leave_to_provisioner(claim, class);
         } else if let Err(message) = self.provision(claim, class.as_ref(), node) {

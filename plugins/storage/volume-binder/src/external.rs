@@ -4,7 +4,7 @@ use crate::{
     objects::{CLAIMS, NO_PROVISIONER, PROVISIONED_BY, VOLUMES, capacity, has_driver, node_of, request, text},
 };
 use sampan_sdk::controller::Object;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Annotation of a claim: the provisioner that is to create its volume.
 const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
@@ -39,6 +39,15 @@ impl Reconciliation<'_> {
              that name: if it stays Pending, check that the provisioner runs"
         );
         self.plan.normal(claim, "ExternalProvisioning", message);
+    }
+
+    /// The populator fills the volume of a claim of its own, and then names this claim in the volume's `claimRef`.
+    pub fn leave_to_populator(&mut self, claim: &Object, source: &Value) {
+        let [group, kind, name] = ["apiGroup", "kind", "name"].map(|field| text(&source[field]));
+        let message = format!(
+            "waiting for the populator of {kind}.{group} to fill a volume from {name}: if the claim stays Pending, check that it runs"
+        );
+        self.plan.normal(claim, "ExternalPopulating", message);
     }
 
     /// The resizer of a CSI driver expands and modifies its volumes, and writes the status of their claims.

@@ -69,6 +69,16 @@ pub fn data_source(claim: &Object) -> Option<&Value> {
     claim.spec().get("dataSource").or(claim.spec().get("dataSourceRef"))
 }
 
+/// Returns a claim's data source, if that is neither a claim nor a VolumeSnapshot.
+pub fn populator_source(claim: &Object) -> Option<&Value> {
+    data_source(claim).filter(|source| {
+        !matches!(
+            (text(&source["apiGroup"]), text(&source["kind"])),
+            ("", _) | ("snapshot.storage.k8s.io", "VolumeSnapshot")
+        )
+    })
+}
+
 pub fn selector(claim: &Object) -> Option<&Value> {
     claim.spec().get("selector").filter(|selector| **selector != json!({}))
 }

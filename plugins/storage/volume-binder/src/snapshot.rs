@@ -58,6 +58,8 @@ impl Reconciliation<'_> {
         let mut status = json!({"readyToUse": bytes.is_some(), "error": error.map(|message| json!({"message": message, "time": null}))});
         if let Some(bytes) = bytes.filter(|_| snapshot.status()["creationTime"].is_null()) {
             status["creationTime"] = self.now.as_str().into();
+            // VolSync waits for this field.
+            status["boundVolumeSnapshotContentName"] = format!("snapcontent-{}", snapshot.uid()).into();
             status["restoreSize"] = quantity::format(bytes).into();
             self.plan
                 .normal(snapshot, "SnapshotReady", "the snapshot is ready to use".to_owned());

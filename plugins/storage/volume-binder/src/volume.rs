@@ -21,6 +21,7 @@ impl Reconciliation<'_> {
         if volume.status()["data"]["deleted"] != true && self.replace_node(volume) {
             return;
         }
+        self.requeue_former_claims(volume);
         let claim = claim_of(volume)
             .and_then(|key| self.state.get(&key))
             .filter(|claim| is_for(volume, claim));
@@ -61,6 +62,19 @@ impl Reconciliation<'_> {
             }
         } else if !is_external {
             self.reclaim(volume, is_unwanted);
+        }
+    }
+
+    /// Requeues the bound claims whose volume names another claim now. A populator waits until its own claim is `Lost`.
+    fn requeue_former_claims(&mut self, volume: &Object) {
+        let naming = Query::all(CLAIMS).with_field("spec.volumeName", volume.name());
+        for claim in self
+            .state
+            .list(&naming.only(&["metadata.uid", "metadata.deletionTimestamp", "status.phase"]))
+        {
+            if claim.phase() == "Bound" && !claim.is_deleting() && !is_for(volume, &claim) {
+                self.plan.requeue_after(&claim.key, 0);
+            }
         }
     }
 

@@ -96,6 +96,7 @@ async fn claims_are_bound_and_pods_follow_their_volumes() {
         late_binding(&plane),
         shared_claims(&plane),
         exclusive_claim(&plane),
+        populator(&plane),
         csi_driver(&plane)
     );
     lost_node(&plane).await;
@@ -187,6 +188,40 @@ async fn exclusive_claim(plane: &ControlPlane) {
     assert_eq!(bound.len(), 1);
     delete(plane, "pods", &bound[0].0, true).await;
     plane.until_bound("only").await;
+}
+
+/// The test stands in for a populator, and for the node. The volume is not on the selected node, as after a restore.
+async fn populator(plane: &ControlPlane) {
+    let mut filled = claim("filled", "local");
+    filled["spec"]["dataSourceRef"] = json!({"apiGroup": "example.com", "kind": "Backup", "name": "noon"});
+    plane.create(filled).await;
+    pods(plane, "filled", &["filled"], json!({})).await;
+    until_event(plane, "waiting for the populator").await;
+    let metadata = get(plane, CLAIMS, "filled")["metadata"].take();
+    let selected = metadata["annotations"][storage::SELECTED_NODE].as_str().unwrap();
+    let (mut prime, node) = (claim("prime", "local"), if selected == "a" { "b" } else { "a" });
+    prime["metadata"]["annotations"][storage::SELECTED_NODE] = node.into();
+    plane.create(prime).await;
+    let name = format!(
+        "pvc-{}",
+        get(plane, CLAIMS, "prime")["metadata"]["uid"].as_str().unwrap()
+    );
+    until_phase(plane, VOLUMES, &name, "Pending").await;
+    let report = Operation::MergeStatus(json!({"status": {"data": {"bytes": 2_u64 << 30}}}));
+    plane.commit(vec![Write::new(key(VOLUMES, &name), report)]).await;
+    until_phase(plane, CLAIMS, "prime", "Bound").await;
+    let rebind = Operation::Merge(json!({"spec": {"claimRef": {"name": "filled", "uid": metadata["uid"]}}}));
+    plane.commit(vec![Write::new(key(VOLUMES, &name), rebind)]).await;
+    until_phase(plane, CLAIMS, "prime", "Lost").await;
+    delete(plane, CLAIMS, "prime", false).await;
+    plane
+        .until("the populator's claim is gone", |plane| {
+            get(plane, CLAIMS, "prime").is_null()
+        })
+        .await;
+    plane.until_bound("filled").await;
+    assert_eq!(spread_over(plane, "filled"), [node.to_owned()].into());
+    assert_eq!(get(plane, CLAIMS, "filled")["spec"]["volumeName"], name);
 }
 
 /// The test stands in for the provisioner. The driver has room on the node b alone, which can have one volume.

@@ -12,7 +12,8 @@ pub(crate) const CLAIM: Strategy = Strategy {
     schema: include_str!("schema.txt"),
     validate: |claim, causes| volume::claim_spec("spec", &claim["spec"], causes),
     prepare_creation: |claim| volume::prepare_creation(claim, "kubernetes.io/pvc-protection"),
-    prepare: volume::take_annotated_class,
+    warn,
+    prepare,
     admit,
     columns: &[
         NAME,
@@ -28,11 +29,41 @@ pub(crate) const CLAIM: Strategy = Strategy {
     ..Strategy::DEFAULT
 };
 
+fn warn(claim: &Document, warnings: &mut Vec<String>) {
+    let source = &claim["spec"]["dataSourceRef"];
+    if source["apiGroup"] == "snapshot.storage.k8s.io" && storage::needs_populator(source) {
+        warnings.push(format!(
+            "spec.dataSourceRef.kind: the claim waits for a populator of {}: write VolumeSnapshot to restore a snapshot",
+            source["kind"]
+        ));
+    }
+}
+
+/// Copies the data source to its other field, since populators read one field, and older provisioners only the other.
+fn prepare(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
+    for (field, other) in [("dataSource", "dataSourceRef"), ("dataSourceRef", "dataSource")] {
+        let (true, Some(given)) = (next["spec"][field].is_null(), next["spec"][other].as_object()) else {
+            continue;
+        };
+        if let Some(stored) = request.stored {
+            next.set_in_spec(field, stored["spec"][field].clone());
+        } else if features::enabled(request.state, Feature::Populators) {
+            let mut copy = given.clone();
+            copy.remove("namespace");
+            next.set_in_spec(field, copy.into());
+        }
+    }
+    volume::take_annotated_class(request, next)
+}
+
 fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     let state = request.state;
     let Some(stored) = request.stored else {
         set_default_class(next, state);
         volume::admit_mode(next, state)?;
+        if storage::needs_populator(&next["spec"]["dataSourceRef"]) {
+            features::require(state, Feature::Populators)?;
+        }
         return match next.at(volume::ATTRIBUTES_CLASS).text() {
             "" => Ok(()),
             _ => features::require(state, Feature::VolumeAttributes),
@@ -122,6 +153,17 @@ mod tests {
     use serde_json::json;
 
     #[test]
+    fn a_misspelled_kind_of_snapshot_gets_a_warning() {
+        for (kind, count) in [("VolumeSnapshot", 0), ("Snapshot", 1)] {
+            let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "a"},
+                "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}},
+                    "dataSourceRef": {"apiGroup": "snapshot.storage.k8s.io", "kind": kind, "name": "s"}}});
+            let (_, warnings) = crate::validate::manifest(claim.to_string().as_bytes()).unwrap();
+            assert_eq!(warnings.len(), count, "{warnings:?}");
+        }
+    }
+
+    #[test]
     fn a_claim_has_a_size_and_access_modes_that_agree() {
         let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
         for (field, value, expected) in [
@@ -140,6 +182,16 @@ mod tests {
             ("volumeMode", json!("Block"), ""),
             ("volumeMode", json!("Tape"), "spec.volumeMode"),
             ("dataSource", json!({"kind": "Secret", "name": "s"}), "spec.dataSource"),
+            (
+                "dataSource",
+                json!({"apiGroup": "a.example", "kind": "Backup", "name": "s"}),
+                "spec.dataSource",
+            ),
+            (
+                "dataSourceRef",
+                json!({"apiGroup": "a.example", "kind": "Backup", "name": "s"}),
+                "",
+            ),
         ] {
             assert_eq!(wrong("PersistentVolumeClaim", spec.clone(), field, value), expected);
         }

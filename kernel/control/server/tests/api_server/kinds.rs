@@ -316,3 +316,17 @@ async fn objects_are_checked_and_those_without_effect_get_a_warning() {
     assert_eq!(wrong_fields(empty.unwrap_err()), "template.spec.containers");
     test.stop().await;
 }
+
+#[tokio::test]
+async fn a_claim_has_its_data_source_in_both_fields() {
+    let test = TestServer::start().await;
+    let mut client = test.objects();
+    let source = json!({"apiGroup": "example.com", "kind": "Backup", "name": "noon"});
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}},
+        "storageClassName": "local", "dataSourceRef": source});
+    let claim = object("v1", "PersistentVolumeClaim", "data", json!({"spec": spec}));
+    for response in [client.create(claim.clone()).await, client.replace(claim).await] {
+        assert_eq!(written(&response.unwrap())["spec"]["dataSource"], source);
+    }
+    test.stop().await;
+}

@@ -47,7 +47,7 @@ pub enum ClaimError {
     Moving(String),
     #[error("is not bound: pod has unbound immediate PersistentVolumeClaims; see `sampan describe pvc`")]
     Unbound,
-    #[error("waits for its external provisioner: see `sampan describe pvc`")]
+    #[error("waits for its external provisioner or populator: see `sampan describe pvc`")]
     Provisioning,
 }
 
@@ -71,6 +71,8 @@ struct ClaimDemand {
     needs_room: Option<(String, u64)>,
     /// True if an external provisioner is to create the volume.
     is_external: bool,
+    /// True if that or a populator delivers the volume, which may then be on another node.
+    is_awaited: bool,
     /// The nodes with room for it, if its CSI driver reports them.
     with_room: Option<Vec<LabelSelector>>,
     /// The free volumes that fit, the smallest first.
@@ -90,7 +92,7 @@ impl VolumeDemand {
 
     /// Returns whether the pod is bound only after a volume exists: an external provisioner may ask for another node.
     pub fn awaits_provisioner(&self) -> bool {
-        self.claims.iter().any(|claim| claim.is_external)
+        self.claims.iter().any(|claim| claim.is_awaited)
     }
 
     /// Returns the nodes that can have all volumes; `None` stands for every node. It is an error if there is none.
@@ -192,6 +194,7 @@ impl ClaimDemand {
             nodes: None,
             needs_room: None,
             is_external: false,
+            is_awaited: false,
             with_room: None,
             free: Vec::new(),
         };
@@ -215,15 +218,16 @@ impl ClaimDemand {
         let selector = LabelSelector::of(claim).filter(|_| spec["selector"] != json!({}));
         let provisions = class.field_value("provisioner") != storage::NO_PROVISIONER && selector.is_none();
         self.is_external = provisions && csi::is_external(class, state);
+        self.is_awaited = self.is_external || storage::needs_populator(&spec["dataSourceRef"]);
         // A plugin creates a copy at once, on the node of its source.
         let is_copy = is_set("dataSource") || is_set("dataSourceRef");
         let is_late = class.field_value("volumeBindingMode") == "WaitForFirstConsumer";
-        if !is_late || is_set("volumeName") || (is_copy && !self.is_external) {
+        if !is_late || is_set("volumeName") || (is_copy && !self.is_awaited) {
             return Err(ClaimError::Unbound);
         }
         if let Some(node) = claim.metadata.annotations.get(storage::SELECTED_NODE) {
             self.nodes = Some(Topology::of_node(node));
-            return if self.is_external {
+            return if self.is_awaited {
                 Err(ClaimError::Provisioning)
             } else {
                 Ok(self)
