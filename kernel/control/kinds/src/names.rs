@@ -32,11 +32,6 @@ pub fn bad_dns_label(text: &str, what: &str) -> String {
     )
 }
 
-/// Returns true for a DNS label of RFC 1035, which starts with a letter.
-pub fn is_letter_label(text: &str) -> bool {
-    is_dns_label(text) && text.starts_with(|first: char| first.is_ascii_lowercase())
-}
-
 /// Returns true for a port's name (RFC 6335), as used by containers and `targetPort`.
 pub fn is_port_name(text: &str) -> bool {
     text.len() <= MAX_PORT_NAME_BYTES
@@ -110,27 +105,27 @@ mod tests {
     #[test]
     fn invalid_names_are_refused() {
         let (longest, longer) = ("a".repeat(63), "a".repeat(64));
-        for (text, dns, letter, port) in [
-            ("web", true, true, true),
-            ("a", true, true, true),
-            ("9bad", true, false, true),
-            ("80", true, false, false),
-            ("UPPER", false, false, false),
-            ("a-b", true, true, true),
-            ("a--b", true, true, false),
-            ("-a", false, false, false),
-            ("a-", false, false, false),
-            ("a.b", false, false, false),
-            ("a_b", false, false, false),
-            ("", false, false, false),
-            ("fifteen-letters", true, true, true),
-            ("sixteen-letters-", false, false, false),
-            ("sixteen-of-those", true, true, false),
-            (&longest, true, true, false),
-            (&longer, false, false, false),
+        for (text, dns, port) in [
+            ("web", true, true),
+            ("a", true, true),
+            ("9bad", true, true),
+            ("80", true, false),
+            ("UPPER", false, false),
+            ("a-b", true, true),
+            ("a--b", true, false),
+            ("-a", false, false),
+            ("a-", false, false),
+            ("a.b", false, false),
+            ("a_b", false, false),
+            ("", false, false),
+            ("fifteen-letters", true, true),
+            ("sixteen-letters-", false, false),
+            ("sixteen-of-those", true, false),
+            (&longest, true, false),
+            (&longer, false, false),
         ] {
-            let found = (is_dns_label(text), is_letter_label(text), is_port_name(text));
-            assert_eq!(found, (dns, letter, port), "{text}");
+            let found = (is_dns_label(text), is_port_name(text));
+            assert_eq!(found, (dns, port), "{text}");
         }
     }
 

@@ -42,6 +42,8 @@ pub enum Feature {
     StarvationCheck,
     /// The digest of the scheduler in a bound pod's status. A server of level 10 writes an annotation, so its state would diverge.
     PolicyInStatus,
+    /// A binding removes `status.nominatedNodeName`. A server of level 11 keeps it, so its state would diverge.
+    ClearedNominations,
     /// The zone and region of a node in the labels of its pods. A server of level 10 copies none, so its state would diverge.
     TopologyLabels,
     /// The scope `VolumeAttributesClass` of quotas. A server of level 10 counts no claim in it, so its state would diverge.
@@ -184,7 +186,7 @@ impl Feature {
             Feature::Aggregation | Feature::FlowControl => 10,
             Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::CsiSnapshots => 11,
-            Feature::FurtherServiceRanges | Feature::Populators => 12,
+            Feature::FurtherServiceRanges | Feature::Populators | Feature::ClearedNominations => 12,
             Feature::EphemeralContainers => 8,
             Feature::GeneratedNames => names::LEVEL,
             Feature::ManagedFields => crate::MANAGED_FIELDS_LEVEL,

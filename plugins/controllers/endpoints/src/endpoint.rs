@@ -34,6 +34,18 @@ impl Endpoint {
         if let Some(zone) = zone {
             json["zone"] = json!(zone);
         }
+        // Nodes read the Service itself. These hints are for other proxies.
+        if let Some(preference) = service.spec()["trafficDistribution"].as_str().filter(|_| ready) {
+            if let Some(zone) = zone {
+                json["hints"]["forZones"] = json!([{"name": zone}]);
+            }
+            if let Some(node) = pod.spec()["nodeName"]
+                .as_str()
+                .filter(|_| preference == "PreferSameNode")
+            {
+                json["hints"]["forNodes"] = json!([{"name": node}]);
+            }
+        }
         // The pod has a DNS name below the Service's, like the pods of a StatefulSet.
         let hostname = pod.spec()["hostname"].as_str().unwrap_or_default();
         if !hostname.is_empty() && pod.spec()["subdomain"] == service.name() {
@@ -134,4 +146,26 @@ pub fn with_shared_fields(mut to: Value, from: &Value) -> Value {
         }
     }
     to
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_sdk::testing::object;
+
+    #[test]
+    fn hints_follow_the_traffic_distribution() {
+        let hints = |preference: Option<&str>| {
+            let service = object(
+                "services",
+                "web",
+                json!({"trafficDistribution": preference, "publishNotReadyAddresses": true}),
+            );
+            let pod = object("pods", "web", json!({"nodeName": "n1"}));
+            Endpoint::new(&service, &pod, IpAddr::from([10, 42, 0, 2]), Some("a")).json["hints"].take()
+        };
+        assert_eq!(hints(None), Value::Null);
+        assert_eq!(hints(Some("PreferClose")), json!({"forZones": [{"name": "a"}]}));
+        assert_eq!(hints(Some("PreferSameNode"))["forNodes"], json!([{"name": "n1"}]));
+    }
 }

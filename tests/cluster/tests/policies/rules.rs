@@ -220,6 +220,7 @@ async fn the_less_important_make_room() {
             node_of(plane, "high") == node
         })
         .await;
+    assert!(get(&plane, "high").unwrap().field_value("status")["nominatedNodeName"].is_null());
     assert_eq!(node_of(&plane, "never"), "");
     plane.server.shutdown().await;
 }

@@ -1,5 +1,7 @@
 //! Jobs.
 mod policies;
+pub mod status;
+mod suspension;
 #[cfg(test)]
 mod tests;
 pub(crate) mod validation;
@@ -90,11 +92,14 @@ fn defaults(spec: &mut Map<String, Value>) -> Defaults {
 }
 
 fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
-    let (stored, next) = (&stored["spec"], &next["spec"]);
+    check_spec(&stored["spec"], &next["spec"], causes);
+    suspension::check_template(stored, next, causes);
+}
+
+fn check_spec(stored: &Value, next: &Value, causes: &mut Causes) {
     const AGAIN: &str = ": delete the job and create it again";
     for field in [
         "selector",
-        "template",
         "completionMode",
         "podFailurePolicy",
         "backoffLimitPerIndex",

@@ -1,7 +1,7 @@
 //! Kubernetes' rules of Services that depend on the Service alone. Admission checks addresses and node ports when it assigns them.
 use crate::{
     Causes, Document, FieldValue,
-    names::{bad_dns_label, bad_port_name, is_dns_label, is_letter_label, is_port_name},
+    names::{bad_dns_label, bad_port_name, is_dns_label, is_port_name},
 };
 use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES};
 use sampan_api::{is_name, ranges};
@@ -47,7 +47,7 @@ pub fn validate(object: &Document, causes: &mut Causes) {
     }
 }
 
-/// Checks a Service's name, which must start with a letter since it becomes a DNS label of RFC 1035.
+/// Checks a Service's name, which becomes a DNS label.
 fn name(object: &Document, causes: &mut Causes) {
     let meta = &object.metadata;
     let (field, text) = match meta.name.as_str() {
@@ -55,12 +55,8 @@ fn name(object: &Document, causes: &mut Causes) {
         name => ("name", name),
     };
     // Names that are invalid for all kinds have an error already.
-    if is_name(text) && !is_letter_label(text) {
-        let message = format!(
-            "\"{text}\" is not a valid name of a Service: lower-case letters, digits and '-', starting with a letter and ending with a \
-             letter or digit, 63 at most"
-        );
-        causes.add(format!("metadata.{field}"), message);
+    if is_name(text) && !is_dns_label(text) {
+        causes.add(format!("metadata.{field}"), bad_dns_label(text, "name of a Service"));
     }
 }
 
@@ -171,14 +167,13 @@ mod tests {
     }
 
     #[test]
-    fn names_begin_with_letters() {
+    fn names_are_dns_labels() {
         let longest = "a".repeat(63);
-        for name in ["web", "web-2", "w", &longest] {
+        for name in ["web", "web-2", "w", "9th", &longest] {
             assert_eq!(of(name, &json!({})), [], "{name}");
         }
         let longer = "a".repeat(64);
         for (name, expected) in [
-            ("9bad", "\"9bad\" is not a valid name of a Service"),
             ("a.b", "is not a valid name of a Service"),
             (longer.as_str(), "63 at most"),
             ("UPPER", "\"UPPER\" is not a valid name"),
@@ -198,7 +193,7 @@ mod tests {
             manifest(service.to_string().as_bytes()).map_err(|error| error.causes[0].field.clone())
         };
         assert!(made("web-").is_ok());
-        assert_eq!(made("9-").unwrap_err(), "metadata.generateName");
+        assert_eq!(made("a.b-").unwrap_err(), "metadata.generateName");
     }
 
     #[test]

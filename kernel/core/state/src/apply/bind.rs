@@ -74,7 +74,10 @@ impl Draft<'_> {
         } else if !binding.policy.is_empty() {
             condition["message"] = format!("{}{}", conditions::SCHEDULED_BY, binding.policy).into();
         }
-        let status = scheduled(super::field(&key, &pod, "status")?, condition);
+        let mut status = scheduled(super::field(&key, &pod, "status")?, condition);
+        if self.level() >= u64::from(Feature::ClearedNominations.level()) {
+            status.as_object_mut().map(|status| status.remove("nominatedNodeName"));
+        }
         pod.set_field("status", &status);
         self.put(key, pod)
     }
