@@ -3,6 +3,7 @@
 //!
 //! Samples stay in the leader's memory: they are outdated within seconds, and a new leader takes its own. Without
 //! autoscalers that need samples, no timer runs and no node is called.
+mod adapter;
 pub mod custom_target;
 mod exposition;
 mod sampler;
@@ -10,6 +11,7 @@ mod scrape;
 mod store;
 mod usage;
 
+pub use adapter::ExtensionClient;
 pub use store::SampleStore;
 
 use futures::{
@@ -74,14 +76,19 @@ enum ReadError {
 }
 
 /// Samples the metrics of all autoscalers while this member leads, until the server closes.
-pub async fn run(nodes: Arc<NodeClients>, samples: Arc<SampleStore>, closing: CancellationToken) {
+pub async fn run(
+    nodes: Arc<NodeClients>,
+    extensions: impl ExtensionClient,
+    samples: Arc<SampleStore>,
+    closing: CancellationToken,
+) {
     let mut leadership = nodes.replica.leadership();
     while let Some(Some(term)) = closing.run_until_cancelled(leads(&mut leadership)).await {
         let lost = async { drop(leadership.wait_for(|now| *now != Some(term)).await) };
         tokio::select! {
             () = closing.cancelled() => return,
             () = lost => {}
-            () = follow(&nodes, &samples) => {}
+            () = follow(&nodes, &extensions, &samples) => {}
         }
         samples.clear();
         closing.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
@@ -89,7 +96,7 @@ pub async fn run(nodes: Arc<NodeClients>, samples: Arc<SampleStore>, closing: Ca
 }
 
 /// Runs one sampler for each autoscaler that is not idle. Returns when changes were missed.
-async fn follow(nodes: &NodeClients, samples: &SampleStore) {
+async fn follow(nodes: &NodeClients, extensions: &dyn ExtensionClient, samples: &SampleStore) {
     let state = nodes.replica.snapshot();
     let Ok(mut changes) = nodes.replica.watch_only(state.revision(), vec![AUTOSCALERS.to_owned()]) else {
         return;
@@ -113,8 +120,14 @@ async fn follow(nodes: &NodeClients, samples: &SampleStore) {
                 usage.clear();
             }
             if let Some(autoscaler) = autoscaler {
-                let (sampler, handle) =
-                    abortable(sampler::run(nodes, samples, &usage, key.clone(), autoscaler.clone()));
+                let (sampler, handle) = abortable(sampler::run(
+                    nodes,
+                    extensions,
+                    samples,
+                    &usage,
+                    key.clone(),
+                    autoscaler.clone(),
+                ));
                 samplers.push(sampler);
                 running.insert(key, (autoscaler, handle));
             }

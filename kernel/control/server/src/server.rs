@@ -428,6 +428,7 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
         spawn_loop(signing_requests::run(parts.authority.clone(), replica(), closing())),
         spawn_loop(sampan_pod_metrics::run(
             parts.nodes.clone(),
+            aggregation::AdapterClient(parts.admission.webhooks.clone()),
             controllers.samples.clone(),
             closing(),
         )),

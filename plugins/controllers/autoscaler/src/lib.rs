@@ -119,24 +119,24 @@ fn reconcile_autoscaler(key: &Key, snapshot: &dyn Snapshot, now_ms: u64, plan: &
     status.write(plan);
     // A change of an idle autoscaler or of its target triggers the next call.
     if !is_idle {
-        let next = sample.and_then(|sample| (millis(&sample["nextMs"]) + SAMPLING_MS).checked_sub(now_ms));
+        let due_ms = sample.map(|sample| millis(&sample["nextMs"]));
+        let next = due_ms.and_then(|due_ms| (due_ms + SAMPLING_MS).checked_sub(now_ms));
         plan.requeue_after(
             key,
             next.filter(|delay| *delay > 0)
-                .unwrap_or_else(|| retry_ms(&autoscaler, now_ms)),
+                .unwrap_or_else(|| retry_ms(&autoscaler, now_ms - due_ms.unwrap_or(0))),
         );
     }
 }
 
-/// Returns the delay before the next look for a sample. Samples are due at multiples of the interval, so the delay doubles
-/// from one multiple to the next.
-fn retry_ms(autoscaler: &Object, now_ms: u64) -> u64 {
+/// Returns the delay before the next look for a sample. It doubles until the next one is due.
+fn retry_ms(autoscaler: &Object, since_due_ms: u64) -> u64 {
     let (annotation, default) = SAMPLE_SECONDS;
     let seconds = autoscaler
         .annotation(annotation)
         .and_then(|text| text.parse::<u16>().ok());
     let interval_ms = seconds.map_or(default, u64::from).max(1) * 1000;
-    let late_ms = now_ms % interval_ms;
+    let late_ms = since_due_ms % interval_ms;
     late_ms.max(RETRY_MS).min(interval_ms - late_ms + SAMPLING_MS)
 }
 

@@ -2,7 +2,7 @@
 pub mod columns;
 mod validation;
 
-pub use validation::{SCALABLE, is_custom, metric_source, sample_seconds};
+pub use validation::{SCALABLE, has_pods, is_custom, metric_source, sample_seconds};
 
 use crate::{Document, Request, Strategy, strategy::Defaults};
 use sampan_api::ApiError;

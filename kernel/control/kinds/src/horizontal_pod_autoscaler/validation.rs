@@ -52,6 +52,12 @@ pub fn is_custom(reference: &Value) -> bool {
     definition::is_custom_kind(text("apiVersion"), text("kind"))
 }
 
+/// Returns true if a reference names a pod, or a built-in object that selects pods.
+pub fn has_pods(reference: &Value) -> bool {
+    let kind = reference["kind"].text();
+    !is_custom(reference) && (matches!(kind, "Pod" | "Service") || SCALABLE.contains(&kind))
+}
+
 pub fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     if sample_seconds(&object.metadata).is_none() {
@@ -134,15 +140,11 @@ fn metric(path: &str, metric: &Value, causes: &mut Causes) {
     }
     match kind {
         "ContainerResource" => causes.required(&path, source, &["container"]),
-        "Object" => {
-            let with_pods = [&["Pod", "Service"][..], &SCALABLE].concat();
-            reference(
-                &format!("{path}.describedObject"),
-                &source["describedObject"],
-                &with_pods,
-                causes,
-            );
-        }
+        "Object" => causes.required(
+            format_args!("{path}.describedObject"),
+            &source["describedObject"],
+            &["kind", "name"],
+        ),
         _ => {}
     }
 }

@@ -9,7 +9,7 @@ mod proxy;
 
 pub use availability::{add_availability, follow};
 pub use local::{LOOP, plans};
-pub use proxy::Extensions;
+pub use proxy::{AdapterClient, Extensions};
 
 use crate::conditions;
 use bytes::Bytes;

@@ -3,10 +3,10 @@
 use super::{ApiServiceSpec, ExtensionResources, is_available, key_of};
 use crate::{ResponseStream, api_server::caller};
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
 use http::{HeaderMap, header};
 use http_body_util::{BodyExt, Full};
-use sampan_api::{ApiError, Reason, rpc};
+use sampan_api::{ApiError, Object, Reason, rpc};
 use sampan_auth::{
     authorization::{self, request_info::RequestInfo},
     pki::{Identity, MASTERS},
@@ -248,6 +248,43 @@ pub async fn ask(
     method: &str,
     target: String,
 ) -> Result<Bytes, WebhookError> {
+    let response = exchange(&extensions.webhooks, spec, method, target, TIMEOUT).await?;
+    if let Some(delay) = sampan_http::retry_after(response.status(), response.headers()) {
+        return Err(WebhookError::Busy(response.status(), delay));
+    }
+    if !response.status().is_success() {
+        return Err(WebhookError::Status(response.status()));
+    }
+    Ok(response.into_body())
+}
+
+/// The autoscaler's way to the adapters of metrics.
+pub struct AdapterClient(pub Arc<WebhookClient>);
+
+impl sampan_pod_metrics::ExtensionClient for AdapterClient {
+    fn get<'a>(
+        &'a self,
+        service: &'a Object,
+        target: String,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<(u16, Vec<u8>), ApiError>> {
+        let answer = async move {
+            match exchange(&self.0, &ApiServiceSpec::of(service), "GET", target, timeout).await {
+                Ok(response) => Ok((response.status().as_u16(), Vec::from(response.into_body()))),
+                Err(error) => Err(ApiError::unavailable(error.to_string())),
+            }
+        };
+        answer.boxed()
+    }
+}
+
+async fn exchange(
+    webhooks: &WebhookClient,
+    spec: &ApiServiceSpec,
+    method: &str,
+    target: String,
+    timeout: Duration,
+) -> Result<http::Response<Bytes>, WebhookError> {
     let request = rpc::ExtensionRequest {
         method: method.to_owned(),
         target,
@@ -261,20 +298,15 @@ pub async fn ask(
     let request = request.map_err(|error| WebhookError::Config(error.to_string()))?;
     let config = spec.client_config();
     let exchange = async {
-        let (response, lease) = extensions.webhooks.send_to_extension(&config, request).await?;
-        if let Some(delay) = sampan_http::retry_after(response.status(), response.headers()) {
-            return Err(WebhookError::Busy(response.status(), delay));
-        }
-        if !response.status().is_success() {
-            return Err(WebhookError::Status(response.status()));
-        }
-        let body = sampan_http::body::read(response.into_body(), MAX_ANSWER_BYTES).await;
+        let (response, lease) = webhooks.send_to_extension(&config, request).await?;
+        let (head, body) = response.into_parts();
+        let body = sampan_http::body::read(body, MAX_ANSWER_BYTES).await;
         let body = body.map_err(|error| WebhookError::Answer(error.to_string()))?;
-        extensions.webhooks.keep(lease);
-        Ok(body)
+        webhooks.keep(lease);
+        Ok(http::Response::from_parts(head, body))
     };
-    let answer = tokio::time::timeout(TIMEOUT, exchange).await;
-    answer.map_err(|_| WebhookError::Timeout(TIMEOUT))?
+    let answer = tokio::time::timeout(timeout, exchange).await;
+    answer.map_err(|_| WebhookError::Timeout(timeout))?
 }
 
 #[cfg(test)]

@@ -19,6 +19,8 @@ pub struct Seen {
     pub hanging: Notify,
     /// The times of the requests below `/apis`, at which it is a busy extension server.
     pub discoveries: Mutex<Vec<Instant>>,
+    /// Its values as an adapter of metrics, by path and query. Null stands for no answer.
+    pub metrics: Mutex<Value>,
 }
 
 pub struct Mock {
@@ -89,6 +91,25 @@ async fn answer(seen: Arc<Seen>, request: http::Request<Incoming>) -> Result<htt
         let head = http::Response::builder().status(429).header("retry-after", seconds);
         Ok(head.body(Full::default()).unwrap())
     };
+    if let Some((_, target)) = request
+        .uri()
+        .to_string()
+        .split_once(".metrics.k8s.io/v1beta1/namespaces/default/")
+    {
+        let items = seen.metrics.lock().get(target).cloned();
+        let (status, body) = match items {
+            Some(Value::Null) => {
+                seen.hanging.notify_one();
+                std::future::pending::<(u16, Value)>().await
+            }
+            Some(items) => (200, json!({"items": items})),
+            None => (404, json!({"message": format!("no metric at {target}")})),
+        };
+        return Ok(http::Response::builder()
+            .status(status)
+            .body(Full::from(body.to_string()))
+            .unwrap());
+    }
     if path.starts_with("/apis/") {
         seen.discoveries.lock().push(Instant::now());
         return busy("1");

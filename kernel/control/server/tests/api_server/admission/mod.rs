@@ -2,6 +2,7 @@
 mod adapted;
 mod controllers;
 mod extension_servers;
+mod metrics_adapters;
 mod mock;
 mod plugin_audit;
 mod plugin_reads;
