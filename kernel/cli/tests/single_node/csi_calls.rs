@@ -151,6 +151,29 @@ fn volumes_are_mounted_side_by_side_and_grow_before_their_containers_start() {
     assert_eq!(driver.count(&["ExpandRequest"]), 2);
     resize(&cluster, "3Gi");
     until_status(&cluster, "grows", "capacity.storage", "3Gi");
+    a_refused_attachment_fails_its_pod(&cluster);
     delete_pods(&cluster);
     cluster.finish();
+}
+
+fn a_refused_attachment_fails_its_pod(cluster: &Cluster) {
+    cluster.ok(&format!("delete csidriver {NAME}"));
+    create(
+        cluster,
+        "CSIDriver",
+        NAME,
+        json!({"nodeAllocatableUpdatePeriodSeconds": 3600}),
+    );
+    volume(cluster, "excess");
+    create_pod(cluster, "excess", &["excess"], SLEEP);
+    let rows = cluster.until("get volumeattachments", |rows| rows.contains("excess"));
+    let row = rows.lines().find(|row| row.contains("excess")).unwrap();
+    let (name, _) = row.split_once(' ').unwrap();
+    let patch = json!({"status": {"attachError": {"errorCode": 8}}});
+    cluster.ok(&format!(
+        "patch volumeattachment {name} --subresource=status --type=merge -p {patch}"
+    ));
+    cluster.until("get pod excess -o jsonpath={.status.phase},{.status.reason}", |found| {
+        found == "Failed,VolumeAttachmentLimitExceeded"
+    });
 }

@@ -17,6 +17,8 @@ pub enum CsiError {
     /// The text continues a sentence that begins with the driver.
     #[error("the CSI driver {0} {1}")]
     Driver(String, String),
+    #[error("the node has as many volumes as the CSI driver {0} can attach")]
+    AttachLimit(String),
     #[error("{0}")]
     Refused(String),
     #[error(transparent)]

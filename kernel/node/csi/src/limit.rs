@@ -1,5 +1,5 @@
 //! Asks a driver for the node's limit of volumes at the interval `nodeAllocatableUpdatePeriodSeconds` of its CSIDriver.
-use crate::{Csi, CsiError, driver::Driver};
+use crate::{Csi, driver::Driver};
 use sampan_api::{rpc, storage};
 use sampan_client::{WatchEvent, list_and_watch};
 use std::{sync::Arc, time::Duration};
@@ -23,9 +23,7 @@ impl Csi {
                         None => return,
                     },
                     () = sleep(Duration::from_secs(seconds.unwrap_or_default())), if seconds.is_some() => {
-                        if let Err(error) = self.update_limit(driver).await {
-                            tracing::debug!(%error, "cannot update the limit of volumes");
-                        }
+                        self.update_limit(driver).await;
                     }
                 }
             }
@@ -34,13 +32,15 @@ impl Csi {
     }
 
     /// The node's ID and topology stay as they were registered, since attachments and volumes depend on them.
-    async fn update_limit(&self, driver: &Driver) -> Result<(), CsiError> {
-        let limit = driver.node_info().await?.max_volumes_per_node;
+    pub(crate) async fn update_limit(&self, driver: &Driver) {
+        let limit = match driver.node_info().await {
+            Ok(info) => info.max_volumes_per_node,
+            Err(error) => return tracing::debug!(%error, "cannot update the limit of volumes"),
+        };
         self.drivers.send_if_modified(|drivers| {
             let known = drivers.iter_mut().find(|one| one.registration == driver.registration);
             known
                 .is_some_and(|one| std::mem::replace(&mut Arc::make_mut(one).info.max_volumes_per_node, limit) != limit)
         });
-        Ok(())
     }
 }

@@ -101,7 +101,11 @@ impl Csi {
         record.place(&self.config.kubelet_dir, is_staged);
         let _lock = self.lock(&record).await;
         let record = self.note(record).await?;
-        let context = self.attach(&record).await?;
+        let attached = self.attach(&record).await;
+        if matches!(attached, Err(CsiError::AttachLimit(_))) {
+            self.update_limit(&driver).await;
+        }
+        let context = attached?;
         self.stage(&record, &driver, context.clone()).await?;
         self.mount(&record, &driver, context).await?;
         self.expand(&record, &record.spec["capacity"]).await?;
@@ -119,7 +123,7 @@ impl Csi {
         let is_exclusive = storage::access_modes(&record.spec) == ["ReadWriteOncePod"];
         if is_exclusive && others.iter().any(|other| other.pod.uid != record.pod.uid) {
             return Err(CsiError::Refused(
-                "the claim is ReadWriteOncePod, and another pod uses it".to_owned(),
+                "volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned(),
             ));
         }
         // The paths stay, even if the kubelet's directory was changed.
@@ -178,8 +182,16 @@ impl Csi {
         let name = record.attachment_name(&self.config.node);
         let attachment = self.plane.get(&Key::new(storage::ATTACHMENTS, "", &name)).await?;
         let attachment = attachment.filter(|attachment| attachment.metadata.deletion_timestamp.is_none());
+        // As in Kubernetes, only a driver whose limit can change fails a pod: with another, the next pod would come here, too.
+        let has_changing_limit = record.driver_spec["nodeAllocatableUpdatePeriodSeconds"].is_u64();
         let why = match attachment.map(|attachment| attachment.field_value("status")) {
             Some(status) if status["attached"] == true => return Ok(texts(&status["attachmentMetadata"])),
+            Some(status)
+                if has_changing_limit
+                    && status["attachError"]["errorCode"] == i32::from(tonic::Code::ResourceExhausted) =>
+            {
+                return Err(CsiError::AttachLimit(record.driver().to_owned()));
+            }
             Some(status) if status["attachError"].is_object() => shortened(status["attachError"]["message"].text()),
             Some(_) => format!("the VolumeAttachment {name} waits for its attacher"),
             None => "it has no VolumeAttachment for this node, and may still be on another".to_owned(),

@@ -86,6 +86,8 @@ pub struct StorageConfig {
 pub struct MountError {
     volume: String,
     why: String,
+    /// True if the node cannot attach another volume, so the pod must fail.
+    pub exceeds_limit: bool,
 }
 
 impl MountError {
@@ -93,6 +95,7 @@ impl MountError {
         MountError {
             volume: volume.to_owned(),
             why: why.to_string(),
+            exceeds_limit: false,
         }
     }
 }

@@ -64,7 +64,12 @@ impl Storage {
         let (names, mounts): (Vec<&str>, Vec<_>) = mounts.into_iter().unzip();
         // A failure cancels no other mount, whose driver would go on without the volume's lock.
         let mut results = join_all(mounts).await.into_iter().zip(names);
-        results.try_for_each(|(result, name)| result.map_err(|error| MountError::new(name, error)))
+        results.try_for_each(|(result, name)| {
+            result.map_err(|error| MountError {
+                exceeds_limit: matches!(error, StorageError::Csi(sampan_csi::CsiError::AttachLimit(_))),
+                ..MountError::new(name, error)
+            })
+        })
     }
 
     /// Unmounts what is unused after a pod's directory of volumes was removed. Waits for the drivers of its CSI volumes.
@@ -186,7 +191,7 @@ impl Storage {
         self.fences.check(&usage.volume)?;
         if usage.access_modes == ["ReadWriteOncePod"] && entry.users()?.iter().any(|dir| *dir != usage.dir) {
             return Err(StorageError::Refused(
-                "the claim is ReadWriteOncePod, and another pod uses it".to_owned(),
+                "volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned(),
             ));
         }
         let mut read_only = usage.claim.read_only

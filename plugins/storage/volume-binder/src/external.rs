@@ -16,9 +16,11 @@ pub fn is_csi(volume: &Object) -> bool {
     volume.spec()["csi"].is_object() && !has_driver(volume)
 }
 
-/// Returns whether an external provisioner has created a volume, and so deletes it.
+/// Returns whether an external provisioner deletes a volume. That of a CSI driver also deletes those that it has not created,
+/// but a volume that is `Failed` keeps its data, as its message has promised.
 pub fn has_provisioner(volume: &Object) -> bool {
-    volume.annotation(PROVISIONED_BY).is_some() && !has_driver(volume)
+    (volume.annotation(PROVISIONED_BY).is_some() && !has_driver(volume))
+        || (is_csi(volume) && volume.phase() != "Failed")
 }
 
 impl Reconciliation<'_> {

@@ -50,7 +50,7 @@ impl Controller for VolumeBinder {
     fn access() -> Option<Access> {
         Some(Access {
             reads: &["nodes", PLUGINS],
-            writes: &[CLAIMS, VOLUMES, SNAPSHOTS, CLASSES, "pods"],
+            writes: &[CLAIMS, VOLUMES, SNAPSHOTS, CLASSES, ATTRIBUTES_CLASSES, "pods"],
         })
     }
 
@@ -65,7 +65,8 @@ impl Controller for VolumeBinder {
             (VOLUMES, Some(volume)) => run.volume(&volume),
             (SNAPSHOTS, Some(snapshot)) => run.snapshot(&snapshot),
             ("pods", Some(pod)) => run.pod(&pod),
-            (CLASSES | ATTRIBUTES_CLASSES, Some(_)) => run.requeue_pending(&Query::all(CLAIMS)),
+            (ATTRIBUTES_CLASSES, Some(class)) => run.attributes_class(&class),
+            (CLASSES, Some(_)) => run.requeue_pending(&Query::all(CLAIMS)),
             (CLAIMS, None) => run.requeue_volumes_of(key),
             (VOLUMES, None) => {
                 run.requeue_claims_of(&key.name);

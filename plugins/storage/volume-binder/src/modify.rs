@@ -1,15 +1,42 @@
 //! Gives a bound volume the parameters of the VolumeAttributesClass that its claim names now, once its node has agreed.
 use crate::{
     RETRY_MS, Reconciliation,
-    objects::{annotation, attributes_class, has_driver, text},
+    objects::{CLAIMS, VOLUMES, annotation, attributes_class, finalizer, has_driver, text},
 };
-use sampan_sdk::controller::Object;
+use sampan_sdk::controller::{Object, Query};
 use serde_json::json;
 
 /// Annotation of a volume: the class, and all parameters that the volume is to have.
 const MODIFY_TO: &str = "storage.sampan.dev/modify-to";
 
+const PROTECTION: &str = "kubernetes.io/vac-protection";
+
+/// The fields that name a VolumeAttributesClass.
+const USES: [(&str, &str); 4] = [
+    (VOLUMES, "spec.volumeAttributesClassName"),
+    (CLAIMS, "spec.volumeAttributesClassName"),
+    (CLAIMS, "status.currentVolumeAttributesClassName"),
+    (CLAIMS, "status.modifyVolumeStatus.targetVolumeAttributesClassName"),
+];
+
 impl Reconciliation<'_> {
+    /// Keeps a VolumeAttributesClass while a volume or a claim names it.
+    pub fn attributes_class(&mut self, class: &Object) {
+        let is_used = |(resource, field): (&str, &str)| {
+            self.state.count(&Query::all(resource).with_field(field, class.name())) > 0
+        };
+        if !class.is_deleting() {
+            self.plan.patch(class, finalizer(class, PROTECTION, true));
+            self.requeue_pending(&Query::all(CLAIMS));
+        } else if USES.into_iter().any(is_used) {
+            let message = "the class stays while a volume or a claim names it: `sampan get pv,pvc -A` lists them";
+            self.plan.normal(class, "ClassInUse", message.to_owned());
+            self.plan.requeue_after(&class.key, RETRY_MS);
+        } else {
+            self.plan.patch(class, finalizer(class, PROTECTION, false));
+        }
+    }
+
     /// Returns whether it has patched the volume, since a plan can patch an object only once.
     pub fn modify(&mut self, claim: &Object, volume: &Object) -> bool {
         let (wanted, csi) = (attributes_class(claim), &volume.spec()["csi"]);

@@ -1,7 +1,7 @@
 //! Tests of what the controller leaves to external provisioners, resizers and snapshotters, and of how much it reads.
 use crate::{
     Reconciliation, VolumeBinder,
-    objects::{CLAIMS, NODE, PROVISIONED_BY, SELECTED_NODE, SNAPSHOTS, VOLUMES},
+    objects::{ATTRIBUTES_CLASSES, CLAIMS, NODE, PROVISIONED_BY, SELECTED_NODE, SNAPSHOTS, VOLUMES},
 };
 use sampan_sdk::controller::{Controller, FakeSnapshot, Key, Object, Operation, Plan, Query, Snapshot};
 use serde_json::{Value, json};
@@ -41,7 +41,15 @@ fn snapshot() -> Value {
 
 /// Reconciles the object `a` of a resource, and returns the plan and the object after it.
 fn reconcile(resource: &str, objects: &Value) -> (Plan, Value) {
-    let key = Key::new(resource, if resource == VOLUMES { "" } else { "shop" }, "a");
+    let key = Key::new(
+        resource,
+        if [VOLUMES, ATTRIBUTES_CLASSES].contains(&resource) {
+            ""
+        } else {
+            "shop"
+        },
+        "a",
+    );
     let mut state = FakeSnapshot::from_json(objects);
     let plan = VolumeBinder.reconcile(&key, &state, 0).unwrap();
     state.apply(&plan);
@@ -86,7 +94,14 @@ fn a_volume_without_its_claim_is_released_for_its_provisioner() {
     deleted["metadata"]["deletionTimestamp"] = "2026-03-01T12:00:00Z".into();
     let mut manual = volume();
     manual["metadata"]["annotations"] = json!({});
-    for (volume, phase) in [(volume(), "Released"), (deleted, "Released"), (manual, "Failed")] {
+    let mut failed = manual.clone();
+    failed["status"]["phase"] = "Failed".into();
+    for (volume, phase) in [
+        (volume(), "Released"),
+        (deleted, "Released"),
+        (manual, "Released"),
+        (failed, "Failed"),
+    ] {
         let (_, after) = reconcile(VOLUMES, &json!([volume]));
         assert_eq!(after["status"]["phase"], phase);
         assert_eq!(
@@ -209,4 +224,20 @@ fn a_pod_that_leaves_a_full_node_is_marked_as_evicted() {
         panic!("{operations:?}");
     };
     assert_eq!(patch["status"]["conditions"][0]["type"], "DisruptionTarget");
+}
+
+#[test]
+fn a_class_of_attributes_stays_while_it_is_used() {
+    let class = json!({"kind": "VolumeAttributesClass", "metadata": {"name": "a", "finalizers": ["other"]}});
+    let (_, mut class) = reconcile(ATTRIBUTES_CLASSES, &json!([class]));
+    class["metadata"]["deletionTimestamp"] = "2026-03-01T12:00:00Z".into();
+    let mut user = volume();
+    user["spec"]["volumeAttributesClassName"] = "a".into();
+    for (volume, finalizers) in [
+        (user, json!(["other", "kubernetes.io/vac-protection"])),
+        (volume(), json!(["other"])),
+    ] {
+        let (_, after) = reconcile(ATTRIBUTES_CLASSES, &json!([class, volume]));
+        assert_eq!(after["metadata"]["finalizers"], finalizers);
+    }
 }

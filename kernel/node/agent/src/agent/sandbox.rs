@@ -253,7 +253,12 @@ async fn mount_volumes(node: &Node, desired: &Desired) -> Result<ImageLayers, Co
     let mounted = async {
         let images = super::volumes::mount_images(node, desired).await?;
         let dir = node.volumes_dir(&desired.uid);
-        node.storage.publish(&desired.pod, &dir).await?;
+        node.storage.publish(&desired.pod, &dir).await.inspect_err(|error| {
+            if error.exceeds_limit {
+                let message = error.to_string();
+                node.report(&desired.uid, Report::AttachLimit { message });
+            }
+        })?;
         Ok::<_, ConfigError>(images)
     };
     mounted.await.inspect_err(|error| {

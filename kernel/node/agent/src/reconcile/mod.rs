@@ -170,6 +170,10 @@ pub enum Report {
     Evicted {
         message: String,
     },
+    /// The node cannot attach another volume of a CSI driver.
+    AttachLimit {
+        message: String,
+    },
     /// An event that changes nothing.
     Note(PodEvent),
 }

@@ -97,6 +97,14 @@ pub(super) fn storage_measured(
     }
 }
 
+/// Fails a pod that has no sandbox, so that its controller creates one for another node.
+pub(super) fn exceed_attach_limit(actual: &mut Actual, message: String, now: Millis) {
+    if actual.stop.is_none() {
+        let stop = Stop::new(StopCause::Evicted, now, EVICTION_GRACE);
+        stop::fail(actual, stop, "VolumeAttachmentLimitExceeded", message);
+    }
+}
+
 /// Fails the pod, or shortens the grace period of one that is stopping. `by_pressure` is false if the pod exceeds a limit
 /// of its own.
 pub(super) fn evict(
