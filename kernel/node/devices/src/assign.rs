@@ -1,7 +1,7 @@
 //! Chooses the devices of a container, and records them in its pod's directory. The records are the only account of
 //! what is in use, so a new agent knows it, too.
 use crate::{
-    DeviceError, Devices, Edits, cdi,
+    DeviceError, Devices, Edits,
     plugin::{CALL_TIMEOUT, Plugin, call, failure},
     read_json,
     rpc::{AllocateRequest, ContainerPreferredAllocationRequest, DeviceIds, PreferredAllocationRequest},
@@ -25,6 +25,14 @@ pub struct Request {
     pub is_init: bool,
     /// Resources of device plugins, each with the number of devices.
     pub wanted: Vec<(String, usize)>,
+}
+
+/// A container's devices of one resource.
+pub struct Assigned {
+    pub container: String,
+    pub resource: String,
+    /// Each id with `true` if the device is healthy, or `None` if no plugin lists it.
+    pub devices: Vec<(String, Option<bool>)>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -58,8 +66,25 @@ impl Devices {
         for (resource, count) in &request.wanted {
             edits.add(self.assign_one(request, resource, *count).await?);
         }
-        self.blocking(move |devices| cdi::resolve(&devices.config.cdi, edits))
-            .await
+        Ok(edits)
+    }
+
+    /// Returns the devices of a pod's containers. Blocks.
+    ///
+    /// # Errors
+    /// If its record cannot be read.
+    pub fn assigned(&self, pod: &str) -> io::Result<Vec<Assigned>> {
+        let all: Vec<Assignment> = read_json(&self.record_of(pod))?;
+        let resources = self.resources.lock();
+        let current = all.into_iter().filter(|one| one.boot == self.config.boot).map(|one| {
+            let health = |id: &String| resources.get(&one.resource)?.devices.get(id).copied();
+            Assigned {
+                devices: one.ids.iter().map(|id| (id.clone(), health(id))).collect(),
+                container: one.container,
+                resource: one.resource,
+            }
+        });
+        Ok(current.collect())
     }
 
     async fn assign_one(

@@ -1,8 +1,6 @@
 //! The Container Device Interface: files of the node that say what a named device adds to a container.
-use crate::{
-    DeviceError, Edits,
-    edits::{bind, device},
-};
+use crate::{DeviceError, Edits, device_files::DeviceNode, edits::bind};
+use sampan_shim::Hook;
 use serde::{Deserialize, de::IgnoredAny};
 use std::{
     collections::BTreeSet,
@@ -36,16 +34,9 @@ struct ContainerEdits {
     device_nodes: Vec<DeviceNode>,
     mounts: Vec<Mount>,
     additional_gids: Vec<u32>,
-    hooks: Vec<IgnoredAny>,
+    hooks: Vec<Hook>,
+    intel_rdt: Option<IgnoredAny>,
     net_devices: Vec<IgnoredAny>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct DeviceNode {
-    path: String,
-    host_path: String,
-    permissions: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -114,25 +105,21 @@ fn add(edits: &mut Edits, from: &ContainerEdits, name: &str) -> Result<(), Devic
     if !from.net_devices.is_empty() {
         return Err(refused("nodes do not move network devices into pods".to_owned()));
     }
-    if !from.hooks.is_empty() {
-        edits
-            .warnings
-            .insert(format!("the hooks of the CDI device {name} are not run"));
+    if from.intel_rdt.is_some() {
+        return Err(refused("nodes do not set intelRdt".to_owned()));
     }
+    if let Some(hook) = from.hooks.iter().find(|hook| !hook.path.starts_with('/')) {
+        return Err(refused(format!(
+            "the hook \"{}\": expected an absolute path",
+            hook.path
+        )));
+    }
+    edits.hooks.extend_from_slice(&from.hooks);
+    edits.nodes.extend_from_slice(&from.device_nodes);
     let variables = from.env.iter().filter_map(|line| line.split_once('='));
     edits
         .env
         .extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    for node in &from.device_nodes {
-        let source = if node.host_path.is_empty() {
-            &node.path
-        } else {
-            &node.host_path
-        };
-        edits
-            .devices
-            .push(device(source.clone(), node.path.clone(), &node.permissions));
-    }
     for mount in &from.mounts {
         if !matches!(mount.r#type.as_str(), "" | "bind" | "none") {
             return Err(refused(format!(

@@ -1,6 +1,6 @@
-//! The device files, mounts and variables that devices add to a container.
-use crate::rpc::ContainerAllocateResponse;
-use sampan_shim::{ContainerSpec, Device, Mount, Propagation, Source};
+//! The device files, mounts, variables and hooks that devices add to a container.
+use crate::{device_files::DeviceNode, rpc::ContainerAllocateResponse};
+use sampan_shim::{Device, Hook, Mount, Propagation, Source};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +17,11 @@ pub struct Edits {
     pub(crate) groups: Vec<u32>,
     /// The names of CDI devices that are not resolved yet.
     pub(crate) cdi: BTreeSet<String>,
-    /// What the container does not get.
-    pub warnings: BTreeSet<String>,
+    /// These two come only from the files of CDI, which are read at each start.
+    #[serde(skip)]
+    pub(crate) nodes: Vec<DeviceNode>,
+    #[serde(skip)]
+    pub(crate) hooks: Vec<Hook>,
 }
 
 pub(crate) fn bind(source: String, target: String, readonly: bool) -> Mount {
@@ -75,27 +78,5 @@ impl Edits {
         self.devices.extend(other.devices);
         self.groups.extend(other.groups);
         self.cdi.extend(other.cdi);
-    }
-
-    /// Adds all to a spec. Its mounts and devices stay, and so do the variables for which `is_own` holds.
-    pub fn apply(mut self, spec: &mut ContainerSpec, is_own: impl Fn(&str) -> bool) {
-        for (name, value) in self.env.into_iter().filter(|(name, _)| !is_own(name)) {
-            let prefix = format!("{name}=");
-            spec.env.retain(|line| !line.starts_with(&prefix));
-            spec.env.push(format!("{prefix}{value}"));
-        }
-        // Parent directories come first.
-        self.mounts.sort_by_key(|mount| mount.target.len());
-        for mount in self.mounts {
-            if spec.mounts.iter().all(|other| other.target != mount.target) {
-                spec.mounts.push(mount);
-            }
-        }
-        for device in self.devices {
-            if spec.devices.iter().all(|other| other.target != device.target) {
-                spec.devices.push(device);
-            }
-        }
-        spec.user.additional_gids.extend(self.groups);
     }
 }

@@ -1,11 +1,17 @@
 //! Device plugins, as the kubelet serves them.
 //!
 //! `registration` accepts plugins, `plugin` follows the devices of each, and `assign` gives them to containers as
-//! [`Edits`], which `cdi` completes. Each resource has its own task and lock, so a plugin holds up only its own pods.
+//! [`Edits`], which `nvidia` and `cdi` complete and `apply` adds to their specs. Each resource has its own task and lock, so a
+//! plugin holds up only its own pods.
+mod apply;
 mod assign;
+mod authority;
 mod cdi;
+mod device_files;
 mod edits;
+mod nvidia;
 mod plugin;
+pub mod pod_resources;
 mod registration;
 
 /// The protocol of device plugins.
@@ -14,7 +20,8 @@ pub mod rpc {
     tonic::include_proto!("v1beta1");
 }
 
-pub use assign::Request;
+pub use apply::Recipient;
+pub use assign::{Assigned, Request};
 pub use edits::Edits;
 #[cfg(fuzzing)]
 pub use registration::fuzz::registration;
@@ -28,10 +35,10 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// Where a node has what concerns devices.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Config {
     /// Directory of `kubelet.sock` and the plugins' sockets.
     pub sockets: PathBuf,
@@ -98,6 +105,8 @@ pub struct Devices {
     /// Held while a file is changed.
     writing: Mutex<()>,
     counts: watch::Sender<Counts>,
+    /// Notified when the health of a device may have changed.
+    pub changed: Notify,
 }
 
 impl Devices {
@@ -113,6 +122,7 @@ impl Devices {
             writing: Mutex::new(()),
             config,
             counts,
+            changed: Notify::new(),
         })
     }
 
@@ -131,6 +141,7 @@ impl Devices {
             return;
         };
         change(resource);
+        self.changed.notify_one();
         let count = Count {
             all: resource.devices.len(),
             healthy: resource.devices.values().filter(|is_healthy| **is_healthy).count(),

@@ -18,7 +18,7 @@ use std::{
         fd::AsRawFd,
         unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt},
     },
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -30,21 +30,21 @@ use tokio::{
 };
 
 const SOCKET: &str = "kubelet.sock";
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Most bytes of frames on a connection. It is less than the first window of HTTP/2, which so needs no updates.
 const MAX_BYTES: usize = 32 << 10;
 const MAX_RESOURCES: usize = 256;
 
-const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(crate) const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const DATA: u8 = 0;
-const HEADERS: u8 = 1;
+pub(crate) const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const ACK: u8 = 1;
-const END_STREAM: u8 = 1;
-const END_HEADERS: u8 = 4;
+pub(crate) const END_STREAM: u8 = 1;
+pub(crate) const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
 const RESERVED_BIT: u32 = 1 << 31;
 
@@ -53,20 +53,46 @@ pub(crate) fn short_path(dir: &File, name: &str) -> PathBuf {
     format!("/proc/self/fd/{}/{name}", dir.as_raw_fd()).into()
 }
 
+/// Listens at `kubelet.sock` in a directory, as soon as that is possible. Logs `warning` at the first failure.
+pub(crate) async fn listen(dir: &Path, warning: &str) -> UnixListener {
+    let mut has_warned = false;
+    loop {
+        match try_listen(dir).await {
+            Ok(listener) => return listener,
+            Err(error) if !std::mem::replace(&mut has_warned, true) => {
+                tracing::warn!(dir = %dir.display(), %error, "{warning}")
+            }
+            Err(_) => {}
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Removes all sockets, by which running plugins know that they must register again, and listens.
+async fn try_listen(path: &Path) -> io::Result<UnixListener> {
+    fs::DirBuilder::new().recursive(true).mode(0o750).create(path)?;
+    let dir = File::open(path)?;
+    let socket = short_path(&dir, SOCKET);
+    if UnixStream::connect(&socket).await.is_ok() {
+        return Err(io::Error::other(
+            "another program listens there: choose another --kubelet-dir",
+        ));
+    }
+    for entry in fs::read_dir(path)?.flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_socket()) {
+            // Its plugin may have removed it meanwhile.
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+    let listener = UnixListener::bind(&socket)?;
+    fs::set_permissions(&socket, fs::Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
 impl Devices {
     /// Accepts plugins and follows their devices, until the future is dropped.
     pub async fn serve(self: Arc<Self>) {
-        let mut has_warned = false;
-        let listener = loop {
-            match self.listen().await {
-                Ok(listener) => break listener,
-                Err(error) if !std::mem::replace(&mut has_warned, true) => {
-                    tracing::warn!(dir = %self.config.sockets.display(), %error, "device plugins cannot register");
-                }
-                Err(_) => {}
-            }
-            sleep(RETRY_DELAY).await;
-        };
+        let listener = listen(&self.config.sockets, "device plugins cannot register").await;
         let mut connections = JoinSet::new();
         let mut plugins = JoinSet::new();
         let (accepted, mut registrations) = tokio::sync::mpsc::unbounded_channel();
@@ -86,28 +112,6 @@ impl Devices {
                 Some(_) = plugins.join_next() => {}
             }
         }
-    }
-
-    /// Removes all sockets, by which running plugins know that they must register again, and listens.
-    async fn listen(&self) -> io::Result<UnixListener> {
-        let path = &self.config.sockets;
-        fs::DirBuilder::new().recursive(true).mode(0o750).create(path)?;
-        let dir = File::open(path)?;
-        let socket = short_path(&dir, SOCKET);
-        if UnixStream::connect(&socket).await.is_ok() {
-            return Err(io::Error::other(
-                "another program listens there: choose another --kubelet-dir",
-            ));
-        }
-        for entry in fs::read_dir(path)?.flatten() {
-            if entry.file_type().is_ok_and(|kind| kind.is_socket()) {
-                // Its plugin may have removed it meanwhile.
-                let _ = fs::remove_file(entry.path());
-            }
-        }
-        let listener = UnixListener::bind(&socket)?;
-        fs::set_permissions(&socket, fs::Permissions::from_mode(0o600))?;
-        Ok(listener)
     }
 
     /// Answers the calls of a connection until it ends.
@@ -225,7 +229,7 @@ fn is_extended_resource(resource: &str) -> bool {
     })
 }
 
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let head = ((payload.len() as u32) << 8) | u32::from(kind);
     let mut frame = head.to_be_bytes().to_vec();
     frame.push(flags);

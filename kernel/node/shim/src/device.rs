@@ -121,6 +121,8 @@ pub fn add(root: &Root, device: &Device) -> Result<(), SetupError> {
     }
     // The container must not change the owner or mode of the node's file. The device itself stays writable.
     sys::set_mount_attributes(tree.as_fd(), libc::MOUNT_ATTR_RDONLY, false).doing(what)?;
+    // The agent creates some devices in its data directory, which may be mounted `nodev`.
+    sys::allow_devices(tree.as_fd()).doing(what)?;
     let place = root.make(&device.target, FileKind::File)?;
     attach(&tree, place.as_fd()).doing(what)
 }

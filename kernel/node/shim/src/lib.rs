@@ -23,6 +23,7 @@ pub mod descriptors;
 mod device;
 mod error;
 mod files;
+mod hooks;
 pub mod id_ranges;
 pub mod inherited;
 mod linked_program;

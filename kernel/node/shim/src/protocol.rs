@@ -1,6 +1,8 @@
 //! Protocol between agent and shim, and the formats of the shim's files.
+mod hooks;
 mod session;
 
+pub use hooks::{Hook, HookStage, Hooks};
 pub use session::{AttachSession, Descriptor, ExecSession, Opened, SessionRequest, WindowSize};
 
 use serde::{Deserialize, Serialize};
@@ -114,6 +116,8 @@ pub struct ContainerSpec {
     pub mounts: Vec<Mount>,
     /// Devices of the node besides those that every container has. Older shims ignore them.
     pub devices: Vec<Device>,
+    /// The hooks of its devices, for [`Rootfs::Overlay`]. Older shims ignore them.
+    pub hooks: Option<Hooks>,
     /// The image's `VOLUME`s by their path in the container, each with a directory of the node that the shim may create
     /// for it. They stay writable in a read-only root, and all other mounts cover them.
     pub image_volumes: BTreeMap<String, PathBuf>,

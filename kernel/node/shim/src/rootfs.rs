@@ -9,6 +9,7 @@ pub use idmapped::cover_image;
 use crate::{
     device,
     error::{ErrorContext, SetupError},
+    hooks::HookChannel,
     paths::{FileKind, Root, attach, clone_tree, create, seal},
     protocol::{ContainerSpec, Mount, Propagation, Source},
     sys,
@@ -81,6 +82,7 @@ pub fn enter(
     cgroups: &[(String, PathBuf)],
     node_mounts: Option<BorrowedFd<'_>>,
     users: Option<&UserNamespace>,
+    hooks: Option<&HookChannel<'_>>,
 ) -> Result<(), SetupError> {
     let shared = shared::clone_sources(&spec.mounts, node_mounts)?;
     mount_overlay(layers, spec.privileged, users)?;
@@ -107,6 +109,7 @@ pub fn enter(
         mount_one(&root, mount, shared, spec.privileged, users)?;
     }
     spec.devices.iter().try_for_each(|one| device::add(&root, one))?;
+    hooks.map(HookChannel::after_mounts).transpose()?;
     if !spec.privileged && !spec.unmasked {
         mask(&root)?;
     }

@@ -302,6 +302,15 @@ pub fn set_mount_attributes(mount: BorrowedFd<'_>, set: u64, recursive: bool) ->
     change_mount(mount, attr, recursive)
 }
 
+/// Lets the devices of a mount be opened.
+pub fn allow_devices(mount: BorrowedFd<'_>) -> io::Result<()> {
+    let attr = MountAttr {
+        clear: libc::MOUNT_ATTR_NODEV,
+        ..MountAttr::default()
+    };
+    change_mount(mount, attr, false)
+}
+
 /// Gives a detached mount the maps of a user namespace.
 pub fn map_ids(mount: BorrowedFd<'_>, users: BorrowedFd<'_>) -> io::Result<()> {
     let attr = MountAttr {

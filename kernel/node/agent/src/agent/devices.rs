@@ -1,16 +1,18 @@
-//! Gives containers the devices of device plugins.
-use super::container_spec::not_created;
+//! Gives containers the devices of device plugins, and reports which they have.
+use super::container_spec::{ContainerSpecBuilder, not_created};
 use crate::{
     config::AgentConfig,
     control::NodeInfo,
-    node::Node,
-    pod::{ConfigError, wasm::refused},
+    node::{Node, event::AgentEvent},
+    pod::{ConfigError, runtime_class, wasm::refused},
     reconcile::{Desired, Role},
+    runtime::container_hash,
 };
-use k8s_openapi::api::core::v1::Container;
+use k8s_openapi::api::core::v1::{Container, PodStatus, ResourceHealth, ResourceStatus};
 use sampan_api::quantity;
-use sampan_devices::{Config, Devices, Edits, Request};
-use std::sync::Arc;
+use sampan_devices::{Config, Devices, Edits, Recipient, Request, pod_resources};
+use sampan_shim::{ContainerSpec, PodSpec, Rootfs};
+use std::{fs, sync::Arc};
 
 pub fn of_node(config: &AgentConfig, identity: &NodeInfo) -> Arc<Devices> {
     let config = Config {
@@ -25,7 +27,7 @@ pub fn of_node(config: &AgentConfig, identity: &NodeInfo) -> Arc<Devices> {
     Devices::new(config, identity.devices.clone())
 }
 
-/// Returns what a container needs to use the devices in its limits.
+/// Returns what a container needs to use the devices in its limits, or `None` if it gets no device.
 ///
 /// # Errors
 /// If it cannot have them now, or is a Wasm container.
@@ -34,7 +36,7 @@ pub async fn assign(
     desired: &Desired,
     container: &Container,
     is_wasm: bool,
-) -> Result<Edits, ConfigError> {
+) -> Result<Option<Edits>, ConfigError> {
     if is_wasm && container.volume_devices.iter().flatten().next().is_some() {
         return Err(refused(
             "volumeDevices",
@@ -51,7 +53,7 @@ pub async fn assign(
         .filter(|(_, count)| *count > 0)
         .collect();
     let Some((first, _)) = wanted.first() else {
-        return Ok(Edits::default());
+        return Ok(runtime_class::is_nvidia(&desired.pod).then(Edits::default));
     };
     if is_wasm {
         let field = format!("{first} in resources.limits");
@@ -66,5 +68,110 @@ pub async fn assign(
             .any(|spec| spec.name == container.name && spec.role == Role::Init),
         wanted,
     };
-    node.devices.assign(&request).await.map_err(not_created)
+    node.devices.assign(&request).await.map(Some).map_err(not_created)
+}
+
+/// Adds the devices to a container's spec. Blocks.
+///
+/// # Errors
+/// If a CDI device is unknown, or cannot be created.
+pub fn apply(
+    builder: &ContainerSpecBuilder,
+    edits: Option<Edits>,
+    spec: &mut ContainerSpec,
+) -> Result<(), ConfigError> {
+    let (Some(edits), Rootfs::Overlay { upper, .. }) = (edits, &spec.rootfs) else {
+        return Ok(());
+    };
+    let ContainerSpecBuilder {
+        node,
+        desired,
+        container,
+        ..
+    } = builder;
+    let sandbox = fs::read(node.shim_dir(&desired.uid).join("pod.json")).map_err(not_created)?;
+    let sandbox: PodSpec = serde_json::from_slice(&sandbox).map_err(not_created)?;
+    let (variables, mounts) = (container.env.iter().flatten(), container.volume_mounts.iter().flatten());
+    let recipient = Recipient {
+        id: container_hash(&desired.uid, &spec.name, spec.attempt),
+        dir: upper.with_file_name("devices"),
+        first_id: sandbox.user_namespace.map(|users| users.first_id),
+        is_nvidia: runtime_class::is_nvidia(&desired.pod),
+        variables: variables.map(|variable| variable.name.clone()).collect(),
+        mounts: mounts.map(|mount| mount.mount_path.clone().into()).collect(),
+    };
+    for message in node.devices.apply(edits, spec, &recipient).map_err(not_created)? {
+        node.warn(&desired.uid, desired.index_of(&spec.name), "Unsupported", message);
+    }
+    Ok(())
+}
+
+/// Returns whether a container of the pod asks for the resource of a device plugin.
+pub fn are_used(node: &Node, desired: &Desired) -> bool {
+    let limits =
+        (0..desired.containers.len()).filter_map(|index| desired.container(index)?.resources.as_ref()?.limits.as_ref());
+    limits.flatten().any(|(name, _)| node.devices.has(name))
+}
+
+/// Adds the health of its devices to a pod's status.
+pub fn add_health(node: &Node, desired: &Desired, status: &mut PodStatus) {
+    if !are_used(node, desired) {
+        return;
+    }
+    for one in node.devices.assigned(&desired.uid).unwrap_or_default() {
+        let health = one.devices.into_iter().map(|(resource_id, is_healthy)| {
+            let health = is_healthy.map_or("Unknown", |is| if is { "Healthy" } else { "Unhealthy" });
+            ResourceHealth {
+                resource_id,
+                health: Some(health.to_owned()),
+                message: None,
+            }
+        });
+        let lists = status
+            .container_statuses
+            .iter_mut()
+            .chain(&mut status.init_container_statuses);
+        if let Some(container) = lists.flatten().find(|container| container.name == one.container) {
+            let all = container.allocated_resources_status.get_or_insert_default();
+            all.push(ResourceStatus {
+                name: one.resource,
+                resources: Some(health.collect()),
+            });
+        }
+    }
+}
+
+/// Serves device plugins and the resources of pods, and tells the main loop of changes in health.
+pub async fn serve(node: Arc<Node>) {
+    let resources = pod_resources::serve(
+        node.config.kubelet_dir.join("pod-resources"),
+        node.devices.clone(),
+        node.clone(),
+    );
+    let health = async {
+        while node.inputs.send(AgentEvent::DevicesChanged).is_ok() {
+            node.devices.changed.notified().await;
+        }
+    };
+    tokio::join!(node.devices.clone().serve(), resources, health);
+}
+
+#[tonic::async_trait]
+impl pod_resources::Pods for Node {
+    async fn active(&self) -> Option<Vec<pod_resources::Pod>> {
+        let all = self.pods().await?.into_iter();
+        let active = all.filter(|(_, actual)| actual.terminal.is_none()).map(|(pod, _)| {
+            let lasting = pod
+                .containers
+                .into_iter()
+                .filter(|spec| matches!(spec.role, Role::Sidecar | Role::Main));
+            pod_resources::Pod {
+                uid: pod.uid,
+                namespace: pod.namespace,
+                name: pod.name,
+                containers: lasting.map(|spec| spec.name).collect(),
+            }
+        });
+        Some(active.collect())
+    }
 }

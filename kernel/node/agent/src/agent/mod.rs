@@ -417,7 +417,7 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
         )),
     ];
     tasks.extend(endpoints);
-    tasks.extend((!node.config.rootless).then(|| spawn_loop(node.devices.clone().serve())));
+    tasks.extend((!node.config.rootless).then(|| spawn_loop(devices::serve(node.clone()))));
     (tasks, registered)
 }
 

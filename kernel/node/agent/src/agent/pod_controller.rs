@@ -2,6 +2,7 @@
 use super::{
     actions, addresses, admission,
     allocation::{self, PendingResizes},
+    devices,
     source_watches::SourceWatches,
 };
 use crate::{
@@ -170,6 +171,15 @@ impl PodController {
             AgentEvent::TrustChanged => {
                 for uid in Vec::from_iter(self.pods.keys().cloned()) {
                     self.apply_report(&uid, Report::TrustChanged);
+                }
+            }
+            AgentEvent::DevicesChanged => {
+                let with_devices = self
+                    .pods
+                    .iter()
+                    .filter(|(_, entry)| devices::are_used(&self.node, &entry.desired));
+                for uid in Vec::from_iter(with_devices.map(|(uid, _)| uid.clone())) {
+                    self.sync_pod(&uid);
                 }
             }
             AgentEvent::List(reply) => {
@@ -415,7 +425,8 @@ impl PodController {
     fn show(&mut self, uid: &str, now: Millis) {
         let Some(entry) = self.pods.get_mut(uid) else { return };
         let desired = &entry.desired;
-        let status = reconcile::status(desired, &mut entry.actual, &self.node.node_address.texts(), now);
+        let mut status = reconcile::status(desired, &mut entry.actual, &self.node.node_address.texts(), now);
+        devices::add_health(&self.node, desired, &mut status);
         if entry.shown.as_ref() == Some(&status) || entry.fails_at.is_some() {
             return;
         }

@@ -144,7 +144,7 @@ async fn create(
     link: &ShimClient,
     builder: ContainerSpecBuilder,
     prepared: Prepared,
-    edits: Edits,
+    edits: Option<Edits>,
     index: Index,
 ) -> Result<(), StartFailure> {
     if link.is_closed() {
@@ -154,17 +154,17 @@ async fn create(
     let (node, container) = (builder.node.clone(), builder.container.clone());
     let uid = builder.desired.uid.clone();
     let warn = |reason: &'static str, message: String| node.warn(&uid, Some(index), reason, message);
-    for message in builder.unsupported().into_iter().chain(edits.warnings.clone()) {
+    for message in builder.unsupported() {
         warn("Unsupported", message);
     }
     let (desired, span) = (builder.desired.clone(), tracing::Span::current());
     // The image lease is released once the spec is built: by then the image is recorded as used by the pod.
-    let (mut spec, listen) = spawn_blocking(move || span.in_scope(|| builder.spec(prepared)))
-        .await
-        .map_err(not_created)??;
-    edits.apply(&mut spec, |name| {
-        container.env.iter().flatten().any(|own| own.name == name)
+    let building = spawn_blocking(move || {
+        let _span = span.entered();
+        let (mut spec, listen) = builder.spec(prepared)?;
+        devices::apply(&builder, edits, &mut spec).map(|()| (spec, listen))
     });
+    let (spec, listen) = building.await.map_err(not_created)??;
     resize::limit_pod(&node, &desired, true).await.map_err(not_created)?;
     let started = match link {
         ShimClient::Own(_) => link.call(request(&desired.pod, spec)).await,

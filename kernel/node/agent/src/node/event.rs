@@ -33,6 +33,8 @@ pub enum AgentEvent {
     SourceChanged(Key),
     /// The key of tokens or the authorities have changed.
     TrustChanged,
+    /// The health of devices may have changed.
+    DevicesChanged,
     /// Reply with the state of all pods.
     List(oneshot::Sender<Vec<(Desired, Actual)>>),
     /// Stop all pods of the node.

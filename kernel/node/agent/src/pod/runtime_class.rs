@@ -30,6 +30,10 @@ pub fn is_dormant(pod: &Pod) -> bool {
     matches!(handler(pod), Ok(Handler::Dormant))
 }
 
+pub fn is_nvidia(pod: &Pod) -> bool {
+    matches!(handler(pod), Ok(Handler::Nvidia))
+}
+
 /// Checks that this node has the pod's handler, and that the handler honours the pod's fields.
 ///
 /// # Errors

@@ -4,6 +4,7 @@ use crate::{
     support::{SLEEP, TestNode, container},
 };
 use futures::{StreamExt, stream::BoxStream};
+use sampan_devices::pod_resources::rpc::{PodName, pod_resources_lister_client::PodResourcesListerClient};
 use sampan_devices::rpc::{
     self,
     device_plugin_server::{DevicePlugin, DevicePluginServer},
@@ -70,17 +71,28 @@ impl DevicePlugin for Plugin {
         };
         let ids = request.into_inner().container_requests[0].ids.join(",");
         let container_responses = vec![rpc::ContainerAllocateResponse {
-            envs: [("IDS".to_owned(), ids)].into(),
+            envs: [
+                ("IDS".to_owned(), ids.clone()),
+                ("NVIDIA_VISIBLE_DEVICES".to_owned(), ids),
+            ]
+            .into(),
             mounts: vec![rpc::Mount {
                 container_path: "/files".into(),
                 host_path: files.display().to_string(),
                 read_only: true,
             }],
-            devices: vec![rpc::DeviceSpec {
-                container_path: "/dev/widget".into(),
-                host_path: "/dev/null".into(),
-                permissions: "rw".into(),
-            }],
+            devices: vec![
+                rpc::DeviceSpec {
+                    container_path: "/dev/widget".into(),
+                    host_path: "/dev/null".into(),
+                    permissions: "rw".into(),
+                },
+                rpc::DeviceSpec {
+                    container_path: "/dev/all".into(),
+                    host_path: files.display().to_string(),
+                    permissions: "rw".into(),
+                },
+            ],
             cdi_devices: vec![rpc::CdiDevice {
                 name: "example.com/widget=all".into(),
             }],
@@ -144,6 +156,12 @@ async fn until_waiting(node: &TestNode, name: &str, why: &str) {
             pod["status"]["containerStatuses"].to_string().contains(why)
         })
         .await;
+}
+
+async fn until_health(node: &TestNode, name: &str, health: &str) {
+    let wanted = json!([{"name": WIDGET, "resources": [{"resourceID": "b", "health": health}]}]);
+    let has = |pod: &Value| pod["status"]["containerStatuses"][0]["allocatedResourcesStatus"] == wanted;
+    node.plane.until("pods", name, has).await;
 }
 
 /// A file whose writes fail as on a full disk, until this is dropped.
@@ -218,9 +236,84 @@ async fn containers_keep_their_devices_and_a_plugin_holds_up_only_its_own() {
     drop(disk);
     node.until_log(&third, "b prepared cdi\n").await;
 
+    until_health(&node, "third", "Healthy").await;
     drop(plugin);
+    until_health(&node, "third", "Unhealthy").await;
     until_counts(&node, WIDGET, ["3", "0"]).await;
     create(&node, "fourth", WIDGET);
     until_waiting(&node, "fourth", "example.com/widget is not running").await;
+    node.finish().await;
+}
+
+/// `FILES` stands for the plugin's directory.
+const GPUS: &str = r#"
+kind: nvidia.com/gpu
+devices:
+- {name: a, containerEdits: {deviceNodes: [{path: /dev/gpu-a, hostPath: /dev/zero}]}}
+- {name: b, containerEdits: {deviceNodes: [{path: /dev/gpu-b, type: c, major: 1, minor: 5, fileMode: 384, gid: 44}]}}
+containerEdits:
+  mounts:
+  - {hostPath: FILES, containerPath: /dev/shm}
+  - {hostPath: FILES/slot, containerPath: /dev/by-path/slot}
+  hooks:
+  - hookName: createContainer
+    path: /bin/sh
+    args: [sh, -c, 'ln -s /dev/shm/state "$(grep -o "/[^\"]*")/rootfs/linked"']
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_of_the_class_nvidia_gets_its_gpu_and_all_that_the_plugin_names() {
+    use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
+    if !crate::support::can_run_containers() {
+        return;
+    }
+    let mut node = TestNode::prepare(false).await;
+    let files = node.dir.path().join("files");
+    fs::create_dir_all(files.join("cache")).unwrap();
+    mknodat(
+        CWD,
+        files.join("card"),
+        FileType::CharacterDevice,
+        Mode::ROTH,
+        makedev(1, 5),
+    )
+    .unwrap();
+    std::os::unix::fs::symlink("card", files.join("slot")).unwrap();
+    fs::write(files.join("gpus.yaml"), GPUS.replace("FILES", files.to_str().unwrap())).unwrap();
+    fs::write(
+        files.join("widget.yaml"),
+        "{kind: example.com/widget, devices: [{name: all}]}",
+    )
+    .unwrap();
+    node.config.cdi_dirs = vec![files.clone()];
+    node.load_busybox().await;
+    node.start_agent().await;
+    let _plugin = start_plugin(&node, WIDGET, Some(files)).await;
+    let script = "echo $(stat -c '%n %a %u %g' /dev/gpu-*) $(cat /linked) $(touch /files/cache/x && echo written) \
+                  $(head -qc1 /dev/gpu-b /dev/all/card /dev/by-path/slot /files/card | wc -c)";
+    let mut main = container("main", &format!("{script}; {SLEEP}"));
+    main["resources"] = json!({"limits": {WIDGET: "1"}});
+    main["env"] = json!([{"name": "NVIDIA_VISIBLE_DEVICES", "value": "a"}]);
+    main["volumeMounts"] = json!([{"name": "cache", "mountPath": "/files/cache"}]);
+    let pod = node.plane.create(&json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": "cuda", "namespace": "default", "annotations": {"sampan.dev/runtime-handler": "nvidia"}},
+        "spec": {"nodeName": "n1", "runtimeClassName": "nvidia", "securityContext": {"runAsUser": 1000},
+            "containers": [main], "volumes": [{"name": "cache", "emptyDir": {}}]},
+    }));
+    node.until_log(&pod.to_value(), "/dev/gpu-b 600 1000 44 prepared written 4\n")
+        .await;
+
+    let socket = format!(
+        "unix://{}/pod-resources/kubelet.sock",
+        node.config.kubelet_dir.display()
+    );
+    let mut client = PodResourcesListerClient::connect(socket).await.unwrap();
+    let name = PodName {
+        name: "cuda".into(),
+        namespace: "default".into(),
+    };
+    let listed = client.get(name).await.unwrap().into_inner().pod.unwrap();
+    assert_eq!(listed.containers[0].devices[0].ids, ["b"]);
     node.finish().await;
 }

@@ -3,6 +3,7 @@
 use super::{exec::ContainerNamespaces, start::ChildPlan, stdio};
 use crate::{
     error::{ErrorContext, SetupError, reason},
+    hooks::HookChannel,
     paths::{FileKind, Root},
     privileges,
     protocol::Rootfs,
@@ -107,6 +108,7 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
         let steps = profile.instructions().leak();
         sys::install_filter(steps, profile.flags).doing(|| "cannot install the seccomp profile".to_owned())?;
     }
+    plan.hooks.iter().try_for_each(HookChannel::before_program)?;
     Err(exec(plan))
 }
 
@@ -124,7 +126,14 @@ fn enter_container(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
             work,
             target: &plan.target,
         };
-        rootfs::enter(spec, &layers, &plan.cgroup.views(), plan.node_mounts, plan.users)?;
+        rootfs::enter(
+            spec,
+            &layers,
+            &plan.cgroup.views(),
+            plan.node_mounts,
+            plan.users,
+            plan.hooks.as_ref(),
+        )?;
     } else {
         rootfs::cover(&spec.mounts)?;
     }
@@ -148,6 +157,7 @@ fn enter_container(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
 /// with it the child could not notice the end of the shim.
 fn close_descriptors(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
     let own = plan.stdio.iter().chain([&plan.report]).map(AsFd::as_fd);
+    let own = own.chain(plan.hooks.iter().map(|hooks| hooks.socket.as_fd()));
     let joined = plan.join.iter().flat_map(ContainerNamespaces::descriptors);
     let users = plan.users.map(UserNamespace::as_fd);
     let needed: Vec<_> = own.chain(joined).chain(users).chain(plan.node_mounts).collect();

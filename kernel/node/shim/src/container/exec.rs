@@ -202,6 +202,7 @@ pub(super) fn fork(
     let joined = ContainerNamespaces::open(container.state.pid).doing(|| "cannot open its namespaces".to_owned())?;
     let plan = ChildPlan {
         node_mounts: None,
+        hooks: None,
         spec,
         isolated: true,
         join: Some(joined),

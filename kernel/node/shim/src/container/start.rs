@@ -10,6 +10,7 @@ use crate::{
     container_log::LogFile,
     device,
     error::{ErrorContext, SetupError, reason},
+    hooks::HookChannel,
     linked_program::{self, LinkedProgram},
     privileges,
     process::namespace,
@@ -42,6 +43,8 @@ pub struct PodContext {
     filters: BTreeMap<u64, Rc<Filter>>,
     /// First process of the namespace that the containers share, once there is one.
     first_process: Option<i32>,
+    /// The processes that run the hooks of containers.
+    pub hook_processes: Vec<i32>,
     has_shared_memory: bool,
     linked: Option<LinkedProgram>,
     /// The mount namespace in which the shim was started, if it has left it.
@@ -63,6 +66,7 @@ impl PodContext {
             hierarchy: OnceCell::new(),
             filters: BTreeMap::new(),
             first_process: None,
+            hook_processes: Vec::new(),
             has_shared_memory: false,
             linked,
             node_mounts,
@@ -90,6 +94,7 @@ impl PodContext {
     /// Notes the end of a process that belongs to no container.
     pub fn ended(&mut self, pid: i32) {
         self.first_process = self.first_process.filter(|first| *first != pid);
+        self.hook_processes.retain(|other| *other != pid);
     }
 
     /// Mounts the pod's shared memory once. Wasm pods do without it: each memory cgroup has a counter for each file system of
@@ -154,6 +159,7 @@ pub(super) struct ChildPlan<'a> {
     /// Size of the terminal that the child creates. `stdio` is then the socket for its master.
     pub terminal: Option<WindowSize>,
     pub report: OwnedFd,
+    pub hooks: Option<HookChannel<'a>>,
 }
 
 /// Starts a container. When this returns its program may not run yet: the launch pipe reports that. It joins the process
@@ -175,6 +181,7 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
     let (report_in, report_out) = pipe_with(PipeFlags::CLOEXEC).doing(|| "cannot make a pipe".to_owned())?;
     set_nonblocking(&report_in).doing(|| "cannot set up a pipe".to_owned())?;
     let (stdio, child_stdio) = context.open_stdio(&spec.user, spec.stdin, spec.tty)?;
+    let (hooks, child_hooks) = HookChannel::pair(spec, &own)?.unzip();
     (container.cgroup, container.warnings) = cgroup(context, spec)?;
 
     let plan = ChildPlan {
@@ -199,6 +206,7 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
         stdio: child_stdio,
         terminal: spec.tty.then(WindowSize::default),
         report: report_out,
+        hooks: child_hooks,
     };
     let pid = match fork(&plan, &processes) {
         Ok(pid) => pid,
@@ -209,6 +217,7 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
         }
     };
     drop(plan);
+    context.hook_processes.extend(hooks.and_then(|hooks| hooks.spawn(pid)));
     container.state.pid = pid;
     container.owns_processes = matches!(processes, ProcessNamespace::Own);
     container.launch = Some(report_in);

@@ -189,6 +189,7 @@ impl Server {
             .containers
             .values()
             .any(|container| container.state.phase != Phase::Exited);
+        let alive = alive || !self.context.hook_processes.is_empty();
         if (alive || self.has_leftover_cgroups()) && since.elapsed() < SHUTDOWN_TIMEOUT {
             return false;
         }

@@ -6,6 +6,7 @@
 mod basics;
 mod confinement;
 mod exec;
+mod hooks;
 mod inherited;
 mod latency;
 mod lifecycle;

@@ -1,0 +1,136 @@
+//! The socket `pod-resources/kubelet.sock`, from which exporters of metrics learn which container has which device.
+#[allow(clippy::all, clippy::too_many_lines)] // generated code
+pub mod rpc {
+    tonic::include_proto!("v1");
+}
+
+use crate::{
+    Devices, authority,
+    registration::{RETRY_DELAY, listen},
+};
+use rpc::pod_resources_lister_server::{PodResourcesLister, PodResourcesListerServer};
+use std::{io, path::PathBuf, sync::Arc};
+use tokio::{io::DuplexStream, net::UnixStream, sync::mpsc, task::JoinSet};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::{Request, Response, Status, transport::Server};
+
+const PIPE_BYTES: usize = 32 << 10;
+
+/// A pod that has not ended.
+pub struct Pod {
+    /// The name of its directory.
+    pub uid: String,
+    pub namespace: String,
+    pub name: String,
+    /// Its sidecars and main containers.
+    pub containers: Vec<String>,
+}
+
+#[tonic::async_trait]
+pub trait Pods: Send + Sync {
+    /// Returns `None` if the agent is shutting down.
+    async fn active(&self) -> Option<Vec<Pod>>;
+}
+
+/// Serves the socket in `dir`. The connections end when the future is dropped.
+pub async fn serve(dir: PathBuf, devices: Arc<Devices>, pods: Arc<dyn Pods>) {
+    let listener = listen(&dir, "the resources of pods are not served").await;
+    let (accepted, incoming) = mpsc::unbounded_channel::<io::Result<DuplexStream>>();
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move {
+        let service = PodResourcesListerServer::new(Lister { devices, pods });
+        let serving = Server::builder().serve_with_incoming(service, UnboundedReceiverStream::new(incoming));
+        if let Err(error) = serving.await {
+            tracing::warn!(%error, "the resources of pods are no longer served");
+        }
+    });
+    loop {
+        let Ok((client, _)) = listener.accept().await else {
+            tokio::time::sleep(RETRY_DELAY).await;
+            continue;
+        };
+        while tasks.try_join_next().is_some() {}
+        let (near, far) = tokio::io::duplex(PIPE_BYTES);
+        tasks.spawn(relay(client, near));
+        let _ = accepted.send(Ok(far));
+    }
+}
+
+async fn relay(client: UnixStream, server: DuplexStream) {
+    let ((requests, mut to_client), (mut answers, to_server)) = (client.into_split(), tokio::io::split(server));
+    tokio::select! {
+        _ = authority::copy(requests, to_server) => {}
+        _ = tokio::io::copy(&mut answers, &mut to_client) => {}
+    }
+}
+
+struct Lister {
+    devices: Arc<Devices>,
+    pods: Arc<dyn Pods>,
+}
+
+impl Lister {
+    async fn find(&self, only: Option<&rpc::PodName>) -> Result<Vec<rpc::Pod>, Status> {
+        let mut pods = self
+            .pods
+            .active()
+            .await
+            .ok_or_else(|| Status::unavailable("the agent is shutting down"))?;
+        pods.retain(|pod| only.is_none_or(|only| pod.name == only.name && pod.namespace == only.namespace));
+        let found = self
+            .devices
+            .blocking(move |devices| pods.into_iter().map(|pod| Ok(with_devices(devices, pod)?)).collect());
+        found.await.map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+fn with_devices(devices: &Devices, pod: Pod) -> io::Result<rpc::Pod> {
+    let assigned = devices.assigned(&pod.uid)?;
+    let containers = pod.containers.into_iter().map(|name| {
+        let own = assigned.iter().filter(|one| one.container == name);
+        let devices = own
+            .flat_map(|one| one.devices.iter().map(|(id, _)| device(&one.resource, id)))
+            .collect();
+        rpc::Container { name, devices }
+    });
+    Ok(rpc::Pod {
+        name: pod.name,
+        namespace: pod.namespace,
+        containers: containers.collect(),
+    })
+}
+
+fn device(resource: &str, id: &str) -> rpc::Device {
+    rpc::Device {
+        resource: resource.to_owned(),
+        ids: vec![id.to_owned()],
+    }
+}
+
+#[tonic::async_trait]
+impl PodResourcesLister for Lister {
+    async fn list(&self, _: Request<rpc::Empty>) -> Result<Response<rpc::PodList>, Status> {
+        let pods = self.find(None).await?;
+        Ok(Response::new(rpc::PodList { pods }))
+    }
+
+    async fn get(&self, request: Request<rpc::PodName>) -> Result<Response<rpc::OnePod>, Status> {
+        let wanted = request.into_inner();
+        match self.find(Some(&wanted)).await?.pop() {
+            None => Err(Status::unknown(format!(
+                "pod {} in namespace {} not found",
+                wanted.name, wanted.namespace
+            ))),
+            pod => Ok(Response::new(rpc::OnePod { pod })),
+        }
+    }
+
+    async fn get_allocatable_resources(&self, _: Request<rpc::Empty>) -> Result<Response<rpc::Allocatable>, Status> {
+        let mut devices = Vec::new();
+        for (name, resource) in self.devices.resources.lock().iter() {
+            let healthy = resource.devices.iter().filter(|(_, is_healthy)| **is_healthy);
+            devices.extend(healthy.map(|(id, _)| device(name, id)));
+        }
+        Ok(Response::new(rpc::Allocatable { devices }))
+    }
+}
