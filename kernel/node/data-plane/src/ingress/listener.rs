@@ -16,7 +16,7 @@ use crate::tables::ListenerSocket;
 use sampan_http::{Connection, listen::accept, server::has_http2_preface};
 use sampan_node_plugins::ingress::{ListenerProtocol, Termination, TlsMode};
 use sampan_wasm::BoxError;
-use std::sync::Arc;
+use std::{io, net, sync::Arc};
 use tokio::{
     net::{TcpListener, TcpStream},
     time::timeout,
@@ -60,11 +60,13 @@ impl Listener {
             let (stream, from) = accept(&listener).await;
             self.proxy.metrics.count(IngressCounter::Connections);
             let client = ClientInfo::new(&self.proxy, from.ip(), self.socket.clone(), closing.child_token());
-            self.proxy.tasks.spawn(self.clone().serve(stream, client));
+            // The socket leaves the poller of this runtime for that of its thread.
+            let serving = self.clone().serve(stream.into_std(), client);
+            self.proxy.tasks.spawn_on(serving, &self.proxy.threads.least_busy());
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: TcpStream, mut client: ClientInfo) {
+    async fn serve(self: Arc<Self>, stream: io::Result<net::TcpStream>, mut client: ClientInfo) {
         let (closing, aborted) = (client.closing.clone(), client.slot.holder.aborted.clone());
         let opened = tokio::select! {
             () = closing.cancelled() => return,
@@ -86,7 +88,8 @@ impl Listener {
         connection.serve(&self.proxy, &Arc::new(client)).await;
     }
 
-    async fn open(&self, stream: TcpStream, client: &mut ClientInfo) -> Result<Opened, BoxError> {
+    async fn open(&self, stream: io::Result<net::TcpStream>, client: &mut ClientInfo) -> Result<Opened, BoxError> {
+        let stream = TcpStream::from_std(stream?)?;
         stream.set_nodelay(true)?;
         let is_http = self.socket.protocol == ListenerProtocol::Http;
         let is_h2 = is_http && has_http2_preface(&stream).await;

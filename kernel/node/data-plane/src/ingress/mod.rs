@@ -37,6 +37,7 @@ mod server;
 mod slots;
 mod state;
 mod table;
+mod threads;
 mod tunnel;
 mod udp;
 mod upstream;

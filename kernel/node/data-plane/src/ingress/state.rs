@@ -2,7 +2,7 @@
 use super::{
     IngressConfig, IngressLimits, IngressTimeouts, access::AccessState, access_log::AccessLog,
     certificates::Certificates, filter::Filters, metrics::IngressMetrics, mirror::MirrorLimit, routing::RoutingState,
-    slots::Slots,
+    slots::Slots, threads::Threads,
 };
 use crate::{dns::Resolver, held::HeldServices};
 use ipnet::IpNet;
@@ -40,6 +40,7 @@ pub struct Proxy {
     pub tasks: TaskTracker,
     /// Tasks of connections whose bytes are passed on.
     pub tunnels: TaskTracker,
+    pub threads: Threads,
     /// No new requests are accepted.
     pub closing: CancellationToken,
     /// Remaining connections are closed.
@@ -52,6 +53,7 @@ impl Proxy {
         // A closed tracker still takes tasks, and can be waited for whenever it has none.
         tasks.close();
         tunnels.close();
+        let stopping = CancellationToken::new();
         Proxy {
             routing: RwLock::default(),
             certificates: Certificates::default(),
@@ -76,7 +78,8 @@ impl Proxy {
             tasks,
             tunnels,
             closing: CancellationToken::new(),
-            stopping: CancellationToken::new(),
+            threads: Threads::new(stopping.clone()),
+            stopping,
         }
     }
 }

@@ -28,6 +28,7 @@ use std::{
     pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll, Waker, ready},
+    thread::{self, ThreadId},
     time::{Duration, Instant},
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
@@ -48,10 +49,15 @@ const UPLOAD_LINGER: Duration = Duration::from_secs(30);
 pub struct IdleConnections(Mutex<Vec<(Box<Connection>, Instant)>>);
 
 impl IdleConnections {
-    /// Returns the connection that was used last, so that the others expire.
+    /// Returns the connection that was used last, so that the others expire. Those that this thread polls go first.
     pub fn take(&self, tls: Version) -> Option<Box<Connection>> {
+        let own = thread::current().id();
         loop {
-            let (mut connection, since) = self.0.lock().pop()?;
+            let mut idle = self.0.lock();
+            let last = idle.len().checked_sub(1)?;
+            let at = idle.iter().rposition(|(one, _)| one.thread == own).unwrap_or(last);
+            let (mut connection, since) = idle.remove(at);
+            drop(idle);
             if since.elapsed() < IDLE_TIMEOUT && connection.tls == tls && connection.is_quiet() {
                 return Some(connection);
             }
@@ -77,6 +83,8 @@ impl IdleConnections {
 pub struct Connection {
     stream: Stream,
     tls: Version,
+    /// The thread that has opened it.
+    thread: ThreadId,
     input: BytesMut,
     output: Vec<u8>,
     is_reusable: bool,
@@ -101,6 +109,7 @@ impl Connection {
         Box::new(Connection {
             stream,
             tls,
+            thread: thread::current().id(),
             input: BytesMut::new(),
             output: Vec::new(),
             is_reusable: true,
