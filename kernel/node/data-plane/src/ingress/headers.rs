@@ -109,12 +109,12 @@ pub fn request(head: &mut Parts, sender: &HeaderValue, https: bool, is_trusted: 
 }
 
 /// Sets `X-Real-IP`, which backends of Ingresses expect. `behind`: the client that a trusted sender names in `X-Forwarded-For`.
-/// Many of these pass on the client's own `X-Real-IP`.
+/// Such a sender's own value stays.
 pub fn set_real_ip(headers: &mut HeaderMap, sender: &HeaderValue, behind: Option<IpAddr>) {
-    match behind.and_then(|address| HeaderValue::try_from(address.to_string()).ok()) {
-        Some(client) => _ = headers.insert(REAL_IP, client),
-        None => _ = headers.entry(REAL_IP).or_insert_with(|| sender.clone()),
-    }
+    let client = behind.and_then(|address| HeaderValue::try_from(address.to_string()).ok());
+    headers
+        .entry(REAL_IP)
+        .or_insert_with(|| client.unwrap_or_else(|| sender.clone()));
 }
 
 /// Returns the client behind trusted proxies: the last address in `X-Forwarded-For` that is none of theirs. The client may

@@ -101,13 +101,16 @@ async fn a_trusted_proxy_describes_its_client() {
         "x-scheme: https",
         "ssl-client-verify: SUCCESS",
     ];
-    let lines = [&kept[..], &["x-real-ip: forged", "proxy: forged"]].concat();
+    let lines = [&kept[..], &["proxy: forged"]].concat();
     let answer = expect(&guarded(&backend, |_| ()), &lines, 200).await;
     assert!(kept.iter().all(|line| answer.contains(line)), "{answer}");
     assert!(
         answer.contains("x-real-ip: 192.0.2.1") && !answer.contains("forged"),
         "{answer}"
     );
+    let own = "x-real-ip: 192.0.2.2";
+    let answer = expect(&guarded(&backend, |_| ()), &[kept[0], own], 200).await;
+    assert!(answer.contains(own), "{answer}");
 }
 
 #[tokio::test]
