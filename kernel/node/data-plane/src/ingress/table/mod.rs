@@ -90,7 +90,12 @@ impl Table {
             https_only: route.entry.access.https_only,
         };
         let spellings = request_target::other_spellings(head.uri.path());
-        for other in spellings.iter().filter_map(|path| find(path)) {
+        // The spellings name one path. If the route goes before another under one of them, that order holds for all.
+        let own = spellings
+            .iter()
+            .find(|path| find(path).is_some_and(|found| Arc::ptr_eq(found, route)));
+        let others = spellings.iter().filter_map(|path| find(path));
+        for other in others.filter(|other| own.is_none_or(|path| !other.matcher.matches(path, head))) {
             lookup.https_only |= other.entry.access.https_only;
             lookup.is_ambiguous |= !route.is_as_restricted_as(other);
         }

@@ -171,6 +171,22 @@ fn no_spelling_of_a_path_avoids_its_restriction() {
 }
 
 #[test]
+fn an_open_path_beyond_ascii_is_served_below_a_restricted_one() {
+    let mut table = Table::default();
+    for (id, path, is_open) in [
+        ("1", "/café/admin", false),
+        ("2", "/caf%C3%A9", true),
+        ("3", "/", false),
+    ] {
+        let mut route = route(HostName::Any, id, Path::Prefix(path.to_owned()));
+        route.access.allowed = (!is_open).then(Vec::new);
+        set(&mut table, &route);
+    }
+    let is_ambiguous = |path| table.lookup("", "", &request(path, [false; 4])).unwrap().is_ambiguous;
+    assert_eq!(["/caf%C3%A9/menu", "/caf%C3%A9/admin"].map(is_ambiguous), [false, true]);
+}
+
+#[test]
 fn each_of_5000_routes_of_a_host_is_found_and_a_change_compiles_no_other() {
     let at = |path: &str| route(HostName::Any, path, Path::Prefix(path.to_owned()));
     let paths = Vec::from_iter((0..5000).map(|number| format!("/{number}")));
