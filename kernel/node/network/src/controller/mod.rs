@@ -426,10 +426,12 @@ impl NetworkController {
         self.answer();
     }
 
-    /// Returns whether plugins are being loaded or have unhandled changes, or their plans are not applied yet.
+    /// Returns whether plugins are being loaded or have unhandled changes, or their plans are not applied yet. Pods need no
+    /// ingress plugin.
     fn has_pending_work(&self) -> bool {
         !self.assignments.is_synced
-            || WORLDS.into_iter().any(|world| self.assignments.is_loading(world))
+            || self.assignments.is_loading(World::Network)
+            || self.assignments.is_loading(World::Ipam)
             || self.slots.have_pending_work()
             || self.host_network.has_pending_work()
     }
@@ -453,7 +455,7 @@ impl NetworkController {
         }
     }
 
-    /// Reports the state of the plugins, once none is being loaded.
+    /// Reports the state of the plugins.
     fn report_plugins(&self) {
         let tables = [Table::Routes, Table::Frontends, Table::Policies];
         if tables.into_iter().all(|table| self.slots.is_current(table)) {
@@ -461,7 +463,7 @@ impl NetworkController {
         }
         // A report changes the Node, which the plugins of all nodes watch, so a failure that is retried gets none.
         let is_retried = self.slots.due().or(self.ingresses.due()).is_some();
-        if !is_retried && !self.ingresses.have_pending_work() {
+        if !is_retried && !self.assignments.is_loading(World::Ingress) && !self.ingresses.have_pending_work() {
             let idle = Vec::from_iter(self.slots.idle().chain(self.ingresses.idle())).join(", ");
             let problem = || {
                 format!("no plugin runs in the slot {idle}, so changes have no effect: see the events of its plugin")
