@@ -138,7 +138,7 @@ struct Unsaved {
     urgency: Urgency,
 }
 
-/// Writes restrictions to the journal at once, and the file some time after each change.
+/// Writes restrictions to the journal at once, and the file some time after each change of the datapath.
 pub struct NetworkPersister {
     path: PathBuf,
     due: Option<Instant>,
@@ -228,10 +228,10 @@ impl NetworkPersister {
         }
         for op in routing {
             let key = ingress::Entry::key_of(op);
-            self.raise(if matches!(key, ingress::EntryKey::Pool(_)) {
-                Urgency::Written
-            } else {
-                Urgency::Synced
+            // The journal suffices until it is full. A new file would hold up the next changes, and no older agent reads its routes.
+            self.unsaved.urgency = self.unsaved.urgency.max(match key {
+                ingress::EntryKey::Pool(_) => Urgency::Written,
+                _ => Urgency::Synced,
             });
             self.unsaved.routing.insert(key);
         }

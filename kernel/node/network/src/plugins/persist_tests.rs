@@ -82,6 +82,20 @@ fn restrictions_are_stored_at_once_without_a_new_file() {
 }
 
 #[test]
+fn a_change_of_routes_needs_no_new_file() {
+    let mut node = Node::new();
+    let removal = ingress::Op::Remove(ingress::EntryKey::Pool("gone".to_owned()));
+    node.persister.planned(&[], &[removal]);
+    node.apply([frontend(0)]);
+    assert!(
+        fs::read_to_string(journal_of(&node.persister.path))
+            .unwrap()
+            .contains("gone")
+    );
+    assert_eq!(node.persister.due(), None);
+}
+
+#[test]
 fn endpoints_are_synced_only_if_an_address_is_reused() {
     let persister = &mut Node::new().persister;
     persister.expedite();
