@@ -67,6 +67,13 @@ pub fn is_open(ingress: &Parsed, view: &View) -> bool {
     !ingress.is_restricted() && ingress.filter.is_none() && closure(ingress, view).is_none()
 }
 
+/// Returns whether an Ingress asks nothing of a client but its address.
+pub fn is_anonymous(ingress: &Parsed, view: &View) -> bool {
+    let access = &ingress.settings.access;
+    let has_login = access.basic.is_some() || access.external.is_some() || access.clients.is_some();
+    !has_login && ingress.filter.is_none() && closure(ingress, view).is_none()
+}
+
 fn converted(ranges: &[nginx::Range]) -> Vec<Range> {
     let range = |(address, prefix): &nginx::Range| Address::from(*address).within(*prefix);
     ranges.iter().filter_map(range).collect()

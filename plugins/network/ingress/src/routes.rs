@@ -143,6 +143,10 @@ fn may_shadow(pattern: &Rule, other: &Rule) -> bool {
         && (matches!(other.path, Path::Exact(_)) || !is_equal())
 }
 
+fn rules_of(ingress: &Parsed) -> impl Iterator<Item = (&Parsed, &Rule)> {
+    ingress.rules.iter().map(move |rule| (ingress, rule))
+}
+
 fn length(rule: &Rule) -> usize {
     rule.text.trim_end_matches('/').len()
 }
@@ -211,14 +215,26 @@ impl Builder<'_> {
             .extend(routes.into_iter().map(Entry::Route).chain([Entry::Pool(pool)]));
     }
 
-    /// Returns the length of the shortest restricted path that an open pattern would take requests from.
+    /// Returns whether an anonymous pattern may serve a restricted path without its checks. A pattern that checks addresses
+    /// gives way only to a login at a narrower path, or its own check would be the one that is lost.
+    fn bypasses(&self, (ingress, pattern): (&Parsed, &Rule), (other, path): (&Parsed, &Rule)) -> bool {
+        let is_narrower_login =
+            || path.literal_bytes > pattern.literal_bytes && !access::is_anonymous(other, self.view);
+        may_shadow(pattern, path) && (!ingress.is_restricted() || is_narrower_login())
+    }
+
+    /// Returns the length of the shortest restricted path that a pattern would bypass.
     fn shortest_shadowed(&self, rule: &Rule) -> Option<usize> {
-        if !self.is_open || !self.ingress.settings.uses_regex {
+        if !self.ingress.settings.uses_regex || !access::is_anonymous(self.ingress, self.view) {
             return None;
         }
-        let others = self.served.restricted.of(self.host).flat_map(|other| &other.rules);
-        let shadowed = others.filter(|other| !matches!(other.path, Path::Exact(_)) && may_shadow(rule, other));
-        shadowed.map(length).min().filter(|shortest| *shortest <= length(rule))
+        let others = self.served.restricted.of(self.host).flat_map(rules_of);
+        let shadowed = others
+            .filter(|other| !matches!(other.1.path, Path::Exact(_)) && self.bypasses((self.ingress, rule), *other));
+        shadowed
+            .map(|(_, other)| length(other))
+            .min()
+            .filter(|shortest| *shortest <= length(rule))
     }
 
     /// Applies the filters and redirects of the covered prefixes that a rule overlaps. Returns false if it stays closed.
@@ -261,10 +277,10 @@ impl Builder<'_> {
         }
     }
 
-    /// Closes `/API/admin` beside a restricted `/api/admin` if an open pattern, which ignores the case, might serve it.
+    /// Closes `/API/admin` beside a restricted `/api/admin` if a pattern, which ignores the case, might serve it.
     fn close_other_cases(&mut self, id: &str, rule: &Rule) {
-        let mut patterns = self.served.open_patterns.of(self.host).flat_map(|other| &other.rules);
-        if self.is_open || length(rule) == 0 || !patterns.any(|pattern| may_shadow(pattern, rule)) {
+        let mut patterns = self.served.anonymous_patterns.of(self.host).flat_map(rules_of);
+        if self.is_open || length(rule) == 0 || !patterns.any(|pattern| self.bypasses(pattern, (self.ingress, rule))) {
             return;
         }
         let (stage, regex) = match &rule.path {

@@ -46,9 +46,10 @@ pub struct Served {
     pub by_certificate: Index<HostName>,
     /// Those that [affect](Parsed::affects) each host.
     pub affecting: Index<HostName>,
-    /// Those that are not [open](access::is_open), and the open ones with regular expressions. Each sort depends on the other.
+    /// Those that are not [open](access::is_open), and the [anonymous](access::is_anonymous) ones with regular expressions. Each
+    /// sort depends on the other.
     pub restricted: Index<HostName>,
-    pub open_patterns: Index<HostName>,
+    pub anonymous_patterns: Index<HostName>,
     by_host: Index<HostName>,
     by_pool: Index<PoolKey>,
     /// Canaries and Ingresses with passthrough: the keys of others return their pools.
@@ -105,8 +106,7 @@ impl Served {
         if let Some(ingress) = view.ingresses.get(name).filter(|ingress| is_ours(ingress, view)) {
             let after = Rc::new(Parsed::new(name, ingress));
             self.index(&after, true);
-            let is_open = after.settings.canary.is_none().then(|| access::is_open(&after, view));
-            self.index_access(&after, is_open, keys);
+            self.index_access(&after, after.settings.canary.is_none().then_some(view), keys);
             self.touch(&after, keys);
             self.ingresses.insert(name.clone(), after);
         }
@@ -128,15 +128,16 @@ impl Served {
         }
     }
 
-    /// Updates `restricted` and `open_patterns`. None: the Ingress has no routes.
-    fn index_access(&mut self, ingress: &Rc<Parsed>, is_open: Option<bool>, keys: &mut BTreeSet<Key>) {
+    /// Updates `restricted` and `anonymous_patterns`. None: the Ingress has no routes.
+    fn index_access(&mut self, ingress: &Rc<Parsed>, view: Option<&View>, keys: &mut BTreeSet<Key>) {
         let key = |other: &Parsed| Key::Ingress(other.name.clone());
-        let has_patterns = is_open == Some(true) && ingress.settings.uses_regex;
+        let has_patterns = ingress.settings.uses_regex && view.is_some_and(|view| access::is_anonymous(ingress, view));
+        let is_restricted = view.is_some_and(|view| !access::is_open(ingress, view));
         for host in &ingress.hosts {
-            if self.restricted.set(host, ingress, is_open == Some(false)) {
-                keys.extend(self.open_patterns.of(host).map(key));
+            if self.restricted.set(host, ingress, is_restricted) {
+                keys.extend(self.anonymous_patterns.of(host).map(key));
             }
-            if self.open_patterns.set(host, ingress, has_patterns) {
+            if self.anonymous_patterns.set(host, ingress, has_patterns) {
                 keys.extend(self.restricted.of(host).map(key));
             }
         }

@@ -98,6 +98,27 @@ fn an_open_pattern_serves_no_restricted_path_that_is_as_narrow() {
 }
 
 #[test]
+fn a_pattern_with_source_ranges_gives_way_only_to_a_narrower_login() {
+    let ranges = "whitelist-source-range=10.0.0.0/8";
+    let mut routing = routing(&[shop(
+        "api",
+        SPECIFIC,
+        "/api(/|$)(.*)",
+        &format!("{ranges} use-regex=true"),
+    )]);
+    for (annotations, path, expected) in [
+        (LOGIN, "/api/admin", ["z", "403"]),
+        (LOGIN, "/api", ["api", "api"]),
+        (ranges, "/api/admin", ["api", "api"]),
+    ] {
+        routing.apply(&[shop("z", "Prefix", path, annotations)]);
+        routing.assert_matches_fresh_instance();
+        let served = ["/api/admin", "/API/admin"].map(|asked| service_for(&routing, "shop.test", asked));
+        assert_eq!(served, expected, "{annotations} {path}");
+    }
+}
+
+#[test]
 fn a_wider_host_does_not_bypass_a_default_backend_or_a_service() {
     let mut own = shop("web", "Prefix", "/x", LOGIN);
     own["spec"]["defaultBackend"] = backend("web");
