@@ -186,3 +186,32 @@ case_user_namespace() {
 }
 
 waits_for_ids() { [[ $(field "pod/$1" .status.containerStatuses) = *"no range of 65536"* ]]; }
+
+case_huge_pages() {
+    with_cluster
+    guest 'echo 4 >/proc/sys/vm/nr_hugepages; systemctl restart sampan'
+    await prints 8Mi sampan get nodes -o 'jsonpath={.items[0].status.allocatable.hugepages-2Mi}'
+    run_pod huge 'resources: {limits: {memory: 64Mi, hugepages-2Mi: 4Mi}}, volumeMounts: [{name: pages, mountPath: /data}]' \
+        'volumes: [{name: pages, emptyDir: {medium: HugePages}}]'
+    run_pod plain
+    expect "pages within the limit" "$(in_pod huge 'busybox fallocate -l 4194304 /data/a && echo given')" given
+    expect "a further page" "$(in_pod huge 'busybox fallocate -l 2097152 /data/b 2>/dev/null || echo denied')" denied
+    expect "limit of another pod" "$(in_pod plain 'cat /sys/fs/cgroup/hugetlb.2MB.max')" 0
+    remove pod huge plain
+    guest 'echo 0 >/proc/sys/vm/nr_hugepages; systemctl restart sampan'
+}
+
+case_node_pages() {
+    with_cluster
+    sampan apply -f - >/dev/null <<END
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: reader},
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin},
+  subjects: [{kind: ServiceAccount, namespace: default, name: default}]}
+END
+    local token
+    token=$(in_pod store 'cat /var/run/secrets/kubernetes.io/serviceaccount/token')
+    page() { curl -fsSk --noproxy '*' -H "Authorization: Bearer $token" "https://$guest_address:10250/$1"; }
+    expect "journal" "$(page 'logs/?query=kubelet&boot=0&tailLines=1&pattern=Started')" '*Started sampan.service*'
+    expect "pressure" "$(page metrics/cadvisor | grep -c '^container_pressure_.*pod="store"')" 6
+    remove clusterrolebinding reader
+}

@@ -261,6 +261,8 @@ pub struct Limits {
     pub memory: Option<u64>,
     /// Number of processes and threads.
     pub pids: Option<u64>,
+    /// Bytes of huge pages, by the size of a page. Older shims ignore them.
+    pub huge_pages: BTreeMap<u64, u64>,
 }
 
 /// Log files of a container.

@@ -4,6 +4,7 @@ mod containers;
 mod defaults;
 mod dormant;
 pub mod ephemeral;
+mod exclusive;
 pub mod explicit;
 mod hosts;
 mod immutable;
@@ -119,6 +120,7 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     runtime_class::admit(key, pod, state)?;
     dormant::admit(request, pod)?;
     containers::admit(pod, state)?;
+    exclusive::admit(pod)?;
     seccomp::admit(pod, state)?;
     users::admit(pod, state)?;
     volumes::admit(pod, state)?;

@@ -105,6 +105,7 @@ pub(super) fn quantities(at: Arguments<'_>, resources: &Value, causes: &mut Caus
             causes.add(format!("{at}.resources.{list}.{name}"), message);
         }
     }
+    super::exclusive::huge_pages(at, resources, causes);
     for name in ["cpu", "memory"] {
         let of = |list: &str| quantity::millis(resources[list][name].as_str()?).ok();
         if of("limits").is_some_and(|limit| of("requests") > Some(limit)) {

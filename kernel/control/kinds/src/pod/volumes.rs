@@ -99,6 +99,7 @@ fn volume(at: &str, volume: &Value, causes: &mut Causes) {
     if volume["csi"].is_object() {
         causes.driver_name(format_args!("{at}.csi.driver"), &volume["csi"]["driver"]);
     }
+    super::exclusive::medium(at, volume, causes);
     export(at, &volume["nfs"], causes);
     let image = &volume["image"];
     if image.is_object() && image["reference"].text().is_empty() {

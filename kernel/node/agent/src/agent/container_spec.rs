@@ -7,7 +7,7 @@ use crate::{
     logs::layout,
     node::Node,
     pod::{
-        ConfigError, DownwardApiContext, Sources, command, env,
+        ConfigError, DownwardApiContext, Sources, command, env, huge_pages,
         limits::{self, Limits},
         security::{self, AppArmorRequest, SecuritySettings},
         spin, volumes,
@@ -218,7 +218,10 @@ impl ContainerSpecBuilder {
             stop_signal: stop_signal(container, Some(image)),
             mounts: self.mounts(places, variables, base.termination_message.as_ref())?,
             devices: self.block_devices(places),
-            limits: shim_limits(&limits),
+            limits: sampan_shim::Limits {
+                huge_pages: huge_pages::of_container(&self.desired.pod, container, &self.node.identity.huge_pages),
+                ..shim_limits(&limits)
+            },
             ..base
         })
     }
@@ -414,7 +417,7 @@ pub fn shim_limits(limits: &Limits) -> sampan_shim::Limits {
         cpu_period: limits.milli_cpu.map(|_| PERIOD),
         cpu_shares: Some(limits::cpu_shares(limits.requested_milli_cpu)),
         memory: limits.memory,
-        pids: None,
+        ..sampan_shim::Limits::default()
     }
 }
 

@@ -2,7 +2,10 @@
 use super::{container_spec::shim_limits, wasm};
 use crate::{
     node::Node,
-    pod::limits::{limits, pod_limits},
+    pod::{
+        huge_pages,
+        limits::{limits, pod_limits},
+    },
     reconcile::{Desired, Index, ResizeResult},
 };
 use parking_lot::Mutex;
@@ -67,7 +70,7 @@ pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool) -
     let Some(mut limits) = limits.filter(|_| !node.config.rootless && !desired.is_dormant) else {
         return Ok(());
     };
-    let cgroup = node.cgroup(&desired.uid);
+    let (cgroup, huge_pages) = (node.cgroup(&desired.uid), huge_pages::of_pod(&desired.pod));
     let files = Vec::from_iter(
         desired
             .containers
@@ -80,7 +83,11 @@ pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool) -
         limits.memory = limits
             .memory
             .map(|memory| memory.saturating_add(runners * wasm::RUNNER_MEMORY));
-        sampan_shim::limit_pod_cgroup(&cgroup, &shim_limits(&limits), before_container)
+        let limits = sampan_shim::Limits {
+            huge_pages,
+            ..shim_limits(&limits)
+        };
+        sampan_shim::limit_pod_cgroup(&cgroup, &limits, before_container)
     };
     let written = spawn_blocking(work).await?;
     written.map_err(|error| io::Error::other(format!("cannot set the limits of the pod: {error}")))

@@ -10,12 +10,13 @@ use super::{
 use crate::{
     clock::Clock,
     config::{AgentConfig, Registration},
+    pod::huge_pages,
     pressure::Conditions,
 };
 use futures::future::OptionFuture;
 use sampan_api::{
-    ApiError, Key, Object, Operation, Reason, Write, json::FieldValue, kinds, pod_model::conditions, rpc,
-    runtime_class::Handler, time::Timestamp,
+    ApiError, Key, Object, Operation, Reason, Write, json::FieldValue, kinds, pod_model::conditions,
+    quantity::format_bytes, rpc, runtime_class::Handler, time::Timestamp,
 };
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_devices::Counts;
@@ -55,6 +56,7 @@ pub struct NodeInfo {
     /// CPU in milli-CPUs, and memory in bytes.
     pub milli_cpu: u64,
     pub memory: u64,
+    pub huge_pages: huge_pages::Amounts,
     /// Size of the file system with the pods, in bytes.
     pub disk: u64,
     /// The conditions about scarce resources. Clones share them.
@@ -85,12 +87,14 @@ impl NodeInfo {
         // Loopback addresses do not limit the number of pods.
         let room = config.cidr().ok().filter(|_| !config.rootless).map(PodCidr::room);
         let pods = config.max_pods.min(room.unwrap_or(u32::MAX));
-        let capacity = json!({
+        let mut capacity = json!({
             "cpu": cpus.to_string(),
             "memory": format!("{}Ki", memory / 1024),
             "ephemeral-storage": format!("{}Ki", disk / 1024),
             "pods": pods.to_string(),
         });
+        let huge_pages = huge_pages::of_machine();
+        let allocatable = add_huge_pages(&mut capacity, memory, &huge_pages);
         let architecture = sampan_container::Platform::here().architecture;
         let mut endpoints = json!({"kubeletEndpoint": {"Port": serves.port()}});
         if let Some(overlay) = network.and_then(PreparedNetwork::listens) {
@@ -98,7 +102,7 @@ impl NodeInfo {
         }
         let status = json!({
             "capacity": capacity,
-            "allocatable": capacity,
+            "allocatable": allocatable,
             "addresses": [
                 {"type": "InternalIP", "address": config.node_address().to_string()},
                 {"type": "Hostname", "address": config.name},
@@ -124,6 +128,7 @@ impl NodeInfo {
             network: network.map(PreparedNetwork::health),
             milli_cpu: cpus * 1000,
             memory,
+            huge_pages,
             disk,
             pressure: watch::Sender::new(Conditions::new(clock.now())),
             devices: watch::Sender::default(),
@@ -231,6 +236,16 @@ impl NodeInfo {
         }
         spec
     }
+}
+
+/// Adds the huge pages to a capacity, and returns its allocatable part: other memory cannot use them.
+fn add_huge_pages(capacity: &mut Value, memory: u64, pages: &huge_pages::Amounts) -> Value {
+    for (size, amount) in pages {
+        capacity[format!("{}{}", huge_pages::PREFIX, format_bytes(*size))] = format_bytes(*amount).into();
+    }
+    let mut allocatable = capacity.clone();
+    allocatable["memory"] = format!("{}Ki", memory.saturating_sub(pages.values().sum()) / 1024).into();
+    allocatable
 }
 
 fn system_info(architecture: &str) -> Value {
@@ -551,6 +566,16 @@ mod tests {
         assert_eq!(
             status["conditions"],
             json!([condition("Ready", "True"), condition("KernelDeadlock", "False")])
+        );
+    }
+
+    #[test]
+    fn huge_pages_are_no_allocatable_memory() {
+        let pages = huge_pages::Amounts::from([(2 << 20, 4 << 20), (1 << 30, 0)]);
+        let allocatable = add_huge_pages(&mut json!({}), 5 << 20, &pages);
+        assert_eq!(
+            allocatable,
+            json!({"hugepages-2Mi": "4Mi", "hugepages-1Gi": "0", "memory": "1024Ki"})
         );
     }
 }

@@ -102,6 +102,7 @@ pub fn resource(
         ("memory", None, "limits") => facts.node_memory,
         ("ephemeral-storage", None, "limits") => facts.node_storage,
         ("cpu" | "memory" | "ephemeral-storage", None, _) => 0,
+        _ if name.starts_with(super::huge_pages::PREFIX) => 0,
         _ => return Err(wrong_resource(&selector.resource)),
     };
     // Rounded up, as Kubernetes does.

@@ -1,13 +1,14 @@
 //! Evaluates a pod's spec for its containers: environment, command, volumes, limits, privileges.
 //!
 //! Everything is computed from the pod, its image's configuration, and the ConfigMaps and Secrets that it refers to.
-//! Only [`volumes`], `env_file` and [`storage`] access the disk.
+//! Only [`volumes`], `env_file`, [`huge_pages`] and [`storage`] access the disk.
 pub mod api_access;
 pub mod command;
 pub mod env;
 mod env_file;
 pub mod ephemeral;
 pub mod fields;
+pub mod huge_pages;
 pub mod limits;
 pub mod runtime_class;
 pub mod security;

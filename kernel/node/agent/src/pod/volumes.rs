@@ -6,7 +6,7 @@ mod mounts;
 
 pub use mounts::{mounts, sub_path};
 
-use super::{ConfigError, DownwardApiContext, Sources};
+use super::{ConfigError, DownwardApiContext, Sources, huge_pages};
 use k8s_openapi::api::core::v1::{self as core, Pod};
 use sampan_storage::{ClaimedVolume, host_path, is_claim};
 use std::{
@@ -31,7 +31,7 @@ pub fn is_plain_config(volume: &core::Volume) -> bool {
 
 /// Returns whether an `emptyDir` is on disk, and not in memory.
 pub fn is_on_disk(source: &core::EmptyDirVolumeSource) -> bool {
-    source.medium.as_deref() != Some("Memory")
+    source.medium.as_deref().is_none_or(str::is_empty)
 }
 
 /// A volume on the node.
@@ -148,7 +148,7 @@ fn mount_for_secrets(place: &Path) -> io::Result<()> {
         fs::remove_dir_all(place)?;
     }
     fs::create_dir_all(place)?;
-    mount_memory(place, None, 0o755, None)
+    mount_memory(place, memory_options(None, 0o755, None))
 }
 
 /// Returns the group of the volumes' files, `fsGroup`.
@@ -181,7 +181,7 @@ fn set_up_one(
     let place = place_of(dir, name)?;
     if let Some(source) = &volume.empty_dir {
         if !place.exists() || (in_memory(volume) && !is_mounted(&place)) {
-            empty_dir(name, source, &place, group)?;
+            empty_dir(pod, name, source, &place, group)?;
         }
         return Ok(place);
     }
@@ -246,19 +246,22 @@ fn relative(path: &str) -> Option<&Path> {
 }
 
 fn empty_dir(
+    pod: &Pod,
     name: &str,
     source: &core::EmptyDirVolumeSource,
     place: &Path,
     group: Option<u32>,
 ) -> Result<(), ConfigError> {
     let failed = |error: io::Error| ConfigError::mount(name, error);
-    let in_memory = match source.medium.as_deref().unwrap_or_default() {
+    let medium = source.medium.as_deref().unwrap_or_default();
+    let in_memory = match medium {
         "" => false,
         "Memory" => true,
+        _ if medium.starts_with(huge_pages::MEDIUM) => true,
         other => {
             return Err(ConfigError::mount(
                 name,
-                format!("unknown medium \"{other}\": expected \"\" or Memory"),
+                format!("unknown medium \"{other}\": expected \"\", Memory or HugePages"),
             ));
         }
     };
@@ -277,7 +280,12 @@ fn empty_dir(
         let limit = source.size_limit.as_ref();
         let size = limit.and_then(|limit| sampan_api::quantity::units(&limit.0).ok());
         // The kubelet leaves the sticky bit that a tmpfs has by default.
-        mount_memory(place, size, mode | libc::S_ISVTX, group).map_err(failed)?;
+        let options = memory_options(size, mode | libc::S_ISVTX, group);
+        match medium {
+            "Memory" => mount_memory(place, options),
+            _ => huge_pages::mount_volume(pod, medium, place, &options),
+        }
+        .map_err(failed)?;
     }
     Ok(())
 }
@@ -294,11 +302,15 @@ fn is_mounted(place: &Path) -> bool {
     place.parent().is_some_and(|parent| device(parent) != device(place))
 }
 
-fn mount_memory(place: &Path, size: Option<i64>, mode: u32, group: Option<u32>) -> io::Result<()> {
-    use rustix::mount::{MountFlags, mount};
+fn memory_options(size: Option<i64>, mode: u32, group: Option<u32>) -> String {
     let mut options = format!("mode={mode:o}");
     options.extend(size.map(|size| format!(",size={size}")));
     options.extend(group.map(|group| format!(",gid={group}")));
+    options
+}
+
+fn mount_memory(place: &Path, options: String) -> io::Result<()> {
+    use rustix::mount::{MountFlags, mount};
     let options = std::ffi::CString::new(options)?;
     mount(
         "tmpfs",

@@ -11,6 +11,9 @@ use std::{
 /// Controllers that containers use.
 const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 
+/// The controller of huge pages. A host needs it only for containers that ask for some.
+pub(super) const HUGETLB: &str = "hugetlb";
+
 /// Controllers of version 1 that limit nothing here. A JVM ignores all limits unless it finds both.
 const EXPECTED: [&str; 2] = ["cpuacct", "cpuset"];
 
@@ -120,7 +123,11 @@ impl Hierarchy {
                     let options: Vec<&str> = fields.nth(1).unwrap_or_default().split(',').collect();
                     let new =
                         |name: &&str| options.contains(name) && !mounts.iter().any(|m| m.controllers.contains(name));
-                    let all = CONTROLLERS.into_iter().chain(EXPECTED).chain(PRIVILEGED);
+                    let all = CONTROLLERS
+                        .into_iter()
+                        .chain(EXPECTED)
+                        .chain([HUGETLB])
+                        .chain(PRIVILEGED);
                     let controllers: Vec<&str> = all.filter(|name| new(name)).collect();
                     if !controllers.is_empty() {
                         mounts.push(Mounted {
@@ -137,7 +144,7 @@ impl Hierarchy {
             let there = of_v2(&path);
             let new = |name: &&str| !mounts.iter().any(|mount| mount.controllers.contains(name));
             let there = |name: &&str| there.split_ascii_whitespace().any(|there| there == *name);
-            let all = CONTROLLERS.into_iter().chain(EXPECTED_V2);
+            let all = CONTROLLERS.into_iter().chain(EXPECTED_V2).chain([HUGETLB]);
             let controllers: Vec<&str> = all.filter(|name| new(name) && there(name)).collect();
             if controllers.iter().any(|name| CONTROLLERS.contains(name)) {
                 mounts.push(Mounted {
@@ -161,7 +168,8 @@ impl Hierarchy {
     /// Checks for missing controllers: an error if a limit needs one, otherwise warnings.
     pub fn missing(&self, limits: &Limits) -> Result<Vec<String>, SetupError> {
         let mut warnings = Vec::new();
-        for name in CONTROLLERS {
+        let of_pages = limit::requires_any(limits, &[HUGETLB]).then_some(HUGETLB);
+        for name in CONTROLLERS.into_iter().chain(of_pages) {
             if self.mounts.iter().any(|mount| mount.controllers.contains(&name)) {
                 continue;
             }
@@ -314,7 +322,7 @@ mod tests {
         hierarchy.mounts[0].make("sampan/pod/web").unwrap();
         let enabled = |name| fs::read_to_string(dir.path().join(name).join("cgroup.subtree_control")).ok();
         for name in ["", "sampan", "sampan/pod"] {
-            assert_eq!(enabled(name).unwrap(), "+cpu +memory +pids +cpuset +io");
+            assert_eq!(enabled(name).unwrap(), "+cpu +memory +pids +cpuset +io +hugetlb");
         }
         assert_eq!(enabled("sampan/pod/web"), None);
     }

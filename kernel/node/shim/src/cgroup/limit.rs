@@ -1,5 +1,5 @@
 //! Writes limits to the files of a cgroup.
-use super::{Hierarchy, usage::usage_of};
+use super::{Hierarchy, detect::HUGETLB, usage::usage_of};
 use crate::protocol::Limits;
 use std::{fs, io, path::Path, sync::LazyLock};
 
@@ -16,6 +16,7 @@ pub fn requires_any(limits: &Limits, controllers: &[&str]) -> bool {
         "cpu" => limits.cpu_quota.is_some(),
         "memory" => limits.memory.is_some(),
         "pids" => limits.pids.is_some(),
+        HUGETLB => limits.huge_pages.values().any(|bytes| *bytes > 0),
         _ => false,
     })
 }
@@ -28,7 +29,7 @@ pub fn apply(dir: &Path, v2: bool, controllers: &[&str], limits: &Limits) -> io:
     Ok(())
 }
 
-fn write(dir: &Path, files: Vec<(impl AsRef<Path>, String, bool)>) -> io::Result<()> {
+fn write(dir: &Path, files: Vec<(String, String, bool)>) -> io::Result<()> {
     for (file, value, needed) in files {
         match fs::write(dir.join(file), value) {
             Err(error) if needed => return Err(error),
@@ -170,7 +171,7 @@ fn prepare_memory(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Res
 }
 
 /// Returns the files to write, with their contents, and whether a failure is an error. The kernel requires this order.
-fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(&'static str, String, bool)> {
+fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(String, String, bool)> {
     let mut files = Vec::new();
     let period = limits.cpu_period.unwrap_or(DEFAULT_PERIOD);
     match (controller, v2) {
@@ -212,7 +213,26 @@ fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(&'static str, Stri
             }
         }
         ("pids", _) => files.extend(limits.pids.map(|pids| ("pids.max", pids.to_string(), true))),
+        (HUGETLB, _) => return huge_page_files(v2, limits),
         _ => {}
+    }
+    files
+        .into_iter()
+        .map(|(file, value, needed)| (file.to_owned(), value, needed))
+        .collect()
+}
+
+fn huge_page_files(v2: bool, limits: &Limits) -> Vec<(String, String, bool)> {
+    let (mut files, end) = (Vec::new(), if v2 { "max" } else { "limit_in_bytes" });
+    for (size, bytes) in &limits.huge_pages {
+        let size = match (size >> 30, size >> 20) {
+            (0, 0) => format!("{}KB", size >> 10),
+            (0, mebibytes) => format!("{mebibytes}MB"),
+            (gibibytes, _) => format!("{gibibytes}GB"),
+        };
+        files.push((format!("hugetlb.{size}.{end}"), bytes.to_string(), *bytes > 0));
+        // This limit fails `mmap`, so a program can fall back. The other kills it at its first access.
+        files.push((format!("hugetlb.{size}.rsvd.{end}"), bytes.to_string(), false));
     }
     files
 }
@@ -264,6 +284,21 @@ mod tests {
         limit_pod_in(&hierarchy, "pod", &limits(4000), false).unwrap_err();
         assert_eq!(fs::read_to_string(pod.join("memory.max")).unwrap(), "6000");
         assert!(!pod.join("memory.oom.group").exists());
+    }
+
+    #[test]
+    fn huge_pages_are_limited_or_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = format!("1 1 0:1 / {} rw - cgroup2 cgroup2 rw", dir.path().display());
+        let limits = Limits {
+            huge_pages: [(2 << 20, 4 << 20), (1 << 30, 0)].into(),
+            ..Limits::default()
+        };
+        let limit = |there: &str| limit_pod_in(&Hierarchy::parse(&table, |_| there.to_owned()), "pod", &limits, true);
+        assert!(limit("cpu").unwrap_err().to_string().contains("no hugetlb cgroup"));
+        limit("cpu hugetlb").unwrap();
+        let read = |file| fs::read_to_string(dir.path().join("pod").join(file)).unwrap();
+        assert_eq!(["hugetlb.2MB.max", "hugetlb.1GB.rsvd.max"].map(read), ["4194304", "0"]);
     }
 
     #[test]

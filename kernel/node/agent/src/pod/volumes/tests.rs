@@ -134,7 +134,7 @@ fn a_volume_that_cannot_be_set_up_says_why() {
     assert!(error(json!({"name": "../v", "emptyDir": {}})).contains("DNS label"));
     for _ in 0..2 {
         let huge = error(json!({"name": "huge", "emptyDir": {"medium": "HugePages"}}));
-        assert!(huge.contains("unknown medium \"HugePages\""), "{huge}");
+        assert!(huge.contains("no limit of such huge pages"), "{huge}");
     }
 }
 
