@@ -36,7 +36,7 @@ pub mod event;
 mod flow_control;
 pub mod horizontal_pod_autoscaler;
 mod ingress;
-pub mod job;
+mod job;
 mod lease;
 mod limit_range;
 mod metrics;

@@ -1,6 +1,5 @@
 //! Jobs.
 mod policies;
-pub mod status;
 mod suspension;
 #[cfg(test)]
 mod tests;

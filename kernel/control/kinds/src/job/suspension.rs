@@ -1,5 +1,6 @@
 //! The changes of its template that a suspended Job allows, with which queues such as Kueue size and place it.
 use crate::{Causes, Document, FieldValue};
+use sampan_api::pod_model::conditions;
 use sampan_state::merge_patch;
 use serde_json::{Value, json};
 
@@ -21,7 +22,7 @@ pub fn check_template(stored: &Document, next: &Document, causes: &mut Causes) {
 /// Returns whether a Job is suspended, and its controller has not started it or has stopped it.
 fn is_suspended(job: &Document) -> bool {
     let status = &job["status"];
-    let is_stopped = super::status::holds(status, "Suspended");
+    let is_stopped = conditions::find(status, "Suspended").is_some_and(|condition| condition["status"] == "True");
     job["spec"]["suspend"] == true && (is_stopped || status["startTime"].is_null()) && status["active"].number() == 0
 }
 

@@ -126,35 +126,3 @@ fn invalid_policies_are_refused() {
         assert_eq!(wrong("x", &more), [field], "{indexes}");
     }
 }
-
-#[test]
-fn a_status_ends_in_order_and_never_goes_back() {
-    let wrong = |old: &Value, new: &Value| {
-        let job = |status: &Value| {
-            let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "a"}, "spec": {}, "status": status});
-            crate::Document::from_value(job).unwrap()
-        };
-        let causes = super::status::check(&job(old).to_object(), &job(new))
-            .err()
-            .map(|error| error.causes);
-        Vec::from_iter(
-            causes
-                .into_iter()
-                .flatten()
-                .map(|cause| cause.field.replace("status.", "")),
-        )
-        .join(" ")
-    };
-    let time = "2026-01-01T00:00:00Z";
-    let conditions = ["Complete", "SuccessCriteriaMet"].map(|kind| json!({"type": kind, "status": "True"}));
-    let running = json!({"startTime": time, "active": 1, "ready": 1});
-    let complete = json!({"startTime": time, "completionTime": time, "succeeded": 1, "conditions": conditions});
-    let early = json!({"startTime": time, "active": 1, "conditions": [conditions[0]]});
-    assert_eq!(wrong(&running, &complete), "");
-    assert_eq!(wrong(&running, &early), "conditions completionTime active");
-    assert_eq!(wrong(&early, &early), "");
-    assert_eq!(
-        wrong(&complete, &running),
-        "conditions conditions succeeded completionTime"
-    );
-}

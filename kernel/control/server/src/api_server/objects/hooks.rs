@@ -102,13 +102,6 @@ pub fn of(resource: &str) -> &'static Hooks {
             allow_planned: signing_requests::check_planned,
             ..DEFAULT
         },
-        "jobs.batch" => &Hooks {
-            admit_call: |request, next, _| match (request.old, request.subresource) {
-                (Some(stored), "status") => sampan_kinds::job::status::check(stored, next),
-                _ => Ok(()),
-            },
-            ..DEFAULT
-        },
         aggregation::RESOURCE => &Hooks {
             check: |_, _, next, _| aggregation::check(next),
             ..DEFAULT
