@@ -2,6 +2,7 @@
 //!
 //! A kind's folder exports a `Strategy`, and `table.rs` lists them. [`validate`] and [`admission`] call the strategy of a write on
 //! a [`Document`], which is parsed once. `docs/internals/extending.md` shows how to add a kind.
+mod address_ranges;
 pub mod admission;
 pub mod agent_level;
 pub mod annotations;

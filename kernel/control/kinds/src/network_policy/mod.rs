@@ -1,5 +1,5 @@
 //! NetworkPolicies. An invalid one must be refused, since ignoring it would admit traffic that it was to block.
-use crate::{Causes, Document, FieldValue, Strategy, names::is_port_name, strategy::Defaults};
+use crate::{Causes, Document, FieldValue, Strategy, address_ranges, names::is_port_name, strategy::Defaults};
 use sampan_api::ranges;
 use sampan_printers::columns::{AGE, NAME, selector, standard};
 use serde_json::{Map, Value, json};
@@ -110,16 +110,8 @@ fn warn(policy: &Document, warnings: &mut Vec<String>) {
             }
         }
     }
-    let mut check_host_bits = |field: String, text: &Value| {
-        let text = text.text();
-        let Some(range) = ranges::any(text) else { return };
-        let (all, one, alone) = (range.trunc(), range.addr(), range.max_prefix_len());
-        if all != range {
-            warnings.push(format!(
-                "{field}: {text} has bits after its prefix and is read as {all}: write that, or {one}/{alone} for the one address"
-            ));
-        }
-    };
+    let mut check_host_bits =
+        |field: String, text: &Value| warnings.extend(address_ranges::warning(field, text.text()));
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         for (at, rule) in policy["spec"][direction].indexed() {
             for (number, peer) in rule[peers].indexed() {

@@ -22,6 +22,7 @@ pub(crate) const SERVICE: Strategy = Strategy {
     kinds: &["Service"],
     schema: include_str!("schema.txt"),
     validate: validation::validate,
+    warn: validation::warn,
     // Clients read this field without checking that it exists.
     prepare_creation: |object| object.set("status", json!({"loadBalancer": {}})),
     defaults: &[("ServicePort", target_port), ("ServiceSpec", defaults)],

@@ -1,6 +1,6 @@
 //! Kubernetes' rules of Services that depend on the Service alone. Admission checks addresses and node ports when it assigns them.
 use crate::{
-    Causes, Document, FieldValue,
+    Causes, Document, FieldValue, address_ranges,
     names::{bad_dns_label, bad_port_name, is_dns_label, is_port_name},
 };
 use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES};
@@ -99,6 +99,17 @@ fn external(field: String, text: &str, causes: &mut Causes) {
     };
     let message = format!("{text} is {what}: expected one that other machines reach, such as 192.0.2.1");
     causes.add(field, message);
+}
+
+pub fn warn(service: &Document, warnings: &mut Vec<String>) {
+    for (at, range) in service["spec"]["loadBalancerSourceRanges"].indexed() {
+        let field = format!("spec.loadBalancerSourceRanges[{at}]");
+        warnings.extend(address_ranges::warning(field, range.text().trim()));
+    }
+    if let Some(text) = service.metadata.annotations.get(SOURCE_RANGES) {
+        let ranges = network_annotations::list(text);
+        warnings.extend(ranges.filter_map(|range| address_ranges::warning(SOURCE_RANGES, range)));
+    }
 }
 
 /// Checks `loadBalancerSourceRanges`.
