@@ -34,7 +34,7 @@ pub(super) fn hosts(path: &str, spec: &Value, causes: &mut Causes) {
 
 /// Checks `hostnameOverride`.
 pub(super) fn hostname_override(path: &str, spec: &Value, causes: &mut Causes) {
-    let Some(name) = spec["hostnameOverride"].as_str() else {
+    let Some(name) = spec["hostnameOverride"].as_str().filter(|name| !name.is_empty()) else {
         return;
     };
     let at = format_args!("{path}.hostnameOverride");

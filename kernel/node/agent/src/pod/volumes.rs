@@ -148,7 +148,9 @@ fn mount_for_secrets(place: &Path) -> io::Result<()> {
         fs::remove_dir_all(place)?;
     }
     fs::create_dir_all(place)?;
-    mount_memory(place, memory_options(None, 0o755, None))
+    let options = memory_options(None, 0o755, None);
+    // Linux knows `noswap` since 6.4.
+    mount_memory(place, format!("{options},noswap")).or_else(|_| mount_memory(place, options))
 }
 
 /// Returns the group of the volumes' files, `fsGroup`.
