@@ -13,6 +13,7 @@ mod nvidia;
 mod plugin;
 pub mod pod_resources;
 mod registration;
+mod socket;
 
 /// The protocol of device plugins.
 #[allow(clippy::all, clippy::too_many_lines)] // generated code
@@ -22,9 +23,9 @@ pub mod rpc {
 
 pub use apply::Recipient;
 pub use assign::{Assigned, Request};
-pub use edits::Edits;
 #[cfg(fuzzing)]
-pub use registration::fuzz::registration;
+pub use authority::replaced as authority;
+pub use edits::Edits;
 
 use parking_lot::Mutex;
 use plugin::Plugin;

@@ -1,8 +1,8 @@
 //! The connection to one plugin, and the list of its devices.
 use crate::{
     DeviceError, Devices,
-    registration::short_path,
     rpc::{DevicePluginOptions, Empty, RegisterRequest, device_plugin_client::DevicePluginClient},
+    socket::short_path,
 };
 use hyper_util::rt::TokioIo;
 use std::{fs::File, io, path::PathBuf, sync::Arc, time::Duration};

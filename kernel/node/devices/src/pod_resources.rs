@@ -4,17 +4,10 @@ pub mod rpc {
     tonic::include_proto!("v1");
 }
 
-use crate::{
-    Devices, authority,
-    registration::{RETRY_DELAY, listen},
-};
+use crate::{Devices, socket};
 use rpc::pod_resources_lister_server::{PodResourcesLister, PodResourcesListerServer};
 use std::{io, path::PathBuf, sync::Arc};
-use tokio::{io::DuplexStream, net::UnixStream, sync::mpsc, task::JoinSet};
-use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Request, Response, Status, transport::Server};
-
-const PIPE_BYTES: usize = 32 << 10;
+use tonic::{Request, Response, Status, service::Routes};
 
 /// A pod that has not ended.
 pub struct Pod {
@@ -34,34 +27,8 @@ pub trait Pods: Send + Sync {
 
 /// Serves the socket in `dir`. The connections end when the future is dropped.
 pub async fn serve(dir: PathBuf, devices: Arc<Devices>, pods: Arc<dyn Pods>) {
-    let listener = listen(&dir, "the resources of pods are not served").await;
-    let (accepted, incoming) = mpsc::unbounded_channel::<io::Result<DuplexStream>>();
-    let mut tasks = JoinSet::new();
-    tasks.spawn(async move {
-        let service = PodResourcesListerServer::new(Lister { devices, pods });
-        let serving = Server::builder().serve_with_incoming(service, UnboundedReceiverStream::new(incoming));
-        if let Err(error) = serving.await {
-            tracing::warn!(%error, "the resources of pods are no longer served");
-        }
-    });
-    loop {
-        let Ok((client, _)) = listener.accept().await else {
-            tokio::time::sleep(RETRY_DELAY).await;
-            continue;
-        };
-        while tasks.try_join_next().is_some() {}
-        let (near, far) = tokio::io::duplex(PIPE_BYTES);
-        tasks.spawn(relay(client, near));
-        let _ = accepted.send(Ok(far));
-    }
-}
-
-async fn relay(client: UnixStream, server: DuplexStream) {
-    let ((requests, mut to_client), (mut answers, to_server)) = (client.into_split(), tokio::io::split(server));
-    tokio::select! {
-        _ = authority::copy(requests, to_server) => {}
-        _ = tokio::io::copy(&mut answers, &mut to_client) => {}
-    }
+    let routes = Routes::new(PodResourcesListerServer::new(Lister { devices, pods }));
+    socket::serve(&dir, routes, "the resources of pods are not served").await;
 }
 
 struct Lister {

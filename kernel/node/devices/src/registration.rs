@@ -1,170 +1,52 @@
 //! The socket `kubelet.sock`, at which plugins register.
-//!
-//! Plugins in Go send the socket's path as `:authority`, for which the crate `h2` resets the stream. The service has one
-//! unary method, so this module reads the frames of HTTP/2 (RFC 9113) itself and ignores all headers.
-#[cfg(any(test, fuzzing))]
-pub mod fuzz;
-#[cfg(test)]
-mod tests;
-
-use crate::{Devices, rpc::RegisterRequest, write_json};
-use prost::Message;
-use sampan_supervision::supervised;
-use std::{
-    collections::HashMap,
-    fs::{self, File},
-    io,
-    os::{
-        fd::AsRawFd,
-        unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt},
+use crate::{
+    Devices,
+    rpc::{
+        Empty, RegisterRequest,
+        registration_server::{Registration, RegistrationServer},
     },
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
+    socket::{self, SOCKET},
+    write_json,
 };
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::{UnixListener, UnixStream},
-    task::JoinSet,
-    time::{sleep, timeout},
-};
+use sampan_supervision::supervised;
+use std::{io, sync::Arc};
+use tokio::{sync::mpsc, task::JoinSet};
+use tonic::{Request, Response, Status, service::Routes};
 
-const SOCKET: &str = "kubelet.sock";
-pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Most bytes of frames on a connection. It is less than the first window of HTTP/2, which so needs no updates.
-const MAX_BYTES: usize = 32 << 10;
 const MAX_RESOURCES: usize = 256;
 
-pub(crate) const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const DATA: u8 = 0;
-pub(crate) const HEADERS: u8 = 1;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const ACK: u8 = 1;
-pub(crate) const END_STREAM: u8 = 1;
-pub(crate) const END_HEADERS: u8 = 4;
-const PADDED: u8 = 8;
-const RESERVED_BIT: u32 = 1 << 31;
-
-/// Returns a path of a socket in an open directory, whose own path may be too long for the address of a socket.
-pub(crate) fn short_path(dir: &File, name: &str) -> PathBuf {
-    format!("/proc/self/fd/{}/{name}", dir.as_raw_fd()).into()
+struct Service {
+    devices: Arc<Devices>,
+    accepted: mpsc::UnboundedSender<RegisterRequest>,
 }
 
-/// Listens at `kubelet.sock` in a directory, as soon as that is possible. Logs `warning` at the first failure.
-pub(crate) async fn listen(dir: &Path, warning: &str) -> UnixListener {
-    let mut has_warned = false;
-    loop {
-        match try_listen(dir).await {
-            Ok(listener) => return listener,
-            Err(error) if !std::mem::replace(&mut has_warned, true) => {
-                tracing::warn!(dir = %dir.display(), %error, "{warning}")
-            }
-            Err(_) => {}
-        }
-        sleep(RETRY_DELAY).await;
+#[tonic::async_trait]
+impl Registration for Service {
+    async fn register(&self, request: Request<RegisterRequest>) -> Result<Response<Empty>, Status> {
+        let checked = self.devices.check(request.into_inner()).await;
+        let _ = self.accepted.send(checked.map_err(Status::invalid_argument)?);
+        Ok(Response::new(Empty {}))
     }
-}
-
-/// Removes all sockets, by which running plugins know that they must register again, and listens.
-async fn try_listen(path: &Path) -> io::Result<UnixListener> {
-    fs::DirBuilder::new().recursive(true).mode(0o750).create(path)?;
-    let dir = File::open(path)?;
-    let socket = short_path(&dir, SOCKET);
-    if UnixStream::connect(&socket).await.is_ok() {
-        return Err(io::Error::other(
-            "another program listens there: choose another --kubelet-dir",
-        ));
-    }
-    for entry in fs::read_dir(path)?.flatten() {
-        if entry.file_type().is_ok_and(|kind| kind.is_socket()) {
-            // Its plugin may have removed it meanwhile.
-            let _ = fs::remove_file(entry.path());
-        }
-    }
-    let listener = UnixListener::bind(&socket)?;
-    fs::set_permissions(&socket, fs::Permissions::from_mode(0o600))?;
-    Ok(listener)
 }
 
 impl Devices {
     /// Accepts plugins and follows their devices, until the future is dropped.
     pub async fn serve(self: Arc<Self>) {
-        let listener = listen(&self.config.sockets, "device plugins cannot register").await;
-        let mut connections = JoinSet::new();
-        let mut plugins = JoinSet::new();
-        let (accepted, mut registrations) = tokio::sync::mpsc::unbounded_channel();
-        loop {
-            tokio::select! {
-                connection = listener.accept() => match connection {
-                    Ok((stream, _)) => {
-                        let answering = self.clone().answer(stream, accepted.clone());
-                        connections.spawn(timeout(CONNECTION_TIMEOUT, answering));
-                    }
-                    Err(_) => sleep(RETRY_DELAY).await,
-                },
-                Some(request) = registrations.recv() => {
-                    plugins.spawn(supervised(self.clone().follow(request)));
-                }
-                Some(_) = connections.join_next() => {}
-                Some(_) = plugins.join_next() => {}
+        let (devices, (accepted, mut registrations)) = (self.clone(), mpsc::unbounded_channel());
+        let routes = Routes::new(RegistrationServer::new(Service { devices, accepted }));
+        let serving = socket::serve(&self.config.sockets, routes, "device plugins cannot register");
+        let following = async {
+            let mut plugins = JoinSet::new();
+            while let Some(request) = registrations.recv().await {
+                while plugins.try_join_next().is_some() {}
+                plugins.spawn(supervised(self.clone().follow(request)));
             }
-        }
+        };
+        tokio::join!(serving, following);
     }
 
-    /// Answers the calls of a connection until it ends.
-    async fn answer(
-        self: Arc<Self>,
-        mut stream: impl AsyncRead + AsyncWrite + Unpin,
-        accepted: tokio::sync::mpsc::UnboundedSender<RegisterRequest>,
-    ) -> io::Result<()> {
-        stream.write_all(&frame(SETTINGS, 0, 0, &[])).await?;
-        let malformed = || io::Error::from(io::ErrorKind::InvalidData);
-        let mut preface = [0; PREFACE.len()];
-        stream.read_exact(&mut preface).await?;
-        if preface != PREFACE {
-            return Err(malformed());
-        }
-        let mut bodies: HashMap<u32, Vec<u8>> = HashMap::new();
-        let mut total = 0;
-        loop {
-            let head = stream.read_u32().await?;
-            let (length, kind) = ((head >> 8) as usize, head.to_be_bytes()[3]);
-            let flags = stream.read_u8().await?;
-            let id = stream.read_u32().await? & !RESERVED_BIT;
-            let is_of_call = matches!(kind, DATA | HEADERS);
-            total += length + 9;
-            if total > MAX_BYTES || (is_of_call && id == 0) || (kind == PING && length != 8) {
-                return Err(malformed());
-            }
-            let mut payload = vec![0; length];
-            stream.read_exact(&mut payload).await?;
-            match kind {
-                SETTINGS if flags & ACK == 0 => stream.write_all(&frame(SETTINGS, ACK, 0, &[])).await?,
-                PING if flags & ACK == 0 => stream.write_all(&frame(PING, ACK, 0, &payload)).await?,
-                DATA => {
-                    let data = without_padding(&payload, flags).ok_or_else(malformed)?;
-                    bodies.entry(id).or_default().extend(data);
-                }
-                _ => {}
-            }
-            if is_of_call && flags & END_STREAM != 0 {
-                let checked = self.check(&bodies.remove(&id).unwrap_or_default()).await;
-                let refusal = checked.as_ref().err().copied();
-                if let Ok(request) = checked {
-                    let _ = accepted.send(request);
-                }
-                stream.write_all(&response(id, refusal)).await?;
-            }
-        }
-    }
-
-    /// Checks a registration, and records its resource. Reasons are ASCII, and shorter than 127 bytes.
-    async fn check(self: &Arc<Self>, body: &[u8]) -> Result<RegisterRequest, &'static str> {
-        let request = message(body).and_then(|message| RegisterRequest::decode(message).ok());
-        let request = request.ok_or("expected a RegisterRequest")?;
+    /// Checks a registration, and records its resource.
+    async fn check(self: &Arc<Self>, request: RegisterRequest) -> Result<RegisterRequest, &'static str> {
         if request.version != "v1beta1" {
             return Err("unsupported version: expected v1beta1");
         }
@@ -202,21 +84,6 @@ impl Devices {
     }
 }
 
-/// Returns the data of a frame; `None` if its padding is longer than the frame.
-fn without_padding(payload: &[u8], flags: u8) -> Option<&[u8]> {
-    if flags & PADDED == 0 {
-        return Some(payload);
-    }
-    let (padding, rest) = payload.split_first()?;
-    rest.get(..rest.len().checked_sub(usize::from(*padding))?)
-}
-
-/// Returns the one message of a gRPC call. It follows a zero, which says that it is not compressed, and its length.
-fn message(body: &[u8]) -> Option<&[u8]> {
-    let (length, message) = body.strip_prefix(&[0])?.split_first_chunk()?;
-    (u32::from_be_bytes(*length) as usize == message.len()).then_some(message)
-}
-
 fn is_extended_resource(resource: &str) -> bool {
     let is_word = |word: &str, longest: usize, others: &str| {
         let is_plain = |letter: char| letter.is_ascii_alphanumeric();
@@ -229,39 +96,47 @@ fn is_extended_resource(resource: &str) -> bool {
     })
 }
 
-pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let head = ((payload.len() as u32) << 8) | u32::from(kind);
-    let mut frame = head.to_be_bytes().to_vec();
-    frame.push(flags);
-    frame.extend(stream.to_be_bytes());
-    frame.extend(payload);
-    frame
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Config;
 
-/// Encodes headers as literals of HPACK. Names and values are shorter than 127 bytes.
-fn headers(fields: &[(&str, &str)]) -> Vec<u8> {
-    let mut block = Vec::new();
-    for (name, value) in fields {
-        block.push(0);
-        for text in [name, value] {
-            block.push(text.len() as u8);
-            block.extend(text.bytes());
+    const WIDGET: &str = "example.com/widget";
+
+    fn devices(dir: &std::path::Path) -> Arc<Devices> {
+        let config = Config {
+            resources: dir.join("resources.json"),
+            ..Config::default()
+        };
+        Devices::new(config, tokio::sync::watch::Sender::default())
+    }
+
+    fn request(resource: &str, endpoint: &str) -> RegisterRequest {
+        RegisterRequest {
+            version: "v1beta1".into(),
+            endpoint: endpoint.into(),
+            resource_name: resource.into(),
         }
     }
-    block
-}
 
-/// Returns the frames of an empty answer, or of the status `InvalidArgument`.
-fn response(stream: u32, refusal: Option<&str>) -> Vec<u8> {
-    let start = headers(&[(":status", "200"), ("content-type", "application/grpc")]);
-    let mut frames = frame(HEADERS, END_HEADERS, stream, &start);
-    let end = match refusal {
-        Some(why) => headers(&[("grpc-status", "3"), ("grpc-message", why)]),
-        None => {
-            frames.extend(frame(DATA, 0, stream, &[0; 5]));
-            headers(&[("grpc-status", "0")])
-        }
-    };
-    frames.extend(frame(HEADERS, END_HEADERS | END_STREAM, stream, &end));
-    frames
+    #[tokio::test]
+    async fn a_full_disk_refuses_only_new_resources() {
+        const NEW: &str = "example.com/new";
+        let dir = tempfile::tempdir().unwrap();
+        devices(dir.path()).check(request(WIDGET, "a")).await.unwrap();
+        // The next write fails, and removes the link.
+        std::os::unix::fs::symlink("/dev/full", dir.path().join("resources.json.new")).unwrap();
+        let restarted = devices(dir.path());
+        restarted.check(request(WIDGET, "a")).await.unwrap();
+        assert!(
+            restarted
+                .check(request(NEW, "b"))
+                .await
+                .unwrap_err()
+                .contains("cannot write")
+        );
+        assert!(!restarted.has(NEW) && devices(dir.path()).has(WIDGET));
+        restarted.check(request(NEW, "b")).await.unwrap();
+        assert!(devices(dir.path()).has(NEW));
+    }
 }
