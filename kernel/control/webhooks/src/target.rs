@@ -34,7 +34,8 @@ impl Target {
                 route: Route::Host(name.clone(), url.port_or_known_default().unwrap_or_default()),
                 name,
                 authority: url.authority().to_owned(),
-                path: url.path().to_owned(),
+                // envtest writes `https://HOST//PATH`, which Kubernetes calls with one slash.
+                path: format!("/{}", url.path().trim_start_matches('/')),
             });
         };
         let (name, port) = (

@@ -197,6 +197,7 @@ async fn a_failure_follows_the_policy_and_leaves_the_cluster_working() {
         json!({"url": null, "service": {"namespace": "default", "name": "hook", "port": mock.port, "path": "/deny"}});
     let untrusted = json!({"url": format!("https://127.0.0.1:{}", other.port)});
     let misnamed = json!({"url": format!("https://localhost:{}", mock.port)});
+    let of_envtest = json!({"url": format!("https://127.0.0.1:{}//other-uid", mock.port)});
     for (path, more, words) in [
         ("name", json!({"clientConfig": misnamed}), "not valid for name"),
         (
@@ -204,7 +205,11 @@ async fn a_failure_follows_the_policy_and_leaves_the_cluster_working() {
             json!({"timeoutSeconds": 1}),
             "/hang?timeout=1s\": context deadline",
         ),
-        ("other-uid", json!({}), "expected response.uid"),
+        (
+            "other-uid",
+            json!({"clientConfig": of_envtest}),
+            "expected response.uid",
+        ),
         ("sidecar", json!({}), "may not return response.patch"),
         ("huge", json!({"timeoutSeconds": 30}), "length limit exceeded"),
         ("tls", json!({"clientConfig": untrusted}), "TLS with 127.0.0.1 failed"),
