@@ -17,6 +17,7 @@ use std::{ffi::OsString, io::Write, process::ExitCode};
 /// Parses the client's command line and runs the command.
 pub fn main() -> ExitCode {
     sampan_system::terminal::enable_escape_codes();
+    sampan_session::advice::set_client();
     let all = matches(&mut std::env::args_os().collect(), &Client);
     match all.and_then(|all| Cli::from_arg_matches(&all)) {
         Ok(cli) => run(cli.command, &cli.global, &Client),

@@ -1,6 +1,7 @@
 //! The flags that select several contexts.
 use crate::{
     Global,
+    advice::how_to_get_context,
     contexts::{self, Contexts},
 };
 use anyhow::{Result, ensure};
@@ -40,10 +41,7 @@ impl ContextSelection {
         if names.is_empty() {
             names.extend(file.contexts.into_iter().map(|context| context.name));
         }
-        ensure!(
-            !names.is_empty(),
-            "there is no context: start a cluster with `sampan up`"
-        );
+        ensure!(!names.is_empty(), "there is no context: {}", how_to_get_context());
         let mut seen = std::collections::HashSet::new();
         names.retain(|name| seen.insert(name.clone()));
         let flags = |name: String| Global {

@@ -5,6 +5,7 @@ mod edit;
 mod entries;
 mod file;
 
+use crate::advice::how_to_get_context;
 use anyhow::{Context as _, Result, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use sampan_api::{DEFAULT_NAMESPACE, SERVERS_HOST};
@@ -168,14 +169,14 @@ impl Contexts {
         let name = name.unwrap_or(&self.current_context);
         if name.is_empty() {
             bail!(
-                "no current context is set: start a cluster with `sampan up`, or set one with `sampan config \
-                 use-context NAME`"
+                "no current context is set: {}, or set one with `sampan config use-context NAME`",
+                how_to_get_context()
             );
         }
         let Some(NamedContext { context, .. }) = self.contexts.iter().find(|known| known.name == name) else {
             let known: Vec<_> = self.contexts.iter().map(|known| known.name.as_str()).collect();
             let known = if known.is_empty() {
-                "none (`sampan up` creates one)".to_owned()
+                format!("none ({})", how_to_get_context())
             } else {
                 known.join(", ")
             };

@@ -1,4 +1,5 @@
 //! A command's access to a cluster: the contexts, the flags that select one, the gRPC calls, and the report of their errors.
+pub mod advice;
 pub mod atomic_file;
 mod context_selection;
 pub mod context_thread;

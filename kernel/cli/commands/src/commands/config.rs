@@ -10,6 +10,7 @@ use sampan_manifests::yaml;
 use sampan_output::Table;
 use sampan_session::{
     Global,
+    advice::how_to_get_context,
     contexts::{self, Contexts},
 };
 use serde_json::Value;
@@ -83,7 +84,7 @@ pub async fn run(args: ConfigArgs, global: &Global) -> Result<()> {
         Verb::Kubeconfig(args) => kubeconfig::run(args, global).await?,
         Verb::GetContexts => print!("{}", table(&contexts)),
         Verb::CurrentContext if contexts.current_context.is_empty() => {
-            bail!("current-context is not set: `sampan up` sets it")
+            bail!("current-context is not set: {}", how_to_get_context())
         }
         Verb::CurrentContext => println!("{}", contexts.current_context),
         Verb::UseContext { name } => {

@@ -45,11 +45,18 @@ fn access(name: &str) -> Access {
 }
 
 #[test]
+fn only_the_binary_that_can_start_a_cluster_suggests_it() {
+    let error = || Contexts::default().access(None).unwrap_err().to_string();
+    assert!(error().contains("`sampan up` or `sampan cluster create`"));
+    crate::advice::set_client();
+    assert!(error().contains("certificate issue") && !error().contains("sampan up"));
+}
+
+#[test]
 fn a_saved_config_is_read_back_and_private() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("deep/config");
     let mut contexts = Contexts::load(&path).unwrap();
-    assert!(contexts.access(None).unwrap_err().to_string().contains("sampan up"));
     contexts.put(&access("one"));
     contexts.put(&access("two"));
     contexts.save(&path).unwrap();
