@@ -158,6 +158,10 @@ fn discovery_and_options(api: &Clients) {
             .contains("invalid timeout specified in the request URL")
     );
     api.get("/version?timeout=3m0s").is(200);
+    for pretty in [true, false] {
+        let body = api.get(&format!("/api/v1/namespaces?pretty={pretty}")).body;
+        assert_eq!(body.contains("\n  \"kind\": \"NamespaceList\""), pretty);
+    }
     let table = api
         .http(
             "GET",

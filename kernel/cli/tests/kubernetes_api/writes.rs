@@ -1,5 +1,5 @@
 //! Writes, subresources and their errors, request by request.
-use crate::kubernetes_api::clients::{control_plane, send};
+use crate::kubernetes_api::clients::{Clients, control_plane, send};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -15,7 +15,8 @@ fn errors_have_the_words_of_kubernetes() {
     let Some((_server, api)) = control_plane() else { return };
     let path = format!("{MAPS}/a");
     assert_eq!(api.get(&path).message(404), "configmaps \"a\" not found");
-    api.post(&format!("{MAPS}?dryRun=All"), &named("a")).is(201);
+    let tried = api.post(&format!("{MAPS}?dryRun=All"), &named("a")).is(201)["metadata"].take();
+    assert!(tried["uid"].is_string() && tried["creationTimestamp"].is_string());
     let mut old = api.post(MAPS, &named("a")).is(201);
     assert_eq!(
         api.post(MAPS, &named("a")).message(409),
@@ -150,6 +151,19 @@ fn deletions_follow_their_options() {
     assert_eq!(api.get("/api/v1/namespaces/shop").code, 404);
 }
 
+/// Binds the pod `p` to the node `n`. A refused Binding changes nothing.
+fn bind_with_metadata(api: &Clients) {
+    for (rack, code) in [("not a label", 422), ("first", 201), ("second", 409)] {
+        let metadata = json!({"labels": {"rack": rack}, "annotations": {"c": "d", "sampan.dev/e": "f"}});
+        let binding = json!({"metadata": metadata, "target": {"name": "n"}});
+        api.post(&format!("{PODS}/p/binding"), &binding).is(code);
+    }
+    let pod = api.get(&format!("{PODS}/p")).is(200);
+    assert_eq!(pod["spec"]["nodeName"], "n");
+    assert_eq!(pod["metadata"]["labels"], json!({"rack": "first"}));
+    assert_eq!(pod["metadata"]["annotations"], json!({"a": "b", "c": "d"}));
+}
+
 #[test]
 fn subresources_change_only_their_part() {
     let Some((_server, api)) = control_plane() else { return };
@@ -172,9 +186,7 @@ fn subresources_change_only_their_part() {
     let status = json!({"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "9"}, "conditions": [{"type": "Ready", "status": "True"}]});
     api.patch("/api/v1/nodes/n/status", MERGE, &json!({"status": status}))
         .is(200);
-    api.post(&format!("{PODS}/p/binding"), &json!({"target": {"name": "n"}}))
-        .is(201);
-    assert_eq!(api.get(&format!("{PODS}/p")).is(200)["spec"]["nodeName"], "n");
+    bind_with_metadata(&api);
     api.post(
         &format!("{PODS}/p/eviction"),
         &json!({"deleteOptions": {"gracePeriodSeconds": 0}}),
@@ -188,6 +200,11 @@ fn subresources_change_only_their_part() {
     api.post(sets, &json!({"metadata": {"name": "r"}, "spec": set})).is(201);
     let scale = format!("{sets}/r/scale");
     assert_eq!(api.get(&scale).is(200)["status"]["selector"], "a=b");
+    let table = api.ok("get replicaset r --subresource=scale");
+    assert!(
+        table.starts_with("NAME   DESIRED   AVAILABLE   AGE\nr      2 "),
+        "{table}"
+    );
     assert_eq!(api.put(&scale, &json!({"spec": {"replicas": -1}})).code, 422);
     assert_eq!(
         api.put(&scale, &json!({"metadata": {"resourceVersion": "1"}})).code,

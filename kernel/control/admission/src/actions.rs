@@ -6,7 +6,7 @@ use super::{
 };
 use futures::FutureExt;
 use sampan_api::{
-    ApiError, Key, Object,
+    ApiError, Key, Meta, Object,
     plan::Deletion,
     rpc::{self, exec_start::Process},
 };
@@ -60,11 +60,22 @@ impl Chain<'_> {
         self.allow(&request, || None).await
     }
 
-    /// Reviews the binding of a pod to a node.
-    pub async fn allow_binding(&self, mut request: Request<'_>, node: &str) -> Result<Vec<String>, ApiError> {
+    /// Reviews the binding of a pod to a node, with the labels and annotations of `copied`, which the pod gets.
+    pub async fn allow_binding(
+        &self,
+        mut request: Request<'_>,
+        node: &str,
+        copied: &Meta,
+    ) -> Result<Vec<String>, ApiError> {
         request.subresource = "binding";
-        let binding = || json!({"apiVersion": "v1", "kind": "Binding", "target": {"kind": "Node", "name": node}});
-        self.allow(&request, || describing(request.key, binding())).await
+        let binding = || {
+            let json = json!({"apiVersion": "v1", "kind": "Binding", "target": {"kind": "Node", "name": node}});
+            let mut binding = describing(request.key, json)?;
+            binding.metadata.labels.clone_from(&copied.labels);
+            binding.metadata.annotations.clone_from(&copied.annotations);
+            Some(binding)
+        };
+        self.allow(&request, binding).await
     }
 }
 

@@ -4,7 +4,7 @@ use super::{
     request::{Operation as Verb, Request},
 };
 use futures::FutureExt;
-use sampan_api::{ApiError, Key, Object, Operation, Write};
+use sampan_api::{ApiError, Key, Meta, Object, Operation, Write};
 use sampan_auth::pki::Identity;
 use sampan_kinds::{Document, pod};
 use sampan_patch::difference;
@@ -196,7 +196,10 @@ impl Chain<'_> {
                 self.allow(&Request { deletion, ..request }, || None).await?;
                 None
             }
-            Operation::Bind(binding) => self.allow_binding(request, &binding.node).await.map(|_| None)?,
+            Operation::Bind(binding) => {
+                self.allow_binding(request, &binding.node, &Meta::default()).await?;
+                None
+            }
             operation => result_of(operation, key, old)?,
         };
         let Some(planned) = planned.as_ref().filter(|_| applies) else {

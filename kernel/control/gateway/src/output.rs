@@ -81,6 +81,7 @@ enum Form {
 #[derive(Clone, Copy)]
 enum Format {
     Json,
+    IndentedJson,
     Yaml,
     /// With the message of one object.
     Protobuf(&'static Message),
@@ -114,11 +115,13 @@ impl Output {
                 "" => Form::Objects,
                 _ if meta.is_empty() => continue,
                 "PartialObjectMetadata" | "PartialObjectMetadataList" => Form::Metadata,
+                "Table" if target.subresource == "scale" => Form::Table(Columns::of_scale(), row_object(query)?),
                 "Table" if has_table => Form::Table(Columns::of(&target.kind), row_object(query)?),
                 _ => continue,
             };
             let (api_version, kind) = target.body_kind();
             let format = match &form {
+                _ if range.is_json() && query.is_set("pretty") => Some(Format::IndentedJson),
                 _ if range.is_json() => Some(Format::Json),
                 _ if range.media_type() == YAML => Some(Format::Yaml),
                 _ if !range.is_protobuf() => None,
@@ -145,7 +148,7 @@ impl Output {
     pub fn message(&self) -> Option<&'static Message> {
         match self.format {
             Format::Protobuf(of) => Some(of),
-            Format::Json | Format::Yaml => None,
+            Format::Json | Format::IndentedJson | Format::Yaml => None,
         }
     }
 
@@ -314,6 +317,7 @@ impl Output {
     fn encode(&self, code: StatusCode, json: Bytes) -> Result<Response, Failure> {
         Ok(match self.format {
             Format::Json => response::bytes(code, JSON, json),
+            Format::IndentedJson => response::bytes(code, JSON, format!("{:#}\n", parse(&json)?)),
             Format::Yaml => response::bytes(code, YAML, sampan_yaml::to_text(&parse(&json)?).map_err(malformed)?),
             Format::Protobuf(of) => response::bytes(code, protobuf::MEDIA_TYPE, protobuf::object(of, &json)?),
         })

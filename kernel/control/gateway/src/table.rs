@@ -23,6 +23,22 @@ impl Columns {
         Columns::Custom(CustomColumns::of(&kind.columns))
     }
 
+    /// Returns the columns of the kind Scale.
+    pub fn of_scale() -> Self {
+        let columns = [
+            ("Desired", "integer", ".spec.replicas"),
+            ("Available", "integer", ".status.replicas"),
+            ("Age", "date", ".metadata.creationTimestamp"),
+        ];
+        let columns = columns.map(|(name, of, path)| rpc::PrinterColumn {
+            name: name.to_owned(),
+            r#type: of.to_owned(),
+            json_path: path.to_owned(),
+            ..Default::default()
+        });
+        Columns::Custom(CustomColumns::of(&columns))
+    }
+
     pub fn definitions(&self) -> Vec<Value> {
         let plain = |name: &str, priority: i32| {
             let format = if name == "Name" { "name" } else { "" };

@@ -27,6 +27,7 @@ pub(crate) const ENDPOINTS: Strategy = Strategy {
 pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
     kinds: &["EndpointSlice"],
     validate_manifest: validate_slice,
+    warn: warn_of_family,
     columns: &[
         NAME,
         standard("ADDRESSTYPE", |o, _| o["addressType"].text().to_owned()),
@@ -84,6 +85,18 @@ fn validate_slice(slice: &Document, causes: &mut Causes) {
             );
         }
     }
+}
+
+/// Warns of the first address that is not of the slice's family. Kubernetes refuses it, but earlier versions accept it.
+fn warn_of_family(slice: &Document, warnings: &mut Vec<String>) {
+    let family = slice["addressType"].text();
+    let is_other = |ip: &IpAddr| family == if ip.is_ipv4() { "IPv6" } else { "IPv4" };
+    warnings.extend(slice["endpoints"].indexed().find_map(|(at, endpoint)| {
+        let ip = addresses(endpoint).filter_map(|ip| ip.parse().ok()).find(is_other)?;
+        Some(format!(
+            "endpoints[{at}].addresses: {ip} is not an {family} address: move it to a slice of its addressType"
+        ))
+    }));
 }
 
 fn address(field: impl Display, text: &str, endpoint: &Value, causes: &mut Causes) {
@@ -170,6 +183,16 @@ mod tests {
             wrong_fields(json!({"addresses": addresses, "ports": [{"port": 1}, {"name": "b", "port": 70_000}]})),
             ["subsets[0].ports[0].name", "subsets[0].ports[1].port"]
         );
+    }
+
+    #[test]
+    fn an_address_of_the_other_family_gets_a_warning() {
+        for (family, expected) in [("IPv4", "endpoints[1]"), ("IPv6", "endpoints[0]")] {
+            let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "db"},
+                "addressType": family, "endpoints": [{"addresses": ["192.0.2.1"]}, {"addresses": ["2001:db8::1"]}]});
+            let warnings = manifest(slice.to_string().as_bytes()).unwrap().1;
+            assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
+        }
     }
 
     #[test]

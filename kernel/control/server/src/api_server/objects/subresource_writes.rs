@@ -3,13 +3,14 @@ use super::{
     Writer, Written,
     change::{Change, check_uid, manager_or},
     custom::key_of,
+    planned::check_write,
     response::response,
     subresources::{Subresource, is_served, missing},
 };
 use crate::api_server::request_span;
 use futures::FutureExt;
 use sampan_api::{
-    ApiError, Cause, Key, Object, Operation, Plan, Reason, Write,
+    ApiError, Cause, Key, Meta, Object, Operation, Plan, Reason, Write,
     plan::Binding,
     rpc::{self, write_response::Outcome},
     time::Timestamp,
@@ -20,7 +21,9 @@ use sampan_auth::{
 };
 use sampan_kinds::{check_depth, go_types, validate};
 use sampan_patch::Patch;
+use sampan_state::Snapshot;
 use serde_json::json;
+use std::collections::BTreeMap;
 
 impl Writer {
     pub(super) async fn replace_subresource(&self, who: &Identity, request: &rpc::ReplaceRequest) -> Written {
@@ -135,33 +138,60 @@ impl Writer {
         let pod = state.require(&key)?;
         check_uid(&key, &binding.metadata.uid, &pod)?;
         let review = sampan_admission::Request::create(who, &key, request.dry_run);
-        let mut warnings = self.admission.chain(&state).allow_binding(review, node).await?;
-        let (given, held) = (&binding.metadata, &pod.metadata);
-        for (given, held) in [(&given.labels, &held.labels), (&given.annotations, &held.annotations)] {
-            let new = given.keys().find(|name| given.get(*name) != held.get(*name));
-            warnings.extend(new.map(|name| format!("{name} is not copied from the Binding: patch the pod")));
-        }
+        let mut warnings = self
+            .admission
+            .chain(&state)
+            .allow_binding(review, node, &binding.metadata)
+            .await?;
+        let copy = metadata_copy(&key, &binding.metadata, &state, &mut warnings)?;
+        // The copy comes first, so that the node's topology labels replace those of the Binding.
+        let plan = |writes: Vec<Write>| Plan::from(Vec::from_iter(copy.iter().cloned().chain(writes)));
         if !request.dry_run {
             let bind = Operation::Bind(Binding {
                 node: node.to_owned(),
                 policy: String::new(),
             });
             let write = Write::new(key.clone(), bind).expecting(binding.metadata.resource_version);
-            if let Err(error) = self.replica.commit_one(write.into()).await {
+            if let Err(error) = self.replica.commit_one(plan(vec![write])).await {
                 let is_current = [0, pod.metadata.resource_version].contains(&binding.metadata.resource_version);
                 let lacking = sampan_state::lacking_resource(&self.replica.snapshot(), &pod, node);
                 let resource = lacking
                     .filter(|_| is_current && error.reason == Reason::Conflict)
                     .ok_or(error)?;
-                self.replica.commit_one(rejection(&key, &pod, node, &resource)).await?;
+                self.replica
+                    .commit_one(plan(rejection(&key, &pod, node, &resource)))
+                    .await?;
             }
         }
         Ok(response(&key, None, Outcome::Created, warnings))
     }
 }
 
-/// Returns the plan that leaves a pod as Kubernetes does after a binding to a full node: there, and failed. It holds no resources.
-fn rejection(key: &Key, pod: &Object, node: &str, resource: &str) -> Plan {
+/// Returns the validated write that adds the labels and annotations of a Binding to its pod, if it has any.
+fn metadata_copy(
+    key: &Key,
+    binding: &Meta,
+    state: &Snapshot,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Write>, ApiError> {
+    // Sampan's annotations choose a pod's runtime, Secrets and allowed hosts, which the right to bind must not change.
+    let (own, annotations): (BTreeMap<_, _>, BTreeMap<_, _>) = binding
+        .annotations
+        .iter()
+        .partition(|(name, _)| name.contains("sampan.dev/"));
+    let warning = |name| format!("{name} is not copied from the Binding: set it in the pod");
+    warnings.extend(own.keys().next().map(warning));
+    if binding.labels.is_empty() && annotations.is_empty() {
+        return Ok(None);
+    }
+    let patch = json!({"metadata": {"labels": binding.labels, "annotations": annotations}});
+    let mut write = Write::new(key.clone(), Operation::Merge(patch));
+    check_write(&mut write, state)?;
+    Ok(Some(write))
+}
+
+/// Returns the writes that leave a pod as Kubernetes does after a binding to a full node: there, and failed. It holds no resources.
+fn rejection(key: &Key, pod: &Object, node: &str, resource: &str) -> Vec<Write> {
     let stored = pod.field_value("status");
     let others = sampan_api::pod_model::conditions::all(&stored).iter();
     let others: Vec<_> = others.filter(|one| one["type"] != "PodScheduled").collect();
@@ -174,5 +204,5 @@ fn rejection(key: &Key, pod: &Object, node: &str, resource: &str) -> Plan {
         Operation::Merge(json!({"spec": {"nodeName": node}})),
     ];
     let write = |operation| Write::new(key.clone(), operation).expecting(pod.metadata.resource_version);
-    Plan::from(Vec::from(operations.map(write)))
+    operations.map(write).into()
 }

@@ -24,7 +24,7 @@ use sampan_custom::{KindVersion, objects as custom};
 use sampan_kinds::{Document, admission::document_of, check_depth, service, strategy_of};
 use sampan_patch::{Patch, field_manager};
 use sampan_replica::ReplicaHandle;
-use sampan_state::would_admit;
+use sampan_state::{names, would_admit};
 
 /// Size of a request below which its object is within the limit even with the record of its manager.
 const SMALL_REQUEST_BYTES: usize = MAX_OBJECT_BYTES / 64;
@@ -273,7 +273,7 @@ impl Writer {
     }
 }
 
-/// Checks in a dry run what a commit would refuse.
+/// Checks in a dry run what a commit would refuse, and adds the metadata that it would set.
 fn would_create(replica: &ReplicaHandle, key: &Key, object: &mut Object) -> Result<(), ApiError> {
     let state = replica.snapshot();
     if !key.name.is_empty() && state.get(key).is_some() {
@@ -283,5 +283,9 @@ fn would_create(replica: &ReplicaHandle, key: &Key, object: &mut Object) -> Resu
     if !key.namespace.is_empty() && state.get(&namespace).is_none() {
         return Err(ApiError::not_found(&namespace));
     }
-    would_admit(&state, key, object, replica.now_millis())
+    let now = replica.now_millis();
+    object.metadata.uid = names::uid(rand::random(), state.revision(), 0);
+    object.metadata.creation_timestamp = Some(Timestamp::from_millis(now));
+    object.metadata.generation = 1;
+    would_admit(&state, key, object, now)
 }
