@@ -3,6 +3,7 @@ use crate::Millis;
 use sampan_api::{DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Write, kinds, time::Timestamp};
 use serde_json::json;
 use std::{
+    borrow::Cow,
     collections::HashMap,
     hash::{Hash, Hasher},
 };
@@ -59,7 +60,7 @@ pub struct NodeEvent {
     /// `spec.containers{web}`, or empty.
     pub field_path: String,
     pub warning: bool,
-    pub reason: &'static str,
+    pub reason: Cow<'static, str>,
     pub message: String,
     pub at: Millis,
 }
@@ -71,7 +72,7 @@ impl NodeEvent {
             about,
             field_path: String::new(),
             warning: true,
-            reason,
+            reason: reason.into(),
             message,
             at: crate::unix_millis(),
         }
@@ -143,7 +144,7 @@ impl EventCorrelator {
             }),
         );
         object.set_field("type", if event.warning { "Warning" } else { "Normal" });
-        object.set_field("reason", event.reason);
+        object.set_field("reason", &*event.reason);
         object.set_field("message", &truncate(&event.message));
         object.set_field("count", &1);
         object.set_field("firstTimestamp", &time);
@@ -160,7 +161,7 @@ impl EventCorrelator {
             self.salt,
             &event.about.uid,
             &event.field_path,
-            event.reason,
+            &event.reason,
             &event.message,
         )
             .hash(&mut hasher);
@@ -189,7 +190,7 @@ mod tests {
             },
             field_path: "spec.containers{web}".into(),
             warning: true,
-            reason: "BackOff",
+            reason: "BackOff".into(),
             message: message.into(),
             at: 1_772_366_400_000,
         }

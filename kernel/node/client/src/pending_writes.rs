@@ -169,7 +169,7 @@ mod tests {
             },
             field_path: String::new(),
             warning: true,
-            reason: "BackOff",
+            reason: "BackOff".into(),
             message: "Back-off".into(),
             at: 1_772_366_400_000,
         }

@@ -7,7 +7,7 @@ use crate::{
     pressure::is_critical,
     reconcile::{Deletion, Desired, Millis},
 };
-use sampan_api::{Object, json::FieldValue, node_selector};
+use sampan_api::{Object, json::FieldValue, node_selector, quantity};
 use sampan_network::host_ports;
 use sampan_node_plugins::network::Protocol;
 use serde_json::json;
@@ -15,11 +15,11 @@ use std::collections::HashMap;
 
 /// Why a pod is rejected.
 pub struct Refusal {
-    pub reason: &'static str,
+    pub reason: String,
     pub message: String,
 }
 
-/// Checks whether a new pod can run on this node, beside the others. `stored` is the `Node` object.
+/// Checks whether a new pod can run on this node, beside the others. `stored` is the `Node` object, unless the pod [`is_scheduled`].
 pub fn refusal(
     desired: &Desired,
     node: &Node,
@@ -29,28 +29,44 @@ pub fn refusal(
     let os = desired.pod.spec.as_ref().and_then(|spec| spec.os.as_ref());
     if os.is_some_and(|os| !matches!(os.name.as_str(), "" | "linux")) {
         return Some(Refusal {
-            reason: "PodOSNotSupported",
+            reason: "PodOSNotSupported".to_owned(),
             message: "Failed to admit pod as the OS field doesn't match node OS".to_owned(),
         });
     }
     if let Some(message) = sysctls::forbidden(&desired.pod, &node.config.allowed_unsafe_sysctls) {
         return Some(Refusal {
-            reason: "SysctlForbidden",
+            reason: "SysctlForbidden".to_owned(),
             message,
         });
     }
     port_conflict(desired, pods.values()).or_else(|| {
-        // The servers have checked a pod that has got its node by a binding.
-        let mut conditions = desired
-            .pod
-            .status
-            .iter()
-            .flat_map(|status| status.conditions.iter().flatten());
-        let stored = stored.filter(|_| conditions.all(|condition| condition.type_ != "PodScheduled"))?;
+        let stored = stored?;
         // The object that a join has created lacks the labels until the first registration.
         let is_registered = !stored.field_value("status")["nodeInfo"].is_null();
         lack_of_room(desired, node, stored, pods).or_else(|| other_labels(desired, stored).filter(|_| is_registered))
     })
+}
+
+/// Returns whether a pod has got its node by a binding, which the servers have checked.
+pub fn is_scheduled(desired: &Desired) -> bool {
+    let mut conditions = desired
+        .pod
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "PodScheduled")
+}
+
+/// Returns a warning if a pod requests an extended resource that the node does not offer. The kubelet admits such a pod, too.
+pub fn missing_resource(desired: &Desired, node: &Node, stored: &Object) -> Option<String> {
+    let status = stored.field_value("status");
+    let (name, _) = quantity::request_parts(desired.pod.spec.as_ref()?)
+        .flat_map(|(_, requests)| requests)
+        .filter(|(name, amount)| name.contains('/') && quantity::amount(name, amount) > 0)
+        .find(|(name, _)| status["allocatable"][*name].is_null() && !node.devices.has(name))?;
+    Some(format!(
+        "The node has no {name}, so the pod runs without it: remove spec.nodeName to get a node that has it"
+    ))
 }
 
 /// Returns how long a rejected pod stays pending. A controller replaces a failed pod at once and with the same result, so the delay
@@ -77,15 +93,8 @@ fn lack_of_room(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<
         }
     }
     let lack = allocation::insufficient(desired, &allocatable, pods).filter(|_| !is_critical(&desired.pod))?;
-    let reason = match lack.resource.as_str() {
-        "cpu" => "OutOfcpu",
-        "memory" => "OutOfmemory",
-        "ephemeral-storage" => "OutOfephemeral-storage",
-        "pods" => "OutOfpods",
-        _ => "OutOfExtendedResources",
-    };
     Some(Refusal {
-        reason,
+        reason: format!("OutOf{}", lack.resource),
         message: lack.to_string(),
     })
 }
@@ -102,7 +111,7 @@ fn other_labels(desired: &Desired, stored: &Object) -> Option<Refusal> {
         .all(|(key, value)| label(key) == Some(value.as_str()))
         && (terms.is_empty() || node_selector::matches_any(terms, &stored.metadata.name, label));
     (!matches).then(|| Refusal {
-        reason: "NodeAffinity",
+        reason: "NodeAffinity".to_owned(),
         message: "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector".to_owned(),
     })
 }
@@ -132,7 +141,7 @@ fn port_conflict<'a>(desired: &Desired, others: impl Iterator<Item = &'a PodEntr
         Protocol::Sctp => "SCTP",
     };
     Some(Refusal {
-        reason: "NodePorts",
+        reason: "NodePorts".to_owned(),
         message: format!(
             "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports: {}/{protocol} is used by \
              pod {}/{}",

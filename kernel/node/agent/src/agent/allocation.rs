@@ -5,7 +5,7 @@ use crate::{
     pressure::priority,
     reconcile::{Deletion, Desired, Millis, qos_class},
 };
-use k8s_openapi::api::core::v1::PodSpec;
+use k8s_openapi::api::core::v1::{PodSpec, PodStatus};
 use sampan_api::{json::FieldValue, pod_model::qos::QosClass, quantity};
 use serde_json::Value;
 use std::{cmp::Reverse, collections::HashMap};
@@ -50,6 +50,36 @@ pub fn insufficient(wanted: &Desired, allocatable: &Value, pods: &HashMap<String
             capacity,
         })
     })
+}
+
+/// Returns a pod with the size in its status. Without a record, nothing else tells what it was granted.
+pub fn last_granted(wanted: &Desired, status: &PodStatus) -> Desired {
+    let mut pod = (*wanted.pod).clone();
+    let spec = pod.spec.get_or_insert_default();
+    if let Some((own, shown)) = spec.resources.as_mut().zip(status.resources.as_ref()) {
+        let named = std::mem::replace(own, shown.clone()).limits.unwrap_or_default();
+        // The status also has the limits that follow from those of the containers.
+        if let Some(limits) = &mut own.limits {
+            limits.retain(|name, _| named.contains_key(name));
+        }
+    } else {
+        spec.resources = None;
+    }
+    for container in spec
+        .containers
+        .iter_mut()
+        .chain(spec.init_containers.iter_mut().flatten())
+    {
+        let mut all = status
+            .container_statuses
+            .iter()
+            .chain(&status.init_container_statuses)
+            .flatten();
+        if let Some(shown) = all.find(|shown| shown.name == container.name && shown.resources.is_some()) {
+            container.resources.clone_from(&shown.resources);
+        }
+    }
+    Desired::compact(pod)
 }
 
 /// The resizes that the node has not granted.

@@ -82,6 +82,8 @@ pub struct PodController {
     stored_node: Option<Box<Object>>,
     /// The offsets of the clock that the statuses and tokens were made with.
     offsets: Offsets,
+    /// True once the servers have listed all pods of this node.
+    is_synced: bool,
     /// Whether the node stops all its pods.
     is_shutting_down: bool,
     /// Notified when no pod is left.
@@ -100,6 +102,7 @@ impl PodController {
             sources: SourceWatches::default(),
             resizes: PendingResizes::default(),
             stored_node: None,
+            is_synced: false,
             is_shutting_down: false,
             when_empty: None,
         }
@@ -248,13 +251,23 @@ impl PodController {
             None => {
                 // The pod may have run here before, if the node's directory was lost or its pods were stopped with it.
                 let status = desired.pod.status.as_ref().filter(|status| status.start_time.is_some());
-                let actual = match status {
-                    Some(status) => reconcile::restore(&desired, status, Vec::new(), false, now),
-                    None => self.admit(&desired, now),
+                let entry = if let Some(status) = status {
+                    let granted = allocation::last_granted(&desired, status);
+                    let actual = reconcile::restore(&granted, status, Vec::new(), false, now);
+                    let mut entry = PodEntry::new(granted, actual, None);
+                    self.resizes.update(&mut entry, desired);
+                    entry
+                } else {
+                    let actual = self.admit(&desired, now);
+                    let fails_at = actual
+                        .terminal
+                        .is_some()
+                        .then(|| now + admission::failure_delay(&desired, &self.pods));
+                    PodEntry {
+                        fails_at,
+                        ..PodEntry::new(desired, actual, None)
+                    }
                 };
-                let is_rejected = status.is_none() && actual.terminal.is_some();
-                let mut entry = PodEntry::new(desired, actual, None);
-                entry.fails_at = is_rejected.then(|| now + admission::failure_delay(&entry.desired, &self.pods));
                 self.pods.insert(uid.clone(), entry);
             }
         }
@@ -262,6 +275,10 @@ impl PodController {
     }
 
     fn grant_resizes(&mut self) {
+        // Pods that are not listed yet, or that stop with the node, need their room again.
+        if !self.is_synced || self.is_shutting_down {
+            return;
+        }
         for (uid, cause) in self
             .resizes
             .grant(&self.node.identity.status["allocatable"], &mut self.pods)
@@ -274,15 +291,24 @@ impl PodController {
 
     /// Returns the state of a new pod, which is rejected if it cannot run here.
     fn admit(&self, desired: &Desired, now: Millis) -> Actual {
-        let Some(refusal) = admission::refusal(desired, &self.node, self.stored_node.as_deref(), &self.pods) else {
+        let warn = |reason: &str, message: String| {
+            let mut event = node_event(desired, PodEvent::warning(None, "", message), self.offsets.wall.of(now));
+            event.reason = reason.to_owned().into();
+            self.node.writer.event(event);
+        };
+        let stored = self
+            .stored_node
+            .as_deref()
+            .filter(|_| !admission::is_scheduled(desired));
+        let Some(refusal) = admission::refusal(desired, &self.node, stored, &self.pods) else {
+            if let Some(message) = stored.and_then(|stored| admission::missing_resource(desired, &self.node, stored)) {
+                warn("MissingResource", message);
+            }
             return Actual::new(desired, now);
         };
         let (reason, message) = (refusal.reason, refusal.message);
-        let warning = PodEvent::warning(None, reason, message.clone());
-        self.node
-            .writer
-            .event(node_event(desired, warning, self.offsets.wall.of(now)));
-        Actual::refused(desired, reason, format!("Pod was rejected: {message}"), now)
+        warn(&reason, message.clone());
+        Actual::refused(desired, &reason, format!("Pod was rejected: {message}"), now)
     }
 
     fn gone(&mut self, uid: &str) {
@@ -293,6 +319,7 @@ impl PodController {
     }
 
     fn synced(&mut self, uids: &HashSet<String>) {
+        self.is_synced = true;
         let all: Vec<String> = self.pods.keys().cloned().collect();
         for uid in all {
             if !uids.contains(&uid) {
@@ -536,7 +563,7 @@ fn node_event(desired: &Desired, event: PodEvent, at: Millis) -> NodeEvent {
         about: ObjectReference::pod(&desired.namespace, &desired.name, &desired.uid),
         field_path: field_path.unwrap_or_default(),
         warning: event.warning,
-        reason: event.reason,
+        reason: event.reason.into(),
         message: event.message,
         at,
     }

@@ -1,5 +1,8 @@
 //! Tests of the node's limits on pods: free host ports and resources, and the number of addresses.
-use crate::support::{SLEEP, TestNode, container};
+use crate::{
+    control_plane::manifest,
+    support::{SLEEP, TestNode, container},
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -136,6 +139,8 @@ async fn a_pod_that_names_a_node_on_which_it_does_not_fit_fails() {
         json!({"requests": {"cpu": cores}}),
         json!({"name": "c", "image": "none:1", "imagePullPolicy": "Never"}),
     );
+    let with_gpu = json!({"name": "i", "image": "none:1", "imagePullPolicy": "Never",
+        "resources": {"limits": {"example.com/gpu": "1"}}});
     for (name, mut spec, reason) in [
         (
             "first",
@@ -144,6 +149,7 @@ async fn a_pod_that_names_a_node_on_which_it_does_not_fit_fails() {
         ),
         ("second", json!({"resources": all}), Some("OutOfcpu")),
         ("small", json!({}), None),
+        ("gpu", json!({"initContainers": [with_gpu]}), None),
         (
             "elsewhere",
             json!({"nodeSelector": {"zone": "b"}}),
@@ -157,6 +163,48 @@ async fn a_pod_that_names_a_node_on_which_it_does_not_fit_fails() {
             .until("pods", name, |pod| pod["status"]["startTime"].is_string())
             .await;
         assert_eq!(pod["status"]["reason"].as_str(), reason, "{name}");
+    }
+    waits::until_async!(let events = bench.plane.events("gpu"); events.concat().contains("has no example.com/gpu"),
+        within Duration::from_secs(60), every 50 ms, "{events:?}");
+    bench.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pods_without_records_keep_the_sizes_that_they_were_granted() {
+    let mut bench = TestNode::prepare(true).await;
+    let size = |cpu: &str| json!({"requests": {"cpu": cpu}});
+    // The pod that fills the node is listed last.
+    for (name, own, of_container) in [
+        ("a-container", [None; 2], ["10m", "20m"]),
+        ("a-pod", [Some("10m"), Some("20m")], ["1m"; 2]),
+        ("large", [None; 2], ["9000"; 2]),
+    ] {
+        let main =
+            json!({"name": "c", "image": "none:1", "imagePullPolicy": "Never", "resources": size(of_container[1])});
+        let spec = json!({"nodeName": "n1", "resources": own[1].map(size), "containers": [main]});
+        let status = json!({"startTime": "2026-01-01T00:00:00Z", "resources": own[0].map(size),
+            "conditions": [{"type": "PodScheduled", "status": "True"}],
+            "containerStatuses": [{"name": "c", "resources": size(of_container[0])}]});
+        bench
+            .plane
+            .create(&manifest("Pod", name, json!({"spec": spec, "status": status})));
+    }
+    bench.start_agent().await;
+    let granted = [
+        ("a-container", "/status/containerStatuses/0/allocatedResources/cpu"),
+        ("a-pod", "/status/allocatedResources/cpu"),
+    ];
+    for (name, at) in granted {
+        let is_deferred = |pod: &Value| pod["status"]["conditions"].to_string().contains("Deferred");
+        let pod = bench.plane.until("pods", name, is_deferred).await;
+        assert_eq!(pod.pointer(at).unwrap(), "10m");
+    }
+    bench.plane.delete("pods", "large", 0);
+    for (name, at) in granted {
+        bench
+            .plane
+            .until("pods", name, |pod| pod.pointer(at).unwrap() == "20m")
+            .await;
     }
     bench.finish().await;
 }
