@@ -1,11 +1,13 @@
 //! The controller `ingress-events`: records warning events for Ingresses whose class, annotations, certificates or Services cannot be used.
 //!
 //! Every node serves all Ingresses, so the leader reports once for all. The plugins on the nodes decide how requests are served.
+mod bypasses;
 mod conflicts;
 mod endpoints;
 mod problems;
 mod settings;
 
+use bypasses::Bypasses;
 use conflicts::Conflicts;
 use problems::{CLASSES, Certificates, Problem};
 use sampan_sdk::controller::{
@@ -20,6 +22,9 @@ const INGRESSES: &str = "ingresses.networking.k8s.io";
 
 /// The resource of the keys that check an Ingress, or without a name all of a namespace. Other keys only start the delay.
 const CHECKS: &str = "checks";
+
+/// The resource of the keys that compare the paths of a host, once for many changes.
+const HOSTS: &str = "hosts";
 
 /// Delay before a check: an Ingress, its Service and its Secret are usually created together, in any order.
 const DEBOUNCE_MS: u64 = 1000;
@@ -40,6 +45,7 @@ pub struct IngressEvents {
     /// A fresh instance, like a new leader, reports the persisting problems again.
     checked: RefCell<BTreeMap<Key, Checked>>,
     conflicts: RefCell<Conflicts>,
+    bypasses: RefCell<Bypasses>,
     /// The checks of canaries, which depend on the other Ingresses of their namespace.
     canaries: RefCell<BTreeSet<Key>>,
 }
@@ -85,6 +91,11 @@ impl Controller for IngressEvents {
                 }
             }
             CHECKS => self.check(&mut plan, key, snapshot, now_ms),
+            HOSTS => {
+                for changed in self.bypasses.borrow_mut().check(&key.name) {
+                    plan.requeue_after(&changed, 0);
+                }
+            }
             INGRESSES => {
                 plan.requeue_after(&Key::new(CHECKS, &key.namespace, &key.name), DEBOUNCE_MS);
                 for canary in self
@@ -128,6 +139,10 @@ impl IngressEvents {
         for other in conflicts.set(key, ingress.as_ref().filter(|_| has_routes)) {
             plan.requeue_after(&other, 0);
         }
+        let mut bypasses = self.bypasses.borrow_mut();
+        for host in bypasses.set(key, ingress.as_ref().filter(|_| has_routes)) {
+            plan.requeue_after(&Key::new(HOSTS, "", &host), DEBOUNCE_MS);
+        }
         let Some(ingress) = ingress else {
             all.remove(key);
             return;
@@ -138,6 +153,7 @@ impl IngressEvents {
             other => Vec::from_iter(other.err()),
         };
         problems.extend(conflicts.of(key));
+        problems.extend(bypasses.of(key));
         // `sampan status` counts a warning until this event repeats its message.
         for resolved in reported.keys().filter(|problem| !problems.contains(problem)) {
             plan.normal(&ingress, "Resolved", format!("no longer true: {}", resolved.message));
@@ -224,6 +240,47 @@ mod tests {
             found.len() == 1 && found[0].starts_with("Resolved") && found[0].contains(conflict),
             "{found:?}"
         );
+    }
+
+    #[test]
+    fn a_pattern_that_may_bypass_a_restriction_is_reported() {
+        let named = |name, path: &str, (key, value): (&str, &str)| {
+            let rule = json!({"host": "h", "http": {"paths": [{"path": path}]}});
+            let mut one = object(INGRESSES, name, json!({"rules": [rule]}));
+            for (key, value) in [("use-regex", "true"), (key, value)] {
+                one.json["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{key}")] = json!(value);
+            }
+            one
+        };
+        let (open, ranges) = (("use-regex", "true"), ("whitelist-source-range", "10.0.0.0/8"));
+        let (login, wide) = (("auth-url", "http://login.example/"), "/api/([a-zA-Z0-9_-]+)(.*)");
+        for (restricted, pattern, access, is_reported) in [
+            ("/api/(admin|root)", wide, ranges, true),
+            ("/(api|v1)/admin", wide, ranges, true),
+            ("/(api|v1)/admin", wide, open, true),
+            ("/api/admin", wide, ("auth-url", "http://other.example/"), true),
+            ("/(api|v1)/admin", wide, login, false),
+            ("/(api|v1)/admin", "/api/(.*)", open, false),
+            ("/api/(admin|root)", wide, open, false),
+            ("/api/admin", wide, ranges, false),
+            ("/v1/(admin|root)", wide, ranges, false),
+            ("/(.*)", "/public/(.*)", open, false),
+        ] {
+            let controller = IngressEvents::default();
+            let mut objects = [named("a", pattern, access), named("b", restricted, login)];
+            let found = events(&controller, &objects, 0);
+            assert_eq!(
+                found.len(),
+                usize::from(is_reported),
+                "{restricted} {pattern}: {found:?}"
+            );
+            assert!(found.iter().all(|one| one.contains("default/a goes before")));
+            objects[0] = named("a", pattern, login);
+            assert_eq!(
+                events(&controller, &objects, 1).concat().starts_with("Resolved"),
+                is_reported
+            );
+        }
     }
 
     #[test]
