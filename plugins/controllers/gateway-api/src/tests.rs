@@ -418,6 +418,11 @@ fn invalid_and_misplaced_restrictions_are_refused() {
         cluster.patch(EDGE, json!({"metadata": own, "spec": {"infrastructure": for_service}}));
         assert_eq!(cluster.problems(EDGE, ""), expected);
     }
+    for (value, expected) in [(json!("10.9.0.0/24"), refused), (json!(null), "")] {
+        let annotations = json!({"nginx.ingress.kubernetes.io/whitelist-source-range": value});
+        cluster.patch(EDGE, json!({"spec": {"infrastructure": {"annotations": annotations}}}));
+        assert_eq!(cluster.problems(EDGE, ""), expected);
+    }
     cluster.patch(
         "HTTPRoute a/r",
         json!({"metadata": {"annotations": {FILTER: "login"}}, "spec": route()}),
@@ -450,8 +455,12 @@ fn a_gateway_is_not_programmed_until_its_service_is_updated() {
 fn ignored_annotations_and_misspelt_parents_get_a_warning() {
     let annotated = |key: &str| json!({"metadata": {"annotations": {key: "x"}}});
     let parent = |group, kind| json!({"spec": {"parentRefs": [{"group": group, "kind": kind, "name": "edge"}]}});
+    let ranges = |text| json!({"spec": {"infrastructure": {"annotations": {SOURCE_RANGES: text}}}});
     let web = "HTTPRoute a/r";
     for (object, patch, expected) in [
+        (EDGE, ranges(" "), "SourceRangesWide"),
+        (EDGE, ranges("10.0.0.0/8, 192.168.77.9/3"), "SourceRangesWide"),
+        (EDGE, ranges("10.0.0.1/32, fd00::/64, fd00::1/128"), ""),
         (EDGE, annotated("metallb.io/loadBalancerIPs"), "AnnotationIgnored"),
         (EDGE, annotated("cert-manager.io/cluster-issuer"), ""),
         (

@@ -1,4 +1,4 @@
-//! Warns of mistakes that no status shows: a class or parent that does not exist, and annotations without effect.
+//! Warns of mistakes that no status shows: a class or parent that does not exist, annotations without effect, and wide source ranges.
 use crate::objects::Objects;
 use gateway_model::{
     CLASSES, Cluster, GATEWAYS, GROUP, LISTENER_SETS, annotations, items,
@@ -10,6 +10,7 @@ use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan},
 };
+use std::net::IpAddr;
 
 /// The suffix of the resource in a key that warns.
 pub const WARN: &str = "/warn";
@@ -71,6 +72,28 @@ fn ignored_annotation(object: &Object, objects: &Objects<'_>) -> Option<Warning>
     is_served.then_some(("AnnotationIgnored", message))
 }
 
+fn has_host_bits(range: &str) -> Option<bool> {
+    let (address, length) = range.split_once('/')?;
+    let bits = match address.parse().ok()? {
+        IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
+        IpAddr::V6(address) => address.to_bits(),
+    };
+    Some(bits.checked_shl(length.parse().ok()?)? != 0)
+}
+
+/// Finds source ranges that admit more clients than they seem to.
+fn wide_ranges(gateway: &Object, objects: &Objects<'_>) -> Option<Warning> {
+    let ranges = annotations::for_service(gateway)[service::SOURCE_RANGES].as_str()?;
+    Parent::get(&gateway.key, objects)?;
+    let problem = if network_annotations::list(ranges).next().is_none() {
+        "is empty, and keeps no client out: give it a value, or remove it".to_owned()
+    } else {
+        let range = network_annotations::list(ranges).find(|range| has_host_bits(range) == Some(true))?;
+        format!("has {range:.64}, which admits its whole network: write the network's address, or a longer prefix")
+    };
+    Some(("SourceRangesWide", format!("{} {problem}", service::SOURCE_RANGES)))
+}
+
 fn find(object: &Object, objects: &Objects<'_>) -> impl Iterator<Item = Warning> {
     let of_parent = |reference| missing_parent(object, reference, objects);
     let missing = match object.key.resource.as_str() {
@@ -79,7 +102,10 @@ fn find(object: &Object, objects: &Objects<'_>) -> impl Iterator<Item = Warning>
         LISTENER_SETS => of_parent(&object.spec()["parentRef"]),
         _ => items(&object.spec()["parentRefs"]).iter().find_map(of_parent),
     };
-    missing.into_iter().chain(ignored_annotation(object, objects))
+    missing
+        .into_iter()
+        .chain(ignored_annotation(object, objects))
+        .chain(wide_ranges(object, objects))
 }
 
 pub fn warn_later(plan: &mut Plan, object: &Object, objects: &Objects<'_>) {

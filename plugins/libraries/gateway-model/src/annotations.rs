@@ -1,7 +1,8 @@
 //! Finds annotations that are meant to restrict access and would not: those in the wrong place, and invalid ranges.
 use crate::{Problem, text};
 use network_annotations::{
-    ingress::FILTER,
+    Meaning,
+    ingress::{self, FILTER},
     service::{MAX_SOURCE_RANGES, SOURCE_RANGES},
 };
 use sampan_sdk::{Value, controller::Object};
@@ -29,6 +30,14 @@ pub(crate) fn check(object: &Object) -> Result<(), Problem> {
         // A chart may write the ranges to both places.
         if !value.is_empty() && (key, value) != (SOURCE_RANGES, ranges) {
             return refuse(format!("{key} is not enforced in metadata.annotations: {remedy}"));
+        }
+    }
+    for (key, value) in for_service(object).as_object().into_iter().flatten() {
+        if key == FILTER || ingress::meaning(key, text(value)) == Meaning::Restriction {
+            return refuse(format!(
+                "{key} is not enforced in spec.infrastructure.annotations: replace it with {SOURCE_RANGES}, or with an \
+                 ExtensionRef in the filters of each rule"
+            ));
         }
     }
     for (index, range) in network_annotations::list(ranges).enumerate() {
