@@ -34,6 +34,7 @@ mod testing;
 pub mod trace;
 mod waking;
 
+pub use addresses::machine::list as machine_addresses;
 pub use config::{IngressAddresses, NetworkConfig};
 pub use health::NetworkHealth;
 pub use host_network::sweep;

@@ -1,6 +1,6 @@
 //! Flags of `up`, which `join` also has.
 use super::{
-    Settings, access::AccessArgs, data_dir, kube_api::KubeApi, plugin_images::read_keys, ranges,
+    Settings, access::AccessArgs, data_dir, ingress_addresses, kube_api::KubeApi, plugin_images::read_keys, ranges,
     registration::RegistrationArgs, registry_auth::RegistryAuthArgs, saved_flags::SavedFlags, snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;
@@ -127,9 +127,9 @@ pub struct UpArgs {
     /// Port of the node for HTTPS to Ingresses; 0 disables it [default: 443, without root 9443]
     #[arg(long, value_name = "PORT")]
     ingress_https: Option<u16>,
-    /// Ranges of the machine's addresses at which Ingresses answer besides the node's own [default: all, without root the
-    /// loopback]
-    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    /// The machine's addresses, or ranges of them, at which Ingresses answer besides the node's own; 0.0.0.0/0 for all of
+    /// IPv4 [default: as at the last start, else all, without root the loopback]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = ingress_addresses::parse)]
     ingress_addresses: Vec<IpNet>,
     /// Ranges of proxies in front of the Ingresses, whose X-Forwarded-* headers are passed on
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
@@ -252,24 +252,29 @@ impl UpArgs {
         }
     }
 
-    pub(crate) fn settings(self) -> Result<Settings> {
-        let data = data_dir::data_dir(self.data_dir.as_deref())?;
-        // A restored cluster has the names given to `snapshot restore`.
-        let restored = sampan_backup::names(&data)?;
-        let (is_named, protections, pressure) = (self.name.is_some(), self.protections(), self.pressure());
-        let name = self.name.or(restored.name).unwrap_or_else(data_dir::host_name);
-        let given = SavedFlags {
+    fn flags_to_save(&self) -> Result<SavedFlags> {
+        let ranges = Vec::from_iter(self.ingress_addresses.iter().map(IpNet::to_string));
+        Ok(SavedFlags {
             listen: self.listen,
             kube_api: self.kube_api,
             agent_port: self.agent_port,
             max_pods: self.max_pods,
             store_secrets: self.store_secrets,
-            log_dir: self.log_dir.map(std::path::absolute).transpose()?,
-            kubelet_dir: self.kubelet_dir.map(std::path::absolute).transpose()?,
-            advertise: self.advertise,
-            cluster_name: self.cluster_name,
-            protections,
-        };
+            log_dir: self.log_dir.as_ref().map(std::path::absolute).transpose()?,
+            kubelet_dir: self.kubelet_dir.as_ref().map(std::path::absolute).transpose()?,
+            ingress_addresses: (!ranges.is_empty()).then_some(ranges),
+            advertise: self.advertise.clone(),
+            cluster_name: self.cluster_name.clone(),
+            protections: self.protections(),
+        })
+    }
+
+    pub(crate) fn settings(self) -> Result<Settings> {
+        let data = data_dir::data_dir(self.data_dir.as_deref())?;
+        // A restored cluster has the names given to `snapshot restore`.
+        let restored = sampan_backup::names(&data)?;
+        let (is_named, given, pressure) = (self.name.is_some(), self.flags_to_save()?, self.pressure());
+        let name = self.name.or(restored.name).unwrap_or_else(data_dir::host_name);
         let flags = given.or(saved_flags(&data)?);
         let cluster_name = flags.cluster_name.clone().or(restored.cluster_name);
         let rootless = self.rootless || !rustix::process::geteuid().is_root();
@@ -284,6 +289,7 @@ impl UpArgs {
             max_pods: flags.max_pods,
             stores_secrets: flags.store_secrets == Some(true),
             advertise: flags.advertise.clone(),
+            ingress_ranges: flags.ingress_ranges()?,
             flags: Some(flags),
             name: data_dir::node_name(&name)?,
             is_named,
@@ -301,7 +307,6 @@ impl UpArgs {
             plugin_keys: read_keys(&self.plugin_key)?,
             rootless,
             ingress_ports: (self.ingress_http.unwrap_or(http), self.ingress_https.unwrap_or(https)),
-            ingress_ranges: self.ingress_addresses,
             registration: self.registration.into(),
             trusted_proxies: self.ingress_trusted_proxies,
             access_log: self.ingress_access_log,

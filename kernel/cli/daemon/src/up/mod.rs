@@ -9,6 +9,7 @@ mod context;
 mod data_dir;
 mod encryption_key;
 mod full_disk;
+mod ingress_addresses;
 mod join;
 mod kube_api;
 pub(crate) mod lost_data;

@@ -48,6 +48,11 @@ impl FallbackPorts {
 /// # Errors
 /// If the port of `--agent-port` is taken, or the agent cannot start for another reason.
 pub async fn start_agent(mut config: AgentConfig, settings: &Settings) -> Result<Agent> {
+    if let Ok(machine) = sampan_network::machine_addresses() {
+        for warning in super::ingress_addresses::warnings(&config, &machine) {
+            terminal::warn(&warning);
+        }
+    }
     let stored = FallbackPorts::load(&settings.data);
     let mut taken = stored;
     if config.overlay.port() == OVERLAY_PORT && !config.rootless {

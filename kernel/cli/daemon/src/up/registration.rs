@@ -15,7 +15,7 @@ pub struct RegistrationArgs {
     #[arg(long, value_name = "KEY[=VALUE]:EFFECT", value_delimiter = ',', value_parser = taint, conflicts_with = "no_agent")]
     node_taint: Vec<Value>,
     /// Address at which clients reach this node, as through NAT; load balancers and Ingresses show it
-    #[arg(long, value_name = "IP", value_delimiter = ',', conflicts_with = "no_agent")]
+    #[arg(long, value_name = "IP", value_delimiter = ',', value_parser = external_ip, conflicts_with = "no_agent")]
     node_external_ip: Vec<IpAddr>,
     /// The machine's id for a cloud's controller
     #[arg(long, value_name = "ID", conflicts_with = "no_agent")]
@@ -31,6 +31,21 @@ impl From<RegistrationArgs> for Registration {
             external_addresses: args.node_external_ip,
         }
     }
+}
+
+fn external_ip(text: &str) -> Result<IpAddr, &'static str> {
+    let address = text
+        .parse::<IpAddr>()
+        .map_err(|_| "expected an address as in 203.0.113.5")?
+        .to_canonical();
+    let is_local = match address {
+        IpAddr::V4(address) => address.is_link_local() || address.is_broadcast() || address.octets()[0] == 0,
+        IpAddr::V6(address) => address.is_unicast_link_local() || address.is_unspecified(),
+    };
+    if is_local || address.is_loopback() || address.is_multicast() {
+        return Err("clients cannot reach a node at this address: give its public address, or one on the LAN");
+    }
+    Ok(address)
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
@@ -60,6 +75,14 @@ fn taint(text: &str) -> Result<Value, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_external_address_must_be_reachable() {
+        assert!(external_ip("192.168.1.7").is_ok() && external_ip("2001:db8::1").is_ok());
+        for wrong in ["0.0.0.0", "127.0.0.1", "::", "::ffff:127.0.0.1", "fe80::1", "224.0.0.1"] {
+            assert!(external_ip(wrong).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn values_that_the_servers_would_refuse_are_refused() {

@@ -1,6 +1,7 @@
 //! Flags that are saved in the data directory: the next start without them uses them again.
 use super::kube_api::KubeApi;
 use anyhow::{Context, Result};
+use sampan_network::dns::IpNet;
 use sampan_output::terminal;
 use sampan_server::{enroll::Enrolled, token::Role};
 use sampan_tls::files::{read_small, write_private};
@@ -32,6 +33,8 @@ pub struct SavedFlags {
     pub log_dir: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kubelet_dir: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ingress_addresses: Option<Vec<String>>,
     pub advertise: String,
     pub cluster_name: Option<String>,
     /// The names of the flags that protect the cluster. They are not used again, since leaving one out is the way to turn it off.
@@ -51,7 +54,7 @@ impl SavedFlags {
         text.map(read).transpose().with_context(|| {
             format!(
                 "{} is damaged: remove it, and specify --listen, --kube-api, --agent-port, --advertise, \
-                 --max-pods, --store-secrets, --log-dir, --kubelet-dir and --cluster-name again",
+                 --max-pods, --store-secrets, --log-dir, --kubelet-dir, --ingress-addresses and --cluster-name again",
                 path.display()
             )
         })
@@ -88,10 +91,22 @@ impl SavedFlags {
             store_secrets: self.store_secrets.or(saved.store_secrets),
             log_dir: self.log_dir.or(saved.log_dir),
             kubelet_dir: self.kubelet_dir.or(saved.kubelet_dir),
+            ingress_addresses: self.ingress_addresses.or(saved.ingress_addresses),
             advertise,
             cluster_name: self.cluster_name.or(saved.cluster_name),
             protections: self.protections,
         }
+    }
+
+    pub(super) fn ingress_ranges(&self) -> Result<Vec<IpNet>> {
+        let ranges = self
+            .ingress_addresses
+            .iter()
+            .flatten()
+            .map(|text| text.parse::<IpNet>());
+        ranges
+            .collect::<Result<Vec<_>, _>>()
+            .with_context(|| format!("{FILE} is damaged: specify --ingress-addresses again"))
     }
 
     /// Saves the flags, if they have changed, and warns of each protection that only the last start had.
@@ -127,6 +142,16 @@ mod tests {
             cluster_name: (!cluster_name.is_empty()).then(|| cluster_name.to_owned()),
             ..SavedFlags::default()
         }
+    }
+
+    #[test]
+    fn the_addresses_of_ingresses_stay_restricted() {
+        let with = |range: &str| SavedFlags {
+            ingress_addresses: Some(vec![range.to_owned()]),
+            ..SavedFlags::default()
+        };
+        assert_eq!(SavedFlags::default().or(with("127.0.0.1/32")), with("127.0.0.1/32"));
+        assert_eq!(with("0.0.0.0/0").or(with("127.0.0.1/32")), with("0.0.0.0/0"));
     }
 
     #[test]

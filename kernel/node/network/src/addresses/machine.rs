@@ -40,9 +40,8 @@ impl MachineAddresses {
     }
 
     pub fn read(&mut self) {
-        let all = RouteNetlinkMessage::GetAddress(AddressMessage::default());
-        match Netlink::open().and_then(|mut netlink| netlink.exchange(all, NLM_F_DUMP)) {
-            Ok(answers) => self.networks = answers.into_iter().filter_map(network).collect(),
+        match networks() {
+            Ok(networks) => self.networks = networks,
             Err(error) => tracing::warn!(%error, "cannot list the machine's addresses"),
         }
     }
@@ -50,6 +49,20 @@ impl MachineAddresses {
     pub fn all(&self) -> Vec<IpAddr> {
         self.networks.iter().map(|(network, _)| network.addr()).collect()
     }
+}
+
+/// Returns the machine's addresses, without link-local ones.
+///
+/// # Errors
+/// If the netlink request fails.
+pub fn list() -> io::Result<Vec<IpAddr>> {
+    Ok(networks()?.iter().map(|(network, _)| network.addr()).collect())
+}
+
+fn networks() -> io::Result<Vec<(IpNet, u32)>> {
+    let all = RouteNetlinkMessage::GetAddress(AddressMessage::default());
+    let answers = Netlink::open()?.exchange(all, NLM_F_DUMP)?;
+    Ok(answers.into_iter().filter_map(network).collect())
 }
 
 fn network(answer: RouteNetlinkMessage) -> Option<(IpNet, u32)> {

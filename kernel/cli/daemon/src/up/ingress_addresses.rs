@@ -1,0 +1,67 @@
+//! Parses `--ingress-addresses`, and compares it with the machine's addresses.
+use anyhow::{Context, Result};
+use sampan_agent::AgentConfig;
+use sampan_network::dns::IpNet;
+use std::net::IpAddr;
+
+/// Parses a range or a single address.
+pub fn parse(text: &str) -> Result<IpNet> {
+    let range = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse());
+    range
+        .ok()
+        .context("expected an address or a range, as in 192.0.2.7 or 192.0.2.0/24")
+}
+
+/// Returns warnings of ranges without an address, and of published addresses at which Ingresses do not answer.
+pub fn warnings(config: &AgentConfig, machine: &[IpAddr]) -> Vec<String> {
+    let (ranges, mut warnings) = (&config.ingress_ranges, Vec::new());
+    let own = config.ingress.http.first().or(config.ingress.https.first());
+    let Some(own) = own.filter(|_| !ranges.is_empty()).map(|own| own.ip()) else {
+        return warnings;
+    };
+    for range in ranges {
+        if !machine.iter().any(|address| range.contains(address)) {
+            warnings.push(format!(
+                "this machine has no address in {range} of --ingress-addresses: correct the range, unless the address \
+                 comes later"
+            ));
+        }
+    }
+    for address in &config.registration.external_addresses {
+        let is_own = own == *address || (own.is_unspecified() && address.is_ipv4());
+        if machine.contains(address) && !is_own && !ranges.iter().any(|range| range.contains(address)) {
+            warnings.push(format!(
+                "Ingresses show {address} of --node-external-ip, but do not answer there: add it to --ingress-addresses"
+            ));
+        }
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::PathBuf;
+
+    #[test]
+    fn ranges_that_miss_an_address_get_a_warning() {
+        let machine = ["127.0.0.1", "192.0.2.1", "192.0.2.7"].map(|text| text.parse::<IpAddr>().unwrap());
+        let mut config = AgentConfig::new(PathBuf::new(), "node", "127.0.0.1:1");
+        config.ingress.http = vec![(machine[1], 80).into()];
+        for (range, external, expected) in [
+            ("127.0.0.1", "192.0.2.7", Some("do not answer")),
+            ("127.0.0.1", "192.0.2.1", None),
+            ("127.0.0.1", "203.0.113.1", None),
+            ("192.0.2.0/24", "192.0.2.7", None),
+            ("10.0.0.0/8", "192.0.2.1", Some("no address in 10.0.0.0/8")),
+        ] {
+            config.ingress_ranges = vec![parse(range).unwrap()];
+            config.registration.external_addresses = vec![external.parse().unwrap()];
+            let found = warnings(&config, &machine).concat();
+            assert!(
+                expected.map_or(found.is_empty(), |text| found.contains(text)),
+                "{range} {external}: {found}"
+            );
+        }
+    }
+}
