@@ -124,11 +124,12 @@ async fn a_new_ingress_without_a_class_gets_the_default_one() {
         "metadata": {"name": "usual", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}});
     let mut other = class.clone();
     other["metadata"]["name"] = json!("younger");
-    let first = written(&client.create(class).await.unwrap());
-    let second = written(&client.create(other).await.unwrap());
-    let is_tie = first["metadata"]["creationTimestamp"] == second["metadata"]["creationTimestamp"];
+    client.create(class).await.unwrap();
+    // Ages are compared in whole seconds.
+    tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
+    client.create(other).await.unwrap();
     for (name, annotations, expected) in [
-        ("plain", json!({}), json!(if is_tie { "usual" } else { "younger" })),
+        ("plain", json!({}), json!("younger")),
         (
             "annotated",
             json!({"kubernetes.io/ingress.class": "other"}),

@@ -107,7 +107,9 @@ async fn a_hundred_tables_under_load_fail_no_request() {
 #[tokio::test]
 async fn the_end_waits_for_what_is_under_way() {
     let echo = Backend::answering(false, |request| async { Response::new(request.into_body().boxed()) }).await;
-    let ingress = start(config(), all_to(&[&echo]));
+    let mut patient = config();
+    patient.timeouts.header = 2 * TEST_TIMEOUT;
+    let ingress = start(patient, all_to(&[&echo]));
     let address = ingress.http_addresses()[0];
     let (mut busy, mut idle) = (TestClient::connect(address).await, TestClient::connect(address).await);
     assert_eq!(idle.get("a", "/").await.unwrap().0, 200);
@@ -119,7 +121,7 @@ async fn the_end_waits_for_what_is_under_way() {
     // No new connections and requests are accepted.
     waits::until_async!(tokio::net::TcpStream::connect(address).await.is_err(),
         within TEST_TIMEOUT, every 10 ms, "connections are still accepted");
-    assert!(idle.get("a", "/").await.is_err());
+    waits::until_async!(idle.get("a", "/").await.is_err(), within TEST_TIMEOUT, every 5 ms, "the idle connection stays");
     assert!(!ending.is_finished());
     assert_eq!(answer.frame().await.unwrap().unwrap().into_data().unwrap(), "begin");
     words.send("end").await.unwrap();

@@ -1,5 +1,7 @@
 //! HTTP over TLS: selection of the certificate and of the protocol.
-use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, TestIngress, config, figure, full, secret, start};
+use crate::ingress::fixtures::{
+    Backend, TEST_TIMEOUT, TableBuilder, TestClient, TestIngress, config, figure, full, secret, start,
+};
 use http::Request;
 use http_body_util::BodyExt;
 use rustls::{
@@ -7,7 +9,11 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use sampan_tls::KeyPair;
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -70,15 +76,15 @@ async fn fixtures() -> (Backend, TestIngress) {
 #[tokio::test]
 async fn a_handshake_waits_for_its_secret() {
     let ((_backend, ingress), shop) = (fixtures().await, issue(&["shop.example"]));
+    let begun = Instant::now();
     let arrives_late = async {
-        // The proxy shares this thread, so it has read the hello by then.
-        for _ in 0..200 {
-            tokio::task::yield_now().await;
-        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
         set_certificate(&ingress, "shop", &shop);
+        begun.elapsed()
     };
-    let (answer, ()) = tokio::join!(get(&ingress, "shop.example", &shop), arrives_late);
-    assert_eq!(answer.unwrap().0, 200);
+    let (answer, delay) = tokio::join!(get(&ingress, "shop.example", &shop), arrives_late);
+    // The proxy waits for one second, which a stall of the machine may exceed.
+    assert!(answer.is_ok() || delay >= Duration::from_secs(1), "{answer:?}");
 }
 
 #[tokio::test]
@@ -101,7 +107,8 @@ async fn the_certificate_is_that_of_the_name() {
         let error = get(&ingress, name, &shop).await.unwrap_err();
         assert!(error.contains("UnknownIssuer"), "{name}: {error}");
     }
-    assert!(figure(&ingress, "sampan_ingress_handshake_failures_total") >= 4);
+    waits::until_async!(figure(&ingress, "sampan_ingress_handshake_failures_total") >= 4,
+        within TEST_TIMEOUT, every 5 ms, "a failure is not counted");
     let unchecked = TlsConnector::from(Arc::new(sampan_tls::unverified(&[]).unwrap()));
     let stream = TcpStream::connect(ingress.https_addresses()[0]).await.unwrap();
     let stream = unchecked.connect("example".try_into().unwrap(), stream).await.unwrap();

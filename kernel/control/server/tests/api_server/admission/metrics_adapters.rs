@@ -63,7 +63,9 @@ async fn autoscalers_follow_their_adapter_or_say_why_not() {
         "spec": {"type": "ExternalName", "externalName": "localhost"}});
     client.create(service).await.unwrap();
     autoscale(&mut client, "slow", "External", json!({})).await;
-    mock.seen.hanging.notified().await;
+    tokio::time::timeout(std::time::Duration::from_secs(120), mock.seen.hanging.notified())
+        .await
+        .unwrap();
     let ingress = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "shop"});
     autoscale(&mut client, "hits", "Object", json!({"describedObject": ingress})).await;
     autoscale(
