@@ -1,6 +1,6 @@
 //! Allocates addresses of the pools to Services: one for each address family.
 use crate::{
-    LoadBalancer, addresses, age, families, nodes, others,
+    LoadBalancer, addresses, age, families, nodes,
     pools::{DEFAULT, Pool},
     ranges, requests, sharing,
 };
@@ -80,11 +80,12 @@ impl LoadBalancer {
 pub fn allocate(
     plan: &mut Plan,
     service: &Object,
+    others: &[Object],
     pools: &[&Pool],
     snapshot: &dyn Snapshot,
 ) -> Result<BTreeSet<IpAddr>, String> {
-    let (others, known, families) = (others(service, snapshot), addresses(service), families(service));
-    let mut taken = taken(service, &known, &others);
+    let (known, families) = (addresses(service), families(service));
+    let mut taken = taken(service, &known, others);
     let announced = Vec::from_iter(pools.iter().copied().filter(|pool| pool.is_announced));
     if !announced.is_empty() {
         let of_nodes = nodes::all_addresses(snapshot)

@@ -13,6 +13,7 @@ mod foreign;
 mod holders;
 mod ingresses;
 mod nodes;
+mod planned;
 mod pools;
 mod ranges;
 mod requests;
@@ -39,6 +40,7 @@ pub struct LoadBalancer {
     /// Services without a `loadBalancerClass` are left to another controller.
     requires_class: bool,
     rewrites: rewrites::Rewrites,
+    planned: planned::Planned,
 }
 
 impl Controller for LoadBalancer {
@@ -158,7 +160,10 @@ impl LoadBalancer {
         self.check_pool_name(plan, service)?;
         let pools = self.pools_for(service);
         if !pools.is_empty() {
-            let given = allocation::allocate(plan, service, &pools, snapshot)?;
+            let mut others = others(service, snapshot);
+            self.planned.add_to(&mut others);
+            let given = allocation::allocate(plan, service, &others, &pools, snapshot)?;
+            self.planned.insert(service, &given);
             let is_announced = |address: &&IpAddr| self.pool_of(**address).is_some_and(|pool| pool.is_announced);
             conditions.announced.extend(given.iter().filter(is_announced));
             return Ok(given);
@@ -303,8 +308,11 @@ mod tests {
             // Only one Service can have a port of the nodes.
             (json!({}), ["", "192.0.2.1", ""]),
         ] {
-            let mut plugin = LoadBalancer::default();
-            plugin.configure(&config).unwrap();
+            let new_instance = || {
+                let mut plugin = LoadBalancer::default();
+                plugin.configure(&config).unwrap();
+                plugin
+            };
             let mut state = FakeSnapshot::from_json(&all);
             let keys = ["a", "b", "c"].map(|name| Key::new("services", "default", name));
             let has = |state: &FakeSnapshot| {
@@ -314,7 +322,9 @@ mod tests {
                 })
             };
             for _ in &keys {
-                let plans = keys.each_ref().map(|key| plugin.reconcile(key, &state, 0).unwrap());
+                let plans = keys
+                    .each_ref()
+                    .map(|key| new_instance().reconcile(key, &state, 0).unwrap());
                 plans.iter().for_each(|plan| state.apply(plan));
             }
             assert_eq!(has(&state), expected, "{config}");

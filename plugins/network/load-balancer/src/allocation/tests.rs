@@ -49,6 +49,24 @@ fn reconcile(config: &Value, objects: &[Value]) -> (Object, String) {
 }
 
 #[test]
+fn services_of_one_call_get_the_same_address_only_if_they_share_it() {
+    let (none, shared) = (json!({}), json!({"metallb.io/allow-shared-ip": "key"}));
+    let services = [
+        service("x/a", 80, &none),
+        service("x/b", 80, &shared),
+        service("x/c", 81, &shared),
+    ];
+    let (mut state, mut plugin) = (FakeSnapshot::from_json(&json!(services)), LoadBalancer::default());
+    plugin.configure(&pools()).unwrap();
+    let keys = ["a", "b", "c"].map(|name| Key::new("services", "x", name));
+    for plan in keys.each_ref().map(|key| plugin.reconcile(key, &state, 0).unwrap()) {
+        state.apply(&plan);
+    }
+    let given = keys.map(|key| addresses(&state.get(&key).unwrap()).pop_first().unwrap().to_string());
+    assert_eq!(given, ["198.51.100.0", "198.51.100.1", "198.51.100.1"]);
+}
+
+#[test]
 fn a_service_gets_an_address_of_the_pool_that_it_asks_for() {
     let named = |name: &str| json!({"metallb.io/address-pool": name});
     let asks = |address: &str| json!({"sampan.dev/addresses": address});
