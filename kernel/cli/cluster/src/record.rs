@@ -12,9 +12,8 @@ use anyhow::{Context, Result};
 use sampan_atomic_file::Fsync;
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io::ErrorKind,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
@@ -58,7 +57,7 @@ pub fn root() -> Result<PathBuf> {
         Some(dir) => PathBuf::from(dir),
         None => sampan_daemon::up::data_dir(None)?.with_file_name("sampan-clusters"),
     };
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(&root);
+    let made = sampan_atomic_file::private_dir(&root);
     // Processes are found by this path, so it must have one spelling.
     made.and_then(|()| root.canonicalize()).with_context(|| {
         format!(

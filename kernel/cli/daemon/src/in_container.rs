@@ -5,7 +5,7 @@ use sampan_hosts::init::Signals;
 use sampan_output::terminal;
 use std::{
     env, fs, io,
-    os::unix::{fs::DirBuilderExt, process::CommandExt},
+    os::unix::process::CommandExt,
     path::Path,
     process::{Command, ExitCode},
 };
@@ -67,7 +67,7 @@ pub(crate) fn mount_layers(data: &Path) {
     }
     let mount_one = |name: &&str| -> io::Result<()> {
         let dir = data.join(name);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        sampan_atomic_file::private_dir(&dir)?;
         if !is_on_overlayfs(&dir) {
             return Ok(());
         }
