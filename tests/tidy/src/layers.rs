@@ -78,8 +78,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("storage",     "api sandbox shim container client csi node-plugins"),
     ("runtime",     "api shim keeper"),
     ("kubelet-api", "api tls shim client storage"),
+    ("pod-lifecycle", "api shim container client wasm storage kubelet-api"),
     ("agent",       "api tls sandbox wasm shim keeper container devices client network node-plugins storage tunnel \
-                     runtime kubelet-api"),
+                     runtime pod-lifecycle kubelet-api"),
     // cli
     ("nested-build", ""),
     ("addons",      ""),

@@ -1,5 +1,5 @@
 //! Checks and compiles the modules of Wasm images, once for each image, so that no pod starts with one that cannot run.
-use crate::config::AgentConfig;
+use crate::{config::AgentConfig, pod::digest_of};
 use parking_lot::Mutex;
 use sampan_container::{Digest, Prepared};
 use sampan_sandbox::{Compiler, workload::bounded};
@@ -139,28 +139,4 @@ fn check(module: &Path) -> Result<Checked, String> {
         return Err(format!("it is larger than the limit of {} MiB", MAX_MODULE >> 20));
     }
     sampan_wasm::check(&bytes).map_err(|error| error.to_string())
-}
-
-/// Returns the digest of a file in the image store, whose name is its digest.
-pub fn digest_of(module: &Path) -> Option<String> {
-    let name = module.file_name()?.to_str()?;
-    let hex = name.len() == 64 && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    let in_store = module.parent()?.components().any(|part| part.as_os_str() == "blobs");
-    (hex && in_store).then(|| format!("sha256:{name}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn files_of_the_store_are_known_by_name() {
-        let hex = "0".repeat(64);
-        assert_eq!(
-            digest_of(Path::new(&format!("/x/blobs/sha256/{hex}"))),
-            Some(format!("sha256:{hex}"))
-        );
-        assert_eq!(digest_of(Path::new(&format!("/x/modules/{hex}"))), None);
-        assert_eq!(digest_of(Path::new("/x/blobs/module.wasm")), None);
-    }
 }

@@ -1,8 +1,8 @@
 //! The node agent: pods, runtimes, volumes, logs.
 //!
-//! [`reconcile`] decides and does no I/O: desired state, actual state and the time go in, actions come out. The modules
-//! around it do the I/O: `agent` keeps the table of pods and runs the actions, `node` is the state that all parts share,
-//! `runtime` calls the pods' shims, `images` provides images, `pod` evaluates pod specs, `probing` runs probes and
+//! The crate `sampan-pod-lifecycle` evaluates pod specs, and its [`reconcile`] decides what to do. The modules of this
+//! crate do the I/O: `agent` keeps the table of pods and runs the actions, `node` is the state that all parts share,
+//! `runtime` calls the pods' shims, `images` provides images, `probing` runs probes and
 //! lifecycle hooks, `control` registers the node and sends its heartbeats, `eviction` frees scarce resources, and `serve`
 //! answers requests for logs and images. The network of pods is in the crate `sampan-network`, and their
 //! PersistentVolumes are in `sampan-storage`.
@@ -19,21 +19,20 @@ mod compiled_images;
 mod config;
 mod control;
 mod eviction;
-mod host;
 mod images;
 mod logs;
 mod metrics;
 mod node;
 mod pinned_code;
-mod pod;
-pub mod pressure;
 mod probing;
-pub mod reconcile;
 mod runtime;
 mod serve;
+
+use sampan_pod_lifecycle::{host, pod};
 
 pub use agent::{Agent, RemovalError, StartError, StoppedNode, last_pod_range, remove_node};
 pub use config::{AgentConfig, Registration, sweep_network};
 pub use control::{UNREACHABLE_ADVICE, known_servers};
 pub use pod::sysctls::{NotNamespaced, SysctlPattern};
+pub use sampan_pod_lifecycle::{pressure, reconcile};
 pub use sampan_shim::{ControllerState, cgroup_controllers, delegate_cgroups};

@@ -4,10 +4,9 @@ use super::{
     wasm_root::{Root, RootAccess, VolumeMount, bind_token},
 };
 use crate::{
-    compiled_images::digest_of,
     node::Node,
     pod::{
-        self, ConfigError, command, env,
+        self, ConfigError, command, digest_of, env,
         limits::Limits,
         security::{self, SecuritySettings},
         spin,

@@ -10,6 +10,7 @@ pub mod ephemeral;
 pub mod fields;
 pub mod huge_pages;
 pub mod limits;
+mod module_digest;
 pub mod runtime_class;
 pub mod security;
 pub mod service_env;
@@ -20,6 +21,7 @@ pub mod sysctls;
 pub mod volumes;
 pub mod wasm;
 
+pub use module_digest::digest_of;
 pub use sources::Sources;
 
 use sampan_storage::MountError;

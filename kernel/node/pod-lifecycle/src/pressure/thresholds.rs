@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path, str::FromStr, time::Duration};
 
 /// A resource of the node that can run out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Signal {
+pub enum Signal {
     Memory,
     Space,
     Inodes,
@@ -13,7 +13,7 @@ pub(crate) enum Signal {
 
 /// How much there is of a resource, in bytes or as a count.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Supply {
+pub struct Supply {
     pub available: u64,
     pub capacity: u64,
 }
@@ -100,7 +100,7 @@ impl Threshold {
 
 /// A signal below its threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shortage {
+pub struct Shortage {
     pub signal: Signal,
     pub available: u64,
     pub threshold: u64,
@@ -164,7 +164,7 @@ impl Thresholds {
     }
 
     /// Returns the thresholds on this machine, by the names of their signals. `data` is the node's directory.
-    pub(crate) fn amounts(&self, data: &Path) -> BTreeMap<&'static str, String> {
+    pub fn amounts(&self, data: &Path) -> BTreeMap<&'static str, String> {
         let amounts = self.0.iter().filter_map(|(signal, threshold)| {
             Some((
                 signal.name(),
@@ -175,7 +175,7 @@ impl Thresholds {
     }
 
     /// Returns the signals below their thresholds, memory first.
-    pub(crate) fn shortages(&self, measure: impl Fn(Signal) -> Option<Supply>) -> Vec<Shortage> {
+    pub fn shortages(&self, measure: impl Fn(Signal) -> Option<Supply>) -> Vec<Shortage> {
         let shortage = |(&signal, threshold): (&Signal, &Threshold)| {
             let Supply { available, capacity } = measure(signal)?;
             let threshold = threshold.of(capacity);
@@ -214,7 +214,7 @@ impl Default for PressureConfig {
 
 impl PressureConfig {
     /// Returns whether the disk is so full that images are collected.
-    pub(crate) fn collects_images(&self, space: Supply) -> bool {
+    pub fn collects_images(&self, space: Supply) -> bool {
         let threshold = match self.image_gc_threshold {
             Some(used) => Threshold::new(100.0 - f64::from(used), u64::MAX),
             None => Threshold::new(15.0, 5 << 30),

@@ -42,7 +42,7 @@ impl Condition {
 /// A condition that keeps a pod from starting, and its message.
 #[derive(Debug, thiserror::Error)]
 #[error("the pod waits for the end of {0}: {1}")]
-pub(crate) struct UnderPressure(&'static str, String);
+pub struct UnderPressure(&'static str, String);
 
 /// The three conditions.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub struct Conditions([Condition; 3]);
 
 impl Conditions {
     /// Returns conditions that are false since that time.
-    pub(crate) fn new(since: Millis) -> Self {
+    pub fn new(since: Millis) -> Self {
         let of = |name, signals, reasons| Condition {
             name,
             signals,
@@ -79,7 +79,7 @@ impl Conditions {
 
     /// Takes a measurement, and returns whether a condition has changed. A condition stays true for `transition` after its
     /// last shortage, so that evicted pods do not come back at once.
-    pub(crate) fn update(&mut self, shortages: &[Shortage], transition: Millis, now: Millis) -> bool {
+    pub fn update(&mut self, shortages: &[Shortage], transition: Millis, now: Millis) -> bool {
         let mut changed = false;
         for condition in &mut self.0 {
             let before = condition.shortage;
@@ -97,7 +97,7 @@ impl Conditions {
     }
 
     /// Returns the conditions as the node's status has them. `now` is by the wall clock.
-    pub(crate) fn status(&self, wall: WallTime, now: Millis) -> [Value; 3] {
+    pub fn status(&self, wall: WallTime, now: Millis) -> [Value; 3] {
         self.0.each_ref().map(|condition| {
             let holds = usize::from(condition.shortage.is_some());
             let (status, reason) = (["False", "True"][holds], condition.reasons[holds]);
@@ -114,7 +114,7 @@ impl Conditions {
     ///
     /// # Errors
     /// The condition that the pod waits for.
-    pub(crate) fn admit(&self, pod: &Pod) -> Result<(), UnderPressure> {
+    pub fn admit(&self, pod: &Pod) -> Result<(), UnderPressure> {
         let tolerates = |one: &Toleration| {
             let fields = [&one.key, &one.operator, &one.value, &one.effect].map(Option::as_deref);
             let toleration = tolerations::Toleration::parse(fields);

@@ -23,7 +23,7 @@ const SAFE: [&str; 14] = [
 
 /// The name of a namespaced sysctl, or the start of such names and `*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SysctlPattern(pub(crate) String);
+pub struct SysctlPattern(pub String);
 
 /// The error of a pattern that could match a sysctl of the node.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,5 @@
 //! The routes of a Spin application, with the values that a container's environment gives to its variables.
-use super::ConfigError;
-use crate::compiled_images::digest_of;
+use super::{ConfigError, digest_of};
 use sampan_api::allowed_hosts::AllowedHost;
 use sampan_container::PreparedComponent;
 use sampan_wasm::{Mount, Route, Subscription};
