@@ -54,12 +54,15 @@ pub fn processes(matches: impl Fn(&str) -> bool) -> Vec<i32> {
 pub fn kill(matches: impl Fn(&str) -> bool) -> usize {
     let mut found = processes(&matches);
     found.retain(|pid| Pid::from_raw(*pid).map(test_kill_process) != Some(Err(Errno::PERM)));
-    let kill_one = |pid: &i32| {
+    let open = |pid: &i32| {
         let process = pidfd_open(Pid::from_raw(*pid)?, PidfdFlags::empty()).ok()?;
         // The number may have gone to another process since the search.
-        (matches(&command_line(*pid)) && pidfd_send_signal(&process, Signal::KILL).is_ok()).then_some(process)
+        matches(&command_line(*pid)).then_some(process)
     };
-    for process in Vec::from_iter(found.iter().filter_map(kill_one)) {
+    // All are opened before any is killed: a child that ends with its parent loses its command line before its sockets.
+    let mut opened = Vec::from_iter(found.iter().filter_map(open));
+    opened.retain(|process| pidfd_send_signal(process, Signal::KILL).is_ok());
+    for process in opened {
         let _ = rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&KILL_TIMEOUT)));
     }
     found.len()

@@ -1,7 +1,7 @@
 //! Tests that a node's start widens no access, and that the node says which parts of its network have not started.
 use crate::multi_node::{
     endpoint_churn::{dns_of, of_app, set_up_on},
-    group::{Group, NODES, SERVERS, with_group},
+    group::{Group, NODES, SERVERS, TIMEOUT, with_group},
     nodes::{ended_on, is_ready, until},
     steady_clients::{Steady, address, lookups, of_pod, on, page, page_of},
 };
@@ -92,10 +92,8 @@ fn a_crash_opens_nothing_and_taken_ports_are_reported() {
         group.kill_with_data_plane(HOST);
         fs::write(group.data(HOST).join("node/network.json"), "damaged").unwrap();
         let take = || {
-            (
-                UdpSocket::bind("0.0.0.0:53").unwrap(),
-                TcpListener::bind("0.0.0.0:80").unwrap(),
-            )
+            let bind = || io::Result::Ok((UdpSocket::bind("0.0.0.0:53")?, TcpListener::bind("0.0.0.0:80")?));
+            waits::until!(let taken = bind(); taken.is_ok(), within TIMEOUT, every 20 ms, "{taken:?}").unwrap()
         };
         let (name_server, web_server) = on(&group.network.of(HOST), take).join().unwrap();
         assert!(group.run(HOST, "doctor").out.contains("cannot have port 53"));
