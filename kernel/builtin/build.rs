@@ -1,4 +1,4 @@
-//! Builds the parts of the Linux binary: plugins, Wasm workloads, and two small static binaries (the shim and the
+//! Builds the parts of the binary: plugins, Wasm workloads, and for Linux two small static binaries (the shim and the
 //! demo's web server).
 use anyhow::{Context, Result};
 use sampan_nested_build::{Build, Declaration, Nested, copy_changed, table, write_changed};
@@ -42,25 +42,10 @@ fn main() -> Result<()> {
     nested.build_adapter()?;
     build_workloads(&nested)?;
 
-    // Static, so that they start fast and need no root filesystem.
-    let native = env::var("TARGET")?;
-    let flags = "-C target-feature=+crt-static -C relocation-model=static";
-    let web = Build {
-        workspace: "images",
-        packages: &["sampan-image-web"],
-        target: &native,
-        rustflags: flags,
-    };
-    copy_changed(&nested.run(&web)?.join("sampan-image-web"), &out.join("web"))?;
-    let shim = Build {
-        workspace: ".",
-        packages: &["sampan-shim"],
-        target: &native,
-        rustflags: flags,
-    };
-    copy_changed(&nested.run(&shim)?.join("sampan-shim"), &out.join("sampan-shim"))?;
-
-    fs::write(out.join("precompiled.rs"), precompile(out, &names)?)?;
+    if env::var("CARGO_CFG_TARGET_OS")? == "linux" {
+        build_programs(&nested)?;
+        fs::write(out.join("precompiled.rs"), precompile(out, &names)?)?;
+    }
     fs::write(out.join("plugins.rs"), table(&names))?;
     fs::write(out.join("declared.rs"), declared(&names, &declarations))?;
     Ok(())
@@ -89,6 +74,29 @@ fn declared(names: &[&str], declarations: &[&Declaration]) -> String {
         );
     }
     format!("&[{rows}]")
+}
+
+/// Builds the shim and the demo's web server.
+fn build_programs(nested: &Nested) -> Result<()> {
+    let out = &nested.out;
+    // Static, so that they start fast and need no root filesystem.
+    let native = env::var("TARGET")?;
+    let flags = "-C target-feature=+crt-static -C relocation-model=static";
+    let web = Build {
+        workspace: "images",
+        packages: &["sampan-image-web"],
+        target: &native,
+        rustflags: flags,
+    };
+    copy_changed(&nested.run(&web)?.join("sampan-image-web"), &out.join("web"))?;
+    let shim = Build {
+        workspace: ".",
+        packages: &["sampan-shim"],
+        target: &native,
+        rustflags: flags,
+    };
+    copy_changed(&nested.run(&shim)?.join("sampan-shim"), &out.join("sampan-shim"))?;
+    Ok(())
 }
 
 /// Builds the Wasm workloads of `images/`.

@@ -1,4 +1,4 @@
-//! The parts of the Linux binary beside [`sampan_addons`]: the built-in plugins, the shim, and the demo's images.
+//! The parts of the binary beside [`sampan_addons`]: the built-in plugins, the shim, and the demo's images.
 //!
 //! `build.rs` builds it from `plugins/`, `kernel/node/shim` and `images/`. The same source gives the same digests in any
 //! folder, so a server of another build replaces only the plugins that have changed. The plugins that only tests use are
@@ -14,9 +14,11 @@ pub static PLUGINS: &[Component] = include!(concat!(env!("OUT_DIR"), "/plugins.r
 pub static DECLARED: &[BuiltinPlugin] = include!(concat!(env!("OUT_DIR"), "/declared.rs"));
 
 /// Bytes that are aligned to the largest page size, as code must be.
+#[cfg(target_os = "linux")]
 #[repr(C, align(65536))]
 struct Pages<T: ?Sized>(T);
 
+#[cfg(target_os = "linux")]
 macro_rules! code {
     ($file:literal) => {{
         static CODE: &Pages<[u8]> = &Pages(*include_bytes!(concat!(env!("OUT_DIR"), $file)));
@@ -26,6 +28,7 @@ macro_rules! code {
 
 /// Digest, Wasm and machine code of [`PLUGINS`]. Wasmtime compiled the code for common processors, and it is aligned to
 /// 64 KiB.
+#[cfg(target_os = "linux")]
 pub static PRECOMPILED: &[(&str, &[u8], &[u8])] = include!(concat!(env!("OUT_DIR"), "/precompiled.rs"));
 
 /// The core module that `sampan-adapters` links with policies for Kubewarden and OPA.
@@ -35,9 +38,11 @@ pub static POLICY_ADAPTER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/ada
 pub static ENDLESS_LOOP: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/hostile-loop.wasm"));
 
 /// The pod shim, a static binary for this machine.
+#[cfg(target_os = "linux")]
 pub static SHIM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/sampan-shim"));
 
 /// The demo's container image: a static web server.
+#[cfg(target_os = "linux")]
 pub static WEB: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/web"));
 
 /// The demo's wasi:http component.

@@ -32,6 +32,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("yaml",        ""),
     ("http",        "tls"),
     ("oci",         "tls"),
+    ("container",   "oci"),
     ("api",         ""),
     ("tunnel",      "api tls"),
     // core
@@ -52,19 +53,19 @@ const IMPORTS: &[(&str, &str)] = &[
     ("webhooks",    "api tls state replica kinds auth"),
     ("custom",      "api state replica plugin-host expressions kinds patch webhooks"),
     ("admission-plugins", "api sandbox"),
+    ("node-worlds", "api sandbox"),
     ("admission",   "api state sandbox replica plugin-host expressions kinds patch auth webhooks custom admission-plugins"),
     ("node-clients", "api tls tunnel replica webhooks"),
     ("pod-metrics", "api state replica kinds custom node-clients"),
     ("snapshot-file", "api tls state"),
     ("backup",      "api tls state replica keys snapshot-file"),
-    ("replay",      "api state sandbox scheduling backup"),
+    ("replay",      "api state sandbox scheduling snapshot-file"),
     ("flow-control", "api state replica kinds auth custom"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
                      keys backup flow-control node-clients pod-metrics tunnel adapters admission-plugins"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
-    ("container",   "oci"),
     ("devices",     "shim"),
     ("netlink",     ""),
     ("overlay",     "tls"),
@@ -72,7 +73,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("csi",         "api client"),
     ("wasm",        "api tls sandbox"),
     ("keeper",      "shim wasm"),
-    ("node-plugins", "api sandbox client"),
+    ("node-plugins", "api sandbox node-worlds client"),
     ("data-plane",  "tls sandbox wasm shim overlay node-plugins"),
     ("network",     "api tls sandbox overlay client node-plugins data-plane netlink"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
@@ -101,15 +102,14 @@ const IMPORTS: &[(&str, &str)] = &[
                      kinds node-plugins backup output manifests session hosts"),
     ("formats",     "api printers kinds go-template output manifests"),
     ("authoring",   "api adapters addons output manifests formats"),
-    ("plugin-test", "api adapters admission-plugins sandbox replay printers node-plugins builtin output manifests formats \
+    ("plugin-test", "api adapters admission-plugins sandbox replay printers node-worlds builtin output manifests formats \
                      authoring"),
     ("commands",    "api tls oci printers kinds patch snapshot-file addons system output manifests session remote describe \
-                     dashboard federation kustomize formats authoring"),
+                     dashboard federation kustomize formats authoring container replay builtin dockerfile plugin-test"),
     ("client-binary", "api commands"),
     ("cluster",     "api tls printers netlink node-plugins data-plane network hosts system output session daemon formats"),
-    ("demo",        "api container hosts builtin session daemon"),
-    ("sampan",      "api tls replay shim container wasm keeper data-plane builtin output session dockerfile daemon \
-                     authoring plugin-test commands demo cluster"),
+    ("demo",        "api hosts builtin session daemon commands"),
+    ("sampan",      "api tls shim wasm keeper data-plane builtin output session daemon commands demo cluster"),
 ];
 
 /// Returns the row of a package.

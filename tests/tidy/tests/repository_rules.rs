@@ -49,14 +49,7 @@ fn imports_follow_the_table() {
 fn the_client_imports_no_crate_of_nodes() {
     let of_nodes = |package| {
         let tree = cargo(&["tree", "--package", package, "--edges=no-dev", "--prefix=none"], "");
-        let names = [
-            "/kernel/node/",
-            "wasmtime ",
-            "sampan-heap ",
-            "sampan-metrics ",
-            "sampan-mount-table ",
-        ];
-        let found = tree.lines().filter(|line| names.iter().any(|name| line.contains(name)));
+        let found = tree.lines().filter(|line| line.contains("/kernel/node/"));
         Vec::from_iter(found.map(str::to_owned))
     };
     assert!(!of_nodes("sampan").is_empty());

@@ -284,7 +284,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Label(args) => done(label::run(args, &label::LABELS, &global.session()?).await),
         Command::Annotate(args) => done(label::run(args, &label::ANNOTATIONS, &global.session()?).await),
         Command::Patch(args) => done(commands::patch::run(args, &global.session()?).await),
-        Command::Plugin(args) => commands::plugin::run(args, global, binary).await,
+        Command::Plugin(args) => commands::plugin::run(args, global).await,
         Command::Image(args) => done(commands::image::run(args, global, binary).await),
         Command::Status(args) => {
             let command = async |session: &Session| commands::status::run(&args, session).await;

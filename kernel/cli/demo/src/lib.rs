@@ -1,6 +1,5 @@
 //! `demo`: shows the features of Sampan on a temporary cluster, and checks the results.
 mod client;
-pub mod images;
 mod load_test;
 mod pod_history;
 mod report;
@@ -12,6 +11,7 @@ use client::Client;
 use pod_history::PodHistory;
 use report::{Point, Report};
 use sampan_api::dual_stack::ClusterRanges;
+use sampan_commands::commands::image::demo as images;
 use sampan_daemon::{
     compile,
     up::{Cluster, Settings},

@@ -22,7 +22,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Returns an engine, the parsed config, and the limits, in which worlds differ only by their timeout.
 fn setting(config: &str) -> Result<(Arc<PluginEngine>, Value, Limits)> {
     let config = serde_json::from_str(config).context("the plugin's config is not JSON")?;
-    let worlds = [sampan_node_plugins::WORLDS, &[sampan_admission_plugins::CONTRACT]].concat();
+    let worlds = [sampan_node_worlds::WORLDS, &[sampan_admission_plugins::CONTRACT]].concat();
     let engine = PluginEngine::compiled_by(Default::default(), None, &worlds)
         .map_err(|error| anyhow!("this machine cannot run Wasm: {error:#}"))?;
     let limits = Limits {

@@ -1,4 +1,4 @@
-//! The next step for a user without a context. It differs by binary, since the client cannot start a cluster.
+//! The next step for a user without a cluster. It differs by binary, since the client cannot start a cluster.
 use std::sync::atomic::{AtomicBool, Ordering};
 
 static IS_CLIENT: AtomicBool = AtomicBool::new(false);
@@ -13,5 +13,13 @@ pub fn how_to_get_context() -> &'static str {
         "copy the file that `sampan certificate issue` writes on a server to .sampan/config in your home directory"
     } else {
         "start a cluster with `sampan up` or `sampan cluster create`"
+    }
+}
+
+pub fn how_to_start_server() -> &'static str {
+    if IS_CLIENT.load(Ordering::Relaxed) {
+        "Start it on its machine"
+    } else {
+        "Start it with `sampan up`, look for a throwaway cluster in `sampan cluster list`"
     }
 }

@@ -61,7 +61,7 @@ fn until_decides(stage: &TestServer) {
 fn begin(stage: &TestServer, args: &str) -> Child {
     let mut command = sampan(stage.dir.path());
     command.args(["plugin", "record", "-v"]).args(args.split_whitespace());
-    command.env("RUST_LOG", "sampan_cli=info");
+    command.env("RUST_LOG", "sampan_commands=info");
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
     let begun = lines.any(|line| line.unwrap_or_default().contains("recording started"));

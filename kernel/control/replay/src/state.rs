@@ -2,9 +2,9 @@
 use super::{Candidate, Scenario, cluster::Cluster};
 use crate::recording::{self, Recording, RecordingError};
 use sampan_api::{Key, Object, Selection};
-use sampan_backup::{BackupError, Identities, SnapshotFile};
 use sampan_sandbox::scheduler::PodId;
 use sampan_scheduling::{Mirror, PodState, WATCHED_RESOURCES, delta};
+use sampan_snapshot_file::{BackupError, Identities, SnapshotFile};
 use sampan_state::{CheckpointError, Snapshot};
 use std::{fs::File, io::Read, path::Path};
 

@@ -11,19 +11,19 @@ use crate::{
     compiler::{CompileError, Compiler, Purpose},
     error::bounded,
 };
-use rustix::process::geteuid;
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use sha2::{Digest, Sha256};
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     hash::{DefaultHasher, Hash, Hasher},
     io::{self, Read, Seek, SeekFrom},
-    os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::SystemTime,
 };
 use wasmtime::{Engine, InstanceAllocationStrategy, Module, component::Component};
+#[cfg(target_os = "linux")]
+use {rustix::process::geteuid, std::os::unix::fs::MetadataExt};
 
 /// Wasm that can be compiled and cached.
 pub trait CompiledCode: Sized {
@@ -140,11 +140,12 @@ impl Cache {
             return Ok(code);
         }
         match &self.compiler {
-            Compiler::Here(_) => self.compile_here(engine, bytes, digest),
+            #[cfg(target_os = "linux")]
             Compiler::ChildProcess(child) => {
                 let mut code = child.compile(self.purpose, bytes, &self.closed)?;
                 self.keep(engine, digest, &mut code)
             }
+            _ => self.compile_here(engine, bytes, digest),
         }
     }
 
@@ -210,7 +211,7 @@ impl Cache {
 
 /// Returns free memory to Linux: the allocator keeps tens of megabytes after a compilation.
 fn trim_heap() {
-    #[cfg(target_env = "gnu")]
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: `malloc_trim` touches only memory that the allocator holds as free.
     unsafe {
         libc::malloc_trim(0);
@@ -229,17 +230,23 @@ fn path_of(engine: &Engine, digest: &str, dir: &Path) -> Option<PathBuf> {
 }
 
 /// Returns true if only this user or root can write to the path.
+#[cfg(target_os = "linux")]
 fn trusted(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|meta| {
         !meta.is_symlink() && (meta.uid() == geteuid().as_raw() || meta.uid() == 0) && meta.mode() & 0o022 == 0
     })
 }
 
+#[cfg(not(target_os = "linux"))]
+fn trusted(_: &Path) -> bool {
+    false
+}
+
 /// Makes the names of temporary files unique within this process.
 static ASIDE: AtomicU64 = AtomicU64::new(0);
 
 fn store(dir: &Path, path: &Path, code: &mut (impl Read + Seek), most: u64) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    sampan_atomic_file::private_dir(dir)?;
     if !trusted(dir) {
         return Err(io::Error::other(
             "other users can write to its directory: run `chmod go-w` on it",
@@ -296,7 +303,9 @@ fn remove_unused(dir: &Path, most: u64) {
         let (path, meta) = (entry.path(), entry.metadata().ok()?);
         let is_code = meta.is_file() && path.extension().is_some_and(|extension| extension == EXTENSION);
         // A further link pins an entry, whose removal would free nothing.
-        (is_code && meta.nlink() == 1).then_some((meta.modified().ok()?, meta.len(), path))
+        #[cfg(target_os = "linux")]
+        let is_code = is_code && meta.nlink() == 1;
+        is_code.then_some((meta.modified().ok()?, meta.len(), path))
     });
     let mut whole: Vec<(SystemTime, u64, PathBuf)> = whole.collect();
     whole.sort_unstable_by(|one, other| other.cmp(one));

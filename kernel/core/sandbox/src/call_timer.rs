@@ -2,6 +2,7 @@
 //!
 //! The limit is processor time: on a busy machine, a correct plugin can wait for a processor longer than its limit, and must not
 //! be rolled back for that.
+#[cfg(target_os = "linux")]
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 use wasmtime::UpdateDeadline;
@@ -33,7 +34,10 @@ impl CallTimer {
 
     /// Returns whether the call continues until the next tick.
     pub fn at_tick(&mut self) -> UpdateDeadline {
+        #[cfg(target_os = "linux")]
         let reading = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+        #[cfg(not(target_os = "linux"))]
+        let reading = self.elapsed();
         let used = reading.saturating_sub(*self.first_reading.get_or_insert(reading));
         if used >= self.limit || self.elapsed() >= self.limit.saturating_mul(MAX_ELAPSED_FACTOR) {
             UpdateDeadline::Interrupt

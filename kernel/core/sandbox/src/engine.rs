@@ -12,7 +12,6 @@ use crate::{
     inspect,
     instance::{self, Instance, World as _},
     log::{LOGGING, PluginLog},
-    precompiled::InPlace,
     scheduler::{FormerWorld, SchedulerPlugin, SchedulerWorld},
     ticker::Ticker,
 };
@@ -79,7 +78,8 @@ impl PluginEngine {
     /// As `new`.
     pub fn compiled_by(compiler: Compiler, cache: Option<PathBuf>, worlds: &[Contract]) -> wasmtime::Result<Arc<Self>> {
         let mut config = plugin_config(std::env::consts::ARCH);
-        config.with_custom_code_memory(Some(Arc::new(InPlace)));
+        #[cfg(target_os = "linux")]
+        config.with_custom_code_memory(Some(Arc::new(crate::precompiled::InPlace)));
         // The error of a trap then refers to the guest's memories, which have the message of its panic.
         config.coredump_on_trap(true);
         let engine = Engine::new(&config)?;

@@ -4,6 +4,7 @@
 //! passes its [`Contract`] to the engine.
 //!
 //! Workloads run in the crate `sampan-wasm`. They share the compiler, the cache and the limits (`workload`).
+#![cfg_attr(not(target_os = "linux"), allow(dead_code))] // The client has no cache, child process or precompiled code.
 mod breaker;
 mod cache;
 mod call_timer;
@@ -22,11 +23,14 @@ mod precompiled;
 pub mod scheduler;
 mod ticker;
 mod trap;
+#[cfg(target_os = "linux")]
 pub mod workload;
 
 pub use breaker::CircuitBreaker;
 pub use cache::digest_of;
-pub use compiler::{Compiler, compile_for_parent};
+pub use compiler::Compiler;
+#[cfg(target_os = "linux")]
+pub use compiler::child::run as compile_for_parent;
 pub use contract::{Contract, Declaration};
 pub use engine::{Limits, Loaded, PluginEngine};
 pub use error::{CallError, InvalidAnswer, LoadError, bounded};

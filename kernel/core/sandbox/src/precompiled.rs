@@ -3,9 +3,10 @@
 //! It runs from the binary's own mapping: it is neither copied nor written to disk, and the kernel can drop its pages.
 #![allow(unsafe_code)] // This module makes constants of the binary executable.
 use parking_lot::Mutex;
+#[cfg(target_os = "linux")]
 use rustix::mm::{MprotectFlags, mprotect};
 use std::{collections::BTreeMap, ptr::NonNull};
-use wasmtime::{CustomCodeMemory, Engine, component::Component};
+use wasmtime::{Engine, component::Component};
 
 /// Largest page size in bytes of the supported processors.
 const MAX_PAGE_SIZE: usize = 1 << 16;
@@ -75,7 +76,8 @@ fn component(engine: &Engine, digest: &'static str, code: &'static [u8]) -> wasm
 /// Makes code executable in place. Wasmtime does so itself only for memory that it has mapped.
 pub(crate) struct InPlace;
 
-impl CustomCodeMemory for InPlace {
+#[cfg(target_os = "linux")]
+impl wasmtime::CustomCodeMemory for InPlace {
     fn required_alignment(&self) -> usize {
         rustix::param::page_size()
     }
@@ -89,6 +91,7 @@ impl CustomCodeMemory for InPlace {
     }
 }
 
+#[cfg(target_os = "linux")]
 fn protect(start: *const u8, length: usize, flags: MprotectFlags) -> wasmtime::Result<()> {
     // SAFETY: Wasmtime passes the pages of one piece of code. Nothing writes them, and without EXEC nothing runs them
     // any more.

@@ -5,6 +5,7 @@
 //! a pod waits. [`recording`] is the format of a plugin's input and answers.
 //!
 //! The mirror and the refusals are public for `sampan-replay`, whose plugins get the input that they would get here.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code))] // The client replays, and has no loop.
 mod classes;
 mod fallback;
 mod id_allocator;
@@ -15,6 +16,7 @@ mod queries;
 mod queue;
 pub mod recording;
 pub mod refusal;
+#[cfg(target_os = "linux")]
 mod scheduling_loop;
 mod symbols;
 
@@ -25,5 +27,6 @@ pub use mirror::{
 pub use placement_error::PlacementError;
 pub use pod_spec::{PodState, limit_warning, resources::Demand};
 pub use queries::{QueryRouter, Recorded};
+#[cfg(target_os = "linux")]
 pub use scheduling_loop::SchedulingLoop;
 pub use symbols::Symbols;

@@ -1,4 +1,4 @@
-//! The plugins of a node: their worlds, and one host for all of them.
+//! One host for the plugins of a node. Their worlds are in [`sampan_node_worlds`].
 //!
 //! The [`PluginHost`] follows the Plugin objects, loads their components, and knows the log and the activation of each
 //! [`Plugin`]. A world's caller takes its plugins in one of two ways:
@@ -11,34 +11,16 @@
 //! fails three times within a minute.
 mod assignments;
 mod backoff;
-mod cluster_bounds;
-pub mod comparison;
-mod filter;
 mod host;
-pub mod ingress;
 pub mod ipam;
-pub mod network;
 mod objects;
 mod plugin;
 mod runner;
-pub mod storage;
 pub mod tables;
 
 pub use assignments::{Assignment, Assignments};
-pub use cluster_bounds::ClusterBounds;
 pub use host::{LoadError, OnDemandSlot, PluginFailure, PluginHost};
-pub use objects::{ObjectChange, ObjectIndex};
+pub use objects::ObjectIndex;
 pub use plugin::Plugin;
 pub use runner::Runner;
-
-use sampan_sandbox::{Contract, instance::World};
-
-/// The contracts of all worlds of nodes. Servers need them too, to test a plugin before they store it.
-pub const WORLDS: &[Contract] = &[
-    network::NetworkWorld::CONTRACT,
-    ingress::IngressWorld::CONTRACT,
-    ingress::v1::IngressWorld::CONTRACT,
-    ipam::IpamWorld::CONTRACT,
-    storage::StorageWorld::CONTRACT,
-    filter::CONTRACT,
-];
+pub use sampan_node_worlds::{ClusterBounds, ObjectChange, WORLDS, comparison, ingress, network, storage};

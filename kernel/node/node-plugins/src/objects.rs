@@ -1,15 +1,8 @@
 //! The control plane's objects that network plugins watch.
-use crate::network::{self as contract, Delta};
 use sampan_api::{Key, Object};
 use sampan_client::WatchEvent;
+use sampan_node_worlds::{ObjectChange, changed, network::Delta};
 use std::collections::{BTreeMap, HashMap};
-
-/// A change of an object, which is None if it was deleted.
-#[derive(Debug)]
-pub struct ObjectChange {
-    pub key: Key,
-    pub object: Option<Box<Object>>,
-}
 
 /// All objects of the resources that are followed.
 #[derive(Default)]
@@ -86,31 +79,6 @@ impl ObjectIndex {
     pub fn deltas<'a>(&self, resources: impl IntoIterator<Item = &'a String>) -> Vec<Delta> {
         let all = resources.into_iter().flat_map(|resource| self.of(resource));
         all.map(|(key, object)| changed(key, object)).collect()
-    }
-}
-
-impl ObjectChange {
-    /// Converts the change for plugins.
-    pub fn delta(&self) -> Delta {
-        match &self.object {
-            Some(object) => changed(&self.key, object),
-            None => Delta::Gone(key(&self.key)),
-        }
-    }
-}
-
-fn changed(of: &Key, object: &Object) -> Delta {
-    Delta::Changed(contract::Object {
-        key: key(of),
-        json: String::from_utf8(object.to_json()).unwrap_or_default(),
-    })
-}
-
-fn key(key: &Key) -> contract::Key {
-    contract::Key {
-        resource: key.resource.to_string(),
-        namespace: key.namespace.to_string(),
-        name: key.name.to_string(),
     }
 }
 

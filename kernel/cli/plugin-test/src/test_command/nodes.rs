@@ -5,7 +5,7 @@ use super::{
 };
 use anyhow::{Result, ensure};
 use sampan_api::{Key, Object, dual_stack::DualStackRange, ranges};
-use sampan_node_plugins::{
+use sampan_node_worlds::{
     ClusterBounds, ObjectChange,
     ingress::IngressPlugin,
     ipam::{self, IpamPlugin},

@@ -4,7 +4,7 @@ use super::{
     transcript::Transcript,
 };
 use anyhow::Result;
-use sampan_node_plugins::storage::{AccessMode, Backing, Node, Probe, Request, StoragePlugin, Volume};
+use sampan_node_worlds::storage::{AccessMode, Backing, Node, Probe, Request, StoragePlugin, Volume};
 use sampan_sandbox::{CallError, Loaded};
 use std::{collections::BTreeMap, fmt::Debug};
 

@@ -50,6 +50,7 @@ fn only_the_binary_that_can_start_a_cluster_suggests_it() {
     assert!(error().contains("`sampan up` or `sampan cluster create`"));
     crate::advice::set_client();
     assert!(error().contains("certificate issue") && !error().contains("sampan up"));
+    assert!(!crate::advice::how_to_start_server().contains("sampan up"));
 }
 
 #[test]

@@ -100,8 +100,9 @@ pub fn explain(status: Status, server: &str, certificate: &ContextCertificate) -
     }
     if was_refused(source) {
         return Unreachable(format!(
-            "the connection to the server {server} was refused: is it running? Start it with `sampan up`, look for a \
-             throwaway cluster in `sampan cluster list`, or choose another with --context or --server"
+            "the connection to the server {server} was refused: is it running? {}, or choose another with --context \
+             or --server",
+            crate::advice::how_to_start_server()
         ))
         .into();
     }

@@ -113,7 +113,12 @@ async fn pack(args: &BuildArgs, reference: &Reference, archive: &Path, binary: &
     let shown = args.path.display();
     let metadata = std::fs::metadata(&args.path).with_context(|| format!("cannot read {shown}"))?;
     if metadata.is_dir() {
-        return binary.build_container(args, reference, archive).await;
+        #[cfg(unix)]
+        return super::directory::run(args, reference, archive).await;
+        #[cfg(windows)]
+        bail!(
+            "the files of {shown} have no modes on Windows: build in WSL 2, or use `docker save` and `sampan image load`"
+        );
     }
     if args.file.is_some() || args.rootfs || !args.build_arg.is_empty() {
         bail!("{shown} is not a directory: -f, --build-arg and --rootfs are for directories");

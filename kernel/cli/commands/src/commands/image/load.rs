@@ -1,6 +1,5 @@
 //! `image load`: streams an image archive to the nodes.
 use super::temporary;
-use crate::Binary;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures::{Stream, stream};
@@ -42,11 +41,15 @@ pub struct LoadArgs {
     node: String,
 }
 
-pub async fn run(args: LoadArgs, session: &Session, binary: &dyn Binary) -> Result<()> {
+pub async fn run(args: LoadArgs, session: &Session) -> Result<()> {
     if args.demo {
         let place = temporary::directory(&std::env::temp_dir())?;
-        for archive in binary.demo_images(place.path()).await? {
+        for image in super::demo::ALL {
+            let archive = image.pack(place.path()).await?;
             send(Some(&archive), &args.node, WORK, session).await?;
+        }
+        if cfg!(not(target_os = "linux")) {
+            sampan_output::terminal::warn("demo/web:1 is a program for Linux: run this command there to load it");
         }
         return Ok(());
     }

@@ -1,9 +1,11 @@
 //! `image`: manages the images on the nodes.
 mod build;
+pub mod demo;
+#[cfg(unix)]
+mod directory;
 mod load;
 mod temporary;
 
-pub use build::BuildArgs;
 pub use load::load_component;
 
 use crate::Binary;
@@ -65,7 +67,7 @@ enum Verb {
     Rm(RemoveArgs),
     /// Build an image from a Dockerfile, a root filesystem or a Wasm component
     #[command(after_help = format!("{NODES}\n\n{}", build::EXAMPLES))]
-    Build(Box<BuildArgs>),
+    Build(Box<build::BuildArgs>),
 }
 
 #[derive(Debug, Args)]
@@ -106,7 +108,7 @@ struct RemoveArgs {
 pub async fn run(args: ImageArgs, global: &Global, binary: &dyn Binary) -> Result<()> {
     match args.verb {
         Verb::Pull(args) => pull(args, &global.session()?).await,
-        Verb::Load(args) => load::run(args, &global.session()?, binary).await,
+        Verb::Load(args) => load::run(args, &global.session()?).await,
         Verb::Ls(args) => list(args, &global.session()?).await,
         Verb::Rm(args) => remove(args, &global.session()?).await,
         Verb::Build(args) => build::run(*args, global, binary).await,

@@ -11,10 +11,8 @@ mod record;
 mod registry;
 
 pub use diff::value as diff_value;
-pub use record::RecordArgs;
 
 use super::write_args::WriteArgs;
-use crate::Binary;
 use activation::ActivationArgs;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
@@ -29,6 +27,7 @@ use sampan_authoring::{
 use sampan_formats::Format;
 use sampan_manifests::doc::Doc;
 use sampan_output::progress::{self, size};
+use sampan_plugin_test::{replay, test_command};
 use sampan_printers::columns::short_digest;
 use sampan_session::{Global, Session, plugin_upload::chunks};
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -113,7 +112,7 @@ enum Verb {
     /// List the existing objects that an admission plugin would refuse
     Audit(audit::AuditArgs),
     /// Record the input and decisions of a scheduler
-    Record(RecordArgs),
+    Record(record::RecordArgs),
     /// Replay a recording or a snapshot with a scheduler plugin, on this machine
     Replay(ReplayArgs),
     /// Deactivate a plugin, reactivate the last good one of its slot, and wait until that is in use
@@ -195,12 +194,12 @@ struct LoadArgs {
     output: Option<Format>,
 }
 
-pub async fn run(args: PluginArgs, global: &Global, binary: &dyn Binary) -> Result<ExitCode> {
+pub async fn run(args: PluginArgs, global: &Global) -> Result<ExitCode> {
     match args.verb {
         Verb::New(args) => project::run(&args)?,
-        Verb::Test(args) => binary.test_plugin(&args)?,
-        Verb::Replay(args) => return binary.replay_plugin(&args),
-        Verb::Record(args) => binary.record_plugin(args, global).await?,
+        Verb::Test(args) => test_command::run(&args)?,
+        Verb::Replay(args) => return replay::run(&args),
+        Verb::Record(args) => record::run(args, &global.session()?).await?,
         Verb::Push(args) => registry::push(args).await?,
         verb => ask(verb, global).await?,
     }

@@ -1,6 +1,6 @@
 //! `image build` for a directory, which has a Dockerfile or is the root filesystem.
+use super::build::BuildArgs;
 use anyhow::{Context, Result, bail};
-use sampan_commands::commands::image::BuildArgs;
 use sampan_container::{BuildSource, Digest, ImageConfig, Reference, build_archive};
 use sampan_dockerfile::Images;
 use sampan_output::progress;

@@ -80,7 +80,7 @@ fn add_change<E>(
 }
 
 /// Returns, for each of two entries, the facts that the other does not have.
-pub(crate) fn differing_facts([one, other]: [Vec<String>; 2]) -> [String; 2] {
+pub fn differing_facts([one, other]: [Vec<String>; 2]) -> [String; 2] {
     [(&one, &other), (&other, &one)].map(|(facts, others)| {
         let others = BTreeSet::from_iter(others);
         shown(facts.iter().filter(|fact| !others.contains(fact)).cloned())

@@ -1,8 +1,13 @@
 //! Lets a plugin of the contract 0.1 fill the tables of 0.2. The adapter reads the annotations of Ingresses from the same changes
 //! as the plugin gets, so no route is ever without its restrictions.
-use super::{Instance, annotated::CLASSES, options::IngressOptions, routes};
+use super::{
+    Instance,
+    annotated::{CLASSES, Objects},
+    options::IngressOptions,
+    routes,
+};
 use crate::{
-    ObjectIndex,
+    ObjectChange,
     ingress::{
         Backend, Bounds, Entry, HostKey, Op, Pool, Protocol, Reference, Routing, Table, Termination, TlsMode,
         VirtualHost, v1,
@@ -11,7 +16,6 @@ use crate::{
     tables::{Planner, TableEntry},
 };
 use sampan_api::{Key, Object, ingress_references::INGRESSES};
-use sampan_client::WatchEvent;
 use sampan_sandbox::{CallError, Loaded};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +92,7 @@ pub fn converted(entries: Vec<v1::Entry>, objects: &[Object]) -> Vec<Entry> {
 
 #[derive(Default)]
 struct Conversion {
-    objects: ObjectIndex,
+    objects: Objects,
     options: IngressOptions,
     planned: v1::Routing,
     /// No list is empty.
@@ -97,13 +101,13 @@ struct Conversion {
 
 impl Conversion {
     fn observe(&mut self, key: &Key, object: Option<Object>) {
-        let event = match (object, self.objects.get(key)) {
-            (Some(object), _) => WatchEvent::Applied(object.into()),
-            (None, Some(known)) => WatchEvent::Deleted(known.clone().into()),
-            (None, None) => return,
+        let before = match &object {
+            Some(object) => self.objects.insert(key.clone(), object.clone()),
+            None => self.objects.remove(key),
         };
-        for change in self.objects.take(&key.resource, event) {
-            self.options.update(&change);
+        if before != object {
+            let (key, object) = (key.clone(), object.map(Box::new));
+            self.options.update(&ObjectChange { key, object });
         }
     }
 

@@ -4,9 +4,9 @@
 //! Keeps the invariant I8 of `docs/internals/networking.md`.
 use super::{
     HostName, Path,
-    annotated::{Annotated, CLASSES, ClosedPrefix, RouteOptions, restrictions},
+    annotated::{Annotated, CLASSES, ClosedPrefix, Objects, RouteOptions, restrictions},
 };
-use crate::{ObjectChange, ObjectIndex};
+use crate::ObjectChange;
 use sampan_api::{Key, ingress_references::INGRESSES};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,7 +76,7 @@ impl IngressOptions {
     }
 
     /// Applies the noted changes, and returns the hosts whose options may differ.
-    pub fn settle(&mut self, objects: &ObjectIndex) -> BTreeSet<HostName> {
+    pub fn settle(&mut self, objects: &Objects) -> BTreeSet<HostName> {
         for key in std::mem::take(&mut self.pending) {
             self.replace(&key, objects.get(&key).map(|ingress| Annotated::of(ingress, objects)));
         }

@@ -1,4 +1,4 @@
-//! The images of a node: a content-addressed store, safe unpacking into overlay lowers, archives of images and of volumes,
+//! Images on disk: a content-addressed store, safe unpacking into overlay lowers, archives of images and of volumes,
 //! and building. Names, manifests and the registry client are in [`sampan_oci`].
 //!
 //! A node needs four calls: [`Store::open`], [`Store::pull`] (or [`Store::load`], [`Store::build`]), [`Store::prepare`]
@@ -9,6 +9,7 @@
 //!   renamed into place after an fsync.
 //! - Content is never collected while a lease, the index or one of the caller's used digests refers to it.
 //! - No path outside the target directory is ever written when a layer is unpacked.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code))] // The client for macOS builds images, and unpacks none.
 
 mod build;
 mod builtin;
@@ -17,6 +18,7 @@ mod files;
 mod load;
 mod merged;
 mod pull;
+#[cfg(target_os = "linux")]
 mod rootfs;
 mod signal;
 mod spin;
@@ -24,6 +26,7 @@ mod store;
 mod stored_manifest;
 mod unpack;
 mod user;
+#[cfg(target_os = "linux")]
 pub mod volume_archive;
 
 use sampan_oci::{archive, digest, error, manifest, platform, pull_options, reference, registry, selection, wasm};
@@ -32,6 +35,7 @@ pub use build::{BaseImage, BaseLayers, BuildSource, build_archive, resolve_owner
 pub use config::ImageConfig;
 pub use files::{FileContent, FileEntry, FileKind, Files, LocalFile, files_below};
 pub use pull::Progress;
+#[cfg(target_os = "linux")]
 pub use rootfs::{Prepared, PreparedComponent};
 pub use sampan_oci::{
     Auth, CredentialProvider, Digest, ImageError, InvalidDigest, InvalidProviders, MAX_LAYERS, Mirror, Platform,
@@ -42,5 +46,7 @@ pub use sampan_oci::{
 pub use signal::signal_number;
 pub use spin::SpinComponent;
 pub use store::{Image, Kind, Lease, Removed, Store};
-pub use unpack::{UnpackLimits, list_archive, unpack_layer};
+#[cfg(target_os = "linux")]
+pub use unpack::unpack_layer;
+pub use unpack::{UnpackLimits, list_archive};
 pub use user::{ResolvedUser, resolve_user};

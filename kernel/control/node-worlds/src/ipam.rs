@@ -1,8 +1,4 @@
 //! Plugins of the world `ipam`, which choose the addresses of a node's pods.
-mod slot;
-
-pub use slot::{IpamSlot, Refusal};
-
 use sampan_sandbox::{CallError, Figures, Loaded, instance::Instance, world};
 use std::net::Ipv4Addr;
 

@@ -22,7 +22,8 @@ pub fn signal_number(name: &str) -> Option<i32> {
         "WINCH" => libc::SIGWINCH,
         "CONT" => libc::SIGCONT,
         "STOP" => libc::SIGSTOP,
-        "PWR" => libc::SIGPWR,
+        // macOS has no such signal.
+        "PWR" => 30,
         number => return number.parse().ok().filter(|number| (1..=64).contains(number)),
     })
 }

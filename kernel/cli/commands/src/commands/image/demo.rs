@@ -1,11 +1,7 @@
 //! The images that the binary contains, for `sampan demo` and `sampan image load --demo`. Their sources are in `images/`.
 use anyhow::{Context, Result};
-use sampan_container::{BuildSource, ImageConfig, Reference, build_archive};
-use std::{
-    fs, io,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
+use sampan_oci::{Reference, artifact};
+use std::path::{Path, PathBuf};
 
 /// An image of one file: a component or a static program.
 pub struct DemoImage {
@@ -14,7 +10,7 @@ pub struct DemoImage {
     bytes: &'static [u8],
 }
 
-pub static ALL: [DemoImage; 3] = [
+pub static ALL: &[DemoImage] = &[
     DemoImage {
         name: "demo/hello:1",
         file: "hello.wasm",
@@ -25,6 +21,7 @@ pub static ALL: [DemoImage; 3] = [
         file: "primes.wasm",
         bytes: sampan_builtin::PRIMES,
     },
+    #[cfg(target_os = "linux")]
     DemoImage {
         name: "demo/web:1",
         file: "web",
@@ -43,20 +40,23 @@ impl DemoImage {
     /// If the directory is not writable.
     pub async fn pack(&self, dir: &Path) -> Result<PathBuf> {
         let reference: Reference = self.name.parse()?;
-        let source = self.source(dir.join(self.file));
-        let source = source.with_context(|| format!("cannot write in {}", dir.display()))?;
         let archive = dir.join(self.file).with_extension("tar");
-        let built = build_archive(&reference, source, &archive).await;
-        built.with_context(|| format!("cannot build {}", self.name))?;
+        let failed = || format!("cannot build {} in {}", self.name, dir.display());
+        #[cfg(target_os = "linux")]
+        if !self.is_wasm() {
+            let source = self.rootfs(dir.join(self.file)).with_context(failed)?;
+            let built = sampan_container::build_archive(&reference, source, &archive).await;
+            return built.map(|_| archive).with_context(failed);
+        }
+        artifact::write_archive(&reference, self.bytes, Path::new(self.file), &archive).with_context(failed)?;
         Ok(archive)
     }
 
-    /// Writes the component, or a root filesystem with the program, at `path`.
-    fn source(&self, path: PathBuf) -> io::Result<BuildSource> {
-        if self.is_wasm() {
-            fs::write(&path, self.bytes)?;
-            return Ok(BuildSource::Wasm { path });
-        }
+    /// Writes a root filesystem with the program at `path`.
+    #[cfg(target_os = "linux")]
+    fn rootfs(&self, path: PathBuf) -> Result<sampan_container::BuildSource> {
+        use sampan_container::{BuildSource, ImageConfig};
+        use std::{fs, os::unix::fs::PermissionsExt};
         let program = path.join(self.file);
         fs::create_dir(&path)?;
         fs::write(&program, self.bytes)?;

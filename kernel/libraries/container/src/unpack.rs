@@ -8,12 +8,12 @@ mod entry;
 mod listing;
 mod normalize;
 mod path;
+#[cfg(target_os = "linux")]
 mod tree;
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufReader, Read};
-use std::path::{Path, PathBuf};
 
 use flate2::read::MultiGzDecoder;
 use tar::{Archive, EntryType};
@@ -23,11 +23,17 @@ use crate::error::{ImageError, Result};
 use budget::{Budget, Budgeted};
 use entry::Attributes;
 use normalize::Normalized;
-use path::{EntryPath, Whiteout};
-use tree::Tree;
+use path::EntryPath;
+#[cfg(target_os = "linux")]
+use {
+    path::Whiteout,
+    std::path::{Path, PathBuf},
+    tree::Tree,
+};
 
 pub use listing::list_archive;
 pub(crate) use listing::{extract, merge};
+#[cfg(target_os = "linux")]
 pub(crate) use tree::is_opaque as is_opaque_layer;
 
 /// Limits of a layer.
@@ -60,6 +66,7 @@ type Source = Normalized<Budgeted<HashingReader<Box<dyn Read>>>>;
 ///
 /// # Errors
 /// [`ImageError::UnsafeEntry`], [`ImageError::TooLarge`], [`ImageError::Malformed`], [`ImageError::NoSpace`].
+#[cfg(target_os = "linux")]
 pub fn unpack_layer(
     source: File,
     target: &Path,
@@ -201,6 +208,7 @@ fn walk(
 }
 
 /// Unpacks an entry.
+#[cfg(target_os = "linux")]
 fn place(
     tree: &mut Tree,
     path: &EntryPath,

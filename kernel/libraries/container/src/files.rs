@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat2};
+use rustix::fs::{Mode, OFlags, open};
 
 use crate::error::{ImageError, Result};
 
@@ -86,18 +86,33 @@ impl LocalFile {
 
     pub(crate) fn open(&self) -> Result<File> {
         let opened = || -> io::Result<File> {
-            let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            let directory = open(&*self.directory, flags, Mode::empty())?;
-            let within = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
             // The open would block otherwise if a pipe has replaced the file.
             let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            let file = File::from(openat2(&directory, &self.path, flags, Mode::empty(), within)?);
+            let file = self.open_without_links(flags)?;
             if !file.metadata()?.is_file() {
                 return Err(io::Error::other("it is no longer a regular file"));
             }
             Ok(file)
         };
         opened().map_err(|error| ImageError::io("reading", self.full_path(), error))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn open_without_links(&self, flags: OFlags) -> io::Result<File> {
+        use rustix::fs::{ResolveFlags, openat2};
+        let as_path = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let directory = open(&*self.directory, as_path, Mode::empty())?;
+        let within = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
+        Ok(openat2(&directory, &self.path, flags, Mode::empty(), within)?.into())
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn open_without_links(&self, flags: OFlags) -> io::Result<File> {
+        let mut opened = open(&*self.directory, flags, Mode::empty())?;
+        for name in &self.path {
+            opened = rustix::fs::openat(&opened, name, flags | OFlags::NOFOLLOW, Mode::empty())?;
+        }
+        Ok(opened.into())
     }
 }
 

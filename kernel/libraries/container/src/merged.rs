@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 
 use crate::files::LocalFile;
-use crate::unpack::is_opaque_layer;
 
 /// Most links in one path, as in Linux.
 const MAX_LINKS: usize = 40;
@@ -67,7 +66,11 @@ fn visible<'a>(layers: &[&'a Path], path: &Path) -> io::Result<Option<(FileType,
         if found.is_none() || kind.is_dir() {
             found.get_or_insert((kind, Vec::new())).1.push(*layer);
         }
-        if !kind.is_dir() || is_opaque_layer(&entry) {
+        if !kind.is_dir() {
+            break;
+        }
+        #[cfg(target_os = "linux")]
+        if crate::unpack::is_opaque_layer(&entry) {
             break;
         }
     }

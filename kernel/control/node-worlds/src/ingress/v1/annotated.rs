@@ -3,7 +3,6 @@ use super::{
     HostName, Path,
     options::{RouteKey, route_key},
 };
-use crate::ObjectIndex;
 use network_annotations::{Meaning, ingress};
 use sampan_api::{
     Key, Object,
@@ -11,7 +10,10 @@ use sampan_api::{
     json::FieldValue,
 };
 use serde_json::Value;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
+
+/// The Ingresses, their classes and the Services.
+pub type Objects = BTreeMap<Key, Object>;
 
 pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
 
@@ -80,7 +82,7 @@ pub fn restrictions(object: &Object) -> impl Iterator<Item = &str> {
 
 impl Annotated {
     /// `objects` has the classes and Services.
-    pub fn of(object: &Object, objects: &ObjectIndex) -> Self {
+    pub fn of(object: &Object, objects: &Objects) -> Self {
         let (spec, annotations) = (object.field_value("spec"), &object.metadata.annotations);
         let paths = spec["rules"]
             .items()
@@ -133,8 +135,10 @@ fn created_ms(object: &Object) -> u64 {
     object.metadata.creation_timestamp.map_or(0, |time| time.as_millis())
 }
 
-fn classes(objects: &ObjectIndex) -> Vec<ingress::Class> {
-    let classes = objects.of(CLASSES).map(|(_, class)| {
+fn classes(objects: &Objects) -> Vec<ingress::Class> {
+    let from_first = objects.range(Key::new(CLASSES, "", "")..);
+    let classes = from_first.take_while(|(key, _)| &*key.resource == CLASSES);
+    let classes = classes.map(|(_, class)| {
         let annotation = |key: &str| class.metadata.annotations.get(key).map(String::as_str);
         ingress::Class::new(
             &class.metadata.name,

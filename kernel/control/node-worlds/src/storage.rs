@@ -2,7 +2,7 @@
 mod check;
 
 use check::require;
-use sampan_sandbox::{CallError, Loaded, instance::Instance, workload::bounded, world};
+use sampan_sandbox::{CallError, Loaded, bounded, instance::Instance, world};
 
 pub(crate) mod bindings {
     #![allow(missing_docs, clippy::all, rust_2018_idioms)]

@@ -1,12 +1,8 @@
 //! Tables of typed entries: the sum of the operations of a plugin, and the checks that the worlds `network` and `ingress` share.
 mod planner;
-mod slot;
-mod slots;
 
 pub(crate) use planner::planner;
 pub use planner::{OpOf, Planner, TableOf};
-pub use slot::{DEFAULT_RESOURCES, Slot, start};
-pub use slots::Slots;
 
 use sampan_sandbox::{InvalidAnswer, invalid};
 use std::{

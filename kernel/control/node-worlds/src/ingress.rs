@@ -33,7 +33,7 @@ pub(crate) use bindings::Ingress as IngressWorld;
 
 /// Limits of one call. The first plan has all routes of the cluster, each of more than a kilobyte.
 const DEADLINE_MS: u64 = 5000;
-pub(crate) const MAX_ANSWER_BYTES: usize = 128 << 20;
+pub const MAX_ANSWER_BYTES: usize = 128 << 20;
 
 world!(
     Ingress,

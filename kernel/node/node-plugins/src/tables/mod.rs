@@ -1,0 +1,7 @@
+//! The slots of the plugins that fill tables.
+mod slot;
+mod slots;
+
+pub use sampan_node_worlds::tables::*;
+pub use slot::{DEFAULT_RESOURCES, Slot, start};
+pub use slots::Slots;
