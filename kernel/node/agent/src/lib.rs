@@ -30,7 +30,7 @@ mod serve;
 
 use sampan_pod_lifecycle::{host, pod};
 
-pub use agent::{Agent, RemovalError, StartError, StoppedNode, last_pod_range, remove_node};
+pub use agent::{Agent, RemovalError, Simulation, StartError, StoppedNode, last_pod_range, remove_node};
 pub use config::{AgentConfig, Registration, sweep_network};
 pub use control::{UNREACHABLE_ADVICE, known_servers};
 pub use pod::sysctls::{NotNamespaced, SysctlPattern};

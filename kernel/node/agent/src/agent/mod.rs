@@ -15,6 +15,7 @@ mod removal;
 mod resize;
 mod rootless_ingress;
 mod sandbox;
+mod simulated;
 mod source_watches;
 mod start;
 mod stopped;
@@ -26,6 +27,7 @@ mod wasm_root;
 
 pub use directory::last_pod_range;
 pub use removal::{RemovalError, remove_node};
+pub use simulated::Simulation;
 pub use stopped::StoppedNode;
 
 use crate::{
@@ -60,7 +62,7 @@ use sampan_node_plugins::{PluginHost, WORLDS, network::Protocol};
 use sampan_sandbox::PluginEngine;
 use sampan_storage::Storage;
 use sampan_supervision::spawn_loop;
-use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, renewer};
+use sampan_tls::{Credentials, CredentialsError, KeyPair, RenewalRequests, Renewer, renewer};
 use std::{
     collections::HashSet,
     fs, io,
@@ -147,16 +149,86 @@ fn listen_for_pods(config: &AgentConfig, cidr: PodCidr, serves: SocketAddr) -> O
     Some((listener.ok()?, address))
 }
 
-fn plugin_host(
-    config: &AgentConfig,
-    plane: &ControlPlane,
-    writer: &BatchWriter,
-) -> Result<Arc<PluginHost>, StartError> {
-    let engine = PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.clone()), WORLDS);
-    let (engine, writer) = (engine.map_err(StartError::config)?, writer.clone());
-    Ok(PluginHost::start(engine, plane.clone(), move |event| {
-        writer.event(event)
-    }))
+fn plugin_engine(config: &AgentConfig) -> Result<Arc<PluginEngine>, StartError> {
+    PluginEngine::compiled_by(config.compiler.clone(), Some(config.cache.clone()), WORLDS).map_err(StartError::config)
+}
+
+/// The parts that a real node and a simulated one prepare in their own ways.
+struct NodeParts {
+    store: Store,
+    engine: Arc<PluginEngine>,
+    disk_writers: (RecordWriter, StoredObjects),
+    credentials: Arc<Credentials>,
+    plane: ControlPlane,
+    renewer: Renewer,
+    /// The range of the pods, unless they use loopback addresses.
+    own: Option<PodCidr>,
+    network: Option<PreparedNetwork>,
+    identity: NodeInfo,
+    node_address: NodeAddress,
+}
+
+/// Returns the node, and the receiver of its inputs.
+async fn assemble(
+    config: AgentConfig,
+    parts: NodeParts,
+) -> Result<(Node, mpsc::UnboundedReceiver<AgentEvent>), StartError> {
+    let NodeParts {
+        store,
+        engine,
+        disk_writers: (records, stored_objects),
+        credentials,
+        plane,
+        renewer,
+        own,
+        network,
+        identity,
+        node_address,
+    } = parts;
+    let (inputs, receiver) = mpsc::unbounded_channel();
+    let writer = BatchWriter::start(plane.clone(), &config.name, sampan_client::unix_millis());
+    let dns = cluster_dns(network.as_ref());
+    let addresses = Arc::new(Mutex::new(AddressPool::new(own)));
+    let events = writer.clone();
+    let plugins = PluginHost::start(engine, plane.clone(), move |event| events.event(event));
+    let network =
+        network.map(|network| network.start(&config.network(), &plane, &plugins, &writer, &node_address, &addresses));
+    let network = network.transpose().inspect_err(|_| plugins.close());
+    let node = Node {
+        is_simulated: false,
+        keepers: Keepers::find(config.keepers_dir()).await,
+        images: Images::new(store, &config),
+        token_key: Default::default(),
+        devices: devices::of_node(&config, &identity),
+        storage: Storage::new(&config.storage(), &plane, &writer, &plugins),
+        plugins,
+        addresses,
+        writer,
+        records,
+        stored_objects,
+        views: view::PodViews::default(),
+        counters: Counters::default(),
+        clock: identity.clock.clone(),
+        mtu: interfaces::mtu(),
+        oom_floor: host::oom_floor(),
+        runtime_cgroup: config.runtime_cgroup(),
+        data_plane_cgroup: config.data_plane_cgroup(),
+        template: template(&config),
+        turns: NodeTurns::default(),
+        apparmor: AppArmor::default(),
+        gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
+        dns,
+        network: network.map_err(StartError::config)?,
+        object_cache: objects::ObjectCache::for_pods(config.max_pods),
+        plane,
+        credentials,
+        renewer,
+        identity,
+        node_address,
+        inputs,
+        config,
+    };
+    Ok((node, receiver))
 }
 
 impl Agent {
@@ -181,48 +253,21 @@ impl Agent {
         let node_address = node_address(&config, serves, second, metrics.as_ref().map(|(_, at)| *at));
         let mut identity = NodeInfo::detect(&config, serves, network.as_ref());
         identity.for_pods = second.map(|at| at.ip());
-        let (inputs, receiver) = mpsc::unbounded_channel();
-        let writer = BatchWriter::start(plane.clone(), &config.name, sampan_client::unix_millis());
-        let dns = cluster_dns(network.as_ref());
-        let addresses = Arc::new(Mutex::new(AddressPool::new(own)));
-        let (records, stored_objects) = disk_writers(&config)?;
-        let plugins = plugin_host(&config, &plane, &writer)?;
-        let network = network
-            .map(|network| network.start(&config.network(), &plane, &plugins, &writer, &node_address, &addresses));
-        let network = network.transpose().inspect_err(|_| plugins.close());
-        let node = Arc::new(Node {
-            keepers: Keepers::find(config.keepers_dir()).await,
-            images: Images::new(store, &config),
-            token_key: Default::default(),
-            devices: devices::of_node(&config, &identity),
-            storage: Storage::new(&config.storage(), &plane, &writer, &plugins),
-            plugins,
-            addresses,
-            writer,
-            records,
-            stored_objects,
-            views: view::PodViews::default(),
-            counters: Counters::default(),
-            clock: identity.clock.clone(),
-            mtu: interfaces::mtu(),
-            oom_floor: host::oom_floor(),
-            runtime_cgroup: config.runtime_cgroup(),
-            data_plane_cgroup: config.data_plane_cgroup(),
-            template: template(&config),
-            turns: NodeTurns::default(),
-            apparmor: AppArmor::default(),
-            gateway: own.map_or_else(|| Ipv4Addr::LOCALHOST.into(), PodCidr::gateway),
-            dns,
-            network: network.map_err(StartError::config)?,
-            object_cache: objects::ObjectCache::for_pods(config.max_pods),
-            plane: plane.clone(),
-            credentials: credentials.clone(),
+        let engine = plugin_engine(&config)?;
+        let parts = NodeParts {
+            disk_writers: disk_writers(&config)?,
+            store,
+            engine,
+            credentials,
+            plane,
             renewer,
+            own,
+            network,
             identity,
             node_address,
-            inputs,
-            config,
-        });
+        };
+        let (node, receiver) = assemble(config, parts).await?;
+        let node = Arc::new(node);
         eviction::measure(&node);
         let pods = adopt::adopt(&node).await;
         let replaced = OptionFuture::from(node.network.as_ref().map(Network::adopted));
@@ -245,7 +290,12 @@ impl Agent {
         pod_controller: JoinHandle<()>,
         lock: fs::File,
     ) -> Self {
-        let (tasks, registered) = spawn_control_plane_tasks(&node, asks);
+        let (mut tasks, registered) = spawn_control_plane_tasks(&node, asks);
+        tasks.extend([
+            spawn_loop(eviction::monitor(node.clone())),
+            spawn_loop(monitor_disk(node.config.data.clone(), node.identity.readiness.clone())),
+            spawn_loop(rootless_ingress::serve(node.clone())),
+        ]);
         Agent {
             node,
             serves,
@@ -396,9 +446,6 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
     let endpoints = node.network.as_ref().map(Network::ready_pods);
     let endpoints = endpoints.map(|ready| spawn_loop(follow_endpoints(ready, node.inputs.clone())));
     let mut tasks = vec![
-        spawn_loop(eviction::monitor(node.clone())),
-        spawn_loop(monitor_disk(config.data.clone(), node.identity.readiness.clone())),
-        spawn_loop(rootless_ingress::serve(node.clone())),
         spawn_loop(follow_trust(node.clone())),
         spawn_loop(follow_until_deleted(node.clone(), ready)),
         spawn_loop(node_address.clone().follow(plane.clone())),

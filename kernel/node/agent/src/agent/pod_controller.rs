@@ -2,7 +2,7 @@
 use super::{
     actions, addresses, admission,
     allocation::{self, PendingResizes},
-    devices,
+    devices, simulated,
     source_watches::SourceWatches,
 };
 use crate::{
@@ -375,6 +375,7 @@ impl PodController {
             let _span = entry.span.clone().entered();
             tracing::debug!(?report);
             let report = match report {
+                report if self.node.is_simulated => report,
                 // The end of its shim or keeper came before this report.
                 Report::SandboxReady { .. } if entry.link.as_ref().is_none_or(ShimClient::is_closed) => {
                     Report::SandboxLost
@@ -443,6 +444,7 @@ impl PodController {
             tracing::debug!(?action);
             match action {
                 Action::Event(event) => self.node.writer.event(node_event(&entry.desired, event, now)),
+                action if self.node.is_simulated => simulated::perform(&self.node, entry, action),
                 action => actions::perform(&self.node, entry, action),
             }
         }

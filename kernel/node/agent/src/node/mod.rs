@@ -41,6 +41,8 @@ use tokio::sync::{mpsc, oneshot};
 /// The node.
 pub struct Node {
     pub config: AgentConfig,
+    /// True for a node of a [`crate::Simulation`], whose pods have no processes.
+    pub is_simulated: bool,
     pub plane: ControlPlane,
     /// The node's certificate, and the handle to renew it.
     pub credentials: Arc<Credentials>,

@@ -94,6 +94,13 @@ impl RecordWriter {
         Ok(RecordWriter { jobs })
     }
 
+    /// Returns a writer without a thread, which writes nothing.
+    pub fn discarding() -> Self {
+        RecordWriter {
+            jobs: mpsc::channel().0,
+        }
+    }
+
     pub fn write(&self, dir: PathBuf, record: PodRecord) {
         let _ = self.jobs.send(WriteJob::Write(dir, Box::new(record)));
     }

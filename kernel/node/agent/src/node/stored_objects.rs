@@ -94,6 +94,16 @@ impl StoredObjects {
         })
     }
 
+    /// Returns a store without a thread, which writes nothing.
+    pub fn discarding(data: &Path) -> Self {
+        StoredObjects {
+            dir: data.join(DIR),
+            stores_secrets: false,
+            state: Arc::default(),
+            jobs: mpsc::channel().0,
+        }
+    }
+
     /// Returns whether the content of an object may be stored.
     pub fn may_store(&self, key: &Key) -> bool {
         self.stores_secrets || key.resource != SECRETS

@@ -1,0 +1,153 @@
+//! Nodes without a machine, for `bench fleet`. As in Kubernetes' kubemark, they are the agent with another runtime: the
+//! servers get the same watches, heartbeats, statuses, events and requests for tokens. Their containers start and stop at once.
+//!
+//! A node has no thread, and no descriptor but its connection. It runs no plugin, and serves no port.
+use super::{
+    NodeParts, StartError, actions, assemble, directory, initial_credentials, node_address, plugin_engine,
+    pod_controller::{PodController, PodEntry},
+    spawn_control_plane_tasks, tokens,
+};
+use crate::{
+    config::AgentConfig,
+    control::NodeInfo,
+    node::{Node, record::RecordWriter, stored_objects::StoredObjects},
+    pod::sources::SourceNames,
+    reconcile::{Action, Desired, Exit, Image, Index, Report},
+    runtime::container_id,
+};
+use sampan_client::ControlPlane;
+use sampan_container::{Digest, Store};
+use sampan_sandbox::PluginEngine;
+use sampan_supervision::spawn_loop;
+use serde_json::json;
+use std::{collections::HashMap, sync::Arc};
+
+/// The image store and the Wasm engine that the simulated nodes of a process share.
+#[derive(Clone)]
+pub struct Simulation {
+    store: Store,
+    engine: Arc<PluginEngine>,
+}
+
+impl Simulation {
+    /// Uses the directories of `config`.
+    ///
+    /// # Errors
+    /// If they cannot be created, or are in use.
+    pub async fn new(config: &AgentConfig) -> Result<Self, StartError> {
+        let (_, store) = directory::open(config).await?;
+        let engine = plugin_engine(config)?;
+        Ok(Simulation { store, engine })
+    }
+
+    /// Starts a node, which runs as long as the current runtime. Returns its client once it is registered.
+    ///
+    /// # Errors
+    /// If its directory, its certificate or its range cannot be used.
+    pub async fn start_node(&self, mut config: AgentConfig) -> Result<ControlPlane, StartError> {
+        // An agent without root leaves the machine's cgroups, mounts and devices alone.
+        config.rootless = true;
+        std::fs::create_dir_all(config.pods_dir()).map_err(StartError::config)?;
+        let mut identity = NodeInfo::detect(&config, config.listen, None);
+        identity.pod_cidr.clone_from(&config.pod_cidr);
+        identity.status["daemonEndpoints"]["overlayEndpoint"] = json!({"Port": config.overlay.port()});
+        let credentials = initial_credentials(&config)?;
+        let (renewer, asks) = sampan_tls::renewer();
+        let parts = NodeParts {
+            store: self.store.clone(),
+            engine: self.engine.clone(),
+            disk_writers: (RecordWriter::discarding(), StoredObjects::discarding(&config.data)),
+            plane: ControlPlane::new(&config.server, credentials.clone())?,
+            credentials,
+            renewer,
+            own: Some(config.cidr().map_err(StartError::config)?),
+            network: None,
+            identity,
+            node_address: node_address(&config, config.listen, None, None),
+        };
+        let (mut node, inputs) = assemble(config, parts).await?;
+        node.is_simulated = true;
+        let node = Arc::new(node);
+        spawn_loop(PodController::new(node.clone(), inputs, HashMap::new()).run());
+        let (_, mut registered) = spawn_control_plane_tasks(&node, asks);
+        registered
+            .wait_for(|registered| *registered)
+            .await
+            .map_err(StartError::config)?;
+        Ok(node.plane.clone())
+    }
+}
+
+/// Reports the result that an action would have on a machine.
+pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
+    let desired = &entry.desired;
+    let report = match action {
+        Action::EnsureImage { index } => {
+            let name = desired.containers[index].image.clone();
+            let id = format!("{name}@{}", Digest::of(name.as_bytes()));
+            let (image, pulled) = (Image { id, name }, None);
+            Report::ImageReady { index, image, pulled }
+        }
+        Action::CreateSandbox => match node.addresses.lock().claim(&desired.uid) {
+            Ok(addresses) => Report::SandboxReady { ips: addresses.texts() },
+            Err(error) => Report::SandboxFailed {
+                message: error.to_string(),
+            },
+        },
+        Action::RemoveSandbox => {
+            node.addresses.lock().release(&desired.uid);
+            Report::SandboxRemoved
+        }
+        Action::Start { index, attempt } => {
+            spawn_loop(start(node.clone(), desired.clone(), index, attempt));
+            return;
+        }
+        Action::Stop { index } | Action::Kill { index } => {
+            let (attempt, now) = (entry.actual.containers[index].attempt, node.clock.now());
+            let exit = Exit {
+                started_at: now,
+                finished_at: now,
+                ..Exit::default()
+            };
+            Report::Exited { index, attempt, exit }
+        }
+        Action::UpdateVolumes => {
+            let (node, desired) = (node.clone(), desired.clone());
+            spawn_loop(async move { node.volume_sources(&desired).await.is_ok() });
+            Report::VolumesUpdated
+        }
+        Action::MeasureStorage | Action::Forget => return actions::perform(node, entry, action),
+        _ => {
+            return node.warn(
+                &desired.uid,
+                None,
+                "NotSimulated",
+                format!("a simulated node skips {action:?}"),
+            );
+        }
+    };
+    node.report(&desired.uid, report);
+}
+
+/// Asks the servers for all that a container's start needs.
+async fn start(node: Arc<Node>, desired: Desired, index: Index, attempt: u32) {
+    let wanted = SourceNames::of(&desired.pod);
+    let report = match futures::join!(
+        tokens::fetch(&node, &desired, true),
+        node.sources(&desired.namespace, &wanted)
+    ) {
+        (Ok(_), Ok(_)) => Report::Started {
+            index,
+            attempt,
+            container_id: container_id(&desired.uid, &desired.containers[index].name, attempt),
+            at: node.clock.now(),
+        },
+        _ => Report::NotCreated {
+            index,
+            attempt,
+            reason: "CreateContainerConfigError",
+            message: "cannot fetch the pod's tokens, ConfigMaps or Secrets".to_owned(),
+        },
+    };
+    node.report(&desired.uid, report);
+}
