@@ -95,7 +95,9 @@ impl Figure {
             line.push_str(&format!(", limit {floor:.2}"));
         }
         if let (Some(target), Some(met)) = (self.target, self.met()) {
-            line.push_str(&format!(", target {target:.2}: {}", if met { "met" } else { "MISSED" }));
+            let goal = self.peer_value().map(|value| format!(" (ratio {:.2})", target / value));
+            let verdict = if met { "met" } else { "MISSED" };
+            line.push_str(&format!(", target {target:.2}{}: {verdict}", goal.unwrap_or_default()));
         }
         println!("{line}");
     }

@@ -12,8 +12,10 @@ use crate::{
 use anyhow::{Result, ensure};
 use std::{fs, process::Command, sync::Arc};
 
-/// Target for TCP in Gb/s.
-const TARGET: f64 = 6.0;
+/// Target for TCP, as a share of VXLAN's speed.
+const TARGET_OF_VXLAN: f64 = 0.5;
+/// Target of the median round trip, as a multiple of the link's.
+const TARGET_ROUND_TRIP: f64 = 7.0;
 /// Target as a multiple of user-space WireGuard's speed.
 const TARGET_OF_PEER: f64 = 1.5;
 /// Target between pods of one node, as a share of a plain veth pair's speed.
@@ -84,12 +86,13 @@ pub fn run(options: &Options) -> Result<Vec<Figure>> {
     }
     let runs = in_turn(&[(&a, &beside_a), cable], Traffic::Tcp(1), options)?;
     let (same, plain) = (runs[0], runs[1]);
+    let link = if options.bridge { "a bridge" } else { "a veth pair" };
     figures.push(Figure {
-        peer: beside(if options.bridge { "a bridge" } else { "a veth pair" }, plain.speed),
+        peer: beside(link, plain.speed),
         target: Some(plain.speed * TARGET_SAME_NODE),
         ..speed("two pods of one node, TCP, 1 flow", same.speed)
     });
-    figures.extend(latency(ours, cable)?);
+    figures.extend(latency(ours, cable, link)?);
     Ok(figures)
 }
 
@@ -120,7 +123,7 @@ fn of(name: &str, ours: Run, plain: Run, vxlan: Run, encrypted: Option<Run>) -> 
         Figure {
             peer: beside("VXLAN, plain text", vxlan.speed),
             floor: Some(plain.speed),
-            target: Some(TARGET).filter(|_| name.starts_with("TCP")),
+            target: Some(vxlan.speed * TARGET_OF_VXLAN).filter(|_| name.starts_with("TCP")),
             ..speed(name, ours.speed)
         },
         Figure {
@@ -136,12 +139,13 @@ fn of(name: &str, ours: Run, plain: Run, vxlan: Run, encrypted: Option<Run>) -> 
     ]
 }
 
-fn latency(ours: (&Place, &Place), cable: (&Place, &Place)) -> Result<Vec<Figure>> {
+fn latency(ours: (&Place, &Place), cable: (&Place, &Place), link: &'static str) -> Result<Vec<Figure>> {
     let mut ours = iperf::round_trips(ours.0, &ours.1.address)?;
     let mut plain = iperf::round_trips(cable.0, &cable.1.address)?;
     let shares = [("median", 0.5), ("p99", 0.99)];
     let figure = |(name, share): (&str, f64)| Figure {
-        floor: Some(percentile(&mut plain, share)),
+        peer: beside(link, percentile(&mut plain, share)),
+        target: (name == "median").then(|| percentile(&mut plain, share) * TARGET_ROUND_TRIP),
         ..Figure::new(
             "overlay",
             &format!("round trip, {name}"),

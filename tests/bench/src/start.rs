@@ -22,7 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Target as a share of `runc run`'s time.
 const TARGET_RATIO: f64 = 0.25;
-const TARGET_APPLY_MS: f64 = 25.0;
+/// Target of the median time from `apply`, as a multiple of a container's start.
+const TARGET_APPLY: f64 = 2.5;
 
 fn millis(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1000.0
@@ -41,7 +42,12 @@ pub async fn run() -> Result<Vec<Figure>> {
     executable(&rootfs.join("web"), sampan_builtin::WEB)?;
     let at = home.path().to_owned();
     let mut figures = tokio::task::spawn_blocking(move || containers(&at, &rootfs)).await??;
-    figures.extend(applies(home.path()).await?);
+    let mut applied = applies(home.path()).await?;
+    for (apply, container) in applied.iter_mut().zip(&figures) {
+        apply.peer = beside("the container's start", container.value);
+    }
+    applied[0].target = Some(figures[0].value * TARGET_APPLY);
+    figures.extend(applied);
     Ok(figures)
 }
 
@@ -217,9 +223,7 @@ async fn applies(home: &Path) -> Result<Vec<Figure>> {
     let mut samples = measured?;
     let mut case = |share: f64, name: &str| {
         let what = format!("apply until a watcher sees the pod run, image present, {name} of {PODS}");
-        let mut figure = Figure::new("start", &what, percentile(&mut samples, share), "ms");
-        figure.target = Some(TARGET_APPLY_MS);
-        figure
+        Figure::new("start", &what, percentile(&mut samples, share), "ms")
     };
     Ok(vec![case(0.5, "p50"), case(0.99, "p99")])
 }

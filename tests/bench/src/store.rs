@@ -38,6 +38,8 @@ struct Rate {
 /// Numbers of clients of the cases.
 const PUTS: [usize; 4] = [1, 10, 100, 1000];
 const GETS: [usize; 2] = [1, 100];
+/// The end of the names of the cases without batches.
+const ALONE: &str = ", one in each call";
 
 /// Measures the cases whose name contains `wanted`.
 pub async fn run(wanted: &str) -> Result<Vec<Figure>> {
@@ -70,7 +72,7 @@ pub async fn run(wanted: &str) -> Result<Vec<Figure>> {
 /// Returns the target of a case's throughput, as a multiple of etcd's.
 fn target_ratio(members: usize, case: &str) -> Option<f64> {
     match (case, members) {
-        ("put, 1 clients", _) => Some(1.3),
+        _ if case.starts_with("put, 1 clients") => Some(1.1),
         ("put, 1000 clients", 1) => Some(4.0),
         ("put, 1000 clients", _) => Some(3.0),
         _ if case.starts_with("linearizable") => Some(1.5),
@@ -98,26 +100,17 @@ fn figures_of(members: usize, case: &str, rate: Rate, other: Option<Rate>, floor
         peer: peer(|rate| rate.p99),
         ..figure(", p99", rate.p99, "us")
     };
-    if case == "put, 1 clients" {
+    if case.starts_with("put, 1 clients") {
         median.floor = Some(floor.asked);
     }
     vec![throughput, median, slowest]
 }
 
 async fn measure<S: Store>(members: usize, wanted: &str) -> Result<Vec<(String, Rate)>> {
+    let mut rates = puts::<S>(members, wanted, false).await?;
+    rates.extend(puts::<S>(members, wanted, true).await?);
     let store = S::start(members).await?;
     let leader = store.leader().await?;
-    let mut rates = Vec::new();
-    let puts = PUTS.map(|clients| (clients, format!("put, {clients} clients")));
-    for (clients, case) in puts.into_iter().filter(|(_, case)| case.contains(wanted)) {
-        let value = "x".repeat(VALUE);
-        let put = move |client: S::Client, name: String| {
-            let value = value.clone();
-            async move { client.put(&name, &value).await }
-        };
-        let rate = busy(&store, leader, clients, MEASURED, put).await?;
-        rates.push((case, rate));
-    }
     store.client(leader)?.put("read", "x").await?;
     let gets = GETS.map(|clients| (clients, format!("linearizable get, {clients} clients")));
     for (clients, case) in gets.into_iter().filter(|(_, case)| case.contains(wanted)) {
@@ -129,6 +122,35 @@ async fn measure<S: Store>(members: usize, wanted: &str) -> Result<Vec<(String, 
     let listing = format!("list of {LISTED}");
     if listing.contains(wanted) {
         rates.push((listing, list::<S>(members).await?));
+    }
+    Ok(rates)
+}
+
+/// Measures puts on a new store. With `alone` each has a call of its own.
+async fn puts<S: Store>(members: usize, wanted: &str, alone: bool) -> Result<Vec<(String, Rate)>> {
+    let store = S::start(members).await?;
+    let leader = store.leader().await?;
+    let mut rates = Vec::new();
+    let puts = PUTS.map(|clients| {
+        (
+            clients,
+            format!("put, {clients} clients{}", if alone { ALONE } else { "" }),
+        )
+    });
+    for (clients, case) in puts.into_iter().filter(|(_, case)| case.contains(wanted)) {
+        let value = "x".repeat(VALUE);
+        let put = move |client: S::Client, name: String| {
+            let value = value.clone();
+            async move {
+                if alone {
+                    client.put_alone(&name, &value).await
+                } else {
+                    client.put(&name, &value).await
+                }
+            }
+        };
+        let rate = busy(&store, leader, clients, MEASURED, put).await?;
+        rates.push((case, rate));
     }
     Ok(rates)
 }

@@ -28,6 +28,11 @@ pub trait Client: Clone + Send + Sync + 'static {
     /// Creates an object.
     fn put(&self, name: &str, value: &str) -> impl Future<Output = Result<()>> + Send;
 
+    /// Creates an object in a call of its own, also where [`Client::put`] joins concurrent ones.
+    fn put_alone(&self, name: &str, value: &str) -> impl Future<Output = Result<()>> + Send {
+        self.put(name, value)
+    }
+
     /// Creates several objects in one request.
     fn fill(&self, names: Vec<String>, value: &str) -> impl Future<Output = Result<()>> + Send;
 

@@ -234,6 +234,18 @@ impl Client for Connection {
         Ok(())
     }
 
+    async fn put_alone(&self, name: &str, value: &str) -> Result<()> {
+        let request = rpc::CommitRequest {
+            plans: vec![plan(vec![create(name, value)])],
+            ..rpc::CommitRequest::default()
+        };
+        let mut results = self.objects().commit(request).await?.into_inner().results;
+        match results.pop().and_then(|result| result.result) {
+            Some(rpc::plan_result::Result::Committed(_)) => Ok(()),
+            other => bail!("the put of {name} has failed: {other:?}"),
+        }
+    }
+
     async fn fill(&self, names: Vec<String>, value: &str) -> Result<()> {
         let writes = plan(names.iter().map(|name| create(name, value)).collect());
         self.writer.commit(writes).await?;
