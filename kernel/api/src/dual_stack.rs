@@ -301,9 +301,13 @@ impl ClusterRanges {
     /// Returns the lowest range of each family that has room for this many pods and overlaps with none of `taken`. A /64
     /// holds any number of pods, so only the range of IPv4 grows.
     pub fn free(self, pods: u32, taken: &[DualStackRange]) -> Option<DualStackRange> {
-        let is_free = |range: IpNet| {
-            let mut others = taken.iter().flat_map(|other| other.iter());
-            !others.any(|other| ranges::overlap(range, other))
+        let mut taken = Vec::from_iter(taken.iter().flat_map(|other| other.iter()));
+        taken.sort_unstable_by_key(IpNet::network);
+        let mut taken = taken.into_iter().peekable();
+        // The candidates ascend, too, with IPv4 first.
+        let mut is_free = |range: IpNet| {
+            while taken.next_if(|other| other.broadcast() < range.network()).is_some() {}
+            taken.peek().is_none_or(|other| !ranges::overlap(range, *other))
         };
         let mut all = self.pods.v4.subnets(prefix_for(pods)).ok()?;
         let v4 = all.find(|range| is_free((*range).into()))?;

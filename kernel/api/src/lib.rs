@@ -35,6 +35,7 @@ pub mod service_account;
 mod shared;
 pub mod storage;
 pub mod time;
+pub mod uid_digest;
 pub mod version;
 pub mod wasm_annotations;
 

@@ -61,8 +61,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("backup",      "api tls state replica keys snapshot-file"),
     ("replay",      "api state sandbox scheduling snapshot-file"),
     ("flow-control", "api state replica kinds auth custom"),
+    ("watches",     "api state replica kinds auth"),
     ("server",      "api tls state sandbox replica plugin-host scheduling replay kinds patch auth webhooks custom admission \
-                     keys backup flow-control node-clients pod-metrics tunnel adapters admission-plugins"),
+                     keys backup watches flow-control node-clients pod-metrics tunnel adapters admission-plugins"),
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),

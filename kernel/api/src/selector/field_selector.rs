@@ -101,6 +101,11 @@ impl FieldSelector {
 
     pub fn matches(&self, object: &Object) -> bool {
         self.requirements.iter().all(|wanted| {
+            // The pods of most other nodes are not parsed.
+            let names_node = wanted.equal && wanted.path == "spec.nodeName" && !wanted.value.is_empty();
+            if names_node && !object.is_custom() && !object.may_mention("spec", &wanted.value) {
+                return false;
+            }
             let text = field_text(object, &wanted.path);
             let value = if text.is_empty() { wanted.default } else { text.as_str() };
             (value == wanted.value) == wanted.equal

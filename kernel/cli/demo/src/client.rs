@@ -213,6 +213,7 @@ impl Client {
         let request = rpc::WatchRequest {
             selection: Some(selection),
             revision: 0,
+            ..Default::default()
         };
         let mut events = self.objects().watch(request).await?.into_inner();
         while let Some(event) = events.message().await? {

@@ -101,16 +101,20 @@ fn a_node_switches_from_a_removed_server_to_another() {
     }
     with_group(None, async |group| {
         let node = run_pods(group).await;
-        // The node is connected to the first server that it knows.
-        group.remove(0, 0).await;
+        let removed = group.servers_of(NON_MEMBER)[0];
+        let (other, message) = (
+            (removed + 1) % SERVERS,
+            format!("server \"s{removed}\" was removed from the cluster"),
+        );
+        group.remove(group.leader().await, removed).await;
         let began = Instant::now();
-        waits::until_async!(group.output(0).contains("server \"s0\" was removed from the cluster"),
+        waits::until_async!(group.output(removed).contains(&message),
             within TIMEOUT, every 50 ms, "{}", group.all_output());
-        group.ok(1, "scale deployment/sleepers --replicas=3");
+        group.ok(other, "scale deployment/sleepers --replicas=3");
         waits::until_async!(shims(&node.0).len() >= 3,
             within TIMEOUT, every 100 ms, "the node does not follow changes: {}", group.all_output());
         println!("the node had switched to another server after {:?}", began.elapsed());
-        end_pods(group, 1, &node).await;
+        end_pods(group, other, &node).await;
     });
 }
 

@@ -34,6 +34,11 @@ fn a_server_that_cannot_write_is_unhealthy_and_loses_its_nodes() {
         group.start(0).await;
         let token = group.ok(0, "token create --role node --single-use");
         group.join_as_node(NODES[0], &token, 0).await;
+        // A node chooses its server at random.
+        while group.servers_of(NODES[0]) != [0] {
+            group.stop(NODES[0]).await;
+            group.start_node(NODES[0]).await;
+        }
         let load = Load::start(group).await;
         fs::write(sync_faults::fault_file(group, 0), "/log/ -1 0").unwrap();
         until_failed(group, "disk stalled").await;

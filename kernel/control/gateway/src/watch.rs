@@ -74,6 +74,7 @@ pub async fn watch(call: Call, handshake: Option<Handshake>) -> Result<Response,
     let mut request = tonic::Request::new(rpc::WatchRequest {
         selection: Some(call.target.selection(&call.query)),
         revision,
+        ..Default::default()
     });
     let local = LocalWatch::default();
     request.extensions_mut().insert(local.clone());

@@ -9,7 +9,7 @@ use crate::{
     node_volumes::NodeVolumes,
     priority,
     resource_list::ResourceList,
-    view::{NodeView, PodView, is_finished},
+    view::{NodeView, PodView, is_finished, node_of},
 };
 use imbl::{HashMap, OrdSet};
 use sampan_api::{Key, Object, definition, quota::Measure, storage};
@@ -27,6 +27,8 @@ pub struct Index {
     nodes: HashMap<Arc<str>, Arc<NodeView>>,
     /// For each node the sum of what [`counts`] returns for its pods, at `level`.
     usage: HashMap<Arc<str>, ResourceList>,
+    /// Bound pods by their nodes, also finished ones.
+    pub(crate) pods: Lookup,
     pub(crate) volumes: NodeVolumes,
     pub(crate) claims: Claims,
     pub(crate) custom_kinds: CustomKinds,
@@ -53,7 +55,14 @@ impl Index {
         self.own(key, before, after);
         self.grants.change(key, before, after);
         match &*key.resource {
-            "pods" => self.count(before, after),
+            "pods" => {
+                self.count(before, after);
+                let [old, new] = [before, after].map(|pod| Some(pod?.fields.get("spec")?.get()));
+                if old != new {
+                    let [old, new] = [before, after].map(|pod| Vec::from_iter(pod.and_then(node_of)));
+                    self.pods.change(key, old, new);
+                }
+            }
             storage::ATTACHMENTS => self.volumes.change_attachment(key, before, after),
             claims::RESOURCE => self.claims.change(key, before, after),
             definition::RESOURCE => self.custom_kinds.change(key, after),

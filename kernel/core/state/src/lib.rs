@@ -50,4 +50,4 @@ pub use replica::{Heartbeats, Outcome, Output, Progress, Replica, ReplicaError, 
 pub use snapshot::{Event, EventKind, Snapshot};
 pub use static_blobs::set_static_blobs;
 pub use store::{Applied, Committed, RETENTION_LEVEL, Store, digest_of};
-pub use view::{OVERDUE_LEVEL, SIDECARS_LEVEL};
+pub use view::{OVERDUE_LEVEL, SIDECARS_LEVEL, node_of};

@@ -152,10 +152,42 @@ impl Snapshot {
                 || (*key.resource == *selection.resource
                     && (selection.namespace.is_empty() || *key.namespace == *selection.namespace))
         };
-        objects
-            .take_while(move |(key, _)| within(key))
+        let indexed = self.indexed_keys(selection).map(|mut keys| {
+            keys.retain(|key| after.is_none_or(|after| key > after));
+            keys
+        });
+        let scanned = indexed
+            .is_none()
+            .then(|| objects.take_while(move |(key, _)| within(key)));
+        let indexed = indexed
+            .into_iter()
+            .flatten()
+            .filter_map(|key| self.objects.get_key_value(&key));
+        indexed
+            .chain(scanned.into_iter().flatten())
             .filter(|(key, object)| selection.matches(key, object))
             .map(|(key, object)| (key.clone(), object.clone()))
+    }
+
+    /// Returns the keys that may be selected, for the selections of which each node has its own.
+    fn indexed_keys(&self, selection: &Selection) -> Option<Vec<Key>> {
+        let Selection {
+            resource,
+            namespace,
+            fields,
+            ..
+        } = selection;
+        let is_name_unique = resource == "nodes" || (resource != "*" && !namespace.is_empty());
+        match (fields.name(), fields.demanded("spec.nodeName")) {
+            (Some(name), _) if is_name_unique => Some(vec![Key::new(resource, namespace, name)]),
+            (_, Some(node)) if resource == "pods" && !node.is_empty() => Some(self.pods_on(node).cloned().collect()),
+            _ => None,
+        }
+    }
+
+    /// Returns the sorted keys of the pods that are bound to a node, also finished ones.
+    pub fn pods_on(&self, node: &str) -> impl Iterator<Item = &Key> {
+        self.index.pods.keys(node.to_owned())
     }
 
     pub fn count(&self, selection: &Selection) -> usize {

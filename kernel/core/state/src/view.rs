@@ -154,6 +154,19 @@ pub fn has_pod_resources(level: u64) -> bool {
     level >= u64::from(Feature::PodResources.level())
 }
 
+/// Returns the node that a pod is bound to.
+pub fn node_of(pod: &Object) -> Option<String> {
+    #[derive(Default, Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Bound {
+        node_name: String,
+    }
+    let spec = pod
+        .may_mention("spec", "nodeName")
+        .then(|| field::<Bound>(pod, "spec"))?;
+    Some(spec.node_name).filter(|node| !node.is_empty())
+}
+
 /// Returns whether a pod has succeeded or failed.
 pub fn is_finished(pod: &Object) -> bool {
     #[derive(Default, Deserialize)]

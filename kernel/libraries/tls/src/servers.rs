@@ -5,6 +5,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use std::{
     future::Future,
+    hash::{BuildHasher, RandomState},
     io,
     net::SocketAddr,
     pin::Pin,
@@ -42,6 +43,8 @@ pub fn endpoint() -> Endpoint {
 pub struct Servers {
     list: Arc<Mutex<ServerList>>,
     proxies: Option<Arc<Proxies>>,
+    /// Decides the order of the servers.
+    shuffle: Option<RandomState>,
 }
 
 #[derive(Debug)]
@@ -51,6 +54,7 @@ struct ServerList {
     last: Option<String>,
     /// The remote address of the last direct connection.
     reached: Option<SocketAddr>,
+    starts_anywhere: bool,
 }
 
 impl Servers {
@@ -64,10 +68,12 @@ impl Servers {
             addresses: addresses.map(str::to_owned).collect(),
             last: None,
             reached: None,
+            starts_anywhere: false,
         };
         Servers {
             list: Arc::new(Mutex::new(list)),
             proxies: None,
+            shuffle: None,
         }
     }
 
@@ -76,6 +82,18 @@ impl Servers {
     pub fn with_proxies(mut self, proxies: Proxies) -> Self {
         self.proxies = Some(Arc::new(proxies));
         self
+    }
+
+    /// Reconnects in a random order of its own, so that the clients of a lost server spread over the others.
+    #[must_use]
+    pub fn shuffled(mut self) -> Self {
+        self.shuffle = Some(RandomState::new());
+        self
+    }
+
+    /// Makes the first connection in the order of [`Servers::shuffled`], too, for a client without a server on its machine.
+    pub fn start_anywhere(&self) {
+        self.list.lock().starts_anywhere = true;
     }
 
     pub fn all(&self) -> Vec<String> {
@@ -101,6 +119,13 @@ impl Servers {
     fn next_order(&self) -> Vec<String> {
         let list = self.list.lock();
         let mut order = list.addresses.clone();
+        if let Some(shuffle) = self
+            .shuffle
+            .as_ref()
+            .filter(|_| list.reached.is_some() || list.starts_anywhere)
+        {
+            order.sort_by_key(|server| shuffle.hash_one(server));
+        }
         let last = order.iter().position(|server| Some(server) == list.last.as_ref());
         order.rotate_left(last.map_or(0, |last| last + 1));
         order
@@ -177,6 +202,23 @@ mod tests {
     async fn connect(servers: &mut Servers) -> io::Result<SocketAddr> {
         let stream = servers.call(Uri::from_static("https://any")).await?;
         stream.inner().peer_addr()
+    }
+
+    #[tokio::test]
+    async fn shuffled_clients_leave_their_first_server_for_all_others() {
+        let (_listener, first) = listener().await;
+        let mut next = std::collections::BTreeSet::new();
+        for _ in 0..40 {
+            let mut servers = Servers::parse(&first.to_string()).shuffled();
+            servers.replace(vec![
+                first.to_string(),
+                "127.0.0.1:1".to_owned(),
+                "127.0.0.1:2".to_owned(),
+            ]);
+            assert_eq!(connect(&mut servers).await.unwrap(), first);
+            next.insert(servers.next_order().remove(0));
+        }
+        assert_eq!(Vec::from_iter(next), ["127.0.0.1:1", "127.0.0.1:2"]);
     }
 
     #[tokio::test]

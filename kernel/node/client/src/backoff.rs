@@ -1,5 +1,9 @@
 //! Exponential backoff with jitter.
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
+use tokio::sync::{Mutex, MutexGuard};
 
 /// Upper limit of a delay, unless [`Backoff::limit`] sets a lower one.
 const MAX_DELAY: Duration = Duration::from_secs(5);
@@ -43,6 +47,20 @@ impl Backoff {
         let millis = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
         let jitter = u64::from(now.subsec_nanos()) % (millis / 2 + 1);
         tokio::time::sleep(delay * 3 / 4 + Duration::from_millis(jitter)).await;
+    }
+}
+
+/// A few backoffs that many callers take in turn. They limit the concurrent calls, and the rate of those that fail.
+#[derive(Default)]
+pub(crate) struct BackoffPool {
+    backoffs: [Mutex<Backoff>; 4],
+    next: AtomicUsize,
+}
+
+impl BackoffPool {
+    pub async fn take(&self) -> MutexGuard<'_, Backoff> {
+        let next = self.next.fetch_add(1, Ordering::Relaxed);
+        self.backoffs[next % self.backoffs.len()].lock().await
     }
 }
 

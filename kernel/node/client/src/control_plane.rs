@@ -1,4 +1,5 @@
 //! Connection to the control plane, made on demand and again after it was lost.
+use crate::backoff::BackoffPool;
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Plan, Reason, Revision, SERVERS_HOST,
@@ -57,6 +58,8 @@ pub struct ControlPlane {
     /// Number of the current connection. It increases with each switch.
     number: watch::Sender<u64>,
     servers: Servers,
+    /// Paces the opening of watches: a node has dozens, and all nodes lose theirs at once.
+    pub(crate) openings: Arc<BackoffPool>,
 }
 
 /// The current connection.
@@ -71,13 +74,14 @@ struct Connection {
 impl ControlPlane {
     /// Creates a client that connects with its first call. `servers` is a list in the format of contexts.
     pub fn new(servers: &str, credentials: Arc<Credentials>) -> Result<Self, CredentialsError> {
-        let servers = Servers::parse(servers);
+        let servers = Servers::parse(servers).shuffled();
         Ok(ControlPlane {
             dialer: credentials.dialer(servers.clone(), SERVERS_HOST)?,
             credentials,
             connection: Arc::default(),
             number: watch::Sender::new(0),
             servers,
+            openings: Arc::default(),
         })
     }
 

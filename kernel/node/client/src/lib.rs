@@ -15,7 +15,7 @@ pub use control_plane::{ControlPlane, is_unanswered};
 pub use events::{NodeEvent, ObjectReference};
 pub use pod_status::{NODE_CONDITIONS, TERMINATED_BY_NODE};
 pub use sampan_tls::servers::Servers;
-pub use watch::{WatchEvent, list_and_watch, watch_revisions};
+pub use watch::{WatchEvent, list_and_watch, watch_projected, watch_revisions};
 pub use writer::BatchWriter;
 
 /// Milliseconds of Unix time.

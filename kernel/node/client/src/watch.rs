@@ -1,8 +1,9 @@
 //! Watches objects of the control plane, and resumes after interruptions.
-use crate::{Backoff, ControlPlane};
-use sampan_api::{ApiError, Object, Reason, rpc};
-use std::{collections::HashSet, num::NonZeroU64};
+use crate::{Backoff, ControlPlane, is_unanswered};
+use sampan_api::{ApiError, Object, Reason, rpc, uid_digest::UidDigest};
+use std::collections::HashSet;
 use tokio::sync::mpsc;
+use tonic::Streaming;
 
 /// A change of the watched objects.
 #[derive(Debug)]
@@ -15,32 +16,8 @@ pub enum WatchEvent {
     Synced(HashSet<String>),
 }
 
-/// How far the receiver has got, and so where the next watch begins.
-#[derive(Clone, Copy)]
-enum State {
-    /// The receiver needs a list: it has had none, or its revision has expired.
-    Empty,
-    /// The receiver has all changes up to this revision.
-    Watching(NonZeroU64),
-}
-
-impl State {
-    /// Returns the revision for a request. In the protocol, 0 asks for a list first.
-    fn revision(self) -> u64 {
-        match self {
-            State::Empty => 0,
-            State::Watching(revision) => revision.get(),
-        }
-    }
-
-    /// Records that the receiver has all changes up to a revision.
-    fn advance(&mut self, revision: u64) {
-        *self = NonZeroU64::new(revision.max(self.revision())).map_or(State::Empty, State::Watching);
-    }
-}
-
 /// Sends all objects of the selection and then their changes to `changes`, until its receiver is dropped. While the
-/// control plane is unreachable nothing is sent; what changed meanwhile is sent afterwards.
+/// control plane is unreachable nothing is sent; what changed meanwhile is sent afterwards, perhaps as one revision.
 pub async fn list_and_watch(plane: ControlPlane, selection: rpc::Selection, changes: mpsc::Sender<WatchEvent>) {
     let (revisions, mut receiver) = mpsc::channel::<Vec<WatchEvent>>(1);
     let pass_on = async {
@@ -60,61 +37,97 @@ pub async fn list_and_watch(plane: ControlPlane, selection: rpc::Selection, chan
 /// Like [`list_and_watch`], but each message is a whole list or a whole revision, so the receiver sees only states that
 /// the cluster has had. For example, one revision deactivates a plugin and activates its successor.
 pub async fn watch_revisions(plane: ControlPlane, selection: rpc::Selection, revisions: mpsc::Sender<Vec<WatchEvent>>) {
+    watch_projected(plane, selection, Vec::new(), revisions).await;
+}
+
+/// Like [`watch_revisions`], for only these fields, such as `spec.containers.ports`. Changes of others cause no event, so
+/// the revision of an object may be outdated. An older server sends all fields.
+pub async fn watch_projected(
+    plane: ControlPlane,
+    selection: rpc::Selection,
+    fields: Vec<String>,
+    revisions: mpsc::Sender<Vec<WatchEvent>>,
+) {
+    let request = rpc::WatchRequest {
+        selection: Some(selection),
+        revision: 0,
+        fields,
+        digest: Some(0),
+    };
     tokio::select! {
-        () = keep_watching(&plane, &selection, &revisions) => {}
+        () = keep_watching(&plane, request, &revisions) => {}
         // Noticed at once, even if nothing changes or the control plane is unreachable.
         () = revisions.closed() => {}
     }
 }
 
 /// Watches again after each interruption. Ends only if the receiver of `revisions` was dropped.
-async fn keep_watching(plane: &ControlPlane, selection: &rpc::Selection, revisions: &mpsc::Sender<Vec<WatchEvent>>) {
-    let mut state = State::Empty;
+async fn keep_watching(
+    plane: &ControlPlane,
+    mut request: rpc::WatchRequest,
+    revisions: &mpsc::Sender<Vec<WatchEvent>>,
+) {
     let mut backoff = Backoff::default();
-    loop {
-        let connection = plane.connection();
-        let watching = watch_once(plane, selection, &mut state, &mut backoff, revisions);
-        match plane.on_connection(connection, watching).await {
-            Ok(()) => return,
-            Err(error) if error.reason == Reason::Expired => {
-                tracing::debug!(
-                    resource = selection.resource,
-                    "the watch's revision has expired: listing again"
-                );
-                state = State::Empty;
-            }
-            Err(error) => {
-                tracing::debug!(resource = selection.resource, %error, "the watch was interrupted");
-                plane.failed(connection, &error);
-            }
+    while let Err(error) = watch_once(plane, &mut request, &mut backoff, revisions).await {
+        tracing::debug!(resource = resource_of(&request), %error, "the watch was interrupted");
+        if error.reason == Reason::Expired {
+            (request.revision, request.digest) = (0, Some(0));
         }
         backoff.wait().await;
     }
 }
 
-/// Returns `Ok` when the receiver of `revisions` was dropped.
+fn resource_of(request: &rpc::WatchRequest) -> &str {
+    request.selection.as_ref().map_or("", |selection| &selection.resource)
+}
+
+/// Calls until a server answers. Returns the events with the number of their connection.
+async fn open(
+    plane: &ControlPlane,
+    request: &rpc::WatchRequest,
+) -> Result<(u64, Streaming<rpc::WatchEvent>), ApiError> {
+    loop {
+        let mut backoff = plane.openings.take().await;
+        let connection = plane.connection();
+        let call = async { Ok(plane.objects().watch(request.clone()).await?) };
+        match plane.on_connection(connection, call).await {
+            Err(error) if is_unanswered(&error) => {
+                tracing::debug!(resource = resource_of(request), %error, "cannot open a watch");
+                plane.failed(connection, &error);
+                backoff.wait().await;
+            }
+            answer => {
+                backoff.reset();
+                return Ok((connection, answer?.into_inner()));
+            }
+        }
+    }
+}
+
+/// Passes events on, and keeps `request` at what the receiver has. Returns `Ok` when that was dropped.
 async fn watch_once(
     plane: &ControlPlane,
-    selection: &rpc::Selection,
-    state: &mut State,
+    request: &mut rpc::WatchRequest,
     backoff: &mut Backoff,
     revisions: &mpsc::Sender<Vec<WatchEvent>>,
 ) -> Result<(), ApiError> {
-    let request = rpc::WatchRequest {
-        selection: Some(selection.clone()),
-        revision: state.revision(),
-    };
-    let mut stream = plane.objects().watch(request).await?.into_inner();
-    let mut pending = PendingEvents::new(*state);
-    while let Some(event) = stream.message().await? {
-        backoff.reset();
-        let Some(events) = pending.push(&event)? else { continue };
-        if !events.is_empty() && revisions.send(events).await.is_err() {
-            return Ok(());
+    // The call is boxed, so that an idle watch has no room for it.
+    let (connection, mut stream) = Box::pin(open(plane, request)).await?;
+    let mut pending = PendingEvents::new(request);
+    let reading = async {
+        while let Some(event) = stream.message().await? {
+            backoff.reset();
+            let Some(events) = pending.push(&event)? else { continue };
+            if !events.is_empty() && revisions.send(events).await.is_err() {
+                return Ok(());
+            }
+            request.revision = request.revision.max(event.revision);
+            request.digest = Some(pending.digest.0);
         }
-        state.advance(event.revision);
-    }
-    Err(ApiError::unavailable("the control plane ended the watch"))
+        Err(ApiError::unavailable("the control plane ended the watch"))
+    };
+    let ended = plane.on_connection(connection, reading).await;
+    ended.inspect_err(|error| plane.failed(connection, error))
 }
 
 /// The events of a list or a revision that is not complete yet. After an interruption, the next watch repeats them.
@@ -122,13 +135,16 @@ struct PendingEvents {
     events: Vec<WatchEvent>,
     /// The uids of the initial list, until the bookmark that ends it.
     listed: Option<HashSet<String>>,
+    /// Of the objects that the receiver has after these events.
+    digest: UidDigest,
 }
 
 impl PendingEvents {
-    fn new(state: State) -> Self {
+    fn new(request: &rpc::WatchRequest) -> Self {
         PendingEvents {
             events: Vec::new(),
-            listed: matches!(state, State::Empty).then(HashSet::new),
+            listed: (request.revision == 0).then(HashSet::new),
+            digest: UidDigest(request.digest.unwrap_or_default()),
         }
     }
 
@@ -137,13 +153,18 @@ impl PendingEvents {
         match (event.r#type(), &event.object) {
             (rpc::EventType::Added | rpc::EventType::Modified, Some(object)) => {
                 let object = object.object()?;
+                if event.r#type() == rpc::EventType::Added {
+                    self.digest.add(&object.metadata.uid);
+                }
                 if let Some(listed) = &mut self.listed {
                     listed.insert(object.metadata.uid.clone());
                 }
                 self.events.push(WatchEvent::Applied(Box::new(object)));
             }
             (rpc::EventType::Deleted, Some(object)) => {
-                self.events.push(WatchEvent::Deleted(Box::new(object.object()?)))
+                let object = object.object()?;
+                self.digest.remove(&object.metadata.uid);
+                self.events.push(WatchEvent::Deleted(Box::new(object)));
             }
             (rpc::EventType::Bookmark, _) => self.events.extend(self.listed.take().map(WatchEvent::Synced)),
             _ => {}
@@ -161,9 +182,12 @@ mod tests {
     use std::time::Duration;
 
     /// Returns how many events are passed on after each of these.
-    fn passed_on(state: State, events: &[(rpc::EventType, bool)]) -> Vec<Option<usize>> {
+    fn passed_on(revision: u64, events: &[(rpc::EventType, bool)]) -> Vec<Option<usize>> {
         let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "a");
-        let mut pending = PendingEvents::new(state);
+        let mut pending = PendingEvents::new(&rpc::WatchRequest {
+            revision,
+            ..Default::default()
+        });
         let push = |&(kind, continues): &(rpc::EventType, bool)| {
             let event = rpc::WatchEvent {
                 r#type: kind.into(),
@@ -180,12 +204,9 @@ mod tests {
     fn the_events_of_a_revision_or_a_list_are_passed_on_together() {
         use rpc::EventType::{Added, Bookmark, Deleted, Modified};
         let revisions = [(Modified, true), (Deleted, true), (Added, false), (Modified, false)];
-        assert_eq!(
-            passed_on(State::Watching(NonZeroU64::MIN), &revisions),
-            [None, None, Some(3), Some(1)]
-        );
+        assert_eq!(passed_on(1, &revisions), [None, None, Some(3), Some(1)]);
         let list = [(Added, false), (Added, false), (Bookmark, false), (Bookmark, false)];
-        assert_eq!(passed_on(State::Empty, &list), [None, None, Some(3), Some(0)]);
+        assert_eq!(passed_on(0, &list), [None, None, Some(3), Some(0)]);
     }
 
     #[tokio::test]

@@ -286,6 +286,7 @@ impl Client for Connection {
         let request = rpc::WatchRequest {
             selection: Some(all()),
             revision,
+            ..Default::default()
         };
         let mut events = self.objects().watch(request).await?.into_inner();
         tokio::spawn(async move {

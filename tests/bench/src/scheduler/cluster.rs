@@ -145,7 +145,11 @@ impl Cluster {
             ..rpc::ListRequest::default()
         };
         let revision = self.session.objects().list(list).await?.into_inner().revision;
-        let watch = rpc::WatchRequest { selection, revision };
+        let watch = rpc::WatchRequest {
+            selection,
+            revision,
+            ..Default::default()
+        };
         Ok(Watch(self.session.objects().watch(watch).await?.into_inner()))
     }
 

@@ -174,6 +174,7 @@ impl Watcher {
             let request = rpc::WatchRequest {
                 selection: Some(self.selection.clone()),
                 revision: self.events.revision,
+                ..Default::default()
             };
             let stream = self.session.call(async { self.session.objects().watch(request).await });
             self.stream = Some(stream.await.map_err(|failed| failed.error)?);

@@ -14,7 +14,7 @@ mod workers;
 pub use content::{check_content, check_planned};
 pub use node_restriction::{CONTROL_PLANE, is_reserved as is_reserved_label, runs_agent};
 pub use nodes::{OPENED_ON, needs_data};
-pub use reads::{check_get, check_resumption, check_selection, depends_on_plugins};
+pub use reads::{check_get, check_resumption, check_selection};
 pub use views::{View, reduced};
 
 use super::{audit, open_calls};

@@ -144,10 +144,10 @@ pub fn allows(node: &str, verb: Verb, key: &Key, state: &Snapshot) -> bool {
 }
 
 fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool {
-    // Returns whether an object in the same namespace names the key.
-    let beside = |resource: &str, names: &dyn Fn(&Object) -> bool| {
-        let selection = Selection::within(resource, &key.namespace);
-        !key.name.is_empty() && !key.namespace.is_empty() && state.list(&selection).any(|(_, object)| names(&object))
+    // Returns whether a pod of the node in the same namespace names the key.
+    let own_pod = |names: &dyn Fn(&Object) -> bool| {
+        let beside = state.pods_on(node).filter(|pod| pod.namespace == key.namespace);
+        !key.name.is_empty() && beside.filter_map(|pod| state.get(pod)).any(|pod| names(&pod))
     };
     match which {
         ObjectScope::All => true,
@@ -160,15 +160,14 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
             has_data(node, &object) || (storage::is_remote(&object) && needs_data(node, &object, state))
         }),
         ObjectScope::NeededData => state.get(key).is_some_and(|volume| needs_data(node, &volume, state)),
-        ObjectScope::NamedByOwnPods if key.resource == "configmaps" => beside("pods", &|pod| {
+        ObjectScope::NamedByOwnPods if key.resource == "configmaps" => own_pod(&|pod| {
             pod.may_mention("spec", &key.name)
-                && bound_to(pod, node)
                 && references::config_maps(&pod.field_value("spec")).any(|name| *name == *key.name)
         }),
-        ObjectScope::NamedByOwnPods => beside("pods", &|pod| bound_to(pod, node) && names_secret(pod, &key.name)),
-        ObjectScope::OwnAccounts => beside("pods", &|pod| {
+        ObjectScope::NamedByOwnPods => own_pod(&|pod| names_secret(pod, &key.name)),
+        ObjectScope::OwnAccounts => own_pod(&|pod| {
             let is_it = |named: &str| *key.name == *named || (named.is_empty() && *key.name == *DEFAULT_ACCOUNT);
-            bound_to(pod, node) && is_it(pod.field_value("spec")["serviceAccountName"].text())
+            is_it(pod.field_value("spec")["serviceAccountName"].text())
         }),
         ObjectScope::ClaimsOfNeededData => state.get(key).is_some_and(|claim| {
             let volume = Key::new(storage::VOLUMES, "", claim.field_value("spec")["volumeName"].text());

@@ -2,7 +2,7 @@
 use super::{Verb, View, check, decide, nodes, workers};
 use crate::{audit, pki::Identity};
 use sampan_api::{
-    ApiError, Key, Reason, Revision, Selection,
+    ApiError, FieldSelector, Key, Reason, Revision, Selection,
     rbac::{Action, ResourceAction},
     storage,
 };
@@ -27,11 +27,19 @@ pub fn check_selection(who: &Identity, verb: Verb, selection: &Selection, state:
         audit::note(&action(verb, &key), name, true, String::new);
         return Ok(View::Whole);
     }
-    // A selector would tell the values of fields that reduced objects lack.
-    if who.node().is_some() && *selection == Selection::of(&selection.resource) {
+    if who.node().is_some() && selects_by_reduced(selection) {
         return check_reducible(who, verb, &key, state);
     }
     check(who, verb, &key, state).map(|()| View::Whole)
+}
+
+/// Returns whether a selection reads only what reduced objects have. Another selector would tell the values that they lack.
+fn selects_by_reduced(selection: &Selection) -> bool {
+    let has_fields = |text| FieldSelector::parse(text).is_ok_and(|fields| fields == selection.fields);
+    match selection.resource.as_str() {
+        "pods" | "nodes" => has_fields("") || has_fields("status.podIP!="),
+        resource => *selection == Selection::of(resource),
+    }
 }
 
 fn action(verb: Verb, key: &Key) -> Action<'_> {
@@ -56,7 +64,7 @@ fn check_reducible(who: &Identity, verb: Verb, key: &Key, state: &Snapshot) -> R
 }
 
 /// Returns whether a change of a plugin can change the result of [`check_selection`] for a watch of many objects.
-pub fn depends_on_plugins(who: &Identity, selection: &Selection) -> bool {
+fn depends_on_plugins(who: &Identity, selection: &Selection) -> bool {
     who.node().is_some_and(|node| !nodes::selects_own(node, selection))
         && selection.fields.name().is_none()
         && nodes::FOR_PLUGINS.contains(&selection.resource.as_str())

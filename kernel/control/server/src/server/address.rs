@@ -9,6 +9,8 @@ use tokio::net::TcpListener;
 /// If the address is in use, or not one of this machine's.
 pub async fn bind(listen: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
     let listener = TcpListener::bind(listen).await.map_err(listen_error(listen))?;
+    // All nodes connect at once after a restart, and tokio's backlog is 128. Linux lowers this one to `net.core.somaxconn`.
+    rustix::net::listen(&listener, i32::MAX).map_err(|error| listen_error(listen)(error.into()))?;
     let address = listener.local_addr().map_err(listen_error(listen))?;
     Ok((listener, address))
 }

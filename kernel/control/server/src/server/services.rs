@@ -180,8 +180,7 @@ impl Parts<'_> {
                 liveness: self.liveness.clone(),
                 nodes: self.nodes.clone(),
                 pages: Default::default(),
-                recent_json: Default::default(),
-                serving: self.lifecycle.serving.clone(),
+                watches: sampan_watches::Watches::new(self.replica.clone(), self.lifecycle.serving.clone()),
             }),
             writer: Writer {
                 replica: self.replica.clone(),

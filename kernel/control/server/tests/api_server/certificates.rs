@@ -32,6 +32,7 @@ async fn watch(bench: &TestServer) -> tonic::Streaming<rpc::WatchEvent> {
     let request = rpc::WatchRequest {
         selection: selection("configmaps"),
         revision: 0,
+        ..Default::default()
     };
     let mut stream = bench.objects().0.watch(request).await.unwrap().into_inner();
     while stream.next().await.unwrap().unwrap().r#type() != rpc::EventType::Bookmark {}

@@ -239,6 +239,7 @@ async fn each_version_has_its_own_view_and_selectable_fields() {
     let request = rpc::WatchRequest {
         selection: red(WIDGETS),
         revision: 0,
+        ..Default::default()
     };
     let mut watch = objects.0.watch(request).await.unwrap().into_inner();
     assert_eq!(

@@ -48,6 +48,7 @@ async fn watch(client: &mut Client, resource: &str, revision: u64) -> Result<Eve
         .watch(rpc::WatchRequest {
             selection: selection(resource),
             revision,
+            ..Default::default()
         })
         .await;
     opened

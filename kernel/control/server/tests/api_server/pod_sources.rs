@@ -26,6 +26,7 @@ async fn a_node_watches_a_secret_only_while_one_of_its_pods_names_it() {
         let request = rpc::WatchRequest {
             selection: Some(selection),
             revision: 0,
+            ..Default::default()
         };
         ObjectsClient::new(bench.agent(node)).watch(request).await
     };

@@ -35,6 +35,7 @@ async fn the_watch_of_a_node_outlasts_definitions() {
     let request = rpc::WatchRequest {
         selection: selection(GATEWAYS),
         revision: 0,
+        ..Default::default()
     };
     let mut events = ObjectsClient::new(server.agent("n1"))
         .watch(request)

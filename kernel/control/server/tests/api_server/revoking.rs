@@ -67,6 +67,7 @@ async fn watch(by: Channel, headers: &[(&str, &str)]) -> Streaming<rpc::WatchEve
     let request = rpc::WatchRequest {
         selection: selection("ingresses"),
         revision: 0,
+        ..Default::default()
     };
     ObjectsClient::new(by)
         .watch(with(request, headers))

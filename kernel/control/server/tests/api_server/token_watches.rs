@@ -16,6 +16,7 @@ pub async fn idle_watch(bench: &TestServer, token: &str) -> impl Future<Output =
     let request = rpc::WatchRequest {
         selection: selection("jobs"),
         revision: 0,
+        ..Default::default()
     };
     let request = with(request, &[("authorization", &format!("Bearer {token}"))]);
     let mut client = ObjectsClient::new(bench.channel(None));

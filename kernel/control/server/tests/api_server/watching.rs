@@ -23,6 +23,7 @@ async fn begins_with_what_there_is_and_resumes_where_it_ended() {
     let request = rpc::WatchRequest {
         selection: own_config_maps(),
         revision: 0,
+        ..Default::default()
     };
     let mut watch = client.0.watch(request).await.unwrap().into_inner();
     let added = next(&mut watch).await;
@@ -44,6 +45,7 @@ async fn begins_with_what_there_is_and_resumes_where_it_ended() {
     let request = rpc::WatchRequest {
         selection: own_config_maps(),
         revision: bookmark.revision,
+        ..Default::default()
     };
     let mut watch = client.0.watch(request).await.unwrap().into_inner();
     let mut seen = Vec::new();
@@ -74,6 +76,7 @@ async fn an_event_says_if_more_of_its_revision_follow() {
     let request = rpc::WatchRequest {
         selection: Some(selection),
         revision: 0,
+        ..Default::default()
     };
     let mut watch = bench.objects().0.watch(request).await.unwrap().into_inner();
     assert_eq!(next(&mut watch).await.r#type(), EventType::Bookmark);
@@ -107,6 +110,7 @@ async fn a_selector_adds_and_deletes() {
     let request = rpc::WatchRequest {
         selection: Some(selection),
         revision: 0,
+        ..Default::default()
     };
     let mut watch = client.0.watch(request).await.unwrap().into_inner();
     assert_eq!(next(&mut watch).await.r#type(), EventType::Bookmark);
@@ -134,6 +138,7 @@ async fn a_revision_that_is_gone_or_not_yet_is_expired() {
     let request = rpc::WatchRequest {
         selection: selection("cm"),
         revision: 1_000_000,
+        ..Default::default()
     };
     let error = sampan_api::ApiError::from(client.0.watch(request).await.unwrap_err());
     assert_eq!(error.reason, Reason::Expired, "{error}");
@@ -161,6 +166,7 @@ async fn a_revision_that_was_compacted_away_is_expired() {
     let request = |revision| rpc::WatchRequest {
         selection: selection("cm"),
         revision,
+        ..Default::default()
     };
     let error = sampan_api::ApiError::from(client.0.watch(request(old)).await.unwrap_err());
     assert_eq!(error.reason, Reason::Expired, "{error}");
@@ -177,6 +183,7 @@ async fn a_server_that_closes_ends_its_watches() {
     let request = rpc::WatchRequest {
         selection: own_config_maps(),
         revision: 0,
+        ..Default::default()
     };
     let mut watch = client.0.watch(request).await.unwrap().into_inner();
     assert_eq!(next(&mut watch).await.r#type(), EventType::Bookmark);
@@ -185,4 +192,31 @@ async fn a_server_that_closes_ends_its_watches() {
         .await
         .expect("it closes in time");
     assert!(ended.await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn the_client_of_nodes_resumes_without_a_list() {
+    use sampan_client::{ControlPlane, WatchEvent, list_and_watch};
+    let bench = TestServer::start().await;
+    let (mut client, authority) = (bench.objects(), bench.server().authority());
+    let credentials = sampan_tls::Credentials::new(&authority.ca_pem(), &authority.issue_admin().unwrap()).unwrap();
+    let plane = ControlPlane::new(&bench.server().local_addr().to_string(), credentials).unwrap();
+    let (changes, mut received) = tokio::sync::mpsc::channel(8);
+    tokio::spawn(list_and_watch(plane.clone(), own_config_maps().unwrap(), changes));
+    assert!(matches!(received.recv().await, Some(WatchEvent::Synced(_))));
+    for name in ["a", "b", "c"] {
+        client.create(config_map(name, "1")).await.unwrap();
+        assert!(matches!(received.recv().await, Some(WatchEvent::Applied(_))));
+    }
+    client
+        .patch("cm", "c", PatchType::Merge, json!({"data": {"key": "2"}}))
+        .await
+        .unwrap();
+    assert!(matches!(received.recv().await, Some(WatchEvent::Applied(_))));
+    for name in ["a", "b"] {
+        plane.disconnect();
+        client.delete("cm", name).await.unwrap();
+        assert!(matches!(received.recv().await, Some(WatchEvent::Deleted(map)) if map.metadata.name == name));
+    }
+    bench.stop().await;
 }

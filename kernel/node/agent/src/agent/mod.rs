@@ -245,6 +245,9 @@ impl Agent {
         let metrics = OptionFuture::from(config.metrics.map(listen)).await.transpose()?;
         let credentials = initial_credentials(&config)?;
         let plane = ControlPlane::new(&config.server, credentials.clone())?;
+        if !config.control_plane {
+            plane.servers().start_anywhere();
+        }
         let (renewer, asks) = renewer();
         // Without root, pods use loopback addresses.
         let own = (!config.rootless).then_some(cidr);

@@ -57,7 +57,8 @@ impl Simulation {
             store: self.store.clone(),
             engine: self.engine.clone(),
             disk_writers: (RecordWriter::discarding(), StoredObjects::discarding(&config.data)),
-            plane: ControlPlane::new(&config.server, credentials.clone())?,
+            plane: ControlPlane::new(&config.server, credentials.clone())
+                .inspect(|plane| plane.servers().start_anywhere())?,
             credentials,
             renewer,
             own: Some(config.cidr().map_err(StartError::config)?),

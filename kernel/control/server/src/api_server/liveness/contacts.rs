@@ -11,11 +11,23 @@ pub const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The heartbeats that a server forwards may arrive this long after its last Raft message.
 const FORWARD_DELAY: Duration = Duration::from_secs(1);
 
+/// Time that each node that returns after a failover adds for those that are still awaited: thousands connect at once.
+const TIME_PER_RETURN: Duration = Duration::from_millis(50);
+
 struct Contact {
     /// `None` until the first heartbeat.
     heard: Option<Instant>,
     /// The node counts as lost after this time, if this server leads.
     deadline: Instant,
+    /// True from a change of the leader, or the loss of a server, until the next heartbeat.
+    is_awaited: bool,
+}
+
+impl Contact {
+    fn await_until(&mut self, deadline: Instant) {
+        self.deadline = self.deadline.max(deadline);
+        self.is_awaited = true;
+    }
 }
 
 /// The nodes' heartbeats.
@@ -23,6 +35,8 @@ pub struct Contacts {
     nodes: HashMap<String, Contact>,
     /// Time without a heartbeat after which a node counts as lost.
     grace: Duration,
+    /// The number of awaited nodes that have returned, and the time of the last.
+    returns: Option<(u32, Instant)>,
 }
 
 impl Contacts {
@@ -30,6 +44,7 @@ impl Contacts {
         Contacts {
             nodes: HashMap::new(),
             grace,
+            returns: None,
         }
     }
 
@@ -38,9 +53,19 @@ impl Contacts {
         let contact = Contact {
             heard: Some(now),
             deadline: now + self.grace,
+            is_awaited: false,
         };
         let before = self.nodes.insert(node.to_owned(), contact);
+        if before.as_ref().is_some_and(|before| before.is_awaited) {
+            self.returns = Some((self.recent_returns(now) + 1, now));
+        }
         before.and_then(|before| before.heard)
+    }
+
+    /// Returns the number of awaited nodes that have returned; 0 once they have ceased to come.
+    fn recent_returns(&self, now: Instant) -> u32 {
+        let recent = self.returns.filter(|(_, last)| now <= *last + FAILOVER_TIMEOUT);
+        recent.map_or(0, |(count, _)| count)
     }
 
     /// Returns the nodes that have sent a heartbeat since then.
@@ -54,7 +79,14 @@ impl Contacts {
 
     /// Returns whether a node has missed its deadline.
     pub fn is_lost(&self, node: &str, now: Instant) -> bool {
-        self.nodes.get(node).is_some_and(|contact| contact.deadline < now)
+        self.nodes.get(node).is_some_and(|contact| {
+            let returns = if contact.is_awaited {
+                self.recent_returns(now)
+            } else {
+                0
+            };
+            contact.deadline + TIME_PER_RETURN * returns < now
+        })
     }
 
     /// Tracks exactly these nodes. The first heartbeat of a new node is due at `deadline`. If `all` is set, the earlier
@@ -63,10 +95,14 @@ impl Contacts {
         self.nodes.retain(|name, _| nodes.contains(name.as_str()));
         for node in nodes {
             match self.nodes.get_mut(*node) {
-                Some(contact) if all => contact.deadline = contact.deadline.max(deadline),
+                Some(contact) if all => contact.await_until(deadline),
                 Some(_) => {}
                 None => {
-                    let contact = Contact { heard: None, deadline };
+                    let contact = Contact {
+                        heard: None,
+                        deadline,
+                        is_awaited: all,
+                    };
                     self.nodes.insert((*node).to_owned(), contact);
                 }
             }
@@ -80,7 +116,7 @@ impl Contacts {
             let is_heard_elsewhere = contact.heard.is_some_and(|heard| heard > lost + FORWARD_DELAY);
             let was_lost_before = contact.deadline < lost;
             if !is_heard_elsewhere && !was_lost_before {
-                contact.deadline = contact.deadline.max(lost + FAILOVER_TIMEOUT);
+                contact.await_until(lost + FAILOVER_TIMEOUT);
             }
         }
     }
@@ -130,6 +166,21 @@ mod tests {
         contacts.follow(&HashSet::from(["n"]), later + GRACE, true);
         assert!(!contacts.is_lost("n", later + GRACE));
         assert!(contacts.is_lost("n", later + GRACE * 2));
+    }
+
+    #[test]
+    fn no_node_is_lost_while_thousands_return_but_a_dead_one_is_afterwards() {
+        let (mut contacts, mut now) = heard();
+        let names = Vec::from_iter((0..5000).map(|number| number.to_string()));
+        let all = names.iter().map(String::as_str).chain(["n"]).collect();
+        contacts.follow(&all, now + GRACE, true);
+        for name in &names {
+            now += Duration::from_millis(30);
+            assert!(!contacts.is_lost(name, now), "{name}");
+            contacts.record(name, now);
+        }
+        assert!(contacts.is_lost("0", now), "it has fallen silent after its return");
+        assert!(!contacts.is_lost("n", now) && contacts.is_lost("n", now + FAILOVER_TIMEOUT + GRACE));
     }
 
     #[test]

@@ -39,10 +39,9 @@ use sampan_api::{ApiError, local_watch::LocalWatch, rpc};
 use sampan_auth::{audit, authentication::Authenticator, open_calls, pki::Generation};
 use sampan_node_clients::NodeClients;
 use sampan_replica::{ReplicaHandle, peers::Peers};
+use sampan_watches::Watches;
 use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response};
-use watch::RecentJson;
 
 /// Implementation of the service `Objects`.
 pub struct Objects {
@@ -63,18 +62,16 @@ pub struct Reader {
     /// The source of `metrics.k8s.io`.
     pub nodes: Arc<NodeClients>,
     pub pages: PageSnapshots,
-    pub recent_json: Arc<RecentJson>,
-    /// Ends the watches.
-    pub serving: CancellationToken,
+    pub watches: Watches,
 }
 
-send_sync!(Reader: replica, kinds, peers, liveness, nodes, pages, recent_json, serving);
+send_sync!(Reader: replica, kinds, peers, liveness, nodes, pages, watches);
 
 impl Reader {
     /// Frees the snapshots of abandoned lists, and the JSON that watches have shared.
     pub fn expire_caches(&self) {
         self.pages.expire(&self.replica.snapshot());
-        self.recent_json.clear();
+        self.watches.clear_caches();
     }
 }
 

@@ -1,0 +1,21 @@
+//! The digest of a set of objects, by which a watch resumes without the history. It is part of the protocol.
+
+/// The wrapping sum of the hashes of uids, so a client follows it without keeping them. No user chooses a uid.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UidDigest(pub u64);
+
+impl UidDigest {
+    pub fn add(&mut self, uid: &str) {
+        self.0 = self.0.wrapping_add(hash(uid));
+    }
+
+    pub fn remove(&mut self, uid: &str) {
+        self.0 = self.0.wrapping_sub(hash(uid));
+    }
+}
+
+/// FNV-1a with 64 bits.
+fn hash(uid: &str) -> u64 {
+    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    uid.bytes().fold(0xcbf2_9ce4_8422_2325, step)
+}
