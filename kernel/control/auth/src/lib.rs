@@ -7,3 +7,4 @@ pub mod pki;
 mod random_id;
 pub mod revocation;
 pub mod rotation;
+pub mod traces;

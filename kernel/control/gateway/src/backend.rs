@@ -10,6 +10,7 @@ use sampan_api::{
     },
 };
 use sampan_tls::ClientCertificate;
+use sampan_traces::{SharedSpan, TRACEPARENT};
 use serde_json::{Value, json};
 use std::{
     convert::Infallible,
@@ -52,11 +53,15 @@ pub struct Backend {
     pub peer: Option<std::net::SocketAddr>,
     /// The request that the calls are made for, for flow control.
     pub request: Option<Arc<RestRequest>>,
+    pub span: Option<SharedSpan>,
 }
 
 /// Returns whether the server gets a header of the request. It trusts none of them without a check.
 fn is_passed_on(name: &HeaderName) -> bool {
-    name == header::AUTHORIZATION || name == header::USER_AGENT || name.as_str().starts_with("impersonate-")
+    name == header::AUTHORIZATION
+        || name == header::USER_AGENT
+        || name == TRACEPARENT
+        || name.as_str().starts_with("impersonate-")
 }
 
 impl Backend {
@@ -67,6 +72,7 @@ impl Backend {
             certificate,
             peer: None,
             request: None,
+            span: None,
             metadata: Arc::new(passed_on.map(|(name, value)| (name.clone(), value.clone())).collect()),
         }
     }
@@ -159,6 +165,9 @@ impl Service<http::Request<Body>> for Backend {
         }
         if let Some(rest) = &self.request {
             request.extensions_mut().insert(rest.clone());
+        }
+        if let Some(span) = &self.span {
+            request.extensions_mut().insert(span.clone());
         }
         (self.services.0)(request)
     }

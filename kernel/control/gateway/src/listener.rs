@@ -8,12 +8,14 @@ use crate::{
     response, router, streams,
 };
 use futures::StreamExt;
+use http::StatusCode;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use sampan_api::rest::RestRequest;
 use sampan_http::{listen, server};
 use sampan_supervision::spawn_loop;
 use sampan_tls::{ClientCertificate, Clients, Credentials, CredentialsError, Socket, TlsIncoming};
+use sampan_traces::SharedSpan;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::net::TcpListener;
 use tokio_rustls::server::TlsStream;
@@ -34,6 +36,7 @@ pub struct GatewayConfig {
     pub credentials: Arc<Credentials>,
     /// If set, no other path is answered without credentials.
     pub anonymous_paths: Option<Vec<String>>,
+    pub is_traced: bool,
     pub started: jiff::Timestamp,
     /// Runs the checks of `/readyz`.
     pub readiness: HealthChecks,
@@ -93,7 +96,8 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         let mut api = Backend::new(config.services.clone(), certificate.clone(), request.headers());
         let target = request.uri().path_and_query().map_or("", |target| target.as_str());
         let rest = Arc::new(RestRequest::new(request.method().as_str(), target));
-        (api.peer, api.request) = (peer, Some(rest.clone()));
+        let span = config.is_traced.then(SharedSpan::default);
+        (api.peer, api.request, api.span) = (peer, Some(rest.clone()), span.clone());
         let config = config.clone();
         // Boxed, so that the task of a watch does not keep room for the state of its request.
         Box::pin(async move {
@@ -106,6 +110,7 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
             if rest.method == "HEAD" {
                 response::remove_body(&mut answer);
             }
+            end_span(span, answer.status());
             Ok::<_, Infallible>(measurement.finish(answer, &rest))
         })
     });
@@ -121,5 +126,15 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
     };
     if let Err(error) = served {
         tracing::debug!(%error, "a connection to the Kubernetes API failed");
+    }
+}
+
+/// Ends the span of a request when its response begins. Later calls, as of a watch, are not sampled.
+fn end_span(shared: Option<SharedSpan>, status: StatusCode) {
+    if let Some(mut span) = shared.and_then(|shared| shared.lock().replace(Default::default())) {
+        span.set_number("http.response.status_code", status.as_u16().into());
+        if status.is_server_error() {
+            span.fail(status);
+        }
     }
 }

@@ -15,6 +15,7 @@ use sampan_auth::pki::Authority;
 use sampan_http::{body, client, retry_after};
 use sampan_replica::ReplicaHandle;
 use sampan_tls::Proxies;
+use sampan_traces::{Span, TRACEPARENT};
 use serde_json::Value;
 use std::{
     collections::HashMap,
@@ -174,9 +175,15 @@ impl WebhookClient {
 
     async fn post(&self, config: &ClientConfig, body: Bytes, timeout: Duration) -> Result<Bytes, WebhookError> {
         let (begun, mut retries) = (Instant::now(), 0);
+        let mut span = Span::in_scope("webhook");
         let (response, lease) = loop {
             let target = Target::of(config, &self.replica.snapshot())?;
-            let request = http::Request::post(format!("{}?timeout={}s", target.path, timeout.as_secs()))
+            let mut request = http::Request::post(format!("{}?timeout={}s", target.path, timeout.as_secs()));
+            if let Some(parent) = span.traceparent() {
+                span.set("url.path", &target.path);
+                request = request.header(TRACEPARENT, parent);
+            }
+            let request = request
                 .header("content-type", "application/json")
                 .header("accept", "application/json")
                 .body(Full::new(body.clone()))

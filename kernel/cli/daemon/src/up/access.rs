@@ -1,4 +1,4 @@
-//! The flags of a server for its audit log, for the issuer of its tokens, and for OpenID Connect providers.
+//! The flags of a server for its audit log and traces, for the issuer of its tokens, and for OpenID Connect providers.
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use sampan_auth::{
@@ -18,7 +18,7 @@ use std::{
 const MAX_CA_FILE: u64 = 1 << 20;
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Audit log and OpenID Connect")]
+#[command(next_help_heading = "Audit log, traces and OpenID Connect")]
 pub struct AccessArgs {
     /// Write who has done what to this file, as JSON lines
     #[arg(long, value_name = "FILE", visible_alias = "audit-log-path")]
@@ -35,6 +35,9 @@ pub struct AccessArgs {
     /// Days after which rotated audit logs are removed; 0 for no limit
     #[arg(long, value_name = "DAYS", default_value_t = 0, requires = "audit_log")]
     audit_log_maxage: u32,
+    /// TracingConfiguration of apiserver.config.k8s.io/v1: the server and the node export traces by OTLP
+    #[arg(long, value_name = "FILE")]
+    tracing_config_file: Option<PathBuf>,
     /// Issuer of the tokens of ServiceAccounts; repeat the flag for earlier ones that are still accepted
     #[arg(long, value_name = "URL", value_parser = issuer_url)]
     service_account_issuer: Vec<String>,
@@ -104,6 +107,12 @@ fn read_authentication(path: &Path) -> Result<AuthenticationConfig> {
         .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))
 }
 
+fn read_tracing(path: &Path) -> Result<sampan_traces::Config> {
+    let (name, document) = read_one(path, "TracingConfiguration")?;
+    sampan_traces::Config::from_value(&document.value)
+        .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))
+}
+
 fn read_policy(path: &Path) -> Result<Policy> {
     let (name, document) = read_one(path, "Policy of audit.k8s.io/v1")?;
     let policy = Policy::from_value(&document.value)
@@ -137,6 +146,16 @@ impl AccessArgs {
             max_age: (days > 0).then(|| Duration::from_secs(days * 86_400)),
             policy: policy.transpose().context("--audit-policy-file")?,
         }))
+    }
+
+    /// # Errors
+    /// If the file cannot be read, or is invalid.
+    pub fn tracing(&self) -> Result<Option<sampan_traces::Config>> {
+        self.tracing_config_file
+            .as_deref()
+            .map(read_tracing)
+            .transpose()
+            .context("--tracing-config-file")
     }
 
     pub fn issuer(&self) -> IssuerConfig {

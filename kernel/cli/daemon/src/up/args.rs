@@ -313,6 +313,7 @@ impl UpArgs {
             metrics: self.metrics,
             pressure,
             audit: self.access.audit()?,
+            tracing: self.access.tracing()?,
             issuer: self.access.issuer(),
             authentication: self.access.authentication()?,
             agent: !self.no_agent,

@@ -66,6 +66,7 @@ pub fn serve(listener: TcpListener, server: &Server, settings: &Settings) -> Res
         services: Services::new(server.local_service()),
         credentials: server.credentials().clone(),
         anonymous_paths: settings.authentication.clone().unwrap_or_default().anonymous_paths,
+        is_traced: settings.tracing.is_some(),
         started: jiff::Timestamp::now(),
         readiness: Box::new(move || readiness.readiness()),
         liveness: Box::new(move || liveness.liveness()),

@@ -12,6 +12,7 @@ use sampan_sandbox::Compiler;
 use sampan_server::{Lifetimes, ServerConfig, enroll::Enrolled};
 use sampan_session::contexts::Access;
 use sampan_tls::KeyPair;
+use sampan_traces::Tracer;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -97,6 +98,7 @@ pub struct Settings {
     /// The file with the key of the log and the checkpoints. `None`: one in the data directory.
     pub encryption_key_file: Option<PathBuf>,
     pub audit: Option<sampan_auth::audit::AuditConfig>,
+    pub tracing: Option<sampan_traces::Config>,
     pub issuer: sampan_auth::authentication::IssuerConfig,
     pub authentication: Option<sampan_auth::authentication::AuthenticationConfig>,
     /// Lifetimes of the certificates that the server issues.
@@ -152,6 +154,7 @@ impl Settings {
             encryption_key_file: None,
             config_file: None,
             audit: None,
+            tracing: None,
             issuer: Default::default(),
             authentication: None,
             lifetimes: Lifetimes::default(),
@@ -199,6 +202,7 @@ impl Settings {
         }
         config.max_pods = self.addresses_needed();
         config.audit.clone_from(&self.audit);
+        config.tracer = self.tracer("apiserver");
         config.issuer.clone_from(&self.issuer);
         config.oidc = self.authentication.clone().unwrap_or_default().providers;
         config.ranges = self.ranges;
@@ -209,6 +213,11 @@ impl Settings {
         config.policy_adapter = sampan_builtin::POLICY_ADAPTER;
         config.builtin_plugins = sampan_builtin::DECLARED.to_vec();
         config
+    }
+
+    fn tracer(&self, service: &str) -> Tracer {
+        let start = |config| Tracer::start(config, service, &self.name);
+        self.tracing.as_ref().map(start).unwrap_or_default()
     }
 
     fn plugin_images(&self) -> PluginImages {

@@ -9,12 +9,13 @@ use sampan_auth::{
     authorization,
     open_calls::OpenCalls,
     pki::{Identity, MASTERS},
-    revocation,
+    revocation, traces,
 };
 use sampan_flow_control::FlowControl;
 use sampan_metrics::{Counter, Distribution, OTHER, SECONDS};
 use sampan_replica::ReplicaHandle;
 use sampan_tls::{ClientCertificate, Credentials};
+use sampan_traces::{Span, Tracer};
 use std::{
     future::Future,
     net::SocketAddr,
@@ -85,6 +86,7 @@ pub struct Authentication {
     pub replica: ReplicaHandle,
     pub authenticator: Arc<Authenticator>,
     pub audit: Option<AuditLog>,
+    pub tracer: Tracer,
     pub flow_control: Arc<FlowControl>,
     /// Calls in progress.
     pub calls: TaskTracker,
@@ -93,7 +95,7 @@ pub struct Authentication {
     pub credentials: Arc<Credentials>,
 }
 
-send_sync!(Authentication: replica, authenticator, audit, flow_control, calls, open_calls, credentials);
+send_sync!(Authentication: replica, authenticator, audit, tracer, flow_control, calls, open_calls, credentials);
 
 /// Adds authentication to all services.
 #[derive(Clone)]
@@ -184,8 +186,9 @@ where
         .as_ref()
         .filter(|_| !is_open || path.starts_with("/sampan."));
     let mut recording = log.map(|log| Box::new(Recording::new(log, audited(&head))));
+    let mut span = Span::default();
     if !is_open {
-        match admit(&steps, &head, recording.as_deref_mut()).await {
+        match admit(&steps, &head, recording.as_deref_mut(), &mut span).await {
             Ok(identity) => drop(head.extensions.insert(identity)),
             Err(error) => {
                 let status = Status::from(error);
@@ -197,7 +200,8 @@ where
             }
         }
     }
-    let call = tokio::time::timeout(timeout_of(&path), service.call(http::Request::from_parts(head, body)));
+    let call = span.scope(service.call(http::Request::from_parts(head, body)));
+    let call = tokio::time::timeout(timeout_of(&path), call);
     let answered = match &mut recording {
         Some(recording) => recording.gather(call).await,
         None => call.await,
@@ -209,6 +213,7 @@ where
     let code = response.headers().get(Status::GRPC_STATUS);
     let code = code.map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
     outcome.code = code;
+    traces::end(span, code);
     record(&path, code, outcome.started);
     if let Some(recording) = &mut recording {
         recording.code = code;
@@ -216,11 +221,12 @@ where
     Ok(response)
 }
 
-/// Returns the user that a call acts as. A call of the gateway also waits for flow control.
+/// Returns the user that a call acts as, and begins its span. A call of the gateway also waits for flow control.
 async fn admit(
     steps: &Authentication,
     head: &Parts,
     recording: Option<&mut Recording<'_>>,
+    span: &mut Span,
 ) -> Result<Identity, ApiError> {
     let certified = of_certificate(head);
     let has_certificate = certified.is_some();
@@ -257,6 +263,7 @@ async fn admit(
     // Calls about objects are frequent and do not read `is_admin`, so they skip the look-up of roles.
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
     who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &steps.replica.snapshot()));
+    *span = traces::begin(&steps.tracer, &who, head);
     if let Some(request) = request {
         who.is_rest = true;
         // Boxed, since the future of every call would have its size.

@@ -75,6 +75,7 @@ pub struct ServerConfig {
     pub lifetimes: Lifetimes,
     /// The file of the audit log; none: there is no such log.
     pub audit: Option<AuditConfig>,
+    pub tracer: sampan_traces::Tracer,
     /// The file with the key of the log and the checkpoints; none: one in `data`.
     pub encryption_key_file: Option<PathBuf>,
     /// The issuer of the tokens of ServiceAccounts.
@@ -121,6 +122,7 @@ impl ServerConfig {
             build: Build::this(),
             lifetimes: Lifetimes::default(),
             audit: None,
+            tracer: Default::default(),
             encryption_key_file: None,
             issuer: IssuerConfig::default(),
             oidc: Vec::new(),

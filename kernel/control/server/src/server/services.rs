@@ -67,6 +67,7 @@ impl Parts<'_> {
             replica: self.replica.clone(),
             authenticator: self.authenticator.clone(),
             audit,
+            tracer: self.config.tracer.clone(),
             flow_control: Arc::default(),
             calls: self.lifecycle.calls.clone(),
             open_calls: Default::default(),

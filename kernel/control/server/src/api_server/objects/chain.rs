@@ -9,6 +9,7 @@ use sampan_kinds::{
     annotations, pod,
 };
 use sampan_state::Snapshot;
+use sampan_traces::Span;
 
 impl Writer {
     /// Admits the object of a call that creates it. Returns its key, since the chain may name it.
@@ -18,6 +19,7 @@ impl Writer {
         next: &mut Document,
         warnings: &mut Vec<String>,
     ) -> Result<Key, ApiError> {
+        let _span = Span::in_scope("admission");
         let (mut state, namespace) = (self.replica.snapshot(), &request.key.namespace);
         let key = request.key;
         // Another server may have created the account a moment ago, or the namespace, with labels that select policies.
@@ -57,6 +59,7 @@ impl Writer {
         state: &Snapshot,
         warnings: &mut Vec<String>,
     ) -> Result<(), ApiError> {
+        let _span = Span::in_scope("admission");
         let check = |object: &mut Document| {
             normalize_values(state, Some(stored), object);
             (hooks::of(&request.key.resource).admit_call)(&request, object, state)?;
