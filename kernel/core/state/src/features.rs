@@ -159,6 +159,10 @@ pub enum Feature {
     /// Objects without the zeros that Go leaves out. To a server of level 11 the same manifest changes such an object, which
     /// replaces its pods or is refused.
     OmittedZeros,
+    /// Selectors with the values of `matchLabelKeys`. A server of level 11 refuses the same manifest as a change of such a pod.
+    MergedLabelKeys,
+    /// `observedGeneration` in the conditions of definitions. A server of level 11 writes none, so its state would diverge.
+    ConditionGenerations,
     /// Keys that the servers share, and encrypted files. A server of level 11 takes no key, and refuses the tokens that it signs.
     Keys,
 }
@@ -180,11 +184,9 @@ impl Feature {
             Feature::Storage => World::Storage.level(),
             Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,
             Feature::BidirectionalMounts | Feature::NfsVolumes => 11,
-            Feature::WasmSettings | Feature::ContainerRestartPolicies => 11,
-            Feature::BlockVolumes => 11,
+            Feature::WasmSettings | Feature::ContainerRestartPolicies | Feature::BlockVolumes => 11,
             Feature::SeccompProfiles | Feature::PodUsers | Feature::DormantPods => 12,
-            Feature::Aggregation | Feature::FlowControl => 10,
-            Feature::RuntimeClasses | Feature::ServiceRanges => 10,
+            Feature::Aggregation | Feature::FlowControl | Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::CsiSnapshots => 11,
             Feature::FurtherServiceRanges | Feature::Populators | Feature::ClearedNominations => 12,
             Feature::EphemeralContainers => 8,
@@ -207,7 +209,9 @@ impl Feature {
             Feature::Workloads => crate::CORDON_LEVEL,
             Feature::Retention => crate::RETENTION_LEVEL,
             Feature::DefaultPlugins | Feature::PluginImages | Feature::PluginLogging => 11,
-            Feature::OmittedZeros | Feature::WasmSqlite => 12,
+            Feature::OmittedZeros | Feature::WasmSqlite | Feature::MergedLabelKeys | Feature::ConditionGenerations => {
+                12
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ mod exclusive;
 pub mod explicit;
 mod hosts;
 mod immutable;
+mod label_keys;
 pub(crate) mod resize;
 mod resources;
 mod runtime_class;
@@ -49,7 +50,7 @@ pub(crate) const POD: Strategy = Strategy {
     validate_manifest,
     keep_omitted: scheduling::keep_priority,
     guards_metadata: changes_fixed_annotations,
-    prepare: explicit::keep_tolerations,
+    prepare,
     defaults: defaults::BY_TYPE,
     spec_defaults: defaults::complete_pod,
     check_immutable: immutable::check,
@@ -105,6 +106,13 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     causes.optional_name(format_args!("{path}.runtimeClassName"), &spec["runtimeClassName"]);
 }
 
+fn prepare(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
+    if let Some(stored) = request.stored {
+        label_keys::keep(stored, pod);
+    }
+    explicit::keep_tolerations(request, pod)
+}
+
 fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     let Request { key, state, .. } = *request;
     wasm::admit(request, pod)?;
@@ -124,6 +132,9 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     seccomp::admit(pod, state)?;
     users::admit(pod, state)?;
     volumes::admit(pod, state)?;
+    if features::enabled(state, Feature::MergedLabelKeys) {
+        label_keys::merge(pod);
+    }
     // Only during an upgrade may a server lack a type of volume.
     if !features::enabled(state, Feature::ImageVolumes) {
         if !PodClaim::of(&pod.to_object()).is_empty() {

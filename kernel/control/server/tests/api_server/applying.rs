@@ -135,3 +135,20 @@ async fn many_at_once_all_get_in() {
     }
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn a_pod_with_merged_label_keys_takes_its_manifest_again() {
+    let bench = TestServer::start().await;
+    let (mut objects, mut pod) = (bench.objects(), crate::test_server::pod_on("a", "n1"));
+    pod["spec"]["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": "zone",
+        "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {}, "matchLabelKeys": ["version"]}]);
+    for version in ["1", "1", "2"] {
+        pod["metadata"]["labels"] = json!({"version": version});
+        objects.apply(pod.clone()).await.unwrap();
+    }
+    objects.replace(pod).await.unwrap();
+    let stored = objects.get("pods", "a").await.unwrap();
+    let merged = json!({"matchExpressions": [{"key": "version", "operator": "In", "values": ["1"]}]});
+    assert_eq!(stored["spec"]["topologySpreadConstraints"][0]["labelSelector"], merged);
+    bench.stop().await;
+}

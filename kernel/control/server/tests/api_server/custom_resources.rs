@@ -55,6 +55,7 @@ async fn a_kind_is_served_from_the_write_of_its_definition_and_after_a_restart()
     let mut objects = server.objects();
     let created = written(&objects.create(definition("Widget", any())).await.unwrap());
     assert_eq!(condition(&created, "Established")["status"], "True");
+    assert_eq!(condition(&created, "Established")["observedGeneration"], 1);
     assert_eq!(created["status"]["acceptedNames"]["listKind"], "WidgetList");
     assert_eq!(created["status"]["storedVersions"], json!(["v1"]));
     for outcome in [Outcome::Created, Outcome::Unchanged] {

@@ -111,9 +111,15 @@ pub fn pod_term(term: &PodAffinityTerm, symbols: &mut Symbols) -> Result<PodTerm
         check("namespaces or label keys of a term", texts.len(), MAX_ITEMS)?;
         Ok(texts.iter().map(|text| symbols.number(text)).collect())
     };
+    // The selector has the value from the pod's creation. With a later one besides, the term would match no pod.
+    let mut keys = term.match_label_keys.clone().unwrap_or_default();
+    let given = term.label_selector.iter().flat_map(|one| &one.match_expressions);
+    for one in given.flatten().filter(|one| one.operator == "In") {
+        keys.retain(|key| *key != one.key || !matches!(one.values.as_deref(), Some([_])));
+    }
     Ok(PodTerm {
         namespaces: numbers(term.namespaces.as_ref())?,
-        match_label_keys: numbers(term.match_label_keys.as_ref())?,
+        match_label_keys: numbers(Some(&keys))?,
         mismatch_label_keys: numbers(term.mismatch_label_keys.as_ref())?,
         topology_key: symbols.number(&term.topology_key),
         namespace_selector,

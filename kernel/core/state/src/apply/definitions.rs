@@ -1,7 +1,7 @@
 //! CustomResourceDefinitions and their objects. A definition gets its names and conditions in the write that stores it, so its
 //! kind is served from that revision on. No object outlives its definition.
 use super::Draft;
-use crate::custom_kinds::CustomKind;
+use crate::{custom_kinds::CustomKind, features::Feature};
 use sampan_api::{
     ApiError, Key, Object, Reason,
     definition::{self, Definition, FINALIZER, Names},
@@ -24,11 +24,8 @@ impl Draft<'_> {
         let held = serde_json::from_value(before["acceptedNames"].clone()).unwrap_or_default();
         let (accepted, conflict) = accept(&spec.names, held, &self.names_of_others(key, &spec.group, &spec.names));
         let established = if conflict.is_none() || is_true(&before, "Established") {
-            (
-                true,
-                "InitialNamesAccepted",
-                "the initial names have been accepted".into(),
-            )
+            let message = "the initial names have been accepted";
+            (true, "InitialNamesAccepted", message.into())
         } else {
             (false, "NotAccepted", "not all names are accepted".into())
         };
@@ -36,11 +33,8 @@ impl Draft<'_> {
         let mut findings = vec![("NamesAccepted", names), ("Established", established)];
         if object.metadata.deletion_timestamp.is_some() {
             let finding = if object.metadata.finalizers.iter().any(|name| name == FINALIZER) {
-                (
-                    true,
-                    "InstanceDeletionInProgress",
-                    "CustomResource deletion is in progress".into(),
-                )
+                let message = "CustomResource deletion is in progress";
+                (true, "InstanceDeletionInProgress", message.into())
             } else {
                 (false, "InstanceDeletionCompleted", "removed all instances".into())
             };
@@ -54,7 +48,10 @@ impl Draft<'_> {
                 .iter()
                 .find(|one| one["type"] == name && one["status"] == status);
             let since = same.map_or_else(|| json!(self.now), |same| same["lastTransitionTime"].clone());
-            let condition = json!({"type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": since});
+            let mut condition = json!({"type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": since});
+            if self.level() >= u64::from(Feature::ConditionGenerations.level()) {
+                condition["observedGeneration"] = object.metadata.generation.into();
+            }
             match conditions.iter_mut().find(|one| one["type"] == name) {
                 Some(place) => *place = condition,
                 None => conditions.push(condition),
