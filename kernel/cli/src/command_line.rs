@@ -9,7 +9,10 @@ use sampan_commands::{
     cli::log,
     command_line::{self as client, matches},
 };
-use sampan_daemon::{compile, up::config_file::ConfigFile};
+use sampan_daemon::{
+    compile,
+    up::config_file::{ConfigFile, shown_flags},
+};
 use sampan_data_plane::supervisor;
 use sampan_shim::template;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
@@ -64,9 +67,14 @@ fn parse(mut args: Vec<OsString>) -> Result<Cli, clap::Error> {
     }
     let mut cli = Cli::from_arg_matches(&all)?;
     if let AnyCommand::Node(command) = &mut cli.command
-        && let (Command::Install(install), Some((_, given))) = (&mut **command, all.remove_subcommand())
+        && let Some((_, given)) = all.remove_subcommand()
     {
-        install.given = given;
+        match &mut **command {
+            Command::Install(install) => install.given = given,
+            Command::Up(up) => up.shown = shown_flags(&given),
+            Command::Join(join) => join.up.shown = shown_flags(&given),
+            _ => {}
+        }
     }
     Ok(cli)
 }
@@ -94,6 +102,17 @@ mod tests {
         let mode = |line: &str| format!("{:?}", read(line).unwrap().command);
         assert_eq!(mode("sampan get pods --watch=true"), mode("sampan get pods --watch"));
         assert_eq!(mode("sampan get pods --watch=false"), mode("sampan get pods"));
+    }
+
+    #[test]
+    fn the_shown_flags_have_no_secret() {
+        let line = "sampan join localhost:1 --token hush --s3-endpoint https://:hush@localhost --name n1";
+        let all = matches(&mut line.split(' ').map(OsString::from).collect(), &Linux).unwrap();
+        let shown = shown_flags(all.subcommand().unwrap().1);
+        assert!(
+            shown["name"] == "n1" && !format!("{shown:?}").contains("hush"),
+            "{shown:?}"
+        );
     }
 
     #[test]

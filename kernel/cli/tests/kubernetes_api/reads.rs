@@ -49,7 +49,8 @@ fn only_health_and_version_need_no_credentials() {
     assert!(api.get("/version").head.contains("x-kubernetes-pf-flowschema-uid"));
     for (path, text) in [
         ("/", "\"/apis/apps/v1\""),
-        ("/statusz", "Binary version: v1."),
+        ("/statusz", "Binary version: 1."),
+        ("/flagz", "\nno-agent=true\n"),
         (
             "/metrics/slis",
             "kubernetes_healthcheck{name=\"etcd\",type=\"healthz\"} 1",

@@ -5,7 +5,6 @@ use crate::{
     output::MediaRange,
     response::{self, Response},
     status::Failure,
-    statusz,
     target::kind_of_subresource,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -144,10 +143,22 @@ pub async fn root(api: &Backend, is_legacy: bool, headers: &HeaderMap) -> Result
     Ok(response::json(StatusCode::OK, &document))
 }
 
+/// The paths about the server itself.
+pub const OWN_PATHS: [&str; 8] = [
+    "/flagz",
+    "/healthz",
+    "/livez",
+    "/metrics",
+    "/metrics/slis",
+    "/readyz",
+    "/statusz",
+    "/version",
+];
+
 /// Answers `/` with the paths below it.
 pub async fn paths(api: &Backend) -> Result<Response, Failure> {
     let fixed = ["/api", "/api/v1", "/apis", "/openapi/v2", "/openapi/v3"];
-    let mut paths = Vec::from_iter(fixed.into_iter().chain(statusz::PATHS).map(str::to_owned));
+    let mut paths = Vec::from_iter(fixed.into_iter().chain(OWN_PATHS).map(str::to_owned));
     let (groups, _) = groups(api).await?;
     for Group { name, versions } in groups.iter().filter(|group| !group.name.is_empty()) {
         paths.push(format!("/apis/{name}"));

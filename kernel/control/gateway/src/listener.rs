@@ -3,7 +3,6 @@ use crate::{
     backend::{Backend, Services},
     deadline,
     encoding::Encoding,
-    health::Check,
     metrics::{self, Measurement},
     response, router, streams,
 };
@@ -13,10 +12,16 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use sampan_api::rest::RestRequest;
 use sampan_http::{listen, server};
+use sampan_introspection::health::Check;
 use sampan_supervision::spawn_loop;
 use sampan_tls::{ClientCertificate, Clients, Credentials, CredentialsError, Socket, TlsIncoming};
 use sampan_traces::SharedSpan;
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::net::TcpListener;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -37,7 +42,9 @@ pub struct GatewayConfig {
     /// If set, no other path is answered without credentials.
     pub anonymous_paths: Option<Vec<String>>,
     pub is_traced: bool,
-    pub started: jiff::Timestamp,
+    pub started: Instant,
+    /// The content of `/flagz`.
+    pub flags: BTreeMap<String, String>,
     /// Runs the checks of `/readyz`.
     pub readiness: HealthChecks,
     /// Runs the checks of `/livez` and `/healthz`.

@@ -5,6 +5,7 @@ use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::{Body as _, Frame};
 use sampan_api::rest::RestRequest;
+use sampan_http::server::TextResponse;
 use serde_json::Value;
 use std::io;
 
@@ -31,8 +32,18 @@ pub enum Content {
 fn with_body(code: StatusCode, content_type: &'static str, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = code;
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    with_usual_headers(response)
+}
+
+pub fn page(page: TextResponse) -> Response {
+    with_usual_headers(page.map(|body| body.map_err(|never| match never {}).boxed_unsync()))
+}
+
+fn with_usual_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response

@@ -4,7 +4,7 @@ use crate::{
     bindings,
     body::{self, RequestBody},
     call::Call,
-    components, delete, discovery, extensions, health,
+    components, delete, discovery, extensions,
     listener::GatewayConfig,
     metrics::Measurement,
     openapi,
@@ -13,13 +13,14 @@ use crate::{
     read,
     response::{self, Response},
     status::Failure,
-    statusz, streams,
+    streams,
     target::{Target, kind_of, next_segment},
     watch, write,
 };
-use http::{Method, Request, StatusCode, header};
+use http::{HeaderMap, Method, Request, StatusCode, header};
 use hyper::body::Incoming;
 use sampan_api::{ApiError, Reason, rpc};
+use sampan_introspection::health;
 
 /// Answers a request.
 pub async fn route(
@@ -42,17 +43,17 @@ pub async fn route(
     match (first, path) {
         ("version", "" | "/") if is_get => return version(&api, has_credentials).await,
         _ if is_get && health::ENDPOINTS.contains(&first) => {
-            return health::serve(first, path, &Query::of(&uri), config.checks(first));
+            let page = health::serve(first, path, uri.query().unwrap_or_default(), config.checks(first));
+            return page.map(response::page).ok_or_else(Failure::no_such_path);
         }
         // A role can open these to callers without credentials.
         (".well-known" | "openid", _) if is_get => return token_issuer(&api, uri.path()).await,
         _ if !has_credentials => return Err(ApiError::new(Reason::Unauthorized, "no credentials").into()),
-        ("" | "statusz", "") | ("metrics", "/slis") if is_get => {
+        ("" | "flagz" | "statusz", "") | ("metrics", "/slis") if is_get => {
             api.authorize_path(uri.path()).await?;
             return match first {
                 "" => discovery::paths(&api).await,
-                "statusz" => Ok(statusz::serve(config.started, request.headers())),
-                _ => Ok(health::series(|endpoint| config.checks(endpoint))),
+                _ => Ok(own_page(first, config, request.headers())),
             };
         }
         _ => {}
@@ -89,6 +90,15 @@ pub async fn route(
     };
     let api_version = api_version.ok_or_else(Failure::no_such_path)?;
     within_version(api, &api_version, path, request, measurement).await
+}
+
+fn own_page(name: &str, config: &GatewayConfig, headers: &HeaderMap) -> Response {
+    let (uptime, version) = (config.started.elapsed(), sampan_api::version::kubernetes());
+    response::page(match name {
+        "flagz" => sampan_introspection::flags("apiserver", &config.flags, headers),
+        "statusz" => sampan_introspection::status("apiserver", uptime, &version, &discovery::OWN_PATHS, headers),
+        _ => health::series(&health::ENDPOINTS, |endpoint| config.checks(endpoint)),
+    })
 }
 
 /// Answers a request for a path below a group version.

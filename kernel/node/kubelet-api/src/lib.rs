@@ -102,8 +102,10 @@ impl KubeletApi {
         }
         let (metrics, query) = (sampan_metrics::CONTENT_TYPE, request.uri.query().unwrap_or_default());
         let (kind, text) = match request.uri.path().trim_end_matches('/') {
-            "/healthz" | "/healthz/syncloop" => return introspection::health(&self.node, query).await,
             "/healthz/ping" => (PLAIN, Some("ok".to_owned())),
+            path if path == "/healthz" || path.starts_with("/healthz/") => {
+                return introspection::health(&self.node, &path["/healthz".len()..], query).await;
+            }
             "/configz" => (JSON, Some(introspection::configuration(&self.node))),
             "/flagz" => return Ok(introspection::flags(&self.node, request)),
             "/statusz" => return Ok(introspection::status(&self.node, request)),
@@ -116,7 +118,7 @@ impl KubeletApi {
             "/metrics/cadvisor" => (metrics, self.of_pods(cadvisor::text).await),
             "/metrics/probes" => (metrics, self.node.agent.probe_metrics().await),
             "/metrics/resource" => (metrics, self.of_pods(resource::text).await),
-            "/metrics/slis" => (metrics, Some(introspection::health_metrics(&self.node).await)),
+            "/metrics/slis" => return Ok(introspection::health_metrics(&self.node).await),
             "/stats/summary" => {
                 let is_short = query.split('&').any(|pair| pair == "only_cpu_and_memory=true");
                 let claims = if is_short {

@@ -14,6 +14,7 @@ use sampan_network::dns::IpNet;
 use sampan_printers::age;
 use sampan_server::enroll::enrolled;
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
@@ -191,6 +192,8 @@ pub struct UpArgs {
     shutdown_grace_period: Option<Duration>,
     #[command(flatten)]
     access: AccessArgs,
+    #[arg(skip)]
+    pub shown: BTreeMap<String, String>,
 }
 
 /// Parses a loopback address.
@@ -291,6 +294,7 @@ impl UpArgs {
             advertise: flags.advertise.clone(),
             ingress_ranges: flags.ingress_ranges()?,
             flags: Some(flags),
+            shown_flags: self.shown,
             name: data_dir::node_name(&name)?,
             is_named,
             cluster_name: data_dir::node_name(cluster_name.as_deref().unwrap_or("sampan"))?,

@@ -8,6 +8,7 @@ use sampan_session::Global;
 use serde_json::{Map, Value};
 use std::{
     any::TypeId,
+    collections::BTreeMap,
     fs::File,
     io,
     path::{Path, PathBuf},
@@ -175,6 +176,22 @@ pub fn keys_of(given: &ArgMatches) -> Result<Map<String, Value>> {
         keys.insert(key.to_owned(), value);
     }
     Ok(keys)
+}
+
+/// Returns the flags that are given or have a constant default, for `/flagz`. The token of a join is no key, and other secrets are
+/// in files, unless a URL has one.
+pub fn shown_flags(given: &ArgMatches) -> BTreeMap<String, String> {
+    let command = Flags::command();
+    let shown = flags_with_keys(&command).filter_map(|(key, flag)| {
+        let values = given.try_get_raw(flag.get_id().as_str()).ok()??;
+        let text = Vec::from_iter(values.map(|value| value.to_string_lossy())).join(",");
+        let may_have_secret = text.contains(['@', '?']);
+        Some((
+            key.to_owned(),
+            if may_have_secret { "CLASSIFIED".to_owned() } else { text },
+        ))
+    });
+    shown.collect()
 }
 
 /// Reports whether a command line has the flag with this id.

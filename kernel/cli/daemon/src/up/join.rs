@@ -38,7 +38,7 @@ pub struct JoinArgs {
     #[command(flatten)]
     flags: JoinFlags,
     #[command(flatten)]
-    up: UpArgs,
+    pub up: UpArgs,
 }
 
 /// The flags of a join, which `install` also has.

@@ -6,7 +6,7 @@ use sampan_network::listening::bind_early;
 use sampan_output::terminal;
 use sampan_server::Server;
 use serde::{Deserialize, Serialize};
-use std::{net::SocketAddr, str::FromStr};
+use std::{net::SocketAddr, str::FromStr, time::Instant};
 use tokio::net::TcpListener;
 
 const DEFAULT_PORT: u16 = 6443;
@@ -67,7 +67,8 @@ pub fn serve(listener: TcpListener, server: &Server, settings: &Settings) -> Res
         credentials: server.credentials().clone(),
         anonymous_paths: settings.authentication.clone().unwrap_or_default().anonymous_paths,
         is_traced: settings.tracing.is_some(),
-        started: jiff::Timestamp::now(),
+        started: Instant::now(),
+        flags: settings.shown_flags.clone(),
         readiness: Box::new(move || readiness.readiness()),
         liveness: Box::new(move || liveness.liveness()),
     };

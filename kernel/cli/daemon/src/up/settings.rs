@@ -14,6 +14,7 @@ use sampan_session::contexts::Access;
 use sampan_tls::KeyPair;
 use sampan_traces::Tracer;
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
     sync::Arc,
@@ -36,6 +37,8 @@ pub struct Settings {
     pub advertise: String,
     /// Flags to save for the next start.
     pub flags: Option<SavedFlags>,
+    /// The flags for `/flagz`.
+    pub shown_flags: BTreeMap<String, String>,
     /// Name of the machine as node and as server. One that is in a cluster keeps its name there.
     pub name: String,
     /// Whether the name is from the command line.
@@ -119,6 +122,7 @@ impl Settings {
             agent_port: None,
             advertise: String::new(),
             flags: None,
+            shown_flags: BTreeMap::new(),
             name: "local".to_owned(),
             is_named: false,
             cluster_name: "sampan".to_owned(),

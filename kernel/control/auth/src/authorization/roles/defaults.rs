@@ -258,7 +258,7 @@ const CLUSTER_ROLES: &[(&str, &[Row], &[&str])] = &[
             (
                 "get",
                 PATHS,
-                "/healthz /healthz/* /livez /livez/* /metrics /metrics/slis /readyz /readyz/* /statusz",
+                "/flagz /healthz /healthz/* /livez /livez/* /metrics /metrics/slis /readyz /readyz/* /statusz",
             ),
             ("get", "", "nodes/metrics"),
         ],
