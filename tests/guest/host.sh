@@ -201,6 +201,26 @@ case_huge_pages() {
     guest 'echo 0 >/proc/sys/vm/nr_hugepages; systemctl restart sampan'
 }
 
+case_cpusets_and_swap() {
+    local config=/etc/sampan/config.yaml files='cd /sys/fs/cgroup; echo $(cat cpuset.cpus.effective cpu.max memory.swap.max)'
+    with_cluster
+    expect "without a policy" "$(in_pod store "$files")" '0 max 100000 0'
+    cpus=2 reboot_guest
+    # The next case boots with one CPU, and without swap.
+    trap 'guest "mv /root/config.yaml /etc/sampan; swapoff /swap; rm /swap; sync" || true; cut_power' EXIT
+    guest "cp $config /root; fallocate -l 64M /swap; chmod 600 /swap; mkswap -q /swap; swapon /swap
+        printf '%s\n' 'cpu-manager-policy: static' 'reserved-cpus: 0' 'swap-behavior: LimitedSwap' >>$config; systemctl restart sampan"
+    await prints '2 1' sampan get nodes -o 'jsonpath={.items[0].status.capacity.cpu} {.items[0].status.allocatable.cpu}'
+    run_pod shared 'resources: {requests: {memory: 512Mi}, limits: {memory: 1Gi}}'
+    run_pod pinned 'resources: {limits: {cpu: 1, memory: 32Mi}}'
+    expect "an exclusive CPU" "$(in_pod pinned "$files")" '1 max 100000 0'
+    expect "the other CPU, and a quarter of the swap" "$(in_pod shared "$files")" '0 max 100000 1[678]??????'
+    expect "its pod" "$(guest "cd $(pod_cgroup shared); cat memory.max memory.swap.max | xargs")" '1073741824 max'
+    remove pod pinned
+    await prints '0-1 *' in_pod shared "$files"
+    remove pod shared
+}
+
 case_node_pages() {
     with_cluster
     sampan apply -f - >/dev/null <<END

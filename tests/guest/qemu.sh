@@ -63,10 +63,11 @@ copy() { guest "cat >$2" <"$1"; }
 is_on() { [ -e "$dir/qemu.pid" ] && grep -qs qemu "/proc/$(<"$dir/qemu.pid")/cmdline"; }
 is_off() { ! is_on; }
 
-# Boots with the variables `kernel_flags`, and `clock` as in `date -d`. QEMU ends at a reboot, so that each boot can differ.
+# Boots with the variables `kernel_flags`, `cpus`, and `clock` as in `date -d`. QEMU ends at a reboot, so that each boot can differ.
 boot() {
     ssh -F none -o ControlPath="$dir/ssh" -O exit guest 2>/dev/null || true
-    qemu-system-x86_64 -accel tcg -cpu Haswell-v4,check=off -m 2G -nodefaults -display none -no-reboot -daemonize -pidfile "$dir/qemu.pid" \
+    qemu-system-x86_64 -accel tcg,thread=single -smp "${cpus:-1}" \
+        -cpu Haswell-v4,check=off -m 2G -nodefaults -display none -no-reboot -daemonize -pidfile "$dir/qemu.pid" \
         -chardev "file,id=console,path=$logs/console.log,append=on" -serial chardev:console \
         -rtc "base=$(date -u -d "${clock:-now}" +%FT%T)" -device virtio-rng-pci \
         -drive "file=$dir/disk,format=raw,if=virtio" -nic tap,ifname=tap0,script=no,downscript=no,model=virtio-net-pci \

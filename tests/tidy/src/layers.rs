@@ -69,7 +69,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("gateway",     "api tls yaml printers kinds"),
     // node
     ("shim",        ""),
-    ("devices",     "shim"),
+    ("topology",    ""),
+    ("devices",     "shim topology"),
     ("netlink",     ""),
     ("overlay",     "tls"),
     ("client",      "api tls"),
@@ -82,9 +83,9 @@ const IMPORTS: &[(&str, &str)] = &[
     ("storage",     "api sandbox shim container client csi node-plugins"),
     ("runtime",     "api shim keeper"),
     ("kubelet-api", "api tls shim client storage"),
-    ("pod-lifecycle", "api shim container client wasm storage kubelet-api"),
+    ("pod-lifecycle", "api shim container client wasm storage kubelet-api topology"),
     ("agent",       "api tls sandbox wasm shim keeper container devices client network node-plugins storage tunnel \
-                     runtime pod-lifecycle kubelet-api"),
+                     runtime pod-lifecycle kubelet-api topology"),
     // cli
     ("nested-build", ""),
     ("addons",      ""),
@@ -102,7 +103,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("kustomize",   "api patch output manifests"),
     ("dockerfile",  "container output"),
     ("daemon",      "api tls state sandbox replica printers auth server gateway container client network agent builtin \
-                     kinds node-plugins backup output manifests session hosts"),
+                     kinds node-plugins backup output manifests session hosts topology"),
     ("formats",     "api printers kinds go-template output manifests"),
     ("authoring",   "api adapters addons output manifests formats"),
     ("plugin-test", "api adapters admission-plugins sandbox replay printers node-worlds builtin output manifests formats \

@@ -111,6 +111,7 @@ fn a_container_changes_in_place(cluster: &Cluster) {
         resize(cluster, "live", "resources", &size);
         has_size(cluster, "live", &size, 0);
         assert_eq!(exec(cluster, "live", LIMITS), limits);
+        assert_eq!(pod_limits(cluster, "live"), limits);
         assert_eq!(weight(cluster, "live", ""), weight(cluster, "live", "c"));
     }
     // A limit below the usage waits until the memory is free.
@@ -126,15 +127,8 @@ fn a_container_changes_in_place(cluster: &Cluster) {
     has_size(cluster, "live", &size("200m", "16Mi"), 0);
 }
 
-fn containers_share_the_limits_of_their_pod(cluster: &Cluster) {
-    let containers = ["c", "d"]
-        .map(|name| json!({"name": name, "image": IMAGE, "imagePullPolicy": "Never", "command": ["sh", "-c", SLEEP]}));
-    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "whole"},
-        "spec": {"containers": containers, "resources": size("100m", "64Mi")}});
-    let done = cluster.feed("apply -f -", &pod.to_string());
-    assert_eq!(done.code, 0, "{done:?}");
-    cluster.ok("wait pod/whole --for=condition=Ready --timeout=60s");
-    let uid = cluster.ok("get pod whole -o jsonpath={.metadata.uid}");
+fn pod_limits(cluster: &Cluster, pod: &str) -> String {
+    let uid = cluster.ok(&format!("get pod {pod} -o jsonpath={{.metadata.uid}}"));
     let files = [
         ("", "cpu.max"),
         ("", "memory.max"),
@@ -143,6 +137,17 @@ fn containers_share_the_limits_of_their_pod(cluster: &Cluster) {
     ];
     let read =
         |(dir, file)| fs::read_to_string(format!("/sys/fs/cgroup/{dir}/sampan/{uid}/{file}")).unwrap_or_default();
+    files.map(read).concat().replace(" 100000\n", "\n")
+}
+
+fn containers_share_the_limits_of_their_pod(cluster: &Cluster) {
+    let containers = ["c", "d"]
+        .map(|name| json!({"name": name, "image": IMAGE, "imagePullPolicy": "Never", "command": ["sh", "-c", SLEEP]}));
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "whole"},
+        "spec": {"containers": containers, "resources": size("100m", "64Mi")}});
+    let done = cluster.feed("apply -f -", &pod.to_string());
+    assert_eq!(done.code, 0, "{done:?}");
+    cluster.ok("wait pod/whole --for=condition=Ready --timeout=60s");
     for (size, limits) in [
         (size("100m", "64Mi"), "10000\n67108864\n"),
         (size("300m", "32Mi"), "30000\n33554432\n"),
@@ -153,7 +158,7 @@ fn containers_share_the_limits_of_their_pod(cluster: &Cluster) {
         cluster.until("get pod whole -o json", |text| {
             serde_json::from_str::<Value>(text).unwrap()["status"]["resources"] == size
         });
-        assert_eq!(files.map(read).concat().replace(" 100000\n", "\n"), limits);
+        assert_eq!(pod_limits(cluster, "whole"), limits);
         assert_eq!(exec(cluster, "whole", LIMITS), limits);
     }
 }

@@ -1,6 +1,6 @@
 //! Configuration of an agent.
 use crate::{
-    pod::sysctls::SysctlPattern,
+    pod::{resource_config::ResourceConfig, sysctls::SysctlPattern},
     pressure::PressureConfig,
     reconcile::{Desired, Millis},
 };
@@ -106,6 +106,8 @@ pub struct AgentConfig {
     pub stores_secrets: bool,
     /// When pods are evicted and images are collected.
     pub pressure: PressureConfig,
+    /// Reserved resources, the policies for CPUs and NUMA nodes, and swap.
+    pub resources: ResourceConfig,
     /// Parent cgroup of the pods' cgroups, without a leading slash: `sampan`.
     pub cgroup: String,
     /// Longest grace period of pods that are stopped with the node or with the host.
@@ -169,6 +171,7 @@ impl AgentConfig {
             pod_max_pids: None,
             stores_secrets: false,
             pressure: PressureConfig::default(),
+            resources: ResourceConfig::default(),
             cgroup: "sampan".to_owned(),
             shutdown_grace: Duration::MAX,
         }

@@ -7,9 +7,10 @@ use crate::{
     rpc::{AllocateRequest, ContainerPreferredAllocationRequest, DeviceIds, PreferredAllocationRequest},
     write_json,
 };
+use sampan_topology::{Claim, Ids, Pool, Resource};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -25,6 +26,8 @@ pub struct Request {
     pub is_init: bool,
     /// Resources of device plugins, each with the number of devices.
     pub wanted: Vec<(String, usize)>,
+    /// The NUMA nodes that the topology policy has chosen. A resource without a claim takes any devices.
+    pub claims: Vec<Claim>,
 }
 
 /// A container's devices of one resource.
@@ -87,6 +90,58 @@ impl Devices {
         Ok(current.collect())
     }
 
+    /// Counts the devices of a resource by their NUMA nodes. A healthy one is free unless a container of these pods has it,
+    /// and `is_taken` holds for that pod and container. Blocks.
+    ///
+    /// # Errors
+    /// If a record cannot be read.
+    pub fn pools<'a>(
+        &self,
+        resource: &str,
+        pods: impl Iterator<Item = &'a str>,
+        is_taken: impl Fn(&str, &str) -> bool,
+    ) -> io::Result<Vec<Pool>> {
+        let (mut taken, mut pools) = (BTreeSet::new(), BTreeMap::<Ids, Pool>::new());
+        for pod in pods {
+            let held = self
+                .assigned(pod)?
+                .into_iter()
+                .filter(|one| one.resource == resource && is_taken(pod, &one.container));
+            taken.extend(held.flat_map(|one| one.devices).map(|(id, _)| id));
+        }
+        if let Some(found) = self.resources.lock().get(resource) {
+            for (id, nodes) in &found.nodes {
+                let pool = pools.entry(nodes.clone()).or_default();
+                pool.total += 1;
+                pool.free += u64::from(found.devices.get(id) == Some(&true) && !taken.contains(id));
+            }
+        }
+        Ok(pools.into_iter().map(|(nodes, pool)| Pool { nodes, ..pool }).collect())
+    }
+
+    /// Divides the healthy devices by a container's claims. Returns each part with the number to take from it.
+    fn candidates(
+        &self,
+        request: &Request,
+        resource: &str,
+        count: usize,
+        healthy: Vec<String>,
+    ) -> Vec<(Vec<String>, usize)> {
+        let claims = request
+            .claims
+            .iter()
+            .filter(|claim| matches!(&claim.resource, Resource::Device(name) if name == resource));
+        let parts = Vec::from_iter(claims.map(|claim| {
+            let close = healthy.iter().filter(|id| self.nodes_of(resource, id) == claim.nodes);
+            (close.cloned().collect(), claim.amount as usize)
+        }));
+        if parts.is_empty() {
+            vec![(healthy, count)]
+        } else {
+            parts
+        }
+    }
+
     async fn assign_one(
         self: &Arc<Self>,
         request: &Request,
@@ -102,7 +157,10 @@ impl Devices {
         let assignment = match uses.own.clone() {
             Some(own) => own,
             None => {
-                let ids = choose(&mut plugin, resource, count, healthy, &uses).await?;
+                let mut ids = Vec::new();
+                for (part, count) in self.candidates(request, resource, count, healthy) {
+                    ids.extend(choose(&mut plugin, resource, count, part, &uses).await?);
+                }
                 let asked = AllocateRequest {
                     container_requests: vec![DeviceIds { ids: ids.clone() }],
                 };

@@ -30,6 +30,7 @@ pub use edits::Edits;
 use parking_lot::Mutex;
 use plugin::Plugin;
 use sampan_atomic_file::Fsync;
+use sampan_topology::Ids;
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -95,6 +96,8 @@ struct Resource {
     plugin: Option<Plugin>,
     /// The devices by their ids; a healthy one has `true`.
     devices: BTreeMap<String, bool>,
+    /// The NUMA nodes of each device.
+    nodes: BTreeMap<String, Ids>,
     /// Held from the choice of devices until they are recorded.
     assigning: Arc<tokio::sync::Mutex<()>>,
 }
@@ -130,6 +133,14 @@ impl Devices {
     /// Returns whether a resource is that of a device plugin. Other extended resources are only counted.
     pub fn has(&self, resource: &str) -> bool {
         self.resources.lock().contains_key(resource)
+    }
+
+    fn nodes_of(&self, resource: &str, id: &str) -> Ids {
+        self.resources
+            .lock()
+            .get(resource)
+            .and_then(|found| found.nodes.get(id).cloned())
+            .unwrap_or_default()
     }
 
     /// Changes a resource and its count, unless another plugin has registered it since.

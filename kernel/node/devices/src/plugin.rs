@@ -1,10 +1,11 @@
 //! The connection to one plugin, and the list of its devices.
 use crate::{
     DeviceError, Devices,
-    rpc::{DevicePluginOptions, Empty, RegisterRequest, device_plugin_client::DevicePluginClient},
+    rpc::{Device, DevicePluginOptions, Empty, RegisterRequest, device_plugin_client::DevicePluginClient},
     socket::short_path,
 };
 use hyper_util::rt::TokioIo;
+use sampan_topology::Ids;
 use std::{fs::File, io, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     net::UnixStream,
@@ -70,6 +71,13 @@ async fn connect(dir: PathBuf, socket: String) -> io::Result<TokioIo<UnixStream>
     UnixStream::connect(&path).await.map(TokioIo::new)
 }
 
+/// Plugins pass on the -1 that Linux shows for a device without a NUMA node.
+fn numa_nodes(device: &Device) -> Ids {
+    let all = device.topology.iter().flat_map(|topology| &topology.nodes);
+    all.filter_map(|node| u8::try_from(node.id).ok().map(u32::from))
+        .collect()
+}
+
 impl Devices {
     /// Follows the devices of a plugin, in place of an earlier one of its resource. When it ends, they are unhealthy.
     pub(crate) async fn follow(self: Arc<Self>, request: RegisterRequest) {
@@ -108,6 +116,11 @@ impl Devices {
         let plugin = Plugin { client, options };
         while let Some(list) = lists.message().await.map_err(failed)? {
             self.update(name, registration, |resource| {
+                resource.nodes = list
+                    .devices
+                    .iter()
+                    .map(|device| (device.id.clone(), numa_nodes(device)))
+                    .collect();
                 let devices = list.devices.into_iter();
                 resource.devices = devices.map(|device| (device.id, device.health == "Healthy")).collect();
                 resource.plugin = Some(plugin.clone());

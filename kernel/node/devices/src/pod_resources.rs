@@ -1,4 +1,4 @@
-//! The socket `pod-resources/kubelet.sock`, from which exporters of metrics learn which container has which device.
+//! The socket `pod-resources/kubelet.sock`, from which exporters of metrics learn which container has which devices and CPUs.
 #[allow(clippy::all, clippy::too_many_lines)] // generated code
 pub mod rpc {
     tonic::include_proto!("v1");
@@ -6,6 +6,7 @@ pub mod rpc {
 
 use crate::{Devices, socket};
 use rpc::pod_resources_lister_server::{PodResourcesLister, PodResourcesListerServer};
+use sampan_topology::Ids;
 use std::{io, path::PathBuf, sync::Arc};
 use tonic::{Request, Response, Status, service::Routes};
 
@@ -16,13 +17,40 @@ pub struct Pod {
     pub namespace: String,
     pub name: String,
     /// Its sidecars and main containers.
-    pub containers: Vec<String>,
+    pub containers: Vec<(String, Pinned)>,
+}
+
+/// Exclusive CPUs and pinned memory.
+#[derive(Default)]
+pub struct Pinned {
+    pub cpus: Ids,
+    /// Each resource with its bytes and NUMA nodes.
+    pub memory: Vec<(String, u64, Ids)>,
+}
+
+impl Pinned {
+    fn encode(self) -> (Vec<i64>, Vec<rpc::Memory>) {
+        let memory = self.memory.into_iter().map(|(resource, size, nodes)| rpc::Memory {
+            resource,
+            size,
+            topology: topology(&nodes),
+        });
+        (self.cpus.into_iter().map(i64::from).collect(), memory.collect())
+    }
+}
+
+fn topology(nodes: &Ids) -> Option<rpc::Topology> {
+    let nodes = Vec::from_iter(nodes.iter().map(|id| rpc::NumaNode { id: i64::from(*id) }));
+    (!nodes.is_empty()).then_some(rpc::Topology { nodes })
 }
 
 #[tonic::async_trait]
 pub trait Pods: Send + Sync {
     /// Returns `None` if the agent is shutting down.
     async fn active(&self) -> Option<Vec<Pod>>;
+
+    /// Returns all that the node can pin.
+    fn allocatable(&self) -> Pinned;
 }
 
 /// Serves the socket in `dir`. The connections end when the future is dropped.
@@ -53,12 +81,22 @@ impl Lister {
 
 fn with_devices(devices: &Devices, pod: Pod) -> io::Result<rpc::Pod> {
     let assigned = devices.assigned(&pod.uid)?;
-    let containers = pod.containers.into_iter().map(|name| {
+    let containers = pod.containers.into_iter().map(|(name, pinned)| {
         let own = assigned.iter().filter(|one| one.container == name);
         let devices = own
-            .flat_map(|one| one.devices.iter().map(|(id, _)| device(&one.resource, id)))
+            .flat_map(|one| {
+                one.devices
+                    .iter()
+                    .map(|(id, _)| device(&one.resource, id, &devices.nodes_of(&one.resource, id)))
+            })
             .collect();
-        rpc::Container { name, devices }
+        let (cpu_ids, memory) = pinned.encode();
+        rpc::Container {
+            name,
+            devices,
+            cpu_ids,
+            memory,
+        }
     });
     Ok(rpc::Pod {
         name: pod.name,
@@ -67,10 +105,11 @@ fn with_devices(devices: &Devices, pod: Pod) -> io::Result<rpc::Pod> {
     })
 }
 
-fn device(resource: &str, id: &str) -> rpc::Device {
+fn device(resource: &str, id: &str, nodes: &Ids) -> rpc::Device {
     rpc::Device {
         resource: resource.to_owned(),
         ids: vec![id.to_owned()],
+        topology: topology(nodes),
     }
 }
 
@@ -95,9 +134,17 @@ impl PodResourcesLister for Lister {
     async fn get_allocatable_resources(&self, _: Request<rpc::Empty>) -> Result<Response<rpc::Allocatable>, Status> {
         let mut devices = Vec::new();
         for (name, resource) in self.devices.resources.lock().iter() {
-            let healthy = resource.devices.iter().filter(|(_, is_healthy)| **is_healthy);
-            devices.extend(healthy.map(|(id, _)| device(name, id)));
+            let healthy = resource
+                .nodes
+                .iter()
+                .filter(|(id, _)| resource.devices.get(*id) == Some(&true));
+            devices.extend(healthy.map(|(id, nodes)| device(name, id, nodes)));
         }
-        Ok(Response::new(rpc::Allocatable { devices }))
+        let (cpu_ids, memory) = self.pods.allocatable().encode();
+        Ok(Response::new(rpc::Allocatable {
+            devices,
+            cpu_ids,
+            memory,
+        }))
     }
 }

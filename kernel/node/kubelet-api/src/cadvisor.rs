@@ -8,9 +8,6 @@ use sampan_metrics::page::{COUNTER, GAUGE, Page, labels};
 use sampan_shim::{CgroupMeter, CgroupUsage, DiskTraffic, Throttling};
 use std::{collections::HashMap, fs};
 
-/// The period of a limit of processor time, in microseconds.
-const PERIOD: u64 = 100_000;
-
 /// The label `image` of a pod's traffic. A kubelet names its pause image, and queries filter by `image!=""`.
 const SANDBOX_IMAGE: &str = "sampan-shim";
 
@@ -62,9 +59,9 @@ const METRICS: &[Metric] = &[
     (COUNTER, "container_pressure_io_waiting_seconds_total", "Time in which some processes waited for I/O.",
         |row| Some(row.pressure[2]?.some.total), 1e6),
     (GAUGE, "container_spec_cpu_period", "Period of the limit of processor time, in microseconds.",
-        |row| row.limits?.milli_cpu.and(Some(PERIOD)), 1.0),
+        |row| row.limits?.milli_cpu.and(Some(row.limits?.cpu_period)), 1.0),
     (GAUGE, "container_spec_cpu_quota", "Limit of processor time in a period, in microseconds.",
-        |row| Some(row.limits?.milli_cpu?.saturating_mul(PERIOD / 1000)), 1.0),
+        |row| Some(row.limits?.milli_cpu?.saturating_mul(row.limits?.cpu_period) / 1000), 1.0),
     (GAUGE, "container_spec_memory_limit_bytes", "Limit of memory, or 0.",
         |row| Some(row.limits?.memory.unwrap_or(0)), 1.0),
     (GAUGE, "container_start_time_seconds", "Start of the container, in Unix time.", |row| row.started_millis, 1e3),

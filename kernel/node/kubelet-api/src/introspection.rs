@@ -64,21 +64,23 @@ pub fn configuration(node: &Node) -> String {
 }
 
 pub fn flags(node: &Node, request: &Parts) -> Response {
-    let flags = node
-        .settings
-        .iter()
-        .filter_map(|setting| Some((setting.flag?.to_owned(), plain(&setting.value))));
+    let flags = node.settings.iter().filter_map(|setting| {
+        let sign = if setting.flag? == "eviction-hard" { '<' } else { '=' };
+        Some((setting.flag?.to_owned(), plain(&setting.value, sign)))
+    });
     sampan_introspection::flags("kubelet", &flags.collect(), &request.headers).map(Body::new)
 }
 
-/// Writes a value as in a flag. The only map is that of the thresholds of eviction.
-fn plain(value: &Value) -> String {
+/// Writes a value as in a flag. `sign` stands between the names and values of a map.
+fn plain(value: &Value, sign: char) -> String {
     match value {
         Value::String(text) => text.clone(),
-        Value::Array(items) => Vec::from_iter(items.iter().map(plain)).join(","),
-        Value::Object(map) => {
-            Vec::from_iter(map.iter().map(|(name, least)| format!("{name}<{}", plain(least)))).join(",")
-        }
+        Value::Array(items) => Vec::from_iter(items.iter().map(|item| plain(item, sign))).join(","),
+        Value::Object(map) => Vec::from_iter(
+            map.iter()
+                .map(|(name, value)| format!("{name}{sign}{}", plain(value, sign))),
+        )
+        .join(","),
         other => other.to_string(),
     }
 }

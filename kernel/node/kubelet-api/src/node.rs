@@ -85,8 +85,11 @@ pub struct Container {
 #[derive(Clone, Copy)]
 pub struct Limits {
     pub milli_cpu: Option<u64>,
+    /// In microseconds.
+    pub cpu_period: u64,
     /// In bytes.
     pub memory: Option<u64>,
+    pub swap: u64,
 }
 
 impl Node {

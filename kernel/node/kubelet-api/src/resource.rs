@@ -74,6 +74,10 @@ pub fn text(node: &Node, pods: &[Pod]) -> String {
     for (row, started) in of_containers.iter().zip(starts) {
         page.add(&row.labels, started as f64 / 1e3);
     }
+    page.metric(GAUGE, "container_swap_limit_bytes", "Swap that the container may use.");
+    for (row, container) in of_containers.iter().zip(pods.iter().flat_map(|pod| &pod.containers)) {
+        page.add(&row.labels, container.limits.swap as f64);
+    }
     page.metric(
         GAUGE,
         "resource_scrape_error",

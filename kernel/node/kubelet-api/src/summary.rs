@@ -112,6 +112,7 @@ impl<'a> Summary<'a> {
         started: Millis,
         usage: &CgroupUsage,
         limit: Option<u64>,
+        swap_limit: Option<u64>,
     ) -> stats::Usage<'a> {
         let [cpu, memory, io] = cgroup.map_or_else(pressure::of_machine, |name| pressure::of_cgroup(&self.meter, name));
         let (swap, free_swap) = match cgroup {
@@ -135,7 +136,7 @@ impl<'a> Summary<'a> {
             swap: swap.map(|used| stats::Swap {
                 time: self.time,
                 swap_usage_bytes: used,
-                swap_available_bytes: free_swap,
+                swap_available_bytes: free_swap.or(swap_limit.map(|limit| limit.saturating_sub(used))),
             }),
         }
     }
@@ -194,7 +195,7 @@ impl<'a> Summary<'a> {
         let disk = details.and_then(|details| details.disk);
         let pids = details.and_then(|_| machine::threads());
         stats::Node {
-            usage: self.usage("", None, booted, &usage, Some(total)),
+            usage: self.usage("", None, booted, &usage, Some(total), None),
             node_name: &self.node.name,
             network: interface.map(|(name, counters)| self.network(name, counters)),
             fs: disk,
@@ -221,6 +222,7 @@ impl<'a> Summary<'a> {
                     container.started,
                     &usage,
                     container.limits.memory,
+                    Some(container.limits.swap),
                 ),
                 rootfs,
                 logs,
@@ -234,7 +236,7 @@ impl<'a> Summary<'a> {
                 namespace: &pod.namespace,
                 uid: &pod.uid,
             },
-            usage: self.usage(&pod.uid, Some(&pod.cgroup), pod.started, &usage, None),
+            usage: self.usage(&pod.uid, Some(&pod.cgroup), pod.started, &usage, None, None),
             containers,
             network: counters.map(|counters| self.network(POD_INTERFACE.to_owned(), counters)),
             ephemeral_storage: details.and_then(|details| details.directories(&node.agent.disk_dirs(&pod.uid))),

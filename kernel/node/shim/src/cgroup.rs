@@ -1,5 +1,6 @@
 //! Cgroups, version 1, version 2, or both at once: their location, limits, usage, and OOM kills.
 mod counter_files;
+mod cpuset;
 mod detect;
 mod devices;
 mod limit;
@@ -7,7 +8,7 @@ mod runtime;
 mod usage;
 
 pub use detect::{ControllerState, Hierarchy, controllers, delegate};
-pub use limit::{limit_pod, resize, set_weight};
+pub use limit::{DEFAULT_PERIOD, can_limit_swap, limit_pod, resize, set_quota, set_weight};
 pub use runtime::RuntimeCgroup;
 pub use usage::{DiskTraffic, Meter, Throttling, Usage};
 

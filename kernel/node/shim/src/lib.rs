@@ -44,9 +44,10 @@ mod title;
 mod user_namespace;
 
 pub use cgroup::{
-    ControllerState, DiskTraffic, Meter as CgroupMeter, RuntimeCgroup, Throttling, Usage as CgroupUsage,
-    controllers as cgroup_controllers, delegate as delegate_cgroups, limit_pod as limit_pod_cgroup,
-    resize as resize_cgroup, set_weight as set_cgroup_weight, sweep as sweep_cgroups,
+    ControllerState, DEFAULT_PERIOD as DEFAULT_CPU_PERIOD, DiskTraffic, Meter as CgroupMeter, RuntimeCgroup,
+    Throttling, Usage as CgroupUsage, can_limit_swap, controllers as cgroup_controllers, delegate as delegate_cgroups,
+    limit_pod as limit_pod_cgroup, resize as resize_cgroup, set_quota as set_cgroup_quota,
+    set_weight as set_cgroup_weight, sweep as sweep_cgroups,
 };
 pub use client::{Client, ClientError, Launched, launch};
 pub use files::read_exit;

@@ -257,12 +257,25 @@ pub struct Limits {
     pub cpu_period: Option<u64>,
     /// Relative weight under CPU contention: 2 to 262144, where 1024 stands for one core.
     pub cpu_shares: Option<u64>,
-    /// Memory in bytes, including swap.
+    /// Memory in bytes.
     pub memory: Option<u64>,
+    /// Swap in bytes, with version 2. Otherwise, and with older shims, a container has none if its memory is limited.
+    pub swap: Option<u64>,
+    /// Older shims ignore it.
+    pub cpuset: Option<Cpuset>,
     /// Number of processes and threads.
     pub pids: Option<u64>,
     /// Bytes of huge pages, by the size of a page. Older shims ignore them.
     pub huge_pages: BTreeMap<u64, u64>,
+}
+
+/// The CPUs and memory nodes of a cgroup, as lists such as `0-3,8`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cpuset {
+    /// The CPUs.
+    pub cpus: String,
+    /// The NUMA nodes.
+    pub mems: String,
 }
 
 /// Log files of a container.

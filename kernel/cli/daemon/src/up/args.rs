@@ -1,7 +1,8 @@
 //! Flags of `up`, which `join` also has.
 use super::{
     Settings, access::AccessArgs, data_dir, ingress_addresses, kube_api::KubeApi, plugin_images::read_keys, ranges,
-    registration::RegistrationArgs, registry_auth::RegistryAuthArgs, saved_flags::SavedFlags, snapshots::ScheduleArgs,
+    registration::RegistrationArgs, registry_auth::RegistryAuthArgs, resources::ResourceArgs, saved_flags::SavedFlags,
+    snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;
 use anyhow::Result;
@@ -157,6 +158,8 @@ pub struct UpArgs {
     image_maximum_gc_age: Option<Duration>,
     #[command(flatten)]
     registration: RegistrationArgs,
+    #[command(flatten)]
+    resources: ResourceArgs,
     /// Use rootless mode, which runs only Wasm workloads, even when started as root
     #[arg(long)]
     rootless: bool,
@@ -235,6 +238,15 @@ impl UpArgs {
     fn protections(&self) -> Vec<String> {
         let flags = [
             ("--pod-max-pids", self.pod_max_pids.is_some()),
+            ("--cpu-manager-policy", self.resources.cpu_manager_policy.is_some()),
+            (
+                "--memory-manager-policy",
+                self.resources.memory_manager_policy.is_some(),
+            ),
+            (
+                "--topology-manager-policy",
+                self.resources.topology_manager_policy.is_some(),
+            ),
             ("--plugin-key", !self.plugin_key.is_empty()),
             ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
             ("--snapshot-recipient", !self.snapshots.snapshot_recipient.is_empty()),
@@ -312,6 +324,7 @@ impl UpArgs {
             rootless,
             ingress_ports: (self.ingress_http.unwrap_or(http), self.ingress_https.unwrap_or(https)),
             registration: self.registration.into(),
+            resources: self.resources.config()?,
             trusted_proxies: self.ingress_trusted_proxies,
             access_log: self.ingress_access_log,
             metrics: self.metrics,

@@ -25,6 +25,7 @@ mod readiness;
 mod registration;
 mod registry_auth;
 mod rejoin;
+mod resources;
 mod saved_flags;
 mod servers;
 mod settings;

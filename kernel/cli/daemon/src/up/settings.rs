@@ -2,7 +2,9 @@
 use super::{data_dir, kube_api::KubeApi, plugin_images::PluginImages, saved_flags::SavedFlags};
 use crate::compile;
 use anyhow::{Context, Result};
-use sampan_agent::{AgentConfig, Registration, SysctlPattern, pressure::PressureConfig};
+use sampan_agent::{
+    AgentConfig, Registration, SysctlPattern, pressure::PressureConfig, resource_config::ResourceConfig,
+};
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_backup::schedule::SnapshotSchedule;
 use sampan_container::{Auth, PublicKey, PullOptions};
@@ -79,6 +81,7 @@ pub struct Settings {
     /// Address of the node's Prometheus metrics.
     pub metrics: Option<SocketAddr>,
     pub pressure: PressureConfig,
+    pub resources: ResourceConfig,
     /// Whether to run a node.
     pub agent: bool,
     /// Maximum size of the state. Bytes.
@@ -147,6 +150,7 @@ impl Settings {
             access_log: None,
             metrics: None,
             pressure: PressureConfig::default(),
+            resources: ResourceConfig::default(),
             agent: true,
             quota_bytes: sampan_replica::DEFAULT_QUOTA,
             node_grace: sampan_server::NODE_GRACE,
@@ -292,6 +296,7 @@ impl Settings {
         config.shutdown_grace = self.shutdown_grace;
         config.compiler = self.compiler.clone();
         config.pressure = self.pressure.clone();
+        config.resources = self.resources.clone();
         config.metrics = self.metrics;
         config.stores_secrets = self.stores_secrets;
         anyhow::ensure!(

@@ -1,7 +1,7 @@
 //! Adopts the pods of an earlier agent when the agent starts.
 //!
 //! Keeps the invariant N1 of `docs/internals/node.md`.
-use super::{actions, addresses, directory, dormant, pod_controller::PodEntry, sandbox};
+use super::{actions, addresses, directory, dormant, pinning, pod_controller::PodEntry, sandbox};
 use crate::{
     node::{Node, ipam_pod, record::PodRecord},
     reconcile::{Desired, RestoredContainer, restore},
@@ -37,6 +37,7 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
             _ => clear(node, &uid).await,
         }
     }
+    pinning::adopt(node, &pods);
     // The pods that still run have their addresses by now, and take precedence.
     for pod in pods
         .values()

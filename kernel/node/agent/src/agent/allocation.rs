@@ -2,6 +2,7 @@
 //! record and holds for containers that restart. A larger one waits here for room.
 use super::pod_controller::PodEntry;
 use crate::{
+    pod::resource_config::ResourceConfig,
     pressure::priority,
     reconcile::{Deletion, Desired, Millis, qos_class},
 };
@@ -92,11 +93,14 @@ pub struct PendingResizes {
 }
 
 impl PendingResizes {
-    /// Gives an entry the new version of its pod, but for a size that needs more room.
-    pub fn update(&mut self, entry: &mut PodEntry, next: Desired) {
+    /// Gives an entry the new version of its pod, but for a size that needs more room or that a policy forbids. Returns
+    /// the cause if it is newly forbidden.
+    pub fn update(&mut self, entry: &mut PodEntry, next: Desired, config: &ResourceConfig) -> Option<String> {
+        let forbidden = config.infeasible_resize(&entry.desired.pod, &next.pod);
+        let was_forbidden = std::mem::replace(&mut entry.actual.is_infeasible, forbidden.is_some());
         let changes = ["cpu", "memory"].map(|name| request(&next, name).cmp(&request(&entry.desired, name)));
         self.may_fit |= changes.iter().any(|change| change.is_ne());
-        if changes.iter().any(|change| change.is_gt()) {
+        if forbidden.is_some() || changes.iter().any(|change| change.is_gt()) {
             let mut pod = (*next.pod).clone();
             if let Some((spec, granted)) = pod.spec.as_mut().zip(entry.desired.pod.spec.as_ref()) {
                 copy_sizes(granted, spec);
@@ -107,6 +111,11 @@ impl PendingResizes {
             self.remove(entry);
             entry.desired = next;
         }
+        if forbidden.is_some() {
+            self.remove(entry);
+            entry.actual.deferral.clone_from(&forbidden);
+        }
+        forbidden.filter(|_| !was_forbidden)
     }
 
     pub fn remove(&mut self, entry: &mut PodEntry) {
@@ -178,6 +187,21 @@ mod tests {
     }
 
     #[test]
+    fn the_static_policy_forbids_a_resize_until_it_is_taken_back() {
+        let (mut config, first) = (ResourceConfig::default(), pod("guaranteed", "2"));
+        config.policies.cpu = sampan_topology::CpuPolicy::Static;
+        let mut entry = PodEntry::new(first.clone(), Actual::new(&first, 0), None);
+        for (cpu, is_infeasible) in [("1", true), ("2", false)] {
+            PendingResizes::default().update(&mut entry, pod("guaranteed", cpu), &config);
+            let shown = json!(status(&entry.desired, &mut entry.actual, &[], 0)).to_string();
+            assert_eq!(
+                (shown.contains("Infeasible"), request(&entry.desired, "cpu")),
+                (is_infeasible, 2000)
+            );
+        }
+    }
+
+    #[test]
     fn resizes_are_granted_by_priority_class_and_wait() {
         let uids = ["large", "early", "late", "guaranteed", "important"];
         let entry = |pod: Desired| PodEntry::new(pod.clone(), Actual::new(&pod, 0), None);
@@ -185,7 +209,7 @@ mod tests {
         let (mut pending, mut now) = (PendingResizes::default(), 0);
         // Returns the pods that are large afterwards.
         let mut resize = |uid: &str, cpu: &str| {
-            pending.update(pods.get_mut(uid).unwrap(), pod(uid, cpu));
+            pending.update(pods.get_mut(uid).unwrap(), pod(uid, cpu), &ResourceConfig::default());
             pending.grant(&json!({"cpu": "9"}), &mut pods);
             let entry = pods.get_mut(uid).unwrap();
             now += 1;

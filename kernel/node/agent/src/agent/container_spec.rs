@@ -73,7 +73,7 @@ impl ContainerSpecBuilder {
         crate::pod::runtime_class::check_image(&self.desired.pod, &self.container.name, self.wasm_kind)?;
         let places = volumes::set_up(&self.desired.pod, &self.facts, &self.sources, &self.volumes_dir()?)?;
         let variables = env::variables(&self.desired.pod, &self.container, &self.facts, &self.sources, &places)?;
-        let limits = limits::limits(&self.desired.pod, &self.container, node.identity.memory)?;
+        let limits = node.limits(&self.desired, &self.container)?;
         let log = self.log()?;
         let base = ContainerSpec {
             name: self.container.name.clone(),
@@ -410,13 +410,16 @@ pub fn user(
 
 /// Converts a container's limits to the shim's.
 pub fn shim_limits(limits: &Limits) -> sampan_shim::Limits {
-    const PERIOD: u64 = 100_000;
+    let period = limits.cpu_period.unwrap_or(sampan_shim::DEFAULT_CPU_PERIOD);
     sampan_shim::Limits {
         // 1000 milli-CPUs are the whole period. The kernel's minimum is 1 ms.
-        cpu_quota: limits.milli_cpu.map(|milli| (milli * PERIOD / 1000).max(1000)),
-        cpu_period: limits.milli_cpu.map(|_| PERIOD),
+        cpu_quota: limits
+            .milli_cpu
+            .map(|milli| (milli.saturating_mul(period) / 1000).max(1000)),
+        cpu_period: limits.milli_cpu.map(|_| period),
         cpu_shares: Some(limits::cpu_shares(limits.requested_milli_cpu)),
         memory: limits.memory,
+        swap: Some(limits.swap),
         ..sampan_shim::Limits::default()
     }
 }
@@ -431,7 +434,7 @@ mod tests {
             milli_cpu: Some(500),
             requested_milli_cpu: 250,
             memory: Some(1 << 26),
-            oom_score_adj: 0,
+            ..Limits::default()
         };
         let shim = shim_limits(&limits);
         assert_eq!(

@@ -4,7 +4,7 @@ use crate::{
     config::AgentConfig,
     control::NodeInfo,
     node::{Node, event::AgentEvent},
-    pod::{ConfigError, runtime_class, wasm::refused},
+    pod::{ConfigError, resource_config::memory_name, runtime_class, wasm::refused},
     reconcile::{Desired, Role},
     runtime::container_hash,
 };
@@ -67,6 +67,7 @@ pub async fn assign(
             .iter()
             .any(|spec| spec.name == container.name && spec.role == Role::Init),
         wanted,
+        claims: node.allocation(&desired.uid, &container.name).claims,
     };
     node.devices.assign(&request).await.map(Some).map_err(not_created)
 }
@@ -165,13 +166,35 @@ impl pod_resources::Pods for Node {
                 .containers
                 .into_iter()
                 .filter(|spec| matches!(spec.role, Role::Sidecar | Role::Main));
+            let containers = Vec::from_iter(lasting.map(|spec| {
+                let own = self.allocation(&pod.uid, &spec.name);
+                let memory = own
+                    .memory()
+                    .iter()
+                    .map(|(kind, size)| (memory_name(kind), *size, own.mems.clone()))
+                    .collect();
+                (spec.name, pod_resources::Pinned { cpus: own.cpus, memory })
+            }));
             pod_resources::Pod {
                 uid: pod.uid,
                 namespace: pod.namespace,
                 name: pod.name,
-                containers: lasting.map(|spec| spec.name).collect(),
+                containers,
             }
         });
         Some(active.collect())
+    }
+
+    fn allocatable(&self) -> pod_resources::Pinned {
+        let mut all = pod_resources::Pinned::default();
+        if let Some(allocator) = self.pinning.as_ref().map(|pinning| pinning.allocator.lock()) {
+            all.cpus = allocator.allocatable_cpus();
+            for (kind, pools) in allocator.allocatable_memory() {
+                let pools = pools.into_iter().filter(|pool| pool.total > 0);
+                all.memory
+                    .extend(pools.map(|pool| (memory_name(&kind), pool.total, pool.nodes)));
+            }
+        }
+        all
     }
 }

@@ -8,6 +8,7 @@ mod container_spec;
 mod devices;
 mod directory;
 mod dormant;
+mod pinning;
 mod pod_controller;
 mod pod_watch;
 mod pulls;
@@ -155,6 +156,7 @@ fn plugin_engine(config: &AgentConfig) -> Result<Arc<PluginEngine>, StartError> 
 
 /// The parts that a real node and a simulated one prepare in their own ways.
 struct NodeParts {
+    pinning: Option<Arc<crate::node::pinning::Pinning>>,
     store: Store,
     engine: Arc<PluginEngine>,
     disk_writers: (RecordWriter, StoredObjects),
@@ -174,6 +176,7 @@ async fn assemble(
     parts: NodeParts,
 ) -> Result<(Node, mpsc::UnboundedReceiver<AgentEvent>), StartError> {
     let NodeParts {
+        pinning,
         store,
         engine,
         disk_writers: (records, stored_objects),
@@ -200,6 +203,7 @@ async fn assemble(
         images: Images::new(store, &config),
         token_key: Default::default(),
         devices: devices::of_node(&config, &identity),
+        pinning,
         storage: Storage::new(&config.storage(), &plane, &writer, &plugins),
         plugins,
         addresses,
@@ -238,7 +242,7 @@ impl Agent {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(config: AgentConfig) -> Result<Agent, StartError> {
-        let cidr = pod_range(&config)?;
+        let (cidr, pinning) = (pod_range(&config)?, pinning::open(&config)?);
         let (lock, store) = directory::open(&config).await?;
         config.network().check_access_log().map_err(StartError::config)?;
         let (listener, serves) = listen(config.listen).await?;
@@ -258,6 +262,7 @@ impl Agent {
         identity.for_pods = second.map(|at| at.ip());
         let engine = plugin_engine(&config)?;
         let parts = NodeParts {
+            pinning,
             disk_writers: disk_writers(&config)?,
             store,
             engine,
@@ -467,6 +472,7 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
         )),
     ];
     tasks.extend(endpoints);
+    tasks.extend(node.pinning.clone().map(|shared| spawn_loop(pinning::follow(shared))));
     tasks.extend((!node.config.rootless).then(|| spawn_loop(devices::serve(node.clone()))));
     (tasks, registered)
 }

@@ -2,7 +2,7 @@
 use super::{
     actions, addresses, admission,
     allocation::{self, PendingResizes},
-    devices, simulated,
+    devices, pinning, simulated,
     source_watches::SourceWatches,
 };
 use crate::{
@@ -84,6 +84,8 @@ pub struct PodController {
     offsets: Offsets,
     /// True once the servers have listed all pods of this node.
     is_synced: bool,
+    /// New pods that wait for that, since the list tells which CPUs are free.
+    unadmitted: HashMap<String, Pod>,
     /// Whether the node stops all its pods.
     is_shutting_down: bool,
     /// Notified when no pod is left.
@@ -103,6 +105,7 @@ impl PodController {
             resizes: PendingResizes::default(),
             stored_node: None,
             is_synced: false,
+            unadmitted: HashMap::new(),
             is_shutting_down: false,
             when_empty: None,
         }
@@ -243,7 +246,9 @@ impl PodController {
                     if is_restored || was_marked_not_ready(&desired, entry.shown.as_ref()) {
                         entry.shown = None;
                     }
-                    self.resizes.update(entry, desired);
+                    if let Some(cause) = self.resizes.update(entry, desired, &self.node.config.resources) {
+                        self.node.warn(&uid, None, "ResizeInfeasible", cause);
+                    }
                     self.grant_resizes();
                 }
             }
@@ -255,8 +260,12 @@ impl PodController {
                     let granted = allocation::last_granted(&desired, status);
                     let actual = reconcile::restore(&granted, status, Vec::new(), false, now);
                     let mut entry = PodEntry::new(granted, actual, None);
-                    self.resizes.update(&mut entry, desired);
+                    pinning::readmit(&self.node, &entry);
+                    self.resizes.update(&mut entry, desired, &self.node.config.resources);
                     entry
+                } else if !self.is_synced && self.node.pinning.is_some() {
+                    self.unadmitted.insert(uid, Arc::unwrap_or_clone(desired.pod));
+                    return;
                 } else {
                     let actual = self.admit(&desired, now);
                     let fails_at = actual
@@ -300,7 +309,14 @@ impl PodController {
             .stored_node
             .as_deref()
             .filter(|_| !admission::is_scheduled(desired));
-        let Some(refusal) = admission::refusal(desired, &self.node, stored, &self.pods) else {
+        let refusal = admission::refusal(desired, &self.node, stored, &self.pods).or_else(|| {
+            let refusal = pinning::admit(&self.node, desired, &self.pods).err()?;
+            Some(admission::Refusal {
+                reason: refusal.reason().to_owned(),
+                message: refusal.to_string(),
+            })
+        });
+        let Some(refusal) = refusal else {
             if let Some(message) = stored.and_then(|stored| admission::missing_resource(desired, &self.node, stored)) {
                 warn("MissingResource", message);
             }
@@ -332,6 +348,10 @@ impl PodController {
                 self.sync_pod(&uid);
             }
         }
+        let listed = std::mem::take(&mut self.unadmitted)
+            .into_iter()
+            .filter(|(uid, _)| uids.contains(uid));
+        listed.for_each(|(_, pod)| self.seen(pod));
     }
 
     fn on_shim_event(&mut self, uid: &str, event: runtime::ShimEvent) {
@@ -417,6 +437,9 @@ impl PodController {
         if !allocation::holds_room(entry) {
             self.resizes.remove(entry);
             self.resizes.may_fit = true;
+            if !self.is_shutting_down {
+                pinning::release(&self.node, uid);
+            }
         }
         match &entry.actual.stop {
             None => self.sources.add(&self.node, &entry.desired),

@@ -1,11 +1,8 @@
-//! Changes the cgroup of a running container, and that of a pod with resources of its own.
+//! Changes the cgroup of a running container, and that of its pod.
 use super::{container_spec::shim_limits, wasm};
 use crate::{
     node::Node,
-    pod::{
-        huge_pages,
-        limits::{limits, pod_limits},
-    },
+    pod::huge_pages,
     reconcile::{Desired, Index, ResizeResult},
 };
 use parking_lot::Mutex;
@@ -30,7 +27,7 @@ pub async fn resize(node: &Node, desired: &Desired, index: Index, changes_memory
     if node.config.rootless {
         return ResizeResult::Done;
     }
-    let limits = match limits(&desired.pod, &container, node.identity.memory) {
+    let limits = match node.limits(desired, &container) {
         Ok(limits) if is_wasm => wasm::runner_limits(node, &limits),
         Ok(limits) => shim_limits(&limits),
         Err(error) => return ResizeResult::Infeasible(error.message),
@@ -39,7 +36,7 @@ pub async fn resize(node: &Node, desired: &Desired, index: Index, changes_memory
         let answer = keeper.call(&desired.uid, Request::Resize(limits)).await;
         answer.map(drop).map_err(|error| error.to_string())
     } else {
-        if let Err(error) = limit_pod(node, desired, true).await {
+        if let Err(error) = limit_pod(node, desired, true, 0).await {
             return ResizeResult::Failed(error.to_string());
         }
         let cgroup = format!("{}/{name}", node.cgroup(&desired.uid));
@@ -56,17 +53,18 @@ pub async fn resize(node: &Node, desired: &Desired, index: Index, changes_memory
 
 /// Gives a pod the limits of its spec, after its containers.
 pub async fn resize_pod(node: &Node, desired: &Desired) -> ResizeResult {
-    match limit_pod(node, desired, false).await {
+    match limit_pod(node, desired, false, 0).await {
         Ok(()) => ResizeResult::Done,
         Err(error) => ResizeResult::Failed(error.to_string()),
     }
 }
 
-/// Calls [`sampan_shim::limit_pod_cgroup`] if the pod has resources and a cgroup of its own.
-pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool) -> io::Result<()> {
+/// Calls [`sampan_shim::limit_pod_cgroup`] if the pod has limits and a cgroup. It leaves room for the Wasm runners whose
+/// specs are written, and for at least `min_runners`.
+pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool, min_runners: u64) -> io::Result<()> {
     // Of containers that start together, the last writer must have counted all runners.
     static WRITING: Mutex<()> = Mutex::new(());
-    let limits = desired.pod.spec.as_ref().and_then(pod_limits);
+    let limits = node.pod_limits(desired);
     let Some(mut limits) = limits.filter(|_| !node.config.rootless && !desired.is_dormant) else {
         return Ok(());
     };
@@ -77,9 +75,10 @@ pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool) -
             .iter()
             .map(|spec| wasm::spec_file(node, &desired.uid, &spec.name)),
     );
+    let shim = node.shim_dir(&desired.uid);
     let work = move || {
         let _writing = WRITING.lock();
-        let runners = files.iter().filter(|file| file.exists()).count() as u64;
+        let runners = min_runners.max(files.iter().filter(|file| file.exists()).count() as u64);
         limits.memory = limits
             .memory
             .map(|memory| memory.saturating_add(runners * wasm::RUNNER_MEMORY));
@@ -87,7 +86,12 @@ pub async fn limit_pod(node: &Node, desired: &Desired, before_container: bool) -
             huge_pages,
             ..shim_limits(&limits)
         };
-        sampan_shim::limit_pod_cgroup(&cgroup, &limits, before_container)
+        let written = sampan_shim::limit_pod_cgroup(&cgroup, &limits, before_container);
+        // The pod may have been removed just before this has created its cgroup.
+        if before_container && crate::runtime::alive(&shim).is_none() {
+            sampan_shim::sweep_cgroups(&cgroup)?;
+        }
+        written
     };
     let written = spawn_blocking(work).await?;
     written.map_err(|error| io::Error::other(format!("cannot set the limits of the pod: {error}")))

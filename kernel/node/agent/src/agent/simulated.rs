@@ -54,6 +54,7 @@ impl Simulation {
         let credentials = initial_credentials(&config)?;
         let (renewer, asks) = sampan_tls::renewer();
         let parts = NodeParts {
+            pinning: None,
             store: self.store.clone(),
             engine: self.engine.clone(),
             disk_writers: (RecordWriter::discarding(), StoredObjects::discarding(&config.data)),

@@ -1,7 +1,7 @@
 //! Starts a container: builds its spec from the pod and the image, and sends it to the pod's shim.
 use super::{
     container_spec::{ContainerSpecBuilder, not_created},
-    devices, resize, tokens,
+    devices, pinning, resize, tokens,
 };
 use crate::{
     node::{Node, objects::SourceError},
@@ -158,14 +158,21 @@ async fn create(
         warn("Unsupported", message);
     }
     let (desired, span) = (builder.desired.clone(), tracing::Span::current());
+    let is_wasm = builder.wasm_kind.is_some();
     // The image lease is released once the spec is built: by then the image is recorded as used by the pod.
     let building = spawn_blocking(move || {
         let _span = span.entered();
         let (mut spec, listen) = builder.spec(prepared)?;
+        spec.limits.cpuset = pinning::before_start(&builder.node, &builder.desired, &spec.name).map_err(not_created)?;
         devices::apply(&builder, edits, &mut spec).map(|()| (spec, listen))
     });
+    // The pod is limited while the spec is built. Several runners can be counted only afterwards.
+    let mut limited = resize::limit_pod(&node, &desired, true, is_wasm.into()).await;
     let (spec, listen) = building.await.map_err(not_created)??;
-    resize::limit_pod(&node, &desired, true).await.map_err(not_created)?;
+    if is_wasm && desired.containers.len() > 1 {
+        limited = resize::limit_pod(&node, &desired, true, 1).await;
+    }
+    limited.map_err(not_created)?;
     let started = match link {
         ShimClient::Own(_) => link.call(request(&desired.pod, spec)).await,
         ShimClient::Kept { keeper, uid } => {
@@ -175,6 +182,7 @@ async fn create(
     };
     match started {
         Ok(Reply::Started { warnings, .. }) => {
+            pinning::after_start(&node, &uid);
             // The controller exists only once a container has needed it.
             node.data_plane_cgroup.prefer();
             for message in warnings {

@@ -15,8 +15,14 @@ use crate::{
 };
 use futures::future::OptionFuture;
 use sampan_api::{
-    ApiError, Key, Object, Operation, Reason, Write, json::FieldValue, kinds, pod_model::conditions,
-    quantity::format_bytes, rpc, runtime_class::Handler, time::Timestamp,
+    ApiError, Key, Object, Operation, Reason, Write,
+    json::FieldValue,
+    kinds,
+    pod_model::conditions,
+    quantity::{self, format_bytes},
+    rpc,
+    runtime_class::Handler,
+    time::Timestamp,
 };
 use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
 use sampan_devices::Counts;
@@ -56,6 +62,7 @@ pub struct NodeInfo {
     /// CPU in milli-CPUs, and memory in bytes.
     pub milli_cpu: u64,
     pub memory: u64,
+    pub swap: u64,
     pub huge_pages: huge_pages::Amounts,
     /// Size of the file system with the pods, in bytes.
     pub disk: u64,
@@ -102,7 +109,7 @@ impl NodeInfo {
         }
         let status = json!({
             "capacity": capacity,
-            "allocatable": allocatable,
+            "allocatable": without_reserved(allocatable, config),
             "addresses": [
                 {"type": "InternalIP", "address": config.node_address().to_string()},
                 {"type": "Hostname", "address": config.name},
@@ -128,6 +135,7 @@ impl NodeInfo {
             network: network.map(PreparedNetwork::health),
             milli_cpu: cpus * 1000,
             memory,
+            swap: proc_value("/proc/meminfo", "SwapTotal:").unwrap_or(0) * 1024,
             huge_pages,
             disk,
             pressure: watch::Sender::new(Conditions::new(clock.now())),
@@ -245,6 +253,22 @@ fn add_huge_pages(capacity: &mut Value, memory: u64, pages: &huge_pages::Amounts
     }
     let mut allocatable = capacity.clone();
     allocatable["memory"] = format!("{}Ki", memory.saturating_sub(pages.values().sum()) / 1024).into();
+    allocatable
+}
+
+fn without_reserved(mut allocatable: Value, config: &AgentConfig) -> Value {
+    for (name, amount) in allocatable.as_object_mut().into_iter().flatten() {
+        let reserved @ 1.. = config.resources.reserved(name) else {
+            continue;
+        };
+        let rest = quantity::amount(name, amount.as_str().unwrap_or_default())
+            .unsigned_abs()
+            .saturating_sub(reserved);
+        if rest == 0 {
+            tracing::warn!("all {name} of this node is reserved, so no pod can request any");
+        }
+        *amount = crate::pod::limits::formatted(name, rest).0.into();
+    }
     allocatable
 }
 

@@ -36,6 +36,7 @@ pub fn text(node: &Node, pods: &Pods) -> String {
     wasm_servers(&mut page, node, pods);
     dormant_pods(&mut page, node, pods);
     user_namespaces(&mut page, node);
+    cpu_pools(&mut page, node);
     let mut process = Exposition::default();
     sampan_metrics::process::add(&mut process);
     page.text + &process.text()
@@ -67,6 +68,23 @@ fn inventory(page: &mut Page, pods: &Pods) {
     );
     page.add(&labels(&[("state", "desired_state_of_world")]), wanted as f64);
     page.add(&labels(&[("state", "actual_state_of_world")]), mounted as f64);
+}
+
+fn cpu_pools(page: &mut Page, node: &Node) {
+    let Some(pinning) = &node.pinning else { return };
+    let allocator = pinning.allocator.lock();
+    page.metric(
+        GAUGE,
+        "kubelet_cpu_manager_shared_pool_size_millicores",
+        "CPUs that containers share.",
+    );
+    page.add("", allocator.shared_cpus().len() as f64 * 1e3);
+    page.metric(
+        GAUGE,
+        "kubelet_cpu_manager_exclusive_cpu_allocation_count",
+        "Exclusive CPUs.",
+    );
+    page.add("", allocator.exclusive_cpus().len() as f64);
 }
 
 fn histogram(page: &mut Page, labels: &str, durations: Durations) {

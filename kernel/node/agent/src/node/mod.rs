@@ -2,6 +2,7 @@
 pub mod counters;
 pub mod event;
 pub mod objects;
+pub mod pinning;
 pub mod record;
 pub mod stored_objects;
 pub mod turns;
@@ -53,6 +54,7 @@ pub struct Node {
     pub node_address: NodeAddress,
     pub images: Images,
     pub devices: Arc<Devices>,
+    pub pinning: Option<Arc<pinning::Pinning>>,
     pub plugins: Arc<PluginHost>,
     pub storage: Arc<Storage>,
     pub addresses: Arc<Mutex<AddressPool>>,
@@ -203,12 +205,13 @@ impl Node {
     }
 
     pub fn facts(&self, pod_ips: Vec<String>) -> DownwardApiContext {
+        let allocatable = |name, all: u64| all.saturating_sub(self.config.resources.reserved(name));
         DownwardApiContext {
             pod_ips,
             host_ips: self.node_address.texts(),
-            node_milli_cpu: self.identity.milli_cpu,
-            node_memory: self.identity.memory,
-            node_storage: self.identity.disk,
+            node_milli_cpu: allocatable("cpu", self.identity.milli_cpu),
+            node_memory: allocatable("memory", self.identity.memory),
+            node_storage: allocatable("ephemeral-storage", self.identity.disk),
         }
     }
 

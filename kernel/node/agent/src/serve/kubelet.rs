@@ -5,12 +5,12 @@ use crate::{
         node_series::{self, Pods},
     },
     node::Node,
-    pod::limits::limits,
+    pod::resource_config::memory_name,
     reconcile::{self, Actual, Desired, State},
 };
 use k8s_openapi::api::core::v1 as core;
 use sampan_kubelet_api::{self as kubelet, KubeletApi, Setting};
-use sampan_shim::{CgroupMeter, CgroupUsage};
+use sampan_shim::{CgroupMeter, CgroupUsage, DEFAULT_CPU_PERIOD};
 use serde_json::json;
 use std::{path::PathBuf, sync::Arc, time::Instant};
 
@@ -19,7 +19,7 @@ pub fn api(node: &Arc<Node>) -> Arc<KubeletApi> {
         name: node.config.name.clone(),
         data: node.config.data.clone(),
         log_dir: node.config.log_dir.clone(),
-        settings: settings(node),
+        settings: settings(node).into_iter().chain(resource_settings(node)).collect(),
         started: Instant::now(),
         is_rootless: node.config.rootless,
         milli_cpu: node.identity.milli_cpu,
@@ -53,14 +53,42 @@ fn settings(node: &Node) -> Vec<Setting> {
         (Some("cgroupDriver"), None, json!("cgroupfs")),
         (Some("cgroupRoot"), None, json!(format!("/{}", config.cgroup))),
         (Some("cgroupsPerQOS"), None, json!(false)),
-        (Some("cpuManagerPolicy"), None, json!("none")),
-        (Some("topologyManagerPolicy"), None, json!("none")),
+        (Some("cpuCFSQuota"), None, json!(true)),
+        (Some("failSwapOn"), None, json!(false)),
         (Some("seccompDefault"), None, json!(true)),
         (Some("rotateCertificates"), None, json!(true)),
         (Some("enableSystemLogHandler"), None, json!(true)),
         (Some("enableSystemLogQuery"), None, json!(true)),
         (Some("authentication"), None, json!({"anonymous": {"enabled": false}, "webhook": {"enabled": true}})),
         (Some("authorization"), None, json!({"mode": "Webhook"})),
+    ];
+    all.map(|(field, flag, value)| Setting { field, flag, value }).into()
+}
+
+fn resource_settings(node: &Node) -> Vec<Setting> {
+    let (config, policies) = (&node.config.resources, &node.config.resources.policies);
+    let period = std::time::Duration::from_micros(config.cpu_period.unwrap_or(DEFAULT_CPU_PERIOD));
+    let memory = policies.reserved_memory.iter().map(|(id, amounts)| {
+        let limits = amounts
+            .iter()
+            .map(|(kind, bytes)| (memory_name(kind), sampan_api::quantity::format_bytes(*bytes)));
+        json!({"numaNode": id, "limits": serde_json::Value::from_iter(limits)})
+    });
+    #[rustfmt::skip]
+    let all = [
+        (Some("systemReserved"), Some("system-reserved"), json!(config.system_reserved)),
+        (Some("kubeReserved"), Some("kube-reserved"), json!(config.kube_reserved)),
+        (Some("reservedSystemCPUs"), Some("reserved-cpus"), json!(sampan_topology::ids::format(&policies.reserved_cpus))),
+        (Some("reservedMemory"), None, memory.collect()),
+        (Some("cpuManagerPolicy"), Some("cpu-manager-policy"), json!(policies.cpu)),
+        (Some("cpuManagerPolicyOptions"), Some("cpu-manager-policy-options"), json!(policies.cpu_options)),
+        (Some("memoryManagerPolicy"), Some("memory-manager-policy"), json!(policies.memory)),
+        (Some("topologyManagerPolicy"), Some("topology-manager-policy"), json!(policies.topology)),
+        (Some("topologyManagerScope"), Some("topology-manager-scope"), json!(policies.scope)),
+        (Some("topologyManagerPolicyOptions"), Some("topology-manager-policy-options"), json!(policies.topology_options)),
+        (Some("cpuCFSQuotaPeriod"), Some("cpu-cfs-quota-period"), json!(format!("{period:?}"))),
+        (Some("memorySwap"), None, json!({"swapBehavior": config.swap})),
+        (None, Some("swap-behavior"), json!(config.swap)),
     ];
     all.map(|(field, flag, value)| Setting { field, flag, value }).into()
 }
@@ -145,7 +173,7 @@ fn containers(node: &Node, desired: &Desired, actual: &Actual) -> Vec<kubelet::C
             continue;
         };
         let cgroup = format!("{}/{}", node.cgroup(uid), spec.name);
-        let limits = limits(&desired.pod, whole, node.identity.memory).unwrap_or_default();
+        let limits = node.limits(desired, whole).unwrap_or_default();
         running.push(kubelet::Container {
             name: spec.name.clone(),
             image: spec.image.clone(),
@@ -156,6 +184,8 @@ fn containers(node: &Node, desired: &Desired, actual: &Actual) -> Vec<kubelet::C
             limits: kubelet::Limits {
                 milli_cpu: limits.milli_cpu,
                 memory: limits.memory,
+                swap: limits.swap,
+                cpu_period: limits.cpu_period.unwrap_or(DEFAULT_CPU_PERIOD),
             },
             dirs: [node.rootfs_dir(uid), node.logs_dir(uid)].map(|parent| parent.join(&spec.name)),
         });

@@ -21,7 +21,7 @@ const STUCK: &str = "example.com/stuck";
 
 type CallResult<T> = Result<Response<T>, Status>;
 
-/// Has the healthy devices `a` and `b`, of which it prefers `b`, and the unhealthy `c`.
+/// Has the healthy devices `a` and `b`, of which it prefers `b`, and the unhealthy `c`. Only `a` is on the NUMA node 0.
 struct Plugin {
     /// The directory that containers get. Without one, `Allocate` never answers.
     files: Option<PathBuf>,
@@ -46,6 +46,9 @@ impl DevicePlugin for Plugin {
             .map(|(id, health)| rpc::Device {
                 id: id.into(),
                 health: health.into(),
+                topology: Some(rpc::Topology {
+                    nodes: vec![rpc::NumaNode { id: (id != "a").into() }],
+                }),
             })
             .to_vec();
         let mut alive = self.alive.clone();
@@ -315,5 +318,27 @@ async fn a_pod_of_the_class_nvidia_gets_its_gpu_and_all_that_the_plugin_names() 
     };
     let listed = client.get(name).await.unwrap().into_inner().pod.unwrap();
     assert_eq!(listed.containers[0].devices[0].ids, ["b"]);
+    node.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topology_policy_goes_before_the_preference_of_a_plugin() {
+    if !crate::support::can_run_containers() {
+        return;
+    }
+    let mut node = TestNode::prepare(false).await;
+    node.config.resources.policies.topology = sampan_topology::TopologyPolicy::SingleNumaNode;
+    node.load_busybox().await;
+    node.start_agent().await;
+    let _plugin = start_plugin(&node, WIDGET, Some(node.dir.path().to_owned())).await;
+    let mut main = container("main", SLEEP);
+    main["resources"] = json!({"limits": {WIDGET: "2"}});
+    node.create_pod("both", json!({"containers": [main]}));
+    assert_eq!(
+        node.plane.until_phase("both", "Failed").await["status"]["reason"],
+        "TopologyAffinityError"
+    );
+    create(&node, "one", WIDGET);
+    until_waiting(&node, "one", r#""resourceID":"a""#).await;
     node.finish().await;
 }

@@ -8,6 +8,7 @@ mod devices;
 mod ending;
 mod heartbeats;
 mod networking;
+mod pinning;
 mod pressure;
 mod readiness;
 mod reboots;

@@ -1,4 +1,4 @@
-//! Resource limits and requests of a container, and of a pod that has its own.
+//! Resource limits and requests of a container, and of a pod.
 use super::ConfigError;
 use crate::{pressure::is_critical, reconcile::qos_class};
 use k8s_openapi::{
@@ -9,6 +9,7 @@ use sampan_api::{
     pod_model::{containers::is_sidecar, qos::QosClass, resources::Peak},
     quantity,
 };
+use std::collections::BTreeSet;
 
 /// Resources of a container. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,6 +20,10 @@ pub struct Limits {
     pub requested_milli_cpu: u64,
     /// Memory limit in bytes.
     pub memory: Option<u64>,
+    /// Swap in bytes.
+    pub swap: u64,
+    /// The period of the CPU limit in microseconds, if the node has set one.
+    pub cpu_period: Option<u64>,
     /// Order in which processes are killed when the node is out of memory: -1000 (last) to 1000 (first).
     pub oom_score_adj: i32,
 }
@@ -55,9 +60,18 @@ pub fn limits(pod: &Pod, container: &core::Container, node_memory: u64) -> Resul
     Ok(limits)
 }
 
-/// Returns the resources of a pod that has its own. A limit that it lacks is that of its containers, if all have one.
-pub fn pod_resources(spec: &core::PodSpec) -> Option<core::ResourceRequirements> {
-    let mut resources = quantity::pod_level(spec)?.clone();
+/// Returns the resources of a pod: its own, or else the sums. A limit that it lacks is that of its containers, if all have one.
+pub fn pod_resources(spec: &core::PodSpec) -> core::ResourceRequirements {
+    let mut resources = quantity::pod_level(spec).cloned().unwrap_or_else(|| {
+        let names = BTreeSet::from_iter(quantity::request_parts(spec).flat_map(|(_, requests)| requests.into_keys()));
+        let sums = names
+            .into_iter()
+            .map(|name| (name.to_owned(), formatted(name, quantity::pod_request(spec, name))));
+        core::ResourceRequirements {
+            requests: Some(sums.collect()),
+            ..Default::default()
+        }
+    });
     for name in ["cpu", "memory"] {
         let is_limited = |container: &core::Container| {
             let limit = container
@@ -71,13 +85,13 @@ pub fn pod_resources(spec: &core::PodSpec) -> Option<core::ResourceRequirements>
             limits.entry(name.to_owned()).or_insert_with(|| pod_limit(spec, name));
         }
     }
-    Some(resources)
+    resources
 }
 
-/// Returns the limits of a pod's cgroup, which include its overhead; `None` if it has no resources of its own.
+/// Returns the limits of a pod's cgroup, which include its overhead; `None` if it has none.
 pub fn pod_limits(spec: &core::PodSpec) -> Option<Limits> {
-    let mut resources = pod_resources(spec)?;
-    for (name, limit) in resources.limits.iter_mut().flatten() {
+    let mut resources = pod_resources(spec);
+    for (name, limit) in resources.limits.as_mut()? {
         *limit = pod_limit(spec, name);
     }
     let mut limits = parse("pod", resources).ok()?;
@@ -86,9 +100,19 @@ pub fn pod_limits(spec: &core::PodSpec) -> Option<Limits> {
 }
 
 fn pod_limit(spec: &core::PodSpec, name: &str) -> Quantity {
+    let parse = if name == "cpu" {
+        quantity::millis
+    } else {
+        quantity::units
+    };
+    formatted(name, quantity::pod_limit(spec, name, parse).unwrap_or(0))
+}
+
+/// Returns the quantity of milli-CPUs, or of the units of another resource.
+pub fn formatted(name: &str, amount: u64) -> Quantity {
     Quantity(match name {
-        "cpu" => quantity::format_millis(quantity::pod_limit(spec, name, quantity::millis).unwrap_or(0)),
-        _ => quantity::format_bytes(quantity::pod_limit(spec, name, quantity::units).unwrap_or(0)),
+        "cpu" => quantity::format_millis(amount),
+        _ => quantity::format_bytes(amount),
     })
 }
 
@@ -115,7 +139,7 @@ fn parse(owner: &str, resources: core::ResourceRequirements) -> Result<Limits, C
         milli_cpu,
         requested_milli_cpu,
         memory,
-        oom_score_adj: 0,
+        ..Limits::default()
     })
 }
 
@@ -203,6 +227,7 @@ mod tests {
             requested_milli_cpu: 500,
             memory: Some(64 << 20),
             oom_score_adj: -997,
+            ..Limits::default()
         };
         assert_eq!(limits, all);
         let burstable = of(json!({"requests": {"memory": "512Mi", "cpu": "100m"}})).unwrap();

@@ -26,8 +26,10 @@ pub struct Actual {
     pub is_asleep: bool,
     /// The size of the pod's cgroup.
     pub resize: Resize,
-    /// The lack of room for which the node has not granted a resize. [`Desired`] has the former size meanwhile.
+    /// The cause for which the node has not granted a resize. [`Desired`] has the former size meanwhile.
     pub deferral: Option<String>,
+    /// That cause is a policy of the node, and not a lack of room.
+    pub is_infeasible: bool,
     /// The node's limit of the delay before a restart.
     pub max_restart_delay: Option<Millis>,
     /// Set while the pod is being stopped.

@@ -171,7 +171,7 @@ impl Desired {
     pub fn new(pod: Arc<Pod>) -> Self {
         let spec = pod.spec.clone().unwrap_or_default();
         let restart = Restart::named(spec.restart_policy.as_deref()).unwrap_or(Restart::Always);
-        let size = Size::of(pod_resources(&spec).as_ref());
+        let size = Size::of(Some(&pod_resources(&spec)));
         let init = spec.init_containers.iter().flatten().map(|container| {
             let sidecar = is_sidecar(container.restart_policy.as_deref());
             ContainerSpec::new(

@@ -218,15 +218,20 @@ pub(super) fn ended(
 pub(super) fn condition(actual: &Actual, kind: &str) -> Option<(Option<String>, Option<String>)> {
     let is_pending = kind == PENDING;
     if is_pending && actual.deferral.is_some() {
-        return Some((Some(DEFERRED.to_owned()), actual.deferral.clone()));
+        let reason = if actual.is_infeasible { "Infeasible" } else { DEFERRED };
+        return Some((Some(reason.to_owned()), actual.deferral.clone()));
     }
     let running = actual
         .containers
         .iter()
         .filter(|container| container.state.is_running());
+    // The pod waits for its containers, so it makes no progress while one of them cannot.
+    let is_stuck = running
+        .clone()
+        .any(|container| matches!(container.resize.progress, Progress::Infeasible(_)));
     let all = running
         .map(|container| &container.resize)
-        .chain(actual.is_alive().then_some(&actual.resize));
+        .chain((actual.is_alive() && !is_stuck).then_some(&actual.resize));
     let changing = all.filter(|resize| match resize.progress {
         Progress::Idle => false,
         Progress::Infeasible(_) => is_pending,

@@ -47,7 +47,9 @@ pub fn restore(
     }
     conditions(&mut actual, status, now);
     actual.initialized = actual.conditions.get("Initialized").is_some_and(|(holds, _)| *holds);
-    actual.resize = Resize::new(Size::of(status.resources.as_ref()));
+    // Earlier versions report no sums of a pod.
+    let reported = status.resources.as_ref().map(|resources| Size::of(Some(resources)));
+    actual.resize = Resize::new(reported.unwrap_or_else(|| desired.size.clone()));
     let statuses = status
         .init_container_statuses
         .iter()

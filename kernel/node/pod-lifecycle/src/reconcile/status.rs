@@ -29,14 +29,13 @@ pub fn status(desired: &Desired, actual: &mut Actual, host_ips: &[String], now: 
     let phase = phase(desired, actual);
     let conditions = conditions(desired, actual, phase, now);
     let terminal = actual.terminal.as_ref();
-    let has_resources = desired.pod.spec.as_ref().and_then(quantity::pod_level).is_some();
     let size = if actual.is_alive() {
         actual.resize.applied()
     } else {
         &desired.size
     };
     core::PodStatus {
-        resources: has_resources.then(|| size.resources()),
+        resources: (*size != resize::Size::default()).then(|| size.resources()),
         allocated_resources: desired.size.resources().requests,
         phase: Some(phase.to_owned()),
         reason: terminal.and_then(|t| t.reason.clone()),

@@ -14,10 +14,10 @@ const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 /// The controller of huge pages. A host needs it only for containers that ask for some.
 pub(super) const HUGETLB: &str = "hugetlb";
 
-/// Controllers of version 1 that limit nothing here. A JVM ignores all limits unless it finds both.
+/// Controllers of version 1 that limit nothing by default. A JVM ignores all limits unless it finds both.
 const EXPECTED: [&str; 2] = ["cpuacct", "cpuset"];
 
-/// Controllers of version 2 that limit nothing here. Programs in containers read their files.
+/// Controllers of version 2 that limit nothing by default. Programs in containers read their files.
 const EXPECTED_V2: [&str; 2] = ["cpuset", "io"];
 
 /// Controllers of version 1 that only privileged containers get, for a container runtime in them, and those with a
@@ -89,6 +89,10 @@ pub fn delegate() -> io::Result<()> {
 }
 
 impl Hierarchy {
+    pub(super) fn with(&self, controller: &str) -> Option<&Mounted> {
+        self.mounts.iter().find(|mount| mount.controllers.contains(&controller))
+    }
+
     fn states(&self) -> [(&'static str, ControllerState); 3] {
         CONTROLLERS.map(|name| {
             let mount = self.mounts.iter().find(|mount| mount.controllers.contains(&name));

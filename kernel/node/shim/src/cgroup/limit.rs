@@ -1,13 +1,17 @@
 //! Writes limits to the files of a cgroup.
-use super::{Hierarchy, detect::HUGETLB, usage::usage_of};
+use super::{
+    Hierarchy,
+    detect::{HUGETLB, is_removed},
+    usage::usage_of,
+};
 use crate::protocol::Limits;
 use std::{fs, io, path::Path, sync::LazyLock};
 
 /// Default CPU period, in microseconds.
-const DEFAULT_PERIOD: u64 = 100_000;
+pub const DEFAULT_PERIOD: u64 = 100_000;
 
 /// The table of mounts grows with the pods, so it is read once for the calls that a pod's start waits for.
-static HIERARCHY: LazyLock<Hierarchy> = LazyLock::new(Hierarchy::detect);
+pub(super) static HIERARCHY: LazyLock<Hierarchy> = LazyLock::new(Hierarchy::detect);
 
 /// Returns whether a limit depends on one of these controllers. A weight does not count, since it has no effect without
 /// contention.
@@ -16,6 +20,7 @@ pub fn requires_any(limits: &Limits, controllers: &[&str]) -> bool {
         "cpu" => limits.cpu_quota.is_some(),
         "memory" => limits.memory.is_some(),
         "pids" => limits.pids.is_some(),
+        "cpuset" => limits.cpuset.is_some(),
         HUGETLB => limits.huge_pages.values().any(|bytes| *bytes > 0),
         _ => false,
     })
@@ -81,10 +86,11 @@ fn limit_pod_in(hierarchy: &Hierarchy, name: &str, limits: &Limits, before_conta
                 mount.make(name)?;
             }
             let (dir, mut files) = (mount.path.join(name), files(controller, mount.v2, limits));
-            // A lack of memory ends one container, and not the pod.
-            files.retain(|(file, ..)| *file != "memory.oom.group");
+            // A lack of memory ends one container, and not the pod. Each container has its own limit of swap.
+            files.retain(|(file, ..)| file != "memory.oom.group" && file != "memory.swap.max");
             let prepared = match controller {
                 "memory" => prepare_memory(hierarchy, name, limits),
+                "cpu" => prepare_period(hierarchy, name, limits),
                 _ => Ok(()),
             };
             match prepared.and_then(|()| write(&dir, files)) {
@@ -99,8 +105,9 @@ fn limit_pod_in(hierarchy: &Hierarchy, name: &str, limits: &Limits, before_conta
 impl Hierarchy {
     /// Limits the processes and threads below a pod's cgroup. The file is the same in both versions.
     pub(crate) fn limit_pids(&self, pod: &str, most: u32) -> io::Result<()> {
-        let mount = self.mounts.iter().find(|mount| mount.controllers.contains(&"pids"));
-        let mount = mount.ok_or_else(|| io::Error::other("this host has no pids cgroup controller"))?;
+        let mount = self
+            .with("pids")
+            .ok_or_else(|| io::Error::other("this host has no pids cgroup controller"))?;
         mount.make(pod)?;
         fs::write(mount.path.join(pod).join("pids.max"), most.to_string())
     }
@@ -142,8 +149,45 @@ fn set_weight_in(hierarchy: &Hierarchy, name: &str, shares: u64) {
 fn resize_in(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Result<()> {
     hierarchy.missing(limits).map_err(|error| io::Error::other(error.0))?;
     prepare_memory(hierarchy, name, limits)?;
+    prepare_period(hierarchy, name, limits)?;
     for mount in &hierarchy.mounts {
         apply(&mount.path.join(name), mount.v2, &mount.controllers, limits)?;
+    }
+    Ok(())
+}
+
+/// Sets or lifts the CPU quota of a cgroup, unless it is gone.
+///
+/// # Errors
+/// If the kernel refuses.
+pub fn set_quota(name: &str, limits: &Limits) -> io::Result<()> {
+    let Some(mount) = HIERARCHY.with("cpu") else {
+        return Ok(());
+    };
+    let dir = mount.path.join(name);
+    let (file, none) = if mount.v2 {
+        ("cpu.max", "max")
+    } else {
+        ("cpu.cfs_quota_us", "-1")
+    };
+    match fs::write(dir.join(file), none).and_then(|()| apply(&dir, mount.v2, &["cpu"], limits)) {
+        Err(error) if is_removed(&error) => Ok(()),
+        written => written,
+    }
+}
+
+/// Returns whether [`Limits::swap`] has an effect on this host.
+pub fn can_limit_swap() -> bool {
+    HIERARCHY.with("memory").is_some_and(|mount| mount.v2)
+}
+
+/// Lifts a quota of version 1 before its period changes: the old quota in the new period may not fit the pod's other cgroups.
+fn prepare_period(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Result<()> {
+    if let Some((mount, period)) = hierarchy.with("cpu").filter(|mount| !mount.v2).zip(limits.cpu_period) {
+        let dir = mount.path.join(name);
+        if fs::read_to_string(dir.join("cpu.cfs_period_us"))?.trim() != period.to_string() {
+            fs::write(dir.join("cpu.cfs_quota_us"), "-1")?;
+        }
     }
     Ok(())
 }
@@ -201,8 +245,9 @@ fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(String, String, bo
         ("memory", true) => {
             if let Some(memory) = limits.memory {
                 files.push(("memory.max", memory.to_string(), true));
-                files.push(("memory.swap.max", "0".to_owned(), false));
             }
+            let swap = limits.swap.or(limits.memory.and(Some(0)));
+            files.extend(swap.map(|swap| ("memory.swap.max", swap.to_string(), false)));
             // As with the kubelet, a container ends as a whole, also one without a limit.
             files.push(("memory.oom.group", "1".to_owned(), false));
         }
@@ -210,6 +255,11 @@ fn files(controller: &str, v2: bool, limits: &Limits) -> Vec<(String, String, bo
             if let Some(memory) = limits.memory {
                 files.push(("memory.limit_in_bytes", memory.to_string(), true));
                 files.push(("memory.memsw.limit_in_bytes", memory.to_string(), false));
+            }
+        }
+        ("cpuset", _) => {
+            if let Some(cpuset) = limits.cpuset.clone() {
+                files.extend([("cpuset.cpus", cpuset.cpus, true), ("cpuset.mems", cpuset.mems, true)]);
             }
         }
         ("pids", _) => files.extend(limits.pids.map(|pids| ("pids.max", pids.to_string(), true))),
@@ -283,7 +333,7 @@ mod tests {
         limit_pod_in(&hierarchy, "pod", &limits(4000), true).unwrap();
         limit_pod_in(&hierarchy, "pod", &limits(4000), false).unwrap_err();
         assert_eq!(fs::read_to_string(pod.join("memory.max")).unwrap(), "6000");
-        assert!(!pod.join("memory.oom.group").exists());
+        assert!(!pod.join("memory.oom.group").exists() && !pod.join("memory.swap.max").exists());
     }
 
     #[test]
@@ -328,6 +378,7 @@ mod tests {
             cpu_quota: Some(50_000),
             cpu_shares: Some(1024),
             memory: Some(4096),
+            swap: Some(512),
             ..Limits::default()
         };
         let names = |controller, v2| {
@@ -343,7 +394,7 @@ mod tests {
         );
         assert_eq!(two, ["cpu.weight=100", "cpu.max=50000 100000"]);
         assert_eq!([0, 2, 102, 2048, 262_144].map(weight), [1, 1, 17, 174, 10_000]);
-        assert_eq!(files("memory", true, &limits)[0].1, "4096");
+        assert_eq!(names("memory", true)[..2], ["memory.max=4096", "memory.swap.max=512"]);
         assert!(files("pids", true, &limits).is_empty());
         assert!(
             requires_any(&limits, &["cpu"])
