@@ -23,6 +23,7 @@ pub mod meta;
 pub mod object;
 pub mod plan;
 pub mod plugin;
+pub mod pod_needs;
 pub mod quantity;
 pub mod quota;
 pub mod ranges;

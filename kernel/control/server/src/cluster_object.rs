@@ -106,7 +106,11 @@ pub fn raise(state: &Snapshot) -> Result<Option<Plan>, ApiError> {
         Write::new(key.clone(), nothing).expecting(object.metadata.resource_version)
     };
     let mut writes: Vec<Write> = found.iter().map(as_it_was).collect();
-    writes.push(written(state, &json!({"level": level}))?);
+    let mut status = json!({"level": level});
+    if let Some(time) = sampan_kinds::agent_level::unchecked_pods_until(state) {
+        status["uncheckedPodsUntil"] = time.into();
+    }
+    writes.push(written(state, &status)?);
     writes.extend(system_classes(state, level)?);
     writes.extend(crate::storage_classes::first(in_force(state), level)?);
     if in_force(state) < Feature::StarvationCheck.level() && level >= Feature::StarvationCheck.level() {

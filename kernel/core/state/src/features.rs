@@ -65,20 +65,8 @@ pub enum Feature {
     Populators,
     /// Volumes of the type `image`. A server of level 8 refuses them in the pods that controllers create.
     ImageVolumes,
-    /// `mountPropagation: Bidirectional`. An agent of level 10 keeps the container's mounts to itself.
-    BidirectionalMounts,
     /// Volumes of the type `nfs`. An agent of level 10 cannot mount them.
     NfsVolumes,
-    /// Seccomp profiles of the type `Localhost`. An agent of level 11 does not start such containers.
-    SeccompProfiles,
-    /// `hostUsers: false` and `supplementalGroupsPolicy: Strict`, which an agent of level 11 ignores.
-    PodUsers,
-    /// The annotations `wasm.sampan.dev/…` of pods. A server of level 10 neither checks them nor gives their Secret to the node.
-    WasmSettings,
-    /// Those of them for SQLite, which an agent of level 11 refuses.
-    WasmSqlite,
-    /// `restartPolicy` of containers other than sidecars. An agent of level 10 follows the pod's.
-    ContainerRestartPolicies,
     /// Block volumes. The binder of level 10 binds them to claims of file systems, and an agent gives containers no devices.
     BlockVolumes,
     /// Plugins of the world `conversion`, and the strategy `Plugin` of definitions. A server of level 9 cannot read such plugins,
@@ -132,8 +120,6 @@ pub enum Feature {
     /// `spec.resources`, resizes that wait for room, and the generation of a pod that fails at its binding. A server of level 11
     /// counts or refuses these differently, so its state would diverge.
     PodResources,
-    /// `restartPolicyRules`, which an agent of level 11 ignores, and `fileKeyRef`, which it refuses.
-    RestartRulesAndEnvFiles,
     /// Requests of pods with sidecars as in Kubernetes. A server of level 6 adds them up differently, and accepts bindings that
     /// others refuse.
     Sidecars,
@@ -183,9 +169,8 @@ impl Feature {
             Feature::SystemObjects => 8,
             Feature::Storage => World::Storage.level(),
             Feature::VolumeAttributes | Feature::VolumeMoves | Feature::ImageVolumes => 9,
-            Feature::BidirectionalMounts | Feature::NfsVolumes => 11,
-            Feature::WasmSettings | Feature::ContainerRestartPolicies | Feature::BlockVolumes => 11,
-            Feature::SeccompProfiles | Feature::PodUsers | Feature::DormantPods => 12,
+            Feature::NfsVolumes | Feature::BlockVolumes => 11,
+            Feature::DormantPods => 12,
             Feature::Aggregation | Feature::FlowControl | Feature::RuntimeClasses | Feature::ServiceRanges => 10,
             Feature::CsiSnapshots => 11,
             Feature::FurtherServiceRanges | Feature::Populators | Feature::ClearedNominations => 12,
@@ -201,7 +186,7 @@ impl Feature {
             Feature::PodFinalizers => crate::FINALIZERS_LEVEL,
             Feature::ScaleToZero => 9,
             Feature::CustomScaleTargets => 10,
-            Feature::PodResources | Feature::RestartRulesAndEnvFiles => 12,
+            Feature::PodResources => 12,
             Feature::Resize => crate::RESIZE_LEVEL,
             Feature::Sidecars => crate::SIDECARS_LEVEL,
             Feature::Defaults => 7,
@@ -209,9 +194,7 @@ impl Feature {
             Feature::Workloads => crate::CORDON_LEVEL,
             Feature::Retention => crate::RETENTION_LEVEL,
             Feature::DefaultPlugins | Feature::PluginImages | Feature::PluginLogging => 11,
-            Feature::OmittedZeros | Feature::WasmSqlite | Feature::MergedLabelKeys | Feature::ConditionGenerations => {
-                12
-            }
+            Feature::OmittedZeros | Feature::MergedLabelKeys | Feature::ConditionGenerations => 12,
         }
     }
 }
@@ -247,7 +230,8 @@ pub fn require_world(state: &Snapshot, world: World) -> Result<(), ApiError> {
     require_level(state, world.level())
 }
 
-fn require_level(state: &Snapshot, level: u32) -> Result<(), ApiError> {
+/// As [`require`], for all features of a level.
+pub fn require_level(state: &Snapshot, level: u32) -> Result<(), ApiError> {
     if in_force(state) >= level {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! Watches objects of the control plane, and resumes after interruptions.
 use crate::{Backoff, ControlPlane, is_unanswered};
-use sampan_api::{ApiError, Object, Reason, rpc, uid_digest::UidDigest};
+use sampan_api::{ApiError, FEATURE_LEVEL, Object, Reason, pod_needs::LEVEL_HEADER, rpc, uid_digest::UidDigest};
 use std::collections::HashSet;
 use tokio::sync::mpsc;
 use tonic::Streaming;
@@ -89,7 +89,9 @@ async fn open(
     loop {
         let mut backoff = plane.openings.take().await;
         let connection = plane.connection();
-        let call = async { Ok(plane.objects().watch(request.clone()).await?) };
+        let mut with_level = tonic::Request::new(request.clone());
+        with_level.metadata_mut().insert(LEVEL_HEADER, FEATURE_LEVEL.into());
+        let call = async { Ok(plane.objects().watch(with_level).await?) };
         match plane.on_connection(connection, call).await {
             Err(error) if is_unanswered(&error) => {
                 tracing::debug!(resource = resource_of(request), %error, "cannot open a watch");

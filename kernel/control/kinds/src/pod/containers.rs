@@ -1,11 +1,7 @@
 //! Rules of a container's probes, lifecycle hooks, restart and resize policies and environment variables.
 use super::volumes::within_volume;
-use crate::{Causes, Document, FieldValue, agent_level::require_on_nodes, names::is_qualified_name};
-use sampan_api::{
-    ApiError,
-    pod_model::containers::{Role, is_json_sidecar, of_json},
-};
-use sampan_state::{Snapshot, features::Feature};
+use crate::{Causes, FieldValue, names::is_qualified_name};
+use sampan_api::pod_model::containers::is_json_sidecar;
 use serde_json::Value;
 use std::fmt::Display;
 
@@ -61,54 +57,6 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
         resize_policy(&at, container, restarts, causes);
         variables(&at, container, spec, causes);
     }
-}
-
-/// Checks that all agents follow the restart policies of a new pod's containers.
-///
-/// # Errors
-/// As [`require_on_nodes`].
-pub(super) fn admit(pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    // Most pods have only their own policy, and need not be parsed.
-    let text = pod.raw("spec").map_or("", |raw| raw.get());
-    if text.matches("\"restartPolicy\"").count() < 2 {
-        return Ok(());
-    }
-    let spec = &pod["spec"];
-    let differs = |own: &str| !own.is_empty() && own != spec["restartPolicy"].text();
-    if of_json(spec).any(|(role, container)| role != Role::Sidecar && differs(container["restartPolicy"].text())) {
-        require_on_nodes(
-            state,
-            Feature::ContainerRestartPolicies,
-            "the restartPolicy of a container",
-        )?;
-    }
-    Ok(())
-}
-
-/// Checks that all agents know the restart rules and the variables from files that a pod gains.
-///
-/// # Errors
-/// As [`require_on_nodes`].
-pub(super) fn admit_rules_and_files(
-    stored: Option<&Document>,
-    pod: &Document,
-    state: &Snapshot,
-) -> Result<(), ApiError> {
-    let has_any = |pod: &Document| {
-        let lists = ["containers", "initContainers", "ephemeralContainers"].into_iter();
-        lists.flat_map(|list| pod["spec"][list].items()).any(|container| {
-            let is_from_file = |variable: &Value| variable["valueFrom"]["fileKeyRef"].is_object();
-            !container["restartPolicyRules"].items().is_empty() || container["env"].items().iter().any(is_from_file)
-        })
-    };
-    if has_any(pod) && !stored.is_some_and(has_any) {
-        require_on_nodes(
-            state,
-            Feature::RestartRulesAndEnvFiles,
-            "restartPolicyRules or fileKeyRef",
-        )?;
-    }
-    Ok(())
 }
 
 fn restart_policy(at: &str, container: &Value, causes: &mut Causes) {
@@ -255,7 +203,7 @@ pub(super) fn field_ref(at: impl Display, reference: &Value, known: &[&str], cau
 
 #[cfg(test)]
 mod tests {
-    use crate::validate::manifest;
+    use crate::{agent_level::admit_pod, validate::manifest};
     use serde_json::{Value, json};
 
     /// Returns the wrong fields of a container, with their messages. `list` is the list that it is in.
@@ -420,8 +368,8 @@ mod tests {
             let pod =
                 json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"containers": [more]}});
             let pod = crate::Document::from_value(pod).unwrap();
-            super::admit_rules_and_files(None, &pod, &crate::testing::cluster()).unwrap();
-            super::admit_rules_and_files(None, &pod, &sampan_state::Snapshot::default()).unwrap_err();
+            admit_pod(None, &pod, &crate::testing::cluster()).unwrap();
+            admit_pod(None, &pod, &sampan_state::Snapshot::default()).unwrap_err();
         }
     }
 
@@ -440,7 +388,7 @@ mod tests {
             let mut spec = json!({"restartPolicy": "Never"});
             spec[list] = json!([{"name": "c", "restartPolicy": policy}]);
             let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec});
-            super::admit(&crate::Document::from_value(pod).unwrap(), state).is_ok()
+            admit_pod(None, &crate::Document::from_value(pod).unwrap(), state).is_ok()
         };
         let older = sampan_state::Snapshot::default();
         assert!(admitted("containers", "Always", &crate::testing::cluster()));

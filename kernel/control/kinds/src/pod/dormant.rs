@@ -1,11 +1,10 @@
 //! Rules of dormant pods, and of their templates.
-use crate::{Causes, Document, FieldValue, Request, agent_level::require_on_nodes};
+use crate::{Causes, Document, FieldValue, Request};
 use sampan_api::{
     ApiError,
     dormant::{HANDLER, has_handler, refusals},
     wasm_annotations::IDLE_SECONDS,
 };
-use sampan_state::features::Feature;
 use serde_json::Value;
 
 /// Checks a template; `at` is its position in the object. The handler of another class is known only for its pods.
@@ -25,7 +24,7 @@ pub fn validate_template(at: &str, template: &Value, spec: &Value, causes: &mut 
 /// Checks a pod that has got the handler of its class.
 ///
 /// # Errors
-/// As [`require_on_nodes`]; `Invalid` with each field that it cannot have.
+/// `Invalid` with each field that it cannot have.
 pub fn admit(request: &Request<'_>, pod: &Document) -> Result<(), ApiError> {
     // A pod that an older server has admitted must still be able to lose its finalizers.
     if request
@@ -35,9 +34,6 @@ pub fn admit(request: &Request<'_>, pod: &Document) -> Result<(), ApiError> {
         return Ok(());
     }
     let is_dormant = has_handler(&pod.metadata) && !pod["spec"]["runtimeClassName"].text().is_empty();
-    if is_dormant && request.stored.is_none() {
-        require_on_nodes(request.state, Feature::DormantPods, "a dormant pod")?;
-    }
     let mut causes = Causes::default();
     let has_annotation = |name: &str| pod.metadata.annotations.contains_key(name);
     validate("", is_dormant.then(|| &pod["spec"]), has_annotation, &mut causes);

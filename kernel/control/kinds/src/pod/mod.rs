@@ -25,7 +25,7 @@ pub use resize::resized;
 pub use runtime_class::missing_class_warning;
 pub use service_account::{automounts, require_account};
 
-use crate::{Causes, Document, FieldValue, Request, Strategy};
+use crate::{Causes, Document, FieldValue, Request, Strategy, agent_level};
 use sampan_api::{
     ApiError, Key, Object, Reason, Selection,
     plan::POLICY_ANNOTATION,
@@ -116,22 +116,18 @@ fn prepare(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
 fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     let Request { key, state, .. } = *request;
     wasm::admit(request, pod)?;
-    resources::admit(request.stored, pod, state)?;
-    containers::admit_rules_and_files(request.stored, pod, state)?;
     if let Some(stored) = request.stored {
         runtime_class::keep_handler(stored, pod);
+        agent_level::admit_pod(Some(stored), pod, state)?;
         dormant::admit(request, pod)?;
         drop_shown_policy(stored, pod);
         return service_account::admit_update(key, stored, pod, state);
     }
     service_account::admit(key, pod, state)?;
     runtime_class::admit(key, pod, state)?;
+    agent_level::admit_pod(None, pod, state)?;
     dormant::admit(request, pod)?;
-    containers::admit(pod, state)?;
     exclusive::admit(pod)?;
-    seccomp::admit(pod, state)?;
-    users::admit(pod, state)?;
-    volumes::admit(pod, state)?;
     if features::enabled(state, Feature::MergedLabelKeys) {
         label_keys::merge(pod);
     }
@@ -178,14 +174,6 @@ fn changes_fixed_annotations(stored: &Object, next: &Object) -> bool {
     let [before, after] = [stored, next].map(|pod| pod.metadata.annotations.get(HANDLER_ANNOTATION));
     let changes_settings = || !wasm::settings(&stored.metadata).eq(wasm::settings(&next.metadata));
     (before.is_some() && before != after) || changes_settings()
-}
-
-/// Returns true if some pod has settings of Wasm containers, or is dormant.
-pub fn any_has_wasm_settings(state: &Snapshot) -> bool {
-    let pods = Selection::of("pods");
-    state.list(&pods).any(|(_, pod)| {
-        wasm::settings(&pod.metadata).next().is_some() || sampan_api::dormant::has_handler(&pod.metadata)
-    })
 }
 
 /// Sets the status of a new pod that has passed admission. Clients read its QoS class before any node has reported.

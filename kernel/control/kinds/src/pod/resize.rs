@@ -95,7 +95,7 @@ pub fn check(stored: &Document, next: &Document) -> Result<(), ApiError> {
 /// # Errors
 /// `Forbidden` with the amounts; as [`agent_level::require_on_nodes`].
 pub fn admit(stored: &Document, next: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    super::resources::admit(Some(stored), next, state)?;
+    agent_level::admit_pod(Some(stored), next, state)?;
     let node_name = next["spec"]["nodeName"].text();
     let Some(node) = state.get(&Key::new("nodes", "", node_name)) else {
         return Ok(());

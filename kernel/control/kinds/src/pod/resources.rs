@@ -1,8 +1,7 @@
 //! Rules of the requests and limits of a whole pod.
 use super::validation::quantities;
-use crate::{Causes, Document, FieldValue, agent_level::require_on_nodes};
-use sampan_api::{ApiError, pod_model::pod_level};
-use sampan_state::{Snapshot, features::Feature};
+use crate::{Causes, FieldValue};
+use sampan_api::pod_model::pod_level;
 use serde_json::Value;
 
 /// Checks the `resources` of a pod's spec; `path` is its position in the object.
@@ -21,16 +20,4 @@ pub(super) fn validate(path: &str, spec: &Value, causes: &mut Causes) {
     for (field, message) in pod_level::conflicts(spec) {
         causes.add(format!("{path}.{field}"), message);
     }
-}
-
-/// Checks that all agents enforce the resources that a pod gains.
-///
-/// # Errors
-/// As [`require_on_nodes`].
-pub(super) fn admit(stored: Option<&Document>, pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    let is_set = |pod: &Document| pod_level::is_set(&pod["spec"]);
-    if is_set(pod) && !stored.is_some_and(is_set) {
-        require_on_nodes(state, Feature::PodResources, "spec.resources")?;
-    }
-    Ok(())
 }

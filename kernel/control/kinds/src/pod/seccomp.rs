@@ -1,7 +1,5 @@
 //! Rules of the seccomp profiles of a pod and its containers.
-use crate::{Causes, Document, FieldValue, agent_level::require_on_nodes};
-use sampan_api::ApiError;
-use sampan_state::{Snapshot, features::Feature};
+use crate::{Causes, FieldValue};
 use serde_json::Value;
 
 /// Returns the profiles of a pod's spec, each with the position of its owner in the spec.
@@ -28,17 +26,4 @@ pub(super) fn validate(path: &str, spec: &Value, causes: &mut Causes) {
             causes.add(field, "must be a relative path without '..'");
         }
     }
-}
-
-/// Checks that all agents can apply the profiles of a new pod.
-pub(super) fn admit(pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    let has_file = || {
-        profiles(&pod["spec"])
-            .iter()
-            .any(|(_, profile)| profile["type"] == "Localhost")
-    };
-    if pod.may_mention("spec", "Localhost") && has_file() {
-        require_on_nodes(state, Feature::SeccompProfiles, "seccompProfile: Localhost")?;
-    }
-    Ok(())
 }

@@ -1,7 +1,5 @@
 //! Rules of a pod's user namespace, and of its supplemental groups.
-use crate::{Causes, Document, FieldValue, agent_level::require_on_nodes};
-use sampan_api::ApiError;
-use sampan_state::{Snapshot, features::Feature};
+use crate::{Causes, FieldValue};
 use serde_json::Value;
 
 const FORBIDDEN: &str = "Forbidden: when `hostUsers` is false";
@@ -42,21 +40,10 @@ fn volumes(at: &str, container: &Value, causes: &mut Causes) {
     }
 }
 
-/// Checks that all agents give a new pod its users and groups.
-pub(super) fn admit(pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    if pod.may_mention("spec", "hostUsers") && pod["spec"]["hostUsers"] == false {
-        require_on_nodes(state, Feature::PodUsers, "hostUsers: false")?;
-    }
-    if pod.may_mention("spec", "Strict") && pod["spec"]["securityContext"]["supplementalGroupsPolicy"] == "Strict" {
-        require_on_nodes(state, Feature::PodUsers, "supplementalGroupsPolicy: Strict")?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{testing, validate::manifest};
+    use crate::{Document, agent_level::admit_pod, testing, validate::manifest};
     use sampan_api::{Key, Object, Operation, Plan, Write, kinds};
     use serde_json::json;
 
@@ -98,7 +85,7 @@ mod tests {
         let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "old").with_field("status", &status);
         let create = Write::new(Key::new("nodes", "", "old"), Operation::Create(node));
         let state = testing::cluster().after(&Plan::from(create), 0).unwrap();
-        let admits = |spec| admit(&Document::from_value(pod(spec, json!({}))).unwrap(), &state).is_ok();
+        let admits = |spec| admit_pod(None, &Document::from_value(pod(spec, json!({}))).unwrap(), &state).is_ok();
         assert!(admits(json!({"hostUsers": true})) && !admits(json!({"hostUsers": false})));
         assert!(!admits(
             json!({"securityContext": {"supplementalGroupsPolicy": "Strict"}})

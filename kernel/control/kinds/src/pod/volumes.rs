@@ -1,13 +1,10 @@
 //! Rules of a pod's volumes, and of their places in the containers.
 use super::containers::field_ref;
 use crate::{
-    Causes, Document, FieldValue,
-    agent_level::require_on_nodes,
+    Causes, FieldValue,
     names::{bad_dns_label, is_dns_label},
     volume,
 };
-use sampan_api::{ApiError, pod_model::containers::of_json};
-use sampan_state::{Snapshot, features::Feature};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -65,32 +62,6 @@ pub(super) fn volumes(path: &str, spec: &Value, causes: &mut Causes) {
             devices(&format!("{at}.volumeDevices"), container, spec, causes);
         }
     }
-}
-
-/// Checks that all agents can give a new pod its volumes.
-///
-/// # Errors
-/// As [`require_on_nodes`].
-pub(super) fn admit(pod: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    // Most pods have none of these, and are not parsed.
-    let mentions = |word: &str| pod.may_mention("spec", word);
-    let has_container =
-        |is_wanted: fn(&Value) -> bool| of_json(&pod["spec"]).any(|(_, container)| is_wanted(container));
-    let is_bidirectional = |container: &Value| {
-        let mut mounts = container["volumeMounts"].items().iter();
-        mounts.any(|mount| mount["mountPropagation"] == "Bidirectional")
-    };
-    if mentions("Bidirectional") && has_container(is_bidirectional) {
-        require_on_nodes(state, Feature::BidirectionalMounts, "mountPropagation: Bidirectional")?;
-    }
-    if mentions("volumeDevices") && has_container(|container| !container["volumeDevices"][0].is_null()) {
-        require_on_nodes(state, Feature::BlockVolumes, "volumeDevices")?;
-    }
-    let is_nfs = |volume: &Value| volume["nfs"].is_object();
-    if mentions("nfs") && pod["spec"]["volumes"].items().iter().any(is_nfs) {
-        require_on_nodes(state, Feature::NfsVolumes, "an nfs volume")?;
-    }
-    Ok(())
 }
 
 fn volume(at: &str, volume: &Value, causes: &mut Causes) {
@@ -338,7 +309,7 @@ mod tests {
         let state = testing::cluster().after(&Plan::from(create), 0).unwrap();
         let admitted = |spec: Value| {
             let pod = Object::new(kinds::of_resource("pods").unwrap(), "default", "p").with_field("spec", &spec);
-            super::admit(&Document::from(&pod), &state).is_ok()
+            crate::agent_level::admit_pod(None, &Document::from(&pod), &state).is_ok()
         };
         let mounts = json!([{"mountPropagation": "Bidirectional"}]);
         assert!(!admitted(json!({"initContainers": [{"volumeMounts": mounts}]})));

@@ -1,10 +1,9 @@
 //! Rules of the annotations that configure the Wasm containers of pods and pod templates.
-use crate::{Causes, Document, FieldValue, Request, agent_level::require_on_nodes};
+use crate::{Causes, Document, FieldValue, Request};
 use sampan_api::{
     ApiError, Meta,
     wasm_annotations::{KEY_VALUE_VOLUME, KeyValueSource, PREFIX, SQLITE_MIGRATIONS, SQLITE_VOLUME, WasmSettings},
 };
-use sampan_state::features::Feature;
 use serde_json::Value;
 
 /// The types of volumes that no container can write to.
@@ -65,22 +64,14 @@ fn validate<'a>(at: &str, annotations: impl Iterator<Item = (&'a str, &'a str)>,
     }
 }
 
-/// Checks that servers and agents have these settings, and that an update leaves them alone: a running container would not follow,
+/// Checks that an update leaves these settings alone: a running container would not follow,
 /// and the pod's node may read the Secret that they name.
 ///
 /// # Errors
-/// As [`require_on_nodes`]; `Invalid` for a change.
+/// `Invalid` for a change.
 pub fn admit(request: &Request<'_>, pod: &Document) -> Result<(), ApiError> {
-    let mut own = settings(&pod.metadata);
-    let Some(stored) = request.stored else {
-        if pod.metadata.annotations.contains_key(SQLITE_VOLUME) {
-            require_on_nodes(request.state, Feature::WasmSqlite, SQLITE_VOLUME)?;
-        }
-        return match own.next() {
-            Some((name, _)) => require_on_nodes(request.state, Feature::WasmSettings, name),
-            None => Ok(()),
-        };
-    };
+    let own = settings(&pod.metadata);
+    let Some(stored) = request.stored else { return Ok(()) };
     let mut causes = Causes::default();
     if !own.eq(settings(&stored.metadata)) {
         let field = format!("metadata.annotations[{PREFIX}*]");

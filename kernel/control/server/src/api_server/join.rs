@@ -154,11 +154,7 @@ impl Membership {
                 attempt.build.too_old(Feature::Ranges.level()),
             ));
         }
-        let needed = Feature::WasmSettings.level();
-        if attempt.build.level < needed && sampan_kinds::pod::any_has_wasm_settings(state) {
-            // An older agent would run such a pod without its list of allowed hosts.
-            return Err(ApiError::new(Reason::Invalid, attempt.build.too_old(needed)));
-        }
+        sampan_kinds::agent_level::admit_agent(attempt.build.level, state)?;
         if let Some(node) = state.get(&Key::new("nodes", "", &request.name)) {
             return self.returning_node(attempt, &node, state).await;
         }

@@ -24,6 +24,7 @@ mod node_rights;
 mod nodes;
 mod objects;
 mod oidc;
+mod older_agents;
 mod plugin_images;
 mod plugin_settings;
 mod plugins;

@@ -1,9 +1,12 @@
 //! Records of pods, which outlive the agent: the object with its last status.
+//!
+//! Keeps the invariant J4 of `docs/internals/node.md`.
 use k8s_openapi::api::core::v1::Pod;
+use sampan_api::pod_needs::{self, LEVEL_WITHOUT_HEADER};
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, Read, Write},
     path::{Path, PathBuf},
@@ -27,6 +30,7 @@ const MAX_UNSYNCED: usize = 16_384;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodRecord {
+    #[serde(alias = "podOfLevel12")]
     pub pod: Pod,
     /// Digests of the image manifests that its containers use.
     #[serde(default)]
@@ -61,8 +65,22 @@ impl PodRecord {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let name = format!("record.json.{}", NEXT.fetch_add(1, Ordering::Relaxed));
         let file = sampan_atomic_file::create(&dir.join(name))?;
-        file.as_file().write_all(&serde_json::to_vec(self)?)?;
+        file.as_file().write_all(self.to_json()?.as_bytes())?;
         Ok(file)
+    }
+
+    /// After a downgrade an agent would start the pod from its record, without the fields that it does not know. So such a pod
+    /// stands under a name that an older agent cannot read, which then removes it.
+    fn to_json(&self) -> serde_json::Result<String> {
+        let (text, spec) = (serde_json::to_string(self)?, serde_json::to_value(&self.pod.spec)?);
+        let need = pod_needs::highest(
+            self.pod.metadata.annotations.as_ref().unwrap_or(&BTreeMap::new()),
+            &spec,
+        );
+        Ok(match need.filter(|need| need.level > LEVEL_WITHOUT_HEADER) {
+            Some(need) => text.replacen("\"pod\"", &format!("\"podOfLevel{}\"", need.level), 1),
+            None => text,
+        })
     }
 
     /// Reads the record. Returns `None` if it is missing or invalid.
@@ -160,6 +178,17 @@ fn succeeded(dir: &Path, result: io::Result<()>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_older_agent_cannot_read_a_pod_whose_fields_it_would_ignore() {
+        for host_users in [true, false] {
+            let mut record = PodRecord::default();
+            record.pod.spec.get_or_insert_default().host_users = Some(host_users);
+            let text = record.to_json().unwrap();
+            assert_eq!(text.contains("\"pod\""), host_users);
+            assert_eq!(serde_json::from_str::<PodRecord>(&text).unwrap().pod, record.pod);
+        }
+    }
 
     #[tokio::test]
     async fn records_come_back_and_forgotten_pods_do_not() {

@@ -11,6 +11,7 @@ mod eviction;
 mod hooks;
 mod list_at_revision;
 mod metrics;
+mod older_agents;
 mod planned;
 mod policies;
 mod read;
@@ -141,7 +142,10 @@ impl rpc::objects_server::Objects for Objects {
 
     async fn watch(&self, request: Request<rpc::WatchRequest>) -> RpcResult<Self::WatchStream> {
         let who = caller(&request)?;
-        let events = self.reader.watch(&who, request.get_ref()).await?;
+        let mut events = self.reader.watch(&who, request.get_ref()).await?;
+        if let Some(level) = older_agents::level(&who, &request) {
+            events = older_agents::reject_pods(events, level, self.reader.replica.clone());
+        }
         let Some(local) = request.extensions().get::<LocalWatch>() else {
             return Ok(Response::new(events));
         };
