@@ -2,7 +2,7 @@
 use crate::kubernetes_api::clients::{Clients, control_plane, finish, send};
 use harness::test_server::TestServer;
 use serde_json::{Value, json};
-use std::net::TcpListener;
+use std::{net::TcpListener, time::Duration};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const TABLE: &str = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
@@ -59,6 +59,13 @@ fn only_health_and_version_need_no_credentials() {
         assert!(api.get(path).body.contains(text), "{path}");
         assert_eq!(api.http("GET", path, &["Impersonate-User: anna"], "").code, 403);
     }
+    // curl says for each of its requests whether it has opened a connection.
+    for (mut curl, is_closed) in [(api.curl("/api"), false), (api.anonymous_curl("/api"), true)] {
+        curl.args(["--http2", "--write-out", "<%{num_connects}>"])
+            .args(vec![format!("{}/api", api.url); 3]);
+        let done = finish(&mut curl, b"");
+        assert_eq!(done.out.matches("<0>").count() < 3, is_closed, "{done:?}");
+    }
     for (path, code) in [("/livez", "200"), ("/metrics", "401")] {
         for protocol in ["--http1.1", "--http2"] {
             let done = finish(api.anonymous_curl(path).args(["--head", protocol]), b"");
@@ -68,11 +75,11 @@ fn only_health_and_version_need_no_credentials() {
 }
 
 #[test]
-fn a_configuration_closes_the_paths_that_it_does_not_name() {
+fn a_configuration_chooses_the_anonymous_paths_and_is_reloaded() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("authentication.yaml");
     let file = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration",
-        "anonymous": {"enabled": true, "conditions": [{"path": "/livez"}]}});
+        "anonymous": {"enabled": true, "conditions": [{"path": "/livez"}, {"path": "/statusz"}, {"path": MAPS}]}});
     std::fs::write(&path, file.to_string()).unwrap();
     let server = TestServer::with(dir, &["--no-agent", "--authentication-config", path.to_str().unwrap()]);
     let Some(api) = Clients::of(&server) else { return };
@@ -81,6 +88,19 @@ fn a_configuration_closes_the_paths_that_it_does_not_name() {
         assert_eq!(["/livez", "/readyz", "/version"].map(code), [200, 401, 401]);
     }
     assert_eq!(api.get("/readyz").code, 200);
+    let code = |path| send(api.anonymous_curl(path), "GET", &[], b"").code;
+    assert_eq!(["/statusz", MAPS].map(code), [403, 403]);
+    server.ok("create clusterrolebinding open --clusterrole cluster-admin --group system:unauthenticated");
+    assert_eq!(
+        ["/statusz", MAPS, "/flagz", "/api/v1/pods"].map(code),
+        [200, 200, 401, 401]
+    );
+    for (text, status) in [("jwt: [".to_owned(), "failure"), (format!("{file:#}"), "success")] {
+        std::fs::write(&path, text).unwrap();
+        let series = format!("automatic_reloads_total{{status=\"{status}\"}}");
+        waits::until!(api.get("/metrics").body.contains(&series), within Duration::from_secs(60), every 200 ms, "no {series}");
+        assert_eq!(code(MAPS), 200);
+    }
 }
 
 #[test]

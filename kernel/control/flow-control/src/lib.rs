@@ -60,6 +60,7 @@ impl FlowControl {
         let info = RequestInfo::new(&request.method, &request.target);
         let action = info.action();
         let Some((schema, level_uid)) = self.classify(who, &action) else {
+            request.flow().is_admitted = true;
             return Ok(());
         };
         request.flow().uids = Some([schema.uid.clone(), level_uid.clone()]);

@@ -81,6 +81,10 @@ impl Backend {
         self.certificate.is_some()
     }
 
+    pub fn has_credentials(&self) -> bool {
+        self.has_certificate() || self.metadata.contains_key(header::AUTHORIZATION)
+    }
+
     pub fn objects(&self) -> ObjectsClient<Backend> {
         ObjectsClient::new(self.clone()).max_decoding_message_size(usize::MAX)
     }
@@ -110,6 +114,10 @@ impl Backend {
 
     /// Checks the right to a path that the gateway answers by itself.
     pub async fn authorize_path(&self, path: &str) -> Result<(), ApiError> {
+        if !self.has_credentials() {
+            // The server checks the path with each call of an anonymous request.
+            return self.admit().await;
+        }
         if self
             .allows(json!({"nonResourceAttributes": {"verb": "get", "path": path}}))
             .await?

@@ -31,6 +31,7 @@ mod status;
 mod streams;
 mod table;
 mod target;
+mod unauthenticated;
 mod watch;
 mod write;
 

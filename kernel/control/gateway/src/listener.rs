@@ -5,6 +5,7 @@ use crate::{
     encoding::Encoding,
     metrics::{self, Measurement},
     response, router, streams,
+    unauthenticated::Client,
 };
 use futures::StreamExt;
 use http::StatusCode;
@@ -19,6 +20,7 @@ use sampan_traces::SharedSpan;
 use std::{
     collections::BTreeMap,
     convert::Infallible,
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -97,6 +99,8 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
     let is_http2 = session.alpn_protocol() == Some(b"h2");
     let shown = session.peer_certificates().and_then(<[_]>::first);
     let certificate = shown.map(|certificate| ClientCertificate(Arc::new(certificate.clone())));
+    let client = Arc::new(Client::new(certificate.is_some()));
+    let of_requests = client.clone();
     let service = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
         streams::take_protocol_token(request.headers_mut());
         let (uri, encoding) = (request.uri().clone(), Encoding::of(request.headers()));
@@ -105,13 +109,15 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         let rest = Arc::new(RestRequest::new(request.method().as_str(), target));
         let span = config.is_traced.then(SharedSpan::default);
         (api.peer, api.request, api.span) = (peer, Some(rest.clone()), span.clone());
-        let config = config.clone();
+        let (config, client, has_credentials) = (config.clone(), of_requests.clone(), api.has_credentials());
         // Boxed, so that the task of a watch does not keep room for the state of its request.
         Box::pin(async move {
             let mut measurement = Measurement::start(request.method(), request.uri().path());
             // Boxed, so that the futures around it do not each have room for the largest handler.
             let routed = Box::pin(router::route(api, &config, request, &mut measurement));
             let answer = deadline::within(&uri, routed).await;
+            let is_refused = matches!(&answer, Err(failure) if failure.code == StatusCode::UNAUTHORIZED);
+            client.note(&rest, has_credentials && !is_refused);
             let answer = answer.unwrap_or_else(|failure| failure.response());
             let mut answer = response::after_flow_control(encoding.apply(answer).await, &rest);
             if rest.method == "HEAD" {
@@ -126,7 +132,13 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         let connection = server::http2(TokioExecutor::new(), MAX_STREAMS, MAX_HEADER_BYTES)
             .keep_alive_interval(KEEP_ALIVE)
             .serve_connection(stream, service);
-        connection.await
+        server::drain_after(
+            pin!(connection),
+            |it| it.graceful_shutdown(),
+            client.closing(),
+            client.deadline(),
+        )
+        .await
     } else {
         let connection = server::http1(HEADER_TIMEOUT).serve_connection(stream, service);
         connection.with_upgrades().await

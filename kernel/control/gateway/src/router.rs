@@ -33,7 +33,7 @@ pub async fn route(
     let uri = request.uri().clone();
     let mut path = uri.path();
     let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
-    let has_credentials = api.has_certificate() || request.headers().contains_key(header::AUTHORIZATION);
+    let has_credentials = api.has_credentials();
     let first = next_segment(&mut path);
     // Each answer below `/api` and `/apis` needs a call, which authenticates.
     let lacks_path = |open: &Vec<String>| !open.iter().any(|open| open == uri.path());
@@ -48,7 +48,9 @@ pub async fn route(
         }
         // A role can open these to callers without credentials.
         (".well-known" | "openid", _) if is_get => return token_issuer(&api, uri.path()).await,
-        _ if !has_credentials => return Err(ApiError::new(Reason::Unauthorized, "no credentials").into()),
+        _ if !has_credentials && config.anonymous_paths.as_ref().is_none_or(lacks_path) => {
+            return Err(ApiError::new(Reason::Unauthorized, "no credentials").into());
+        }
         ("" | "flagz" | "statusz", "") | ("metrics", "/slis") if is_get => {
             api.authorize_path(uri.path()).await?;
             return match first {

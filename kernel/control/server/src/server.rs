@@ -73,6 +73,7 @@ pub struct Server {
     replica: ReplicaHandle,
     peers: Arc<Peers>,
     authority: Arc<Authority>,
+    authenticator: Arc<Authenticator>,
     credentials: Arc<Credentials>,
     policies: Arc<Policies>,
     lifecycle: Lifecycle,
@@ -130,7 +131,7 @@ impl Server {
         let authority = Arc::new(Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes));
         let keys = Arc::new(SharedKeys::open(&config.data, replica.clone())?);
         let encryption = Arc::new(Encryption::new(disk, replica.clone()));
-        let (issuer, oidc) = (config.issuer.clone(), config.oidc.clone());
+        let (issuer, oidc) = (config.issuer.clone(), config.authentication.clone());
         let authenticator = Authenticator::new(replica.clone(), authority.clone(), keys.clone(), issuer, oidc);
         let audit = config.audit.clone().map(open_audit_log).transpose()?;
         let advertised = advertised(&config, port.address);
@@ -217,6 +218,7 @@ impl Server {
             replica: parts.replica.clone(),
             peers: parts.peers.clone(),
             authority: parts.authority.clone(),
+            authenticator: parts.authenticator.clone(),
             credentials,
             policies: parts.policies.clone(),
             lifecycle,
@@ -237,6 +239,10 @@ impl Server {
     /// The API for callers in this process.
     pub fn local_service(&self) -> LocalService {
         self.running.local.clone()
+    }
+
+    pub fn authenticator(&self) -> &Authenticator {
+        &self.authenticator
     }
 
     /// The certificate with which the server listens.

@@ -1,15 +1,17 @@
 //! The flags of a server for its audit log and traces, for the issuer of its tokens, and for OpenID Connect providers.
-use anyhow::{Context, Result, anyhow, bail};
+use super::{
+    authentication::Authentication,
+    document::{parse_one, read_text},
+};
+use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use sampan_auth::{
     audit::{AuditConfig, Policy},
-    authentication::{AuthenticationConfig, IssuerConfig, Mapping, OIDC_ALGORITHMS, OidcConfig, UserMapping},
+    authentication::{IssuerConfig, Mapping, OIDC_ALGORITHMS, OidcConfig, UserMapping},
 };
-use sampan_manifests::manifest;
 use sampan_output::terminal;
 use sampan_tls::files::read_small;
 use std::{
-    fs::File,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -44,7 +46,7 @@ pub struct AccessArgs {
     /// URL of the tokens' keys in the discovery document [default: /openid/v1/jwks below the issuer]
     #[arg(long, value_name = "URL", value_parser = issuer_url)]
     service_account_jwks_uri: Option<String>,
-    /// AuthenticationConfiguration of apiserver.config.k8s.io/v1, for several providers or rules in CEL
+    /// AuthenticationConfiguration of apiserver.config.k8s.io/v1, for several providers or rules in CEL; changes take effect at once
     #[arg(long, value_name = "FILE")]
     pub(super) authentication_config: Option<PathBuf>,
     /// Accept the ID tokens of this OpenID Connect provider
@@ -90,31 +92,14 @@ fn claim(text: &str) -> Result<(String, String), &'static str> {
     Ok((claim.to_owned(), value.to_owned()))
 }
 
-/// Returns the name of a file, and its only document.
-fn read_one(path: &Path, expected: &str) -> Result<(String, manifest::Document)> {
-    let name = path.display().to_string();
-    let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
-    let documents = manifest::parse_file(&name, &manifest::read_text(file, &name)?)?;
-    let Ok([document]) = <[_; 1]>::try_from(documents) else {
-        bail!("{name}: expected one {expected}")
-    };
-    Ok((name, document))
-}
-
-fn read_authentication(path: &Path) -> Result<AuthenticationConfig> {
-    let (name, document) = read_one(path, "AuthenticationConfiguration")?;
-    AuthenticationConfig::from_value(&document.value)
-        .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))
-}
-
 fn read_tracing(path: &Path) -> Result<sampan_traces::Config> {
-    let (name, document) = read_one(path, "TracingConfiguration")?;
+    let (name, document) = parse_one(path, &read_text(path)?, "TracingConfiguration")?;
     sampan_traces::Config::from_value(&document.value)
         .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))
 }
 
 fn read_policy(path: &Path) -> Result<Policy> {
-    let (name, document) = read_one(path, "Policy of audit.k8s.io/v1")?;
+    let (name, document) = parse_one(path, &read_text(path)?, "Policy of audit.k8s.io/v1")?;
     let policy = Policy::from_value(&document.value)
         .map_err(|error| anyhow!("{name}:{}: {error}", document.positions.nearest(&error.field).0))?;
     for warning in policy.warnings() {
@@ -167,17 +152,8 @@ impl AccessArgs {
 
     /// # Errors
     /// If a file cannot be read or is invalid, or both the file and the flags name providers.
-    pub fn authentication(self) -> Result<Option<AuthenticationConfig>> {
-        let config = self.authentication_config.as_deref().map(read_authentication);
-        let mut config = config.transpose().context("--authentication-config")?;
-        if let Some(provider) = self.oidc()? {
-            let providers = &mut config.get_or_insert_default().providers;
-            if !providers.is_empty() {
-                bail!("--authentication-config names providers: move that of --oidc-issuer-url into the file");
-            }
-            providers.push(provider);
-        }
-        Ok(config)
+    pub fn authentication(mut self) -> Result<Authentication> {
+        Authentication::read(self.authentication_config.take(), self.oidc()?).context("--authentication-config")
     }
 
     fn oidc(self) -> Result<Option<OidcConfig>> {

@@ -7,8 +7,7 @@ use crate::in_container;
 use anyhow::{Context, Result, bail};
 use sampan_agent::{Agent, AgentConfig};
 use sampan_api::{DEFAULT_NAMESPACE, Reason, SERVERS_HOST, ranges::OVERLAY_PORT};
-use sampan_auth::pki::Authority;
-use sampan_auth::revocation;
+use sampan_auth::{authentication::Authenticator, pki::Authority, revocation};
 use sampan_gateway::Gateway;
 use sampan_output::terminal;
 use sampan_server::{
@@ -367,6 +366,10 @@ impl Cluster {
 
     pub(super) fn authority(&self) -> Option<&Authority> {
         self.server.as_ref().map(Server::authority)
+    }
+
+    pub(super) fn authenticator(&self) -> Option<&Authenticator> {
+        self.server.as_ref().map(Server::authenticator)
     }
 
     /// Reports whether this machine runs a server.

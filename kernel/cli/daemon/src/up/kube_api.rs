@@ -65,7 +65,7 @@ pub fn serve(listener: TcpListener, server: &Server, settings: &Settings) -> Res
     let config = GatewayConfig {
         services: Services::new(server.local_service()),
         credentials: server.credentials().clone(),
-        anonymous_paths: settings.authentication.clone().unwrap_or_default().anonymous_paths,
+        anonymous_paths: settings.authentication.config.anonymous_paths.clone(),
         is_traced: settings.tracing.is_some(),
         started: Instant::now(),
         flags: settings.shown_flags.clone(),

@@ -2,11 +2,13 @@
 mod access;
 mod addresses;
 mod args;
+mod authentication;
 mod clock;
 mod cluster;
 pub mod config_file;
 mod context;
 mod data_dir;
+mod document;
 mod encryption_key;
 mod full_disk;
 mod ingress_addresses;
@@ -91,6 +93,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     }
     settings.compiler = compile::in_child_process();
     let (data, config_file) = (settings.data.clone(), settings.config_file.clone());
+    let authentication = settings.authentication.clone();
     tokio::select! {
         () = clock::wait(&data) => {}
         _ = terminate.recv() => return Ok(()),
@@ -123,6 +126,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
             () = context::keep_servers(&cluster, &config), if cluster.has_server() => {}
             () = context::follow_authority(&cluster, &config) => {}
             () = clock::follow(&cluster, &data, &config) => {}
+            () = authentication.follow(cluster.authenticator()) => {}
             () = memory::keep_releasing() => {}
         }
     }

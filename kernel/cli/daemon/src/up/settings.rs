@@ -106,7 +106,7 @@ pub struct Settings {
     pub audit: Option<sampan_auth::audit::AuditConfig>,
     pub tracing: Option<sampan_traces::Config>,
     pub issuer: sampan_auth::authentication::IssuerConfig,
-    pub authentication: Option<sampan_auth::authentication::AuthenticationConfig>,
+    pub authentication: super::authentication::Authentication,
     /// Lifetimes of the certificates that the server issues.
     pub lifetimes: Lifetimes,
     /// Compiler of Wasm: in this process by default, since only the `sampan` binary has the `__compile` subcommand.
@@ -164,7 +164,7 @@ impl Settings {
             audit: None,
             tracing: None,
             issuer: Default::default(),
-            authentication: None,
+            authentication: Default::default(),
             lifetimes: Lifetimes::default(),
             compiler: Compiler::Here(compile::precompiled()),
         }
@@ -212,7 +212,7 @@ impl Settings {
         config.audit.clone_from(&self.audit);
         config.tracer = self.tracer("apiserver");
         config.issuer.clone_from(&self.issuer);
-        config.oidc = self.authentication.clone().unwrap_or_default().providers;
+        config.authentication.clone_from(&self.authentication.config);
         config.ranges = self.ranges;
         config.lifetimes = self.lifetimes;
         config.compiler = self.compiler.clone();
@@ -254,7 +254,7 @@ impl Settings {
             ("--service-account-jwks-uri", self.issuer.jwks_uri.is_some()),
             (
                 "--oidc-issuer-url or --authentication-config",
-                self.authentication.is_some(),
+                self.authentication.is_set(),
             ),
             ("--plugin-key", !self.plugin_keys.is_empty()),
             ("--snapshot-every", self.snapshots.is_some()),

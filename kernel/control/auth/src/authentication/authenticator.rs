@@ -1,16 +1,25 @@
 //! Finds the user of a client certificate or of a bearer token.
 use super::{
     account_tokens::{AccountTokens, IssuerConfig},
+    configuration::{AuthenticationConfig, ConfigError, require},
     jwt::{Jwt, TokenError},
-    oidc::{Oidc, OidcConfig},
+    oidc::Oidc,
 };
-use crate::pki::{AUTHENTICATED, Authority, Identity};
+use crate::{
+    authorization::{self, request_info::RequestInfo},
+    pki::{AUTHENTICATED, Authority, Identity},
+};
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
-use sampan_api::{ApiError, Reason};
+use sampan_api::{ApiError, Reason, rbac::Action, rest::RestRequest};
 use sampan_metrics::Distribution;
 use sampan_replica::{ReplicaHandle, clock};
 use std::{cell::RefCell, collections::HashMap, sync::Arc};
+
+pub const ANONYMOUS: &str = "system:anonymous";
+
+/// The call that needs no credentials and no configuration, if a binding allows it.
+const ANONYMOUS_CALL: &str = "/sampan.v1.Cluster/TokenIssuer";
 
 /// Limit of the tokens that are kept parsed.
 const MAX_PARSED: usize = 64;
@@ -43,7 +52,8 @@ thread_local! {
 pub struct Authenticator {
     replica: ReplicaHandle,
     pub accounts: Arc<AccountTokens>,
-    oidc: Vec<Oidc>,
+    oidc: Mutex<Arc<[Oidc]>>,
+    anonymous_paths: Option<Vec<String>>,
     /// Tokens that were accepted; each call checks them again. The gateway makes two calls for a write.
     parsed: Mutex<HashMap<String, Arc<Jwt>>>,
 }
@@ -54,14 +64,63 @@ impl Authenticator {
         authority: Arc<Authority>,
         keys: Arc<sampan_keys::SharedKeys>,
         issuer: IssuerConfig,
-        oidc: Vec<OidcConfig>,
+        config: AuthenticationConfig,
     ) -> Self {
         Authenticator {
             replica,
             accounts: Arc::new(AccountTokens::new(authority, keys, issuer)),
-            oidc: oidc.into_iter().map(Oidc::new).collect(),
+            oidc: Mutex::new(
+                config
+                    .providers
+                    .into_iter()
+                    .map(|provider| Oidc::new(provider, &[]))
+                    .collect(),
+            ),
+            anonymous_paths: config.anonymous_paths,
             parsed: Mutex::default(),
         }
+    }
+
+    /// Replaces the providers of ID tokens.
+    ///
+    /// # Errors
+    /// If the anonymous paths differ, as in Kubernetes. Nothing changes then.
+    pub fn reconfigure(&self, config: AuthenticationConfig) -> Result<(), ConfigError> {
+        require(
+            config.anonymous_paths == self.anonymous_paths,
+            "anonymous",
+            "changes only with a restart of the server",
+        )?;
+        let mut oidc = self.oidc.lock();
+        *oidc = config
+            .providers
+            .into_iter()
+            .map(|provider| Oidc::new(provider, &oidc))
+            .collect();
+        Ok(())
+    }
+
+    /// Returns the user of a call without credentials.
+    ///
+    /// # Errors
+    /// `Unauthorized`, unless the configuration names the request's path; `Forbidden` for a path of no resource without a role.
+    pub fn anonymous(&self, call: &str, request: Option<&RestRequest>) -> Result<Identity, ApiError> {
+        let who = Identity::new(ANONYMOUS.to_owned(), vec!["system:unauthenticated".to_owned()]);
+        if call == ANONYMOUS_CALL {
+            return Ok(who);
+        }
+        let is_open = |request: &&RestRequest| {
+            let path = request.target.split('?').next().unwrap_or_default();
+            self.anonymous_paths.iter().flatten().any(|open| open == path)
+        };
+        let request = request.filter(is_open);
+        let request = request.ok_or_else(|| no_certificate("neither a client certificate nor a token was sent"))?;
+        let info = RequestInfo::new(&request.method, &request.target);
+        // The gateway answers some paths by itself, and this user may not ask for a review.
+        if let Action::Path { path, .. } = info.action() {
+            authorization::check_path(&who, path, &self.replica.snapshot())?;
+        }
+        Ok(who)
     }
 
     /// Returns the user of a token, and those of the audiences that it is meant for. Without any, it must be meant for the API.
@@ -83,7 +142,8 @@ impl Authenticator {
             }
         } else {
             audiences.retain(|wanted| self.accounts.is_own(wanted));
-            let oidc = self.oidc.iter().find(|oidc| oidc.has_issued(&token));
+            let providers = self.oidc.lock().clone();
+            let oidc = providers.iter().find(|oidc| oidc.has_issued(&token));
             // Boxed, since the future of every call would have its size.
             Box::pin(
                 oidc.ok_or(TokenError::Issuer)?
@@ -108,8 +168,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// `Unauthorized`, with the reason.
-    pub async fn of_header(&self, header: Option<&http::HeaderValue>) -> Result<Identity, ApiError> {
-        let header = header.ok_or_else(|| no_certificate("neither a client certificate nor a token was sent"))?;
+    pub async fn of_header(&self, header: &http::HeaderValue) -> Result<Identity, ApiError> {
         let parts = header.to_str().ok().and_then(|text| text.trim().split_once(' '));
         let refused = |why: &dyn std::fmt::Display| {
             ApiError::new(Reason::Unauthorized, format!("the bearer token is not accepted: {why}"))

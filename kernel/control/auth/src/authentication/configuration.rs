@@ -9,16 +9,13 @@ use url::Url;
 /// As in Kubernetes.
 const MAX_PROVIDERS: usize = 64;
 
-/// The first segments of the paths that a server can answer without credentials.
-const OPEN_PATHS: [&str; 6] = [".well-known", "healthz", "livez", "openid", "readyz", "version"];
-
 /// The domains of the extra attributes that the servers set and trust.
 const RESERVED_DOMAINS: [&str; 3] = [".k8s.io", ".kubernetes.io", ".sampan.dev"];
 
 #[derive(Clone, Debug, Default)]
 pub struct AuthenticationConfig {
     pub providers: Vec<OidcConfig>,
-    /// If set, no other path is answered without credentials.
+    /// If set, no other path is answered without credentials. Those that are not open by default also need a role.
     pub anonymous_paths: Option<Vec<String>>,
 }
 
@@ -111,7 +108,7 @@ fn wrong(field: impl Display, message: impl Display) -> ConfigError {
     ConfigError { field, message }
 }
 
-fn require(holds: bool, field: impl Display, message: &str) -> Result<(), ConfigError> {
+pub(super) fn require(holds: bool, field: impl Display, message: &str) -> Result<(), ConfigError> {
     holds.then_some(()).ok_or_else(|| wrong(field, message))
 }
 
@@ -150,10 +147,11 @@ impl AuthenticationConfig {
                 "need enabled: true",
             )?;
             for (at, path) in paths.iter().enumerate() {
-                let first = path.strip_prefix('/').and_then(|path| path.split('/').next());
-                let is_open = OPEN_PATHS.contains(&first.unwrap_or_default());
-                let why = "only health checks, /version and the documents of the tokens' issuer can be open";
-                require(is_open, format!("anonymous.conditions[{at}].path"), why)?;
+                require(
+                    path.starts_with('/'),
+                    format!("anonymous.conditions[{at}].path"),
+                    "must begin with /",
+                )?;
             }
             config.anonymous_paths = (!enabled || !paths.is_empty()).then_some(paths);
         }

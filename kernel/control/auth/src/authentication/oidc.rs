@@ -5,10 +5,13 @@ mod users;
 pub use keys::ALGORITHMS;
 pub use users::{Mapping, Rule, UserMapping};
 
-use super::jwt::{Jwt, TokenError};
+use super::{
+    jwt::{Jwt, TokenError},
+    metrics,
+};
 use crate::pki::{Identity, Validity};
 use keys::IssuerKeys;
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 /// A provider, and how its claims become users.
 #[derive(Clone, Debug)]
@@ -28,20 +31,20 @@ pub struct OidcConfig {
 
 pub struct Oidc {
     config: OidcConfig,
-    keys: IssuerKeys,
+    keys: Arc<IssuerKeys>,
 }
 
 impl Oidc {
     /// Does not contact the provider before one of its tokens arrives, so a server starts while the provider is down.
-    pub fn new(config: OidcConfig) -> Self {
-        Oidc {
-            keys: IssuerKeys::new(
-                config.issuer_url.clone(),
-                config.discovery_url.clone(),
-                config.ca_pem.clone(),
-            ),
-            config,
-        }
+    /// For the same reason it takes over the keys that an `earlier` configuration has from the same source.
+    pub fn new(config: OidcConfig, earlier: &[Oidc]) -> Self {
+        let source = |of: &OidcConfig| (of.issuer_url.clone(), of.discovery_url.clone(), of.ca_pem.clone());
+        let (issuer, discovery_url, ca_pem) = source(&config);
+        let keys = match earlier.iter().find(|one| source(&one.config) == source(&config)) {
+            Some(same) => same.keys.clone(),
+            None => Arc::new(IssuerKeys::new(issuer, discovery_url, ca_pem)),
+        };
+        Oidc { config, keys }
     }
 
     pub fn has_issued(&self, token: &Jwt) -> bool {
@@ -50,6 +53,16 @@ impl Oidc {
 
     /// Returns the user of a token. `now` is in seconds since the Unix epoch.
     pub async fn verify(&self, token: &Jwt, now: i64) -> Result<Identity, TokenError> {
+        let started = Instant::now();
+        let user = self.user(token, now).await;
+        metrics::LATENCY.time(
+            [metrics::outcome(user.is_ok()), self.keys.issuer_hash.as_str()],
+            started.elapsed(),
+        );
+        user
+    }
+
+    async fn user(&self, token: &Jwt, now: i64) -> Result<Identity, TokenError> {
         let (config, claims) = (&self.config, &token.claims);
         if !config.algorithms.iter().any(|name| token.header["alg"] == *name) {
             return Err(TokenError::Signature);

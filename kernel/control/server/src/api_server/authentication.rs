@@ -1,5 +1,5 @@
 //! Authenticates calls before anything of them is read, by a client certificate or a bearer token. Only health checks and
-//! joins need neither, and the keys of tokens if a role opens them.
+//! joins need neither, and the keys of tokens and configured paths if a role opens them.
 use super::request_span::{self, Outcome};
 use http::{header, request::Parts};
 use sampan_api::{ApiError, Reason, rest::RestRequest};
@@ -40,11 +40,6 @@ const UNAUTHENTICATED_PATHS: [&str; 3] = [
     "/grpc.health.v1.Health/Watch",
     "/sampan.v1.Membership/Join",
 ];
-
-/// The call that a caller without credentials makes as `system:anonymous`, whom a binding may allow it.
-const ANONYMOUS_PATH: &str = "/sampan.v1.Cluster/TokenIssuer";
-
-pub(super) const ANONYMOUS: &str = "system:anonymous";
 
 /// Prefix of the calls between servers, whose streams last as long as the connection.
 const HEARTBEAT_PATHS: &str = "/sampan.v1.Peers/";
@@ -230,18 +225,16 @@ async fn admit(
 ) -> Result<Identity, ApiError> {
     let certified = of_certificate(head);
     let has_certificate = certified.is_some();
-    let caller = match certified {
-        Some(caller) => caller.and_then(|who| revocation::check(&who, &steps.credentials).map(|()| who)),
-        None if head.uri.path() == ANONYMOUS_PATH && !head.headers.contains_key(header::AUTHORIZATION) => Ok(
-            Identity::new(ANONYMOUS.to_owned(), vec!["system:unauthenticated".to_owned()]),
-        ),
-        None => Box::pin(steps.authenticator.of_header(head.headers.get(header::AUTHORIZATION))).await,
+    let request = head.extensions.get::<Arc<RestRequest>>().map(Arc::as_ref);
+    let caller = match (certified, head.headers.get(header::AUTHORIZATION)) {
+        (Some(caller), _) => caller.and_then(|who| revocation::check(&who, &steps.credentials).map(|()| who)),
+        (None, Some(token)) => Box::pin(steps.authenticator.of_header(token)).await,
+        (None, None) => steps.authenticator.anonymous(head.uri.path(), request),
     };
     let caller = caller.inspect_err(|_| UNAUTHENTICATED.add([], 1))?;
     if let Some(token) = &caller.token {
         token.bind_call();
     }
-    let request = head.extensions.get::<Arc<RestRequest>>().map(Arc::as_ref);
     let impersonate = || impersonation::requested(&caller, &head.headers, request, || steps.replica.snapshot());
     let other = match recording {
         None => impersonate()?,

@@ -3,7 +3,7 @@ use crate::{PluginSource, cluster_object::Build, enroll::Enrolled, loops::system
 use sampan_api::{dual_stack::ClusterRanges, plugin::BuiltinPlugin};
 use sampan_auth::{
     audit::AuditConfig,
-    authentication::{IssuerConfig, OidcConfig},
+    authentication::{AuthenticationConfig, IssuerConfig},
 };
 use sampan_backup::schedule::SnapshotSchedule;
 use sampan_replica::peers::member;
@@ -80,8 +80,7 @@ pub struct ServerConfig {
     pub encryption_key_file: Option<PathBuf>,
     /// The issuer of the tokens of ServiceAccounts.
     pub issuer: IssuerConfig,
-    /// The providers whose ID tokens are accepted.
-    pub oidc: Vec<OidcConfig>,
+    pub authentication: AuthenticationConfig,
     /// Compiles plugins.
     pub compiler: Compiler,
     /// The worlds of nodes. The server tests their plugins before it stores them, and refuses those of unknown worlds.
@@ -125,7 +124,7 @@ impl ServerConfig {
             tracer: Default::default(),
             encryption_key_file: None,
             issuer: IssuerConfig::default(),
-            oidc: Vec::new(),
+            authentication: Default::default(),
             compiler: Compiler::default(),
             node_worlds: &[],
             plugin_source: None,

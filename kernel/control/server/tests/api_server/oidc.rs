@@ -91,7 +91,7 @@ async fn start(issuer: &str, trusted: &Authority) -> TestServer {
     };
     let file = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration",
         "jwt": [provider(&format!("{issuer}/other"), "other"), provider(issuer, "cluster")]});
-    config.oidc = AuthenticationConfig::from_value(&file).unwrap().providers;
+    config.authentication = AuthenticationConfig::from_value(&file).unwrap();
     let server = Some(Server::start(config).await.unwrap());
     TestServer { server, dir }
 }
@@ -142,6 +142,15 @@ async fn an_id_token_names_its_user_if_all_its_claims_hold() {
             .unwrap_err()
             .contains("keys of its issuer")
     );
+    bench
+        .server
+        .as_ref()
+        .unwrap()
+        .authenticator()
+        .reconfigure(AuthenticationConfig::default())
+        .unwrap();
+    let error = bearer(&bench, &next.sign(&claims)).await.unwrap_err();
+    assert!(error.contains("issuer is unknown"), "{error}");
     tokio::join!(bench.stop(), distrusting.stop());
 }
 

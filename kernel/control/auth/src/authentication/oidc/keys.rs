@@ -1,5 +1,8 @@
 //! Fetches the public keys of an OpenID Connect provider by its discovery document, and verifies signatures with them.
-use crate::authentication::jwt::{self, Jwt, TokenError};
+use crate::authentication::{
+    jwt::{self, Jwt, TokenError},
+    metrics,
+};
 use parking_lot::RwLock;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use rustls::ClientConfig;
@@ -8,6 +11,8 @@ use sampan_http::{
     redirect::{Get, Policy},
     retry_after,
 };
+use sampan_metrics::Share;
+use sampan_replica::clock;
 use sampan_tls::Proxies;
 use serde_json::Value;
 use std::{
@@ -44,6 +49,9 @@ struct Refusal {
 
 pub struct IssuerKeys {
     issuer: String,
+    pub issuer_hash: String,
+    /// The series with the hash of the keys.
+    key_set: RwLock<Option<Share>>,
     discovery_url: String,
     ca_pem: Option<String>,
     /// The keys, and the end of the last attempt to fetch them. They stay while the provider does not answer.
@@ -57,6 +65,8 @@ impl IssuerKeys {
         let usual = || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         IssuerKeys {
             discovery_url: discovery_url.unwrap_or_else(usual),
+            issuer_hash: metrics::hash(&issuer),
+            key_set: RwLock::default(),
             issuer,
             ca_pem,
             known: RwLock::default(),
@@ -96,9 +106,18 @@ impl IssuerKeys {
             return self.known.read().0.clone();
         }
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch()).await;
+        let (outcome, issuer) = (
+            metrics::outcome(matches!(fetched, Ok(Ok(_)))),
+            self.issuer_hash.as_str(),
+        );
+        metrics::LAST_FETCH.set([outcome, issuer], clock::now_millis() / 1000);
         let mut known = self.known.write();
         match fetched.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(keys) => known.0 = keys,
+            Ok(keys) => {
+                let hash = metrics::hash(&Value::from(&keys[..]).to_string());
+                *self.key_set.write() = Some(metrics::KEY_SET.share([issuer, hash.as_str()], 1));
+                known.0 = keys;
+            }
             Err(error) => {
                 tracing::warn!(issuer = self.issuer, %error, "cannot fetch the keys of the OIDC provider");
                 let delay = error.downcast_ref::<Refusal>().and_then(|refusal| refusal.retry_after);
