@@ -430,6 +430,7 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
             closing(),
         )),
         spawn_loop(roles::keep(replica(), closing())),
+        spawn_loop(tokens.clone().follow_signer(closing())),
         spawn_loop(kept_objects::keep(tokens, replica(), closing())),
         spawn_loop(signing_requests::run(parts.authority.clone(), replica(), closing())),
         spawn_loop(sampan_pod_metrics::run(

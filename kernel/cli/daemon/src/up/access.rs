@@ -46,6 +46,9 @@ pub struct AccessArgs {
     /// URL of the tokens' keys in the discovery document [default: /openid/v1/jwks below the issuer]
     #[arg(long, value_name = "URL", value_parser = issuer_url)]
     service_account_jwks_uri: Option<String>,
+    /// Unix socket of a program that signs requested tokens, by Kubernetes' protocol ExternalJWTSigner
+    #[arg(long, value_name = "/PATH|@NAME", value_parser = socket)]
+    pub(super) service_account_signing_endpoint: Option<String>,
     /// AuthenticationConfiguration of apiserver.config.k8s.io/v1, for several providers or rules in CEL; changes take effect at once
     #[arg(long, value_name = "FILE")]
     pub(super) authentication_config: Option<PathBuf>,
@@ -85,6 +88,13 @@ fn issuer_url(text: &str) -> Result<String, &'static str> {
     } else {
         Err("expected an https URL without user, query and fragment")
     }
+}
+
+fn socket(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.starts_with(['/', '@']) && text.len() <= 107;
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected an absolute path, or @ and an abstract name, of up to 107 bytes")
 }
 
 fn claim(text: &str) -> Result<(String, String), &'static str> {
@@ -147,6 +157,7 @@ impl AccessArgs {
         IssuerConfig {
             issuers: self.service_account_issuer.clone(),
             jwks_uri: self.service_account_jwks_uri.clone(),
+            signing_endpoint: self.service_account_signing_endpoint.clone(),
         }
     }
 

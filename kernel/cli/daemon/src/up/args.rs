@@ -251,6 +251,10 @@ impl UpArgs {
             ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
             ("--snapshot-recipient", !self.snapshots.snapshot_recipient.is_empty()),
             ("--authentication-config", self.access.authentication_config.is_some()),
+            (
+                "--service-account-signing-endpoint",
+                self.access.service_account_signing_endpoint.is_some(),
+            ),
             ("--audit-log", self.access.audit_log.is_some()),
             ("--audit-policy-file", self.access.audit_policy_file.is_some()),
         ];

@@ -256,6 +256,10 @@ impl Settings {
                 "--oidc-issuer-url or --authentication-config",
                 self.authentication.is_set(),
             ),
+            (
+                "--service-account-signing-endpoint",
+                self.issuer.signing_endpoint.is_some(),
+            ),
             ("--plugin-key", !self.plugin_keys.is_empty()),
             ("--snapshot-every", self.snapshots.is_some()),
         ];

@@ -2,22 +2,25 @@
 //!
 //! A key that the servers share signs them. In a cluster of an older version the authority's key does, until the first rotation:
 //! the signed text of a token is base64, and can therefore never be read as a certificate.
-use super::jwt::{self, Jwt, TokenError};
-use crate::pki::{AUTHENTICATED, Authority, BoundObject, Identity, Validity};
-use parking_lot::Mutex;
-use ring::{
-    rand::SystemRandom,
-    signature::{ECDSA_P256_SHA256_FIXED, EcdsaKeyPair, UnparsedPublicKey},
+use super::{
+    external_signer::ExternalSigner,
+    jwt::{self, Jwt, TokenError},
+    oidc::has_signed,
 };
+use crate::pki::{AUTHENTICATED, Authority, BoundObject, Identity, Validity};
+use futures::FutureExt;
+use parking_lot::Mutex;
+use ring::{rand::SystemRandom, signature::EcdsaKeyPair};
 use sampan_api::{ApiError, Key, Object, Revision, service_account};
 use sampan_keys::{SharedKeys, TokenKey, TokenKeys, token_signer};
 use sampan_replica::clock;
 use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::{Arc, OnceLock},
 };
+use tokio_util::sync::CancellationToken;
 
 /// The default issuer of tokens. It is always accepted, also as an audience that stands for the cluster's API.
 pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
@@ -31,13 +34,15 @@ const MAX_VERIFIED: usize = 8192;
 /// Prefix of the keys in `extra`.
 const EXTRA: &str = "authentication.kubernetes.io/";
 
-/// The names under which others know the cluster's tokens.
+/// The names under which others know the cluster's tokens, and their signer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IssuerConfig {
     /// The first is the issuer of new tokens. All are accepted as issuers and as audiences, beside [`ISSUER`].
     pub issuers: Vec<String>,
     /// The URL of the key set in the discovery document. None: below the issuer.
     pub jwks_uri: Option<String>,
+    /// The socket of an external signer.
+    pub signing_endpoint: Option<String>,
 }
 
 /// The content of a new token.
@@ -64,6 +69,7 @@ struct CachedKeys {
 pub struct AccountTokens {
     authority: Arc<Authority>,
     config: IssuerConfig,
+    pub(super) external: Option<ExternalSigner>,
     shared: Arc<SharedKeys>,
     keys: Mutex<Option<Arc<CachedKeys>>>,
     /// Digests of tokens with a good signature. Verifying one takes longer than most calls.
@@ -74,6 +80,7 @@ impl AccountTokens {
     pub fn new(authority: Arc<Authority>, shared: Arc<SharedKeys>, config: IssuerConfig) -> Self {
         AccountTokens {
             authority,
+            external: config.signing_endpoint.clone().map(ExternalSigner::new),
             config,
             shared,
             keys: Mutex::default(),
@@ -146,23 +153,52 @@ impl AccountTokens {
     /// Returns the key set, or else the document of OpenID Connect Discovery, with its path in the Kubernetes API.
     pub fn document(&self, keys: bool, state: &Snapshot) -> (&'static str, Result<Value, ApiError>) {
         const KEYS: &str = "/openid/v1/jwks";
+        let published = self
+            .external
+            .as_ref()
+            .map(ExternalSigner::published)
+            .unwrap_or_default();
         if keys {
-            let accepted = |keys: &TokenKeys| Vec::from_iter(keys.accepted(clock::now_millis()).filter_map(web_key));
-            return (
-                KEYS,
-                self.keys(state).map(|keys| json!({"keys": accepted(&keys.public)})),
-            );
+            let set = self.keys(state).map(|keys| {
+                let own = keys.public.accepted(clock::now_millis()).filter_map(web_key);
+                json!({"keys": Vec::from_iter(published.signing_keys().cloned().chain(own))})
+            });
+            return (KEYS, set);
         }
+        let algorithms = published.signing_keys().filter_map(|key| key["alg"].as_str());
+        let algorithms = BTreeSet::from_iter(algorithms.chain(["ES256"]));
         let below_issuer = || format!("{}{KEYS}", self.issuer().trim_end_matches('/'));
         let jwks_uri = self.config.jwks_uri.clone().unwrap_or_else(below_issuer);
         let document = json!({"issuer": self.issuer(), "jwks_uri": jwks_uri, "response_types_supported": ["id_token"],
-            "subject_types_supported": ["public"], "id_token_signing_alg_values_supported": ["ES256"]});
+            "subject_types_supported": ["public"], "id_token_signing_alg_values_supported": algorithms});
         ("/.well-known/openid-configuration", Ok(document))
     }
 
-    pub fn issue(&self, claims: &Claims<'_>, state: &Snapshot) -> Result<String, ApiError> {
-        let keys = self.keys(state)?;
-        let (key, account) = (self.signer(&keys)?, &claims.account.metadata);
+    /// Follows the keys of the external signer, if there is one, until the server closes.
+    pub async fn follow_signer(self: Arc<Self>, closing: CancellationToken) {
+        if let Some(signer) = &self.external {
+            closing.run_until_cancelled(signer.keep_refreshed()).await;
+        }
+    }
+
+    /// Returns the longest lifetime of a requested token, in seconds.
+    pub async fn max_lifetime(&self) -> Result<i64, ApiError> {
+        let Some(signer) = &self.external else {
+            return Ok(i64::MAX);
+        };
+        signer.max_lifetime().boxed().await
+    }
+
+    /// Returns the token for a TokenRequest. With an external signer, the cluster's key never signs one.
+    pub async fn issue_requested(&self, claims: &Claims<'_>, state: &Snapshot) -> Result<String, ApiError> {
+        let Some(signer) = &self.external else {
+            return self.issue(claims, state);
+        };
+        signer.sign(&self.payload(claims)).boxed().await
+    }
+
+    fn payload(&self, claims: &Claims<'_>) -> Value {
+        let account = &claims.account.metadata;
         let mut objects = json!({"namespace": account.namespace});
         for object in claims.objects.iter().map(|object| &**object).chain([claims.account]) {
             objects[object.kind.to_lowercase()] = json!({"name": object.metadata.name, "uid": object.metadata.uid});
@@ -180,6 +216,13 @@ impl AccountTokens {
             payload["nbf"] = claims.issued.into();
             payload["exp"] = expires.into();
         }
+        payload
+    }
+
+    /// Returns a token that the cluster's key has signed.
+    pub fn issue(&self, claims: &Claims<'_>, state: &Snapshot) -> Result<String, ApiError> {
+        let (keys, payload) = (self.keys(state)?, self.payload(claims));
+        let key = self.signer(&keys)?;
         let header = json!({"alg": "ES256", "kid": keys.public.signing.id});
         let signed = [header, payload].map(|part| jwt::encode(part.to_string())).join(".");
         let signature = key.sign(&SystemRandom::new(), signed.as_bytes());
@@ -187,14 +230,13 @@ impl AccountTokens {
         Ok(format!("{signed}.{}", jwt::encode(signature)))
     }
 
-    fn check_signature(&self, token: &Jwt, key: &TokenKey) -> Result<(), TokenError> {
+    fn check_signature(&self, token: &Jwt, key: impl FnOnce() -> Option<Value>) -> Result<(), TokenError> {
         if self.verified.lock().contains(&token.digest) {
             return Ok(());
         }
-        let key = jwt::decode(&key.public_key).ok_or(TokenError::Signature)?;
-        let checked =
-            UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key).verify(token.signed.as_bytes(), &token.signature);
-        checked.map_err(|_| TokenError::Signature)?;
+        key()
+            .and_then(|key| has_signed(&key, token))
+            .ok_or(TokenError::Signature)?;
         let mut verified = self.verified.lock();
         if verified.len() == MAX_VERIFIED {
             verified.clear();
@@ -207,8 +249,13 @@ impl AccountTokens {
     pub fn verify(&self, token: &Jwt, state: &Snapshot, now: u64) -> Result<Identity, TokenError> {
         let keys = self.keys(state).map_err(|_| TokenError::Signature)?;
         let key = keys.public.accepted(now).find(|key| token.header["kid"] == key.id);
-        let key = key.ok_or(TokenError::UnknownKey)?;
-        self.check_signature(token, key)?;
+        if let Some(key) = key {
+            self.check_signature(token, || web_key(key))?;
+        } else {
+            let published = self.external.as_ref().ok_or(TokenError::UnknownKey)?.published();
+            let key = published.key_of(token).ok_or(TokenError::UnknownKey)?;
+            self.check_signature(token, || Some(key.clone()))?;
+        }
         token.check_times((now / 1000).cast_signed())?;
         let objects = &token.claims[OBJECTS];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -252,7 +299,7 @@ impl AccountTokens {
             token: Some(Arc::new(Validity {
                 expires: token.expires(),
                 objects: bound,
-                key: Some(key.id.clone()),
+                key: key.map(|key| key.id.clone()),
             })),
             ..Identity::new(text(&token.claims["sub"]), groups_in(&namespace))
         })
@@ -265,10 +312,6 @@ pub fn groups_in(namespace: &str) -> Vec<String> {
     vec![all.to_owned(), format!("{all}:{namespace}"), AUTHENTICATED.to_owned()]
 }
 
-/// Returns a key as a JSON Web Key (RFC 7517).
 fn web_key(key: &TokenKey) -> Option<Value> {
-    let point = jwt::decode(&key.public_key)?;
-    // An uncompressed point is the byte 4, then both coordinates.
-    let (x, y) = (jwt::encode(point.get(1..33)?), jwt::encode(point.get(33..)?));
-    Some(json!({"use": "sig", "kty": "EC", "crv": "P-256", "alg": "ES256", "kid": key.id, "x": x, "y": y}))
+    jwt::elliptic_key(&key.id, &jwt::decode(&key.public_key)?)
 }

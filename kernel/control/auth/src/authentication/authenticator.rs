@@ -9,6 +9,7 @@ use crate::{
     authorization::{self, request_info::RequestInfo},
     pki::{AUTHENTICATED, Authority, Identity},
 };
+use futures::FutureExt;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use sampan_api::{ApiError, Reason, rbac::Action, rest::RestRequest};
@@ -135,7 +136,13 @@ impl Authenticator {
         let who = if self.accounts.is_own(token.claims["iss"].as_str().unwrap_or_default()) {
             audiences.retain(|wanted| token.texts("aud").any(|audience| audience == wanted));
             let verify = || self.accounts.verify(&token, &self.replica.snapshot(), now);
-            match verify() {
+            let mut verified = verify();
+            if let (Err(TokenError::UnknownKey), Some(signer)) = (&verified, &self.accounts.external)
+                && signer.refresh().boxed().await.is_ok()
+            {
+                verified = verify();
+            }
+            match verified {
                 // Another server has issued it for an object, or with a key, that this one does not have yet.
                 Err(TokenError::Gone(_) | TokenError::UnknownKey) if self.replica.barrier().await.is_ok() => verify(),
                 verified => verified,

@@ -1,6 +1,6 @@
 //! JSON Web Tokens in their compact form (RFC 7519, RFC 7515): splits one into its parts, and checks the registered claims.
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 /// Limit of a token in bytes.
@@ -94,6 +94,15 @@ impl Jwt {
         let entries = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
         entries.iter().filter_map(Value::as_str)
     }
+}
+
+/// Returns a point of P-256 or P-384 as a JSON Web Key (RFC 7517).
+pub fn elliptic_key(id: &str, point: &[u8]) -> Option<Value> {
+    // An uncompressed point is the byte 4, then both coordinates.
+    let coordinates = point.strip_prefix(&[4]).filter(|rest| matches!(rest.len(), 64 | 96))?;
+    let ((x, y), bits) = (coordinates.split_at(coordinates.len() / 2), coordinates.len() * 4);
+    let (curve, algorithm) = (format!("P-{bits}"), format!("ES{bits}"));
+    Some(json!({"use": "sig", "kty": "EC", "crv": curve, "alg": algorithm, "kid": id, "x": encode(x), "y": encode(y)}))
 }
 
 pub fn encode(bytes: impl AsRef<[u8]>) -> String {

@@ -2,6 +2,7 @@
 mod account_tokens;
 mod authenticator;
 mod configuration;
+pub mod external_signer;
 pub mod impersonation;
 mod jwt;
 pub mod metrics;

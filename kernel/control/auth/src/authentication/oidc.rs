@@ -2,7 +2,7 @@
 mod keys;
 mod users;
 
-pub use keys::ALGORITHMS;
+pub use keys::{ALGORITHMS, has_signed};
 pub use users::{Mapping, Rule, UserMapping};
 
 use super::{

@@ -15,6 +15,7 @@ mod custom_schemas;
 mod default_plugins;
 mod dual_stack;
 mod evicting;
+mod external_programs;
 mod images;
 mod ingresses;
 mod keys;

@@ -179,7 +179,7 @@ async fn get(tls: &Arc<ClientConfig>, url: &str) -> Result<Value, FetchError> {
 }
 
 /// Returns `Some` if a JSON Web Key has made a token's signature.
-fn has_signed(key: &Value, token: &Jwt) -> Option<()> {
+pub fn has_signed(key: &Value, token: &Jwt) -> Option<()> {
     let differs = |field: &str| {
         key.get(field)
             .zip(token.header.get(field))

@@ -49,9 +49,11 @@ impl Writer {
             found => found,
         }?;
         check_uid(&key, &answer.metadata.uid, &account)?;
-        let lifetime = *spec.expiration_seconds.get_or_insert(DEFAULT_LIFETIME);
-        let audiences = spec.audiences.get_or_insert_default();
         let accounts = &self.authenticator.accounts;
+        let longest = accounts.max_lifetime().await?;
+        let wanted = spec.expiration_seconds.unwrap_or(DEFAULT_LIFETIME);
+        let lifetime = *spec.expiration_seconds.insert(wanted.min(longest));
+        let audiences = spec.audiences.get_or_insert_default();
         if audiences.is_empty() {
             audiences.push(accounts.issuer().to_owned());
         }
@@ -65,11 +67,16 @@ impl Writer {
             ..Request::create(who, &key, request.dry_run)
         };
         let state = self.replica.snapshot();
-        let warnings = self
+        let mut warnings = self
             .admission
             .chain(&state)
             .allow(&review, || Some(answer.clone()))
             .await?;
+        if lifetime < wanted {
+            warnings.push(format!(
+                "requested expiration of {wanted} seconds shortened to {lifetime} seconds"
+            ));
+        }
         let issued = (clock::now_millis() / 1000).cast_signed();
         let expires = issued + lifetime;
         let claims = Claims {
@@ -77,7 +84,7 @@ impl Writer {
             audiences: spec.audiences.as_deref().unwrap_or_default(),
             issued,
             expires: Some(if is_extended {
-                issued + EXTENDED_LIFETIME
+                issued + EXTENDED_LIFETIME.min(longest)
             } else {
                 expires
             }),
@@ -87,7 +94,7 @@ impl Writer {
         let token = if request.dry_run {
             String::new()
         } else {
-            accounts.issue(&claims, &self.replica.snapshot())?
+            accounts.issue_requested(&claims, &self.replica.snapshot()).await?
         };
         let end = Timestamp::from_millis(expires.cast_unsigned() * 1000);
         answer.set_field("status", &json!({"token": token, "expirationTimestamp": end}));
