@@ -17,7 +17,7 @@ type Socket = WebSocket<StreamOwned<ClientConnection, TcpStream>>;
 
 #[test]
 fn clients_get_the_responses_that_they_ask_for() {
-    let Some((_server, api)) = control_plane() else { return };
+    let Some((server, api)) = control_plane() else { return };
     let large = json!({"metadata": {"name": "large"}, "data": {"a": "x".repeat(200_000)}});
     api.post(MAPS, &large).is(201);
     protobuf(&api);
@@ -25,6 +25,24 @@ fn clients_get_the_responses_that_they_ask_for() {
     websockets(&api);
     discovery_and_options(&api);
     deletions_without_a_policy(&api);
+    let item = |at| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("m{at}")}});
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": Value::from_iter((0..501).map(item))});
+    assert_eq!(server.feed("create -f -", &list.to_string()).code, 0);
+    streamed_lists(&api);
+}
+
+fn streamed_lists(api: &Clients) {
+    for media_type in ["application/json", PROTOBUF] {
+        let get = |query: &str| {
+            let mut curl = api.curl(&format!("{MAPS}{query}"));
+            curl.arg("--compressed");
+            send(curl, "GET", &[&format!("Accept: {media_type}")], b"")
+        };
+        let head = get("").head;
+        assert!(head.contains("gzip") && !head.contains("content-length"), "{head}");
+        // The revision may change between the two.
+        waits::until!(get("").body == get("?limit=1000").body, within TIMEOUT, every 100 ms, "the lists differ in {media_type}");
+    }
 }
 
 fn protobuf(api: &Clients) {

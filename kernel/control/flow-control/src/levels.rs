@@ -1,7 +1,8 @@
 //! The seats and queues of the priority levels.
 //!
 //! A level that has used its own seats borrows those that others may lend and do not use. A lender never waits for its own
-//! seats: until the borrowers have finished, the server then has more requests than seats.
+//! seats: until the borrowers have finished, the server then has more requests than seats. So it has when a request for
+//! several seats gets the last free one.
 use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::StdRng, seq::index};
 use serde_json::Value;
@@ -77,18 +78,28 @@ impl LevelSpec {
     }
 }
 
+/// The number of seats that a request waits for, and the signal of its turn.
+type Waiter = (usize, oneshot::Sender<()>);
+
 #[derive(Default)]
 struct Level {
     spec: LevelSpec,
     limits: Limits,
     used: usize,
     /// The queues that are not empty, with the number of each waiting request.
-    queues: BTreeMap<usize, VecDeque<(u64, oneshot::Sender<()>)>>,
+    queues: BTreeMap<usize, VecDeque<(u64, Waiter)>>,
     /// The queue whose turn is next, or the first after it.
     turn: usize,
 }
 
 impl Level {
+    /// Returns the most seats of one request, as in Kubernetes.
+    fn max_width(&self) -> usize {
+        let Limits { nominal, queuing, .. } = self.limits;
+        let of_hand = nominal / queuing.map_or(1, |queuing| queuing.hand);
+        (nominal * 15).div_ceil(100).min(of_hand).max(1)
+    }
+
     fn borrowed(&self) -> usize {
         if self.limits.is_exempt {
             0
@@ -104,8 +115,8 @@ impl Level {
             return false;
         };
         let first = queue.front().map(|(number, _)| *number);
-        if let Some(waiter) = first.and_then(|number| self.leave(at, number)) {
-            self.used += 1;
+        if let Some((width, waiter)) = first.and_then(|number| self.leave(at, number)) {
+            self.used += width;
             // If the request has ended, its `Seat` is about to be dropped, which frees the seat.
             let _ = waiter.send(());
         }
@@ -114,7 +125,7 @@ impl Level {
     }
 
     /// Removes a request from a queue, if it still waits there.
-    fn leave(&mut self, at: usize, number: u64) -> Option<oneshot::Sender<()>> {
+    fn leave(&mut self, at: usize, number: u64) -> Option<Waiter> {
         let queue = self.queues.get_mut(&at)?;
         let (_, waiter) = queue.remove(queue.iter().position(|(known, _)| *known == number)?)?;
         if queue.is_empty() {
@@ -167,6 +178,8 @@ pub struct PriorityLevels(Mutex<LevelTable>);
 pub struct Seat {
     all: Arc<PriorityLevels>,
     level: Arc<str>,
+    /// The number of seats.
+    pub width: usize,
     /// The queue and the number of a request that had to wait.
     place: Option<(usize, u64)>,
 }
@@ -189,25 +202,28 @@ impl PriorityLevels {
         levels.dispatch();
     }
 
-    /// Takes a seat of a level. If none is free, the request joins the shortest of the queues that its flow may use, and has
+    /// Takes up to `width` seats of a level. If none is free, the request joins the shortest of the queues that its flow may use, and has
     /// the seat once the receiver is ready.
     pub fn take(
         self: &Arc<Self>,
         uid: &Arc<str>,
+        width: usize,
         flow: impl FnOnce() -> u64,
     ) -> Result<(Seat, Option<oneshot::Receiver<()>>), &'static str> {
+        let levels = &mut *self.0.lock();
+        let width = levels.by_uid.get(uid).map_or(1, |level| width.min(level.max_width()));
         let seat = |place| Seat {
+            width,
             all: self.clone(),
             level: uid.clone(),
             place,
         };
-        let levels = &mut *self.0.lock();
         let is_free = levels.by_uid.get(uid).is_some_and(|level| levels.has_seat(level));
         let Some(level) = levels.by_uid.get_mut(uid) else {
             return Ok((seat(None), None));
         };
         if is_free {
-            level.used += 1;
+            level.used += width;
             return Ok((seat(None), None));
         }
         let queuing = level.limits.queuing.ok_or("concurrency-limit")?;
@@ -221,7 +237,11 @@ impl PriorityLevels {
             .ok_or("queue-full")?;
         let (waiter, turn) = oneshot::channel();
         levels.queued += 1;
-        level.queues.entry(at).or_default().push_back((levels.queued, waiter));
+        level
+            .queues
+            .entry(at)
+            .or_default()
+            .push_back((levels.queued, (width, waiter)));
         Ok((seat(Some((at, levels.queued))), Some(turn)))
     }
 }
@@ -233,7 +253,7 @@ impl Drop for Seat {
             return;
         };
         if self.place.and_then(|(at, number)| level.leave(at, number)).is_none() {
-            level.used = level.used.saturating_sub(1);
+            level.used = level.used.saturating_sub(self.width);
             levels.dispatch();
         }
     }
@@ -257,7 +277,16 @@ mod tests {
     }
 
     fn fill(seats: &Arc<PriorityLevels>, level: &str) -> Vec<Seat> {
-        std::iter::from_fn(|| Some(seats.take(&level.into(), || 0).ok()?.0)).collect()
+        std::iter::from_fn(|| Some(seats.take(&level.into(), 1, || 0).ok()?.0)).collect()
+    }
+
+    #[test]
+    fn a_wide_request_takes_several_seats_but_not_its_whole_level() {
+        let seats = seats(&json!({}), 0);
+        for (wanted, taken) in [(10, 10), (1000, 90)] {
+            let _held = seats.take(&"b".into(), wanted, || 0).unwrap();
+            assert_eq!(fill(&seats, "b").len(), CONCURRENCY_LIMIT - 1 - taken);
+        }
     }
 
     #[test]
@@ -277,12 +306,12 @@ mod tests {
     fn a_flow_with_full_queues_does_not_hold_up_another() {
         let queuing = json!({"queues": 1000, "handSize": 2, "queueLengthLimit": 5});
         let (seats, level) = (seats(&json!({"limitResponse": {"queuing": queuing}}), 0), "a".into());
-        let (running, _) = seats.take(&level, || 1).unwrap();
-        let mut waiting = Vec::from_iter((0..10).map(|_| seats.take(&level, || 1).unwrap()));
-        assert_eq!(seats.take(&level, || 1).err(), Some("queue-full"));
+        let (running, _) = seats.take(&level, 1, || 1).unwrap();
+        let mut waiting = Vec::from_iter((0..10).map(|_| seats.take(&level, 1, || 1).unwrap()));
+        assert_eq!(seats.take(&level, 1, || 1).err(), Some("queue-full"));
         drop(waiting.pop());
-        waiting.push(seats.take(&level, || 1).unwrap());
-        waiting.push(seats.take(&level, || 2).unwrap());
+        waiting.push(seats.take(&level, 1, || 1).unwrap());
+        waiting.push(seats.take(&level, 1, || 2).unwrap());
         let mut waiting = Vec::from_iter(waiting.into_iter().enumerate());
         drop(running);
         let mut order = Vec::new();
@@ -293,6 +322,6 @@ mod tests {
             order.push(waiting.remove(at).0);
         }
         assert!(order.len() == 11 && order[..3].contains(&10), "{order:?}");
-        assert!(seats.take(&level, || 1).unwrap().1.is_none());
+        assert!(seats.take(&level, 1, || 1).unwrap().1.is_none());
     }
 }

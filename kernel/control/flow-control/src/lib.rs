@@ -1,5 +1,5 @@
 //! Flow control of the Kubernetes API: the first FlowSchema that matches a request names its priority level, which has a
-//! number of seats. A request holds one until its response begins. Each server has its own seats.
+//! number of seats. A request holds one until its response begins, and a long list several. Each server has its own seats.
 mod check;
 mod levels;
 mod metrics;
@@ -10,9 +10,13 @@ pub use metrics::add_limits;
 
 use levels::{LevelSpec, PriorityLevels};
 use parking_lot::RwLock;
-use sampan_api::{ApiError, Reason, rbac::Action, rest::RestRequest};
+use sampan_api::{
+    ApiError, Reason, Selection,
+    rbac::{Action, ResourceAction},
+    rest::RestRequest,
+};
 use sampan_auth::{authorization::request_info::RequestInfo, pki::Identity};
-use sampan_replica::leader_loop::Changed;
+use sampan_replica::{ReplicaHandle, leader_loop::Changed};
 use sampan_state::Snapshot;
 use schema::FlowSchema;
 use std::{
@@ -28,6 +32,10 @@ pub const LEVELS: &str = "prioritylevelconfigurations.flowcontrol.apiserver.k8s.
 
 /// Longest wait in a queue, as in Kubernetes.
 const MAX_WAIT: Duration = Duration::from_secs(15);
+
+/// As in Kubernetes for a list from its cache.
+const BYTES_PER_SEAT: usize = 100_000;
+const MAX_SEATS: usize = 10;
 
 /// Subresources whose requests last as long as their client wants.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
@@ -53,7 +61,7 @@ impl FlowControl {
     ///
     /// # Errors
     /// `TooManyRequests` if its level rejects it, its queue is full, or it has waited too long.
-    pub async fn admit(&self, who: &Identity, request: &RestRequest) -> Result<(), ApiError> {
+    pub async fn admit(&self, who: &Identity, request: &RestRequest, replica: &ReplicaHandle) -> Result<(), ApiError> {
         if request.flow().is_admitted {
             return Ok(());
         }
@@ -71,7 +79,13 @@ impl FlowControl {
                 metrics::rejected(labels, reason, started.elapsed());
                 ApiError::new(Reason::TooManyRequests, "Too many requests, please try again later.")
             };
-            let taken = self.levels.take(&level_uid, || schema.flow(who, &action));
+            let width = match &action {
+                Action::Resource(on) if on.verb == "list" && on.name.is_empty() => {
+                    seats_of_list(on, &request.target, &replica.snapshot())
+                }
+                _ => 1,
+            };
+            let taken = self.levels.take(&level_uid, width, || schema.flow(who, &action));
             let (seat, turn) = taken.map_err(rejected)?;
             if let Some(turn) = turn {
                 let _waiting = metrics::WAITING.share(labels, 1);
@@ -80,7 +94,10 @@ impl FlowControl {
                 let _ = waited.map_err(|_| rejected("time-out"))?;
             }
             metrics::dispatched(labels, started.elapsed());
-            let executing = metrics::EXECUTING.share(labels, 1);
+            let executing = (
+                metrics::EXECUTING.share(labels, 1),
+                metrics::SEATS.share(labels, seat.width as u64),
+            );
             request.flow().seat = Some(Box::new((seat, executing)));
         }
         request.flow().is_admitted = true;
@@ -123,6 +140,24 @@ impl FlowControl {
         }
         self.levels.configure(levels);
     }
+}
+
+/// Returns the seats of a list by the size of the objects that it may have. Selectors are not applied.
+fn seats_of_list(on: &ResourceAction<'_>, target: &str, state: &Snapshot) -> usize {
+    let limit = target
+        .split(['?', '&'])
+        .find_map(|pair| pair.strip_prefix("limit=")?.parse::<usize>().ok());
+    let (selection, mut bytes) = (Selection::within(&on.full_resource(), on.namespace), 1);
+    for (_, object) in state
+        .list(&selection)
+        .take(limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX))
+    {
+        bytes += object.weight();
+        if bytes >= MAX_SEATS * BYTES_PER_SEAT {
+            return MAX_SEATS;
+        }
+    }
+    bytes.div_ceil(BYTES_PER_SEAT)
 }
 
 #[cfg(test)]

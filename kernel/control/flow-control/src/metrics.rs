@@ -17,6 +17,11 @@ pub static EXECUTING: Gauge<2> = Gauge::new(
     "Requests that hold a seat",
     LABELS,
 );
+pub static SEATS: Gauge<2> = Gauge::new(
+    "apiserver_flowcontrol_current_executing_seats",
+    "Seats that requests hold",
+    LABELS,
+);
 static DISPATCHED: Counter<2> = Counter::new(
     "apiserver_flowcontrol_dispatched_requests_total",
     "Requests that got a seat",

@@ -3,11 +3,14 @@ use crate::{
     offload::offload,
     output::MediaRange,
     protobuf,
-    response::{self, Content, Response},
+    response::{self, Body, Content, Response},
     streams::tokens,
 };
+use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, header};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
 use std::io::{self, Write};
 
 /// The encodings that a request asks for.
@@ -32,7 +35,7 @@ impl Encoding {
 
     /// Encodes a response. If that fails it stays as it is, which every client can read.
     pub async fn apply(self, mut response: Response) -> Response {
-        match response.extensions_mut().remove::<Content>() {
+        match response.extensions().get::<Content>().cloned() {
             Some(Content::Status(json)) if self.prefers_protobuf => {
                 if let Ok(encoded) = protobuf::status(&json) {
                     *response.body_mut() = response::full(encoded.into());
@@ -42,11 +45,12 @@ impl Encoding {
             }
             Some(Content::Large(body)) if self.accepts_gzip => {
                 if let Ok(compressed) = offload(body.len(), || gzip(&body)).await {
-                    *response.body_mut() = response::full(compressed.into());
-                    let headers = response.headers_mut();
-                    headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-                    headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+                    set_compressed(&mut response, response::full(compressed.into()));
                 }
+            }
+            Some(Content::Pages) if self.accepts_gzip => {
+                let body = std::mem::take(response.body_mut());
+                set_compressed(&mut response, gzip_chunks(body));
             }
             _ => {}
         }
@@ -58,4 +62,33 @@ fn gzip(body: &[u8]) -> io::Result<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(body)?;
     encoder.finish()
+}
+
+fn set_compressed(response: &mut Response, body: Body) {
+    *response.body_mut() = body;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+}
+
+type Compressing = Option<(Body, GzEncoder<Vec<u8>>)>;
+
+fn gzip_chunks(body: Body) -> Body {
+    let encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    StreamBody::new(futures::stream::try_unfold(Some((body, encoder)), next_chunk)).boxed_unsync()
+}
+
+async fn next_chunk(state: Compressing) -> io::Result<Option<(Frame<Bytes>, Compressing)>> {
+    let Some((mut body, mut encoder)) = state else {
+        return Ok(None);
+    };
+    while encoder.get_ref().is_empty() {
+        let Some(frame) = body.frame().await else {
+            return Ok(Some((Frame::data(encoder.finish()?.into()), None)));
+        };
+        let data = frame?.into_data().unwrap_or_default();
+        offload(data.len(), || encoder.write_all(&data)).await?;
+    }
+    let compressed = std::mem::take(encoder.get_mut());
+    Ok(Some((Frame::data(compressed.into()), Some((body, encoder)))))
 }

@@ -1,9 +1,13 @@
 //! Kubernetes' series of requests, `apiserver_request_*`, and `kubernetes_build_info`.
 //!
 //! No label has text of a request: kinds and subresources are those that are served, and all else comes from lists here.
-use crate::{discovery, query::Query, response::Response, target::Target};
+use crate::{
+    discovery,
+    query::Query,
+    response::{Response, holding},
+    target::Target,
+};
 use http::{Method, StatusCode};
-use http_body_util::BodyExt;
 use sampan_api::{rest::RestRequest, rpc};
 use sampan_metrics::{Counter, Distribution, Gauge, OTHER, Share};
 use std::{sync::Arc, time::Instant};
@@ -200,14 +204,7 @@ impl Measurement {
         if verb != "WATCH" || status != StatusCode::OK {
             return response;
         }
-        let open = WATCHES.share(labels, 1);
-        response.map(|body| {
-            let holding = body.map_frame(move |frame| {
-                let _held = &open;
-                frame
-            });
-            holding.boxed_unsync()
-        })
+        holding(response, WATCHES.share(labels, 1))
     }
 }
 

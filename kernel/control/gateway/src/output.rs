@@ -1,5 +1,7 @@
 //! Puts objects and lists into the form that the header `Accept` asks for: as they are, as a Table, or their metadata alone;
 //! in JSON, YAML or protobuf.
+mod lists;
+
 use crate::{
     autoscalers, events,
     offload::offload,
@@ -18,7 +20,7 @@ use sampan_kinds::go_types::table::{Message, Table};
 use sampan_printers::Moment;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 const YAML: &str = "application/yaml";
 const META: &str = "meta.k8s.io/v1";
@@ -163,7 +165,7 @@ impl Output {
         let definitions = with_columns.then(|| columns.definitions());
         let head = json!({"kind": "Table", "apiVersion": self.meta, "metadata": {"resourceVersion": revision},
             "columnDefinitions": definitions});
-        self.with_items(&head, "rows", [json].into_iter()).map(Bytes::from)
+        self.with_items(&head, &[self.item(json, Moment::now())?])
     }
 
     /// Returns the JSON of a bookmark: an object with nothing but this metadata, or a Table with the row of one.
@@ -179,71 +181,6 @@ impl Output {
     pub async fn respond(&self, code: StatusCode, object: Option<rpc::Object>) -> Result<Response, Failure> {
         let object = object.ok_or_else(|| malformed("the server sent none"))?;
         offload(object.json.len(), || self.encode(code, self.object(object.json, true)?)).await
-    }
-
-    pub async fn respond_with_list(&self, list: rpc::ListResponse) -> Result<Response, Failure> {
-        let bytes = list.objects.iter().map(|object| object.json.len()).sum();
-        offload(bytes, || self.list(list)).await
-    }
-
-    fn list(&self, list: rpc::ListResponse) -> Result<Response, Failure> {
-        let mut head = match &self.form {
-            Form::Objects => json!({"kind": self.kind.list_kind, "apiVersion": self.kind.api_version}),
-            Form::Metadata => json!({"kind": "PartialObjectMetadataList", "apiVersion": self.meta}),
-            Form::Table(columns, _) => {
-                json!({"kind": "Table", "apiVersion": self.meta, "columnDefinitions": columns.definitions()})
-            }
-        };
-        head["metadata"] = json!({"resourceVersion": list.revision.to_string()});
-        if !list.continue_token.is_empty() {
-            head["metadata"]["continue"] = list.continue_token.into();
-        }
-        if list.remaining > 0 {
-            head["metadata"]["remainingItemCount"] = list.remaining.into();
-        }
-        if let Some(of) = self.message() {
-            let now = Moment::now();
-            let items = list.objects.into_iter().map(|object| self.item(object.json, now));
-            let items: Vec<Bytes> = items.collect::<Result<_, _>>()?;
-            let body = protobuf::list(of, head["metadata"].to_string().as_bytes(), &items)?;
-            return Ok(response::bytes(StatusCode::OK, protobuf::MEDIA_TYPE, body));
-        }
-        let field = if matches!(self.form, Form::Table(..)) {
-            "rows"
-        } else {
-            "items"
-        };
-        let text = self.with_items(&head, field, list.objects.into_iter().map(|object| object.json))?;
-        self.encode(StatusCode::OK, text.into())
-    }
-
-    /// Appends the items to the text of `head`, so that objects that need no conversion are not parsed.
-    fn with_items(&self, head: &Value, field: &str, objects: impl Iterator<Item = Bytes>) -> Result<Vec<u8>, Failure> {
-        let now = Moment::now();
-        let items: Vec<Bytes> = objects.map(|json| self.item(json, now)).collect::<Result<_, _>>()?;
-        let mut text = head.to_string().into_bytes();
-        text.pop();
-        text.extend_from_slice(format!(",\"{field}\":[").as_bytes());
-        text.reserve(items.iter().map(|item| item.len() + 1).sum::<usize>() + 2);
-        let rpc::Kind {
-            api_version,
-            kind,
-            custom,
-            ..
-        } = &*self.kind;
-        let omits_type = !custom && matches!(self.form, Form::Objects);
-        let start = omits_type.then(|| format!(r#"{{"apiVersion":"{api_version}","kind":"{kind}","#));
-        for (at, item) in items.iter().enumerate() {
-            if at > 0 {
-                text.push(b',');
-            }
-            match &start {
-                Some(start) => put_without_type(item, start, &mut text)?,
-                None => text.extend_from_slice(item),
-            }
-        }
-        text.extend_from_slice(b"]}");
-        Ok(text)
     }
 
     fn item(&self, json: Bytes, now: Moment) -> Result<Bytes, Failure> {
@@ -322,19 +259,6 @@ impl Output {
             Format::Protobuf(of) => response::bytes(code, protobuf::MEDIA_TYPE, protobuf::object(of, &json)?),
         })
     }
-}
-
-/// Appends an object without `apiVersion` and `kind`, as lists of built-in kinds have it. Stored objects have both in `start`,
-/// so only translated ones are parsed.
-fn put_without_type(json: &[u8], start: &str, text: &mut Vec<u8>) -> Result<(), Failure> {
-    if let Some(rest) = json.strip_prefix(start.as_bytes()) {
-        text.push(b'{');
-        text.extend_from_slice(rest);
-        return Ok(());
-    }
-    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_slice(json).map_err(malformed)?;
-    fields.retain(|name, _| name != "apiVersion" && name != "kind");
-    serde_json::to_writer(text, &fields).map_err(malformed)
 }
 
 fn row_object(query: &Query) -> Result<RowObject, Failure> {

@@ -8,6 +8,9 @@ use crate::{
 use http::StatusCode;
 use sampan_api::{ApiError, rpc};
 
+/// Number of objects that a list without a limit encodes at a time.
+const PAGE: u32 = 500;
+
 pub async fn get(call: &Call) -> Result<Response, Failure> {
     let request = rpc::GetRequest {
         key: Some(call.target.key()),
@@ -18,11 +21,16 @@ pub async fn get(call: &Call) -> Result<Response, Failure> {
     call.output.respond(StatusCode::OK, Some(object)).await
 }
 
-pub async fn list(call: &Call) -> Result<Response, Failure> {
-    let request = rpc::ListRequest {
+pub async fn list(call: Call) -> Result<Response, Failure> {
+    let mut request = rpc::ListRequest {
         selection: Some(call.target.selection(&call.query)),
         ..list_options(&call.query)?
     };
+    if request.limit == 0 && request.continue_token.is_empty() && call.output.can_join_pages() {
+        (request.limit, request.count_remaining) = (PAGE, false);
+        let pages = call.api.objects().list_pages(request).await?.into_inner();
+        return Box::pin(call.output.respond_with_pages(pages)).await;
+    }
     match call.api.objects().list(request).await {
         Ok(list) => call.output.respond_with_list(list.into_inner()).await,
         Err(status) => refusal(status.into()),

@@ -1,13 +1,14 @@
 //! HTTP responses and their bodies.
 use bytes::Bytes;
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::{Body as _, Frame};
 use sampan_api::rest::RestRequest;
 use sampan_http::server::TextResponse;
 use serde_json::Value;
-use std::io;
+use std::{io, time::Duration};
+use tokio_util::task::AbortOnDropHandle;
 
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 pub type Response = http::Response<Body>;
@@ -21,12 +22,17 @@ const MAX_WARNING_CHARS: usize = 256;
 /// Size from which a body is worth its compression, as in Kubernetes.
 const LARGE_BYTES: usize = 128 << 10;
 
+/// Longest time that a list holds its seats while it is sent: its client may not read.
+const SEAT_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// An extension of a response whose body a client may want in another encoding.
 #[derive(Clone)]
 pub enum Content {
     /// The JSON of a Status.
     Status(Bytes),
     Large(Bytes),
+    /// A list that is encoded while it is sent.
+    Pages,
 }
 
 fn with_body(code: StatusCode, content_type: &'static str, body: Body) -> Response {
@@ -109,10 +115,25 @@ pub fn with_warnings(mut response: Response, warnings: &[String]) -> Response {
     response
 }
 
+/// Keeps a value until the body of a response is dropped.
+pub fn holding(response: Response, value: impl Send + 'static) -> Response {
+    response.map(|body| {
+        let holding = body.map_frame(move |frame| {
+            let _held = &value;
+            frame
+        });
+        holding.boxed_unsync()
+    })
+}
+
 /// Frees the seat of a request, and adds the headers that say how flow control has classified it.
 pub fn after_flow_control(mut response: Response, request: &RestRequest) -> Response {
     let mut flow = request.flow();
-    flow.seat = None;
+    let seat = flow.seat.take();
+    if matches!(response.extensions().get(), Some(Content::Pages)) {
+        let release = tokio::spawn(tokio::time::sleep(SEAT_TIMEOUT).map(move |()| drop(seat)));
+        response = holding(response, AbortOnDropHandle::new(release));
+    }
     let names = ["x-kubernetes-pf-flowschema-uid", "x-kubernetes-pf-prioritylevel-uid"];
     for (name, uid) in names.into_iter().zip(flow.uids.iter().flatten()) {
         if let Ok(uid) = HeaderValue::from_str(uid) {

@@ -217,7 +217,7 @@ async fn resource(
     };
     match verb {
         "get" => return read::get(&call).await,
-        "list" => return read::list(&call).await,
+        "list" => return read::list(call).await,
         "watch" => return watch::watch(call, handshake).await,
         _ => {}
     }

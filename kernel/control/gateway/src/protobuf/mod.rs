@@ -82,17 +82,29 @@ pub fn status(json: &[u8]) -> Result<Vec<u8>, ApiError> {
     enveloped("v1", of.name, json.len(), |out| put_message(out, of, json))
 }
 
-/// Returns the body of a response with a list, from the JSON of its metadata and its items. Its errors are those of [`object`].
-pub fn list(of: &Message, metadata: &[u8], items: &[impl AsRef<[u8]>]) -> Result<Vec<u8>, ApiError> {
-    let list_meta = of_meta("ListMeta")?;
-    let size: usize = items.iter().map(|item| item.as_ref().len()).sum();
-    enveloped(of.api_version, &format!("{}List", of.name), size, |out| {
-        put_nested(out, 1, |out| put_message(out, list_meta, metadata))?;
-        for item in items {
-            put_nested(out, 2, |out| put_message(out, of, item.as_ref()))?;
-        }
-        Ok(())
-    })
+/// Returns the beginning of a list, which `length` bytes of [`list_items`] follow. Its errors are those of [`object`].
+pub fn list_head(of: &Message, metadata: &[u8], length: usize) -> Result<Vec<u8>, ApiError> {
+    let (list_meta, mut first) = (of_meta("ListMeta")?, Vec::new());
+    put_nested(&mut first, 1, |out| put_message(out, list_meta, metadata)).map_err(|error| failed("list", &error))?;
+    let mut out = enveloped(of.api_version, &format!("{}List", of.name), 0, |_| Ok(()))?;
+    // The last byte is the length of the empty content.
+    out.pop();
+    prost::encoding::encode_varint((first.len() + length) as u64, &mut out);
+    out.extend(first);
+    Ok(out)
+}
+
+/// Converts items of a list. Its errors are those of [`object`].
+pub fn list_items(of: &Message, items: &[impl AsRef<[u8]>]) -> Result<Vec<u8>, ApiError> {
+    let mut out = Vec::with_capacity(items.iter().map(|item| item.as_ref().len()).sum());
+    for item in items {
+        put_nested(&mut out, 2, |out| put_message(out, of, item.as_ref())).map_err(|error| failed(of.name, &error))?;
+    }
+    Ok(out)
+}
+
+fn failed(kind: &str, error: &serde_json::Error) -> ApiError {
+    ApiError::internal(format!("cannot convert the {kind} to protobuf: {error}"))
 }
 
 /// Appends the message WatchEvent. `object` is the result of [`object`] or [`status`].
@@ -118,8 +130,7 @@ fn enveloped(
         put_field(out, 1, Encoded::Bytes(api_version.as_bytes()));
         put_field(out, 2, Encoded::Bytes(kind.as_bytes()));
     });
-    put_nested(&mut out, 2, content)
-        .map_err(|error| ApiError::internal(format!("cannot convert the {kind} to protobuf: {error}")))?;
+    put_nested(&mut out, 2, content).map_err(|error| failed(kind, &error))?;
     Ok(out)
 }
 

@@ -131,18 +131,16 @@ fn the_encoder_takes_all_spellings_and_skips_what_does_not_fit() {
 #[test]
 fn a_list_has_its_metadata_and_then_its_items() {
     let item = br#"{"kind":"Pod","metadata":{"name":"a"},"spec":{"nodeName":"n"}}"#;
-    let list = super::list(
-        super::partial_object().unwrap(),
-        br#"{"resourceVersion":"7"}"#,
-        &[item, item],
-    );
+    let of = super::partial_object().unwrap();
+    let items = super::list_items(of, &[item, item]).unwrap();
+    let head = super::list_head(of, br#"{"resourceVersion":"7"}"#, items.len()).unwrap();
     let (metadata, item) = (
         encode(&[(2, Bytes(b"7"))]),
         encode(&[(1, Bytes(&encode(&[(1, Bytes(b"a"))])))]),
     );
     let expected = encode(&[(1, Bytes(&metadata)), (2, Bytes(&item)), (2, Bytes(&item))]);
     assert_eq!(
-        list.unwrap(),
+        [head, items].concat(),
         body("meta.k8s.io/v1", "PartialObjectMetadataList", &expected)
     );
 }

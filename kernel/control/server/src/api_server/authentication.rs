@@ -260,7 +260,7 @@ async fn admit(
     if let Some(request) = request {
         who.is_rest = true;
         // Boxed, since the future of every call would have its size.
-        Box::pin(steps.flow_control.admit(&who, request)).await?;
+        Box::pin(steps.flow_control.admit(&who, request, &steps.replica)).await?;
     }
     Ok(who)
 }
