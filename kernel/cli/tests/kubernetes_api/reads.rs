@@ -115,13 +115,17 @@ fn a_small_body_is_read_before_a_refusal() {
 }
 
 #[test]
-fn the_next_start_keeps_the_address() {
+fn the_next_start_keeps_the_address_and_takes_over_the_lease() {
     let address = TcpListener::bind("127.0.0.62:0").unwrap().local_addr().unwrap();
     let flags = ["--no-agent", "--kube-api", &address.to_string()];
     let mut server = TestServer::with(tempfile::tempdir().unwrap(), &flags);
+    let holders =
+        "get leases -n kube-system -l apiserver.kubernetes.io/identity -o jsonpath={.items[*].spec.holderIdentity}";
+    let first = server.until(holders, |all| all.starts_with("apiserver-"));
     server.kill();
     server.args.truncate(1);
     server.again();
+    server.until(holders, |all| all != first && all.len() == first.len());
     let Some(api) = Clients::of(&server) else { return };
     assert_eq!(api.url, format!("https://{address}"));
 }

@@ -22,7 +22,7 @@ use crate::{
     },
     builtins,
     controller_api::ControllerApi,
-    loops::{flow_control, kept_objects, kube_dns, quota_status, storage_migration, system_objects},
+    loops::{flow_control, identity_lease, kept_objects, kube_dns, quota_status, storage_migration, system_objects},
     membership::{self, pod_range, removal},
     plugin_supervisor::Policies,
     signing_requests,
@@ -440,6 +440,13 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
             closing(),
         )),
     ];
+    if config.kube_api.is_some() {
+        tasks.push(spawn_loop(identity_lease::keep(
+            replica(),
+            config.name.clone(),
+            closing(),
+        )));
+    }
     for leader_loop in [
         sampan_custom::cleanup::LOOP,
         aggregation::LOOP,

@@ -1,5 +1,6 @@
 //! The leader's native loops: they keep objects that a cluster needs without any plugin, and free unused data.
 pub mod flow_control;
+pub mod identity_lease;
 pub mod kept_objects;
 pub mod kube_dns;
 pub mod quota_status;
