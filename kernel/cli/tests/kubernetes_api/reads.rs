@@ -112,6 +112,28 @@ fn a_small_body_is_read_before_a_refusal() {
     let reply = send(curl, "POST", &["Expect: 100-continue"], b"{}");
     assert_eq!(reply.code, 100);
     assert!(reply.body.starts_with("HTTP/1.1 401"), "{}", reply.body);
+
+    // An allowed write on the same connection changes no refusal. The second one has a mistake, too.
+    api.ok("create rolebinding anna --clusterrole edit --user anna");
+    let (own, other) = (
+        format!("{}{MAPS}", api.url),
+        format!("{}/api/v1/namespaces/kube-system/configmaps", api.url),
+    );
+    let mut curl = api.curl(MAPS);
+    curl.args([&other, &own, &format!("{other}?dryRun=no")]);
+    curl.args([
+        "-H",
+        "Impersonate-User: anna",
+        "-H",
+        "Content-Type: application/json",
+        "-w",
+        "\t%{http_code}\t",
+    ]);
+    let done = finish(curl.args(["--data", r#"{"metadata": {"generateName": "a-"}}"#]), b"");
+    assert_eq!(
+        Vec::from_iter(done.out.split('\t').skip(1).step_by(2)),
+        ["201", "403", "201", "403"]
+    );
 }
 
 #[test]

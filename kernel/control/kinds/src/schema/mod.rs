@@ -30,7 +30,11 @@ pub struct Type {
 
 impl Type {
     pub fn field(&self, name: &str) -> Option<&Field> {
-        let at = self.fields.binary_search_by(|field| field.name.cmp(name)).ok()?;
+        // Most names differ in their first bytes, for which a call of memcmp takes longer.
+        let at = self
+            .fields
+            .binary_search_by(|field| field.name.bytes().cmp(name.bytes()))
+            .ok()?;
         Some(&self.fields[at])
     }
 }

@@ -70,7 +70,11 @@ impl<V: CustomVersion> Apply<'_, V> {
             owners.store(&mut object);
             return Ok(object);
         };
-        let mut live = completed(stored.clone()).to_value();
+        let mut live = Document::from(stored);
+        // The record is written anew, and may be as large as the rest.
+        live.metadata.managed_fields.clear();
+        schema::set_defaults(&mut live);
+        let mut live = live.to_value();
         let mut owners = Owners::before_apply(stored, || FieldSet::all(shape, &live), self.now);
         let mut applied = std::mem::take(&mut owners.entry(self.manager, ManagedOperation::Apply).fields);
         let claims_the_same = applied == claimed;
@@ -85,13 +89,16 @@ impl<V: CustomVersion> Apply<'_, V> {
         let mut merged = live.clone();
         merge::merge(shape, &mut merged, &manifest);
         merge::prune(shape, &mut merged, &applied, &owned);
-        let mut next = completed(Object::from_value(&merged)?);
-        let merged = next.to_value();
+        let mut next = Document::from_value(merged)?;
+        schema::set_defaults(&mut next);
+        let (merged, mut next) = (next.to_value(), next.into_object());
         go_types::align(&mut live, &merged);
-        if !self.force {
-            owners.check(&FieldSet::changed(shape, Some(&live), &merged).intersection(&claimed))?;
+        if owners.0.iter().any(|owner| !owner.fields.is_empty()) {
+            if !self.force {
+                owners.check(&FieldSet::changed(shape, Some(&live), &merged).intersection(&claimed))?;
+            }
+            owners.release_changed(shape, &live, &merged);
         }
-        owners.release_changed(shape, &live, &merged);
         let owner = owners.entry(self.manager, ManagedOperation::Apply);
         // A repeated apply keeps its time, so that it writes nothing.
         let time = owner.time.filter(|_| claims_the_same && merged == live);
