@@ -17,7 +17,7 @@ pub struct Namespace(File);
 impl Namespace {
     /// Creates one that has only a loopback interface. This needs root.
     pub fn new() -> io::Result<Self> {
-        on_own_thread(|| enter_new_namespace().and_then(|()| Self::current()))
+        on_scoped_thread(|| enter_new_namespace().and_then(|()| Self::current()))
     }
 
     /// Returns that of the calling thread.
@@ -35,7 +35,7 @@ impl Namespace {
 
     /// Does work here. The sockets that it opens stay in this namespace.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-        on_own_thread(|| self.enter().and_then(|()| work()))
+        on_scoped_thread(|| self.enter().and_then(|()| work()))
     }
 
     /// Returns a path for `nsenter --net`, which is valid as long as this value.
@@ -61,7 +61,7 @@ impl Namespace {
     }
 }
 
-fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+fn on_scoped_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().spawn_scoped(scope, work)?;
         thread.join().unwrap_or_else(|cause| std::panic::resume_unwind(cause))

@@ -35,8 +35,8 @@ use single_flight::SingleFlight;
 use std::{
     collections::{HashMap, HashSet},
     fmt,
-    fs::{self, DirBuilder, File, OpenOptions, Permissions},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
+    fs::{self, File, OpenOptions, Permissions},
+    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -322,7 +322,7 @@ impl Inner {
 }
 
 fn make_private_dir(path: &Path) -> Result<()> {
-    let made = DirBuilder::new().mode(0o700).recursive(true).create(path);
+    let made = sampan_atomic_file::private_dir(path);
     made.map_err(|error| ImageError::io("creating", path, error))
 }
 

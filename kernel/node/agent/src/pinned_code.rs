@@ -7,7 +7,6 @@ use sampan_wasm::WorkloadSpec;
 use std::{
     collections::HashSet,
     fs, io,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
@@ -38,7 +37,7 @@ impl PinnedCode {
         let wanted: Vec<&str> = digests.map(|digest| digest.trim_start_matches("sha256:")).collect();
         let parent = self.dir.lock();
         let dir = parent.join(manifest.hex());
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        sampan_atomic_file::private_dir(&dir)?;
         for entry in fs::read_dir(&self.cache)?.flatten() {
             let name = entry.file_name().into_string().unwrap_or_default();
             if name.ends_with(".cwasm") && wanted.iter().any(|hex| name.starts_with(hex)) {

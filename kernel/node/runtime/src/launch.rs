@@ -6,7 +6,6 @@ use sampan_shim::{PodSpec, ShimInfo, client};
 use std::{
     fs,
     io::{self, ErrorKind},
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
@@ -133,7 +132,7 @@ async fn ready(output: impl AsyncRead + Unpin) -> Result<ShimInfo, LaunchError> 
 
 fn write_spec(dir: &Path, spec: &PodSpec) -> io::Result<()> {
     ignoring(ErrorKind::NotFound, fs::remove_dir_all(dir))?;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    sampan_atomic_file::private_dir(dir)?;
     fs::write(dir.join("pod.json"), serde_json::to_vec(spec)?)
 }
 

@@ -7,11 +7,12 @@
 //! Keeps the invariant V5 of `docs/internals/storage.md`.
 use super::{
     Storage, StorageError, share,
-    store::{create_private, detach, is_mount_point},
+    store::{detach, is_mount_point},
 };
 use crate::StorageConfig;
 use k8s_openapi::api::core::v1::{NFSVolumeSource, Pod};
 use sampan_api::key::is_uid;
+use sampan_atomic_file::private_dir;
 use sampan_node_plugins::storage::{AccessMode, Backing, Layout, Volume};
 use sampan_shim::RuntimeCgroup;
 use std::{fs, io, os::unix::fs::symlink, path::PathBuf, sync::Arc};
@@ -107,7 +108,7 @@ impl Storage {
                 },
                 0,
             )?;
-            create_private(&at)?;
+            private_dir(&at)?;
             let log = storage.nfs.link(&uid, name).with_extension("log");
             Ok(share::mount(&staging, name, &at, &log, &storage.nfs.daemons)?)
         })
@@ -129,7 +130,7 @@ mod tests {
         };
         assert!(mounts.reserve("uid", "../files").is_err());
         let at = mounts.reserve("uid", "files").unwrap();
-        create_private(&at).unwrap();
+        private_dir(&at).unwrap();
         assert_eq!(mounts.reserve("uid", "files").unwrap(), at);
         mounts.unmount_unused().unwrap();
         assert!(at.exists());

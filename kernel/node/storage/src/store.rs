@@ -24,7 +24,7 @@ use rustix::{
     fs::{Mode, OFlags, ResolveFlags, openat2},
     io::Errno,
 };
-use sampan_atomic_file::Fsync;
+use sampan_atomic_file::{Fsync, private_dir};
 use sampan_node_plugins::storage::{Backing, Image, Layout, MountFlag};
 use sampan_shim::RuntimeCgroup;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ use std::{
     collections::{HashMap, HashSet},
     fs::{self, File},
     io,
-    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
+    os::unix::fs::{MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -151,7 +151,7 @@ impl Store {
     }
 
     pub fn free_bytes(&self) -> io::Result<u64> {
-        create_private(&self.root)?;
+        private_dir(&self.root)?;
         let disk = rustix::fs::statvfs(&self.root)?;
         Ok(disk.f_bavail * disk.f_frsize)
     }
@@ -263,7 +263,7 @@ impl Entry<'_> {
 
     fn create_with(&self, layout: &Layout, fill: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let discard_image = || self.unmount().and_then(|()| found(fs::remove_file(self.image().0)));
-        create_private(&self.dir)?;
+        private_dir(&self.dir)?;
         discard_image()?;
         // A partial image would keep a full disk full.
         fill().inspect_err(|_| drop(discard_image()))?;
@@ -370,10 +370,6 @@ impl Entry<'_> {
 
 fn is_directory(layout: &Layout) -> bool {
     matches!(layout.backing, Backing::Directory | Backing::Quota)
-}
-
-pub fn create_private(dir: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 /// Returns `None` for a file that does not exist.

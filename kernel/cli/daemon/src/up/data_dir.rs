@@ -2,9 +2,9 @@
 use anyhow::{Context, Result, bail};
 use sampan_atomic_file::Fsync;
 use std::{
-    fs::{self, DirBuilder, Permissions},
+    fs::{self, Permissions},
     io::Write,
-    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
+    os::unix::fs::{MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -65,11 +65,7 @@ pub fn prepare(data: &Path) -> Result<()> {
         data.join("cache"),
         data.join("bin"),
     ] {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&directory)
-            .with_context(what)?;
+        sampan_atomic_file::private_dir(&directory).with_context(what)?;
     }
     let metadata = fs::metadata(data).with_context(what)?;
     if metadata.uid() != rustix::process::geteuid().as_raw() {

@@ -6,7 +6,6 @@ use sampan_network::interfaces::PodCidr;
 use sampan_storage::FUSE_VARIABLE;
 use std::{
     fs,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -20,7 +19,7 @@ const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
 /// Creates the data directory and its subdirectories, and claims them.
 pub async fn open(config: &AgentConfig) -> Result<(fs::File, Store), StartError> {
     for dir in [&config.data, &config.pods_dir(), &config.cache] {
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        let made = sampan_atomic_file::private_dir(dir);
         made.map_err(|source| StartError::Io {
             path: dir.clone(),
             source,

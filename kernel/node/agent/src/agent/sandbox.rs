@@ -15,7 +15,7 @@ use sampan_atomic_file::ignoring;
 use sampan_container::Kind;
 use sampan_network::{ClaimError, NetworkError, dns, interfaces};
 use sampan_shim::{PodSpec, Request, ShimInfo, UserNamespaceSpec};
-use std::{fs, io, net::Ipv4Addr, os::unix::fs::DirBuilderExt, path::PathBuf, sync::Arc, time::Duration};
+use std::{fs, io, net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};
 
 /// Longest time that a shim may take to kill its containers.
@@ -285,7 +285,7 @@ fn node_addresses(node: &Node) -> interfaces::Addresses {
 /// Creates the pod's directory and its record first, since everything created later is found by them after a crash.
 fn prepare_dir(node: &Node, desired: &Desired, addresses: interfaces::Addresses) -> io::Result<()> {
     let dir = node.pod_dir(&desired.uid);
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+    sampan_atomic_file::private_dir(&dir)?;
     let record = PodRecord {
         pod: (*desired.pod).clone(),
         ..PodRecord::default()

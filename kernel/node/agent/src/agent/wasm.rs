@@ -84,7 +84,7 @@ impl Runner<'_> {
         let (user, home) = self.user(&security)?;
         let file = spec_file(node, &desired.uid, &container.name);
         let failed = |error: io::Error| not_created(format!("{}: {error}", file.display()));
-        private_dir(&node.wasm_dir(&desired.uid)).map_err(failed)?;
+        create_within_pod(&node.wasm_dir(&desired.uid)).map_err(failed)?;
         let mut workload = self.workload(&base, &security, home.as_deref())?;
         workload.user = Some(user.uid).filter(|uid| *uid != 0);
         self.apply_annotations(&mut workload)?;
@@ -300,7 +300,7 @@ impl Runner<'_> {
                 // The store's file has the mode 0600, so only containers of one user can share it.
                 let name = format!("key-value.{}", workload.user.unwrap_or_default());
                 let dir = builder.node.wasm_dir(&builder.desired.uid).join(name);
-                let made = private_dir(&dir).and_then(|()| chown(&dir, workload.user, None));
+                let made = create_within_pod(&dir).and_then(|()| chown(&dir, workload.user, None));
                 made.map_err(|error| not_created(format!("{}: {error}", dir.display())))?;
                 KeyValueSpec::Directory(dir)
             }
@@ -310,7 +310,7 @@ impl Runner<'_> {
 }
 
 /// Creates a directory, but not its parent: the pod may have been removed meanwhile.
-fn private_dir(path: &Path) -> io::Result<()> {
+fn create_within_pod(path: &Path) -> io::Result<()> {
     ignoring(
         io::ErrorKind::AlreadyExists,
         fs::DirBuilder::new().mode(0o700).create(path),

@@ -9,11 +9,7 @@ use sampan_shim::{
     ContainerSpec, ErrorKind, Event, Limits, Reply, Request as ShimRequest, ShimError,
     parts::{self, Container, SetupError},
 };
-use std::{
-    fs, io,
-    net::SocketAddr,
-    os::{fd::AsRawFd, unix::fs::DirBuilderExt},
-};
+use std::{fs, io, net::SocketAddr, os::fd::AsRawFd};
 
 /// None: the caller is answered later.
 type CallResult = Result<Option<Reply>, ShimError>;
@@ -67,11 +63,7 @@ impl Server {
     }
 
     fn add(&mut self, uid: String, spec: PodSpec) -> CallResult {
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&spec.dir)
-            .map_err(system)?;
+        sampan_atomic_file::private_dir(&spec.dir).map_err(system)?;
         self.last += 1;
         self.by_uid.insert(uid.clone(), self.last);
         self.pods.insert(

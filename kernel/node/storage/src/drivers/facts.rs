@@ -1,5 +1,6 @@
 //! The facts about this node that drivers receive.
-use crate::{StorageConfig, image, ioctl, store::create_private};
+use crate::{StorageConfig, image, ioctl};
+use sampan_atomic_file::private_dir;
 use sampan_node_plugins::storage::Node;
 use std::{
     fs::{self, File},
@@ -24,7 +25,7 @@ impl Machine {
 
     /// Blocks.
     pub fn facts(&self) -> io::Result<Node> {
-        create_private(&self.volumes)?;
+        private_dir(&self.volumes)?;
         let root = File::open(&self.volumes)?;
         let (disk, machine) = (rustix::fs::fstatvfs(&root)?, rustix::system::sysinfo());
         Ok(Node {

@@ -1,7 +1,8 @@
 //! Limits: the project quota of a directory, and the number of a driver's volumes.
-use super::{DRIVER, Entry, FILES, PROJECT, Store, create_private, found};
+use super::{DRIVER, Entry, FILES, PROJECT, Store, found};
 use crate::ioctl;
 use parking_lot::Mutex;
+use sampan_atomic_file::private_dir;
 use std::{
     fs::{self, File},
     io,
@@ -29,7 +30,7 @@ impl Entry<'_> {
         if self.store.is_at_limit(driver, most) {
             return Ok(false);
         }
-        create_private(&self.dir)?;
+        private_dir(&self.dir)?;
         fs::write(self.dir.join(DRIVER), driver).map(|()| true)
     }
 

@@ -1,11 +1,12 @@
 //! Mounts and unmounts the volumes of the store.
-use super::{ATTACHED, Entry, FILES, IMAGE, MOUNT, SHARE, Store, create_private, found, is_directory};
+use super::{ATTACHED, Entry, FILES, IMAGE, MOUNT, SHARE, Store, found, is_directory};
 use crate::ioctl;
 use rustix::{
     fs::{AtFlags, CWD, StatxAttributes, StatxFlags},
     io::Errno,
     mount::{self, MountFlags, UnmountFlags},
 };
+use sampan_atomic_file::private_dir;
 use sampan_node_plugins::storage::{Backing, Layout, MountFlag};
 use std::{
     ffi::CString,
@@ -66,7 +67,7 @@ impl Entry<'_> {
                     "the volume is on a file server, and no pod on the node uses it",
                 ));
             }
-            create_private(&path)?;
+            private_dir(&path)?;
             if let Backing::Image(image) = &layout.backing {
                 self.image().mount(image, &path, mount_flags(flags))?;
             } else {

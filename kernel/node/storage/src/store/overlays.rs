@@ -1,6 +1,7 @@
 //! Overlays on a volume, one for each pod, in `overlays/UID`. They have the pod's changes, and go with the pod.
-use super::{Entry, OVERLAYS, Store, create_private, detach, found, is_mount_point, mount_flags};
+use super::{Entry, OVERLAYS, Store, detach, found, is_mount_point, mount_flags};
 use crate::claimed::ClaimedVolume;
+use sampan_atomic_file::private_dir;
 use sampan_node_plugins::storage::MountFlag;
 use std::{
     ffi::CString,
@@ -39,7 +40,7 @@ impl Entry<'_> {
             return Ok(merged);
         }
         for path in [&upper, &work, &merged] {
-            create_private(path)?;
+            private_dir(path)?;
         }
         // The root of an overlay has the attributes of the upper directory.
         let root = files.metadata()?;

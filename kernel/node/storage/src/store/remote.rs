@@ -1,13 +1,13 @@
 //! Remote volumes: a directory with the volume's name in a share. The whole share is mounted only for a moment, and pods get
 //! a mount of that directory alone. Other users of the server may replace it with a link, so none is followed.
-use super::{ARCHIVED, ATTACHED, Entry, LAYOUT, MOUNT, SHARE, Store, create_private, detach, found, is_mount_point};
+use super::{ARCHIVED, ATTACHED, Entry, LAYOUT, MOUNT, SHARE, Store, detach, found, is_mount_point};
 use crate::{drivers::Staging, share};
 use rustix::{
     fs::{CWD, Mode, OFlags, ResolveFlags},
     io::Errno,
     mount::{MoveMountFlags, OpenTreeFlags},
 };
-use sampan_atomic_file::ignoring;
+use sampan_atomic_file::{ignoring, private_dir};
 use sampan_node_plugins::storage::{Backing, Layout, Removal};
 use std::{
     fs::{self, File},
@@ -61,7 +61,7 @@ impl Entry<'_> {
     }
 
     pub fn note_attachment(&self, layout: &Layout) -> io::Result<()> {
-        create_private(&self.dir)?;
+        private_dir(&self.dir)?;
         self.write(ATTACHED, b"")?;
         self.adopt(layout)
     }
@@ -123,7 +123,7 @@ impl Entry<'_> {
             let flags =
                 OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_EMPTY_PATH;
             let tree = rustix::mount::open_tree(self.open_in(share)?, "", flags)?;
-            create_private(&path)?;
+            private_dir(&path)?;
             let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
             Ok(rustix::mount::move_mount(tree, "", CWD, &path, flags)?)
         })?;
@@ -140,7 +140,7 @@ impl Entry<'_> {
     fn with_share(&self, staging: &Staging, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let path = self.dir.join(SHARE);
         detach(&path)?;
-        create_private(&path)?;
+        private_dir(&path)?;
         let done = share::mount(staging, &self.name, &path, &self.dir.join(LOG), &self.store.daemons)
             .and_then(|()| work(&path).map_err(|error| io::Error::other(format!("in the share: {error}"))));
         done.and(detach(&path))

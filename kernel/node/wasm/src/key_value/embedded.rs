@@ -9,9 +9,7 @@ use redb::{
 use rustix::fs::{Mode, OFlags, fsync, open, openat};
 use sha2::{Digest, Sha256};
 use std::{
-    fs::DirBuilder,
     io,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -54,7 +52,7 @@ impl Embedded {
     }
 
     fn open(&self) -> Result<Database, redb::Error> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        sampan_atomic_file::private_dir(&self.directory)?;
         // A container that mounts the same volume can replace the directory or the file by a link.
         let flags = OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let directory = open(&self.directory, flags | OFlags::DIRECTORY, Mode::empty()).map_err(io::Error::from)?;
