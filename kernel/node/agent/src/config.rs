@@ -2,7 +2,6 @@
 use crate::{
     pod::{resource_config::ResourceConfig, sysctls::SysctlPattern},
     pressure::PressureConfig,
-    reconcile::{Desired, Millis},
 };
 use sampan_api::dual_stack::{ClusterRanges, RangeError};
 use sampan_network::{
@@ -10,6 +9,7 @@ use sampan_network::{
     dns::IpNet,
     interfaces::{PodCidr, SharedVethPair},
 };
+use sampan_pod_lifecycle::shutdown::ShutdownPeriods;
 use sampan_sandbox::Compiler;
 use sampan_shim::RuntimeCgroup;
 use sampan_storage::StorageConfig;
@@ -110,8 +110,8 @@ pub struct AgentConfig {
     pub resources: ResourceConfig,
     /// Parent cgroup of the pods' cgroups, without a leading slash: `sampan`.
     pub cgroup: String,
-    /// Longest grace period of pods that are stopped with the node or with the host.
-    pub shutdown_grace: Duration,
+    /// Order and longest grace periods of pods that are stopped with the node or with the host.
+    pub shutdown_grace: ShutdownPeriods,
 }
 
 /// The operator's additions to the `Node` object.
@@ -173,7 +173,7 @@ impl AgentConfig {
             pressure: PressureConfig::default(),
             resources: ResourceConfig::default(),
             cgroup: "sampan".to_owned(),
-            shutdown_grace: Duration::MAX,
+            shutdown_grace: Duration::MAX.into(),
         }
     }
 
@@ -193,12 +193,6 @@ impl AgentConfig {
             range: self.cidr().ok().filter(|_| !self.rootless)?,
             mtu,
         })
-    }
-
-    /// Returns the grace period of a pod that is stopped with the node or with the host.
-    pub(crate) fn grace_of(&self, pod: &Desired) -> Millis {
-        let most = Millis::try_from(self.shutdown_grace.as_millis());
-        pod.grace.min(most.unwrap_or(Millis::MAX))
     }
 
     /// Returns the cgroup of shims and FUSE daemons. Without root they stay in the agent's.

@@ -35,5 +35,5 @@ pub use config::{AgentConfig, Registration, sweep_network};
 pub use control::{UNREACHABLE_ADVICE, known_servers};
 pub use pod::resource_config;
 pub use pod::sysctls::{NotNamespaced, SysctlPattern};
-pub use sampan_pod_lifecycle::{pressure, reconcile};
+pub use sampan_pod_lifecycle::{pressure, reconcile, shutdown::ShutdownPeriods};
 pub use sampan_shim::{ControllerState, cgroup_controllers, delegate_cgroups};

@@ -6,3 +6,4 @@ pub mod host;
 pub mod pod;
 pub mod pressure;
 pub mod reconcile;
+pub mod shutdown;

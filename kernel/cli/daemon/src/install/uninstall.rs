@@ -178,7 +178,7 @@ async fn remove_pods(settings: &Settings) -> Result<Option<Lock>> {
     let mut config = AgentConfig::new(settings.data.join("node"), &settings.name, "");
     config.cgroup.clone_from(&settings.cgroup);
     config.rootless = settings.rootless;
-    config.shutdown_grace = settings.shutdown_grace;
+    config.shutdown_grace = settings.shutdown_grace.clone();
     let spinner = progress::spinner("stopping the pods");
     let removed = sampan_agent::remove_node(config).await;
     spinner.finish_and_clear();

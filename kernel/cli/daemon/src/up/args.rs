@@ -2,7 +2,7 @@
 use super::{
     Settings, access::AccessArgs, data_dir, ingress_addresses, kube_api::KubeApi, plugin_images::read_keys, ranges,
     registration::RegistrationArgs, registry_auth::RegistryAuthArgs, resources::ResourceArgs, saved_flags::SavedFlags,
-    snapshots::ScheduleArgs,
+    shutdown::ShutdownArgs, snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;
 use anyhow::Result;
@@ -190,9 +190,8 @@ pub struct UpArgs {
     /// Terminate the pods when this process ends
     #[arg(long)]
     pub(super) stop_pods: bool,
-    /// Longest grace period of pods at a shutdown of the host, and with --stop-pods [default: each pod's own]
-    #[arg(long, value_name = "TIME", value_parser = age::parse_duration)]
-    shutdown_grace_period: Option<Duration>,
+    #[command(flatten)]
+    shutdown: ShutdownArgs,
     #[command(flatten)]
     access: AccessArgs,
     #[arg(skip)]
@@ -342,7 +341,7 @@ impl UpArgs {
             quota_bytes: self.quota.unwrap_or(sampan_replica::DEFAULT_QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
             terminated_pods: self.terminated_pod_gc_threshold,
-            shutdown_grace: self.shutdown_grace_period.unwrap_or(Duration::MAX),
+            shutdown_grace: self.shutdown.periods()?,
             snapshots: self.snapshots.schedule(&data)?,
             force_new_cluster: self.force_new_cluster,
             repair: self.repair,

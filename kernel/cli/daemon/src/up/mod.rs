@@ -31,6 +31,7 @@ mod resources;
 mod saved_flags;
 mod servers;
 mod settings;
+mod shutdown;
 mod snapshots;
 mod stop;
 

@@ -114,7 +114,7 @@ impl Rejoin {
         ));
         let mut earlier = AgentConfig::new(data.join("node"), &joined.name, "");
         earlier.rootless = settings.rootless;
-        earlier.shutdown_grace = settings.shutdown_grace;
+        earlier.shutdown_grace = settings.shutdown_grace.clone();
         earlier.ranges = self.before.as_ref().unwrap_or(&joined).ranges().unwrap_or_default();
         earlier.pod_cidr = match self.before {
             Some(before) => before.pod_cidr,

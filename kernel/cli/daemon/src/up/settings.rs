@@ -3,7 +3,8 @@ use super::{data_dir, kube_api::KubeApi, plugin_images::PluginImages, saved_flag
 use crate::compile;
 use anyhow::{Context, Result};
 use sampan_agent::{
-    AgentConfig, Registration, SysctlPattern, pressure::PressureConfig, resource_config::ResourceConfig,
+    AgentConfig, Registration, ShutdownPeriods, SysctlPattern, pressure::PressureConfig,
+    resource_config::ResourceConfig,
 };
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_backup::schedule::SnapshotSchedule;
@@ -92,7 +93,7 @@ pub struct Settings {
     pub terminated_pods: usize,
     /// Longest grace period of pods that are stopped with the node or with the host. It is short by default, for the
     /// temporary clusters of the demo and the benchmarks.
-    pub shutdown_grace: Duration,
+    pub shutdown_grace: ShutdownPeriods,
     /// Schedule of automatic snapshots.
     pub snapshots: Option<SnapshotSchedule>,
     /// Continue with this server alone, after the loss of the others.
@@ -155,7 +156,7 @@ impl Settings {
             quota_bytes: sampan_replica::DEFAULT_QUOTA,
             node_grace: sampan_server::NODE_GRACE,
             terminated_pods: sampan_server::PodGcConfig::default().threshold,
-            shutdown_grace: Duration::from_secs(2),
+            shutdown_grace: Duration::from_secs(2).into(),
             snapshots: None,
             force_new_cluster: false,
             repair: false,
@@ -297,7 +298,7 @@ impl Settings {
         config.registration = self.registration.clone();
         config.access_log.clone_from(&self.access_log);
         config.rootless = self.rootless;
-        config.shutdown_grace = self.shutdown_grace;
+        config.shutdown_grace = self.shutdown_grace.clone();
         config.compiler = self.compiler.clone();
         config.pressure = self.pressure.clone();
         config.resources = self.resources.clone();

@@ -37,7 +37,7 @@ pub async fn add(node: &Arc<Node>, desired: &Desired, addresses: Addresses) -> R
     }
     let spec = PodSpec {
         dir: node.shim_dir(uid),
-        grace_period: node.config.grace_of(desired),
+        grace_period: node.config.shutdown_grace.grace_of(desired),
     };
     keeper.call(uid, Request::Add(spec)).await.map_err(io::Error::other)?;
     Ok(sandbox::connect(node, uid).await.map_err(SandboxError::Connect)?.0)

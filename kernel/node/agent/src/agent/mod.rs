@@ -346,9 +346,21 @@ impl Agent {
     /// Returns the longest time that stopping the current pods can take.
     pub async fn stop_timeout(&self) -> Duration {
         let pods = self.node.pods().await.unwrap_or_default();
-        let longest = pods.iter().map(|(pod, _)| self.node.config.grace_of(pod)).max();
+        let periods = &self.node.config.shutdown_grace;
+        let longest = pods.iter().map(|(pod, _)| periods.grace_of(pod)).max();
         let removal = Duration::from_millis(REMOVAL_MILLIS_OF_POD * pods.len() as u64);
-        Duration::from_millis(longest.unwrap_or(0)) + removal.max(REMOVAL_TIMEOUT)
+        let last = Duration::from_millis(longest.unwrap_or(0)) + removal.max(REMOVAL_TIMEOUT);
+        periods.waits().fold(last, Duration::saturating_add)
+    }
+
+    /// Stops the pods stage by stage, and waits for all.
+    async fn stop_pods(&self, cause: StopCause) {
+        let waits = Vec::from_iter(self.node.config.shutdown_grace.waits().chain([Duration::MAX]));
+        for (stage, longest) in waits.into_iter().enumerate() {
+            let (done, wait) = oneshot::channel();
+            let _ = self.node.inputs.send(AgentEvent::Shutdown { cause, stage, done });
+            let _ = tokio::time::timeout(longest, wait).await;
+        }
     }
 
     /// Stops the agent. With `stop_pods` all pods are stopped first and removed from the machine; their objects remain,
@@ -378,9 +390,7 @@ impl Agent {
         let mut reporting: JoinSet<()> = cause.map(|_| report()).into_iter().collect();
         if let Some(cause) = cause {
             let limit = self.stop_timeout().await;
-            let (done, wait) = oneshot::channel();
-            let _ = self.node.inputs.send(AgentEvent::Shutdown { cause, done });
-            if tokio::time::timeout(limit, wait).await.is_err() {
+            if tokio::time::timeout(limit, self.stop_pods(cause)).await.is_err() {
                 tracing::warn!("some pods did not stop in time; the next agent will remove them");
             }
         }

@@ -88,8 +88,8 @@ pub struct PodController {
     unadmitted: HashMap<String, Pod>,
     /// Whether the node stops all its pods.
     is_shutting_down: bool,
-    /// Notified when no pod is left.
-    when_empty: Option<oneshot::Sender<()>>,
+    /// Notified when no pod is left up to that stage of the shutdown.
+    when_empty: Option<(usize, oneshot::Sender<()>)>,
 }
 
 impl PodController {
@@ -135,9 +135,9 @@ impl PodController {
                 due.iter().for_each(|uid| self.sync_pod(uid));
             }
             self.grant_resizes();
-            if self.pods.is_empty()
-                && let Some(done) = self.when_empty.take()
-            {
+            let periods = &self.node.config.shutdown_grace;
+            let is_over = |stage: usize| self.pods.values().all(|entry| periods.stage_of(&entry.desired) > stage);
+            if let Some((_, done)) = self.when_empty.take_if(|(stage, _)| is_over(*stage)) {
                 let _ = done.send(());
             }
         }
@@ -195,14 +195,16 @@ impl PodController {
                     .map(|entry| (entry.desired.clone(), entry.actual.clone()));
                 let _ = reply.send(pods.collect());
             }
-            AgentEvent::Shutdown { cause, done } => {
-                (self.is_shutting_down, self.when_empty) = (true, Some(done));
+            AgentEvent::Shutdown { cause, stage, done } => {
+                (self.is_shutting_down, self.when_empty) = (true, Some((stage, done)));
                 let now = self.node.clock.now();
                 let all: Vec<String> = self.pods.keys().cloned().collect();
                 for uid in &all {
-                    if let Some(entry) = self.pods.get_mut(uid) {
-                        let grace = self.node.config.grace_of(&entry.desired);
-                        entry.actual.shut_down(cause, grace, now);
+                    let periods = &self.node.config.shutdown_grace;
+                    if let Some(entry) = self.pods.get_mut(uid)
+                        && periods.stage_of(&entry.desired) <= stage
+                    {
+                        entry.actual.shut_down(cause, periods.grace_of(&entry.desired), now);
                     }
                     self.sync_pod(uid);
                 }

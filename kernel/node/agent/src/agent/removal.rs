@@ -15,6 +15,7 @@ use sampan_container::Store;
 use sampan_network::interfaces;
 use sampan_shim::Request;
 use std::{
+    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -52,12 +53,9 @@ pub async fn remove_node(mut config: AgentConfig) -> Result<(), RemovalError> {
     }
     let dirs = directory::pod_dirs(&config);
     let keepers = Keepers::find(config.keepers_dir()).await;
-    let stopping = dirs.iter().filter_map(|dir| {
-        let desired = Desired::new(Arc::new(PodRecord::read(dir)?.pod));
-        let span = desired.span();
-        Some(stop_pod(&config, &store, &keepers, dir, desired).instrument(span))
-    });
-    futures::future::join_all(stopping).await;
+    let recorded = |dir: &PathBuf| Some((dir.clone(), Desired::new(Arc::new(PodRecord::read(dir)?.pod))));
+    let pods = Vec::from_iter(dirs.iter().filter_map(recorded));
+    stop_pods(&config, &store, &keepers, &pods).await;
     let ids = keepers.ids_on_disk();
     // Without pods they end with their connections.
     drop(keepers);
@@ -70,14 +68,23 @@ pub async fn remove_node(mut config: AgentConfig) -> Result<(), RemovalError> {
     }
 }
 
+/// Stops the pods with these directories, in the stages of a shutdown.
+pub async fn stop_pods(config: &AgentConfig, store: &Store, keepers: &Keepers, pods: &[(PathBuf, Desired)]) {
+    let mut stages = BTreeMap::<usize, Vec<_>>::new();
+    for (dir, pod) in pods {
+        let stopping = stop_pod(config, store, keepers, dir, pod.clone()).instrument(pod.span());
+        stages
+            .entry(config.shutdown_grace.stage_of(pod))
+            .or_default()
+            .push(stopping);
+    }
+    for stage in stages.into_values() {
+        futures::future::join_all(stage).await;
+    }
+}
+
 /// Stops the containers of a pod and ends its shim. Returns `None` if the pod has no shim that answers.
-pub async fn stop_pod(
-    config: &AgentConfig,
-    store: &Store,
-    keepers: &Keepers,
-    dir: &Path,
-    desired: Desired,
-) -> Option<()> {
+async fn stop_pod(config: &AgentConfig, store: &Store, keepers: &Keepers, dir: &Path, desired: Desired) -> Option<()> {
     let (reports, mut inbox) = mpsc::unbounded_channel();
     let (of, sender) = (desired.clone(), reports.clone());
     let on_event = move |event| {
@@ -100,7 +107,11 @@ pub async fn stop_pod(
     let (clock, status) = (Clock::new(), desired.pod.status.clone().unwrap_or_default());
     let survivors = adopt::survivors(&desired, &states);
     let mut actual = reconcile::restore(&desired, &status, survivors, true, clock.now());
-    actual.shut_down(StopCause::NodeShutdown, config.grace_of(&desired), clock.now());
+    actual.shut_down(
+        StopCause::NodeShutdown,
+        config.shutdown_grace.grace_of(&desired),
+        clock.now(),
+    );
     while actual.sandbox == Sandbox::Ready {
         let step = reconcile::reconcile(&desired, &mut actual, clock.now());
         for action in step.actions {

@@ -218,7 +218,7 @@ async fn start_shim(
         user_namespace,
         max_pids: node.config.pod_max_pids,
         sysctls: crate::pod::sysctls::of(&desired.pod),
-        grace_period: node.config.grace_of(desired),
+        grace_period: node.config.shutdown_grace.grace_of(desired),
     };
     let dir = node.shim_dir(uid);
     let template = node.template.as_ref().filter(|_| has_only_wasm(node, desired));

@@ -1,13 +1,12 @@
 //! The directory of a node whose agent does not run, while the machine joins a cluster again. The pods and the stored
 //! state of the earlier cluster go; volumes and images stay.
-use super::{StartError, directory, removal::stop_pod};
+use super::{StartError, directory, removal::stop_pods};
 use crate::{
     config::{AgentConfig, sweep_network},
     node::{record::PodRecord, stored_objects},
     reconcile::Desired,
     runtime::Keepers,
 };
-use futures::future::join_all;
 use sampan_atomic_file::ignoring;
 use sampan_container::Store;
 use std::{
@@ -15,7 +14,6 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
-use tracing::Instrument;
 
 /// The files in which an agent stores the state of its cluster, for a start without servers.
 const CLUSTER_FILES: [&str; 7] = [
@@ -78,12 +76,8 @@ impl StoppedNode {
             earlier.pod_cidr = range;
         }
         let keepers = Keepers::find(earlier.keepers_dir()).await;
-        let pods = self.pods.iter();
         // Without a shim nothing runs, and the next agent kills one that does not answer.
-        join_all(
-            pods.map(|(dir, pod)| stop_pod(&earlier, &self.store, &keepers, dir, pod.clone()).instrument(pod.span())),
-        )
-        .await;
+        stop_pods(&earlier, &self.store, &keepers, &self.pods).await;
         sweep_network(&earlier);
     }
 }

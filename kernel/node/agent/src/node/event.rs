@@ -37,9 +37,10 @@ pub enum AgentEvent {
     DevicesChanged,
     /// Reply with the state of all pods.
     List(oneshot::Sender<Vec<(Desired, Actual)>>),
-    /// Stop all pods of the node.
+    /// Stop the pods of the stages of the shutdown up to this one.
     Shutdown {
         cause: StopCause,
+        stage: usize,
         done: oneshot::Sender<()>,
     },
 }

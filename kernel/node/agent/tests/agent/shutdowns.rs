@@ -1,7 +1,7 @@
 //! Tests of pods that are stopped with the node, with the host, or without an agent.
 use crate::support::{TestNode, container};
 use rustix::process::{Pid, Signal, kill_process};
-use sampan_agent::{AgentConfig, RemovalError, remove_node};
+use sampan_agent::{AgentConfig, RemovalError, ShutdownPeriods, remove_node};
 use serde_json::{Value, json};
 use std::{fs, time::Duration};
 
@@ -62,7 +62,7 @@ impl Database {
 
 /// Starts an agent, and checks that the database runs again although it has exited with 0.
 async fn runs_again(mut bench: TestNode) {
-    bench.config.shutdown_grace = Duration::ZERO;
+    bench.config.shutdown_grace = Duration::ZERO.into();
     bench.start_agent().await;
     let again = |pod: &Value| {
         let container = &pod["status"]["containerStatuses"][0];
@@ -133,4 +133,24 @@ async fn a_node_is_removed_without_its_agent() {
         assert!(!has_route());
     }
     bench.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn critical_pods_stop_after_the_others() {
+    let Some((mut bench, db)) = Database::start(0.3).await else {
+        return;
+    };
+    bench.agent.take().unwrap().shutdown(false).await;
+    let minute = Duration::from_secs(60);
+    bench.config.shutdown_grace = ShutdownPeriods::with_critical(2 * minute, minute).unwrap();
+    bench.start_agent().await;
+    let mut main = container(
+        "main",
+        "trap 'echo critical >>/out/log; exit 0' TERM; echo started; sleep 600 & wait",
+    );
+    main["volumeMounts"] = json!([{"name": "out", "mountPath": "/out"}]);
+    let spec = json!({"priority": 2_000_000_000, "containers": [main], "volumes": db.pod["spec"]["volumes"]});
+    bench.until_log(&bench.create_pod("critical", spec), "started").await;
+    bench.finish().await;
+    assert_eq!(db.read_log(), format!("{STOPPED}critical\n"));
 }

@@ -71,7 +71,7 @@ impl TestNode {
         config.pod_cidr = format!("10.231.{number}.0/24");
         config.cgroup = format!("sampan-test-{}-{number}", std::process::id());
         config.rootless = rootless;
-        config.shutdown_grace = Duration::from_millis(500);
+        config.shutdown_grace = Duration::from_millis(500).into();
         TestNode {
             plane,
             agent: None,
