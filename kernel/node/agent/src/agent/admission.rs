@@ -1,6 +1,6 @@
 //! Rejects pods that cannot run on this node: those for another operating system, with a forbidden sysctl, with a host port
 //! that another pod has, or too large. Reasons and messages are Kubernetes'.
-use super::{allocation, pod_controller::PodEntry};
+use super::{allocation, pod_controller::PodEntry, preemption};
 use crate::{
     node::Node,
     pod::sysctls,
@@ -10,7 +10,7 @@ use crate::{
 use sampan_api::{Object, json::FieldValue, node_selector, quantity};
 use sampan_network::host_ports;
 use sampan_node_plugins::network::Protocol;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::HashMap;
 
 /// Why a pod is rejected.
@@ -81,7 +81,13 @@ pub fn failure_delay(desired: &Desired, pods: &HashMap<String, PodEntry>) -> Mil
     (1000 << rejected.take(8).count()) - 1000
 }
 
-fn lack_of_room(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<String, PodEntry>) -> Option<Refusal> {
+/// Returns the uids of the pods that must end before an admitted one starts.
+pub fn victims(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<String, PodEntry>) -> Vec<String> {
+    let found = is_critical(&desired.pod).then(|| preemption::victims(desired, &allocatable(node, stored), pods));
+    found.flatten().unwrap_or_default()
+}
+
+fn allocatable(node: &Node, stored: &Object) -> Value {
     let (mut allocatable, devices) = (
         node.identity.status["allocatable"].clone(),
         node.identity.devices.borrow(),
@@ -92,7 +98,20 @@ fn lack_of_room(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<
             allocatable[name] = amount.clone();
         }
     }
-    let lack = allocation::insufficient(desired, &allocatable, pods).filter(|_| !is_critical(&desired.pod))?;
+    allocatable
+}
+
+fn lack_of_room(desired: &Desired, node: &Node, stored: &Object, pods: &HashMap<String, PodEntry>) -> Option<Refusal> {
+    let allocatable = allocatable(node, stored);
+    let lack = allocation::insufficient(desired, &allocatable, pods)?;
+    if is_critical(&desired.pod) {
+        return preemption::victims(desired, &allocatable, pods)
+            .is_none()
+            .then(|| Refusal {
+                reason: "UnexpectedAdmissionError".to_owned(),
+                message: format!("preemption: no set of running pods found to reclaim resources: {lack}"),
+            });
+    }
     Some(Refusal {
         reason: format!("OutOf{}", lack.resource),
         message: lack.to_string(),

@@ -25,7 +25,7 @@ pub fn holds_room(entry: &PodEntry) -> bool {
     entry.desired.deletion != Deletion::Gone && entry.actual.terminal.is_none() && !entry.actual.forgotten
 }
 
-fn request(pod: &Desired, resource: &str) -> u64 {
+pub fn request(pod: &Desired, resource: &str) -> u64 {
     match &pod.pod.spec {
         Some(spec) if resource != "pods" => quantity::pod_request(spec, resource),
         _ => 1,

@@ -11,6 +11,7 @@ mod dormant;
 mod pinning;
 mod pod_controller;
 mod pod_watch;
+mod preemption;
 mod pulls;
 mod removal;
 mod resize;

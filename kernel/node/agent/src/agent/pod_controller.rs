@@ -78,6 +78,8 @@ pub struct PodController {
     endpoints: ReadyUids,
     sources: SourceWatches,
     resizes: PendingResizes,
+    /// The uids of the critical pods that wait, each with those of the pods that it has preempted.
+    preemptors: Vec<(String, Vec<String>)>,
     /// See [`AgentEvent::Node`].
     stored_node: Option<Box<Object>>,
     /// The offsets of the clock that the statuses and tokens were made with.
@@ -103,6 +105,7 @@ impl PodController {
             endpoints: ReadyUids::default(),
             sources: SourceWatches::default(),
             resizes: PendingResizes::default(),
+            preemptors: Vec::new(),
             stored_node: None,
             is_synced: false,
             unadmitted: HashMap::new(),
@@ -135,6 +138,7 @@ impl PodController {
                 due.iter().for_each(|uid| self.sync_pod(uid));
             }
             self.grant_resizes();
+            self.start_preemptors();
             let periods = &self.node.config.shutdown_grace;
             let is_over = |stage: usize| self.pods.values().all(|entry| periods.stage_of(&entry.desired) > stage);
             if let Some((_, done)) = self.when_empty.take_if(|(stage, _)| is_over(*stage)) {
@@ -269,7 +273,8 @@ impl PodController {
                     self.unadmitted.insert(uid, Arc::unwrap_or_clone(desired.pod));
                     return;
                 } else {
-                    let actual = self.admit(&desired, now);
+                    let mut actual = self.admit(&desired, now);
+                    self.preempt_for(&desired, &mut actual);
                     let fails_at = actual
                         .terminal
                         .is_some()
@@ -327,6 +332,34 @@ impl PodController {
         let (reason, message) = (refusal.reason, refusal.message);
         warn(&reason, message.clone());
         Actual::refused(desired, &reason, format!("Pod was rejected: {message}"), now)
+    }
+
+    /// Stops the pods whose room a new one needs, and holds that back.
+    fn preempt_for(&mut self, desired: &Desired, actual: &mut Actual) {
+        let may_preempt = actual.terminal.is_none() && !admission::is_scheduled(desired);
+        let Some(stored) = self.stored_node.as_deref().filter(|_| may_preempt) else {
+            return;
+        };
+        let victims = admission::victims(desired, &self.node, stored, &self.pods);
+        if !victims.is_empty() {
+            victims.iter().for_each(|uid| self.apply_report(uid, Report::Preempted));
+            actual.sandbox = Sandbox::Absent {
+                not_before: Millis::MAX,
+            };
+            self.preemptors.push((desired.uid.clone(), victims));
+        }
+    }
+
+    fn start_preemptors(&mut self) {
+        let runs = |uid: &String| self.pods.get(uid).is_some_and(|entry| entry.actual.is_alive());
+        let free = Vec::from_iter(self.preemptors.extract_if(.., |(_, victims)| !victims.iter().any(runs)));
+        for (uid, _) in free {
+            if let Some(Sandbox::Absent { not_before }) = self.pods.get_mut(&uid).map(|entry| &mut entry.actual.sandbox)
+            {
+                *not_before = 0;
+                self.sync_pod(&uid);
+            }
+        }
     }
 
     fn gone(&mut self, uid: &str) {

@@ -208,3 +208,34 @@ async fn pods_without_records_keep_the_sizes_that_they_were_granted() {
     }
     bench.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_critical_pod_starts_once_the_pod_that_it_preempts_has_ended() {
+    let (Some(bench), out) = (TestNode::start().await, tempfile::tempdir().unwrap()) else {
+        return;
+    };
+    let cores = bench.plane.get("nodes", "n1").unwrap()["status"]["allocatable"]["cpu"].take();
+    let create = |name: &str, priority: i32| {
+        let script = "trap 'sleep 0.3; echo ended >/out/a; exit' TERM; echo $(cat /out/a) started; sleep 600 & wait";
+        let mut main = container("main", script);
+        main["resources"] = json!({"requests": {"cpu": cores}});
+        main["volumeMounts"] = json!([{"name": "out", "mountPath": "/out"}]);
+        let volume = json!({"name": "out", "hostPath": {"path": out.path()}});
+        bench.create_pod(
+            name,
+            json!({"priority": priority, "containers": [main], "volumes": [volume]}),
+        )
+    };
+    bench.until_log(&create("low", 0), "started").await;
+    bench
+        .until_log(&create("critical", 2_000_000_000), "ended started")
+        .await;
+    create("equal", 2_000_000_000);
+    for (name, reason) in [("low", "Preempting"), ("equal", "UnexpectedAdmissionError")] {
+        assert_eq!(
+            bench.plane.until_phase(name, "Failed").await["status"]["reason"],
+            reason
+        );
+    }
+    bench.finish().await;
+}

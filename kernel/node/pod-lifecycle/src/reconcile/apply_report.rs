@@ -1,7 +1,7 @@
 //! Applies reports of drivers to the actual state.
 use super::{
     Action, Actual, Desired, Exit, Hook, Image, Index, Millis, Pull, ReconcileOutcome, Report, Role, Sandbox, State,
-    Terminated, Waiting, hook, periodic, probe, resize, retry_delay, step,
+    Terminated, Waiting, hook, periodic, probe, resize, retry_delay, step, stop,
 };
 
 /// Applies a report to `actual`. Returns actions that cannot wait for [`super::reconcile`]: events, and stopping a
@@ -23,6 +23,7 @@ pub fn apply_report(desired: &Desired, actual: &mut Actual, report: Report, now:
         Report::SourceChanged => periodic::source_changed(actual, now),
         Report::StorageMeasured { excess } => periodic::storage_measured(desired, actual, excess, now, &mut step),
         Report::Evicted { message } => periodic::evict(desired, actual, message, true, now, &mut step),
+        Report::Preempted => stop::preempt(desired, actual, now, &mut step),
         Report::AttachLimit { message } => periodic::exceed_attach_limit(actual, message, now),
         Report::Note(event) => step.act(Action::Event(event)),
         of_container => apply_to_container(desired, actual, of_container, now, &mut step),

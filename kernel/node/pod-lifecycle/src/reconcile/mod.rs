@@ -170,6 +170,8 @@ pub enum Report {
     Evicted {
         message: String,
     },
+    /// A critical pod needs its room.
+    Preempted,
     /// The node cannot attach another volume of a CSI driver.
     AttachLimit {
         message: String,

@@ -83,6 +83,21 @@ fn notice_deadline(desired: &Desired, actual: &mut Actual, now: Millis, step: &m
     fail(actual, stop, "DeadlineExceeded", message);
 }
 
+/// Fails a pod whose room a critical one needs. It has its whole grace period.
+pub(super) fn preempt(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
+    if actual.stop.is_none() {
+        let message = "Preempted in order to admit critical pod".to_owned();
+        step.warn(None, "Preempting", message.clone());
+        actual.disruption = Some("Pod was preempted by Kubelet to accommodate a critical pod.".to_owned());
+        fail(
+            actual,
+            Stop::new(StopCause::Evicted, now, desired.grace),
+            "Preempting",
+            message,
+        );
+    }
+}
+
 /// Stops a pod that has failed, whatever its containers do.
 pub(super) fn fail(actual: &mut Actual, stop: Stop, reason: &str, message: String) {
     actual.stop = Some(stop);
