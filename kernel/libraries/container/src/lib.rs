@@ -26,6 +26,7 @@ mod store;
 mod stored_manifest;
 mod unpack;
 mod user;
+mod verification;
 #[cfg(target_os = "linux")]
 pub mod volume_archive;
 
@@ -50,3 +51,4 @@ pub use store::{Image, Kind, Lease, Removed, Store};
 pub use unpack::unpack_layer;
 pub use unpack::{UnpackLimits, list_archive};
 pub use user::{ResolvedUser, resolve_user};
+pub use verification::{InvalidVerification, Verification};

@@ -25,6 +25,7 @@ use crate::{
     manifest::Descriptor,
     platform,
     reference::Reference,
+    verification::Verification,
 };
 use inspect::{Content, Inspected};
 use names::Names;
@@ -164,17 +165,20 @@ impl Store {
     }
 
     /// Returns whether a pod with these credentials may use a present image without asking its registry.
-    pub fn admits(&self, reference: &Reference, image: &Image, auths: &[Auth]) -> bool {
-        if image.logins.is_empty() {
+    pub fn admits(&self, reference: &Reference, image: &Image, auths: &[Auth], policy: &Verification) -> bool {
+        let repository = reference.name();
+        let is_open =
+            |image: &Image| policy.exempts(&repository, image.pulled) || (image.pulled && image.logins.is_empty());
+        if is_open(image) {
             return true;
         }
         let auths = auths.iter().flat_map(|auth| auth.clone().alternatives(reference));
         let own: Vec<Digest> = auths.filter_map(|auth| auth.fingerprint(reference)).collect();
-        let (names, repository) = (self.inner.names.lock(), reference.name());
+        let names = self.inner.names.lock();
         let mut same = names
             .all()
             .filter(|other| other.manifest == image.manifest && other.is_of(&repository));
-        same.any(|other| other.logins.is_empty() || other.logins.iter().any(|login| own.contains(login)))
+        same.any(|other| is_open(other) || other.logins.iter().any(|login| own.contains(login)))
     }
 
     /// Returns true if an image of the repository is present, by [`Reference::name`].

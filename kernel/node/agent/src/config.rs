@@ -72,6 +72,7 @@ pub struct AgentConfig {
     pub registry_ca: Vec<PathBuf>,
     /// The node's own credentials for registries.
     pub registry_auth: sampan_container::Auth,
+    pub image_verification: sampan_container::Verification,
     /// Address for the control plane's requests, such as logs and images. Port 0: any.
     pub listen: SocketAddr,
     /// The address in the `Node` object. `None`: that of `listen`, or the one from which the server is reached.
@@ -95,6 +96,8 @@ pub struct AgentConfig {
     pub api: Vec<SocketAddr>,
     /// Most pods on this node. The address range may allow fewer.
     pub max_pods: u32,
+    /// Number of users and of groups in each new user namespace.
+    pub ids_per_pod: u32,
     /// The sysctls that pods may set besides the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// Longest delay before the restart of a container, if less than five minutes.
@@ -154,6 +157,7 @@ impl AgentConfig {
             registry_mirrors: Vec::new(),
             registry_ca: Vec::new(),
             registry_auth: sampan_container::Auth::Anonymous,
+            image_verification: sampan_container::Verification::default(),
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             address: None,
             overlay: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
@@ -166,6 +170,7 @@ impl AgentConfig {
             control_plane: false,
             api: Vec::new(),
             max_pods: sampan_api::dual_stack::DEFAULT_MAX_PODS,
+            ids_per_pod: sampan_shim::IDS_PER_POD,
             allowed_unsafe_sysctls: Vec::new(),
             max_restart_delay: None,
             pod_max_pids: None,

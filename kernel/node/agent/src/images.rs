@@ -6,7 +6,9 @@ use crate::{
     reconcile,
 };
 use parking_lot::Mutex;
-use sampan_container::{Auth, Digest, Image, ImageError, Kind, Prepared, Progress, PullOptions, Reference, Store};
+use sampan_container::{
+    Auth, Digest, Image, ImageError, Kind, Prepared, Progress, PullOptions, Reference, Store, Verification,
+};
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -18,6 +20,7 @@ use std::{
 pub struct Images {
     pub store: Store,
     options: Arc<PullOptions>,
+    verification: Arc<Verification>,
     pub compiled: CompiledImages,
     pub pinned: Arc<PinnedCode>,
     /// Manifests whose images are already unpacked.
@@ -84,6 +87,7 @@ impl Images {
         Images {
             store,
             options: Arc::new(options),
+            verification: Arc::new(config.image_verification.clone()),
             compiled: CompiledImages::new(config),
             pinned: Arc::new(PinnedCode::new(&config.cache)),
             ready: Arc::default(),
@@ -127,9 +131,14 @@ impl Images {
         rights: PullRights,
         pulling: impl FnOnce() + Send,
     ) -> Result<PresentImage, ImagePullError> {
-        let present = self.store.resolve(reference);
-        let present =
-            present.filter(|image| rights.has_had_image || self.store.admits(reference, image, &rights.auths));
+        // The images that the binary carries have no registry to ask.
+        let is_builtin = self
+            .builtin
+            .iter()
+            .any(|(repository, _)| *repository == reference.name());
+        let present = self.store.resolve(reference).filter(|image| {
+            rights.has_had_image || is_builtin || self.store.admits(reference, image, &rights.auths, &self.verification)
+        });
         match (policy, &present) {
             ("Never", None) => {
                 let message = format!("Container image \"{name}\" is not present with pull policy of Never");

@@ -36,4 +36,4 @@ pub use control::{UNREACHABLE_ADVICE, known_servers};
 pub use pod::resource_config;
 pub use pod::sysctls::{NotNamespaced, SysctlPattern};
 pub use sampan_pod_lifecycle::{pressure, reconcile, shutdown::ShutdownPeriods};
-pub use sampan_shim::{ControllerState, cgroup_controllers, delegate_cgroups};
+pub use sampan_shim::{ControllerState, IDS_PER_POD, cgroup_controllers, delegate_cgroups};

@@ -13,8 +13,8 @@ pub struct Recipient {
     pub id: String,
     /// A directory for the device files of this run. It does not exist yet, but its parent does.
     pub dir: PathBuf,
-    /// The node's id of the pod's root, if the pod has a user namespace.
-    pub first_id: Option<u32>,
+    /// The node's id of the pod's root and the number of its ids, if the pod has a user namespace.
+    pub ids: Option<(u32, u32)>,
     /// True if its pod has the handler `nvidia`.
     pub is_nvidia: bool,
     /// The variables and the paths of mounts that the pod's spec gives it. They take precedence.
@@ -79,7 +79,7 @@ fn devices(edits: &Edits, spec: &ContainerSpec, to: &Recipient) -> Result<Vec<(P
         if number == 0 {
             fs::DirBuilder::new().mode(0o700).create(&to.dir).map_err(failed)?;
         }
-        node.create(&source, &spec.user, to.first_id).map_err(failed)?;
+        node.create(&source, &spec.user, to.ids).map_err(failed)?;
         all.push((device.source, Device { source, ..device }));
     }
     let named = edits.devices.iter().cloned().flat_map(device_files::expand);

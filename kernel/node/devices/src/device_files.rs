@@ -1,7 +1,7 @@
 //! The device files that containers get: those in a directory of the node, and new ones as CDI describes them.
 use crate::edits::device;
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
-use sampan_shim::{Device, IDS_PER_POD, User};
+use sampan_shim::{Device, User};
 use serde::Deserialize;
 use std::{
     fs, io,
@@ -56,7 +56,7 @@ impl DeviceNode {
     }
 
     /// Creates it as `file`. As in CDI's library, the defaults are the node's file and the container's user.
-    pub fn create(&self, file: &Path, user: &User, first_id: Option<u32>) -> io::Result<()> {
+    pub fn create(&self, file: &Path, user: &User, ids: Option<(u32, u32)>) -> io::Result<()> {
         let found = || fs::metadata(self.of_node().source);
         let kind = match self.r#type.as_str() {
             "" => FileType::from_raw_mode(found()?.mode()),
@@ -74,9 +74,11 @@ impl DeviceNode {
             0 => found()?.rdev(),
             major => makedev(major, self.minor),
         };
-        let on_node = |id: u32| match first_id {
-            Some(_) if id >= IDS_PER_POD => Err(io::Error::other(format!("the pod's user namespace has no id {id}"))),
-            first => Ok(Some(first.unwrap_or(0) + id)),
+        let on_node = |id: u32| match ids {
+            Some((_, count)) if id >= count => {
+                Err(io::Error::other(format!("the pod's user namespace has no id {id}")))
+            }
+            _ => Ok(Some(ids.map_or(0, |(first, _)| first) + id)),
         };
         let mode = self
             .file_mode

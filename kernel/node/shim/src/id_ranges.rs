@@ -4,7 +4,6 @@
 use crate::protocol::IDS_PER_POD;
 use sampan_atomic_file::{Fsync, ignoring};
 use std::{
-    collections::BTreeSet,
     fs,
     hash::{BuildHasher, RandomState},
     io::{self, ErrorKind},
@@ -12,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const FILE: &str = "first-id";
+const FILE: &str = "ids";
 
 /// The user whose subordinate ids are those for pods, as in Kubernetes.
 const OWNER: &str = "kubelet";
@@ -35,46 +34,46 @@ pub enum RangeError {
     )]
     InvalidPool,
     /// Other pods or users have all ranges.
-    #[error("no range of {SIZE} user ids is free: give {OWNER} more in /etc/subuid and /etc/subgid")]
-    Exhausted,
+    #[error("no range of {0} user ids is free: give {OWNER} more in /etc/subuid and /etc/subgid")]
+    Exhausted(u32),
 }
 
-/// Returns the first id of the pod in `pods/UID`: the one that it had, or a free one. `etc` has `subuid`. Blocks.
+/// Returns the first of `count` ids for the pod in `pods/UID`: the one that it had, or a free one. `etc` has `subuid`. Blocks.
 ///
 /// # Errors
 /// See [`RangeError`].
-pub fn claim(pods: &Path, uid: &str, etc: &Path) -> Result<u32, RangeError> {
+pub fn claim(pods: &Path, uid: &str, count: u32, etc: &Path) -> Result<u32, RangeError> {
     let failed = |error| RangeError::Io(pods.to_owned(), error);
     let lock = fs::File::open(pods).map_err(failed)?;
     lock.lock().map_err(failed)?;
-    let (mut before, mut taken) = (None, BTreeSet::new());
+    let (mut before, mut taken) = (None, Vec::<Range<u64>>::new());
     for entry in fs::read_dir(pods).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         // A power failure may empty the file, but it also ends the pod's processes. No file of a volume has these ids.
-        let first = read(&entry.path().join(FILE))?.parse::<u64>().ok();
+        let range = parse_range(&read(&entry.path().join(FILE))?);
         if entry.file_name() == uid {
-            before = first;
+            before = range.map(|range| range.start);
         } else {
-            taken.extend(first);
+            taken.extend(range);
         }
     }
-    let Pool { ids, reserved } = Pool::read(etc)?;
+    let (Pool { ids, reserved }, size) = (Pool::read(etc)?, u64::from(count));
     let is_free = |first: &u64| {
-        let overlaps = |other: &Range<u64>| other.start < first + SIZE && *first < other.end;
-        ids.contains(first) && !taken.contains(first) && !reserved.iter().any(overlaps)
+        let overlaps = |other: &Range<u64>| other.start < first + size && *first < other.end;
+        ids.contains(first) && first + size <= ids.end && !reserved.iter().chain(&taken).any(overlaps)
     };
     // A random start keeps the pods of several nodes on one machine apart, almost always.
-    let (count, start) = ((ids.end - ids.start) / SIZE, RandomState::new().hash_one(uid) % SIZE);
-    let all = (0..count).map(|step| ids.start + (start + step) % count * SIZE);
+    let (ranges, start) = ((ids.end - ids.start) / size, RandomState::new().hash_one(uid) % SIZE);
+    let all = (0..ranges).map(|step| ids.start + (start + step) % ranges * size);
     let first = before.into_iter().chain(all).find(is_free);
     let first = first
         .and_then(|first| u32::try_from(first).ok())
-        .ok_or(RangeError::Exhausted)?;
+        .ok_or(RangeError::Exhausted(count))?;
     let file = pods.join(uid).join(FILE);
     sampan_atomic_file::write(
         &file,
         &file.with_extension("new"),
-        first.to_string().as_bytes(),
+        format!("{first}:{count}").as_bytes(),
         Fsync::Nothing,
     )
     .map_err(|error| RangeError::Io(file, error))?;
@@ -146,6 +145,7 @@ fn read(path: &Path) -> Result<String, RangeError> {
 mod tests {
     use super::*;
 
+    /// The pod gets 65,536 ids for each letter of its uid.
     fn claim_with(dir: &Path, uid: &str, [users, groups]: [&str; 2]) -> Result<u32, RangeError> {
         for (name, text) in [
             ("subuid", users),
@@ -155,7 +155,17 @@ mod tests {
             fs::write(dir.join(name), text).unwrap();
         }
         fs::create_dir_all(dir.join(uid)).unwrap();
-        claim(dir, uid, dir)
+        claim(dir, uid, IDS_PER_POD * uid.len() as u32, dir)
+    }
+
+    #[test]
+    fn ranges_of_different_sizes_do_not_overlap() {
+        let dir = tempfile::tempdir().unwrap();
+        let of = |uid: &str| claim_with(dir.path(), uid, ["kubelet:65536:196608"; 2]).ok();
+        assert_eq!(
+            ["aa", "bb", "c", "d"].map(of),
+            [Some(1 << 16), None, Some(3 << 16), None]
+        );
     }
 
     #[test]
@@ -165,7 +175,7 @@ mod tests {
         let of = |uid: &str| claim_with(dir.path(), uid, lines);
         let (a, b) = (of("a").unwrap(), of("b").unwrap());
         assert_eq!((a.min(b), a.max(b)), (3 << 16, 4 << 16));
-        assert!(matches!(of("c"), Err(RangeError::Exhausted)));
+        assert!(matches!(of("c"), Err(RangeError::Exhausted(_))));
         release(&dir.path().join("a")).unwrap();
         assert_eq!(of("c").unwrap(), a);
         fs::remove_dir_all(dir.path().join("b")).unwrap();

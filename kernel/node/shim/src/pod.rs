@@ -8,7 +8,7 @@ use crate::{
     files, inherited,
     linked_program::LinkedProgram,
     net, process,
-    protocol::{IDS_PER_POD, PodSpec, ShimInfo},
+    protocol::{PodSpec, ShimInfo},
     rootfs,
     server::Server,
     sys,
@@ -167,7 +167,10 @@ fn configure_namespaces(pod: &PodSpec) -> Result<(), SetupError> {
         // As with Docker, containers may bind low ports without privileges, since the pod has all ports to itself.
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         // As with containerd, every group may send pings without CAP_NET_RAW.
-        let groups = pod.user_namespace.as_ref().map_or(1 << 31, |_| IDS_PER_POD);
+        let groups = pod
+            .user_namespace
+            .as_ref()
+            .map_or(1 << 31, |users| users.count.min(1 << 31));
         let _ = fs::write("/proc/sys/net/ipv4/ping_group_range", format!("0 {}", groups - 1));
     }
     for (name, value) in &pod.sysctls {

@@ -24,7 +24,7 @@ pub const SHARED_MEMORY_DIR: &str = "dev.shm";
 /// The exit code of a container that could not be started.
 pub const START_ERROR_CODE: i32 = 128;
 
-/// Number of the users, and of the groups, in a user namespace.
+/// Default number of the users, and of the groups, in a user namespace. Other numbers are multiples of it.
 pub const IDS_PER_POD: u32 = 1 << 16;
 
 /// Content of `DIR/pod.json`: the configuration of a pod's shim.
@@ -62,8 +62,10 @@ pub struct PodSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserNamespaceSpec {
-    /// The first of the node's [`IDS_PER_POD`] ids that the pod has, for users and groups alike.
+    /// The first of the node's ids that the pod has, for users and groups alike.
     pub first_id: u32,
+    /// The number of these ids.
+    pub count: u32,
     /// The layers of each volume that is a read-only overlay, by its path.
     pub images: BTreeMap<PathBuf, Vec<PathBuf>>,
 }

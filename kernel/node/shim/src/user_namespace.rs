@@ -5,7 +5,7 @@
 use crate::{
     error::{ErrorContext, SetupError, reason},
     process::namespace,
-    protocol::{IDS_PER_POD, User, UserNamespaceSpec},
+    protocol::{User, UserNamespaceSpec},
     sys::{self, Forked},
 };
 use rustix::{
@@ -58,7 +58,7 @@ impl UserNamespace {
             sys::exit_now(0);
         };
         drop(to_parent);
-        let handle = take_over(&pid.to_string(), spec.first_id, to_child);
+        let handle = take_over(&pid.to_string(), spec, to_child);
         let _ = waitpid(Pid::from_raw(pid), WaitOptions::empty());
         let spec = spec.clone();
         handle.map(|handle| UserNamespace { handle, spec })
@@ -116,11 +116,11 @@ impl UserNamespace {
 }
 
 /// Checks that a user namespace has a user and its groups.
-pub fn check_user(user: &User) -> Result<(), SetupError> {
+pub fn check_user(user: &User, count: u32) -> Result<(), SetupError> {
     let mut ids = [&user.uid, &user.gid].into_iter().chain(&user.additional_gids);
-    match ids.find(|id| **id >= IDS_PER_POD) {
+    match ids.find(|id| **id >= count) {
         Some(id) => Err(SetupError(format!(
-            "the user or group {id} does not exist with hostUsers: false: choose one below {IDS_PER_POD}"
+            "the user or group {id} does not exist with hostUsers: false: choose one below {count}, or raise --ids-per-pod"
         ))),
         None => Ok(()),
     }
@@ -140,9 +140,10 @@ fn make_owned_namespaces() -> Result<(), SetupError> {
 }
 
 /// Writes the maps of a child, and enters the namespaces that it creates. Returns its user namespace, and lets it exit.
-fn take_over(child: &str, first_id: u32, mut stream: UnixStream) -> Result<OwnedFd, SetupError> {
+fn take_over(child: &str, spec: &UserNamespaceSpec, mut stream: UnixStream) -> Result<OwnedFd, SetupError> {
+    let UserNamespaceSpec { first_id, count, .. } = spec;
     for map in ["uid_map", "gid_map"] {
-        let written = fs::write(format!("/proc/{child}/{map}"), format!("0 {first_id} {IDS_PER_POD}"));
+        let written = fs::write(format!("/proc/{child}/{map}"), format!("0 {first_id} {count}"));
         written.doing(|| format!("cannot give the pod the node's users and groups from {first_id}"))?;
     }
     let what = || "cannot enter the pod's namespaces".to_owned();

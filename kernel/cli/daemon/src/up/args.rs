@@ -8,7 +8,7 @@ use crate::pod_limits::MAX_PODS;
 use anyhow::Result;
 use clap::Args;
 use sampan_agent::{
-    SysctlPattern,
+    IDS_PER_POD, SysctlPattern,
     pressure::{PressureConfig, Thresholds},
 };
 use sampan_network::dns::IpNet;
@@ -95,6 +95,9 @@ pub struct UpArgs {
     /// Most processes and threads of each new pod on this node [default: no limit]
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["no_agent", "rootless"], value_parser = clap::value_parser!(u32).range(1..=4_194_304))]
     pod_max_pids: Option<u32>,
+    /// Users and groups of each new pod with hostUsers: false; a multiple of 65536
+    #[arg(long, value_name = "COUNT", default_value_t = IDS_PER_POD, value_parser = ids_per_pod)]
+    ids_per_pod: u32,
     /// Longest delay before the restart of a container that keeps ending, from 1s to 5m [default: 5m]
     #[arg(long, value_name = "TIME", conflicts_with = "no_agent", value_parser = restart_period)]
     max_container_restart_period: Option<Duration>,
@@ -246,6 +249,10 @@ impl UpArgs {
                 "--topology-manager-policy",
                 self.resources.topology_manager_policy.is_some(),
             ),
+            (
+                "--image-pull-credentials-verification-policy",
+                self.registry_auth.verifies_preloaded(),
+            ),
             ("--plugin-key", !self.plugin_key.is_empty()),
             ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
             ("--snapshot-recipient", !self.snapshots.snapshot_recipient.is_empty()),
@@ -317,11 +324,13 @@ impl UpArgs {
             pod_cidr: self.pod_cidr,
             cgroup: self.cgroup_root,
             pod_max_pids: self.pod_max_pids,
+            ids_per_pod: self.ids_per_pod,
             max_restart_delay: self.max_container_restart_period,
             allowed_unsafe_sysctls: self.allowed_unsafe_sysctls,
             insecure_registries: self.insecure_registry,
             registry_mirrors: self.registry_mirror,
             registry_ca: self.registry_ca,
+            image_verification: self.registry_auth.verification()?,
             registry_auth: self.registry_auth.auth()?,
             plugin_keys: read_keys(&self.plugin_key)?,
             rootless,
@@ -349,6 +358,15 @@ impl UpArgs {
             ..Settings::new(data)
         })
     }
+}
+
+fn ids_per_pod(text: &str) -> Result<u32> {
+    let count: u32 = text.parse()?;
+    anyhow::ensure!(
+        count > 0 && count.is_multiple_of(IDS_PER_POD),
+        "expected a positive multiple of {IDS_PER_POD}"
+    );
+    Ok(count)
 }
 
 fn restart_period(text: &str) -> Result<Duration> {

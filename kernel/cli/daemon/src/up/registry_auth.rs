@@ -1,7 +1,7 @@
 //! The flags with this machine's credentials for image registries.
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
-use sampan_container::{Auth, CredentialProvider};
+use sampan_container::{Auth, CredentialProvider, Verification};
 use sampan_manifests::manifest;
 use std::{
     fs::{self, File},
@@ -20,9 +20,29 @@ pub struct RegistryAuthArgs {
     /// Directory with the programs of the image credential providers
     #[arg(long, value_name = "DIR", requires = "image_credential_provider_config")]
     image_credential_provider_bin_dir: Option<PathBuf>,
+    /// The present images that a pod may use without credentials for them: NeverVerify (all), NeverVerifyPreloadedImages (built
+    /// and loaded ones), NeverVerifyAllowlistedImages or AlwaysVerify
+    #[arg(long, value_name = "POLICY", default_value = Verification::default().name())]
+    image_pull_credentials_verification_policy: String,
+    /// Repositories for NeverVerifyAllowlistedImages, as in 'example.com/web,example.com/team/*'
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
+    preloaded_images_verification_allowlist: Vec<String>,
 }
 
 impl RegistryAuthArgs {
+    pub fn verification(&self) -> Result<Verification> {
+        let policy = &self.image_pull_credentials_verification_policy;
+        Verification::parse(policy, &self.preloaded_images_verification_allowlist)
+            .context("--image-pull-credentials-verification-policy")
+    }
+
+    pub fn verifies_preloaded(&self) -> bool {
+        matches!(
+            self.verification(),
+            Ok(Verification::Always | Verification::ExceptListed(_))
+        )
+    }
+
     /// # Errors
     /// If the providers' config cannot be read, or is invalid.
     pub fn auth(self) -> Result<Auth> {

@@ -8,7 +8,7 @@ use sampan_agent::{
 };
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_backup::schedule::SnapshotSchedule;
-use sampan_container::{Auth, PublicKey, PullOptions};
+use sampan_container::{Auth, PublicKey, PullOptions, Verification};
 use sampan_network::{IngressAddresses, dns::IpNet};
 use sampan_output::terminal;
 use sampan_sandbox::Compiler;
@@ -67,6 +67,8 @@ pub struct Settings {
     pub registry_mirrors: Vec<sampan_container::Mirror>,
     pub registry_ca: Vec<PathBuf>,
     pub registry_auth: Auth,
+    pub image_verification: Verification,
+    pub ids_per_pod: u32,
     /// Unless this is empty, one of the keys must have signed each new plugin.
     pub plugin_keys: Vec<PublicKey>,
     pub rootless: bool,
@@ -141,6 +143,8 @@ impl Settings {
             insecure_registries: Vec::new(),
             registry_mirrors: Vec::new(),
             registry_ca: Vec::new(),
+            image_verification: Verification::default(),
+            ids_per_pod: sampan_agent::IDS_PER_POD,
             registry_auth: Auth::Anonymous,
             plugin_keys: Vec::new(),
             rootless: !rustix::process::geteuid().is_root(),
@@ -309,6 +313,8 @@ impl Settings {
             "--pod-max-pids needs root, for cgroups"
         );
         config.pod_max_pids = self.pod_max_pids;
+        config.ids_per_pod = self.ids_per_pod;
+        config.image_verification = self.image_verification.clone();
         config.max_restart_delay = self.max_restart_delay;
         config.allowed_unsafe_sysctls.clone_from(&self.allowed_unsafe_sysctls);
         config.insecure_registries.clone_from(&self.insecure_registries);

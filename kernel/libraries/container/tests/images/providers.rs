@@ -5,7 +5,7 @@ use crate::{
     registry_failures::Artifact,
     support::{TempStore, name, options, quiet},
 };
-use sampan_container::{Auth, CredentialProvider, InvalidProviders, PodAccount};
+use sampan_container::{Auth, CredentialProvider, InvalidProviders, PodAccount, Verification};
 use serde_json::{Value, json};
 
 const VERSION: &str = "credentialprovider.kubelet.k8s.io/v1";
@@ -107,9 +107,12 @@ async fn an_answer_to_a_token_is_for_its_account_alone() {
         (of_node.clone(), false),
     ] {
         let pulled = scratch.store.pull(&image, &options(auth.clone()), quiet).await;
-        let admits = scratch
-            .store
-            .admits(&image, &scratch.store.resolve(&image).unwrap(), &[auth]);
+        let admits = scratch.store.admits(
+            &image,
+            &scratch.store.resolve(&image).unwrap(),
+            &[auth],
+            &Verification::default(),
+        );
         assert_eq!((pulled.is_ok(), admits), (is_allowed, is_allowed));
     }
     let requests = std::fs::read_to_string(log.path()).unwrap();
@@ -134,7 +137,8 @@ async fn an_image_admits_the_secrets_that_pulled_it_or_all_after_a_pull_without_
             .pull(&image, &options(all[puller].clone()), quiet)
             .await
             .unwrap();
-        let admits = |auth: &&[Auth]| scratch.store.admits(&image, &pulled, auth);
+        let admits = |auth: &&[Auth]| scratch.store.admits(&image, &pulled, auth, &Verification::default());
+        assert!(scratch.store.admits(&image, &pulled, &[], &Verification::Never));
         assert_eq!(all.chunks(1).take_while(admits).count(), admitted);
     }
 }

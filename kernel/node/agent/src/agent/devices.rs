@@ -96,7 +96,7 @@ pub fn apply(
     let recipient = Recipient {
         id: container_hash(&desired.uid, &spec.name, spec.attempt),
         dir: upper.with_file_name("devices"),
-        first_id: sandbox.user_namespace.map(|users| users.first_id),
+        ids: sandbox.user_namespace.map(|users| (users.first_id, users.count)),
         is_nvidia: runtime_class::is_nvidia(&desired.pod),
         variables: variables.map(|variable| variable.name.clone()).collect(),
         mounts: mounts.map(|mount| mount.mount_path.clone().into()).collect(),

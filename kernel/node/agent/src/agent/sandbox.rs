@@ -171,7 +171,12 @@ async fn start_with_own_users(
     veth: interfaces::VethPair,
 ) -> Result<ShimClient, SandboxError> {
     let first_id = user_namespace::claim_range(node, &desired.uid).await?;
-    let (link, shim) = start_shim(node, desired, None, Some(UserNamespaceSpec { first_id, images })).await?;
+    let users = UserNamespaceSpec {
+        first_id,
+        count: node.config.ids_per_pod,
+        images,
+    };
+    let (link, shim) = start_shim(node, desired, None, Some(users)).await?;
     connect_network(node, desired, user_namespace::network_of(&shim)?, veth).await?;
     Ok(link)
 }

@@ -6,8 +6,8 @@ use tokio::task::spawn_blocking;
 
 /// Returns the node's id of a pod's root.
 pub async fn claim_range(node: &Node, uid: &str) -> io::Result<u32> {
-    let (pods, uid) = (node.config.pods_dir(), uid.to_owned());
-    let claimed = spawn_blocking(move || id_ranges::claim(&pods, &uid, Path::new("/etc"))).await?;
+    let (pods, uid, count) = (node.config.pods_dir(), uid.to_owned(), node.config.ids_per_pod);
+    let claimed = spawn_blocking(move || id_ranges::claim(&pods, &uid, count, Path::new("/etc"))).await?;
     claimed.map_err(io::Error::other)
 }
 

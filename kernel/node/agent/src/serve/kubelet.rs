@@ -45,6 +45,8 @@ fn settings(node: &Node) -> Vec<Setting> {
         (Some("allowedUnsafeSysctls"), Some("allowed-unsafe-sysctls"), json!(sysctls)),
         (Some("evictionHard"), Some("eviction-hard"), json!(pressure.thresholds.amounts(&config.data))),
         (Some("evictionPressureTransitionPeriod"), Some("eviction-pressure-transition-period"), json!(transition)),
+        (Some("userNamespaces"), None, json!({"idsPerPod": config.ids_per_pod})),
+        (Some("imagePullCredentialsVerificationPolicy"), None, json!(config.image_verification.name())),
         (Some("port"), None, json!(node.identity.port)),
         (Some("podCIDR"), None, json!(node.identity.pod_cidr)),
         (Some("podLogsDir"), None, json!(config.log_dir.join("pods").to_string_lossy())),

@@ -239,3 +239,21 @@ async fn a_critical_pod_starts_once_the_pod_that_it_preempts_has_ended() {
     }
     bench.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_can_keep_loaded_images_from_pods() {
+    let Some(mut bench) = TestNode::start().await else {
+        return;
+    };
+    bench.agent.take().unwrap().shutdown(false).await;
+    bench.config.image_verification = sampan_container::Verification::Always;
+    bench.start_agent().await;
+    let mut main = container("main", SLEEP);
+    main["imagePullPolicy"] = "Never".into();
+    bench.create_pod("p", json!({"containers": [main]}));
+    bench
+        .plane
+        .until("pods", "p", |pod| pod.to_string().contains("ErrImageNeverPull"))
+        .await;
+    bench.finish().await;
+}

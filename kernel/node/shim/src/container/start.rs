@@ -288,8 +288,8 @@ fn check(pod: &PodSpec, spec: &ContainerSpec) -> Result<(), SetupError> {
     if mounts_on_node(spec) && !spec.privileged {
         return refuse("only a privileged container can have Bidirectional mounts".to_owned());
     }
-    if pod.user_namespace.is_some() {
-        user_namespace::check_user(&spec.user)?;
+    if let Some(users) = &pod.user_namespace {
+        user_namespace::check_user(&spec.user, users.count)?;
     } else if spec.unmasked {
         return refuse("procMount: Unmasked needs hostUsers: false".to_owned());
     }

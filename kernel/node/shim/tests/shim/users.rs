@@ -9,6 +9,7 @@ fn start_pod() -> Option<Pod> {
     pod_with(|spec| {
         spec.user_namespace = Some(UserNamespaceSpec {
             first_id: FIRST_ID,
+            count: sampan_shim::IDS_PER_POD,
             ..UserNamespaceSpec::default()
         });
     })
