@@ -14,10 +14,13 @@ use sampan_sdk::network::{
     Change, Description, Entry, Namespace, NamespacedName, Network, NetworkPolicy as Object, Node, Pair, Pod, PodKey,
     PodRules, Table, View, description,
 };
-use std::collections::BTreeSet;
+use std::{cell::RefCell, collections::BTreeSet};
 
 #[derive(Default)]
-pub struct NetworkPolicy;
+pub struct NetworkPolicy {
+    /// The policies that select a pod of this node. A change of a peer concerns no other.
+    in_use: RefCell<BTreeSet<NamespacedName>>,
+}
 
 /// The unit that entries are computed for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +48,7 @@ impl Network for NetworkPolicy {
     }
 
     fn touched(&self, change: &Change<'_>, view: &View, keys: &mut BTreeSet<Key>) {
+        let in_use = &*self.in_use.borrow();
         match change {
             Change::NetworkPolicy(pair) => {
                 keys.insert(Key::Peers(pair.name.clone()));
@@ -52,10 +56,10 @@ impl Network for NetworkPolicy {
                     keys.extend(selected(view, pair.name, policy).map(|pod| Key::Pod(pod.clone())));
                 }
             }
-            Change::Pod(pair) => by_pod(pair, view, keys),
-            Change::Namespace(pair) => by_namespace(pair, view, keys),
+            Change::Pod(pair) => by_pod(pair, in_use, view, keys),
+            Change::Namespace(pair) => by_namespace(pair, in_use, view, keys),
             Change::Node(pair) if pair.before.map(Node::address_ranges) != pair.after.map(Node::address_ranges) => {
-                keys.extend(view.policies.keys().cloned().map(Key::Peers));
+                keys.extend(in_use.iter().cloned().map(Key::Peers));
             }
             _ => {}
         }
@@ -64,8 +68,14 @@ impl Network for NetworkPolicy {
     fn desired(&self, key: &Key, view: &View) -> Vec<Entry> {
         match key {
             Key::Peers(name) => match view.policies.get(name) {
-                Some(policy) if selected(view, name, policy).next().is_some() => peers::sets(name, policy, view),
-                _ => Vec::new(),
+                Some(policy) if selected(view, name, policy).next().is_some() => {
+                    self.in_use.borrow_mut().insert(name.clone());
+                    peers::sets(name, policy, view)
+                }
+                _ => {
+                    self.in_use.borrow_mut().remove(name);
+                    Vec::new()
+                }
             },
             Key::Pod(name) => match view.pods.get(name) {
                 Some(pod) if is_subject(view, pod) => of_pod(name, pod, view).into_iter().collect(),
@@ -75,7 +85,7 @@ impl Network for NetworkPolicy {
     }
 }
 
-fn by_pod(pair: &Pair<'_, Pod>, view: &View, keys: &mut BTreeSet<Key>) {
+fn by_pod(pair: &Pair<'_, Pod>, in_use: &BTreeSet<NamespacedName>, view: &View, keys: &mut BTreeSet<Key>) {
     if pair.both().any(|pod| view.is_local(pod)) {
         keys.insert(Key::Pod(pair.name.clone()));
         // The pod may be the first or the last one on this node that a policy selects.
@@ -87,7 +97,7 @@ fn by_pod(pair: &Pair<'_, Pod>, view: &View, keys: &mut BTreeSet<Key>) {
         let policies = policies.filter(|(_, policy)| selects(policy));
         keys.extend(policies.map(|(policy, _)| Key::Peers(policy.clone())));
     }
-    for (name, policy) in &view.policies {
+    for (name, policy) in in_use.iter().filter_map(|name| view.policies.get_key_value(name)) {
         if pair
             .both()
             .any(|pod| peers::may_be_named(name, policy, pair.name, pod, view))
@@ -97,12 +107,12 @@ fn by_pod(pair: &Pair<'_, Pod>, view: &View, keys: &mut BTreeSet<Key>) {
     }
 }
 
-fn by_namespace(pair: &Pair<'_, Namespace>, view: &View, keys: &mut BTreeSet<Key>) {
+fn by_namespace(pair: &Pair<'_, Namespace>, in_use: &BTreeSet<NamespacedName>, view: &View, keys: &mut BTreeSet<Key>) {
     let labels = |namespace: Option<&Namespace>| namespace.map(|namespace| namespace.metadata.labels.clone());
     if labels(pair.before) == labels(pair.after) {
         return;
     }
-    for (name, policy) in &view.policies {
+    for (name, policy) in in_use.iter().filter_map(|name| view.policies.get_key_value(name)) {
         let mut peers = policy
             .spec
             .ingress
