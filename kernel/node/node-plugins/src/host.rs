@@ -10,7 +10,7 @@ pub use on_demand::{OnDemandSlot, PluginFailure};
 use crate::{Assignments, Plugin, plugin::Reporter};
 use parking_lot::Mutex;
 use sampan_api::{
-    ApiError, Object, Revision,
+    ApiError, Meta, Object, Revision,
     plugin::{self, Mode, PluginSpec, World},
     rpc::{Activation, Selection},
 };
@@ -115,7 +115,7 @@ impl PluginHost {
 
     /// Returns the lines after a line number that a plugin has logged since this node loaded it.
     pub fn log(&self, name: &str, spec: PluginSpec, after: u64) -> Vec<LogLine> {
-        let loaded = self.plugin(name, "", spec).code::<Loaded>();
+        let loaded = self.plugin(name, None, spec).code::<Loaded>();
         loaded.map(|loaded| loaded.log().after(after)).unwrap_or_default()
     }
 
@@ -188,11 +188,12 @@ impl PluginHost {
             .inspect_err(unreadable)
             .ok()?
             .effective();
-        Some((spec.mode, self.plugin(&meta.name, &meta.uid, spec)))
+        Some((spec.mode, self.plugin(&meta.name, Some(meta), spec)))
     }
 
     /// Returns the plugin of an object, which is the same for as long as anybody holds it.
-    fn plugin(&self, name: &str, uid: &str, spec: PluginSpec) -> Arc<Plugin> {
+    fn plugin(&self, name: &str, meta: Option<&Meta>, spec: PluginSpec) -> Arc<Plugin> {
+        let uid = meta.map_or("", |meta| &meta.uid);
         let mut plugins = self.plugins.lock();
         plugins.retain(|plugin| plugin.strong_count() > 0);
         let mut code = Arc::default();
@@ -209,6 +210,7 @@ impl PluginHost {
         let plugin = Arc::new(Plugin {
             name: name.to_owned(),
             uid: uid.to_owned(),
+            is_builtin: meta.and_then(|meta| meta.annotations.get(plugin::BUILTIN)) == Some(&spec.digest),
             spec,
             code,
             reporter: self.reporter.clone(),

@@ -15,6 +15,7 @@ struct Resource {
     /// Boxed, because the nodes of the tree are often half empty.
     objects: BTreeMap<Key, Box<Object>>,
     synced: bool,
+    is_partial: bool,
 }
 
 impl ObjectIndex {
@@ -60,6 +61,24 @@ impl ObjectIndex {
     /// Returns whether the first list of a resource is complete.
     pub fn is_synced(&self, resource: &str) -> bool {
         self.by_resource.get(resource).is_some_and(|known| known.synced)
+    }
+
+    /// Returns whether a resource has only the objects and fields that the built-in plugins need.
+    pub fn is_partial(&self, resource: &str) -> bool {
+        self.by_resource.get(resource).is_some_and(|known| known.is_partial)
+    }
+
+    pub fn set_partial(&mut self, resource: &str, is_partial: bool) {
+        self.by_resource.entry(resource.to_owned()).or_default().is_partial = is_partial;
+    }
+
+    /// Returns the known objects of a resource in a namespace.
+    pub fn within<'a>(&'a self, resource: &'a str, namespace: &'a str) -> impl Iterator<Item = &'a Object> {
+        let known = self.by_resource.get(resource).into_iter();
+        known
+            .flat_map(move |known| known.objects.range(Key::new(resource, namespace, "")..))
+            .take_while(move |(key, _)| *key.namespace == *namespace)
+            .map(|(_, object)| &**object)
     }
 
     /// Returns all known objects of a resource.

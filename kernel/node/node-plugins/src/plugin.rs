@@ -28,6 +28,8 @@ pub struct Reporter {
 pub struct Plugin {
     pub name: String,
     pub(crate) uid: String,
+    /// A built-in plugin needs only a part of the resources that it watches.
+    pub(crate) is_builtin: bool,
     /// Its mode may be outdated.
     pub spec: PluginSpec,
     /// Shared by the plugins of a slot that have the same component and configuration.

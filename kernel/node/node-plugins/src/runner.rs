@@ -39,6 +39,11 @@ impl<I> Runner<I> {
         self.successor.as_ref().map(|(_, instance)| instance)
     }
 
+    /// Returns the running instance and the successor, with their plugins.
+    pub fn instances(&self) -> impl Iterator<Item = &(Arc<Plugin>, I)> {
+        self.running.iter().chain(&self.successor)
+    }
+
     /// Returns the time of the next attempt after a failure.
     pub fn due(&self) -> Option<Instant> {
         self.backoff.due()

@@ -40,6 +40,7 @@ mod round_trips;
 mod services;
 mod spelling;
 mod starting;
+mod subscriptions;
 mod system_objects;
 mod test_server;
 mod token_watches;

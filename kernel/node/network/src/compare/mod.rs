@@ -24,12 +24,16 @@ use sampan_sandbox::{CallError, Loaded};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, mpsc::Sender},
-    time::Instant,
+    time::{Duration, Instant},
 };
 use tokio::{
     sync::{Semaphore, oneshot},
     task::spawn_blocking,
 };
+
+/// Time in which the whole objects must arrive, and the interval of the checks.
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+const LIST_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A world whose slots the network controller has.
 trait ComparableWorld: Planner {
@@ -157,6 +161,8 @@ impl PluginComparer {
             .as_ref()
             .map(|(watches, _)| watches.clone())
             .unwrap_or_default();
+        let watches = Arc::new(watches);
+        self.make_whole(&watches).await?;
         let inputs = self
             .inspect(move |controller| ComparisonInputs::<P>::of(controller, &slot, &watches))
             .await??;
@@ -169,6 +175,24 @@ impl PluginComparer {
             }
         };
         Ok(spawn_blocking(compare).await?)
+    }
+
+    /// Waits until none of the resources is partial. A list would lack what the node adds to Services and EndpointSlices.
+    async fn make_whole(&self, watches: &Arc<BTreeSet<String>>) -> Result<(), ComparisonError> {
+        let _ = self.inputs.send(ControllerEvent::WantWhole(watches.clone()));
+        let began = Instant::now();
+        for resource in sampan_subscriptions::partial_resources().filter(|resource| watches.contains(*resource)) {
+            while self
+                .inspect(move |controller| controller.objects.is_partial(resource))
+                .await?
+            {
+                if began.elapsed() > LIST_TIMEOUT {
+                    return Err(ComparisonError::NotSynced(resource));
+                }
+                tokio::time::sleep(LIST_INTERVAL).await;
+            }
+        }
+        Ok(())
     }
 
     /// Runs a function on the network controller's state, once the plugins have handled all changes.

@@ -1,28 +1,61 @@
 //! Finds the nodes that reach the servers but not this node's overlay, as behind a firewall.
 use crate::health::{HealthReporter, Part};
 use sampan_api::{Key, pod_model::conditions};
-use sampan_node_plugins::ObjectIndex;
+use sampan_client::ControlPlane;
 use sampan_overlay::PeerStatus;
+use sampan_supervision::spawn_loop;
 use std::collections::BTreeSet;
+use tokio::sync::mpsc;
 
-/// The ready nodes that were away at the last check.
-#[derive(Default)]
-pub struct AwayPeers(BTreeSet<String>);
+/// Passes the peers that are away to a task. No watch has the conditions of other Nodes, so that task reads them.
+pub struct AwayPeers(mpsc::Sender<BTreeSet<String>>);
 
 impl AwayPeers {
-    pub fn report(&mut self, peers: Vec<PeerStatus>, objects: &ObjectIndex, health: &HealthReporter) {
-        let away = peers.into_iter().filter(|peer| peer.connected.is_none());
-        health.set(Part::Peers, self.check(away.map(|peer| peer.name), objects));
+    /// Must be called within a tokio runtime.
+    pub fn start(plane: ControlPlane, health: HealthReporter) -> Self {
+        let (sender, mut receiver) = mpsc::channel(1);
+        spawn_loop(async move {
+            let mut suspect = Suspect::default();
+            while let Some(away) = receiver.recv().await {
+                let is_ready = suspect.choose(&away) && is_ready(&plane, &suspect.name).await;
+                health.set(Part::Peers, suspect.check(is_ready));
+            }
+        });
+        AwayPeers(sender)
     }
 
-    /// Returns a message if a ready node is away at two checks in a row. One that restarts or has died is not.
-    fn check(&mut self, away: impl Iterator<Item = String>, objects: &ObjectIndex) -> Option<String> {
-        let is_ready = |name: &String| {
-            let node = objects.get(&Key::new("nodes", "", name));
-            node.is_some_and(|node| conditions::is_true(&node.field_value("status"), "Ready"))
-        };
-        let before = std::mem::replace(&mut self.0, away.filter(is_ready).collect());
-        let name = before.intersection(&self.0).next()?;
+    pub fn report(&self, peers: Vec<PeerStatus>) {
+        let away = peers.into_iter().filter(|peer| peer.connected.is_none());
+        let _ = self.0.try_send(away.map(|peer| peer.name).collect());
+    }
+}
+
+async fn is_ready(plane: &ControlPlane, name: &str) -> bool {
+    let node = plane.get(&Key::new("nodes", "", name)).await.ok().flatten();
+    node.is_some_and(|node| conditions::is_true(&node.field_value("status"), "Ready"))
+}
+
+/// The one node that a check reads, however many have died.
+#[derive(Default)]
+struct Suspect {
+    name: String,
+    was_ready: bool,
+}
+
+impl Suspect {
+    /// Stays with a ready node that is still away, or else goes to the next. Returns false if none is away.
+    fn choose(&mut self, away: &BTreeSet<String>) -> bool {
+        self.was_ready &= away.contains(&self.name);
+        if !self.was_ready {
+            let next = away.iter().find(|name| **name > self.name).or(away.first());
+            self.name = next.cloned().unwrap_or_default();
+        }
+        !away.is_empty()
+    }
+
+    /// Returns a message if the node is ready and away at two checks in a row. One that restarts or has died is not.
+    fn check(&mut self, is_ready: bool) -> Option<String> {
+        let name = (std::mem::replace(&mut self.was_ready, is_ready) && is_ready).then_some(&self.name)?;
         Some(format!(
             "the overlay does not reach the ready node {name}: open the UDP ports that `sampan get peers` shows"
         ))
@@ -33,24 +66,11 @@ impl AwayPeers {
 mod tests {
     use super::*;
     use crate::{host_network::tests::with_network, testing::TIMEOUT};
-    use sampan_api::Object;
-    use sampan_client::WatchEvent;
     use sampan_overlay::Peer;
-    use serde_json::json;
-
-    fn nodes() -> ObjectIndex {
-        let mut objects = ObjectIndex::default();
-        for (name, status) in [("dead", "Unknown"), ("ready", "True")] {
-            let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name},
-                "status": {"conditions": [{"type": "Ready", "status": status}]}});
-            objects.take("nodes", WatchEvent::Applied(Object::from_value(&node).unwrap().into()));
-        }
-        objects
-    }
 
     #[test]
-    fn a_peer_that_drops_packets_degrades_the_node() {
-        with_network(|network, health, data_plane| {
+    fn a_peer_that_drops_packets_is_away() {
+        with_network(|network, _, data_plane| {
             let overlay = &network.overlay;
             let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
             let (name, address) = ("ready".to_owned(), silent.local_addr().unwrap());
@@ -61,22 +81,25 @@ mod tests {
             }]);
             waits::until!(data_plane.overlay().peers.len() == 1,
                 within TIMEOUT, every 5 ms, "the overlay does not start");
-            let mut peers = AwayPeers::default();
-            let mut reason = || {
-                peers.report(data_plane.overlay().peers, &nodes(), &health);
-                health.subscribe().borrow().degraded().map(|(reason, _)| reason)
+            let (sender, mut receiver) = mpsc::channel(1);
+            let mut away = || {
+                AwayPeers(sender.clone()).report(data_plane.overlay().peers);
+                receiver.try_recv().unwrap()
             };
-            assert_eq!([reason(), reason()], [None, Some("PeerUnreachable")]);
+            assert!(away().contains("ready"));
             overlay.set_peers(&[]);
-            assert_eq!(reason(), None);
+            assert!(away().is_empty());
         });
     }
 
     #[test]
     fn only_a_ready_node_that_stays_away_is_reported() {
-        let (mut peers, objects) = (AwayPeers::default(), nodes());
-        let mut check = |away: &str| peers.check(away.split(' ').map(str::to_owned), &objects);
-        assert_eq!(check("dead ready"), None);
+        let mut suspect = Suspect::default();
+        let mut check = |away: &str| {
+            suspect.choose(&away.split(' ').map(str::to_owned).collect());
+            suspect.check(suspect.name == "ready")
+        };
+        assert_eq!([check("dead ready"), check("dead ready")], [None, None]);
         assert!(check("dead ready").unwrap().contains("node ready:"));
         assert_eq!(check("dead"), None);
     }

@@ -29,6 +29,7 @@ use crate::{
     trace::{Packet, PacketLocation, TraceContext, TraceStep},
     waking::Waking,
 };
+use away_peers::AwayPeers;
 use host_port_conflicts::HostPortConflicts;
 use limits::ReachedLimits;
 use pacing::Pacing;
@@ -43,6 +44,7 @@ use sampan_node_plugins::{
     tables::Slots,
 };
 use std::{
+    collections::BTreeSet,
     io,
     net::{IpAddr, SocketAddr},
     sync::{
@@ -82,6 +84,8 @@ pub enum ControllerEvent {
     },
     /// Requests a look at the state, once the plugins have handled all changes.
     Inspection(Inspection),
+    /// These resources must be whole until the sender drops them.
+    WantWhole(Arc<BTreeSet<String>>),
     /// Requests the metrics.
     Metrics(oneshot::Sender<NetworkMetrics>),
     /// The first backend of a held frontend accepts connections.
@@ -143,6 +147,7 @@ pub struct NetworkController {
     pub dns_names: Arc<DnsNames>,
     pub host_network: HostNetwork,
     pub peers: Peers,
+    pub away_peers: AwayPeers,
     pub persister: NetworkPersister,
     /// Pods that wait for their rules.
     pub waiting: Vec<(LocalPod, oneshot::Sender<()>)>,
@@ -164,6 +169,7 @@ pub struct NetworkController {
 impl NetworkController {
     /// Starts the thread, which runs until it receives [`ControllerEvent::Stop`], or all senders are dropped.
     pub fn spawn(mut self) -> io::Result<JoinHandle<()>> {
+        self.informers.narrow(&mut self.objects);
         self.follow_addresses();
         // The node's first report must list the stored ports of the ingress, or a waiting load balancer would get them.
         self.serve_ingresses(&[]);
@@ -179,7 +185,6 @@ impl NetworkController {
     fn run(mut self) {
         let mut look = Instant::now() + VERIFY_INTERVAL;
         let mut pace = Pacing::new(Instant::now());
-        let mut away_peers = away_peers::AwayPeers::default();
         loop {
             let wake = if self.host_network.has_pending_work() && !self.adopting {
                 look.min(Instant::now() + RETRY_DELAY)
@@ -211,7 +216,7 @@ impl NetworkController {
                 self.host_network.verify();
                 self.data_plane
                     .postpone_upgrade("the node needs a server to compile its filters anew");
-                away_peers.report(self.data_plane.overlay().peers, &self.objects, &self.health);
+                self.away_peers.report(self.data_plane.overlay().peers);
                 self.listeners.repeat();
                 look = Instant::now() + VERIFY_INTERVAL;
             }
@@ -278,6 +283,9 @@ impl NetworkController {
                 self.assignments = assignments;
                 self.filter_plugins.stale = true;
             }
+            ControllerEvent::Plugin(PluginEvent::Whole(resource)) => self.objects.set_partial(&resource, false),
+            ControllerEvent::Plugin(PluginEvent::AwaitsPeers(awaits)) => self.isolation.set_awaits_peers(awaits),
+            ControllerEvent::WantWhole(resources) => self.informers.want_whole(&resources, &resources),
             ControllerEvent::PodUp { pod, ready } => {
                 self.waiting.extend(ready.map(|ready| (pod.clone(), ready)));
                 self.host_network.pod_up(pod);
@@ -382,6 +390,10 @@ impl NetworkController {
         for resource in self.slots.all_watches().chain(self.ingresses.all_watches()) {
             self.informers.want(resource);
         }
+        for (plugin, resources) in self.slots.whole_watches().chain(self.ingresses.whole_watches()) {
+            self.informers.want_whole(plugin, resources);
+        }
+        self.informers.narrow(&mut self.objects);
         ops.extend(self.slots.ask(&self.objects, &self.cluster_bounds));
         onward.extend(self.ingresses.ask(&self.objects, &self.cluster_bounds));
         self.store_plans(&ops, &onward);
@@ -442,7 +454,9 @@ impl NetworkController {
             return;
         }
         self.report_plugins();
-        let enforces = self.host_network.has_datapath() && self.slots.is_current(Table::Policies);
+        let enforces = self.host_network.has_datapath()
+            && self.slots.is_current(Table::Policies)
+            && !self.isolation.awaits_peers();
         let follows_pods = self.slots.watches().any(|resource| resource == "pods");
         for (pod, ready) in std::mem::take(&mut self.waiting) {
             let known = self.objects.get(&pod.key());
@@ -461,7 +475,7 @@ impl NetworkController {
         if tables.into_iter().all(|table| self.slots.is_current(table)) {
             self.health.establish();
         }
-        // A report changes the Node, which the plugins of all nodes watch, so a failure that is retried gets none.
+        // A report changes the Node, which plugins on all nodes may watch, so a failure that is retried gets none.
         let is_retried = self.slots.due().or(self.ingresses.due()).is_some();
         if !is_retried && !self.assignments.is_loading(World::Ingress) && !self.ingresses.have_pending_work() {
             let idle = Vec::from_iter(self.slots.idle().chain(self.ingresses.idle())).join(", ");

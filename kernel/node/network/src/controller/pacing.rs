@@ -34,7 +34,7 @@ pub fn thread_time() -> Duration {
 pub fn may_wait(event: &ControllerEvent) -> bool {
     matches!(
         event,
-        ControllerEvent::Plugin(PluginEvent::Revision { .. } | PluginEvent::Assigned(_))
+        ControllerEvent::Plugin(PluginEvent::Revision { .. } | PluginEvent::AwaitsPeers(_) | PluginEvent::Assigned(_))
     )
 }
 

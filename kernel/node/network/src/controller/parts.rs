@@ -1,5 +1,8 @@
 //! Puts the network controller together from the node's parts, and the state that the previous agent has stored.
-use super::{ControllerEvent, NetworkController, host_port_conflicts::HostPortConflicts, limits::ReachedLimits};
+use super::{
+    ControllerEvent, NetworkController, away_peers::AwayPeers, host_port_conflicts::HostPortConflicts,
+    limits::ReachedLimits,
+};
 use crate::{
     NetworkConfig, NodeAddress,
     addresses::{
@@ -96,6 +99,7 @@ impl ControllerParts<'_> {
             dns_names: self.dns_names,
             host_network,
             peers: restored.peers,
+            away_peers: AwayPeers::start(plane.clone(), health.clone()),
             persister,
             waiting: Vec::new(),
             isolation: Isolation::resuming(restored.isolation),

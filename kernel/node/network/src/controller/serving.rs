@@ -46,7 +46,6 @@ impl NetworkController {
             self.ingress_ports.want(if has_hosts { addresses } else { Vec::new() });
         }
         if self.ingress_ports.are_wanted() {
-            self.informers.want("pods");
             // The Secrets of stored routes are read even if no plugin runs.
             self.informers.want(INGRESSES);
         }

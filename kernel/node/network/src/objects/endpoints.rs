@@ -33,10 +33,7 @@ pub fn of(slice: &Object) -> Result<Vec<Endpoint>, ApiError> {
 
 /// Returns the EndpointSlices of a Service.
 pub fn slices_of<'a>(service: &'a Key, objects: &'a ObjectIndex) -> impl Iterator<Item = &'a Object> {
-    let near = objects
-        .of(RESOURCE)
-        .filter(|(key, _)| key.namespace == service.namespace);
-    near.map(|(_, slice)| slice).filter(|slice| {
+    objects.within(RESOURCE, &service.namespace).filter(|slice| {
         let owner = slice.metadata.labels.get(SERVICE_NAME);
         owner.is_some_and(|owner| **owner == *service.name)
     })

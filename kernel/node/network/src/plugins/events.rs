@@ -6,6 +6,10 @@ use std::sync::Arc;
 pub enum PluginEvent {
     /// The objects of a resource have changed. The controller reconciles only between revisions.
     Revision { resource: String, events: Vec<WatchEvent> },
+    /// All objects and fields of this resource have arrived.
+    Whole(String),
+    /// While this is true, policies or their peers are missing.
+    AwaitsPeers(bool),
     /// The Plugin objects have changed, or a plugin was loaded.
     Assigned(Arc<Assignments>),
     /// A plugin has failed that another thread called, so another must be started.

@@ -4,37 +4,31 @@ use super::events::{EventSink, PluginEvent};
 use crate::{
     dns::{DnsNames, config_map},
     objects::{
-        NETWORK_POLICIES, cordoned,
+        cordoned,
         endpoints::{self, ReadyPods},
         kube_dns::NodeEndpoint,
         services::ServiceIndex,
     },
 };
-use sampan_api::{Meta, Shared, meta::LAST_APPLIED, rpc::Selection};
-use sampan_client::{BatchWriter, ControlPlane, WatchEvent, watch_revisions};
-use sampan_node_plugins::tables::DEFAULT_RESOURCES;
-use sampan_supervision::supervised;
-use std::{collections::HashSet, net::IpAddr, sync::Arc};
-use tokio::{
-    runtime::Handle,
-    sync::{mpsc, watch},
+use sampan_api::{Meta, Shared, meta::LAST_APPLIED};
+use sampan_client::{BatchWriter, ControlPlane, WatchEvent};
+use sampan_node_plugins::ObjectIndex;
+use sampan_subscriptions::{Subscriptions, Update, partial_resources};
+use sampan_supervision::spawn_loop;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::{Arc, Weak},
 };
-use tokio_util::sync::CancellationToken;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 
-/// The followed resources, and the receivers of changes.
+/// The followed resources.
 pub struct Informers {
-    plane: ControlPlane,
-    runtime: Handle,
-    subscribers: Arc<WatchSubscribers>,
-    watched: HashSet<String>,
-    /// Cancelled to end all watches.
-    end: CancellationToken,
-}
-
-impl Drop for Informers {
-    fn drop(&mut self) {
-        self.end.cancel();
-    }
+    subscriptions: Subscriptions,
+    /// For each resource that is usually partial, the plugins and comparisons that need it whole.
+    readers: BTreeMap<&'static str, Vec<Weak<dyn Send + Sync>>>,
+    _dns_settings: AbortOnDropHandle<()>,
 }
 
 /// The receivers of changes.
@@ -110,44 +104,45 @@ impl Informers {
     /// Starts to follow the default resources, and the settings of DNS. Must be called within a tokio runtime.
     pub fn start(plane: ControlPlane, subscribers: WatchSubscribers, writer: &BatchWriter) -> Self {
         let settings = config_map::follow(plane.clone(), subscribers.dns.clone(), writer.clone());
-        let mut informers = Informers {
-            plane,
-            runtime: Handle::current(),
-            subscribers: Arc::new(subscribers),
-            watched: HashSet::new(),
-            end: CancellationToken::new(),
-        };
-        DEFAULT_RESOURCES
-            .into_iter()
-            // New pods wait for their policies even if no plugin runs that watches these.
-            .chain([NETWORK_POLICIES])
-            .for_each(|resource| informers.want(resource));
-        informers.spawn(settings);
-        informers
+        let node = subscribers.kube_dns.node.clone();
+        let subscriber = Arc::new(move |update| match update {
+            Update::Revision { resource, events } => subscribers.dispatch(&resource, events),
+            Update::Whole(resource) => subscribers.sink.send(PluginEvent::Whole(resource)),
+            Update::AwaitsPeers(awaits) => subscribers.sink.send(PluginEvent::AwaitsPeers(awaits)),
+        });
+        Informers {
+            subscriptions: Subscriptions::start(plane, &node, subscriber),
+            readers: partial_resources().map(|resource| (resource, Vec::new())).collect(),
+            _dns_settings: AbortOnDropHandle::new(spawn_loop(settings)),
+        }
     }
 
     /// Follows a resource, if it is not followed yet.
     pub fn want(&mut self, resource: &str) {
-        if !self.watched.insert(resource.to_owned()) {
-            return;
-        }
-        let selection = Selection::of(resource);
-        let (revisions, mut receiver) = mpsc::channel(64);
-        let (plane, subscribers, resource) = (self.plane.clone(), self.subscribers.clone(), resource.to_owned());
-        let pass_on = async move {
-            while let Some(events) = receiver.recv().await {
-                subscribers.dispatch(&resource, events);
-            }
-        };
-        self.spawn(futures::future::join(
-            watch_revisions(plane, selection, revisions),
-            pass_on,
-        ));
+        self.subscriptions.want(resource);
     }
 
-    fn spawn(&self, watch: impl Future<Output: Send + 'static> + Send + 'static) {
-        self.runtime
-            .spawn(supervised(self.end.clone().run_until_cancelled_owned(watch)));
+    /// Keeps resources whole for as long as `reader` exists. A plugin outlasts its instances, so a failure causes no list.
+    pub fn want_whole(&mut self, reader: &Arc<impl Send + Sync + 'static>, resources: &BTreeSet<String>) {
+        let reader = Arc::downgrade(reader);
+        let reader: Weak<dyn Send + Sync> = reader;
+        for (resource, readers) in &mut self.readers {
+            if resources.contains(*resource) && !readers.iter().any(|known| known.ptr_eq(&reader)) {
+                readers.push(reader.clone());
+                self.subscriptions.set_whole(resource, true);
+            }
+        }
+    }
+
+    /// Makes the resources partial that nobody needs whole.
+    pub fn narrow(&mut self, objects: &mut ObjectIndex) {
+        for (resource, readers) in &mut self.readers {
+            readers.retain(|reader| reader.strong_count() > 0);
+            if readers.is_empty() {
+                self.subscriptions.set_whole(resource, false);
+                objects.set_partial(resource, true);
+            }
+        }
     }
 }
 

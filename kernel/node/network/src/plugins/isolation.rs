@@ -25,6 +25,8 @@ struct State {
     policies: BTreeMap<String, BTreeSet<String>>,
     /// `policies` is complete.
     is_synced: bool,
+    /// A policy may be held back until its peers are known.
+    awaits_peers: bool,
     stored: StoredIsolation,
     /// The uids of the pods from before the agent's start.
     restored: BTreeSet<String>,
@@ -95,6 +97,14 @@ impl Isolation {
         self.0.lock().restored.insert(uid.to_owned());
     }
 
+    pub fn awaits_peers(&self) -> bool {
+        self.0.lock().awaits_peers
+    }
+
+    pub fn set_awaits_peers(&self, awaits: bool) {
+        self.0.lock().awaits_peers = awaits;
+    }
+
     pub fn stored(&self) -> StoredIsolation {
         self.0.lock().stored.clone()
     }
@@ -121,7 +131,7 @@ impl Isolation {
         if state.restored.contains(uid) {
             state.stored.namespaces.contains(namespace) && !state.stored.planned.contains(uid)
         } else {
-            !state.is_synced || state.policies.contains_key(namespace)
+            !state.is_synced || state.awaits_peers || state.policies.contains_key(namespace)
         }
     }
 
@@ -229,6 +239,8 @@ mod tests {
         );
         change(&isolation, "b", false);
         assert_eq!(without_answer(&isolation, "team").await, Rules::Late);
+        isolation.set_awaits_peers(true);
+        assert_eq!(without_answer(&isolation, "team").await, Rules::Missing);
     }
 
     #[tokio::test]

@@ -58,7 +58,7 @@ impl PluginHost {
     /// # Errors
     /// If it cannot be loaded.
     pub async fn candidate(&self, name: &str, spec: &PluginSpec) -> Result<Arc<Loaded>, LoadError> {
-        self.loaded(&self.plugin(name, "", spec.clone())).await
+        self.loaded(&self.plugin(name, None, spec.clone())).await
     }
 
     pub(super) async fn loaded(&self, plugin: &Plugin) -> Result<Arc<Loaded>, LoadError> {

@@ -75,7 +75,7 @@ impl PluginHost {
     /// # Errors
     /// If it cannot be loaded.
     pub async fn trial_slot(self: &Arc<Self>, name: &str, spec: &PluginSpec) -> Result<OnDemandSlot, LoadError> {
-        let plugin = self.plugin(name, "", spec.clone());
+        let plugin = self.plugin(name, None, spec.clone());
         let loaded = self.loaded(&plugin).await?;
         Ok(OnDemandSlot {
             host: self.clone(),

@@ -21,6 +21,7 @@ pub const DEFAULT_RESOURCES: [&str; 3] = ["nodes", "services", "endpointslices.d
 struct SlotInstance<P: Planner> {
     plugin: P,
     watches: BTreeSet<String>,
+    is_builtin: bool,
     tables: Vec<TableOf<P>>,
     /// Changes that the plugin has not handled yet.
     pending_deltas: Vec<Delta>,
@@ -76,6 +77,13 @@ impl<P: Planner> Slot<P> {
 
     pub(super) fn shadow_watches(&self) -> impl Iterator<Item = &String> {
         self.shadow.iter().flat_map(Planning::watches)
+    }
+
+    pub(super) fn whole_watches(&self) -> impl Iterator<Item = (&Arc<Plugin>, &BTreeSet<String>)> {
+        let both = self.shadow.iter().chain([&self.active]);
+        both.flat_map(|planning| planning.runner.instances())
+            .filter(|(plugin, _)| !plugin.is_builtin)
+            .map(|(plugin, instance)| (plugin, &instance.watches))
     }
 
     /// Returns whether a replacement is waiting, or there are unhandled changes.
@@ -161,7 +169,7 @@ impl<P: Planner> Planning<P> {
     }
 
     fn instances(&self) -> impl Iterator<Item = &SlotInstance<P>> {
-        self.runner.running().into_iter().chain(self.runner.successor())
+        self.runner.instances().map(|(_, instance)| instance)
     }
 
     fn watches(&self) -> impl Iterator<Item = &String> {
@@ -179,6 +187,7 @@ impl<P: Planner> Planning<P> {
         self.runner.successor().is_some_and(|instance| {
             let mut needed = instance.watches.iter().map(String::as_str).chain(DEFAULT_RESOURCES);
             needed.all(|resource| objects.is_synced(resource))
+                && (instance.is_builtin || !instance.watches.iter().any(|resource| objects.is_partial(resource)))
         })
     }
 
@@ -216,6 +225,7 @@ fn instantiate<P: Planner>(
     Ok(SlotInstance {
         plugin: planner,
         watches,
+        is_builtin: plugin.is_builtin,
         tables: tables?,
         pending_deltas: Vec::new(),
     })

@@ -1,7 +1,11 @@
 //! All slots of a world, as specified by the Plugin objects.
 use super::{OpOf, Planner, Slot, TableOf, Tables};
-use crate::{Assignments, ClusterBounds, ObjectChange, ObjectIndex, network::Identity};
-use std::{collections::BTreeMap, time::Instant};
+use crate::{Assignments, ClusterBounds, ObjectChange, ObjectIndex, Plugin, network::Identity};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Instant,
+};
 
 pub struct Slots<P: Planner> {
     by_name: BTreeMap<String, Slot<P>>,
@@ -39,6 +43,11 @@ impl<P: Planner> Slots<P> {
     pub fn all_watches(&self) -> impl Iterator<Item = &String> {
         self.watches()
             .chain(self.by_name.values().flat_map(Slot::shadow_watches))
+    }
+
+    /// Returns the started plugins that are not built in, with the resources that they need whole.
+    pub fn whole_watches(&self) -> impl Iterator<Item = (&Arc<Plugin>, &BTreeSet<String>)> {
+        self.by_name.values().flat_map(Slot::whole_watches)
     }
 
     /// Returns whether a replacement is waiting, or there are unhandled changes.
