@@ -16,6 +16,7 @@ pub mod ingress_references;
 pub mod json;
 pub mod key;
 pub mod kinds;
+pub mod list_delta;
 #[cfg(feature = "rpc")]
 pub mod local_watch;
 pub mod log_filter;

@@ -3,7 +3,7 @@ use crate::{
     item::{Item, Items},
     projection::Projection,
 };
-use sampan_api::{Object, Selection, rpc::EventType};
+use sampan_api::{Object, Selection, list_delta, rpc::EventType};
 use sampan_state::{Event, EventKind};
 use std::sync::Arc;
 
@@ -12,6 +12,8 @@ use std::sync::Arc;
 pub struct Filter {
     pub selection: Selection,
     pub projection: Projection,
+    /// The list that is sent as a difference; empty if there is none.
+    pub delta_field: String,
     /// True if the objects of other nodes are reduced.
     pub is_reduced: bool,
     /// True if the client resumes by a digest, and so needs few bookmarks.
@@ -62,11 +64,15 @@ impl Filter {
         };
         let is_partial = self.is_reduced || !self.projection.is_whole();
         let compared = before.filter(|_| is_partial && kind == EventType::Modified);
+        let both = before.zip(after).filter(|_| !self.delta_field.is_empty());
+        let delta = both.and_then(|(before, after)| list_delta::encode(before, after, &self.delta_field));
         Some(Change {
             audience: compared.map_or(Audience::All, |before| self.audience(&stored(before), &item)),
             event: event.clone(),
             kind,
-            item,
+            item: delta.map_or(item, |delta| {
+                Item::new(event.key.clone(), Arc::new(delta), event.revision, &self.projection)
+            }),
         })
     }
 

@@ -49,8 +49,11 @@ pub fn changes(
         match (before, after) {
             (Some(before), Some(after)) if before.metadata.uid == after.metadata.uid => {
                 let is_known = before.metadata.resource_version <= from;
+                // The client may lack the base of a difference.
+                let item = items.get(&key, &after, after.metadata.resource_version, &filter.projection);
                 changes.extend(change(EventKind::Modified, Some(before), after).map(|change| Change {
                     audience: if is_known { change.audience } else { Audience::All },
+                    item,
                     ..change
                 }));
             }

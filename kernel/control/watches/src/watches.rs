@@ -76,6 +76,7 @@ impl Watches {
             is_reduced: authorize(who, selection, &self.replica.snapshot())? != View::Whole,
             selection: selection.clone(),
             projection: Projection::parse(&request.fields)?,
+            delta_field: request.delta_field.clone(),
             has_digest: request.digest.is_some() && conversion.is_none(),
         });
         let is_stored = conversion.is_none();

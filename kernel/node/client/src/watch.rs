@@ -37,21 +37,24 @@ pub async fn list_and_watch(plane: ControlPlane, selection: rpc::Selection, chan
 /// Like [`list_and_watch`], but each message is a whole list or a whole revision, so the receiver sees only states that
 /// the cluster has had. For example, one revision deactivates a plugin and activates its successor.
 pub async fn watch_revisions(plane: ControlPlane, selection: rpc::Selection, revisions: mpsc::Sender<Vec<WatchEvent>>) {
-    watch_projected(plane, selection, Vec::new(), revisions).await;
+    watch_projected(plane, selection, Vec::new(), "", revisions).await;
 }
 
 /// Like [`watch_revisions`], for only these fields, such as `spec.containers.ports`. Changes of others cause no event, so
-/// the revision of an object may be outdated. An older server sends all fields.
+/// the revision of an object may be outdated. An older server sends all fields. With a `delta_field` the receiver must
+/// apply [`sampan_api::list_delta`].
 pub async fn watch_projected(
     plane: ControlPlane,
     selection: rpc::Selection,
     fields: Vec<String>,
+    delta_field: &str,
     revisions: mpsc::Sender<Vec<WatchEvent>>,
 ) {
     let request = rpc::WatchRequest {
         selection: Some(selection),
         revision: 0,
         fields,
+        delta_field: delta_field.to_owned(),
         digest: Some(0),
     };
     tokio::select! {

@@ -6,6 +6,7 @@
 mod peers;
 mod pods;
 mod resources;
+mod slices;
 mod subscriptions;
 mod update;
 

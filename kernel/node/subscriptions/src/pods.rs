@@ -147,7 +147,7 @@ impl JoinedPods {
             newest.cloned().map_or_else(|| deletion(key), WatchEvent::Applied)
         };
         keys.into_iter()
-            .filter(|key| !self.own.contains_key(key))
+            .filter(|key| !self.own.contains_key(*key))
             .map(newest)
             .collect()
     }

@@ -2,6 +2,7 @@
 
 pub const PODS: &str = "pods";
 pub const NAMESPACES: &str = "namespaces";
+pub const SLICES: &str = "endpointslices.discovery.k8s.io";
 pub const POLICIES: &str = "networkpolicies.networking.k8s.io";
 
 /// Only pods of other nodes are reduced to these.
@@ -18,7 +19,7 @@ const FIELDS: [(&str, &str); 6] = [
     (POLICIES, "spec"),
     ("nodes", NODE),
     ("services", "metadata.labels metadata.annotations spec status"),
-    ("endpointslices.discovery.k8s.io", SLICE),
+    (SLICES, SLICE),
 ];
 
 /// The further resources that the plugin `ingress` watches, for nodes that are simulated without plugins.

@@ -2,7 +2,8 @@
 use crate::{
     peers::PeerSelection,
     pods::{JoinedPods, SOURCES},
-    resources::{PODS, fields, partial_resources},
+    resources::{PODS, SLICES, fields, partial_resources},
+    slices::{DELTA_FIELD, LargeSlices},
     update::{Subscriber, Update},
 };
 use futures::{StreamExt, future::OptionFuture};
@@ -103,8 +104,13 @@ impl Follower {
         if task == PODS {
             return Box::pin(self.follow_pods()).await;
         }
-        let mut revisions = self.watch_resource(task);
-        while let Some(events) = revisions.next().await {
+        let (mut revisions, mut slices) = (self.watch_resource(task), LargeSlices::default());
+        while let Some(mut events) = revisions.next().await {
+            if task == SLICES && !events.iter_mut().all(|event| slices.restore(event).is_some()) {
+                tracing::warn!("a change of an EndpointSlice does not fit its earlier state: listing again");
+                (revisions, slices) = (self.watch_resource(task), LargeSlices::default());
+                continue;
+            }
             self.send(Update::of(task, events));
         }
     }
@@ -114,7 +120,7 @@ impl Follower {
         let subscriber = Arc::new(move |update| follower.send(update));
         let mut pods = JoinedPods::new(&self.node, self.whole.contains(PODS), subscriber);
         let mut sources = StreamMap::from_iter(SOURCES.map(|resource| (resource, self.watch_resource(resource))));
-        let (mut peers, mut deadline) = (StreamMap::new(), None);
+        let (mut peers, mut deadline) = (StreamMap::<PeerSelection, Revisions>::new(), None);
         loop {
             tokio::select! {
                 Some((resource, events)) = sources.next() => pods.take_source(resource, events),
@@ -150,7 +156,14 @@ impl Follower {
     /// Starts a watch, which ends when its stream is dropped.
     fn watch(&self, selection: Selection, fields: Vec<String>) -> Revisions {
         let (sender, receiver) = mpsc::channel(16);
-        spawn_loop(watch_projected(self.plane.clone(), selection, fields, sender));
+        let delta_field = if selection.resource == SLICES { DELTA_FIELD } else { "" };
+        spawn_loop(watch_projected(
+            self.plane.clone(),
+            selection,
+            fields,
+            delta_field,
+            sender,
+        ));
         receiver.into()
     }
 

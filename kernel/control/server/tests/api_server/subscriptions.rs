@@ -1,6 +1,6 @@
 //! Counts what the watches of a node's network receive.
-use crate::test_server::{TestServer, key, pod_on};
-use sampan_api::{Key, Object, Operation, Write};
+use crate::test_server::{TestServer, json_of, key, pod_on};
+use sampan_api::{Key, Object, Operation, Write, rpc};
 use sampan_client::{ControlPlane, WatchEvent};
 use sampan_subscriptions::{Subscriptions, Update};
 use sampan_tls::Credentials;
@@ -18,7 +18,7 @@ impl Node {
         let credentials = Credentials::new(&authority.ca_pem(), &pair).unwrap();
         let plane = ControlPlane::new(&format!("localhost:{port}"), credentials).unwrap();
         let (sender, updates) = mpsc::unbounded_channel();
-        let subscriber = Arc::new(move |update| {
+        let subscriber = Arc::new(move |update: Update| {
             if matches!(&update, Update::Revision { resource, .. } | Update::Whole(resource) if resource == only) {
                 let _ = sender.send(update);
             }
@@ -126,5 +126,41 @@ async fn the_status_of_a_node_reaches_no_other() {
     }
     assert_eq!(node.receives(&["far"]).await[0]["status"], moved);
     drop(node);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn only_the_changed_endpoints_of_a_slice_are_sent() {
+    const SLICES: &str = "endpointslices.discovery.k8s.io";
+    let server = TestServer::start().await;
+    let endpoint = |number: usize| json!({"addresses": [format!("10.42.1.{number}")]});
+    let mut endpoints = Vec::from_iter((0..100).map(endpoint));
+    let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "web"},
+        "addressType": "IPv4", "endpoints": endpoints[1..]});
+    server.objects().create(slice).await.unwrap();
+    let set = |endpoints: &[Value]| Operation::Merge(json!({"endpoints": endpoints}));
+    write(&server, SLICES, "web", set(&endpoints)).await;
+    let mut node = Node::start(&server, SLICES);
+    node.receives(&["web", "1 in all"]).await;
+    let request = rpc::WatchRequest {
+        selection: Some(rpc::Selection::of(SLICES)),
+        revision: server.server().replica().snapshot().revision(),
+        delta_field: "endpoints".to_owned(),
+        ..Default::default()
+    };
+    let mut sent = server.objects().0.watch(request).await.unwrap().into_inner();
+    for number in [100, 101] {
+        endpoints.remove(40);
+        endpoints.push(endpoint(number));
+        write(&server, SLICES, "web", set(&endpoints)).await;
+        assert_eq!(node.receives(&["web"]).await[0]["endpoints"], json!(endpoints));
+    }
+    let first = loop {
+        if let Some(object) = sent.message().await.unwrap().unwrap().object {
+            break json_of(&object);
+        }
+    };
+    assert_eq!(first["endpoints"], json!([[0, 40], [41, 100], endpoint(100)]));
+    drop((node, sent));
     server.stop().await;
 }
