@@ -1,10 +1,11 @@
 //! The thread that moves packets between the TUN device, the mesh and the network.
 use crate::{
     mesh::{LEAVE_TIMEOUT, Mesh, Peer},
+    output::{Device, Network, raise_priority},
     packet::{OFFLOAD, Offload},
-    socket::{Received, UdpPort},
+    socket::Received,
     status::{Drops, PeerStatus, Reason},
-    tun::{self, Tun},
+    tun,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -29,10 +30,6 @@ const MAX_READ_BYTES: usize = 256 << 10;
 /// How long the last packets may wait for a socket that accepts none.
 const LAST_SEND_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The thread's nice value. It does the work that Linux does in interrupts for other interfaces: while it waits for a
-/// processor, all traffic between nodes waits.
-const NICE: i32 = -15;
-
 /// A change in a running overlay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OverlayEvent {
@@ -42,6 +39,8 @@ pub enum OverlayEvent {
     /// The addresses of all pods that are still starting, of this node and its peers. It comes before the `Silent` in which
     /// their node is back, and before the first one.
     Starting(Vec<IpAddr>),
+    /// True while all standing peers are silent, and no other is heard. It comes before the `Silent` that changes it.
+    Isolated(bool),
     /// The thread has ended by itself: it has panicked, or the device was removed.
     Ended,
 }
@@ -53,7 +52,7 @@ pub(crate) enum Command {
     CloseRefused,
     Peers(Sender<Vec<PeerStatus>>),
     Drops(Sender<Drops>),
-    SetSocket(UdpPort, Sender<()>),
+    SetSocket(Network, Sender<()>),
     Leave,
 }
 
@@ -93,8 +92,8 @@ impl CommandQueue {
 
 pub(crate) struct Driver {
     pub mesh: Mesh,
-    pub port: UdpPort,
-    pub tun: Tun,
+    network: Network,
+    device: Device,
     pub commands: Arc<CommandQueue>,
     buffer: Vec<u8>,
     packets: Vec<u8>,
@@ -112,11 +111,11 @@ struct Ready {
 }
 
 impl Driver {
-    pub fn new(mesh: Mesh, port: UdpPort, tun: Tun, commands: Arc<CommandQueue>) -> Self {
+    pub fn new(mesh: Mesh, network: Network, device: Device, commands: Arc<CommandQueue>) -> Self {
         Driver {
             mesh,
-            port,
-            tun,
+            network,
+            device,
             commands,
             buffer: vec![0; tun::MAX_PACKET],
             packets: Vec::new(),
@@ -126,15 +125,13 @@ impl Driver {
 
     /// Runs until a command to leave.
     pub fn run(mut self, peers: Vec<Peer>, on_event: &dyn Fn(OverlayEvent)) -> io::Result<()> {
-        // On Linux each thread has a nice value of its own: setpriority(2).
-        if let Err(error) = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE) {
-            tracing::debug!(%error, "the overlay keeps the priority that it has inherited");
-        }
+        raise_priority();
         self.mesh.resume(peers, Instant::now());
         loop {
             let starting = self.mesh.poll_starting().map(OverlayEvent::Starting);
             let silent = self.mesh.poll_silent().map(OverlayEvent::Silent);
-            starting.into_iter().chain(silent).for_each(on_event);
+            let isolated = self.mesh.poll_isolated().map(OverlayEvent::Isolated);
+            isolated.into_iter().chain(starting).chain(silent).for_each(on_event);
             let ready = self.sleep(None)?;
             if ready.gone {
                 return Err(io::Error::other("its interface was removed"));
@@ -153,7 +150,8 @@ impl Driver {
         let has_backlog = ready.network && self.receive(now);
         self.mesh.set_backlog(has_backlog, now);
         self.mesh.expire(now);
-        if ready.device {
+        // Linux often answers within the write to the device.
+        if ready.device || (ready.network && !self.mesh.is_leaving) {
             self.read(now);
         }
         self.transmit(now);
@@ -189,8 +187,8 @@ impl Driver {
         };
         let mut polled = [
             PollFd::new(&self.commands.wakeup, PollFlags::IN),
-            PollFd::new(&self.port, network),
-            PollFd::new(&self.tun, device),
+            PollFd::new(&self.network.port, network),
+            PollFd::new(&self.device.tun, device),
         ];
         match poll(&mut polled, until.as_ref()) {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
@@ -207,11 +205,10 @@ impl Driver {
     /// Receives packets from the network and writes them to the device. Returns true if the socket may have more.
     fn receive(&mut self, now: Instant) -> bool {
         let mut has_more = true;
-        let mut refused = 0;
-        let mut sink = device_sink(&self.tun, &mut refused);
+        let mut sink = |head: &[u8], parts: &[Bytes]| self.device.write(head, parts);
         for _ in 0..MAX_RECEIVE_CALLS {
             let mesh = &mut self.mesh;
-            let received = self.port.receive(|received| {
+            let received = self.network.port.receive(|received| {
                 let Received {
                     from,
                     to,
@@ -228,23 +225,20 @@ impl Driver {
                 tracing::warn!(%error, "cannot receive packets");
                 false
             });
+            mesh.deliver(now, &mut sink);
             if !has_more {
                 break;
             }
-            mesh.deliver(now, &mut sink);
         }
         self.mesh.flush(&mut sink);
-        drop(sink);
-        self.mesh.dropped(None, Reason::Refused, refused);
         has_more
     }
 
     /// Reads packets from the device and sends them.
     fn read(&mut self, now: Instant) {
-        let mut refused = 0;
         let mut taken = 0;
         while taken < MAX_READ_BYTES && self.held.is_none() {
-            let length = match self.tun.read(&mut self.buffer) {
+            let length = match self.device.tun.read(&mut self.buffer) {
                 Ok(Some(length)) => length,
                 Ok(None) => break,
                 Err(error) => {
@@ -259,21 +253,17 @@ impl Driver {
             };
             let Some(offload) = Offload::read(stated) else { continue };
             self.mesh
-                .submit(now, &offload, packet, &mut device_sink(&self.tun, &mut refused));
+                .submit(now, &offload, packet, &mut |head, parts| self.device.write(head, parts));
             // Send while the packet is in the processor's cache. A packet that does not fill a call waits for the next
             // ones.
             self.send(|mesh, most, packets| mesh.transmit_full(now, most, packets));
         }
-        self.mesh.dropped(None, Reason::Refused, refused);
     }
 
     /// Sends all pending packets, unless the socket accepts no more.
     fn transmit(&mut self, now: Instant) {
-        if let Some(held) = self.held.take()
-            && !self.port.send(&held, &self.packets)
-        {
-            self.held = Some(held);
-            return;
+        if let Some(held) = self.held.take() {
+            self.held = self.network.send(held, &mut self.packets);
         }
         self.send(|mesh, most, packets| mesh.transmit(now, most, packets));
     }
@@ -281,13 +271,11 @@ impl Driver {
     /// Sends packets from `next` until there are none, or the socket accepts no more.
     fn send(&mut self, mut next: impl FnMut(&mut Mesh, &dyn Fn(usize) -> usize, &mut Vec<u8>) -> Option<Transmit>) {
         while self.held.is_none() {
-            let port = &self.port;
+            let port = &self.network.port;
             let Some(transmit) = next(&mut self.mesh, &|length| port.segments(length), &mut self.packets) else {
                 return;
             };
-            if !self.port.send(&transmit, &self.packets) {
-                self.held = Some(transmit);
-            }
+            self.held = self.network.send(transmit, &mut self.packets);
         }
     }
 
@@ -300,9 +288,12 @@ impl Driver {
                 Command::CloseRefused => self.mesh.close_refused(now),
                 // The caller may no longer wait for the answer.
                 Command::Peers(answer) => drop(answer.send(self.mesh.status(now))),
-                Command::Drops(answer) => drop(answer.send(self.mesh.drops())),
-                Command::SetSocket(port, answer) => {
-                    self.port = port;
+                Command::Drops(answer) => {
+                    self.mesh.dropped(None, Reason::Refused, self.device.take_refused());
+                    let _ = answer.send(self.mesh.drops());
+                }
+                Command::SetSocket(network, answer) => {
+                    self.network = network;
                     self.mesh.moved_here(now);
                     let _ = answer.send(());
                 }
@@ -311,9 +302,4 @@ impl Driver {
         }
         true
     }
-}
-
-/// Returns a sink that writes packets to the device and counts the refused ones.
-fn device_sink<'a>(tun: &'a Tun, refused: &'a mut u64) -> impl FnMut(&[u8], &[Bytes]) + 'a {
-    |head, parts| *refused += u64::from(tun.write(head, parts).is_err())
 }

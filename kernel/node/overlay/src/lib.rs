@@ -8,6 +8,7 @@
 //! Only [`bind_socket`] and [`create_device`] need root. Their descriptors outlive an [`Overlay`] and its process.
 mod driver;
 mod mesh;
+mod output;
 mod overlay;
 mod packet;
 mod prefix_table;
@@ -17,7 +18,7 @@ mod status;
 mod tun;
 
 pub use driver::OverlayEvent;
-pub use mesh::Peer;
+pub use mesh::{FULL_MESH_PEERS, Peer};
 pub use overlay::{Config, LEAST_MTU, Overlay, OverlayError, bind_socket, create_device, device_mtu};
 #[cfg(fuzzing)]
 pub use packet::fuzz::packets;

@@ -2,6 +2,7 @@
 use crate::{
     driver::{Command, CommandQueue, Driver, OverlayEvent},
     mesh::{Mesh, MeshConfig, OVERHEAD, Peer, Transport, payload},
+    output::{Device, Network},
     socket::{self, UdpPort},
     status::{Drops, PeerStatus},
     tun::{self, Tun},
@@ -33,7 +34,7 @@ pub struct Config {
     pub ranges: Vec<IpNet>,
     /// MTU of the network between nodes, at least [`LEAST_MTU`]. Smaller MTUs of paths are discovered.
     pub mtu: u16,
-    /// The first peers. All of them are dialled at once, whatever the order of names.
+    /// The first peers. The standing ones are dialled at once, whatever the order of names.
     pub peers: Vec<Peer>,
     /// The first addresses of [`Overlay::set_starting`].
     pub starting: Vec<IpAddr>,
@@ -41,6 +42,8 @@ pub struct Config {
     pub socket: OwnedFd,
     /// A device of [`create_device`].
     pub device: OwnedFd,
+    /// Two more threads make the large writes to the socket and the device. They pay only with processors to spare.
+    pub has_output_threads: bool,
     /// Called on the overlay's thread: it must not block, and neither ask nor drop the [`Overlay`].
     pub on_event: Box<dyn Fn(OverlayEvent) + Send>,
 }
@@ -107,6 +110,7 @@ fn longest_payload(mtu: u16, is_ipv6: bool) -> Result<u16, OverlayError> {
 #[derive(Debug)]
 pub struct Overlay {
     commands: Arc<CommandQueue>,
+    has_output_threads: bool,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -131,6 +135,7 @@ impl Overlay {
             starting,
             socket,
             device,
+            has_output_threads,
             on_event,
         } = config;
         let port = UdpPort::new(socket).map_err(OverlayError::System)?;
@@ -147,7 +152,9 @@ impl Overlay {
         });
         mesh.set_starting(starting, Instant::now());
         let commands = CommandQueue::new().map_err(OverlayError::System)?;
-        let driver = Driver::new(mesh, port, tun, commands.clone());
+        let network = Network::new(port, has_output_threads).map_err(OverlayError::System)?;
+        let device = Device::new(tun, has_output_threads).map_err(OverlayError::System)?;
+        let driver = Driver::new(mesh, network, device, commands.clone());
         let thread = std::thread::Builder::new().name("overlay".to_owned());
         let queue = commands.clone();
         let run = move || {
@@ -164,6 +171,7 @@ impl Overlay {
         let thread = thread.spawn(run).map_err(OverlayError::System)?;
         Ok(Overlay {
             commands,
+            has_output_threads,
             thread: Some(thread),
         })
     }
@@ -186,7 +194,7 @@ impl Overlay {
     }
 
     /// Returns the status of all configured peers, sorted by name. Former peers that are kept for a moment because
-    /// their ranges moved are left out.
+    /// their ranges moved are left out, and so are idle ones, which exist beyond [`crate::FULL_MESH_PEERS`].
     ///
     /// # Errors
     /// If the overlay has ended.
@@ -209,7 +217,8 @@ impl Overlay {
     /// If the socket cannot be used, and the old one stays; or if the overlay has ended.
     pub fn set_socket(&self, socket: OwnedFd) -> Result<(), OverlayError> {
         let port = UdpPort::new(socket).map_err(OverlayError::System)?;
-        self.ask(|answer| Command::SetSocket(port, answer))
+        let network = Network::new(port, self.has_output_threads).map_err(OverlayError::System)?;
+        self.ask(|answer| Command::SetSocket(network, answer))
     }
 
     fn ask<T>(&self, order: impl FnOnce(Sender<T>) -> Command) -> Result<T, OverlayError> {

@@ -17,7 +17,10 @@ const SOCKET_BUFFER: usize = 8 << 20;
 /// Buffers of a receive call, the longest datagram, and the size of a buffer.
 const MAX_BATCH: usize = 4;
 const MAX_DATAGRAM: usize = 65_536;
-const RECEIVE_BUFFER: usize = 2 * MAX_DATAGRAM;
+const RECEIVE_BUFFER: usize = MAX_DATAGRAM + 4096;
+
+/// Limit of the buffers that are kept for reuse.
+const MAX_SPENT: usize = 24;
 
 /// Limit in bytes of one call, that of a UDP packet.
 const MAX_SEND: usize = 65_507;
@@ -36,9 +39,33 @@ pub(crate) struct UdpPort {
     socket: UdpSocket,
     state: UdpSocketState,
     buffers: Vec<BytesMut>,
+    spent: SpentBuffers,
     metas: Vec<RecvMeta>,
     /// Whether replies are sent from the address that received the request.
     pinned: bool,
+}
+
+/// Receive buffers that are used up, the latest last. Each can be reused once all its packets were dropped.
+#[derive(Default)]
+struct SpentBuffers(Vec<BytesMut>);
+
+impl SpentBuffers {
+    /// Replaces a buffer, which is empty or the rest of one from here, with a whole one.
+    #[allow(unsafe_code)] // `resize` would write each byte once more than Linux does.
+    fn renew(&mut self, buffer: &mut BytesMut) {
+        buffer.clear();
+        if self.0.len() == MAX_SPENT {
+            self.0.remove(0);
+        }
+        self.0.push(std::mem::take(buffer));
+        let Some(free) = self.0.iter_mut().rposition(|spent| spent.try_reclaim(RECEIVE_BUFFER)) else {
+            *buffer = BytesMut::zeroed(RECEIVE_BUFFER);
+            return;
+        };
+        *buffer = self.0.remove(free);
+        // SAFETY: `try_reclaim` never allocates, so these are the bytes that `zeroed` has initialised.
+        unsafe { buffer.set_len(RECEIVE_BUFFER) };
+    }
 }
 
 /// Binds a socket with large buffers.
@@ -63,6 +90,7 @@ impl UdpPort {
             socket,
             state,
             buffers: (0..MAX_BATCH).map(|_| BytesMut::new()).collect(),
+            spent: SpentBuffers::default(),
             metas: vec![RecvMeta::default(); MAX_BATCH],
             pinned: true,
         })
@@ -81,13 +109,11 @@ impl UdpPort {
         self.state.max_gso_segments().min(MAX_SEND / length.max(1)).max(1)
     }
 
-    /// Receives packets. Returns false if there are none.
+    /// Receives packets. Returns true if the socket may have more.
     pub fn receive(&mut self, mut each: impl FnMut(Received)) -> io::Result<bool> {
         for buffer in &mut self.buffers {
-            // A buffer can be reused once all its packets were dropped.
             if buffer.len() < MAX_DATAGRAM {
-                buffer.clear();
-                buffer.resize(RECEIVE_BUFFER, 0);
+                self.spent.renew(buffer);
             }
         }
         let mut slices = self.buffers.iter_mut().map(|buffer| IoSliceMut::new(buffer));
@@ -109,7 +135,8 @@ impl UdpPort {
                 stride: meta.stride.max(1),
             });
         }
-        Ok(true)
+        // More is likely to have followed joined packets. After a single one another call would only delay the answer.
+        Ok(count > 1 || self.metas[0].len > self.metas[0].stride)
     }
 
     /// Sends packets. Returns false if Linux's buffer is full.

@@ -163,6 +163,7 @@ impl Worker {
                 Ok(Input::Frame(frame)) => self.take(frame),
                 Ok(Input::Overlay(OverlayEvent::Silent(peers))) => self.avoid(|state| state.silent = Some(peers)),
                 Ok(Input::Overlay(OverlayEvent::Starting(pods))) => self.avoid(|state| state.starting = pods),
+                Ok(Input::Overlay(OverlayEvent::Isolated(is_isolated))) => self.announcer.set_isolated(is_isolated),
                 Ok(Input::Overlay(OverlayEvent::Ended)) => {
                     self.overlay.ended();
                     self.reporter.event(Event::OverlayEnded);
@@ -171,9 +172,6 @@ impl Worker {
                 Err(RecvTimeoutError::Timeout) => {}
             }
             self.state.problem = self.overlay.settle();
-            let silent = self.state.silent.as_ref().map_or(0, Vec::len);
-            self.announcer
-                .set_isolated(silent > 0 && silent >= self.overlay.peer_count());
             if self.reported.as_ref().is_some_and(|known| *known != self.state) {
                 self.report();
             }

@@ -16,6 +16,9 @@ use std::{
 /// An overlay starts at most once in this time.
 const RESTART_INTERVAL: Duration = Duration::from_millis(500);
 
+/// With fewer processors the overlay's output threads would take them from its main thread and the pods.
+const OUTPUT_THREADS_FROM: usize = 4;
+
 pub struct OverlayService {
     settings: Settings,
     on_event: Arc<dyn Fn(OverlayEvent) + Send + Sync>,
@@ -115,10 +118,6 @@ impl OverlayService {
         }
     }
 
-    pub fn peer_count(&self) -> usize {
-        self.peers.len()
-    }
-
     pub fn proceed(&mut self) {
         self.next_start = Some(Instant::now());
     }
@@ -165,6 +164,8 @@ impl OverlayService {
             starting: self.starting.iter().copied().collect(),
             socket: socket.try_clone().map_err(OverlayError::System)?,
             device: device.try_clone().map_err(OverlayError::System)?,
+            has_output_threads: std::thread::available_parallelism()
+                .is_ok_and(|count| count.get() >= OUTPUT_THREADS_FROM),
             on_event: Box::new(move |event| on_event(event)),
         };
         Overlay::start(config).map(Some)

@@ -7,6 +7,16 @@ impl TraceContext<'_> {
     pub(super) fn peer(&self, name: &str, packet: Packet, way: Option<u32>) -> TraceStep {
         let peer = self.peers.iter().find(|peer| peer.name == name);
         match peer.map(|peer| (peer.address, peer.connected)) {
+            // The overlay does not list idle peers.
+            None if !self.peers.is_empty() && self.routes().count() > sampan_overlay::FULL_MESH_PEERS => TraceStep {
+                next: Some((name.to_owned(), packet)),
+                ..step(
+                    "peer",
+                    format!("{name} is idle: the first packet connects to it"),
+                    Verdict::GoesOn,
+                    way,
+                )
+            },
             None => step(
                 "peer",
                 format!("{name} is not a peer of this node"),

@@ -1,7 +1,7 @@
 //! Decides when a peer is dialled, and which of two connections remains.
 //!
 //! Keeps the invariant O1 of `docs/internals/networking.md`.
-use super::{CloseReason, Mesh, PeerConnection, Timer, identity};
+use super::{CloseReason, Mesh, PeerConnection, Timer, identity, liveness::Liveness};
 use quinn_proto::ConnectionError;
 use std::{
     net::SocketAddr,
@@ -26,6 +26,7 @@ impl Mesh {
         let address = known.peer.address;
         match known.dial {
             Some(dial) => self.cancel_dial(dial, now),
+            None if known.liveness.is_idle() => return,
             None if link.is_some_and(|link| link.connection.remote_address() == address) => return,
             None => {}
         }
@@ -66,7 +67,15 @@ impl Mesh {
         }
     }
 
-    fn cancel_dial(&mut self, number: usize, now: Instant) {
+    /// Dials a peer, also beside its connection, unless a dial is in progress.
+    pub(super) fn dial_once(&mut self, at: usize, now: Instant) {
+        let Some(known) = &self.neighbours[at] else { return };
+        if known.planned && known.dial.is_none() && !self.is_leaving {
+            self.dial(at, known.peer.address, now);
+        }
+    }
+
+    pub(super) fn cancel_dial(&mut self, number: usize, now: Instant) {
         let Some(link) = &mut self.links[number] else { return };
         link.close(now, CloseReason::Superseded);
         if let Some(known) = link.dialled.take().and_then(|at| self.neighbours[at].as_mut()) {
@@ -93,9 +102,8 @@ impl Mesh {
     pub(super) fn dial_if_needed(&mut self, at: usize, now: Instant) {
         self.set_dial_timer(at, None);
         let Some(known) = &self.neighbours[at] else { return };
-        if known.needs_dial() && !self.is_leaving {
-            let address = known.peer.address;
-            self.dial(at, address, now);
+        if known.needs_dial() && known.is_redialled() {
+            self.dial_once(at, now);
         }
     }
 
@@ -128,7 +136,12 @@ impl Mesh {
         let Some(known) = &mut self.neighbours[at] else { return };
         known.dial = known.dial.filter(|dial| *dial != number);
         let before = known.link.filter(|before| *before != number);
-        tracing::info!(peer = known.peer.name, address = %link.connection.remote_address(), "connected");
+        let (peer, address) = (&known.peer.name, link.connection.remote_address());
+        if known.is_standing {
+            tracing::info!(peer, %address, "connected");
+        } else {
+            tracing::debug!(peer, %address, "connected on demand");
+        }
         match before {
             Some(before) if !self.supersedes(number, before, at) => self.retire(number, false, now),
             Some(before) => {
@@ -172,7 +185,8 @@ impl Mesh {
         let (Some(new), Some(old)) = (&self.links[new], &self.links[old]) else {
             return false;
         };
-        let overlap = old.confirmed.is_none_or(|confirmed| new.began < confirmed);
+        let began_before = |time| new.began < time || (new.began == time && new.connection.side().is_client());
+        let overlap = old.confirmed.is_none_or(began_before);
         let apart = new
             .since
             .zip(old.since)
@@ -228,14 +242,23 @@ impl Mesh {
         let was_link = known.link == Some(number);
         known.dial = known.dial.filter(|dial| *dial != number);
         if was_link {
-            tracing::info!(peer = known.peer.name, why = %reason, "disconnected");
+            if known.is_standing {
+                tracing::info!(peer = known.peer.name, why = %reason, "disconnected");
+            }
             known.link = None;
             if self.is_leaving {
                 return;
             }
-            let is_usable = |link: &PeerConnection| link.peer == Some(at) && link.is_open();
-            match self.links.iter().rposition(|link| link.as_ref().is_some_and(is_usable)) {
+            let is_usable = |link: &PeerConnection| link.peer == Some(at) && link.is_open() && !link.has_sent_leaving;
+            match self
+                .links
+                .iter()
+                .rposition(|link| link.as_deref().is_some_and(is_usable))
+            {
                 Some(other) => self.use_link(at, other, now),
+                None if self.may_idle(at) => {
+                    self.update_liveness(at, now, Liveness::set_idle);
+                }
                 None => self.schedule_dial(at, now),
             }
         } else if was_dial {

@@ -4,28 +4,52 @@
 //! receiving. The peer closes the connection after its own last packet, and stages the following ones.
 //!
 //! Keeps the invariant O5 of `docs/internals/networking.md`.
-use super::{CloseReason, Mesh, Peer, Timer, transport::knows_leaving};
+use super::{CloseReason, Mesh, Peer, PeerState, Timer, transport::IDLE_TIMEOUT};
 use bytes::Bytes;
 use quinn_proto::ConnectionError;
-use std::time::{Duration, Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
-/// The datagram that asks the other end to close the connection. All others are longer.
+/// The datagram that asks the other end to close the connection.
 pub(super) const LEAVING: &[u8] = &[2];
 
 /// How long a node that leaves waits for its peers. Nobody reads its device meanwhile.
 pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Mesh {
-    /// Sets the first peers, and dials all of them: they may hold connections to a process that has ended.
+    /// Sets the first peers, and dials the standing ones: they may hold connections to a process that has ended.
     pub fn resume(&mut self, peers: Vec<Peer>, now: Instant) {
         self.set_peers(peers, now);
-        for at in 0..self.neighbours.len() {
+        self.resumed = Some(now);
+        for at in self.peers_that(|known| known.is_standing) {
             if let Some(known) = &mut self.neighbours[at] {
                 known.is_resumed = true;
                 self.set_dial_timer(at, Some(now));
             }
         }
         self.report();
+    }
+
+    /// Dials all peers if one of the first connections is of an older version, which waits for that after a handover.
+    pub(super) fn resume_older_peers(&mut self, number: usize, now: Instant) {
+        let is_older = self.links[number]
+            .as_ref()
+            .is_some_and(|link| link.peer.is_some() && !link.knows_notices());
+        if is_older && self.resumed.take().is_some_and(|since| now < since + IDLE_TIMEOUT) {
+            for at in self.peers_that(|known| !known.is_standing && known.link.is_none()) {
+                self.dial_once(at, now);
+            }
+        }
+    }
+
+    /// Dials an idle peer that still sends to a process that has crashed. quinn reports 50 such packets a second at most.
+    pub(super) fn on_unknown_connection(&mut self, from: SocketAddr, now: Instant) {
+        let is_sender = |known: &PeerState| known.peer.address == from && known.liveness.is_idle();
+        if let Some(&at) = self.peers_that(is_sender).first() {
+            self.dial_once(at, now);
+        }
     }
 
     /// Begins to end all connections. Submit no more packets, and go on with everything else until [`Mesh::has_left`].
@@ -55,7 +79,8 @@ impl Mesh {
         if link.has_sent_leaving || !link.is_open() || is_incoming || is_needed {
             return;
         }
-        if is_used && !is_silent && knows_leaving(&link.connection) {
+        // Of two connections that were dialled at once, the peer may still use the other.
+        if link.peer.is_some() && !is_silent && link.knows_leaving() {
             link.has_sent_leaving = true;
             // If it is lost, the timeout closes the connection.
             let _ = link.connection.datagrams().send(Bytes::from_static(LEAVING), true);

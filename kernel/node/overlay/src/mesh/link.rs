@@ -1,12 +1,15 @@
 //! A connection and its state in the mesh.
-use super::{starting::StartingLists, transport::DATAGRAM_BUFFER};
+use super::{
+    starting::StartingLists,
+    transport::{DATAGRAM_BUFFER, PROTOCOL_2, PROTOCOL_3, speaks},
+};
 use quinn_proto::{Connection, ConnectionHandle, Datagram, VarInt};
 use std::time::Instant;
 
 /// Why a connection is closed. The reason is sent to the other end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CloseReason {
-    /// One of the two nodes shuts down.
+    /// One of the two nodes shuts down, or neither needs the connection.
     Leaving,
     /// Another connection to the peer replaces it.
     Superseded,
@@ -74,6 +77,14 @@ impl PeerConnection {
             timer: None,
             waiting: false,
         }
+    }
+
+    pub fn knows_leaving(&self) -> bool {
+        self.knows_notices() || speaks(&self.connection, PROTOCOL_2)
+    }
+
+    pub fn knows_notices(&self) -> bool {
+        speaks(&self.connection, PROTOCOL_3)
     }
 
     pub fn is_open(&self) -> bool {

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 /// An idle connection carries a keep-alive each second. Probing begins this long after the last packet.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(1200);
+pub(super) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// The same for a new peer, which may learn of this node later, or wait before it dials.
 const FIRST_PACKET_TIMEOUT: Duration = Duration::from_millis(3200);
@@ -28,6 +28,8 @@ const MAX_HOLD_DOWN: Duration = Duration::from_secs(32);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
+    /// It has no connection, and needs none.
+    Idle,
     /// It has neither connected nor become silent yet.
     New,
     Heard,
@@ -71,7 +73,37 @@ impl Liveness {
         }
     }
 
-    /// Returns the time for [`Liveness::check`]; None while the peer is silent.
+    pub fn idle(now: Instant) -> Self {
+        Liveness {
+            state: State::Idle,
+            due: None,
+            ..Self::new(now)
+        }
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.state == State::Idle
+    }
+
+    /// Stops watching the peer. Its silences still count as repetitions.
+    pub fn set_idle(&mut self) {
+        (self.state, self.due) = (State::Idle, None);
+    }
+
+    /// Begins to watch an idle peer, with probes from this time on.
+    pub fn expect_by(&mut self, overdue: Instant) {
+        if self.is_idle() {
+            (self.state, self.overdue, self.due) = (State::New, overdue, Some(overdue));
+            (self.probes, self.restarts) = (0, 0);
+        }
+    }
+
+    /// Returns true after two probes, of which one has had time for an answer.
+    pub fn has_missed_probe(&self) -> bool {
+        self.probes > 1
+    }
+
+    /// Returns the time for [`Liveness::check`]; None while the peer is silent or idle.
     pub fn due(&self) -> Option<Instant> {
         self.due
     }
@@ -83,15 +115,15 @@ impl Liveness {
 
     /// Returns whether the peer is reported as silent; None if that is not known yet.
     pub fn verdict(&self) -> Option<bool> {
-        (self.state != State::New).then_some(self.state != State::Heard)
+        (!matches!(self.state, State::New | State::Idle)).then_some(self.state != State::Heard)
     }
 
     /// Handles an authenticated packet. `is_connected` is false if it has ended the connection.
     pub fn hear(&mut self, is_connected: bool, now: Instant) {
+        if !is_connected && (self.is_silent() || self.is_idle()) {
+            return;
+        }
         if self.is_silent() {
-            if !is_connected {
-                return;
-            }
             let repetitions = self.silences.checked_sub(2);
             let hold_down = repetitions.map(|count| sampan_backoff::delay(INITIAL_HOLD_DOWN, MAX_HOLD_DOWN, count));
             self.state = State::HeldDown(now + hold_down.unwrap_or_default());

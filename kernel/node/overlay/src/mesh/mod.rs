@@ -1,10 +1,12 @@
 //! The mesh, without I/O: it takes packets and the time, and returns packets. Decides on connections, accepted sources,
 //! routes and dialling.
+mod demand;
 mod dialling;
 mod handover;
 mod identity;
 mod link;
 mod liveness;
+mod notices;
 mod peer;
 mod planning;
 mod silence;
@@ -24,6 +26,7 @@ use crate::{
     status::Drops,
 };
 use bytes::BytesMut;
+pub use demand::FULL_MESH_PEERS;
 pub(crate) use handover::LEAVE_TIMEOUT;
 use ipnet::IpNet;
 use link::{CloseReason, PeerConnection};
@@ -51,6 +54,10 @@ enum Timer {
     PeerConnection(usize),
     Dial(usize),
     Liveness(usize),
+    /// A neighbour for which packets wait should be connected by now.
+    Demand(usize),
+    Review,
+    Sweep,
     /// The end of the lifetime of a neighbour's oldest staged packet.
     Staged(usize),
     /// The end of the time for which an old route remains valid.
@@ -67,8 +74,8 @@ pub(crate) struct Mesh {
     endpoint: Endpoint,
     asks: quinn_proto::ClientConfig,
     credentials: Arc<Credentials>,
-    /// Connections by the numbers of their handles.
-    links: Vec<Option<PeerConnection>>,
+    /// Connections by the numbers of their handles. Boxed, since the list never shrinks.
+    links: Vec<Option<Box<PeerConnection>>>,
     neighbours: Vec<Option<PeerState>>,
     by_name: HashMap<String, usize>,
     routes: Table<PeerRoute>,
@@ -95,7 +102,18 @@ pub(crate) struct Mesh {
     starting: Vec<IpAddr>,
     /// Since when the socket has not been empty.
     backlog_since: Option<Instant>,
-    is_leaving: bool,
+    pub is_leaving: bool,
+    /// When the mesh was started, until it has met a peer that knows no notices.
+    resumed: Option<Instant>,
+    /// None while all peers are standing ones.
+    review_due: Option<Instant>,
+    /// Too few standing peers pass notices on, so this node keeps each connection that it can make.
+    lacks_relays: bool,
+    sweep: demand::Sweep,
+    /// The recent notices of each kind that is flooded.
+    notices: [HashMap<notices::Notice, Instant>; 2],
+    /// When this node last learned that it counts as silent.
+    refuted: Option<Instant>,
     random: StdRng,
 }
 
@@ -146,6 +164,12 @@ impl Mesh {
             starting: Vec::new(),
             backlog_since: None,
             is_leaving: false,
+            resumed: None,
+            review_due: None,
+            lacks_relays: false,
+            sweep: demand::Sweep::default(),
+            notices: Default::default(),
+            refuted: None,
             random,
         }
     }
@@ -160,6 +184,7 @@ impl Mesh {
         bytes: BytesMut,
     ) {
         let mut answer = Vec::new();
+        let has_short_header = bytes.first().is_some_and(|flags| flags & 0x80 == 0);
         match self.endpoint.handle(now, from, to, ecn, bytes, &mut answer) {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 if let Some(Some(link)) = self.links.get_mut(handle.0) {
@@ -170,7 +195,12 @@ impl Mesh {
             // The client sends it again, to the next process.
             Some(DatagramEvent::NewConnection(incoming)) if self.is_leaving => self.endpoint.ignore(incoming),
             Some(DatagramEvent::NewConnection(incoming)) => self.admit_handshake(now, incoming),
-            Some(DatagramEvent::Response(transmit)) => self.answers.push_back((transmit, answer)),
+            Some(DatagramEvent::Response(transmit)) => {
+                self.answers.push_back((transmit, answer));
+                if has_short_header {
+                    self.on_unknown_connection(from, now);
+                }
+            }
             None => {}
         }
     }
@@ -198,7 +228,7 @@ impl Mesh {
             self.links.resize_with(number + 1, || None);
         }
         self.handshakes += 1;
-        self.links[number] = Some(link);
+        self.links[number] = Some(Box::new(link));
         self.wait(number);
     }
 
@@ -206,6 +236,10 @@ impl Mesh {
     fn user_of(&self, number: usize) -> Option<usize> {
         let at = self.links[number].as_ref()?.peer?;
         (self.neighbours[at].as_ref()?.link == Some(number)).then_some(at)
+    }
+
+    fn link_of(&self, known: &PeerState) -> Option<&PeerConnection> {
+        self.links[known.link?].as_deref()
     }
 
     fn move_timer(&mut self, timer: Timer, from: Option<Instant>, to: Option<Instant>) {
@@ -262,6 +296,7 @@ impl Mesh {
                 Event::Connected => {
                     link.starting.is_outdated = !self.starting.is_empty();
                     self.on_handshake(at, now);
+                    self.resume_older_peers(at, now);
                     self.exchange_starting(at, now);
                 }
                 Event::Stream(_) => self.exchange_starting(at, now),
@@ -366,6 +401,9 @@ impl Mesh {
                 }
                 Timer::Dial(at) => self.dial_if_needed(at, now),
                 Timer::Liveness(at) => self.check_liveness(at, now),
+                Timer::Demand(at) => self.on_demand_due(at, now),
+                Timer::Review => self.review(now),
+                Timer::Sweep => self.continue_sweep(now),
                 Timer::Staged(at) => self.expire_staged(at, now),
                 Timer::Grace => self.end_grace(now),
                 Timer::Report => self.on_report_due(),

@@ -35,6 +35,15 @@ pub(super) struct PeerState {
     pub planned: bool,
     /// The mesh was started with this peer.
     pub is_resumed: bool,
+    /// It is connected also without traffic.
+    pub is_standing: bool,
+    /// A notice has called it silent since it was last connected.
+    pub is_reported_silent: bool,
+    /// When a packet last made this node connect.
+    pub demanded: Option<Instant>,
+    /// When traffic was last noticed, and the number of packets until then.
+    pub used: Option<Instant>,
+    pub reviewed_packets: u64,
     /// Former ranges that other peers have now, and when they moved. For a while they remain valid sources.
     pub moved_ranges: HashMap<IpNet, Instant>,
     /// The connection in use.
@@ -54,24 +63,43 @@ pub(super) struct PeerState {
 }
 
 impl PeerState {
-    /// Creates a neighbour. `first` is true if this node dials it.
-    pub fn new(peer: Peer, first: bool, now: Instant) -> Self {
+    /// Creates an idle neighbour.
+    pub fn new(peer: Peer, now: Instant) -> Self {
         PeerState {
             peer,
             planned: true,
             is_resumed: false,
+            is_standing: false,
+            is_reported_silent: false,
+            demanded: None,
+            used: None,
+            reviewed_packets: 0,
             moved_ranges: HashMap::new(),
             link: None,
             since: now,
             dial: None,
-            dial_due: Some(if first { now } else { now + PASSIVE_DIAL_DELAY }),
+            dial_due: None,
             dial_backoff: Backoff::new(INITIAL_DIAL_DELAY, MAX_DIAL_DELAY),
-            liveness: Liveness::new(now),
+            liveness: Liveness::idle(now),
             staged: Staged::default(),
             received: Traffic::default(),
             sent: Traffic::default(),
             drops: Drops::default(),
         }
+    }
+
+    /// Returns when the node `own` dials it as a new standing peer.
+    pub fn first_dial(&self, own: &str, now: Instant) -> Instant {
+        if *own < *self.peer.name {
+            now
+        } else {
+            now + PASSIVE_DIAL_DELAY
+        }
+    }
+
+    /// Returns true if a failed dial is repeated: always for a standing peer, and for another until it is silent.
+    pub fn is_redialled(&self) -> bool {
+        self.is_standing || self.liveness.due().is_some()
     }
 
     /// Returns true if it has no connection, or a silent one, and none is being made.
@@ -82,6 +110,9 @@ impl PeerState {
     /// Applies a new configuration; `peer` is None if it is no longer a peer, and `all` has the ranges of all peers.
     /// Returns true if its address may have changed.
     pub fn plan(&mut self, peer: Option<Peer>, all: &HashSet<IpNet>, now: Instant) -> bool {
+        if self.planned && self.moved_ranges.is_empty() && peer.as_ref() == Some(&self.peer) {
+            return false;
+        }
         let had = std::mem::take(&mut self.peer.ranges);
         self.moved_ranges.extend(had.into_iter().map(|range| (range, now)));
         self.moved_ranges.retain(|range, _| all.contains(range));
@@ -110,6 +141,7 @@ impl PeerState {
             self.since = now;
         }
         self.dial_backoff.reset();
+        (self.is_reported_silent, self.demanded) = (false, None);
     }
 
     /// Returns the time until the next dial after a lost connection or a failed dial.
@@ -130,7 +162,7 @@ mod tests {
             address: "192.0.2.2:7".parse().unwrap(),
             ranges: vec!["10.42.2.0/24".parse().unwrap(), "fd42:2::/64".parse().unwrap()],
         };
-        PeerState::new(peer, true, now)
+        PeerState::new(peer, now)
     }
 
     #[test]

@@ -34,6 +34,7 @@ impl Mesh {
     pub fn set_peers(&mut self, peers: Vec<Peer>, now: Instant) {
         let mut wanted: HashMap<String, Peer> = peers.into_iter().map(|peer| (peer.name.clone(), peer)).collect();
         wanted.remove(&self.name);
+        let count = wanted.len();
         let all: HashSet<IpNet> = wanted.values().flat_map(|peer| &peer.ranges).copied().collect();
         for at in 0..self.neighbours.len() {
             let Some(known) = &mut self.neighbours[at] else {
@@ -46,7 +47,7 @@ impl Mesh {
                 self.moved(at, now);
             }
             if is_new {
-                self.update_liveness(at, now, |liveness| *liveness = Liveness::new(now));
+                self.update_liveness(at, now, |liveness| *liveness = Liveness::idle(now));
             }
         }
         self.end_grace(now);
@@ -57,6 +58,7 @@ impl Mesh {
             }
             self.add_peer(at, peer, now);
         }
+        self.choose_standing(count, now);
         self.compute_routes(now);
         self.schedule_report(now);
     }
@@ -66,10 +68,10 @@ impl Mesh {
             self.neighbours.push(None);
         }
         self.by_name.insert(peer.name.clone(), at);
-        let known = PeerState::new(peer.clone(), self.name < peer.name, now);
-        self.move_timer(Timer::Dial(at), None, known.dial_due);
-        self.move_timer(Timer::Liveness(at), None, known.liveness.due());
-        self.neighbours[at] = Some(known);
+        self.neighbours[at] = Some(PeerState::new(peer, now));
+        if self.lacks_relays {
+            self.sweep(&[at], now);
+        }
     }
 
     fn remove_peer(&mut self, at: usize, now: Instant) {
@@ -138,6 +140,13 @@ impl Mesh {
     /// packets.
     pub(super) fn next_hop(&self, to: IpAddr, from: Option<usize>, now: Instant) -> Option<usize> {
         self.routes.get(to).map(|route| self.by(route, from, now))
+    }
+
+    /// Connects to the peer to which a destination is moving, while its packets still take the old route.
+    pub(super) fn prepare_route(&mut self, to: IpAddr, now: Instant) {
+        if let Some(route) = self.routes.get(to) {
+            self.demand(route.to, now);
+        }
     }
 
     /// Returns the old neighbour while it is connected and the new connection is not established for long enough. A

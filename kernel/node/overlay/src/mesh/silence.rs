@@ -2,7 +2,7 @@
 //!
 //! Keeps the invariant O4 of `docs/internals/networking.md`.
 use super::{
-    Mesh, Peer, Timer,
+    Mesh, Peer, PeerState, Timer,
     liveness::{Check, Liveness, STALL},
 };
 use std::{
@@ -17,6 +17,7 @@ const REPORT_DELAY: Duration = Duration::from_millis(50);
 pub(super) struct Reports {
     silent: Report<Vec<Peer>>,
     starting: Report<Vec<IpAddr>>,
+    isolated: Report<bool>,
     is_scheduled: bool,
 }
 
@@ -46,6 +47,11 @@ impl Mesh {
     /// Returns the starting pods of this node and its peers, if they have changed since the last call.
     pub fn poll_starting(&mut self) -> Option<Vec<IpAddr>> {
         self.reports.starting.poll()
+    }
+
+    /// Returns true if this node hears no peer although it should, if that has changed since the last call.
+    pub fn poll_isolated(&mut self) -> Option<bool> {
+        self.reports.isolated.poll()
     }
 
     /// Sets the addresses of this node's pods that are still starting.
@@ -105,6 +111,13 @@ impl Mesh {
         {
             link.connection.ping();
             self.wait(number);
+            // After a crash a peer dials only its standing peers.
+            if self.neighbours[at]
+                .as_ref()
+                .is_some_and(|known| !known.is_standing && known.liveness.has_missed_probe())
+            {
+                self.dial_once(at, now);
+            }
         } else {
             self.dial_if_needed(at, now);
         }
@@ -123,6 +136,9 @@ impl Mesh {
         let (new_due, new_verdict) = (known.liveness.due(), known.liveness.verdict());
         if known.planned && new_verdict != verdict {
             tracing::debug!(peer = known.peer.name, is_silent = ?new_verdict, "the peer's liveness has changed");
+            if verdict.is_some() && new_verdict.is_some() {
+                self.spread_verdict(at, now);
+            }
             self.schedule_report(now);
         }
         self.move_timer(Timer::Liveness(at), due, new_due);
@@ -144,20 +160,28 @@ impl Mesh {
     /// otherwise report as back the peers that the previous process found silent.
     pub(super) fn report(&mut self) {
         let planned = self.neighbours.iter().flatten().filter(|known| known.planned);
-        let mut resumed = planned.clone().filter(|known| known.is_resumed);
+        let mut resumed = planned.clone().filter(|known| known.is_resumed && known.is_standing);
         if self.reports.silent.last.is_none() && resumed.any(|known| known.liveness.verdict().is_none()) {
             return;
         }
         let mut starting = self.starting.clone();
         for known in planned.clone() {
-            let link = known.link.and_then(|number| self.links[number].as_ref());
+            let link = self.link_of(known);
             let named = link.into_iter().flat_map(|link| &link.starting.received);
             starting.extend(named.filter(|pod| known.allows_source(**pod) && self.own.get(**pod).is_none()));
         }
         self.reports.starting.set(starting);
+        let may_be_heard = |known: &PeerState| {
+            known
+                .liveness
+                .verdict()
+                .map_or(known.is_standing, |is_silent| !is_silent)
+        };
+        let hears_none = !planned.clone().any(may_be_heard);
         let silent = planned.filter(|known| known.liveness.verdict() == Some(true));
         let mut silent: Vec<Peer> = silent.map(|known| known.peer.clone()).collect();
         silent.sort_by(|one, other| one.name.cmp(&other.name));
+        self.reports.isolated.set(hears_none && !silent.is_empty());
         self.reports.silent.set(silent);
     }
 }

@@ -17,13 +17,13 @@ impl Mesh {
         self.drops
     }
 
-    /// Returns the status of all peers. Neighbours that are kept only for old routes are left out.
+    /// Returns the status of all peers. Idle ones, and those that are kept only for old routes, are left out.
     pub fn status(&self, now: Instant) -> Vec<PeerStatus> {
         let mut all: Vec<PeerStatus> = self
             .neighbours
             .iter()
             .flatten()
-            .filter(|known| known.planned)
+            .filter(|known| known.planned && !known.liveness.is_idle())
             .map(|known| self.status_of(known, now))
             .collect();
         all.sort_by(|one, other| one.name.cmp(&other.name));
@@ -31,8 +31,7 @@ impl Mesh {
     }
 
     fn status_of(&self, known: &PeerState, now: Instant) -> PeerStatus {
-        let link = known.link.and_then(|at| self.links[at].as_ref());
-        let connected = link.map(|link| {
+        let connected = self.link_of(known).map(|link| {
             let stats = link.connection.stats();
             Connected {
                 address: link.connection.remote_address(),

@@ -1,7 +1,13 @@
 //! Checks packets between the device and the peers, and selects their destinations.
 //!
 //! Keeps the invariant O2 of `docs/internals/networking.md`.
-use super::{Mesh, handover::LEAVING, staging::Outgoing, transit::TransitPacket};
+use super::{
+    Mesh,
+    handover::LEAVING,
+    notices::{DIAL_BACK, Notice, UNUSED},
+    staging::Outgoing,
+    transit::TransitPacket,
+};
 use crate::{
     packet::{Ip, Offload, SegmentError, Segments, Sink, lower_mss, segment_packet, too_large},
     status::Reason,
@@ -31,6 +37,12 @@ impl Mesh {
         let Some(to) = self.next_hop(ip.destination, None, now) else {
             return self.drops.count(Reason::NoRoute);
         };
+        if self.neighbours[to]
+            .as_ref()
+            .is_some_and(|known| !known.moved_ranges.is_empty())
+        {
+            self.prepare_route(ip.destination, now);
+        }
         let outgoing = Outgoing {
             to,
             ip,
@@ -48,6 +60,7 @@ impl Mesh {
         let Outgoing { to, ip, offload, .. } = outgoing;
         let neighbour = self.neighbours[to].as_mut()?;
         let Some(at) = neighbour.link else {
+            self.demand(to, now);
             self.stage(outgoing, packet, 0);
             return None;
         };
@@ -88,12 +101,16 @@ impl Mesh {
     /// Handles the packets of a connection: writes those for this node to the device, and forwards those for other
     /// peers.
     pub(super) fn take(&mut self, at: usize, now: Instant, sink: &mut Sink<'_>) {
-        let (onward, is_leaving) = self.take_ours(at, sink);
+        let mut notices = Vec::new();
+        let (onward, is_leaving) = self.take_ours(at, &mut notices, sink);
         for one in onward {
             match self.onward(one.from, &one.packet, now) {
                 Some(to) => self.pass_on(TransitPacket { to, ..one }, now),
                 None => self.dropped(Some(one.from), Reason::Misrouted, 1),
             }
+        }
+        for notice in &notices {
+            self.on_notice(at, notice, now);
         }
         if is_leaving {
             self.on_leaving(at, now);
@@ -102,7 +119,7 @@ impl Mesh {
 
     /// Writes packets for this node to the device if their source belongs to the peer. Returns those for other
     /// destinations, and whether the peer leaves.
-    fn take_ours(&mut self, at: usize, sink: &mut Sink<'_>) -> (Vec<TransitPacket>, bool) {
+    fn take_ours(&mut self, at: usize, notices: &mut Vec<Notice>, sink: &mut Sink<'_>) -> (Vec<TransitPacket>, bool) {
         let (mut onward, mut is_leaving) = (Vec::new(), false);
         if self.joining != Some(at) {
             self.flush(sink);
@@ -119,6 +136,12 @@ impl Mesh {
         while let Some(mut packet) = datagrams.recv() {
             if packet[..] == *LEAVING {
                 is_leaving = true;
+                continue;
+            }
+            if let [kind @ UNUSED..=DIAL_BACK, names @ ..] = &packet[..]
+                && let Some(notice) = Notice::decode(*kind, names)
+            {
+                notices.push(notice);
                 continue;
             }
             let length = packet.len();

@@ -13,12 +13,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// ALPN protocols. They stand for the format of datagrams: the second adds the one with which a node leaves.
+/// ALPN protocols. They stand for the format of datagrams: the second adds the one with which a node leaves, and
+/// the third notices.
 pub(super) const PROTOCOL_1: &[u8] = b"sampan-overlay/1";
-const PROTOCOL_2: &[u8] = b"sampan-overlay/2";
+pub(super) const PROTOCOL_2: &[u8] = b"sampan-overlay/2";
+pub(super) const PROTOCOL_3: &[u8] = b"sampan-overlay/3";
 
 /// A peer is away after this long without a packet.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Initial estimate. Packets lost at the start are sent again after three times this long.
@@ -41,11 +43,11 @@ pub(crate) fn payload(mtu: u16, v6: bool) -> u16 {
     mtu.saturating_sub(if v6 { 48 } else { 28 })
 }
 
-/// Returns true if the other end understands the datagram with which a node leaves.
-pub(super) fn knows_leaving(connection: &Connection) -> bool {
+/// Returns true if both ends have agreed on this protocol.
+pub(super) fn speaks(connection: &Connection, protocol: &[u8]) -> bool {
     let data = connection.crypto_session().handshake_data();
     let data = data.and_then(|data| data.downcast::<HandshakeData>().ok());
-    data.is_some_and(|data| data.protocol.as_deref() == Some(PROTOCOL_2))
+    data.is_some_and(|data| data.protocol.as_deref() == Some(protocol))
 }
 
 /// QUIC's configuration as server and client.
@@ -59,7 +61,7 @@ pub(crate) struct Transport {
 impl Transport {
     /// Creates a transport for paths with UDP payloads of up to `longest` bytes.
     pub fn new(credentials: &Arc<Credentials>, longest: u16) -> Result<Self, CredentialsError> {
-        Self::with_protocols(credentials, longest, &[PROTOCOL_2, PROTOCOL_1])
+        Self::with_protocols(credentials, longest, &[PROTOCOL_3, PROTOCOL_2, PROTOCOL_1])
     }
 
     /// As [`Transport::new`], with these protocols, the preferred one first.

@@ -222,6 +222,8 @@ impl Host {
             starting: Vec::new(),
             socket: self.socket.as_ref().unwrap().try_clone().unwrap(),
             device: self.device.as_ref().unwrap().try_clone().unwrap(),
+            // Hosts with and without them talk to each other.
+            has_output_threads: self.number % 2 == 1,
             on_event: Box::new(move |event| events.lock().push(event)),
         };
         let start = || {

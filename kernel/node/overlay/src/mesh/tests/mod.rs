@@ -1,5 +1,6 @@
 //! Tests of the mesh with a simulated network and clock.
 mod connecting;
+mod demand;
 mod forwarding;
 mod reporting;
 mod restarting;
@@ -79,6 +80,8 @@ struct Net {
     longest: usize,
     /// The same for a single host.
     narrow: Option<(SocketAddr, usize)>,
+    /// The first address gets nothing from the second before it has sent something there.
+    behind_nat: Option<(SocketAddr, SocketAddr)>,
     /// Disconnected hosts.
     dead: Vec<usize>,
     /// Hosts whose process does not run. Their packets wait in their sockets.
@@ -135,6 +138,7 @@ impl Net {
             flying: Vec::new(),
             longest: 1472,
             narrow: None,
+            behind_nat: None,
             dead: Vec::new(),
             stopped: Vec::new(),
         }
@@ -190,6 +194,10 @@ impl Net {
             .partition(|packet| packet.due <= self.now && self.is_read(packet));
         self.flying = flying;
         for packet in arriving {
+            self.behind_nat.take_if(|pair| *pair == (packet.from, packet.to));
+            if self.behind_nat == Some((packet.to, packet.from)) {
+                continue;
+            }
             let to = self.hosts.iter().position(|host| host.address == packet.to);
             if let Some(to) = to.filter(|to| !self.dead.contains(to)) {
                 let bytes = BytesMut::from(&packet.bytes[..]);

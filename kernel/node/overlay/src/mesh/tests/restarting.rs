@@ -108,6 +108,23 @@ fn two_nodes_that_hand_over_at_once_lose_no_packet() {
 }
 
 #[test]
+fn two_nodes_that_dial_at_nearly_the_same_time_lose_no_packet() {
+    for (first, delay) in (0..8).map(|case| (case % 2, case / 2)) {
+        let mut exchange = Exchange::new(Net::of(2));
+        exchange.net.flying.clear();
+        for at in [1, 2] {
+            exchange.net.restart(at);
+            exchange.net.hosts[at - 1].mesh.set_dial_timer(0, None);
+        }
+        for (host, time) in [(first, delay as u64), (1 - first, 20)] {
+            exchange.net.hosts[host].mesh.dial_if_needed(0, exchange.net.now);
+            exchange.run(time);
+        }
+        assert_eq!(exchange.lost(), 0, "host {first} is {delay} ms earlier");
+    }
+}
+
+#[test]
 fn a_peer_uses_the_new_connection_at_once_after_each_crash() {
     for at in [1, 2] {
         let mut exchange = Exchange::new(Net::of(2));
