@@ -235,3 +235,26 @@ END
     expect "pressure" "$(page metrics/cadvisor | grep -c '^container_pressure_.*pod="store"')" 6
     remove clusterrolebinding reader
 }
+
+case_checkpoint() {
+    with_cluster
+    sampan create clusterrole saver --verb create --resource nodes/checkpoint >/dev/null
+    sampan create clusterrolebinding saver --clusterrole saver --serviceaccount default:default >/dev/null
+    run_pod plain
+    run_pod own-users 'tty: true, stdin: true' 'hostUsers: false'
+    run_pod shared '' 'shareProcessNamespace: true'
+    local token pod archive
+    for pod in plain own-users shared; do
+        token=$(in_pod "$pod" 'cat /var/run/secrets/kubernetes.io/serviceaccount/token')
+        in_pod "$pod" 'echo written >/file'
+        archive=$(curl -sSk --noproxy '*' -X POST -H "Authorization: Bearer $token" "https://$guest_address:10250/checkpoint/default/$pod/main")
+        expect "answer" "$archive" "*/var/lib/kubelet/checkpoints/checkpoint-${pod}_default-main-*.tar*"
+        archive=$(jq -r '.items[0]' <<<"$archive")
+        expect "memory" "$(guest "tar -xO checkpoint <$archive | grep -aom1 HOSTNAME=$pod")" "HOSTNAME=$pod*"
+        expect "file" "$(guest "tar -xO rootfs-diff.tar <$archive | tar -xO ./file; rm $archive")" written
+        expect "file in the container that runs on" "$(in_pod "$pod" 'cat /file')" written
+        remove pod "$pod"
+    done
+    remove clusterrolebinding saver
+    remove clusterrole saver
+}

@@ -20,7 +20,7 @@ guest_image() {
 # A server as Debian installs it: systemd, cgroup v2, AppArmor, systemd-resolved. The rest is for single cases.
 root_amd64() {
     local root=$1 image=$2 packages=(linux-image-amd64 initramfs-tools systemd-sysv systemd-resolved dbus udev kmod apparmor
-        openssh-server iproute2 procps ufw nftables tcpdump busybox-static e2fsprogs xfsprogs nfs-kernel-server ca-certificates runc)
+        openssh-server iproute2 procps ufw nftables tcpdump busybox-static e2fsprogs xfsprogs nfs-kernel-server ca-certificates runc criu)
     mkdir -p "$root"/etc/{initramfs-tools/conf.d,systemd/network,ssh/sshd_config.d} "$root/root/.ssh"
     # With only the modules of the root disk, the boot takes half as long.
     echo MODULES=list >"$root/etc/initramfs-tools/conf.d/guest"

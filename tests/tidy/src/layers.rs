@@ -82,7 +82,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("data-plane",  "tls sandbox wasm shim overlay node-plugins"),
     ("network",     "api tls sandbox overlay client node-plugins data-plane netlink subscriptions"),
     ("storage",     "api sandbox shim container client csi node-plugins"),
-    ("runtime",     "api shim keeper"),
+    ("runtime",     "api container shim keeper"),
     ("kubelet-api", "api tls shim client storage"),
     ("pod-lifecycle", "api shim container client wasm storage kubelet-api topology"),
     ("agent",       "api tls sandbox wasm shim keeper container devices client network node-plugins storage tunnel \

@@ -186,6 +186,10 @@ impl AgentConfig {
         self.data.join("pods")
     }
 
+    pub(crate) fn checkpoints_dir(&self) -> PathBuf {
+        self.kubelet_dir.join("checkpoints")
+    }
+
     pub(crate) fn keepers_dir(&self) -> PathBuf {
         self.data.join("keepers")
     }

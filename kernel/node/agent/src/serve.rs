@@ -1,6 +1,7 @@
 //! Serves logs, images, sessions, port forwarding and certificate renewal over gRPC, for the control plane and
 //! administrators only, and at the same port the kubelet's metrics over HTTP.
 mod certificate;
+mod checkpoint;
 mod compare;
 mod exec;
 mod forward;

@@ -1,4 +1,4 @@
-//! Decides who may read a path, as a kubelet does: the servers review the token, and the right to a subresource of the node.
+//! Decides who may use a path, as a kubelet does: the servers review the token, and the right to a subresource of the node.
 use crate::{Node, authorization, response::Refusal};
 use http::{StatusCode, header::AUTHORIZATION, request::Parts};
 use parking_lot::Mutex;
@@ -115,6 +115,7 @@ fn subresources(path: &str) -> Subresources {
         Some("metrics") => &["metrics"],
         Some("stats") => &["stats"],
         Some("logs") => &["log"],
+        Some("checkpoint") => &["checkpoint"],
         Some("statusz") => &["statusz"],
         Some("flagz") => &["configz"],
         Some("configz") => &["configz", "proxy"],
@@ -124,7 +125,6 @@ fn subresources(path: &str) -> Subresources {
     }
 }
 
-/// Every path only reads, so the verb is `get`.
 async fn authorize(node: &Node, credential: &Credential, subresources: Subresources) -> Result<(), Refusal> {
     let who = match credential {
         Credential::Certificate { user, groups } => {
@@ -140,15 +140,21 @@ async fn authorize(node: &Node, credential: &Credential, subresources: Subresour
             status["user"].clone()
         }
     };
+    // All other paths only read.
+    let verb = if subresources == ["checkpoint"] {
+        "create"
+    } else {
+        "get"
+    };
     for subresource in subresources {
-        let on = json!({"verb": "get", "resource": "nodes", "subresource": subresource, "name": node.name});
+        let on = json!({"verb": verb, "resource": "nodes", "subresource": subresource, "name": node.name});
         let spec = json!({"user": who["username"], "groups": who["groups"], "resourceAttributes": on});
         if review(node, "authorization.k8s.io/v1", "SubjectAccessReview", spec).await?["allowed"] == true {
             return Ok(());
         }
     }
     let (user, tried) = (who["username"].as_str().unwrap_or_default(), subresources.join(" "));
-    let message = format!("Forbidden (user={user}, verb=get, resource=nodes, subresource(s)=[{tried}])");
+    let message = format!("Forbidden (user={user}, verb={verb}, resource=nodes, subresource(s)=[{tried}])");
     Err((StatusCode::FORBIDDEN, message))
 }
 

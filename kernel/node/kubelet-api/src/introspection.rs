@@ -9,8 +9,10 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tonic::body::Body;
 
-pub const PATHS: [&str; 13] = [
+pub const PATHS: [&str; 15] = [
+    "/checkpoint/",
     "/configz",
+    "/containerLogs/",
     "/flagz",
     "/healthz",
     "/logs/",

@@ -1,8 +1,9 @@
-//! The part of the kubelet's HTTP API that only reads: figures, pods, logs and settings. Clients reach it at the agent's
+//! The kubelet's HTTP API without its sessions: figures, pods, logs, settings and checkpoints. Clients reach it at the agent's
 //! port, or through the node proxy of a server.
 mod access;
 pub mod authorization;
 mod cadvisor;
+mod containers;
 mod introspection;
 mod log_files;
 mod log_query;
@@ -14,7 +15,7 @@ mod response;
 mod stats;
 mod summary;
 
-pub use node::{Agent, Container, Limits, Node, Pod, Setting};
+pub use node::{Agent, Container, ContainerName, Limits, LogStream, Node, Pod, Setting};
 
 use http::{Method, Request, StatusCode, request::Parts};
 use hyper::{body::Incoming, service::service_fn};
@@ -97,11 +98,25 @@ impl KubeletApi {
     }
 
     async fn answer(self: Arc<Self>, request: &Parts) -> Result<Response, Refusal> {
+        let path = request.uri.path().trim_end_matches('/');
+        let query = request.uri.query().unwrap_or_default();
+        if let Some(container) = path.strip_prefix("/checkpoint/") {
+            if request.method != Method::POST {
+                return Err((
+                    StatusCode::METHOD_NOT_ALLOWED,
+                    "method not allowed: use POST".to_owned(),
+                ));
+            }
+            return containers::checkpoint(&self.node, container, query).await;
+        }
         if !matches!(request.method, Method::GET | Method::HEAD) {
             return Err((StatusCode::METHOD_NOT_ALLOWED, "method not allowed: use GET".to_owned()));
         }
-        let (metrics, query) = (sampan_metrics::CONTENT_TYPE, request.uri.query().unwrap_or_default());
-        let (kind, text) = match request.uri.path().trim_end_matches('/') {
+        if let Some(container) = path.strip_prefix("/containerLogs/") {
+            return containers::logs(&self.node, container, query);
+        }
+        let metrics = sampan_metrics::CONTENT_TYPE;
+        let (kind, text) = match path {
             "/healthz/ping" => (PLAIN, Some("ok".to_owned())),
             path if path == "/healthz" || path.starts_with("/healthz/") => {
                 return introspection::health(&self.node, &path["/healthz".len()..], query).await;

@@ -1,10 +1,15 @@
 //! The node and its pods, as the agent describes them to the pages. Times are Unix times in milliseconds.
 use k8s_openapi::api::core::v1 as core;
+use sampan_api::{ApiError, rpc};
 use sampan_client::ControlPlane;
 use sampan_shim::{CgroupMeter, CgroupUsage};
 use sampan_storage::Storage;
 use sampan_tls::Credentials;
-use std::{path::PathBuf, sync::Arc, time::Instant};
+use std::{
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 pub struct Node {
     pub name: String,
@@ -49,11 +54,27 @@ pub trait Agent: Send + Sync {
     /// Returns the directories that have all files of a pod. Blocks.
     fn disk_dirs(&self, uid: &str) -> Vec<PathBuf>;
 
+    /// Returns `None` also if the node has no such pod.
+    fn has_container(&self, name: &ContainerName) -> Option<bool>;
+
+    fn logs(&self, request: rpc::LogsRequest) -> Result<LogStream, ApiError>;
+
+    /// Saves a running container, and returns the path of the archive.
+    async fn checkpoint(&self, of: &ContainerName, timeout: Duration) -> Result<PathBuf, ApiError>;
+
     /// Returns the text of `/metrics`.
     async fn metrics(&self) -> Option<String>;
 
     /// Returns the text of `/metrics/probes`.
     async fn probe_metrics(&self) -> Option<String>;
+}
+
+pub type LogStream = futures::stream::BoxStream<'static, Result<rpc::LogsResponse, tonic::Status>>;
+
+pub struct ContainerName {
+    pub namespace: String,
+    pub pod: String,
+    pub container: String,
 }
 
 pub struct Pod {

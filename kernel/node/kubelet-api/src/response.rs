@@ -1,5 +1,6 @@
 //! The answers of the API: texts, refusals, and streams of logs.
 use bytes::Bytes;
+use futures::{Stream, TryStreamExt};
 use http::{
     HeaderValue, StatusCode,
     header::{CONTENT_LENGTH, X_CONTENT_TYPE_OPTIONS},
@@ -31,12 +32,15 @@ pub fn refused((status, message): Refusal) -> Response {
 
 /// Sends all that `source` has, as fast as the client reads it.
 pub fn stream(source: Box<dyn AsyncRead + Send + Unpin>) -> Response {
-    let chunks = futures::stream::try_unfold(source, |mut source| async move {
+    chunked(futures::stream::try_unfold(source, |mut source| async move {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         let length = source.read_buf(&mut chunk).await?;
-        io::Result::Ok((length > 0).then(|| (Frame::data(Bytes::from(chunk)), source)))
-    });
-    let mut response = text(PLAIN, String::new()).map(|_| Body::new(StreamBody::new(chunks)));
+        io::Result::Ok((length > 0).then(|| (Bytes::from(chunk), source)))
+    }))
+}
+
+pub fn chunked(chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Response {
+    let mut response = text(PLAIN, String::new()).map(|_| Body::new(StreamBody::new(chunks.map_ok(Frame::data))));
     // Pods write these bytes, so a browser must not take them for a page.
     response
         .headers_mut()

@@ -2,6 +2,7 @@
 //!
 //! A shim is a separate process that holds a pod's namespaces and waits for its containers. It does not know the
 //! cluster, and outlives the agent: see `sampan-shim`. Dormant pods share a keeper instead: see `sampan-keeper`.
+pub mod checkpoint;
 mod keeper;
 mod keepers;
 mod launch;

@@ -14,6 +14,7 @@ pub fn check(clients: &Clients) {
     documents(clients);
     logs_and_settings(clients);
     wasm_server(clients);
+    containers(clients);
     for path in ["/metrics".to_owned(), format!("{PROXY}/metrics")] {
         let page = clients.get(&path).body;
         let lacks_help = |line: &&str| line.starts_with("# HELP") && line.split_whitespace().count() < 4;
@@ -100,6 +101,21 @@ fn wasm_server(clients: &Clients) {
     until_positive(clients, "/cadvisor", "container_memory_working_set_bytes", &labels[..2]);
 }
 
+fn containers(clients: &Clients) {
+    let log = |path: &str| clients.get(&format!("{PROXY}/containerLogs/default/{path}"));
+    assert_eq!(log("web/web?tailLines=2").body, "2\n3\n");
+    assert_eq!(log("web/web?follow=true&timestamps=true&limitBytes=2").body, "20");
+    let wrong = ["none/web", "web/none", "web/web?tailLines=x", "web/web?limitBytes=0"];
+    assert_eq!(wrong.map(|path| log(path).code), [404, 404, 400, 422]);
+    let at = |path: &str| format!("{PROXY}/checkpoint/default/{path}");
+    assert_eq!(clients.get(&at("web/web")).code, 405);
+    let wrong = ["none/web", "web/web?timeout=x", "hello/hello"];
+    assert_eq!(
+        wrong.map(|path| clients.post(&at(path), &json!({})).code),
+        [404, 404, 500]
+    );
+}
+
 fn documents(clients: &Clients) {
     let pods = clients.get(&format!("{PROXY}/pods")).is(200);
     let mut pods = pods["items"].as_array().unwrap().iter();
@@ -177,7 +193,7 @@ fn rights(clients: &Clients, url: &str) {
     };
     assert_eq!(send(node.anonymous_curl("/metrics"), "GET", &[], b"").code, 401);
     assert_eq!([code("/metrics", "wrong"), code("/metrics", &token)], [401, 403]);
-    clients.ok("create clusterrole scraper --verb get --resource nodes/metrics,nodes/configz");
+    clients.ok("create clusterrole scraper --verb get --resource nodes/metrics,nodes/configz,nodes/checkpoint");
     clients.ok("create clusterrolebinding scraper --clusterrole scraper --serviceaccount default:scraper");
     let paths = [
         "/metrics",
@@ -190,6 +206,8 @@ fn rights(clients: &Clients, url: &str) {
     assert_eq!(paths.map(|path| code(path, &token)), [200, 200, 404, 403, 403, 403]);
     let paths = ["/configz", "/flagz", "/statusz", "/logs/", "/runningpods/"];
     assert_eq!(paths.map(|path| code(path, &token)), [200, 200, 403, 403, 403]);
+    let paths = ["/containerLogs/default/web/web", "/checkpoint/default/web/web"];
+    assert_eq!(paths.map(|path| code(path, &token)), [403, 403]);
     let head = node
         .anonymous_curl("/metrics")
         .args(["--head", "--http2"])

@@ -27,6 +27,7 @@ pub async fn open(config: &AgentConfig) -> Result<(fs::File, Store), StartError>
     }
     let claimed = claim(&config.data).await?;
     note_pod_range(config);
+    let _ = sampan_runtime::checkpoint::remove_unfinished(&config.checkpoints_dir());
     Ok(claimed)
 }
 

@@ -9,10 +9,15 @@ use crate::{
     reconcile::{self, Actual, Desired, State},
 };
 use k8s_openapi::api::core::v1 as core;
-use sampan_kubelet_api::{self as kubelet, KubeletApi, Setting};
+use sampan_api::{ApiError, rpc};
+use sampan_kubelet_api::{self as kubelet, ContainerName, KubeletApi, LogStream, Setting};
 use sampan_shim::{CgroupMeter, CgroupUsage, DEFAULT_CPU_PERIOD};
 use serde_json::json;
-use std::{path::PathBuf, sync::Arc, time::Instant};
+use std::{
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 pub fn api(node: &Arc<Node>) -> Arc<KubeletApi> {
     KubeletApi::new(kubelet::Node {
@@ -129,6 +134,20 @@ impl kubelet::Agent for Agent {
 
     fn disk_dirs(&self, uid: &str) -> Vec<PathBuf> {
         self.0.disk_dirs(uid)
+    }
+
+    fn has_container(&self, name: &ContainerName) -> Option<bool> {
+        let view = self.0.views.get(&name.namespace, &name.pod)?;
+        Some(view.containers.iter().any(|one| one.name == name.container))
+    }
+
+    fn logs(&self, request: rpc::LogsRequest) -> Result<LogStream, ApiError> {
+        super::logs::logs(self.0.clone(), request)
+    }
+
+    async fn checkpoint(&self, of: &ContainerName, timeout: Duration) -> Result<PathBuf, ApiError> {
+        let created = super::checkpoint::create(&self.0, of, timeout).await;
+        created.map_err(|error| ApiError::internal(error.to_string()))
     }
 
     async fn metrics(&self) -> Option<String> {
