@@ -90,6 +90,7 @@ pub struct AgentConfig {
     pub access_log: Option<PathBuf>,
     /// Loopback address that serves metrics for Prometheus. `None`: none are served.
     pub metrics: Option<SocketAddr>,
+    pub tracer: sampan_traces::Tracer,
     /// Whether a server of the control plane also runs on this machine.
     pub control_plane: bool,
     /// Addresses on which that server listens.
@@ -167,6 +168,7 @@ impl AgentConfig {
             trusted_proxies: Vec::new(),
             access_log: None,
             metrics: None,
+            tracer: sampan_traces::Tracer::default(),
             control_plane: false,
             api: Vec::new(),
             max_pods: sampan_api::dual_stack::DEFAULT_MAX_PODS,

@@ -97,7 +97,23 @@ impl KubeletApi {
         serving.await.map_err(io::Error::other)
     }
 
+    /// The sender has the right to this request, so it may also choose to trace it.
     async fn answer(self: Arc<Self>, request: &Parts) -> Result<Response, Refusal> {
+        let path = request.uri.path();
+        let route = introspection::PATHS
+            .iter()
+            .rfind(|route| path.starts_with(**route))
+            .unwrap_or(&"/");
+        let parent = request
+            .headers
+            .get(sampan_traces::TRACEPARENT)
+            .and_then(|value| value.to_str().ok());
+        let mut span = self.node.tracer.request(&format!("{} {route}", request.method), parent);
+        span.set("url.path", path);
+        self.route(request).await.inspect_err(|(_, message)| span.fail(message))
+    }
+
+    async fn route(self: Arc<Self>, request: &Parts) -> Result<Response, Refusal> {
         let path = request.uri.path().trim_end_matches('/');
         let query = request.uri.query().unwrap_or_default();
         if let Some(container) = path.strip_prefix("/checkpoint/") {

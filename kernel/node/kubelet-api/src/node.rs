@@ -25,6 +25,7 @@ pub struct Node {
     pub plane: ControlPlane,
     pub credentials: Arc<Credentials>,
     pub storage: Arc<Storage>,
+    pub tracer: sampan_traces::Tracer,
     pub agent: Box<dyn Agent>,
 }
 

@@ -313,6 +313,7 @@ impl Settings {
             "--pod-max-pids needs root, for cgroups"
         );
         config.pod_max_pids = self.pod_max_pids;
+        config.tracer = self.tracer("kubelet");
         config.ids_per_pod = self.ids_per_pod;
         config.image_verification = self.image_verification.clone();
         config.max_restart_delay = self.max_restart_delay;

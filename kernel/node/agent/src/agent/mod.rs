@@ -10,6 +10,7 @@ mod directory;
 mod dormant;
 mod pinning;
 mod pod_controller;
+mod pod_trace;
 mod pod_watch;
 mod preemption;
 mod pulls;

@@ -2,7 +2,9 @@
 use super::{
     actions, addresses, admission,
     allocation::{self, PendingResizes},
-    devices, pinning, simulated,
+    devices, pinning,
+    pod_trace::PodTrace,
+    simulated,
     source_watches::SourceWatches,
 };
 use crate::{
@@ -34,6 +36,7 @@ pub struct PodEntry {
     pub may_be_avoided: bool,
     /// Entered for all work on the pod, and inherited by its tasks.
     span: tracing::Span,
+    trace: PodTrace,
     wake_at: Option<Millis>,
     /// Time before which a rejected pod gets no status.
     fails_at: Option<Millis>,
@@ -45,6 +48,7 @@ impl PodEntry {
     pub fn new(desired: Desired, actual: Actual, link: Option<ShimClient>) -> Self {
         PodEntry {
             span: desired.span(),
+            trace: PodTrace::default(),
             desired,
             actual,
             link,
@@ -437,6 +441,7 @@ impl PodController {
                 }
                 report => report,
             };
+            entry.trace.end(&report);
             let actions = reconcile::apply_report(&entry.desired, &mut entry.actual, report, now);
             self.perform(uid, actions);
             self.sync_pod(uid);
@@ -456,6 +461,9 @@ impl PodController {
         entry.actual.count_connections(&entry.desired, now, accepted);
         let was_absent = matches!(entry.actual.sandbox, Sandbox::Absent { .. });
         let step = reconcile::reconcile(&entry.desired, &mut entry.actual, now);
+        entry
+            .trace
+            .begin(&self.node.config.tracer, &entry.desired, &entry.actual, &step.actions);
         if was_absent && entry.actual.sandbox == Sandbox::Removed {
             // A sandbox that has failed leaves the pod its addresses.
             tokio::spawn(addresses::release(self.node.clone(), uid.to_owned()));

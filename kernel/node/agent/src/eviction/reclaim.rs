@@ -36,6 +36,7 @@ impl ImageCollector {
         if !is_full() && !images.iter().any(is_old) {
             return;
         }
+        let _span = node.config.tracer.span("Images/GarbageCollect");
         // Images without a name are earlier versions of tags that were pulled or built again.
         if let Err(error) = node.images.collect(None, &in_use).await {
             tracing::debug!(%error, "cannot remove images without a name");

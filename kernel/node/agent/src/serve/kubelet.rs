@@ -32,6 +32,7 @@ pub fn api(node: &Arc<Node>) -> Arc<KubeletApi> {
         plane: node.plane.clone(),
         credentials: node.credentials.clone(),
         storage: node.storage.clone(),
+        tracer: node.config.tracer.clone(),
         agent: Box::new(Agent(node.clone())),
     })
 }

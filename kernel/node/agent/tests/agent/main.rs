@@ -18,5 +18,6 @@ mod running;
 mod serving;
 mod shutdowns;
 mod support;
+mod traces;
 mod volumes;
 mod weights;
