@@ -12,6 +12,7 @@ mod failover;
 mod federation;
 mod figure;
 mod first_start;
+mod fleet;
 mod footprint;
 mod growth;
 mod kube_api;
@@ -75,6 +76,9 @@ enum Bench {
     Scheduler,
     /// Time and memory per node and per pod with very many of them
     Scale,
+    /// Latencies, bytes and memory of three servers with simulated nodes and a real one, through a rollout and faults (needs
+    /// root)
+    Fleet,
     /// Objects per second of the controllers of workloads, compared with kube-controller-manager; the delay of 1,000
     /// CronJobs that are due together; the memory of idle controllers
     Controllers,
@@ -124,7 +128,7 @@ struct Args {
     /// Number of Jobs that `footprint` creates and deletes, after which it waits for eleven minutes
     #[arg(long, default_value_t = 0)]
     jobs: usize,
-    /// Number of nodes [default: 5000 for `scheduler` and `swap`, 100000 for `scale`]
+    /// Number of nodes [default: 5000 for `scheduler` and `swap`, 100000 for `scale`, 500 for `fleet`]
     #[arg(long)]
     nodes: Option<usize>,
     /// Number of pods [default: at most 10000 for `scheduler`, 1000000 for `scale`, 200 for `probes`, 2000 for
@@ -140,6 +144,8 @@ struct Args {
     density: wasm_density::DensityOptions,
     #[command(flatten)]
     growth: growth::GrowthOptions,
+    #[command(flatten)]
+    fleet: fleet::FleetOptions,
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
@@ -191,6 +197,10 @@ async fn run() -> anyhow::Result<()> {
         Bench::Scale => {
             let nodes = args.nodes.unwrap_or(scheduler::scale::NODES);
             scheduler::scale::run(nodes, args.pods.unwrap_or(scheduler::scale::PODS)).await?
+        }
+        Bench::Fleet => {
+            let nodes = args.nodes.unwrap_or(fleet::NODES);
+            return tokio::task::spawn_blocking(move || fleet::run(nodes, &args.fleet, args.json)).await?;
         }
         Bench::Admission => admission::run().await?,
         Bench::Rego => admission::rego::run().await?,

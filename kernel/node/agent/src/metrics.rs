@@ -8,6 +8,7 @@ use sampan_http::{
     listen,
     server::{self, Handler, TextResponse},
 };
+use sampan_metrics::{Exposition, Value, labels};
 use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpListener, time::timeout};
 
@@ -41,11 +42,30 @@ async fn answer(node: Arc<Node>, request: Parts) -> TextResponse {
     server::text_response(status, sampan_metrics::CONTENT_TYPE, text)
 }
 
-/// Returns the series of the network and of volumes.
+/// Returns the series of the network, of volumes and of watches.
 pub async fn text(node: &Node) -> String {
     let network = match &node.network {
         Some(network) => network.metrics().await,
         None => String::new(),
     };
-    network + &node.storage.metrics().await
+    network + &node.storage.metrics().await + &watch_series(node)
+}
+
+fn watch_series(node: &Node) -> String {
+    let mut series = Exposition::default();
+    for (resource, count) in node.plane.watch_counts().all() {
+        let mut add =
+            |name, help, value| series.add(name, help, labels(&[("resource", &resource)]), Value::Counter(value));
+        add(
+            "sampan_node_watch_bytes_total",
+            "Bytes of the objects that watches have received.",
+            count.bytes,
+        );
+        add(
+            "sampan_node_watch_repeated_lists_total",
+            "Watches that could not resume.",
+            count.repeated_lists,
+        );
+    }
+    series.text()
 }

@@ -1,4 +1,5 @@
 //! Connection to the control plane, made on demand and again after it was lost.
+use crate::WatchCounts;
 use crate::backoff::BackoffPool;
 use parking_lot::Mutex;
 use sampan_api::{
@@ -60,6 +61,7 @@ pub struct ControlPlane {
     servers: Servers,
     /// Paces the opening of watches: a node has dozens, and all nodes lose theirs at once.
     pub(crate) openings: Arc<BackoffPool>,
+    watch_counts: Arc<WatchCounts>,
 }
 
 /// The current connection.
@@ -82,6 +84,7 @@ impl ControlPlane {
             number: watch::Sender::new(0),
             servers,
             openings: Arc::default(),
+            watch_counts: Arc::default(),
         })
     }
 
@@ -144,6 +147,10 @@ impl ControlPlane {
     /// Returns the servers, whose list can be replaced.
     pub fn servers(&self) -> &Servers {
         &self.servers
+    }
+
+    pub fn watch_counts(&self) -> &WatchCounts {
+        &self.watch_counts
     }
 
     pub fn objects(&self) -> ObjectsClient<Channel> {

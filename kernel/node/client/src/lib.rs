@@ -8,6 +8,7 @@ mod pod_status;
 #[cfg(test)]
 mod unreachable_plane;
 mod watch;
+mod watch_counts;
 mod writer;
 
 pub use backoff::Backoff;
@@ -16,6 +17,7 @@ pub use events::{NodeEvent, ObjectReference};
 pub use pod_status::{NODE_CONDITIONS, TERMINATED_BY_NODE};
 pub use sampan_tls::servers::Servers;
 pub use watch::{WatchEvent, list_and_watch, watch_projected, watch_revisions};
+pub use watch_counts::{WatchCount, WatchCounts};
 pub use writer::BatchWriter;
 
 /// Milliseconds of Unix time.

@@ -74,6 +74,9 @@ async fn keep_watching(
     while let Err(error) = watch_once(plane, &mut request, &mut backoff, revisions).await {
         tracing::debug!(resource = resource_of(&request), %error, "the watch was interrupted");
         if error.reason == Reason::Expired {
+            plane
+                .watch_counts()
+                .update(resource_of(&request), |count| count.repeated_lists += 1);
             (request.revision, request.digest) = (0, Some(0));
         }
         backoff.wait().await;
@@ -120,14 +123,20 @@ async fn watch_once(
     let (connection, mut stream) = Box::pin(open(plane, request)).await?;
     let mut pending = PendingEvents::new(request);
     let reading = async {
+        let mut bytes = 0_u64;
         while let Some(event) = stream.message().await? {
             backoff.reset();
+            bytes += event.object.as_ref().map_or(0, |object| object.json.len() as u64);
             let Some(events) = pending.push(&event)? else { continue };
             if !events.is_empty() && revisions.send(events).await.is_err() {
                 return Ok(());
             }
             request.revision = request.revision.max(event.revision);
             request.digest = Some(pending.digest.0);
+            plane.watch_counts().update(resource_of(request), |count| {
+                count.bytes += std::mem::take(&mut bytes);
+                count.revision = count.revision.max(event.revision);
+            });
         }
         Err(ApiError::unavailable("the control plane ended the watch"))
     };

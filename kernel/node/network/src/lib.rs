@@ -29,6 +29,7 @@ mod objects;
 mod overlay;
 mod plugins;
 mod pod_index;
+mod simulated;
 #[cfg(test)]
 mod testing;
 pub mod trace;
@@ -42,7 +43,8 @@ pub use host_ports::of as host_ports;
 pub use local_pod::{HostPort, LocalPod};
 pub use network::{Network, NetworkError, PreparedNetwork, Teardown};
 pub use node_address::NodeAddress;
-pub use objects::endpoints::{ReadyPods, ReadyUids};
+pub use objects::endpoints::ReadyUids;
 pub use plugins::ipam::ClaimError;
 pub use sampan_data_plane::{Program as DataPlaneProgram, is_running as has_data_plane, stop as stop_data_plane};
 pub use sampan_overlay::PeerStatus;
+pub use simulated::simulate;

@@ -3,7 +3,8 @@
 //!
 //! A node has no thread, and no descriptor but its connection. It runs no plugin, and serves no port.
 use super::{
-    NodeParts, StartError, actions, assemble, directory, initial_credentials, node_address, plugin_engine,
+    NodeParts, StartError, actions, assemble, directory, follow_endpoints, initial_credentials, node_address,
+    plugin_engine,
     pod_controller::{PodController, PodEntry},
     spawn_control_plane_tasks, tokens,
 };
@@ -71,6 +72,8 @@ impl Simulation {
         node.is_simulated = true;
         let node = Arc::new(node);
         spawn_loop(PodController::new(node.clone(), inputs, HashMap::new()).run());
+        let ready_pods = sampan_network::simulate(&node.plane, &node.config.name);
+        spawn_loop(follow_endpoints(ready_pods, node.inputs.clone()));
         let (_, mut registered) = spawn_control_plane_tasks(&node, asks);
         registered
             .wait_for(|registered| *registered)

@@ -6,6 +6,10 @@ use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference, Watch
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
+pub fn selection() -> Selection {
+    Selection::named(&Key::new("configmaps", NAMESPACE, NAME))
+}
+
 /// Applies each version of the ConfigMap, for as long as the future is polled. The stored settings apply before the first.
 pub async fn follow(plane: ControlPlane, names: Arc<DnsNames>, writer: BatchWriter) {
     let (revisions, mut receiver) = mpsc::channel::<Vec<WatchEvent>>(1);
@@ -35,6 +39,5 @@ pub async fn follow(plane: ControlPlane, names: Arc<DnsNames>, writer: BatchWrit
             reported = current;
         }
     };
-    let selection = Selection::named(&Key::new("configmaps", NAMESPACE, NAME));
-    futures::future::join(watch_revisions(plane, selection, revisions), apply).await;
+    futures::future::join(watch_revisions(plane, selection(), revisions), apply).await;
 }
