@@ -3,6 +3,8 @@
 use crate::{Key, Object, json::FieldValue, quantity};
 use serde_json::Value;
 
+pub use crate::pod_model::claims::needs_populator;
+
 pub const VOLUMES: &str = "persistentvolumes";
 pub const CLAIMS: &str = "persistentvolumeclaims";
 pub const CLASSES: &str = "storageclasses.storage.k8s.io";
@@ -46,12 +48,6 @@ pub const ROOM: &str = "storage.sampan.dev/room";
 
 /// The provisioner of classes whose volumes an administrator creates.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
-
-/// Returns whether a claim's data source needs a volume populator: provisioners copy only claims and VolumeSnapshots.
-pub fn needs_populator(source: &Value) -> bool {
-    let group = source["apiGroup"].as_str().unwrap_or_default();
-    !group.is_empty() && (group != "snapshot.storage.k8s.io" || source["kind"] != "VolumeSnapshot")
-}
 
 /// A pod's volume that refers to a PersistentVolumeClaim.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
 //! Warns of ambiguous ranges of addresses. Kubernetes refuses them, but manifests for earlier versions of Sampan have them.
+use network_annotations::has_host_bits;
 use sampan_api::ranges;
 use std::fmt::Display;
 
@@ -12,7 +13,7 @@ pub fn warning(field: impl Display, text: &str) -> Option<String> {
         ));
     }
     let how = format!("write that, or {one}/{alone} for the one address");
-    (all != range).then(|| format!("{field}: {text} has bits after its prefix and is read as {all}: {how}"))
+    has_host_bits(text).then(|| format!("{field}: {text} has bits after its prefix and is read as {all}: {how}"))
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan},
 };
-use std::net::IpAddr;
 
 /// The suffix of the resource in a key that warns.
 pub const WARN: &str = "/warn";
@@ -72,15 +71,6 @@ fn ignored_annotation(object: &Object, objects: &Objects<'_>) -> Option<Warning>
     is_served.then_some(("AnnotationIgnored", message))
 }
 
-fn has_host_bits(range: &str) -> Option<bool> {
-    let (address, length) = range.split_once('/')?;
-    let bits = match address.parse().ok()? {
-        IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
-        IpAddr::V6(address) => address.to_bits(),
-    };
-    Some(bits.checked_shl(length.parse().ok()?)? != 0)
-}
-
 /// Finds source ranges that admit more clients than they seem to.
 fn wide_ranges(gateway: &Object, objects: &Objects<'_>) -> Option<Warning> {
     let ranges = annotations::for_service(gateway)[service::SOURCE_RANGES].as_str()?;
@@ -88,7 +78,7 @@ fn wide_ranges(gateway: &Object, objects: &Objects<'_>) -> Option<Warning> {
     let problem = if network_annotations::list(ranges).next().is_none() {
         "is empty, and keeps no client out: give it a value, or remove it".to_owned()
     } else {
-        let range = network_annotations::list(ranges).find(|range| has_host_bits(range) == Some(true))?;
+        let range = network_annotations::list(ranges).find(|range| network_annotations::has_host_bits(range))?;
         format!("has {range:.64}, which admits its whole network: write the network's address, or a longer prefix")
     };
     Some(("SourceRangesWide", format!("{} {problem}", service::SOURCE_RANGES)))

@@ -1,6 +1,9 @@
 //! Names and fields that volumes, claims and snapshots share. `kernel/api/src/storage.rs` has the kernel's side.
 use crate::quantity;
-use sampan_sdk::controller::{Key, Object, Query};
+use sampan_sdk::{
+    controller::{Key, Object, Query},
+    pod_model::claims::needs_populator,
+};
 use serde_json::{Value, json};
 
 pub const VOLUMES: &str = "persistentvolumes";
@@ -71,12 +74,7 @@ pub fn data_source(claim: &Object) -> Option<&Value> {
 
 /// Returns a claim's data source, if that is neither a claim nor a VolumeSnapshot.
 pub fn populator_source(claim: &Object) -> Option<&Value> {
-    data_source(claim).filter(|source| {
-        !matches!(
-            (text(&source["apiGroup"]), text(&source["kind"])),
-            ("", _) | ("snapshot.storage.k8s.io", "VolumeSnapshot")
-        )
-    })
+    data_source(claim).filter(|source| needs_populator(source))
 }
 
 pub fn selector(claim: &Object) -> Option<&Value> {
