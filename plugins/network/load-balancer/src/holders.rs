@@ -4,6 +4,7 @@
 use crate::{
     addresses, age, cordons, ingresses,
     nodes::{INSTEAD, Port, ports},
+    planned::Planned,
 };
 use sampan_sdk::{
     Value,
@@ -81,6 +82,7 @@ pub fn check(
     plan: &mut Plan,
     service: &Object,
     nodes: &[Object],
+    planned: &Planned<Port>,
     snapshot: &dyn Snapshot,
 ) -> (BTreeSet<Port>, Option<String>) {
     let of_nodes = nodes.iter().flat_map(|node| items(&node.status()["addresses"]));
@@ -88,7 +90,8 @@ pub fn check(
     let mut held = held_by(service, &of_nodes);
     let new = &ports(service, "port") - &held;
     let mut why = None;
-    for other in other_services(service, snapshot) {
+    let others = other_services(service, snapshot);
+    for (mut asked, other) in planned.of(&others).into_iter().zip(others) {
         let theirs = held_by(&other, &of_nodes);
         let mut taken = &theirs & &new;
         // Two Services got the port at the same time.
@@ -96,7 +99,7 @@ pub fn check(
             taken.extend(&theirs & &held);
             held = &held - &theirs;
         }
-        let mut asked = ports(&other, "nodePort");
+        asked.extend(ports(&other, "nodePort"));
         if !external_addresses(&other).is_disjoint(&of_nodes) {
             asked.extend(ports(&other, "port"));
         }

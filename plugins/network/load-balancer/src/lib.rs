@@ -40,7 +40,8 @@ pub struct LoadBalancer {
     /// Services without a `loadBalancerClass` are left to another controller.
     requires_class: bool,
     rewrites: rewrites::Rewrites,
-    planned: planned::Planned,
+    planned: planned::Planned<IpAddr>,
+    planned_ports: planned::Planned<nodes::Port>,
 }
 
 impl Controller for LoadBalancer {
@@ -163,7 +164,7 @@ impl LoadBalancer {
             let mut others = others(service, snapshot);
             self.planned.add_to(&mut others);
             let given = allocation::allocate(plan, service, &others, &pools, snapshot)?;
-            self.planned.insert(service, &given);
+            self.planned.insert(service, &given - &addresses(service));
             let is_announced = |address: &&IpAddr| self.pool_of(**address).is_some_and(|pool| pool.is_announced);
             conditions.announced.extend(given.iter().filter(is_announced));
             return Ok(given);
@@ -173,7 +174,7 @@ impl LoadBalancer {
                 "an address for Ingresses needs a pool in the configuration of the plugin load-balancer".to_owned(),
             );
         }
-        let given = nodes::addresses(plan, service, &mut conditions.held, snapshot)?;
+        let given = nodes::addresses(plan, service, &mut conditions.held, &self.planned_ports, snapshot)?;
         requests::check_without_pool(plan, service, &given.all);
         conditions.cordoned = &given.all - &given.listed();
         Ok(given.listed())
@@ -321,6 +322,12 @@ mod tests {
                     all.map(|one| one.to_string()).collect::<Vec<_>>().join(" ")
                 })
             };
+            // One instance gives nothing twice, even from one snapshot.
+            let (plugin, mut at_once) = (new_instance(), FakeSnapshot::from_json(&all));
+            for at in [1, 0, 2] {
+                at_once.apply(&plugin.reconcile(&keys[at], &state, 0).unwrap());
+            }
+            assert_eq!(has(&at_once), expected, "{config}");
             for _ in &keys {
                 let plans = keys
                     .each_ref()

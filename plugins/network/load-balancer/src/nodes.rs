@@ -1,6 +1,6 @@
 //! Assigns the nodes' own addresses. A port of the nodes belongs to one Service, or to the node itself if it listens on
 //! it.
-use crate::{SLICES, address_of, cordons::NodeAddresses, families, holders, takes_traffic};
+use crate::{SLICES, address_of, cordons::NodeAddresses, families, holders, planned::Planned, takes_traffic};
 use network_annotations::service::PROXY;
 use sampan_sdk::{
     Value,
@@ -23,11 +23,12 @@ pub fn addresses(
     plan: &mut Plan,
     service: &Object,
     held: &mut BTreeSet<Port>,
+    planned: &Planned<Port>,
     snapshot: &dyn Snapshot,
 ) -> Result<NodeAddresses, String> {
     let wanted = ports(service, "port");
     let nodes = snapshot.list(&Query::all("nodes").only(&["metadata", "spec.podCIDR", "spec.unschedulable", "status"]));
-    let (kept, conflict) = holders::check(plan, service, &nodes, snapshot);
+    let (kept, conflict) = holders::check(plan, service, &nodes, planned, snapshot);
     *held = kept;
     conflict.map_or(Ok(()), Err)?;
     let local = service.spec()["externalTrafficPolicy"] == "Local" && service.annotation(PROXY).is_none();
@@ -56,6 +57,7 @@ pub fn addresses(
         None => {}
     }
     if !given.all.is_empty() {
+        planned.insert(service, &wanted - &*held);
         *held = wanted;
     }
     Ok(given)
