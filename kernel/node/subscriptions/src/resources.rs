@@ -11,7 +11,7 @@ const POD: &str = "metadata.labels spec.nodeName spec.hostNetwork spec.container
 const NODE: &str = "metadata.labels spec.podCIDR spec.podCIDRs spec.unschedulable status.addresses \
     status.daemonEndpoints";
 const SLICE: &str = "metadata.labels metadata.annotations addressType ports endpoints.addresses endpoints.conditions \
-    endpoints.hostname endpoints.nodeName endpoints.zone endpoints.targetRef.uid";
+    endpoints.hostname endpoints.nodeName endpoints.zone endpoints.hints endpoints.targetRef.uid";
 
 const FIELDS: [(&str, &str); 6] = [
     (PODS, POD),

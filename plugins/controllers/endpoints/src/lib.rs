@@ -5,6 +5,7 @@
 //! A changed pod triggers the Services whose selector matches it, or matched it before. If many pods of a Service
 //! change at once, the Service is reconciled once.
 mod endpoint;
+mod hints;
 mod mirroring;
 mod slices;
 mod subsets;
@@ -34,6 +35,8 @@ const MIRRORED: &str = "endpointslicemirroring-controller.k8s.io";
 
 /// All values that mark this controller's slices. Stored slices may have the last one.
 const OWN_NAMES: [&str; 3] = [OF_PODS, MIRRORED, "endpoints.sampan.dev"];
+
+const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The fields to read of each pod.
 const POD: &[&str] = &[
@@ -103,6 +106,7 @@ fn reconcile(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
     let (wanted, manager) = if selector.is_some_and(|labels| !labels.is_empty()) {
         let mut wanted = of_pods(service, snapshot);
         subsets::write(plan, service, &wanted, object.as_ref());
+        hints::assign(plan, service, &mut wanted, snapshot);
         add_placeholders(service, &mut wanted);
         (wanted, OF_PODS)
     } else {
@@ -151,7 +155,7 @@ fn of_pods(service: &Object, snapshot: &dyn Snapshot) -> Groups {
 
 fn zone_of(node: &str, snapshot: &dyn Snapshot) -> Option<String> {
     let node = snapshot.get(&Key::new("nodes", "", node))?;
-    Some(node.labels().get("topology.kubernetes.io/zone")?.as_str()?.to_owned())
+    Some(node.labels().get(ZONE)?.as_str()?.to_owned())
 }
 
 sampan_sdk::export_controller!(Endpoints);

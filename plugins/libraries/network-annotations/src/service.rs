@@ -22,6 +22,12 @@ pub const ANNOUNCED: &str = "sampan.dev/AnnouncedAddresses";
 /// The label of nodes that receive no traffic from outside the cluster.
 pub const EXCLUDED_NODE: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
+/// The annotations for topology-aware routing. As in Kubernetes, the older one goes first.
+const TOPOLOGY: [&str; 2] = [
+    "service.kubernetes.io/topology-aware-hints",
+    "service.kubernetes.io/topology-mode",
+];
+
 pub const OWN_ADDRESSES: &str = "sampan.dev/addresses";
 pub const KUBE_VIP_ADDRESSES: &str = "kube-vip.io/loadbalancerIPs";
 
@@ -81,6 +87,11 @@ pub fn is_honoured(key: &str) -> bool {
     key == SOURCE_RANGES || ADDRESSES.contains(&key) || pairs.as_flattened().contains(&key)
 }
 
+/// Returns whether a Service with these annotations asks for topology-aware routing.
+pub fn is_topology_aware<'a>(annotation: impl Fn(&str) -> Option<&'a str>) -> bool {
+    matches!(TOPOLOGY.into_iter().find_map(annotation), Some("Auto" | "auto"))
+}
+
 /// Returns whether the name of a network or a pool says that not everyone reaches it.
 pub fn is_private(name: &str) -> bool {
     has_any(name, &["internal", "intranet", "private"])
@@ -89,7 +100,8 @@ pub fn is_private(name: &str) -> bool {
 /// Returns the meaning of an annotation of a Service of the type LoadBalancer.
 pub fn meaning(key: &str, value: &str) -> Meaning {
     let (domain, name) = key.split_once('/').unwrap_or_default();
-    if is_honoured(key) || SERVED_BY_OTHER.contains(&key) || !is_within(domain, LOAD_BALANCERS) {
+    let is_known = is_honoured(key) || TOPOLOGY.contains(&key) || SERVED_BY_OTHER.contains(&key);
+    if is_known || !is_within(domain, LOAD_BALANCERS) {
         return Meaning::Accepted;
     }
     let selects_network = has_any(name, &["type", "scheme", "network", "address-pool"]);

@@ -1,16 +1,29 @@
-//! `trafficDistribution`: connections stay on the node or in its zone while a ready endpoint is there.
+//! `trafficDistribution`: connections stay on the node or in its zone while a ready endpoint is there. With
+//! `service.kubernetes.io/topology-mode: Auto` they follow the hints of the slices.
+use network_annotations::service::is_topology_aware;
 use sampan_sdk::network::{Address, Backend, NamespacedName, Node, Service, View, address};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub fn zone(node: &Node) -> Option<&String> {
     node.metadata.labels.get("topology.kubernetes.io/zone")
 }
 
+fn follows_hints(service: &Service) -> bool {
+    is_topology_aware(|name| service.metadata.annotations.get(name).map(String::as_str))
+}
+
+pub fn has_preference(service: &Service) -> bool {
+    !service.spec.traffic_distribution.is_empty() || follows_hints(service)
+}
+
 /// Removes the backends that the Service does not prefer, unless none would remain.
 pub fn keep_preferred(backends: &mut Vec<Backend>, name: &NamespacedName, service: &Service, view: &View) {
     let preference = service.spec.traffic_distribution.as_str();
-    if preference.is_empty() || backends.iter().all(|backend| backend.terminating) {
+    if !has_preference(service) || backends.iter().all(|backend| backend.terminating) {
         return;
+    }
+    if follows_hints(service) {
+        return keep_hinted(backends, name, view);
     }
     if preference == "PreferSameNode" && backends.iter().any(|backend| backend.local) {
         return backends.retain(|backend| backend.local);
@@ -18,6 +31,23 @@ pub fn keep_preferred(backends: &mut Vec<Backend>, name: &NamespacedName, servic
     let near = in_own_zone(name, view);
     if backends.iter().any(|backend| near.contains(&backend.address)) {
         backends.retain(|backend| near.contains(&backend.address));
+    }
+}
+
+/// Keeps the backends for this node's zone. As in kube-proxy, all stay if one has no hint, or none is for the zone.
+fn keep_hinted(backends: &mut Vec<Backend>, service: &NamespacedName, view: &View) {
+    let Some(own) = view.nodes.get(&NamespacedName::new("", &view.node)).and_then(zone) else {
+        return;
+    };
+    let endpoints = view.slices_of(service).flat_map(|slice| &slice.endpoints);
+    let hints = BTreeMap::from_iter(endpoints.filter_map(|endpoint| {
+        let zones = endpoint.hints["forZones"].as_array()?;
+        let is_for_own = zones.iter().any(|zone| zone["name"] == *own);
+        Some((address(endpoint.addresses.first()?)?, is_for_own))
+    }));
+    let is_for_own = |backend: &Backend| hints.get(&backend.address) == Some(&true);
+    if backends.iter().all(|backend| hints.contains_key(&backend.address)) && backends.iter().any(is_for_own) {
+        backends.retain(is_for_own);
     }
 }
 

@@ -71,7 +71,7 @@ impl Network for Service {
                 if pair.before.and_then(distribution::zone) != pair.after.and_then(distribution::zone) =>
             {
                 let services = view.services.iter();
-                let affected = services.filter(|(_, service)| !service.spec.traffic_distribution.is_empty());
+                let affected = services.filter(|(_, service)| distribution::has_preference(service));
                 keys.extend(affected.flat_map(|(name, service)| claims(name, service)));
             }
             _ => {}

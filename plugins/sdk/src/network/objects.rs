@@ -85,7 +85,7 @@ objects! {
     LoadBalancerAddress { ip: String, ip_mode: String, }
 
     EndpointSlice { metadata: Metadata, endpoints: Vec<Endpoint>, ports: Vec<EndpointPort>, }
-    Endpoint { addresses: Vec<String>, conditions: EndpointConditions, node_name: String, zone: String, }
+    Endpoint { addresses: Vec<String>, conditions: EndpointConditions, node_name: String, zone: String, hints: Value, }
     EndpointConditions { ready: Option<bool>, serving: Option<bool>, terminating: Option<bool>, }
     EndpointPort { name: String, protocol: Transport, port: Option<u16>, }
 

@@ -74,7 +74,6 @@ pub const RESTRICTING: &[&str] = &[
 pub const POD_SECURITY: &str = "pod-security.kubernetes.io/";
 
 const SECCOMP: &str = "use securityContext.seccompProfile";
-const TOPOLOGY: &str = "use spec.trafficDistribution";
 const LABEL: &str = "set it as a label";
 const NO_CNI: &str = "it is for a CNI plugin, and none runs";
 const POLICY: &str = "no CNI plugin runs: use a NetworkPolicy";
@@ -112,8 +111,6 @@ pub const WITHOUT_EFFECT: &[(&str, &str, &str)] = &[
     ("Node", "scheduler.alpha.kubernetes.io/", "use spec.taints"),
     ("Node", "alpha.kubernetes.io/provided-node-ip", "start the node with --advertise"),
     ("Node", "node.kubernetes.io/exclude-from-external-load-balancers", LABEL),
-    ("Service", "service.kubernetes.io/topology-mode", TOPOLOGY),
-    ("Service", "service.kubernetes.io/topology-aware-hints", TOPOLOGY),
     ("Service", "service.alpha.kubernetes.io/tolerate-unready-endpoints", "use spec.publishNotReadyAddresses"),
     ("Service", "service.beta.kubernetes.io/external-traffic", "use spec.externalTrafficPolicy"),
     ("Service", "service.kubernetes.io/service-proxy-name", LABEL),

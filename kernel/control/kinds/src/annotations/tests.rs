@@ -90,7 +90,6 @@ Ingress cert-manager.io/cluster-issuer ca -
 Ingress external-dns.alpha.kubernetes.io/hostname a -
 Service service.beta.kubernetes.io/aws-load-balancer-internal 0.0.0.0/0 enforce
 Service service.beta.kubernetes.io/aws-load-balancer-scheme internet-facing effect
-Service service.kubernetes.io/topology-mode Auto trafficDistribution
 Service konghq.com/plugins login 403
 Service ingress.sampan.dev/filter gate Ingress
 Service metallb.io/loadBalancerIPs 192.0.2.1 -
