@@ -99,6 +99,7 @@ async fn claims_are_bound_and_pods_follow_their_volumes() {
         populator(&plane),
         csi_driver(&plane)
     );
+    nomination(&plane).await;
     lost_node(&plane).await;
     plane.server.shutdown().await;
 }
@@ -188,6 +189,67 @@ async fn exclusive_claim(plane: &ControlPlane) {
     assert_eq!(bound.len(), 1);
     delete(plane, "pods", &bound[0].0, true).await;
     plane.until_bound("only").await;
+    // A pod of a higher priority preempts the user, unless it must not, or would fit nowhere.
+    for (name, value, policy) in [("polite", 5, "Never"), ("urgent", 9, "PreemptLowerPriority")] {
+        let class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
+            "value": value, "preemptionPolicy": policy});
+        plane.create(class).await;
+    }
+    let user = plane.bindings("only").remove(0).0;
+    let is_ending = |plane: &ControlPlane| get(plane, "pods", &user)["metadata"]["deletionTimestamp"].is_string();
+    waiting_pod(plane, "polite", "only", json!({"priorityClassName": "polite"})).await;
+    waiting_pod(
+        plane,
+        "unfit",
+        "only",
+        json!({"priorityClassName": "urgent", "nodeSelector": {"no": "node"}}),
+    )
+    .await;
+    assert!(!is_ending(plane));
+    waiting_pod(plane, "urgent", "only", json!({"priorityClassName": "urgent"})).await;
+    let status = until_status(plane, "urgent", "until it has terminated").await;
+    assert!(is_ending(plane) && status["nominatedNodeName"].is_string());
+    delete(plane, "pods", &user, true).await;
+    plane.until_bound("urgent").await;
+}
+
+async fn until_status(plane: &ControlPlane, pod: &str, words: &str) -> Value {
+    let status = |plane: &ControlPlane| get(plane, "pods", pod)["status"].clone();
+    plane
+        .until(words, |plane| status(plane).to_string().contains(words))
+        .await;
+    status(plane)
+}
+
+/// Creates a pod with a claim, and returns once the scheduler has left it waiting.
+async fn waiting_pod(plane: &ControlPlane, name: &str, claim: &str, mut spec: Value) {
+    spec["containers"] = json!([{"name": "c", "image": "i", "resources": {"requests": {"cpu": "1"}}}]);
+    spec["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]);
+    let metadata = json!({"name": name, "namespace": "default"});
+    plane
+        .create(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
+        .await;
+    until_status(plane, name, "Unschedulable").await;
+}
+
+/// A pod holds room on its node for as long as it waits for a populator.
+async fn nomination(plane: &ControlPlane) {
+    plane.node("small", 10).await;
+    let label = Operation::Merge(json!({"metadata": {"labels": {"size": "small"}}}));
+    plane.commit(vec![Write::new(key("nodes", "small"), label)]).await;
+    let (mut slow, spec) = (claim("slow", "local"), json!({"nodeSelector": {"size": "small"}}));
+    slow["spec"]["dataSourceRef"] = json!({"apiGroup": "example.com", "kind": "Backup", "name": "noon"});
+    plane.create(slow).await;
+    waiting_pod(plane, "slow", "slow", spec.clone()).await;
+    assert_eq!(
+        until_status(plane, "slow", "or populator").await["nominatedNodeName"],
+        "small"
+    );
+    plane.create(claim("rival", "local")).await;
+    waiting_pod(plane, "rival", "rival", spec).await;
+    until_status(plane, "rival", "Insufficient cpu").await;
+    delete(plane, CLAIMS, "slow", true).await;
+    plane.until_bound("rival").await;
 }
 
 /// The test stands in for a populator, and for the node. The volume is not on the selected node, as after a restore.

@@ -81,8 +81,11 @@ impl Mirror {
         self.count(id, false);
         self.classes.take(info.class);
         self.classes.release_pod(class);
-        if was_nominated != nominated {
+        if was_nominated != nominated || (nominated.is_some() && class != info.class) {
             self.dirty.nominations.insert(id);
+        }
+        if was_nominated.is_some() && was_nominated != nominated {
+            self.cluster_events = self.cluster_events.and(ClusterEvents::CAPACITY_FREED);
         }
         if before != next || class != info.class {
             self.cluster_events = self.cluster_events.and(difference(&before, &next, class != info.class));

@@ -6,14 +6,17 @@ use crate::{
     mirror::Mirror,
     pod_spec::pod_state,
     refusal,
-    scheduling_loop::{SchedulingLoop, metrics},
+    scheduling_loop::{SchedulingLoop, metrics, volumes::Reservation},
 };
 use sampan_api::{
     ApiError, Operation, Plan, Reason, Revision, Write, plan::Binding, pod_model::conditions, time::Timestamp,
 };
 use sampan_plugin_host::reconcile_span;
 use sampan_sandbox::scheduler::{NodeId, PodId, Unplaced};
-use sampan_state::Committed;
+use sampan_state::{
+    Committed,
+    features::{self, Feature},
+};
 use serde_json::{Value, json};
 use std::{collections::HashSet, time::Instant};
 
@@ -48,15 +51,19 @@ impl SchedulingLoop {
             let phase_write = self.group_phase_write(unit, !places.is_empty());
             let phase_write = phase_write.filter(|write| groups.insert((write.key.clone(), places.is_empty())));
             if !places.is_empty() {
-                let (mut writes, is_reserved) = self.reserve_volumes(&places);
-                if is_reserved {
+                let (mut writes, reservation) = self.reserve_volumes(&places);
+                if reservation == Reservation::Complete {
                     let mut plan = self.binding(&places, &answer.policy);
                     plan.writes.append(&mut writes);
                     plan.writes.extend(phase_write);
                     plans.push(plan);
                     steps.push(Step::Bind(places));
                 } else {
-                    places.iter().for_each(|(id, node)| self.retry_later(*id, node));
+                    let postpone = |(id, node)| self.postpone(id, node, reservation, &mut writes);
+                    for (plan, step) in places.into_iter().filter_map(postpone) {
+                        plans.push(plan);
+                        steps.push(step);
+                    }
                 }
                 // Pods of a group that share a new claim follow the first one to its node at the next attempt.
                 if !writes.is_empty() {
@@ -93,6 +100,19 @@ impl SchedulingLoop {
         self.reject(&mistakes);
         let cluster_events = self.mirror.take_cluster_events();
         self.queue.wake(cluster_events);
+    }
+
+    /// Handles a pod that has a node, but not its volumes. Adds its nomination to `writes`, or returns its preemption.
+    fn postpone(&mut self, id: PodId, node: String, why: Reservation, writes: &mut Vec<Write>) -> Option<(Plan, Step)> {
+        self.retry_later(id, &node);
+        if why == Reservation::Provisioning && features::enabled(&self.replica.snapshot(), Feature::ClearedNominations)
+        {
+            writes.extend(self.waiting(id, "it waits for a volume", json!({ "nominatedNodeName": node })));
+            self.mirror.nominate(id, Some(&node), 0);
+        }
+        let victims = self.victims_for_claims(id)?;
+        let plan = self.preemption(id, &node, &victims, "it preempts the user of a ReadWriteOncePod claim")?;
+        Some((plan, Step::Preempt(id, node, victims)))
     }
 
     fn binding(&self, places: &[(PodId, String)], policy: &str) -> Plan {
@@ -139,7 +159,9 @@ impl SchedulingLoop {
         };
         self.queue.park(id, self.wake_events(why, &answer.policy), now);
         let mut steps = self.end_nominations(id, node.as_deref());
-        let victims = Vec::from_iter(decision.victims());
+        // The users of its claims go first: the room that they leave may spare the plugin's victims.
+        let victims = self.victims_for_claims(id);
+        let victims = victims.unwrap_or_else(|| decision.victims().collect());
         let plan = match (node, victims.is_empty()) {
             (Some(node), false) => self
                 .preemption(id, &node, &victims, &message)

@@ -207,9 +207,13 @@ impl SchedulingLoop {
         let Some(why) = unit.pods.iter().find_map(refused).or_else(over_limit) else {
             return false;
         };
+        let expects = |id: &PodId| self.mirror.is_nominated(*id) && self.expects_volume(*id);
+        let keeps_nodes = unit.pods.iter().any(expects);
         for id in &unit.pods {
             self.queue.hold(*id);
-            let report = self.unschedulable(*id, None, &format!("it cannot be scheduled: {why}"));
+            let node = self.mirror.pods.get(*id).and_then(|pod| pod.nominated.as_deref());
+            let node = node.filter(|_| keeps_nodes);
+            let report = self.unschedulable(*id, node, &format!("it cannot be scheduled: {why}"));
             reports.extend(report.map(|plan| (*id, plan)));
         }
         true

@@ -41,6 +41,8 @@ pub enum ClaimError {
     OtherOwner,
     #[error("is ReadWriteOncePod, and the pod {0} uses it")]
     InUse(String),
+    #[error("is ReadWriteOncePod, and the pod {0} uses it until it has terminated")]
+    Ending(String),
     #[error("has lost its volume")]
     Lost,
     #[error("is moving to the node {0}")]
@@ -63,6 +65,8 @@ struct ClaimDemand {
     revision: Revision,
     /// The pod's uid, if no other pod may use the claim.
     only_pod: Option<String>,
+    /// The pod of a lower priority that must leave the claim first.
+    victim: Option<Key>,
     /// True if the pod's node decides where the volume is.
     selects_node: bool,
     /// The nodes that have its volume or can create one.
@@ -93,6 +97,10 @@ impl VolumeDemand {
     /// Returns whether the pod is bound only after a volume exists: an external provisioner may ask for another node.
     pub fn awaits_provisioner(&self) -> bool {
         self.claims.iter().any(|claim| claim.is_awaited)
+    }
+
+    pub fn victims(&self) -> impl Iterator<Item = &Key> {
+        self.claims.iter().filter_map(|claim| claim.victim.as_ref())
     }
 
     /// Returns the nodes that can have all volumes; `None` stands for every node. It is an error if there is none.
@@ -133,11 +141,11 @@ impl VolumeDemand {
     }
 
     /// Returns the writes that reserve the volumes on a node, after the `earlier` ones of the same plan. `None` if the node
-    /// cannot have them.
+    /// cannot have them, or a victim still has one.
     pub fn reserve(&self, node: &Object, earlier: &[Write]) -> Option<Vec<Write>> {
         let mut writes = self.reserve_claims(node, earlier)?;
         writes.extend(self.limits.reserve(&node.metadata.name, earlier)?);
-        Some(writes)
+        self.victims().next().is_none().then_some(writes)
     }
 
     fn reserve_claims(&self, node: &Object, earlier: &[Write]) -> Option<Vec<Write>> {
@@ -182,14 +190,17 @@ impl ClaimDemand {
         }
         let spec = claim.field_value("spec");
         let is_exclusive = storage::access_modes(&spec) == ["ReadWriteOncePod"];
-        if is_exclusive && let Some(user) = other_user(&named.key, pod, state) {
-            return Err(ClaimError::InUse(user.name.to_string()));
-        }
+        let victim = if is_exclusive {
+            victim(&named.key, pod, state)?
+        } else {
+            None
+        };
         let mut demand = ClaimDemand {
             key: named.key.clone(),
             uid: claim.metadata.uid.clone(),
             revision: claim.metadata.resource_version,
             only_pod: is_exclusive.then(|| pod.metadata.uid.clone()),
+            victim,
             selects_node: false,
             nodes: None,
             needs_room: None,
@@ -274,15 +285,24 @@ impl ClaimDemand {
     }
 }
 
-fn other_user(claim: &Key, pod: &Object, state: &Snapshot) -> Option<Key> {
+/// Returns the other pod that uses a claim. It is an error if this one cannot preempt it.
+fn victim(claim: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Key>, ClaimError> {
     let pods = Selection::within("pods", &claim.namespace);
     let runs = |facts: PodState| !facts.node.is_empty() && !facts.finished;
     let uses =
         |other: &Object| PodClaim::of(other).iter().any(|named| named.key == *claim) && runs(PodState::of(other));
-    state
-        .list(&pods)
-        .find(|(_, other)| other.metadata.uid != pod.metadata.uid && uses(other))
-        .map(|(key, _)| key)
+    let mut all = state.list(&pods);
+    let Some((key, user)) = all.find(|(_, other)| other.metadata.uid != pod.metadata.uid && uses(other)) else {
+        return Ok(None);
+    };
+    let priority = |pod: &Object| pod.field_value("spec")["priority"].as_i64().unwrap_or_default();
+    if user.metadata.deletion_timestamp.is_some() {
+        Err(ClaimError::Ending(key.name.to_string()))
+    } else if priority(&user) >= priority(pod) || pod.field_value("spec")["preemptionPolicy"] == "Never" {
+        Err(ClaimError::InUse(key.name.to_string()))
+    } else {
+        Ok(Some(key))
+    }
 }
 
 /// Returns the free volumes that fit a claim's spec, the smallest first. `None` if a volume is reserved for the claim, which

@@ -10,7 +10,7 @@ use crate::{
     mirror::Mirror,
     pod_spec::{LimitExceeded, PodInfo, PodState},
 };
-use demand::{MAX_NODES, VolumeDemand, VolumeError};
+use demand::{ClaimError, MAX_NODES, VolumeDemand, VolumeError};
 use sampan_api::{
     Key, Object, Write,
     storage::{self, PodClaim},
@@ -32,6 +32,14 @@ pub const RESOURCES: [&str; 7] = [
     storage::ATTACHMENTS,
     csi::CAPACITIES,
 ];
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Reservation {
+    Complete,
+    /// The pods are bound once a provisioner or populator has delivered.
+    Provisioning,
+    Failed,
+}
 
 /// The waiting pods that have claims.
 #[derive(Debug, Default)]
@@ -131,8 +139,26 @@ impl SchedulingLoop {
         Some(pod)
     }
 
-    /// Returns the writes that reserve the volumes of pods on their nodes, and whether the pods can be bound now.
-    pub(super) fn reserve_volumes(&self, places: &[(PodId, String)]) -> (Vec<Write>, bool) {
+    fn demand(&self, id: PodId) -> Option<Result<VolumeDemand, VolumeError>> {
+        Some(VolumeDemand::of(self.claimant(id)?, &self.replica.snapshot()))
+    }
+
+    /// Returns the pods that a pod must preempt for its ReadWriteOncePod claims, if there are any.
+    pub(super) fn victims_for_claims(&self, id: PodId) -> Option<Vec<PodId>> {
+        let demand = self.demand(id)?.ok()?;
+        let victims = BTreeSet::from_iter(demand.victims().filter_map(|key| self.mirror.pods.number(key)));
+        (!victims.is_empty()).then(|| Vec::from_iter(victims))
+    }
+
+    /// Returns whether a pod waits for a volume that is being created or released, and so keeps its nomination.
+    pub(super) fn expects_volume(&self, id: PodId) -> bool {
+        use ClaimError::{Ending, Provisioning, Unbound};
+        let why = self.demand(id).and_then(Result::err);
+        matches!(why, Some(VolumeError::Claim(_, Ending(_) | Provisioning | Unbound)))
+    }
+
+    /// Returns the writes that reserve the volumes of pods on their nodes.
+    pub(super) fn reserve_volumes(&self, places: &[(PodId, String)]) -> (Vec<Write>, Reservation) {
         let (mut writes, mut waits) = (Vec::new(), false);
         let mut pods = places.iter().filter_map(|(id, node)| Some((self.claimant(*id)?, node)));
         let is_reserved = pods.all(|(pod, node)| {
@@ -144,7 +170,11 @@ impl SchedulingLoop {
             let more = found.and_then(|(demand, node)| demand.reserve(&node, &writes));
             more.map(|more| writes.extend(more)).is_some()
         });
-        (writes, is_reserved && !waits)
+        match (is_reserved, waits) {
+            (true, false) => (writes, Reservation::Complete),
+            (true, true) => (writes, Reservation::Provisioning),
+            (false, _) => (writes, Reservation::Failed),
+        }
     }
 
     /// Returns what a pod's volumes add to the reasons why it waits.
