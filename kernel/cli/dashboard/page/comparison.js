@@ -79,7 +79,6 @@ function differences(view, { world, active, candidate, differences }) {
     const path = [!isScheduler && one.resource, one.namespace, one.name].filter(Boolean).join("/");
     const node = (/** @type {string} */ name) => (name ? link(view, "nodes", { name }) : "no node");
     const results = [one.active, one.candidate].map((result) => (isScheduler ? node(result) : long(result)));
-    // A scheduler gives a reason only where it finds no node.
     return [link(view, one.resource, one, path), ...results, one.why && long(one.why), age(one.at)];
   });
   const headers = [isScheduler ? "POD" : "OBJECT", `${active.name || "none"} (active)`, candidate.name, "WHY", "AGE"];

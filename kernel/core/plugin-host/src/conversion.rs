@@ -89,7 +89,7 @@ fn summarize(answer: &Result<ConversionResult, CallError>) -> String {
 }
 
 /// Returns the path of the first field in which two values differ, such as `.spec.size`.
-fn first_difference(one: &Value, other: &Value) -> String {
+pub(crate) fn first_difference(one: &Value, other: &Value) -> String {
     let names = [one, other].into_iter().filter_map(Value::as_object);
     let mut names = names.flat_map(serde_json::Map::keys);
     match names.find(|name| one[*name] != other[*name]) {

@@ -89,10 +89,12 @@ fn check_differences(plane: &ControlPlane, found: &PluginDiff) {
         .filter(|one| one.name.starts_with("live"))
         .collect();
     assert!(live.len() >= 12, "{live:?}");
+    assert!(live.iter().any(|one| one.why.contains("the fuller node")), "{live:?}");
     for one in live {
         assert_eq!((one.resource.as_str(), one.namespace.as_str()), ("pods", "default"));
         assert_eq!(Some(&one.active), bound.get(&one.name));
         assert!(one.candidate != one.active && one.candidate.starts_with('n'), "{one:?}");
+        assert!(one.why.starts_with("the shadow chose "), "{one:?}");
     }
 }
 
@@ -170,6 +172,15 @@ async fn a_shadow_scheduler_is_compared_with_the_active_one() {
     let found = diff(&mut client, "scheduler", false).await;
     assert_eq!((found.active.as_str(), found.placed_anew.is_none()), ("binpack", true));
     assert!(all(&found) < 20, "{found:?}");
+    // This shadow explains its decisions.
+    plane.pods("explained", 100).await;
+    plane.until_bound("explained").await;
+    plane.pods("last", 3).await;
+    plane.until_bound("last").await;
+    for one in &diff(&mut client, "scheduler", false).await.differences[..3] {
+        let is_scored = one.why.starts_with(&format!("the shadow scores {} at ", one.candidate));
+        assert!(is_scored && one.why.contains("NodeResourcesFit +"), "{one:?}");
+    }
     plane.server.shutdown().await;
 }
 
@@ -221,6 +232,7 @@ async fn plans_of_a_shadow_controller_are_compared() {
     assert!(found.placed_anew.is_none() && found.neither == 0);
     let one = replica_set_creation(&found).expect("a plan");
     assert_eq!(one.resource, "deployments.apps");
+    assert!(one.why.starts_with("create pods in place of "), "{one:?}");
     assert!(
         one.candidate
             .starts_with("create pods, status of deployments.apps default/web"),

@@ -5,6 +5,7 @@ use super::{
     verdict::{FailureLog, Verdict},
 };
 use crate::{
+    conversion::first_difference,
     registry::{
         LoadedPlugin,
         comparison::{DifferingDecision, Side},
@@ -58,13 +59,14 @@ impl ControllerLoop {
             let is_same = plan.as_ref().is_ok_and(|plan| plan.writes == decided.writes);
             // Both plugins always have a plan, so the numbers only say whether the plans are the same.
             if comparison.count(1, 1 + u32::from(!is_same)) {
+                let why = plan.as_ref().ok().and_then(|plan| why(&decided.writes, &plan.writes));
                 comparison.remember(DifferingDecision {
                     resource: key.resource.to_string(),
                     namespace: key.namespace.to_string(),
                     name: key.name.to_string(),
                     active: summarize(&decided.writes),
                     candidate: plan.map_or_else(|error| format!("it fails: {error}"), |plan| summarize(&plan.writes)),
-                    why: String::new(),
+                    why: why.unwrap_or_default(),
                     at_ms: now,
                 });
             }
@@ -86,6 +88,22 @@ impl ControllerLoop {
             Verdict::Object | Verdict::Open => self.instances.restart(Role::Shadow, member, make),
         }
     }
+}
+
+/// Names the first write and field in which two plans differ. It shows no value, which may be a Secret's.
+fn why(active: &[Write], shadow: &[Write]) -> Option<String> {
+    let content = |write: &Write| match &write.operation {
+        Operation::Create(object) | Operation::Replace(object) | Operation::ReplaceStatus(object) => object.to_value(),
+        Operation::Merge(patch) | Operation::MergeStatus(patch) => patch.clone(),
+        Operation::Delete(_) | Operation::Bind(_) => serde_json::Value::Null,
+    };
+    let at = active.iter().zip(shadow).take_while(|(a, b)| a == b).count();
+    let [theirs, mine] = [active, shadow].map(|writes| summarize(writes.get(at..=at).unwrap_or_default()));
+    if theirs != mine {
+        return Some(format!("{mine} in place of {theirs}"));
+    }
+    let field = first_difference(&content(active.get(at)?), &content(shadow.get(at)?));
+    (!field.is_empty()).then(|| format!("{mine}: {field} differs"))
 }
 
 /// Maximum number of writes in the description of a plan.

@@ -40,7 +40,7 @@ pub struct DifferingDecision {
     /// Node names, empty for none; for a controller, descriptions of the plans.
     pub active: String,
     pub candidate: String,
-    /// The reason given by the plugin that found no node.
+    /// A scheduler's refusal or scores, or the first write in which two plans differ.
     pub why: String,
     pub at_ms: u64,
 }

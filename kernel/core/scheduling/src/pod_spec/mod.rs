@@ -14,7 +14,7 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::PodSpec;
 use sampan_api::{Object, decode, plugin::DEFAULT_SCHEDULER, pod_model::resize};
-use sampan_sandbox::scheduler::{ClassId, MAX_SPREAD};
+use sampan_sandbox::scheduler::ClassId;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -47,22 +47,9 @@ pub fn check(what: &str, count: usize, most: usize) -> Result<(), LimitExceeded>
 
 /// Returns a warning if a pod with this spec would never be scheduled, because it exceeds a limit of the contract.
 pub fn limit_warning(spec: &Value) -> Option<String> {
-    let is_bound = spec["nodeName"].as_str().is_some_and(|node| !node.is_empty());
-    // Most pods are far below all limits, and are not parsed.
-    if is_bound || !has_long_list(spec) {
-        return None;
-    }
     let spec: PodSpec = decode::from_value(spec).ok()?;
     let why = class::read(&spec, "", &BTreeMap::new(), None, &mut Symbols::default()).err()?;
     Some(format!("a pod with this spec cannot be scheduled: it has {why}"))
-}
-
-fn has_long_list(value: &Value) -> bool {
-    match value {
-        Value::Array(items) => items.len() > MAX_SPREAD || items.iter().any(has_long_list),
-        Value::Object(fields) => fields.len() > 2 * MAX_SPREAD || fields.values().any(has_long_list),
-        _ => false,
-    }
 }
 
 /// The parts of a pod's spec and labels that the scheduling loop uses.

@@ -102,6 +102,23 @@ impl SchedulingLoop {
         }
     }
 
+    /// Says why the shadow prefers the second node to the first.
+    pub(super) fn preference(&self, explained: &Explanation, nodes: [NodeId; 2]) -> Option<String> {
+        let find = |node: NodeId| explained.verdicts.iter().find(|verdict| verdict.node == node.0);
+        let (own, other) = (self.verdict(find(nodes[1])?), self.verdict(find(nodes[0])?));
+        if !other.against.is_empty() {
+            return Some(format!("the shadow excludes {}: ", other.node) + &other.against.join(", "));
+        }
+        let [first, second] = [&own, &other].map(|one| format!("{} at {}", one.node, one.total));
+        let mut text = format!("the shadow scores {first} and {second}");
+        for (one, other) in own.scores.iter().zip(&other.scores) {
+            let lead = one.normalized.saturating_sub(other.normalized);
+            let lead = lead.saturating_mul(one.weight);
+            text.extend((lead != 0).then(|| format!(", {} {lead:+}", one.scorer)));
+        }
+        Some(text + if own.total == other.total { ": a tie" } else { "" })
+    }
+
     fn verdict(&self, verdict: &Verdict) -> rpc::NodeVerdict {
         let against = verdict.against.iter();
         rpc::NodeVerdict {

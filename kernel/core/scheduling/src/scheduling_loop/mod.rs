@@ -56,6 +56,8 @@ pub struct SchedulingLoop {
     unplaced_pods: UnplacedPods,
     /// The plugin that decided last.
     decides: Option<LoadedPlugin>,
+    /// The digest of a shadow that failed to explain. It stays a shadow, and is not asked again.
+    cannot_explain: String,
     questions: mpsc::Receiver<PolicyQuery>,
     asked: Vec<PolicyQuery>,
     recorder: Option<Recorder>,
@@ -201,6 +203,7 @@ impl SchedulingLoop {
             bisector: FailureBisector::default(),
             unplaced_pods: UnplacedPods::default(),
             decides: None,
+            cannot_explain: String::new(),
             questions,
             asked: Vec::new(),
             recorder: None,

@@ -32,7 +32,7 @@ Network and ingress plugins run on nodes. Each ready node starts a new instance 
 
 const EXAMPLES: &str = "Examples:
   sampan plugin shadow binpack && sampan plugin diff binpack
-  sampan plugin diff binpack -o wide              # all differences, with reasons
+  sampan plugin diff binpack -o wide              # all differences, with their times
   sampan plugin diff binpack --live -o json
   sampan plugin diff hub-and-spoke                # a network plugin: changes on each node
   sampan plugin diff hub-and-spoke --node n2 -o wide
@@ -170,15 +170,14 @@ fn all(diff: &PluginDiff) -> u64 {
 fn table(diff: &PluginDiff, shown: usize, wide: bool) -> Table {
     let who = if diff.world == "scheduler" { "POD" } else { "OBJECT" };
     let mut headers = vec![who.to_owned(), diff.active.clone(), diff.candidate.clone()];
-    if wide {
-        headers.extend(["AT".to_owned(), "WHY".to_owned()]);
-    }
+    let has_why = wide || diff.differences.iter().take(shown).any(|one| !one.why.is_empty());
+    headers.extend(wide.then(|| "AT".to_owned()));
+    headers.extend(has_why.then(|| "WHY".to_owned()));
     let mut table = Table::new(headers);
     for one in diff.differences.iter().take(shown) {
         let mut row = vec![object(one), or_none(&one.active), or_none(&one.candidate)];
-        if wide {
-            row.extend([Timestamp::from_millis(one.at_ms).to_string(), or_none(&one.why)]);
-        }
+        row.extend(wide.then(|| Timestamp::from_millis(one.at_ms).to_string()));
+        row.extend(has_why.then(|| or_none(&one.why)));
         table.row(row);
     }
     table

@@ -8,8 +8,10 @@ use sampan_kinds::{
     admission::{check_resize, keep_stored_form, normalize_values, warning},
     annotations, pod,
 };
+use sampan_sandbox::scheduler::MAX_SPREAD;
 use sampan_state::Snapshot;
 use sampan_traces::Span;
+use serde_json::Value;
 
 impl Writer {
     /// Admits the object of a call that creates it. Returns its key, since the chain may name it.
@@ -104,7 +106,21 @@ impl Writer {
 }
 
 fn limit_warning(object: &Document) -> Option<String> {
-    sampan_kinds::pod::spec_in(object).and_then(sampan_scheduling::limit_warning)
+    let spec = sampan_kinds::pod::spec_in(object)?;
+    let is_bound = spec["nodeName"].as_str().is_some_and(|node| !node.is_empty());
+    // Most pods are far below all limits, and are not parsed.
+    if is_bound || !has_long_list(spec) {
+        return None;
+    }
+    sampan_scheduling::limit_warning(spec)
+}
+
+fn has_long_list(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.len() > MAX_SPREAD || items.iter().any(has_long_list),
+        Value::Object(fields) => fields.len() > 2 * MAX_SPREAD || fields.values().any(has_long_list),
+        _ => false,
+    }
 }
 
 fn plugin_warning(key: &Key, object: &Document) -> Option<String> {
