@@ -1,5 +1,6 @@
 //! Tests of the host with real plugins. The tests play the watch, and no server is reachable.
 mod conflicts;
+mod partial;
 
 use super::*;
 use crate::{
