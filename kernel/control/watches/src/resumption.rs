@@ -31,6 +31,11 @@ pub fn changes(
     digest: UidDigest,
     items: &Items,
 ) -> Result<Vec<Change>, ApiError> {
+    // The client may lack the list on which a delta builds.
+    let filter = Filter {
+        delta_field: String::new(),
+        ..filter.clone()
+    };
     let (mut changes, revision) = (Vec::new(), start.state.revision());
     for (key, [before, after]) in differences(&filter.selection, start, from, digest)? {
         let change = |kind, previous, object| {
@@ -49,11 +54,8 @@ pub fn changes(
         match (before, after) {
             (Some(before), Some(after)) if before.metadata.uid == after.metadata.uid => {
                 let is_known = before.metadata.resource_version <= from;
-                // The client may lack the base of a difference.
-                let item = items.get(&key, &after, after.metadata.resource_version, &filter.projection);
                 changes.extend(change(EventKind::Modified, Some(before), after).map(|change| Change {
                     audience: if is_known { change.audience } else { Audience::All },
-                    item,
                     ..change
                 }));
             }

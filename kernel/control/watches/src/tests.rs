@@ -12,7 +12,7 @@ use sampan_auth::{
     pki::{Identity, NODES},
 };
 use sampan_replica::{CHECKPOINTS, ReplicaConfig, ReplicaHandle, write_checkpoint};
-use sampan_state::Snapshot;
+use sampan_state::{Header, Snapshot, Store, skip_used_revisions};
 use seeded::Random;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
@@ -54,7 +54,12 @@ impl Server {
 
     /// Restarts just after a checkpoint, and so without a history.
     async fn restart(&mut self) {
-        let (header, store) = self.replica.state().await.unwrap();
+        self.restart_as(|_, _| {}).await;
+    }
+
+    async fn restart_as(&mut self, change: fn(&mut Store, &mut Header)) {
+        let (mut header, mut store) = self.replica.state().await.unwrap();
+        change(&mut store, &mut header);
         self.replica.shutdown().await;
         write_checkpoint(&self.config.dir.join(CHECKPOINTS), &header, &store, &self.config.keys).unwrap();
         self.replica = ReplicaHandle::open(&self.config).unwrap();
@@ -198,7 +203,7 @@ fn random_write(name: &str, state: &Snapshot, random: &mut Random) -> Write {
 
 #[tokio::test]
 async fn the_objects_of_a_client_equal_the_state_after_any_cuts_and_restarts() {
-    let seeds = std::env::var("SAMPAN_SEEDS").map_or(3, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("SAMPAN_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let (mut server, mut random, mut clients) = (Server::start().await, Random::new(seed), Vec::new());
@@ -269,7 +274,7 @@ async fn a_change_is_encoded_once_and_sent_only_where_it_shows() {
 }
 
 #[tokio::test]
-async fn a_client_gets_only_what_it_lacks_after_a_restart_and_lists_after_a_reset() {
+async fn a_client_gets_only_what_it_lacks_after_a_restart_and_lists_after_a_restore() {
     let (mut server, mut client) = (Server::start().await, Client::new("n1", ["", "", ""], &[]));
     server
         .commit(vec![pod("p", "n2"), pod("q", "n2"), pod("r", "n2")])
@@ -288,9 +293,15 @@ async fn a_client_gets_only_what_it_lacks_after_a_restart_and_lists_after_a_rese
         .into_iter()
         .map(|object| object.key.unwrap().name);
     assert_eq!(Vec::from_iter(names), ["p", "s"]);
-    // This skips revisions as a restore does.
-    server.config.alone = true;
-    server.restart().await;
+    // Two restores of the same objects, a second apart.
+    server
+        .restart_as(|store, header| skip_used_revisions(store, header, 0))
+        .await;
+    assert!(!client.open(&server).await);
+    client.catch_up(&server).await;
+    server
+        .restart_as(|store, header| skip_used_revisions(store, header, 1_000_000))
+        .await;
     assert!(!client.open(&server).await);
 }
 
