@@ -107,6 +107,9 @@ async fn try_start(
     let (mut tokens, mut sources, (prepared, wasm_kind)) =
         futures::try_join!(tokens::fetch(node, &desired, true), sources, prepared)?;
     tokens.add_to(&mut sources, node);
+    if let Some(error) = tokens.missing.take() {
+        node.warn(&desired.uid, None, error.reason, error.message);
+    }
     if !tokens.is_complete {
         node.report(&desired.uid, Report::VolumesFailed);
     }

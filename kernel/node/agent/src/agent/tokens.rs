@@ -48,6 +48,8 @@ pub struct Tokens {
     by_file: BTreeMap<(String, String), String>,
     /// False if a token is missing or due, and must be fetched again soon.
     pub is_complete: bool,
+    /// The cause, if the automatic volume has no token.
+    pub missing: Option<ConfigError>,
 }
 
 impl Tokens {
@@ -77,6 +79,7 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
         pod: pod.clone(),
         by_file: BTreeMap::new(),
         is_complete: true,
+        missing: None,
     };
     for volume in volumes::volumes_of(&pod) {
         let all = volumes::projections(volume).filter_map(|part| part.service_account_token.as_ref());
@@ -107,6 +110,8 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
                 (Err(error), kept) => {
                     tracing::debug!(%error, "cannot fetch a token");
                     tokens.is_complete = false;
+                    let why = format!("the container starts without its token, which is added later: {error}");
+                    tokens.missing = kept.is_none().then(|| ConfigError::mount(&volume.name, why));
                     kept.map(|(token, _)| token)
                 }
             };
