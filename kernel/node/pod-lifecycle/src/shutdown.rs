@@ -28,6 +28,17 @@ impl ShutdownPeriods {
         (!stages.is_empty() && stages.is_sorted_by(|a, b| a.0 < b.0)).then_some(ShutdownPeriods(stages))
     }
 
+    /// Returns the kubelet's three settings: the whole period, its part for critical pods, and the stages if those two cannot
+    /// express them. A period that is not set is zero.
+    pub fn settings(&self) -> (Duration, Duration, &[(i32, Duration)]) {
+        match self.0[..] {
+            [(0, whole)] if whole == Duration::MAX => (Duration::ZERO, Duration::ZERO, &[]),
+            [(0, whole)] => (whole, Duration::ZERO, &[]),
+            [(0, rest), (CRITICAL_PRIORITY, critical)] => (rest.saturating_add(critical), critical, &[]),
+            _ => (Duration::ZERO, Duration::ZERO, self.0.as_slice()),
+        }
+    }
+
     /// Returns for each stage but the last how long the next one waits for it.
     pub fn waits(&self) -> impl Iterator<Item = Duration> {
         self.0[..self.0.len() - 1].iter().map(|stage| stage.1)
@@ -52,6 +63,18 @@ mod tests {
     use super::*;
     use serde_json::json;
     use test_manifests::PodManifest;
+
+    #[test]
+    fn the_settings_are_those_that_were_given() {
+        let [whole, critical] = [30, 10].map(Duration::from_secs);
+        let periods = ShutdownPeriods::with_critical(whole, critical).unwrap();
+        assert_eq!((periods.settings().0, periods.settings().1), (whole, critical));
+        assert_eq!(
+            ShutdownPeriods::by_priority(vec![(7, whole)]).unwrap().settings().2,
+            [(7, whole)]
+        );
+        assert!(ShutdownPeriods::from(Duration::MAX).settings().0.is_zero());
+    }
 
     #[test]
     fn a_pod_has_the_period_of_the_next_lower_priority_or_its_own() {

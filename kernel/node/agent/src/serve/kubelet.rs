@@ -41,6 +41,14 @@ fn settings(node: &Node) -> Vec<Setting> {
     let (config, pressure) = (&node.config, &node.config.pressure);
     let transition = format!("{}s", pressure.transition_period.as_secs());
     let sysctls = Vec::from_iter(config.allowed_unsafe_sysctls.iter().map(|pattern| &pattern.0));
+    let (whole, critical, stages) = config.shutdown_grace.settings();
+    let stage_flags = stages
+        .iter()
+        .map(|(priority, period)| format!("{priority}={}s", period.as_secs_f64()));
+    let stages = stages
+        .iter()
+        .map(|(priority, period)| json!({"priority": priority, "shutdownGracePeriodSeconds": period.as_secs()}));
+    let [whole, critical] = [whole, critical].map(|period| json!(format!("{}s", period.as_secs_f64())));
     #[rustfmt::skip]
     let all = [
         (None, Some("name"), json!(config.name)),
@@ -52,7 +60,13 @@ fn settings(node: &Node) -> Vec<Setting> {
         (Some("evictionHard"), Some("eviction-hard"), json!(pressure.thresholds.amounts(&config.data))),
         (Some("evictionPressureTransitionPeriod"), Some("eviction-pressure-transition-period"), json!(transition)),
         (Some("userNamespaces"), None, json!({"idsPerPod": config.ids_per_pod})),
+        (None, Some("ids-per-pod"), json!(config.ids_per_pod)),
         (Some("imagePullCredentialsVerificationPolicy"), None, json!(config.image_verification.name())),
+        (None, Some("image-pull-credentials-verification-policy"), json!(config.image_verification.name())),
+        (Some("shutdownGracePeriod"), Some("shutdown-grace-period"), whole),
+        (Some("shutdownGracePeriodCriticalPods"), Some("shutdown-grace-period-critical-pods"), critical),
+        (Some("shutdownGracePeriodByPodPriority"), None, stages.collect()),
+        (None, Some("shutdown-grace-period-by-pod-priority"), stage_flags.collect()),
         (Some("port"), None, json!(node.identity.port)),
         (Some("podCIDR"), None, json!(node.identity.pod_cidr)),
         (Some("podLogsDir"), None, json!(config.log_dir.join("pods").to_string_lossy())),
@@ -82,12 +96,19 @@ fn resource_settings(node: &Node) -> Vec<Setting> {
             .map(|(kind, bytes)| (memory_name(kind), sampan_api::quantity::format_bytes(*bytes)));
         json!({"numaNode": id, "limits": serde_json::Value::from_iter(limits)})
     });
+    let memory_flags = policies.reserved_memory.iter().map(|(id, amounts)| {
+        let limits = amounts
+            .iter()
+            .map(|(kind, bytes)| format!("{}={}", memory_name(kind), sampan_api::quantity::format_bytes(*bytes)));
+        format!("{id}:{}", Vec::from_iter(limits).join(","))
+    });
     #[rustfmt::skip]
     let all = [
         (Some("systemReserved"), Some("system-reserved"), json!(config.system_reserved)),
         (Some("kubeReserved"), Some("kube-reserved"), json!(config.kube_reserved)),
         (Some("reservedSystemCPUs"), Some("reserved-cpus"), json!(sampan_topology::ids::format(&policies.reserved_cpus))),
         (Some("reservedMemory"), None, memory.collect()),
+        (None, Some("reserved-memory"), json!(Vec::from_iter(memory_flags).join(";"))),
         (Some("cpuManagerPolicy"), Some("cpu-manager-policy"), json!(policies.cpu)),
         (Some("cpuManagerPolicyOptions"), Some("cpu-manager-policy-options"), json!(policies.cpu_options)),
         (Some("memoryManagerPolicy"), Some("memory-manager-policy"), json!(policies.memory)),
