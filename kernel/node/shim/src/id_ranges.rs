@@ -34,7 +34,9 @@ pub enum RangeError {
     )]
     InvalidPool,
     /// Other pods or users have all ranges.
-    #[error("no range of {0} user ids is free: give {OWNER} more in /etc/subuid and /etc/subgid")]
+    #[error(
+        "no range of {0} user ids is free: give {OWNER} more in /etc/subuid and /etc/subgid, or lower --ids-per-pod"
+    )]
     Exhausted(u32),
 }
 

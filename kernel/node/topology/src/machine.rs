@@ -37,6 +37,12 @@ fn list(path: &Path) -> Ids {
 }
 
 impl Machine {
+    /// Reads all that is online, which needs no cgroups.
+    pub fn read_online(root: &Path) -> Machine {
+        let [cpus, mems] = ["cpu", "node"].map(|kind| list(&root.join(format!("sys/devices/system/{kind}/online"))));
+        Machine::read(root, cpus, mems)
+    }
+
     /// Reads the part of a machine that pods may use from `/sys` and `/proc` below `root`. A kernel without NUMA has one node.
     pub fn read(root: &Path, cpus: Ids, mems: Ids) -> Machine {
         let system = root.join("sys/devices/system");

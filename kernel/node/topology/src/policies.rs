@@ -116,7 +116,11 @@ impl Policies {
         )
     }
 
-    pub(crate) fn check_machine(&self, machine: &Machine) -> Result<(), PolicyError> {
+    /// Checks that a machine has the reserved CPUs and memory, and not too many NUMA nodes.
+    ///
+    /// # Errors
+    /// The first mistake.
+    pub fn check_machine(&self, machine: &Machine) -> Result<(), PolicyError> {
         let message = format!(
             "--reserved-cpus must be among this node's CPUs, {}",
             ids::format(&machine.cpus)

@@ -39,7 +39,7 @@ pub struct AccessArgs {
     audit_log_maxage: u32,
     /// TracingConfiguration of apiserver.config.k8s.io/v1: the server and the node export traces by OTLP
     #[arg(long, value_name = "FILE")]
-    tracing_config_file: Option<PathBuf>,
+    pub(super) tracing_config_file: Option<PathBuf>,
     /// Issuer of the tokens of ServiceAccounts; repeat the flag for earlier ones that are still accepted
     #[arg(long, value_name = "URL", value_parser = issuer_url)]
     service_account_issuer: Vec<String>,

@@ -240,15 +240,12 @@ impl UpArgs {
     fn protections(&self) -> Vec<String> {
         let flags = [
             ("--pod-max-pids", self.pod_max_pids.is_some()),
-            ("--cpu-manager-policy", self.resources.cpu_manager_policy.is_some()),
+            ("--ids-per-pod", self.ids_per_pod != IDS_PER_POD),
             (
-                "--memory-manager-policy",
-                self.resources.memory_manager_policy.is_some(),
+                "--shutdown-grace-period-by-pod-priority",
+                !self.shutdown.shutdown_grace_period_by_pod_priority.is_empty(),
             ),
-            (
-                "--topology-manager-policy",
-                self.resources.topology_manager_policy.is_some(),
-            ),
+            ("--tracing-config-file", self.access.tracing_config_file.is_some()),
             (
                 "--image-pull-credentials-verification-policy",
                 self.registry_auth.verifies_preloaded(),
@@ -264,8 +261,16 @@ impl UpArgs {
             ("--audit-log", self.access.audit_log.is_some()),
             ("--audit-policy-file", self.access.audit_policy_file.is_some()),
         ];
-        let given = flags.into_iter().filter(|(_, is_given)| *is_given);
+        let given = flags
+            .into_iter()
+            .chain(self.resources.protections())
+            .filter(|(_, is_given)| *is_given);
         given.map(|(flag, _)| flag.to_owned()).collect()
+    }
+
+    /// Returns the warnings for values that are valid, but hardly meant.
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        self.resources.warning().into_iter().chain(self.shutdown.warning())
     }
 
     fn pressure(&self) -> PressureConfig {
@@ -295,6 +300,8 @@ impl UpArgs {
     }
 
     pub(crate) fn settings(self) -> Result<Settings> {
+        self.warnings()
+            .for_each(|warning| sampan_output::terminal::warn(&warning));
         let data = data_dir::data_dir(self.data_dir.as_deref())?;
         // A restored cluster has the names given to `snapshot restore`.
         let restored = sampan_backup::names(&data)?;
@@ -373,4 +380,36 @@ fn restart_period(text: &str) -> Result<Duration> {
     let period = age::parse_duration(text)?;
     anyhow::ensure!((1..=300).contains(&period.as_secs()), "expected 1s to 5m");
     Ok(period)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::FromArgMatches;
+
+    fn parse(flags: &str) -> Result<UpArgs, clap::Error> {
+        let command = UpArgs::augment_args(clap::Command::new("up").no_binary_name(true));
+        UpArgs::from_arg_matches(&command.try_get_matches_from(flags.split_whitespace())?)
+    }
+
+    #[test]
+    fn flags_that_the_next_start_may_lack_are_recorded() {
+        let flags = "--ids-per-pod=131072 --system-reserved=cpu=500m --kube-reserved=memory=1Gi --reserved-cpus=0 \
+            --reserved-memory=0:memory=1Gi --cpu-cfs-quota-period=1s --swap-behavior=LimitedSwap \
+            --shutdown-grace-period-by-pod-priority=0=1s --tracing-config-file=a";
+        for flag in flags.split_whitespace() {
+            assert_eq!(parse(flag).unwrap().protections(), [flag.split_once('=').unwrap().0]);
+        }
+    }
+
+    #[test]
+    fn likely_mistakes_are_named() {
+        let warnings = |flags: &str| parse(flags).unwrap().warnings().collect::<String>();
+        assert_eq!(warnings("--cpu-cfs-quota-period=100ms"), "");
+        assert!(warnings("--cpu-cfs-quota-period=1ms").contains("below 1000m"));
+        assert!(warnings("--shutdown-grace-period=9s --shutdown-grace-period-critical-pods=9s").contains("other pods"));
+        for flag in ["--system-reserved=memory=500m", "--reserved-memory=0:memory=500m"] {
+            assert!(parse(flag).unwrap_err().to_string().contains("500Mi"));
+        }
+    }
 }

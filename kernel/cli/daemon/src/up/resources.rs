@@ -23,16 +23,16 @@ pub struct ResourceArgs {
     reserved_memory: Vec<(u32, Amounts)>,
     /// With `static`, containers of Guaranteed pods that request whole CPUs get them for themselves [default: none]
     #[arg(long, value_name = "POLICY", value_parser = variant::<CpuPolicy>)]
-    pub(super) cpu_manager_policy: Option<CpuPolicy>,
+    cpu_manager_policy: Option<CpuPolicy>,
     /// Any of full-pcpus-only, strict-cpu-reservation, distribute-cpus-across-numa and prefer-align-cpus-by-uncorecache
     #[arg(long, value_name = "OPTION=BOOL", value_delimiter = ',', value_parser = pair)]
     cpu_manager_policy_options: Vec<(String, String)>,
     /// With `Static`, containers of Guaranteed pods get their memory from the fewest NUMA nodes [default: None]
     #[arg(long, value_name = "POLICY", value_parser = variant::<MemoryPolicy>)]
-    pub(super) memory_manager_policy: Option<MemoryPolicy>,
+    memory_manager_policy: Option<MemoryPolicy>,
     /// Align CPUs, memory and devices by NUMA node: best-effort, restricted or single-numa-node [default: none]
     #[arg(long, value_name = "POLICY", value_parser = variant::<TopologyPolicy>)]
-    pub(super) topology_manager_policy: Option<TopologyPolicy>,
+    topology_manager_policy: Option<TopologyPolicy>,
     /// Align each `container`, or each `pod` as a whole [default: container]
     #[arg(long, value_name = "SCOPE", value_parser = variant::<Scope>)]
     topology_manager_scope: Option<Scope>,
@@ -48,6 +48,30 @@ pub struct ResourceArgs {
 }
 
 impl ResourceArgs {
+    /// Returns the flags whose absence at the next start gets a warning, each with whether it is given.
+    pub fn protections(&self) -> [(&'static str, bool); 9] {
+        [
+            ("--system-reserved", !self.system_reserved.is_empty()),
+            ("--kube-reserved", !self.kube_reserved.is_empty()),
+            ("--reserved-memory", !self.reserved_memory.is_empty()),
+            ("--reserved-cpus", self.reserved_cpus.is_some()),
+            ("--cpu-manager-policy", self.cpu_manager_policy.is_some()),
+            ("--memory-manager-policy", self.memory_manager_policy.is_some()),
+            ("--topology-manager-policy", self.topology_manager_policy.is_some()),
+            ("--cpu-cfs-quota-period", self.cpu_cfs_quota_period.is_some()),
+            ("--swap-behavior", self.swap_behavior.is_some()),
+        ]
+    }
+
+    /// Returns a warning if the period is shorter than the default, which raises the lowest CPU limit.
+    pub fn warning(&self) -> Option<String> {
+        let period = self.cpu_cfs_quota_period.filter(|micros| *micros < 100_000)?;
+        let least = 1_000_000 / period;
+        Some(format!(
+            "with this --cpu-cfs-quota-period, CPU limits below {least}m act as {least}m: Linux has no quota below 1ms"
+        ))
+    }
+
     pub fn config(self) -> Result<ResourceConfig> {
         let count = self.reserved_memory.len();
         let config = ResourceConfig {
@@ -84,7 +108,10 @@ fn pair(text: &str) -> Result<(String, String)> {
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
-fn amount(text: &str) -> Result<u64> {
+fn amount(name: &str, text: &str) -> Result<u64> {
+    if let Some(number) = text.strip_suffix('m') {
+        ensure!(name == "cpu", "m means thousandths of a byte: did you mean {number}Mi?");
+    }
     ensure!(!text.starts_with('-'), "an amount cannot be negative");
     Ok(quantity::units(text)?.unsigned_abs())
 }
@@ -95,7 +122,7 @@ fn reserved(text: &str) -> Result<(String, String)> {
         ["cpu", "memory", "ephemeral-storage"].contains(&name.as_str()),
         "expected cpu, memory or ephemeral-storage"
     );
-    amount(&value).map(|_| (name, value))
+    amount(&name, &value).map(|_| (name, value))
 }
 
 fn cpu_list(text: &str) -> Result<Ids> {
@@ -110,7 +137,7 @@ fn reserved_memory(text: &str) -> Result<(u32, Amounts)> {
         let (name, value) = pair(one)?;
         Ok((
             memory_resource(&name).context("expected memory or hugepages-SIZE")?,
-            amount(&value)?,
+            amount(&name, &value)?,
         ))
     });
     Ok((node.trim().parse()?, amounts.collect::<Result<_>>()?))

@@ -16,7 +16,7 @@ pub struct ShutdownArgs {
     /// Stop pods in stages, from the lowest priority on, with these longest grace periods, as in '0=60s,100000=10s'
     #[arg(long, value_name = "PRIORITY=TIME", value_delimiter = ',', value_parser = stage, allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["shutdown_grace_period", "shutdown_grace_period_critical_pods"])]
-    shutdown_grace_period_by_pod_priority: Vec<(i32, Duration)>,
+    pub(super) shutdown_grace_period_by_pod_priority: Vec<(i32, Duration)>,
 }
 
 fn stage(text: &str) -> Result<(i32, Duration)> {
@@ -29,6 +29,12 @@ fn stage(text: &str) -> Result<(i32, Duration)> {
 }
 
 impl ShutdownArgs {
+    pub fn warning(&self) -> Option<String> {
+        let text = "--shutdown-grace-period-critical-pods takes all of --shutdown-grace-period, so other pods get no time \
+                    to stop: shorten it";
+        (self.shutdown_grace_period_critical_pods? == self.shutdown_grace_period?).then(|| text.to_owned())
+    }
+
     pub fn periods(self) -> Result<ShutdownPeriods> {
         let whole = self.shutdown_grace_period.unwrap_or(Duration::MAX);
         match self.shutdown_grace_period_critical_pods {

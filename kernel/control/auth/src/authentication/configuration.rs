@@ -148,9 +148,9 @@ impl AuthenticationConfig {
             )?;
             for (at, path) in paths.iter().enumerate() {
                 require(
-                    path.starts_with('/'),
+                    path.starts_with('/') && !path.contains('*'),
                     format!("anonymous.conditions[{at}].path"),
-                    "must begin with /",
+                    "must begin with / and have no *: it is matched exactly",
                 )?;
             }
             config.anonymous_paths = (!enabled || !paths.is_empty()).then_some(paths);

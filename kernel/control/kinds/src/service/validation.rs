@@ -110,6 +110,18 @@ pub fn warn(service: &Document, warnings: &mut Vec<String>) {
         let ranges = network_annotations::list(text);
         warnings.extend(ranges.filter_map(|range| address_ranges::warning(SOURCE_RANGES, range)));
     }
+    for key in [
+        "service.kubernetes.io/topology-mode",
+        "service.kubernetes.io/topology-aware-hints",
+    ] {
+        if let Some(mode) = service.metadata.annotations.get(key)
+            && !["Auto", "auto", "Disabled", "disabled"].contains(&mode.as_str())
+        {
+            warnings.push(format!(
+                "{key}: an unknown value counts as Disabled: expected Auto or Disabled"
+            ));
+        }
+    }
 }
 
 /// Checks `loadBalancerSourceRanges`.
@@ -140,6 +152,16 @@ mod tests {
     use crate::validate::manifest;
     use sampan_api::Cause;
     use serde_json::{Value, json};
+
+    #[test]
+    fn an_unknown_topology_mode_gets_a_warning() {
+        let counts = ["Auto", "Disabled", "Atuo", "AUTO"].map(|mode| {
+            let service = json!({"apiVersion": "v1", "kind": "Service", "spec": {"ports": [{"port": 80}]},
+                "metadata": {"name": "a", "annotations": {"service.kubernetes.io/topology-mode": mode}}});
+            manifest(service.to_string().as_bytes()).unwrap().1.len()
+        });
+        assert_eq!(counts, [0, 0, 1, 1]);
+    }
 
     fn of(name: &str, spec: &Value) -> Vec<Cause> {
         let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});

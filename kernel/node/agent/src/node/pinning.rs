@@ -42,6 +42,9 @@ impl Pinning {
     /// Returns `None` with the default policies, unless containers may still be pinned by earlier ones.
     pub fn open(config: &AgentConfig) -> Result<Option<Pinning>, PolicyError> {
         let policies = &config.resources.policies;
+        if !policies.reserved_cpus.is_empty() || !policies.reserved_memory.is_empty() {
+            policies.check_machine(&Machine::read_online(Path::new("/")))?;
+        }
         if !policies.are_active() && !config.data.join(FILE).exists() {
             return Ok(None);
         }
@@ -184,5 +187,20 @@ impl Node {
             cpu_period: self.config.resources.cpu_period,
             ..own
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reserved_cpus_must_exist_without_a_policy() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = AgentConfig::new(dir.path().to_owned(), "n1", "");
+        config.resources.policies.reserved_cpus = [0].into();
+        assert!(Pinning::open(&config).is_ok());
+        config.resources.policies.reserved_cpus = [60_000].into();
+        assert!(Pinning::open(&config).is_err());
     }
 }

@@ -51,6 +51,11 @@ fn a_mistake_is_refused_with_its_field() {
         (username, json!({"expression": "claims.email"}), "email_verified"),
         (key, json!("authentication.kubernetes.io/node-name"), "extra[0].key"),
         ("/anonymous/conditions/0/path", json!("api"), "conditions[0].path"),
+        (
+            "/anonymous/conditions/0/path",
+            json!("/healthz/*"),
+            "conditions[0].path",
+        ),
     ] {
         let mut file = file();
         *file.pointer_mut(path).unwrap() = value;
