@@ -1,8 +1,5 @@
 //! Exponential backoff with jitter.
-use std::{
-    sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 
 /// Upper limit of a delay, unless [`Backoff::limit`] sets a lower one.
@@ -52,21 +49,29 @@ impl Backoff {
 
 /// A few backoffs that many callers take in turn. They limit the concurrent calls, and the rate of those that fail.
 #[derive(Default)]
-pub(crate) struct BackoffPool {
-    backoffs: [Mutex<Backoff>; 4],
-    next: AtomicUsize,
-}
+pub(crate) struct BackoffPool([Mutex<Backoff>; 4]);
 
 impl BackoffPool {
+    /// Returns the first that is free, so that a caller which keeps failing delays no other.
     pub async fn take(&self) -> MutexGuard<'_, Backoff> {
-        let next = self.next.fetch_add(1, Ordering::Relaxed);
-        self.backoffs[next % self.backoffs.len()].lock().await
+        futures::future::select_all(self.0.iter().map(|backoff| Box::pin(backoff.lock())))
+            .await
+            .0
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backoff_that_is_held_delays_no_other_caller() {
+        let pool = BackoffPool::default();
+        let take = || futures::FutureExt::now_or_never(pool.take());
+        let _held = [take(), take(), take()];
+        assert!((0..8).all(|_| take().is_some()));
+        assert!(take().is_some_and(|_last| take().is_none()));
+    }
 
     #[test]
     fn delays_double_up_to_the_limit() {
