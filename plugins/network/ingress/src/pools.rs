@@ -61,9 +61,9 @@ impl PoolKey {
         };
         let port = spec.and_then(|spec| spec.ports.iter().find(is_meant));
         let mut pool = match spec.filter(|spec| spec.kind == "ExternalName") {
-            Some(spec) => external(
+            Some(_) => external(
                 &name,
-                &spec.external_name,
+                view.external_name(&self.service),
                 port.map(|port| port.port).or(number).unwrap_or(0),
             ),
             None => Pool::new(

@@ -2,7 +2,7 @@
 //! `service.kubernetes.io/topology-mode: Auto` they follow the hints of the slices.
 use network_annotations::service::is_topology_aware;
 use sampan_sdk::network::{Address, Backend, NamespacedName, Node, Service, View, address};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub fn zone(node: &Node) -> Option<&String> {
     node.metadata.labels.get("topology.kubernetes.io/zone")
@@ -39,13 +39,8 @@ fn keep_hinted(backends: &mut Vec<Backend>, service: &NamespacedName, view: &Vie
     let Some(own) = view.nodes.get(&NamespacedName::new("", &view.node)).and_then(zone) else {
         return;
     };
-    let endpoints = view.slices_of(service).flat_map(|slice| &slice.endpoints);
-    let hints = BTreeMap::from_iter(endpoints.filter_map(|endpoint| {
-        let zones = endpoint.hints["forZones"].as_array()?;
-        let is_for_own = zones.iter().any(|zone| zone["name"] == *own);
-        Some((address(endpoint.addresses.first()?)?, is_for_own))
-    }));
-    let is_for_own = |backend: &Backend| hints.get(&backend.address) == Some(&true);
+    let hints = view.zone_hints(service);
+    let is_for_own = |backend: &Backend| hints.get(&backend.address).is_some_and(|zones| zones.contains(own));
     if backends.iter().all(|backend| hints.contains_key(&backend.address)) && backends.iter().any(is_for_own) {
         backends.retain(is_for_own);
     }

@@ -14,7 +14,7 @@ pub(super) fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>
     Option::<T>::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
-/// Defines structs whose fields may all be absent or null.
+/// Defines structs whose fields may all be absent or null. A new field would break the literals of plugins: add a method to `View`.
 macro_rules! objects {
     ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* })*) => {$(
         $(#[$doc])*
@@ -65,7 +65,6 @@ objects! {
         cluster_ips: Vec<String>,
         #[serde(rename = "externalIPs")]
         external_ips: Vec<String>,
-        external_name: String,
         ports: Vec<ServicePort>,
         session_affinity: String,
         session_affinity_config: AffinityConfig,
@@ -85,7 +84,7 @@ objects! {
     LoadBalancerAddress { ip: String, ip_mode: String, }
 
     EndpointSlice { metadata: Metadata, endpoints: Vec<Endpoint>, ports: Vec<EndpointPort>, }
-    Endpoint { addresses: Vec<String>, conditions: EndpointConditions, node_name: String, zone: String, hints: Value, }
+    Endpoint { addresses: Vec<String>, conditions: EndpointConditions, node_name: String, zone: String, }
     EndpointConditions { ready: Option<bool>, serving: Option<bool>, terminating: Option<bool>, }
     EndpointPort { name: String, protocol: Transport, port: Option<u16>, }
 

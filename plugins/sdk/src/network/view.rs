@@ -1,7 +1,7 @@
 //! Stores the objects that a plugin received, parsed, and describes each change.
 use super::{
     Address, Delta, EndpointSlice, Identity, Ingress, IngressClass, Key, Namespace, NetworkPolicy, Node, Pod, Range,
-    Service, objects::read,
+    Service, address, objects::read,
 };
 use crate::Value;
 use serde::Deserialize;
@@ -99,6 +99,9 @@ pub struct View {
     slices: BTreeMap<NamespacedName, BTreeMap<String, EndpointSlice>>,
     /// The Service of each slice.
     services_of_slices: BTreeMap<NamespacedName, String>,
+    /// The zones that each address is hinted for, by slice.
+    zone_hints: BTreeMap<NamespacedName, BTreeMap<Address, Vec<String>>>,
+    external_names: BTreeMap<NamespacedName, String>,
     /// The Ingresses that have rules for a host, and those that refer to a Service.
     ingresses_by_host: Index<String>,
     ingresses_by_service: Index<NamespacedName>,
@@ -122,6 +125,18 @@ impl View {
     /// Returns the slices of a Service, ordered by name.
     pub fn slices_of(&self, service: &NamespacedName) -> impl Iterator<Item = &EndpointSlice> {
         self.slices.get(service).into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// Returns the addresses of a Service's endpoints that have `hints.forZones`, with these zones.
+    pub fn zone_hints(&self, service: &NamespacedName) -> BTreeMap<&Address, &Vec<String>> {
+        let slices = self.slices.get(service).into_iter().flat_map(BTreeMap::keys);
+        let hints = slices.filter_map(|slice| self.zone_hints.get(&NamespacedName::new(&service.namespace, slice)));
+        hints.flatten().collect()
+    }
+
+    /// Returns a Service's `spec.externalName`, which is empty if it has none.
+    pub fn external_name(&self, service: &NamespacedName) -> &str {
+        self.external_names.get(service).map_or("", String::as_str)
     }
 
     /// Returns the pods of a namespace.
@@ -216,7 +231,10 @@ impl View {
                 on_change(self, &Change::Node(Pair { name, before, after }));
             }
             "namespaces" => pair!(namespaces, Change::Namespace),
-            "services" => pair!(services, Change::Service),
+            "services" => {
+                set(&mut self.external_names, name, json.and_then(external_name));
+                pair!(services, Change::Service);
+            }
             "pods" => pair!(pods, Change::Pod),
             "networkpolicies.networking.k8s.io" => pair!(policies, Change::NetworkPolicy),
             "ingressclasses.networking.k8s.io" => pair!(ingress_classes, Change::IngressClass),
@@ -228,6 +246,7 @@ impl View {
                 on_change(self, &Change::Ingress(Pair { name, before, after }));
             }
             "endpointslices.discovery.k8s.io" => {
+                set(&mut self.zone_hints, name, json.and_then(zone_hints));
                 let before = self.swap_slice(name, json);
                 let after = self.slice(name);
                 let before = before.as_ref();
@@ -316,10 +335,29 @@ fn swap<T: for<'de> Deserialize<'de>>(
     name: &NamespacedName,
     json: Option<&str>,
 ) -> Option<T> {
-    match json.and_then(read) {
-        Some(object) => map.insert(name.clone(), object),
+    set(map, name, json.and_then(read))
+}
+
+fn set<T>(map: &mut BTreeMap<NamespacedName, T>, name: &NamespacedName, value: Option<T>) -> Option<T> {
+    match value {
+        Some(value) => map.insert(name.clone(), value),
         None => map.remove(name),
     }
+}
+
+fn external_name(json: &str) -> Option<String> {
+    let service: Value = json.contains("externalName").then_some(json).and_then(read)?;
+    service["spec"]["externalName"].as_str().map(str::to_owned)
+}
+
+fn zone_hints(json: &str) -> Option<BTreeMap<Address, Vec<String>>> {
+    let slice: Value = json.contains("forZones").then_some(json).and_then(read)?;
+    let hinted = slice["endpoints"].as_array()?.iter().filter_map(|endpoint| {
+        let zones = endpoint["hints"]["forZones"].as_array()?.iter();
+        let names = zones.filter_map(|zone| zone["name"].as_str().map(str::to_owned));
+        Some((address(endpoint["addresses"][0].as_str()?)?, names.collect()))
+    });
+    Some(hinted.collect())
 }
 
 /// Replaces the keys that an object is indexed by.

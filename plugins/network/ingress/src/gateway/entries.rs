@@ -97,7 +97,7 @@ impl Objects<'_> {
         let port = self.port(&backend.service, (backend.port, backend.traffic == Traffic::Udp))?;
         let (name, service) = (backend.pool(&gateway), name_of(&backend.service));
         let mut pool = match &self.view.services.get(&service)?.spec {
-            spec if spec.kind == "ExternalName" => pools::external(&name, &spec.external_name, port.port),
+            spec if spec.kind == "ExternalName" => pools::external(&name, self.view.external_name(&service), port.port),
             _ => Pool::new(&name, pools::backends(&service, port, self.view)),
         };
         pool.tls = backend.tls(&port.name, &gateway, self).ok()?;
