@@ -12,10 +12,10 @@ mod failover;
 mod federation;
 mod figure;
 mod first_start;
-mod fleet;
 mod footprint;
 mod growth;
 mod kube_api;
+mod kubemark;
 mod observe;
 mod overlay;
 mod placement;
@@ -145,7 +145,7 @@ struct Args {
     #[command(flatten)]
     growth: growth::GrowthOptions,
     #[command(flatten)]
-    fleet: fleet::FleetOptions,
+    fleet: kubemark::FleetOptions,
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
@@ -199,8 +199,8 @@ async fn run() -> anyhow::Result<()> {
             scheduler::scale::run(nodes, args.pods.unwrap_or(scheduler::scale::PODS)).await?
         }
         Bench::Fleet => {
-            let nodes = args.nodes.unwrap_or(fleet::NODES);
-            return tokio::task::spawn_blocking(move || fleet::run(nodes, &args.fleet, args.json)).await?;
+            let nodes = args.nodes.unwrap_or(kubemark::NODES);
+            return tokio::task::spawn_blocking(move || kubemark::run(nodes, &args.fleet, args.json)).await?;
         }
         Bench::Admission => admission::run().await?,
         Bench::Rego => admission::rego::run().await?,

@@ -96,7 +96,7 @@ impl FlowControl {
             metrics::dispatched(labels, started.elapsed());
             let executing = (
                 metrics::EXECUTING.share(labels, 1),
-                metrics::SEATS.share(labels, seat.width as u64),
+                metrics::EXECUTING_SEATS.share(labels, seat.width as u64),
             );
             request.flow().seat = Some(Box::new((seat, executing)));
         }

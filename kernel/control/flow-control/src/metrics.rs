@@ -17,7 +17,7 @@ pub static EXECUTING: Gauge<2> = Gauge::new(
     "Requests that hold a seat",
     LABELS,
 );
-pub static SEATS: Gauge<2> = Gauge::new(
+pub static EXECUTING_SEATS: Gauge<2> = Gauge::new(
     "apiserver_flowcontrol_current_executing_seats",
     "Seats that requests hold",
     LABELS,

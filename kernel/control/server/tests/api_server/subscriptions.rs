@@ -31,7 +31,8 @@ impl Node {
         let (mut words, mut objects) = (Vec::new(), Vec::new());
         while words.len() < expected.len() {
             let update = tokio::time::timeout(Duration::from_secs(50), self.1.recv()).await;
-            let Some(Update::Revision { events, .. }) = update.expect(expected[words.len()]) else {
+            let Some(Update::Revision { events, .. }) = update.unwrap_or_else(|_| panic!("{}", expected[words.len()]))
+            else {
                 words.push("whole".to_owned());
                 continue;
             };

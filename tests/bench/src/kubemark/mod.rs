@@ -13,7 +13,7 @@ use crate::figure::Figure;
 use anyhow::{Context, Result, ensure};
 use limits::Limits;
 use machines::{Hosts, Machines};
-use phases::Fleet;
+use phases::SimulatedCluster;
 use probe::Probe;
 use report::Sample;
 use rustix::process::{Resource, getrlimit};
@@ -137,7 +137,7 @@ impl Benchmark<'_> {
             observer::start(&connect()?),
             Probe::new(machines.session()?, &connect()?),
         );
-        let mut fleet = Fleet {
+        let mut fleet = SimulatedCluster {
             session: machines.session()?,
             machines,
             nodes: Vec::new(),
@@ -172,7 +172,7 @@ impl Benchmark<'_> {
         Ok(())
     }
 
-    async fn measure(&self, phase: Phase, fleet: &mut Fleet<'_>, probe: &Probe) -> Result<()> {
+    async fn measure(&self, phase: Phase, fleet: &mut SimulatedCluster<'_>, probe: &Probe) -> Result<()> {
         if matches!(phase, Phase::Join | Phase::Idle) {
             return self.work(phase, fleet).await;
         }
@@ -184,7 +184,7 @@ impl Benchmark<'_> {
         Ok(())
     }
 
-    async fn work(&self, phase: Phase, fleet: &mut Fleet<'_>) -> Result<()> {
+    async fn work(&self, phase: Phase, fleet: &mut SimulatedCluster<'_>) -> Result<()> {
         let all = workloads::of(self.nodes, self.options.service_namespaces.unwrap_or(usize::MAX));
         match phase {
             Phase::Join => {
@@ -206,7 +206,7 @@ impl Benchmark<'_> {
         Ok(())
     }
 
-    fn print(&self, phase: &str, fleet: &mut Fleet<'_>, before: &Sample) -> Result<()> {
+    fn print(&self, phase: &str, fleet: &mut SimulatedCluster<'_>, before: &Sample) -> Result<()> {
         let after = Sample::take(&fleet.machines, &fleet.nodes)?;
         fleet.figures.extend(after.since(before, self.nodes));
         fleet.figures.extend(report::sizes(&fleet.machines)?);

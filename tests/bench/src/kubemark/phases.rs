@@ -29,18 +29,18 @@ const SERVICES_AT_ONCE: usize = 100;
 /// The servers declare a node dead after 40 s of silence, so a fault is watched for longer.
 const AFTERMATH: Duration = Duration::from_secs(50);
 
-pub struct Fleet<'a> {
+pub struct SimulatedCluster<'a> {
     pub machines: Machines<'a>,
     pub nodes: Vec<ControlPlane>,
     pub session: Session,
     pub progress: watch::Receiver<Progress>,
     /// The figures of the current phase.
     pub figures: Vec<Figure>,
-    /// The port of the objects of [`Fleet::until_current`], which each call changes.
+    /// The port of the objects of [`SimulatedCluster::until_current`], which each call changes.
     pub sentinel: u16,
 }
 
-impl Fleet<'_> {
+impl SimulatedCluster<'_> {
     /// Waits until all nodes are ready, and each simulated one has received a new change of a Service and of an EndpointSlice.
     pub async fn until_current(&mut self) -> Result<()> {
         self.sentinel += 1;
