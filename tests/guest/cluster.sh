@@ -57,11 +57,12 @@ start_store() {
     await in_pod store 'pidof sleep && : >/data/log && sync'
 }
 
-# start_pod NAME [FIELDS_OF_THE_CONTAINER [FIELDS_OF_THE_POD]]
+# start_pod NAME [FIELDS_OF_THE_CONTAINER [FIELDS_OF_THE_POD]], with the variable `pod_command`
 start_pod() {
+    local sleep='sleep, "99999"'
     sampan apply -f - >/dev/null <<END
 {apiVersion: v1, kind: Pod, metadata: {name: $1}, spec: {terminationGracePeriodSeconds: 0,
-  containers: [{name: main, image: "tools:1", command: [sleep, "99999"], ${2:-}}], ${3:-}}}
+  containers: [{name: main, image: "tools:1", command: [${pod_command:-$sleep}], ${2:-}}], ${3:-}}}
 END
 }
 

@@ -237,6 +237,8 @@ END
 }
 
 case_checkpoint() {
+    # CRIU may interrupt a sleep, after which BusyBox's ends.
+    local pod_command='sh, -c, "while true; do sleep 99999; echo woken; done"'
     with_cluster
     sampan create clusterrole saver --verb create --resource nodes/checkpoint >/dev/null
     sampan create clusterrolebinding saver --clusterrole saver --serviceaccount default:default >/dev/null
