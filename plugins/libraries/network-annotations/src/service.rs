@@ -23,7 +23,7 @@ pub const ANNOUNCED: &str = "sampan.dev/AnnouncedAddresses";
 pub const EXCLUDED_NODE: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 /// The annotations for topology-aware routing. As in Kubernetes, the older one goes first.
-const TOPOLOGY: [&str; 2] = [
+pub const TOPOLOGY: [&str; 2] = [
     "service.kubernetes.io/topology-aware-hints",
     "service.kubernetes.io/topology-mode",
 ];

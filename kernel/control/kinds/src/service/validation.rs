@@ -3,7 +3,7 @@ use crate::{
     Causes, Document, FieldValue, address_ranges,
     names::{bad_dns_label, bad_port_name, is_dns_label, is_port_name},
 };
-use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES};
+use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES, TOPOLOGY};
 use sampan_api::{is_name, ranges};
 use serde_json::Value;
 use std::net::IpAddr;
@@ -110,10 +110,7 @@ pub fn warn(service: &Document, warnings: &mut Vec<String>) {
         let ranges = network_annotations::list(text);
         warnings.extend(ranges.filter_map(|range| address_ranges::warning(SOURCE_RANGES, range)));
     }
-    for key in [
-        "service.kubernetes.io/topology-mode",
-        "service.kubernetes.io/topology-aware-hints",
-    ] {
+    for key in TOPOLOGY {
         if let Some(mode) = service.metadata.annotations.get(key)
             && !["Auto", "auto", "Disabled", "disabled"].contains(&mode.as_str())
         {
