@@ -1,4 +1,5 @@
 //! The digest of a set of objects, by which a watch resumes without the history. It is part of the protocol.
+use std::hash::Hasher;
 
 /// The wrapping sum of the hashes of uids, so a client follows it without keeping them. No user chooses a uid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,6 +17,7 @@ impl UidDigest {
 
 /// FNV-1a with 64 bits.
 fn hash(uid: &str) -> u64 {
-    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    uid.bytes().fold(0xcbf2_9ce4_8422_2325, step)
+    let mut hasher = fnv::FnvHasher::default();
+    hasher.write(uid.as_bytes());
+    hasher.finish()
 }

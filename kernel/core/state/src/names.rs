@@ -1,5 +1,6 @@
 //! Uids, and generated names. They are derived from the cluster, the revision and a counter, so every replica generates
 //! the same.
+use std::hash::Hasher;
 
 /// The feature level from which on a long prefix is cut, so that no generated name is longer than a DNS label. Builds below
 /// it do not cut it, so the replicas would diverge.
@@ -14,11 +15,10 @@ const SUFFIX_LETTERS: usize = 5;
 /// Kubernetes' alphabet for generated names, which has no vowels and so spells no words.
 const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 
-/// FNV-1a, 64 bits. Source: <http://www.isthe.com/chongo/tech/comp/fnv/>
 pub fn seed(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    })
+    let mut hasher = fnv::FnvHasher::default();
+    hasher.write(text.as_bytes());
+    hasher.finish()
 }
 
 /// splitmix64's finaliser. Source: Steele, Lea, Flood: Fast splittable pseudorandom number generators, 2014.

@@ -9,7 +9,10 @@ use super::{
     notices::Notice,
 };
 use rand::seq::SliceRandom;
-use std::time::{Duration, Instant};
+use std::{
+    hash::Hasher,
+    time::{Duration, Instant},
+};
 
 /// A node with at most this many peers is always connected to all of them.
 pub const FULL_MESH_PEERS: usize = 64;
@@ -46,10 +49,11 @@ pub(super) struct Sweep {
 /// Returns true if two nodes with this many peers keep a connection. Both must agree, whatever their versions are.
 fn is_standing(one: &str, other: &str, peers: usize) -> bool {
     // FNV-1a, and a round of SplitMix64 for names that differ only at their end.
-    let bytes = one.min(other).bytes().chain([0]).chain(one.max(other).bytes());
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
-    });
+    let mut hasher = fnv::FnvHasher::default();
+    for part in [one.min(other), "\0", one.max(other)] {
+        hasher.write(part.as_bytes());
+    }
+    let hash = hasher.finish();
     let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     peers <= FULL_MESH_PEERS || hash < u64::MAX / peers as u64 * STANDING_PEERS
 }

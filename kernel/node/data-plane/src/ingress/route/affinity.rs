@@ -3,7 +3,10 @@ use super::{CompiledRoute, Outcome};
 use crate::ingress::{headers, routing::RoutingState};
 use http::{HeaderMap, HeaderValue, header};
 use sampan_node_plugins::ingress::Affinity;
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    hash::Hasher,
+    net::{IpAddr, SocketAddr},
+};
 
 /// FNV-1a, since the hashes of the standard library may differ between versions.
 fn hash(backend: SocketAddr) -> u64 {
@@ -11,10 +14,10 @@ fn hash(backend: SocketAddr) -> u64 {
         IpAddr::V4(address) => address.to_ipv6_mapped(),
         IpAddr::V6(address) => address,
     };
-    let bytes = address.octets().into_iter().chain(backend.port().to_be_bytes());
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
-    })
+    let mut hasher = fnv::FnvHasher::default();
+    hasher.write(&address.octets());
+    hasher.write(&backend.port().to_be_bytes());
+    hasher.finish()
 }
 
 /// Returns the backend that a request's cookie names, after the number of its target. None: the route has no such backend.
