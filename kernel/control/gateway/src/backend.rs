@@ -14,7 +14,7 @@ use sampan_traces::{SharedSpan, TRACEPARENT};
 use serde_json::{Value, json};
 use std::{
     convert::Infallible,
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
     task::{Context, Poll},
 };
 use tonic::body::Body;
@@ -54,8 +54,6 @@ pub struct Backend {
     /// The request that the calls are made for, for flow control.
     pub request: Option<Arc<RestRequest>>,
     pub span: Option<SharedSpan>,
-    /// True if the last creation or apply on the client's connection has succeeded.
-    pub has_written: Arc<AtomicBool>,
 }
 
 /// Returns whether the server gets a header of the request. It trusts none of them without a check.
@@ -75,7 +73,6 @@ impl Backend {
             peer: None,
             request: None,
             span: None,
-            has_written: Arc::default(),
             metadata: Arc::new(passed_on.map(|(name, value)| (name.clone(), value.clone())).collect()),
         }
     }

@@ -78,7 +78,11 @@ pub async fn read_authorized(
 
 /// Reads a body that is passed on unparsed. A large one is only read from a client that the server knows.
 pub async fn read_authenticated(api: &Backend, body: RequestBody) -> Result<Bytes, Failure> {
-    if !api.has_certificate() && is_large(&body) {
+    let is_large = body
+        .size_hint()
+        .upper()
+        .is_none_or(|bytes| bytes > MAX_UNAUTHENTICATED_BYTES);
+    if !api.has_certificate() && is_large {
         // The cheapest call serves to authenticate the client. Any other result is ignored.
         if let Err(error) = api.discover("v1", "pods").await
             && error.reason == Reason::Unauthorized
@@ -89,13 +93,7 @@ pub async fn read_authenticated(api: &Backend, body: RequestBody) -> Result<Byte
     collect(body).await
 }
 
-pub fn is_large(body: &RequestBody) -> bool {
-    body.size_hint()
-        .upper()
-        .is_none_or(|bytes| bytes > MAX_UNAUTHENTICATED_BYTES)
-}
-
-pub async fn collect(body: RequestBody) -> Result<Bytes, Failure> {
+async fn collect(body: RequestBody) -> Result<Bytes, Failure> {
     match tokio::time::timeout(READ_TIMEOUT, sampan_http::body::read(body, MAX_BYTES)).await {
         Ok(Ok(body)) => Ok(body),
         Ok(Err(BodyError::TooLarge)) => Err(too_large().into()),

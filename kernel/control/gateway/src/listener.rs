@@ -100,7 +100,7 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
     let shown = session.peer_certificates().and_then(<[_]>::first);
     let certificate = shown.map(|certificate| ClientCertificate(Arc::new(certificate.clone())));
     let client = Arc::new(Client::new(certificate.is_some()));
-    let (of_requests, has_written) = (client.clone(), Arc::default());
+    let of_requests = client.clone();
     let service = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
         streams::take_protocol_token(request.headers_mut());
         let (uri, encoding) = (request.uri().clone(), Encoding::of(request.headers()));
@@ -109,7 +109,6 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         let rest = Arc::new(RestRequest::new(request.method().as_str(), target));
         let span = config.is_traced.then(SharedSpan::default);
         (api.peer, api.request, api.span) = (peer, Some(rest.clone()), span.clone());
-        api.has_written = Arc::clone(&has_written);
         let (config, client, has_credentials) = (config.clone(), of_requests.clone(), api.has_credentials());
         // Boxed, so that the task of a watch does not keep room for the state of its request.
         Box::pin(async move {

@@ -225,10 +225,12 @@ async fn resource(
     let authorized_verb = if is_apply { "apply" } else { verb };
     measurement.set_verb(authorized_verb);
     measurement.set_query(&call.query);
-    if call.target.subresource.is_empty() && (is_apply || verb == "create") {
-        return write::create_or_apply(&call, authorized_verb, incoming).await;
-    }
-    let body = body::read_authorized(&call.api, call.right(authorized_verb), incoming).await?;
+    let wanted = rpc::AuthorizeRequest {
+        verb: authorized_verb.to_owned(),
+        key: Some(call.target.key()),
+        subresource: call.target.subresource.clone(),
+    };
+    let body = body::read_authorized(&call.api, wanted, incoming).await?;
     match verb {
         "create" if call.target.subresource == "eviction" => delete::evict(&call, body).await,
         "create" => write::create(&call, body).await,

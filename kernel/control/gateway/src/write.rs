@@ -1,7 +1,6 @@
 //! Creates, replaces, patches and applies objects.
 use crate::{
-    autoscalers, bindings,
-    body::{self, RequestBody},
+    autoscalers, bindings, body,
     call::Call,
     events,
     response::{self, Response},
@@ -17,7 +16,6 @@ use sampan_api::{
 };
 use sampan_kinds::schema;
 use serde_json::{Value, json};
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The resources whose objects a PUT creates if they are missing.
 const CREATED_BY_UPDATE: [&str; 10] = [
@@ -156,27 +154,6 @@ pub fn success(code: StatusCode) -> Response {
     let status =
         json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": code.as_u16()});
     response::status(code, &status)
-}
-
-/// Creates or applies an object. The write itself is always authorized. The earlier check only keeps users without rights from
-/// having bodies parsed, so a small one goes without it if the connection's last such write has succeeded.
-pub async fn create_or_apply(call: &Call, verb: &str, incoming: RequestBody) -> Result<Response, Failure> {
-    let skips_check = !body::is_large(&incoming) && call.api.has_written.load(Relaxed);
-    let body = if skips_check {
-        body::collect(incoming).await
-    } else {
-        body::read_authorized(&call.api, call.right(verb), incoming).await
-    }?;
-    let written = match verb {
-        "create" => create(call, body).await,
-        _ => apply(call, body).await,
-    };
-    call.api.has_written.store(written.is_ok(), Relaxed);
-    // The lack of a right goes before a mistake in the request.
-    if skips_check && matches!(&written, Err(failure) if matches!(failure.code.as_u16(), 400 | 413 | 415 | 422)) {
-        call.api.objects().authorize(call.right(verb)).await?;
-    }
-    written
 }
 
 pub async fn create(call: &Call, body: Bytes) -> Result<Response, Failure> {
