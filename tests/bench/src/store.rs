@@ -80,9 +80,19 @@ fn target_ratio(members: usize, case: &str) -> Option<f64> {
     }
 }
 
+fn full_name(members: usize, case: &str) -> String {
+    format!("{members} member{}, {case}", if members == 1 { "" } else { "s" })
+}
+
+/// Returns the cases whose full name contains `wanted`, each with its number of clients.
+fn selected(members: usize, wanted: &str, cases: impl IntoIterator<Item = (usize, String)>) -> Vec<(usize, String)> {
+    let is_wanted = |(_, case): &(usize, String)| full_name(members, case).contains(wanted);
+    cases.into_iter().filter(is_wanted).collect()
+}
+
 fn figures_of(members: usize, case: &str, rate: Rate, other: Option<Rate>, floor: Floor) -> Vec<Figure> {
     let peer = |of: fn(Rate) -> f64| perhaps_beside(Etcd::NAME, other.map(of));
-    let what = format!("{members} member{}, {case}", if members == 1 { "" } else { "s" });
+    let what = full_name(members, case);
     let figure = |name: &str, value: f64, unit| Figure::new("store", &format!("{what}{name}"), value, unit);
     let throughput = Figure {
         lower_is_better: false,
@@ -109,18 +119,17 @@ fn figures_of(members: usize, case: &str, rate: Rate, other: Option<Rate>, floor
 async fn measure<S: Store>(members: usize, wanted: &str) -> Result<Vec<(String, Rate)>> {
     let mut rates = puts::<S>(members, wanted, false).await?;
     rates.extend(puts::<S>(members, wanted, true).await?);
-    let store = S::start(members).await?;
-    let leader = store.leader().await?;
-    store.client(leader)?.put("read", "x").await?;
     let gets = GETS.map(|clients| (clients, format!("linearizable get, {clients} clients")));
-    for (clients, case) in gets.into_iter().filter(|(_, case)| case.contains(wanted)) {
+    for (clients, case) in selected(members, wanted, gets) {
+        let store = S::start(members).await?;
+        let leader = store.leader().await?;
+        store.client(leader)?.put("read", "x").await?;
         let get = |client: S::Client, _| async move { client.get("read").await };
         let rate = busy(&store, leader, clients, MEASURED / 2, get).await?;
         rates.push((case, rate));
     }
-    drop(store);
     let listing = format!("list of {LISTED}");
-    if listing.contains(wanted) {
+    if full_name(members, &listing).contains(wanted) {
         rates.push((listing, list::<S>(members).await?));
     }
     Ok(rates)
@@ -128,8 +137,6 @@ async fn measure<S: Store>(members: usize, wanted: &str) -> Result<Vec<(String, 
 
 /// Measures puts on a new store. With `alone` each has a call of its own.
 async fn puts<S: Store>(members: usize, wanted: &str, alone: bool) -> Result<Vec<(String, Rate)>> {
-    let store = S::start(members).await?;
-    let leader = store.leader().await?;
     let mut rates = Vec::new();
     let puts = PUTS.map(|clients| {
         (
@@ -137,7 +144,13 @@ async fn puts<S: Store>(members: usize, wanted: &str, alone: bool) -> Result<Vec
             format!("put, {clients} clients{}", if alone { ALONE } else { "" }),
         )
     });
-    for (clients, case) in puts.into_iter().filter(|(_, case)| case.contains(wanted)) {
+    let puts = selected(members, wanted, puts);
+    if puts.is_empty() {
+        return Ok(rates);
+    }
+    let store = S::start(members).await?;
+    let leader = store.leader().await?;
+    for (clients, case) in puts {
         let value = "x".repeat(VALUE);
         let put = move |client: S::Client, name: String| {
             let value = value.clone();
