@@ -9,6 +9,7 @@ mod backend;
 mod bindings;
 mod body;
 mod call;
+mod coalescing;
 mod components;
 mod deadline;
 mod delete;

@@ -1,6 +1,7 @@
 //! Accepts TLS connections, and serves HTTP/1.1 and HTTP/2 on them.
 use crate::{
     backend::{Backend, Services},
+    coalescing::coalesce_wake_ups,
     deadline,
     encoding::Encoding,
     metrics::{self, Measurement},
@@ -132,13 +133,14 @@ async fn serve(stream: TlsStream<Socket>, config: Arc<GatewayConfig>) {
         let connection = server::http2(TokioExecutor::new(), MAX_STREAMS, MAX_HEADER_BYTES)
             .keep_alive_interval(KEEP_ALIVE)
             .serve_connection(stream, service);
-        server::drain_after(
-            pin!(connection),
+        let connection = pin!(connection);
+        let served = server::drain_after(
+            connection,
             |it| it.graceful_shutdown(),
             client.closing(),
             client.deadline(),
-        )
-        .await
+        );
+        coalesce_wake_ups(pin!(served)).await
     } else {
         let connection = server::http1(HEADER_TIMEOUT).serve_connection(stream, service);
         connection.with_upgrades().await
