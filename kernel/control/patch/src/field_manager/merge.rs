@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 pub fn find_duplicate(shape: Shape<'_>, value: &Value) -> Option<String> {
     let mut seen = HashSet::new();
     shape.parts(value).into_iter().find_map(|part| {
-        if !seen.insert(part.element.clone()) {
+        if value.is_array() && !seen.insert(part.element.clone()) {
             return Some(display(&part.element));
         }
         let inner = find_duplicate(part.shape, part.value)?;

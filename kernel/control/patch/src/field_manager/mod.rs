@@ -54,7 +54,7 @@ impl<V: CustomVersion> Apply<'_, V> {
     ///
     /// # Errors
     /// `Conflict` with the fields that other managers own; `BadRequest` if two items of a list have the same key.
-    pub fn to(&self, stored: Option<&Object>) -> Result<Object, ApiError> {
+    pub fn to(&self, stored: Option<&Object>) -> Result<Document, ApiError> {
         let shape = shape_of(self.custom, self.manifest)?;
         let manifest = self.manifest.to_value();
         if let Some(path) = merge::find_duplicate(shape, &manifest) {
@@ -68,7 +68,7 @@ impl<V: CustomVersion> Apply<'_, V> {
                 .entry(self.manager, ManagedOperation::Apply)
                 .set(claimed, self.now);
             owners.store(&mut object);
-            return Ok(object);
+            return Ok(object.into());
         };
         let mut live = Document::from(stored);
         // The record is written anew, and may be as large as the rest.
@@ -84,14 +84,14 @@ impl<V: CustomVersion> Apply<'_, V> {
             applied.extend(&owners.take_client_side(shape, json, &live));
         }
 
-        let mut owned = claimed.clone();
-        owners.0.iter().for_each(|owner| owned.extend(&owner.fields));
         let mut merged = live.clone();
         merge::merge(shape, &mut merged, &manifest);
+        let mut owned = claimed.clone();
+        owners.0.iter().for_each(|owner| owned.extend(&owner.fields));
         merge::prune(shape, &mut merged, &applied, &owned);
         let mut next = Document::from_value(merged)?;
         schema::set_defaults(&mut next);
-        let (merged, mut next) = (next.to_value(), next.into_object());
+        let merged = next.to_value();
         go_types::align(&mut live, &merged);
         if owners.0.iter().any(|owner| !owner.fields.is_empty()) {
             if !self.force {
@@ -103,7 +103,7 @@ impl<V: CustomVersion> Apply<'_, V> {
         // A repeated apply keeps its time, so that it writes nothing.
         let time = owner.time.filter(|_| claims_the_same && merged == live);
         owner.set(claimed, time.unwrap_or(self.now));
-        owners.store(&mut next);
+        next.metadata.managed_fields = owners.into_entries(&next.api_version);
         if last_applied.is_some() {
             // A later client-side apply removes fields by this annotation.
             let annotations = &mut next.metadata.annotations;
@@ -123,15 +123,14 @@ pub fn record_creation(
     manager: &str,
     now: Timestamp,
 ) -> Result<(), ApiError> {
-    let (mut head, metadata) = (document.head(), serde_json::json!(document.metadata));
+    let (head, metadata) = (document.head(), serde_json::json!(document.metadata));
     let fields = FieldSet::of_object(
         shape_of(custom, &head)?,
         document.iter().chain([("metadata", &metadata)]),
     );
     let mut owners = Owners::default();
     owners.entry(manager, ManagedOperation::Update).set(fields, now);
-    owners.store(&mut head);
-    document.metadata.managed_fields = head.metadata.managed_fields;
+    document.metadata.managed_fields = owners.into_entries(&document.api_version);
     Ok(())
 }
 

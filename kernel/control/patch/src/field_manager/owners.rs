@@ -1,7 +1,7 @@
 //! The managers of an object with their fields: `metadata.managedFields` in a form that can be changed.
 use super::{completed, field_set::FieldSet, shape::Shape};
 use sampan_api::{
-    ApiError, Cause, Object, Reason,
+    ApiError, Cause, Object, Reason, Shared,
     meta::{FieldsV1, ManagedFieldsEntry, ManagedOperation},
     time::Timestamp,
 };
@@ -163,7 +163,11 @@ impl Owners {
         self.0.insert(first_update, merged);
     }
 
-    pub fn store(mut self, object: &mut Object) {
+    pub fn store(self, object: &mut Object) {
+        object.metadata.managed_fields = self.into_entries(&object.api_version);
+    }
+
+    pub fn into_entries(mut self, api_version: &str) -> Shared<Vec<ManagedFieldsEntry>> {
         self.0.retain(|owner| !owner.fields.is_empty());
         self.0.sort_by_key(|owner| (owner.operation, owner.time));
         self.merge_oldest_updates();
@@ -171,11 +175,11 @@ impl Owners {
             manager: owner.manager,
             operation: owner.operation,
             subresource: owner.subresource,
-            api_version: object.api_version.clone(),
+            api_version: api_version.to_owned(),
             time: owner.time,
             fields_type: "FieldsV1".to_owned(),
             fields_v1: FieldsV1::of(&owner.fields),
         };
-        object.metadata.managed_fields = self.0.into_iter().map(entry).collect();
+        self.0.into_iter().map(entry).collect()
     }
 }

@@ -50,6 +50,7 @@ fn apply(stored: Option<&Object>, manager: &str, containers: Value, force: bool)
         now,
     }
     .to(stored)
+    .map(Document::into_object)
     .map(completed)
 }
 
