@@ -169,7 +169,7 @@ pub fn of_name(name: &str) -> Result<&'static KindInfo, ApiError> {
             || k.short_names.contains(&lower.as_str())
             || k.resource
                 .strip_prefix(k.plural)
-                .is_some_and(|group| lower == format!("{}{group}", k.singular))
+                .is_some_and(|group| lower.strip_prefix(k.singular) == Some(group))
     });
     found.ok_or_else(|| {
         if let Some(known) = unsupported::of_name(name) {

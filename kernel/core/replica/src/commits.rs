@@ -171,7 +171,8 @@ impl ReplicaHandle {
             return Ok(Vec::new());
         }
         let (reply, receiver) = oneshot::channel();
-        self.send(Request::commit(plans, term, reply))?;
+        let request = Request::commit(plans, term, reply);
+        self.requests.send(request).map_err(|_| closed())?;
         receiver.blocking_recv().unwrap_or_else(|_| Err(closed()))
     }
 

@@ -253,10 +253,6 @@ impl ReplicaHandle {
         (handle, receiver, publisher)
     }
 
-    fn send(&self, request: Request) -> Result<(), ApiError> {
-        self.requests.send(request).map_err(|_| closed())
-    }
-
     async fn send_and_wait<T>(
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, ApiError>>) -> Request,
@@ -359,6 +355,11 @@ impl ReplicaHandle {
 
     /// Returns the latest state applied here.
     pub fn snapshot(&self) -> Snapshot {
+        Snapshot::clone(&self.shared_snapshot())
+    }
+
+    /// As [`ReplicaHandle::snapshot`], for frequent calls: it counts one reference, and not one for each index.
+    pub fn shared_snapshot(&self) -> Arc<Snapshot> {
         self.published.snapshot.read().clone()
     }
 

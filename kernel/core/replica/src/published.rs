@@ -21,7 +21,7 @@ pub struct Batch {
 
 /// Published by the driver after each batch.
 pub struct Published {
-    pub snapshot: RwLock<Snapshot>,
+    pub snapshot: RwLock<Arc<Snapshot>>,
     pub status: RwLock<ReplicaStatus>,
     pub leadership: watch::Receiver<Option<u64>>,
     pub has_leader: watch::Receiver<bool>,
@@ -105,7 +105,7 @@ impl Publisher {
         let (leadership, terms) = watch::channel(leads);
         let (has_leader, whether) = watch::channel(true);
         let published = Published {
-            snapshot: RwLock::new(snapshot),
+            snapshot: RwLock::new(Arc::new(snapshot)),
             status: RwLock::new(status),
             leadership: terms,
             has_leader: whether,
@@ -136,7 +136,7 @@ impl Publisher {
         let new_events = new_events.map(|events| Arc::new(Batch { events, revision }));
         let mut listeners = self.published.listeners.lock();
         // The snapshot first: a listener that is already running reads it as soon as it is notified.
-        *self.published.snapshot.write() = snapshot;
+        *self.published.snapshot.write() = Arc::new(snapshot);
         if revision != before {
             *self.published.latest.write() = new_events.clone().map(|new_events| (before, new_events));
         }

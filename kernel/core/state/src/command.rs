@@ -78,14 +78,7 @@ impl Command {
     /// Returns the encoded command with the leader's time. The field is appended: of a protobuf field that occurs twice
     /// the last value counts.
     pub fn stamped(encoded: &[u8], now_ms: u64) -> Bytes {
-        let mut bytes = encoded.to_vec();
-        // Writing to memory cannot fail.
-        let _ = EncodedCommand {
-            now_ms,
-            ..EncodedCommand::default()
-        }
-        .encode(&mut bytes);
-        bytes.into()
+        [encoded, Time { now_ms }.encode_to_vec().as_slice()].concat().into()
     }
 
     /// Returns the time of an encoded command without decoding the rest.

@@ -73,7 +73,10 @@ impl Group {
             ..ConfChangeV2::default()
         };
         let (reply, mut answer) = oneshot::channel();
-        self.handles[&1].send(Request::Members { change, reply }).unwrap();
+        self.handles[&1]
+            .requests
+            .send(Request::Members { change, reply })
+            .unwrap();
         self.pass(LONG);
         answer.try_recv().unwrap().unwrap();
     }

@@ -44,6 +44,6 @@ impl Stepped {
 /// Queues a commit, and returns the receiver of its answer.
 pub fn propose(replica: &ReplicaHandle, plan: Plan) -> oneshot::Receiver<Result<Results, ApiError>> {
     let (reply, answer) = oneshot::channel();
-    replica.send(Request::commit(vec![plan], None, reply)).unwrap();
+    replica.requests.send(Request::commit(vec![plan], None, reply)).unwrap();
     answer
 }

@@ -57,8 +57,8 @@ impl Writer {
         key: &Key,
         request: &rpc::ApplyRequest,
     ) -> Option<rpc::WriteResponse> {
-        authorization::check(who, Verb::Get, key, &self.replica.snapshot()).ok()?;
-        let stored = self.replica.snapshot().get(key)?;
+        authorization::check(who, Verb::Get, key, &self.replica.shared_snapshot()).ok()?;
+        let stored = self.replica.shared_snapshot().get(key)?;
         let read = self.read_manifest(&request.json, &request.default_namespace, request.field_validation());
         let manifest = read.await.ok()?;
         let stored = self.kinds.view(manifest.custom.as_ref(), stored).await.ok()?;
@@ -67,7 +67,11 @@ impl Writer {
         let wanted = without_server_fields(&manifest.document).to_value();
         let lists = stored.kind_info().map_or(Lists::Atomic, Lists::of);
         let mut next = merged(lists, &wanted, &stored).ok()?;
-        admission::normalize_values(&self.replica.snapshot(), Some(&Document::from(&*stored)), &mut next);
+        admission::normalize_values(
+            &self.replica.shared_snapshot(),
+            Some(&Document::from(&*stored)),
+            &mut next,
+        );
         // kubectl spells the same manifest differently in the annotation.
         let content = |mut object: Object| {
             object.metadata.annotations.remove(LAST_APPLIED);
@@ -84,7 +88,7 @@ impl Writer {
         write: impl Fn(Option<Arc<Object>>) -> BoxFuture<'a, Written>,
     ) -> Written {
         for _ in 0..ATTEMPTS {
-            let stored = self.replica.snapshot().get(key);
+            let stored = self.replica.shared_snapshot().get(key);
             let existed = stored.is_some();
             match write(stored).await {
                 Err(error)
@@ -102,13 +106,13 @@ impl Writer {
         let metadata = &mut manifest.document.metadata;
         metadata.resource_version = 0;
         metadata.annotations.insert(LAST_APPLIED.to_owned(), wanted.to_string());
-        manifest.prepare_creation(&self.replica.snapshot());
+        manifest.prepare_creation(&self.replica.shared_snapshot());
         self.create_object(who, manifest, dry_run).await
     }
 
     async fn apply_on(&self, who: &Identity, mut manifest: Manifest, stored: Arc<Object>, dry_run: bool) -> Written {
         let wanted = without_server_fields(&manifest.document).to_value();
-        authorization::check(who, Verb::Patch, &manifest.key, &self.replica.snapshot())?;
+        authorization::check(who, Verb::Patch, &manifest.key, &self.replica.shared_snapshot())?;
         check_uid(&manifest.key, &manifest.document.metadata.uid, &stored)?;
         if !stored.metadata.annotations.contains_key(LAST_APPLIED) {
             let message = format!(

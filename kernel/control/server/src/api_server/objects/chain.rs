@@ -22,13 +22,13 @@ impl Writer {
         warnings: &mut Vec<String>,
     ) -> Result<Key, ApiError> {
         let _span = Span::in_scope("admission");
-        let (mut state, namespace) = (self.replica.snapshot(), &request.key.namespace);
+        let (mut state, namespace) = (self.replica.shared_snapshot(), &request.key.namespace);
         let key = request.key;
         // Another server may have created the account a moment ago, or the namespace, with labels that select policies.
         let lacks_namespace = !namespace.is_empty() && state.get(&Key::new("namespaces", "", namespace)).is_none();
         if lacks_namespace || pod::require_account(key, next, &state, |_| false).is_err() {
             self.replica.barrier().await?;
-            state = self.replica.snapshot();
+            state = self.replica.shared_snapshot();
             pod::require_account(key, next, &state, |_| false)?;
         }
         let check = |object: &mut Document| {

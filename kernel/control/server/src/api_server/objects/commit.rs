@@ -46,12 +46,12 @@ impl Writer {
                 "the idempotency key is longer than {MAX_KEY} bytes"
             )));
         }
-        let mut state = self.replica.snapshot();
+        let mut state = self.replica.shared_snapshot();
         // Another server may have created the object a moment ago. The rights of a new server's node depend on its Member.
         let is_unknown = |node: &str| state.get(&Key::new("nodes", "", node)).is_none();
         if changes_missing_object(request, &state) || who.node().is_some_and(is_unknown) {
             self.replica.barrier().await?;
-            state = self.replica.snapshot();
+            state = self.replica.shared_snapshot();
         }
         let mut earlier = AdmittedPlans {
             plans: Vec::with_capacity(request.plans.len()),
@@ -105,7 +105,7 @@ fn message((mut result, plan): (Result<Committed, ApiError>, &rpc::Plan)) -> rpc
 /// Returns the size of a request together with the stored objects that its patches are applied to.
 pub(super) fn bytes_of(replica: &ReplicaHandle, request: &rpc::CommitRequest) -> usize {
     use rpc::write::Operation::{Merge, MergeStatus};
-    let state = replica.snapshot();
+    let state = replica.shared_snapshot();
     let writes = request.plans.iter().flat_map(|plan| &plan.writes);
     let patches = writes.filter(|write| matches!(write.operation, Some(Merge(_) | MergeStatus(_))));
     let stored = patches.filter_map(|write| state.get(&write.key.as_ref()?.into()));

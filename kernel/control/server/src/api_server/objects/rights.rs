@@ -41,7 +41,7 @@ impl Writer {
         {
             key = key.sibling(node);
         }
-        authorization::check_subresource(who, verb, &key, subresource, &self.replica.snapshot())
+        authorization::check_subresource(who, verb, &key, subresource, &self.replica.shared_snapshot())
     }
 
     /// Returns the key of a manifest without parsing its other fields.
@@ -59,7 +59,7 @@ pub(super) fn authorize_creation(
     key: &Key,
     object: &Document,
 ) -> Result<(), ApiError> {
-    let state = replica.snapshot();
+    let state = replica.shared_snapshot();
     authorization::check(who, Verb::Create, key, &state)?;
     if rbac::is_resource(&key.resource) || who.node().is_some() {
         authorization::check_content(who, key, None, &object.to_object(), &state)?;
@@ -69,7 +69,7 @@ pub(super) fn authorize_creation(
 
 /// Checks the right to a token. That of a node depends on the pod in the request, and is checked later.
 pub(super) async fn authorize_token(replica: &ReplicaHandle, who: &Identity, key: &Key) -> Result<(), ApiError> {
-    let check = || authorization::check_subresource(who, Verb::Create, key, "token", &replica.snapshot());
+    let check = || authorization::check_subresource(who, Verb::Create, key, "token", &replica.shared_snapshot());
     if who.node().is_some() || check().is_ok() {
         return Ok(());
     }
@@ -85,7 +85,7 @@ pub(super) fn authorize_apply(
     key: &Key,
     subresource: &str,
 ) -> Result<(), ApiError> {
-    let state = replica.snapshot();
+    let state = replica.shared_snapshot();
     let is_new = subresource.is_empty() && state.get(key).is_none();
     let verb = if is_new { Verb::Create } else { Verb::Patch };
     authorization::check_subresource(who, verb, key, subresource, &state)

@@ -26,7 +26,7 @@ const MAX_MANAGER_BYTES: usize = 128;
 
 impl Writer {
     pub(super) async fn server_side_apply(&self, who: &Identity, request: &rpc::ServerSideApplyRequest) -> Written {
-        features::require(&self.replica.snapshot(), Feature::ManagedFields)?;
+        features::require(&self.replica.shared_snapshot(), Feature::ManagedFields)?;
         let key = if request.subresource == "scale" {
             self.kinds.resolve_key(request.key.as_ref()).await?.0
         } else {
@@ -86,7 +86,7 @@ impl Writer {
             ..Change::new(key.clone(), Verb::Patch)
         };
         if !request.subresource.is_empty() {
-            features::require(&self.replica.snapshot(), Feature::StatusManagers)?;
+            features::require(&self.replica.shared_snapshot(), Feature::StatusManagers)?;
             let subresource = Some(Subresource::named(&request.subresource, &key, custom.as_ref())?);
             if subresource != Some(Subresource::Status) {
                 return Err(ApiError::bad_request(
@@ -103,7 +103,7 @@ impl Writer {
         let (key, document, apply, change) = (&key, &document, &apply, &change);
         let write = |stored: Option<Arc<Object>>| async move {
             if let Some(stored) = stored {
-                authorization::check(who, Verb::Patch, key, &self.replica.snapshot())?;
+                authorization::check(who, Verb::Patch, key, &self.replica.shared_snapshot())?;
                 check_uid(key, &document.metadata.uid, &stored)?;
                 return self.change(who, change(), |stored| apply.to(Some(stored))).await;
             }
@@ -112,7 +112,7 @@ impl Writer {
             let mut manifest = self
                 .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
                 .await?;
-            manifest.prepare_creation(&self.replica.snapshot());
+            manifest.prepare_creation(&self.replica.shared_snapshot());
             manifest.document.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
             self.create_object(who, manifest, request.dry_run).await
         };
@@ -120,7 +120,7 @@ impl Writer {
     }
 
     async fn apply_scale(&self, who: &Identity, request: &rpc::ServerSideApplyRequest, scale: &Object) -> Written {
-        features::require(&self.replica.snapshot(), Feature::StatusManagers)?;
+        features::require(&self.replica.shared_snapshot(), Feature::StatusManagers)?;
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;
         let apply = Apply {

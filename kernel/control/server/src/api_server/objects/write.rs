@@ -36,7 +36,7 @@ impl Writer {
         }
         let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
         request_span::record_object(&key);
-        authorization::check(who, Verb::Create, &key, &self.replica.snapshot())?;
+        authorization::check(who, Verb::Create, &key, &self.replica.shared_snapshot())?;
         if hooks::of(&key.resource).origin == Origin::Review {
             return self.review(who, key, request).boxed().await;
         }
@@ -44,7 +44,7 @@ impl Writer {
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
         rights::authorize_creation(&self.replica, who, &manifest.key, &manifest.document)?;
-        manifest.prepare_creation(&self.replica.snapshot());
+        manifest.prepare_creation(&self.replica.shared_snapshot());
         let document = &mut manifest.document;
         if !request.field_manager.is_empty() {
             let now = Timestamp::from_millis(self.replica.now_millis());
@@ -80,7 +80,12 @@ impl Writer {
                 .admit_creation(Request::create(who, &key, dry_run), &mut next, &mut warnings)
                 .await?;
             if let Some(initialize) = strategy.initialize_status {
-                initialize(&key, &mut next, &self.replica.snapshot(), self.replica.now_millis());
+                initialize(
+                    &key,
+                    &mut next,
+                    &self.replica.shared_snapshot(),
+                    self.replica.now_millis(),
+                );
             }
             let mut object = next.into_object();
             let further = hooks.further_writes(&self.plugins, &key, None, &object).await?;
@@ -117,8 +122,8 @@ impl Writer {
         };
         let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
         request_span::record_object(&key);
-        let replaced = self.replica.snapshot().get(&key);
-        Change::new(key, verb).authorize(who, &self.replica.snapshot())?;
+        let replaced = self.replica.shared_snapshot().get(&key);
+        Change::new(key, verb).authorize(who, &self.replica.shared_snapshot())?;
         let manifest = self
             .read_replacement(
                 &request.json,
@@ -169,7 +174,7 @@ impl Writer {
             unknown: request.field_validation(),
             ..Change::new(key, verb)
         };
-        change.authorize(who, &self.replica.snapshot())?;
+        change.authorize(who, &self.replica.shared_snapshot())?;
         check_depth(&request.patch)?;
         let patch = Patch::read(request.r#type(), &request.patch)?;
         if let Some(subresource) = change.subresource {
@@ -188,7 +193,7 @@ impl Writer {
     ) -> Written {
         let bytes = self
             .replica
-            .snapshot()
+            .shared_snapshot()
             .get(&change.key)
             .map_or(0, |stored| stored.weight());
         let next = |stored: &Object| next(stored).map(T::into);
@@ -214,7 +219,7 @@ impl Writer {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let state = self.replica.snapshot();
+            let state = self.replica.shared_snapshot();
             change.authorize(who, &state)?;
             let stored = state.require(&key)?;
             let stored = self.kinds.view(custom, stored).await?;
@@ -275,7 +280,7 @@ impl Writer {
 
 /// Checks in a dry run what a commit would refuse, and adds the metadata that it would set.
 fn would_create(replica: &ReplicaHandle, key: &Key, object: &mut Object) -> Result<(), ApiError> {
-    let state = replica.snapshot();
+    let state = replica.shared_snapshot();
     if !key.name.is_empty() && state.get(key).is_some() {
         return Err(ApiError::already_exists(key));
     }
