@@ -206,7 +206,7 @@ fn kill_in(path: &Path) {
 /// Removes a cgroup's directory, after killing its processes and removing nested cgroups if needed. Returns whether it
 /// is gone.
 fn remove_dir(path: &Path) -> bool {
-    fs::remove_dir(path).is_ok() || sweep_dir(path).is_ok()
+    sweep_dir(path).is_ok()
 }
 
 /// Removes the cgroup of a pod whose shim is gone, such as `sampan/<uid>`, with nested cgroups and all processes in
@@ -247,6 +247,10 @@ pub fn sweep(name: &str) -> io::Result<()> {
 }
 
 fn sweep_dir(path: &Path) -> io::Result<()> {
+    // Most cgroups are empty by now, and listing their files and processes costs more than their removal.
+    if sampan_atomic_file::ignoring(io::ErrorKind::NotFound, fs::remove_dir(path)).is_ok() {
+        return Ok(());
+    }
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
