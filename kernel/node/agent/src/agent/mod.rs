@@ -399,6 +399,7 @@ impl Agent {
         }
         let reported = tokio::time::timeout(2 * FLUSH_TIMEOUT, reporting.join_next());
         let _ = tokio::join!(reported, self.node.writer.flush(FLUSH_TIMEOUT));
+        self.node.stored_objects.keep_for_next_pod(None);
         tokio::join!(self.node.records.barrier(), self.node.stored_objects.barrier());
         self.pod_controller.abort();
         let _ = (&mut self.pod_controller).await;

@@ -50,9 +50,12 @@ impl SourceWatches {
         let names = SourceNames::of(&desired.pod);
         let keys = names.keys(&desired.namespace);
         let mut unwatched = SourceNames::of_pulls(&desired.pod).keys(&desired.namespace);
-        unwatched.push(services_key(&desired.namespace, &names));
+        let services = services_key(&desired.namespace, &names);
+        unwatched.push(services.clone());
         let stored = keys.iter().cloned().chain(unwatched);
         node.stored_objects.set_pod(&desired.uid, stored);
+        // Otherwise each of the pods that follow one another, as those of a Job, would cost three syncs.
+        node.stored_objects.keep_for_next_pod(Some(services));
         for key in &keys {
             if self.watches.len() < MAX_WATCHES || self.watches.contains_key(key) {
                 let watch = self.watches.entry(key.clone()).or_insert_with(|| Watch {

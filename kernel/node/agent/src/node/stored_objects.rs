@@ -25,6 +25,9 @@ const TEMPORARY: &str = "new";
 
 const SECRETS: &str = "secrets";
 
+/// Stands for the next pod, in place of a uid.
+const NEXT_POD: &str = "";
+
 /// The content of the file of an object that does not exist.
 const ABSENT: &str = "null";
 
@@ -119,6 +122,11 @@ impl StoredObjects {
         let pod = state.pods.entry(uid.to_owned()).or_default();
         let before = std::mem::replace(&mut pod.files, files);
         self.release(&mut state, before);
+    }
+
+    /// Keeps one object beyond its last pod, in place of the one that was kept before.
+    pub fn keep_for_next_pod(&self, key: Option<Key>) {
+        self.set_pod(NEXT_POD, key.into_iter());
     }
 
     /// Removes the objects that only this pod has used.

@@ -34,7 +34,10 @@ async fn an_object_is_stored_as_long_as_a_pod_uses_it() {
     let file = data.path().join(DIR).join(file_name(&own));
     assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(stored.is_first_warning("a") && !stored.is_first_warning("a"));
+    stored.keep_for_next_pod(Some(own.clone()));
     stored.remove_pod("a");
+    assert_eq!(value(&stored, &own).await, Some(json!("own")));
+    stored.keep_for_next_pod(None);
     assert_eq!(value(&stored, &own).await, None);
 
     let next = StoredObjects::open(data.path(), false).unwrap();
