@@ -70,13 +70,11 @@ impl Controller for LoadBalancer {
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
         if key.resource == "nodes" {
-            let node = snapshot.get(key);
-            let services = Query::all("services").only(&["spec.type", "spec.externalIPs", "spec.ports"]);
-            for service in snapshot.list(&services) {
-                let is_refused = || node.as_ref().is_some_and(|node| nodes::is_refused(&service, node));
-                if service.spec()["type"] == "LoadBalancer" || is_refused() {
-                    plan.requeue_after(&service.key, 0);
-                }
+            let balancers = snapshot.list(&load_balancers().only(&["kind"]));
+            let refused = snapshot.get(key).map(|node| nodes::refused_by(&node, snapshot));
+            let services = balancers.into_iter().chain(refused.unwrap_or_default());
+            for service in BTreeSet::from_iter(services.map(|service| service.key)) {
+                plan.requeue_after(&service, 0);
             }
             ingresses::wake(&mut plan, snapshot);
         } else if key.resource == ingresses::CLASSES {

@@ -103,9 +103,24 @@ pub fn check_asked(plan: &mut Plan, service: &Object, snapshot: &dyn Snapshot) {
     }
 }
 
-/// Returns whether a node itself listens on a port that the Service requests by `externalIPs` or as a node port.
-pub fn is_refused(service: &Object, node: &Object) -> bool {
-    AskedPorts::of(service).is_some_and(|asked| asked.taken_by(node).is_some())
+/// Returns the Services that request a port on which a node itself listens, by `externalIPs` or as a node port. They come
+/// from indexes, since a new leader asks this for each node.
+pub fn refused_by(node: &Object, snapshot: &dyn Snapshot) -> Vec<Object> {
+    let with = |path: &str, value: &str| {
+        let query = Query::all("services").with_field(path, value);
+        snapshot.list(&query.only(&["spec.externalIPs", "spec.ports"]))
+    };
+    let (status, mut found) = (node.status(), Vec::new());
+    for own in status["addresses"].as_array().into_iter().flatten() {
+        if let Some(address) = own["address"].as_str() {
+            found.extend(with("spec.externalIPs", address));
+        }
+    }
+    for own in status["daemonEndpoints"]["ports"].as_array().into_iter().flatten() {
+        found.extend(with("spec.ports.nodePort", &own["port"].to_string()));
+    }
+    found.retain(|service| AskedPorts::of(service).is_some_and(|asked| asked.taken_by(node).is_some()));
+    found
 }
 
 /// The ports that a Service requests by `externalIPs` and as node ports.
