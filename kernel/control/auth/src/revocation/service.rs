@@ -15,6 +15,7 @@ use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::{Snapshot, features};
 use sampan_tls::{Certificate, Credentials, Revocation};
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, codegen::BoxStream};
 
@@ -29,9 +30,24 @@ pub struct TrustService {
     pub credentials: Arc<Credentials>,
     /// Ends the streams.
     pub serving: CancellationToken,
+    /// Notified by [`TrustService::follow_token_key`].
+    pub token_key: watch::Sender<()>,
 }
 
 impl TrustService {
+    /// Tells the streams of each new key of tokens. They do not follow the Cluster object themselves, since each join changes it.
+    pub async fn follow_token_key(self) {
+        let mut key = String::new();
+        while let Some(next) = self
+            .serving
+            .run_until_cancelled(next_signing_id(&self.replica, key))
+            .await
+        {
+            key = next;
+            self.token_key.send_replace(());
+        }
+    }
+
     /// Returns the cluster's current state for an administrator, who may have been admitted on an older one.
     async fn state_for(&self, who: &Identity, what: &str) -> Result<Snapshot, ApiError> {
         check_admin(who, what)?;
@@ -185,12 +201,11 @@ impl rpc::trust_server::Trust for TrustService {
         }
         // A server that is behind must not make an agent forget revocations.
         self.replica.barrier().await?;
-        let key = signing_id(&self.replica.snapshot());
         let sources = (
             self.clone(),
             self.credentials.revocations(),
             self.credentials.pairs(),
-            key,
+            self.token_key.subscribe(),
         );
         let later = stream::unfold(sources, |(service, mut revocations, mut pairs, mut key)| async move {
             tokio::select! {
@@ -198,7 +213,7 @@ impl rpc::trust_server::Trust for TrustService {
                 _ = service.replica.leader_lost() => return None,
                 changed = revocations.changed() => changed.ok()?,
                 changed = pairs.changed() => changed.ok()?,
-                next = next_signing_id(&service.replica, key.clone()) => key = next,
+                changed = key.changed() => changed.ok()?,
             }
             Some((service.update(), (service, revocations, pairs, key)))
         });

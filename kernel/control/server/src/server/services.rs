@@ -156,6 +156,7 @@ impl Parts<'_> {
                 closing(),
             )),
             spawn_loop(steps.open_calls.clone().keep_checked(replica(), closing())),
+            spawn_loop(services.trust.clone().follow_token_key()),
             spawn_loop(self.rotation().run(closing())),
             spawn_loop(move_volumes(services.volumes.clone(), closing())),
             spawn_loop(follow_plugins(Arc::new(self.plugins()), closing())),
@@ -229,6 +230,7 @@ impl Parts<'_> {
             authority: self.authority.clone(),
             credentials: self.certificate.credentials.clone(),
             serving: self.lifecycle.serving.clone(),
+            token_key: Default::default(),
         }
     }
 
