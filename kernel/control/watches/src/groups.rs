@@ -11,7 +11,12 @@ use sampan_state::Event;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
+    time::Duration,
 };
+
+/// Watches of agents from which on a group pauses between its messages, and the pause for each of them.
+const MIN_PACED: u32 = 64;
+const PAUSE_PER_WATCH: Duration = Duration::from_micros(500);
 
 /// A watch as its dispatcher knows it.
 #[derive(Clone)]
@@ -39,6 +44,20 @@ struct Group {
 }
 
 impl Group {
+    /// A packet costs both sides more than an event does, so frequent changes that go to many nodes share their packets.
+    fn pause(&self) -> Duration {
+        let watches = u32::try_from(self.inboxes.len()).unwrap_or(u32::MAX);
+        let longest_ms = match self.filter.selection.resource.as_str() {
+            _ if watches < MIN_PACED || !self.filter.has_digest => 0,
+            "nodes" => 500,
+            // A pod is stopped 500 ms after its own node has seen it leave the slices.
+            "endpointslices.discovery.k8s.io" => 200,
+            // A pod must not overtake its policies and Services.
+            _ => 0,
+        };
+        (PAUSE_PER_WATCH * watches).min(Duration::from_millis(longest_ms))
+    }
+
     fn deliver(&mut self, changes: &[Arc<Change>], revision: Revision) {
         let for_all = Vec::from_iter(changes.iter().filter(|change| change.audience == Audience::All));
         self.has_skipped |= for_all.len() < changes.len();
@@ -52,8 +71,12 @@ impl Group {
             }
         }
         if !for_all.is_empty() {
+            let pause = self.pause();
             for (_, inbox) in self.inboxes.iter().filter(|((node, _), _)| !nodes.contains(&**node)) {
-                inbox.update(|unread| unread.add(for_all.iter().copied(), revision));
+                inbox.update(|unread| {
+                    unread.add(for_all.iter().copied(), revision);
+                    unread.pause = pause;
+                });
             }
         }
     }
@@ -144,5 +167,41 @@ impl Groups {
     pub fn update_all(&self, change: fn(&mut Unread)) {
         let inboxes = self.by_term.values().flatten().flat_map(|group| group.inboxes.values());
         inboxes.for_each(|inbox| inbox.update(change));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use sampan_api::{Key, Selection};
+    use sampan_state::EventKind;
+
+    fn pause_ms(resource: &str, watches: usize) -> u128 {
+        let filter = Arc::new(Filter {
+            selection: Selection::of(resource),
+            has_digest: true,
+            ..Filter::default()
+        });
+        let (mut groups, inbox) = (Groups::default(), Arc::<Inbox>::default());
+        for number in 0..watches {
+            let (filter, node, inbox) = (filter.clone(), number.to_string().into(), inbox.clone());
+            groups.add(&Member { filter, node, inbox }, 0);
+        }
+        let event = Event {
+            kind: EventKind::Added,
+            revision: 1,
+            key: Key::new(resource, "", "a"),
+            object: Arc::default(),
+            previous: None,
+        };
+        groups.deliver(&[Arc::new(event)], 1);
+        inbox.take().now_or_never().unwrap().pause.as_millis()
+    }
+
+    #[test]
+    fn only_large_groups_pause_and_never_those_of_policies() {
+        assert_eq!([10, 100, 2000].map(|watches| pause_ms("nodes", watches)), [0, 50, 500]);
+        assert_eq!(pause_ms("networkpolicies.networking.k8s.io", 2000), 0);
     }
 }

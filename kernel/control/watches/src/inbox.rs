@@ -2,7 +2,7 @@
 use crate::filter::Change;
 use parking_lot::Mutex;
 use sampan_api::Revision;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::sync::Notify;
 
 /// Bytes of unread objects above which they are dropped. All watches share these objects.
@@ -18,6 +18,8 @@ pub struct Unread {
     /// The revision of the last change or bookmark; 0 if there is none.
     pub revision: Revision,
     pub has_bookmark: bool,
+    /// Time for which the watch gathers further changes after it has sent these.
+    pub pause: Duration,
     /// True if the rights of nodes may have changed.
     pub needs_authorization: bool,
     /// True if the dispatcher has ended.

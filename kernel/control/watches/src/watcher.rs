@@ -155,6 +155,9 @@ impl Watcher {
             // A new reader returns the reason.
             return Err(self.resumable(self.replica.watch(revision).err().unwrap_or_else(interrupted)));
         }
+        if !unread.pause.is_zero() {
+            tokio::time::sleep(unread.pause).await;
+        }
         Ok(())
     }
 
