@@ -13,6 +13,7 @@ mod metrics;
 mod projection;
 mod queue;
 mod resumption;
+mod shared_resumptions;
 #[cfg(test)]
 mod tests;
 mod watcher;

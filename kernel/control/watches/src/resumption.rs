@@ -30,7 +30,7 @@ pub fn changes(
     from: Revision,
     digest: UidDigest,
     items: &Items,
-) -> Result<Vec<Change>, ApiError> {
+) -> Result<Arc<[Arc<Change>]>, ApiError> {
     // The client may lack the list on which a delta builds.
     let filter = Filter {
         delta_field: String::new(),
@@ -65,7 +65,8 @@ pub fn changes(
             }
         }
     }
-    Ok(changes)
+    changes.retain(|change: &Change| change.audience != Audience::Nobody);
+    Ok(changes.into_iter().map(Arc::new).collect())
 }
 
 fn differences(

@@ -324,3 +324,21 @@ async fn a_client_that_overflows_its_inbox_misses_nothing() {
     }
     assert_eq!(client.catch_up(&server).await.len(), 21);
 }
+
+#[tokio::test]
+async fn a_client_resumes_with_the_difference_of_another_and_the_events_since() {
+    let mut server = Server::start().await;
+    server.commit(pod("p", "n3")).await;
+    let mut clients = ["n1", "n2"].map(|node| Client::new(node, ["", "", ""], &[]));
+    for client in &mut clients {
+        client.open(&server).await;
+        client.catch_up(&server).await;
+    }
+    for (client, expected) in clients.iter_mut().zip([1, 3]) {
+        for step in ["a", "b"] {
+            server.commit(status("p", "podIP", &format!("{step}{expected}"))).await;
+        }
+        assert!(client.open(&server).await);
+        assert_eq!(client.catch_up(&server).await.len(), expected);
+    }
+}

@@ -43,8 +43,8 @@ pub enum First {
     List(Box<Start>),
     /// All events after the client's revision.
     History(Vec<Arc<Event>>),
-    /// The difference to the client's objects.
-    Difference(Vec<Arc<Change>>),
+    /// The difference to the client's objects, and all events after it.
+    Difference(Vec<Arc<Change>>, Vec<Arc<Event>>),
 }
 
 pub fn authorize(who: &Identity, selection: &Selection, state: &Snapshot) -> Result<View, ApiError> {
@@ -101,7 +101,10 @@ impl Watcher {
         self.check_rights()?;
         match first {
             First::History(events) => return self.send_events(events).await,
-            First::Difference(changes) => self.send_changes(changes).await?,
+            First::Difference(changes, later) => {
+                self.send_changes(changes).await?;
+                self.send_events(later).await?;
+            }
             First::List(start) => self.send_list(&start).await?,
         }
         self.send(Queued::bookmark(revision), revision).await

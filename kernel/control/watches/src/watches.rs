@@ -8,6 +8,7 @@ use crate::{
     projection::Projection,
     queue::{Queue, Queued},
     resumption,
+    shared_resumptions::SharedResumptions,
     watcher::{Conversion, First, Watcher, authorize},
 };
 use futures::{StreamExt, TryStreamExt, future::OptionFuture, stream::BoxStream};
@@ -37,6 +38,7 @@ pub struct Watches {
     opening: Semaphore,
     node_items: Arc<Items>,
     recent_items: Arc<Items>,
+    resumptions: SharedResumptions,
 }
 
 impl Watches {
@@ -49,6 +51,7 @@ impl Watches {
             opening: Semaphore::new(MAX_OPENING),
             node_items: Arc::new(Items::new(NODE_CACHE_BYTES)),
             recent_items: Arc::new(Items::new(RECENT_CACHE_BYTES)),
+            resumptions: SharedResumptions::default(),
         }
     }
 
@@ -56,6 +59,7 @@ impl Watches {
     pub fn clear_caches(&self) {
         self.node_items.clear();
         self.recent_items.clear();
+        self.resumptions.clear();
     }
 
     /// Opens a watch. `selection` is that of the request, with the resource as it is stored.
@@ -96,7 +100,7 @@ impl Watches {
         } else {
             &self.recent_items
         };
-        let first = first_events(who, &filter, request, start, items);
+        let first = first_events(who, &filter, request, start, items, &self.resumptions);
         let outcome = match first {
             Ok(First::List(_)) => "list",
             Ok(_) => "resumed",
@@ -147,6 +151,7 @@ fn first_events(
     request: &rpc::WatchRequest,
     start: Box<Start>,
     items: &Items,
+    resumptions: &SharedResumptions,
 ) -> Result<First, ApiError> {
     let (from, now) = (request.revision, start.state.revision());
     if from == 0 {
@@ -161,7 +166,8 @@ fn first_events(
     let Some(digest) = request.digest.filter(|_| filter.has_digest) else {
         return start.state.since(from).map(First::History);
     };
-    let changes = resumption::changes(filter, &start, from, UidDigest(digest), items)?;
-    let own = changes.into_iter().filter(|change| change.concerns(who.node()));
-    Ok(First::Difference(own.map(Arc::new).collect()))
+    let compute = || resumption::changes(filter, &start, from, UidDigest(digest), items);
+    let (changes, later) = resumptions.get(&start, from, digest, compute)?;
+    let own = changes.iter().filter(|change| change.concerns(who.node()));
+    Ok(First::Difference(own.cloned().collect(), later))
 }
