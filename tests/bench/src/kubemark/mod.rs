@@ -49,6 +49,9 @@ pub struct FleetOptions {
     /// Time limit of each phase (`fleet`)
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     phase_seconds: u64,
+    /// Keep the logs of the servers and the real node, in a new directory within this one (`fleet`)
+    #[arg(long, value_name = "DIR")]
+    keep_logs: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -97,7 +100,9 @@ pub fn run(nodes: usize, options: &FleetOptions, as_json: bool) -> Result<()> {
     let binary = binary
         .canonicalize()
         .with_context(|| format!("--sampan {}", binary.display()))?;
-    let (hosts, logs) = (Hosts::make()?, tempfile::tempdir()?);
+    let mut logs = tempfile::tempdir_in(options.keep_logs.clone().unwrap_or_else(std::env::temp_dir))?;
+    logs.disable_cleanup(options.keep_logs.is_some());
+    let hosts = Hosts::make()?;
     // The syncs of thousands of joins would otherwise delay those of the servers.
     let home = tempfile::tempdir_in("/dev/shm")?;
     // The threads of a runtime stay in the network namespace in which it was made.
