@@ -143,6 +143,7 @@ impl NodeLiveness {
         let pause = (self.grace / 8).clamp(Duration::from_millis(50), Duration::from_secs(5));
         let mut leadership = replica.leadership();
         let mut led = None;
+        let mut checked = Instant::now();
         loop {
             let began = Instant::now();
             if closing.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
@@ -155,6 +156,11 @@ impl NodeLiveness {
             };
             // The heartbeats of earlier terms went to another leader.
             let is_new = led.replace(term) != Some(term);
+            // Heartbeats wait for the same threads as this loop.
+            let delay = std::mem::replace(&mut checked, Instant::now())
+                .elapsed()
+                .saturating_sub(pause);
+            self.contacts.lock().postpone(delay, self.now());
             let plans = self.node_updates(&replica, &peers, is_new || was_stopped);
             if plans.is_empty() {
                 continue;
@@ -212,6 +218,12 @@ impl NodeLiveness {
             if let Some(lost) = now.checked_sub(silence) {
                 contacts.server_lost(lost);
             }
+        }
+        if let excused @ 1.. = contacts.excuse_majority(now) {
+            tracing::warn!(
+                nodes = excused,
+                "most nodes are silent, so they get more time: check the load and the network of the servers"
+            );
         }
         nodes
             .iter()

@@ -59,11 +59,13 @@ async fn listen(
 ) {
     loop {
         let beat = tokio::select! {
-            beat = service.serving.run_until_cancelled(beats.message()) => beat,
+            // An answer tells the node that this server can serve its watches.
+            biased;
             error = service.replica.leader_lost() => {
                 let _ = answers.send(Err(error.into())).await;
                 return;
             }
+            beat = service.serving.run_until_cancelled(beats.message()) => beat,
         };
         let Some(Ok(Some(beat))) = beat else { return };
         if who.node().is_some_and(|own| own != beat.node) {

@@ -14,6 +14,12 @@ const FORWARD_DELAY: Duration = Duration::from_secs(1);
 /// Time that each node that returns after a failover adds for those that are still awaited: thousands connect at once.
 const TIME_PER_RETURN: Duration = Duration::from_millis(50);
 
+/// Further grace periods for nodes that are silent together with most others.
+const EXCUSED_PERIODS: u32 = 3;
+
+/// Fewer silent nodes are no sign of overloaded servers, even if they are the majority.
+const MIN_EXCUSED: usize = 10;
+
 struct Contact {
     /// `None` until the first heartbeat.
     heard: Option<Instant>,
@@ -21,6 +27,8 @@ struct Contact {
     deadline: Instant,
     /// True from a change of the leader, or the loss of a server, until the next heartbeat.
     is_awaited: bool,
+    /// True if it has got the [`EXCUSED_PERIODS`] since its last heartbeat.
+    is_excused: bool,
 }
 
 impl Contact {
@@ -54,6 +62,7 @@ impl Contacts {
             heard: Some(now),
             deadline: now + self.grace,
             is_awaited: false,
+            is_excused: false,
         };
         let before = self.nodes.insert(node.to_owned(), contact);
         if before.as_ref().is_some_and(|before| before.is_awaited) {
@@ -102,11 +111,39 @@ impl Contacts {
                         heard: None,
                         deadline,
                         is_awaited: all,
+                        is_excused: false,
                     };
                     self.nodes.insert((*node).to_owned(), contact);
                 }
             }
         }
+    }
+
+    /// Moves the deadlines by a delay of this server, to at most a grace period from now.
+    pub fn postpone(&mut self, delay: Duration, now: Instant) {
+        for contact in self.nodes.values_mut() {
+            contact.deadline = (contact.deadline + delay).min(now + self.grace).max(contact.deadline);
+        }
+    }
+
+    /// Gives silent nodes more time, once, if they are the majority: then the servers are the likelier cause, and the writes
+    /// about lost nodes and their pods would slow them further. Returns the number of nodes that get it.
+    pub fn excuse_majority(&mut self, now: Instant) -> usize {
+        let half = self.grace / 2;
+        // Nodes that were lost earlier say nothing about the present.
+        let recent = self.nodes.values_mut().filter(|contact| now <= contact.deadline + half);
+        let (mut silent, heard): (Vec<_>, Vec<_>) =
+            recent.partition(|contact| contact.is_excused || contact.deadline < now + half);
+        if silent.len() < MIN_EXCUSED || silent.len() <= heard.len() {
+            return 0;
+        }
+        silent.retain(|contact| !contact.is_excused);
+        for contact in &mut silent {
+            let deadline = contact.deadline + self.grace * EXCUSED_PERIODS;
+            contact.await_until(deadline);
+            contact.is_excused = true;
+        }
+        silent.len()
     }
 
     /// Gives nodes time to find another server after the loss of one, whose last message came at `lost`: their heartbeats may
@@ -181,6 +218,38 @@ mod tests {
         }
         assert!(contacts.is_lost("0", now), "it has fallen silent after its return");
         assert!(!contacts.is_lost("n", now) && contacts.is_lost("n", now + FAILOVER_TIMEOUT + GRACE));
+    }
+
+    #[test]
+    fn the_delay_of_the_leader_is_no_silence_of_a_node() {
+        let (mut contacts, start) = heard();
+        let now = start + GRACE * 2;
+        contacts.record("recent", now);
+        contacts.postpone(GRACE, now);
+        assert!(!contacts.is_lost("n", now) && contacts.is_lost("n", now + GRACE / 8));
+        assert!(contacts.is_lost("recent", now + GRACE * 9 / 8));
+    }
+
+    /// Returns the whole grace periods until the first of the `silent` among `all` nodes is lost.
+    fn periods_until_lost(silent: usize, all: usize) -> Option<u32> {
+        let (mut contacts, start) = (Contacts::new(GRACE), Instant::now());
+        let check = (0..80_u32).find(|check| {
+            let (now, first) = (start + GRACE * *check / 8, if *check == 0 { 0 } else { silent });
+            for node in first..all {
+                contacts.record(&node.to_string(), now);
+            }
+            contacts.excuse_majority(now);
+            contacts.is_lost("0", now)
+        });
+        check.map(|check| check / 8)
+    }
+
+    #[test]
+    fn only_a_silent_majority_of_many_nodes_gets_more_time() {
+        assert_eq!(periods_until_lost(35, 50), Some(1 + EXCUSED_PERIODS));
+        for (silent, all) in [(1, 50), (25, 50), (3, 3)] {
+            assert_eq!(periods_until_lost(silent, all), Some(1), "{silent} of {all}");
+        }
     }
 
     #[test]
