@@ -45,6 +45,7 @@ pub struct Servers {
     proxies: Option<Arc<Proxies>>,
     /// Decides the order of the servers.
     shuffle: Option<RandomState>,
+    has_user_timeout: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +75,7 @@ impl Servers {
             list: Arc::new(Mutex::new(list)),
             proxies: None,
             shuffle: None,
+            has_user_timeout: false,
         }
     }
 
@@ -91,6 +93,14 @@ impl Servers {
         self
     }
 
+    /// Lets Linux close a connection whose pings the server's machine does not acknowledge (`TCP_USER_TIMEOUT`). The machine
+    /// of a slow server does acknowledge them, so the client can wait longer for their answers.
+    #[must_use]
+    pub fn with_user_timeout(mut self) -> Self {
+        self.has_user_timeout = true;
+        self
+    }
+
     /// Makes the first connection in the order of [`Servers::shuffled`], too, for a client without a server on its machine.
     pub fn start_anywhere(&self) {
         self.list.lock().starts_anywhere = true;
@@ -103,6 +113,29 @@ impl Servers {
     /// Returns the address at which a server was last reached directly. It is known without a lookup of the server's name.
     pub fn last_reached(&self) -> Option<SocketAddr> {
         self.list.lock().reached
+    }
+
+    /// Returns the server of the last connection, or of the attempt under way.
+    pub fn last_tried(&self) -> Option<String> {
+        self.list.lock().last.clone()
+    }
+
+    /// Makes the next connection start after this server, or else with the first.
+    pub fn continue_after(&self, server: Option<String>) {
+        self.list.lock().last = server;
+    }
+
+    /// Returns the first server in the random order of a client that [starts anywhere](Servers::start_anywhere).
+    pub fn preferred(&self) -> Option<String> {
+        let list = self.list.lock();
+        let shuffle = self
+            .shuffle
+            .as_ref()
+            .filter(|_| list.starts_anywhere && list.addresses.len() > 1)?;
+        list.addresses
+            .iter()
+            .min_by_key(|server| shuffle.hash_one(server))
+            .cloned()
     }
 
     /// Replaces the list, unless `servers` is empty. Returns whether it changed.
@@ -139,6 +172,10 @@ impl Servers {
             let error = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&server)).await {
                 Ok(Ok(stream)) => {
                     stream.set_nodelay(true)?;
+                    if self.has_user_timeout {
+                        #[cfg(target_os = "linux")]
+                        socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(KEEP_ALIVE_TIMEOUT))?;
+                    }
                     self.list.lock().reached = stream.peer_addr().ok();
                     return Ok(TokioIo::new(stream));
                 }
@@ -219,6 +256,16 @@ mod tests {
             next.insert(servers.next_order().remove(0));
         }
         assert_eq!(Vec::from_iter(next), ["127.0.0.1:1", "127.0.0.1:2"]);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn the_user_timeout_is_that_of_pings() {
+        let (_listener, open) = listener().await;
+        let servers = Servers::parse(&open.to_string()).with_user_timeout();
+        let stream = servers.connect().await.unwrap().into_inner();
+        let timeout = socket2::SockRef::from(&stream).tcp_user_timeout().unwrap();
+        assert_eq!(timeout, Some(KEEP_ALIVE_TIMEOUT));
     }
 
     #[tokio::test]

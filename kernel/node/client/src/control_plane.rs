@@ -1,6 +1,5 @@
 //! Connection to the control plane, made on demand and again after it was lost.
-use crate::WatchCounts;
-use crate::backoff::BackoffPool;
+use crate::{WatchCounts, backoff::BackoffPool, switches::Switches};
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Plan, Reason, Revision, SERVERS_HOST,
@@ -35,12 +34,9 @@ const GET_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of each chunk of a plugin's component.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Timeout of a commit, which may wait for an election.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Shortest interval between two switches to another server. While there is no leader, each server fails, and more
-/// switches would only load them.
-const SWITCH_INTERVAL: Duration = Duration::from_secs(2);
+/// Timeout of a commit, which may wait for an election, and of other work whose repetition would load a slow server further:
+/// a handshake, or a ping, whose failure ends all watches. TCP and the heartbeats notice a dead server earlier.
+pub(crate) const PATIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether a call has failed without a server's decision, so that a node may use what it has stored. A connection
 /// that breaks during a call ends it with `Internal`.
@@ -58,6 +54,8 @@ pub struct ControlPlane {
     connection: Arc<Mutex<Connection>>,
     /// Number of the current connection. It increases with each switch.
     number: watch::Sender<u64>,
+    /// False while the node's heartbeats fail.
+    is_reachable: watch::Sender<bool>,
     servers: Servers,
     /// Paces the opening of watches: a node has dozens, and all nodes lose theirs at once.
     pub(crate) openings: Arc<BackoffPool>,
@@ -69,19 +67,19 @@ pub struct ControlPlane {
 struct Connection {
     /// The channel, and the generation of the certificate that it uses.
     channel: Option<(u64, Channel)>,
-    /// Time of the last switch away from a server that could not serve.
-    switched: Option<Instant>,
+    switches: Switches,
 }
 
 impl ControlPlane {
     /// Creates a client that connects with its first call. `servers` is a list in the format of contexts.
     pub fn new(servers: &str, credentials: Arc<Credentials>) -> Result<Self, CredentialsError> {
-        let servers = Servers::parse(servers).shuffled();
+        let servers = Servers::parse(servers).shuffled().with_user_timeout();
         Ok(ControlPlane {
             dialer: credentials.dialer(servers.clone(), SERVERS_HOST)?,
             credentials,
             connection: Arc::default(),
             number: watch::Sender::new(0),
+            is_reachable: watch::Sender::new(true),
             servers,
             openings: Arc::default(),
             watch_counts: Arc::default(),
@@ -93,23 +91,52 @@ impl ControlPlane {
         let mut connection = self.connection.lock();
         match &connection.channel {
             Some((of, channel)) if *of == generation => channel.clone(),
-            _ => {
-                let channel = endpoint().connect_with_connector_lazy(self.dialer.clone());
-                connection.channel = Some((generation, channel.clone()));
-                channel
-            }
+            _ => connection.channel.insert(self.new_channel()).1.clone(),
         }
+    }
+
+    /// Returns a channel to the next server, with the generation of its certificate.
+    pub(crate) fn new_channel(&self) -> (u64, Channel) {
+        let endpoint = endpoint()
+            .connect_timeout(PATIENT_TIMEOUT)
+            .keep_alive_timeout(PATIENT_TIMEOUT);
+        (
+            self.credentials.generation(),
+            endpoint.connect_with_connector_lazy(self.dialer.clone()),
+        )
     }
 
     /// Drops the connection: the next call makes a new one.
     pub fn disconnect(&self) {
-        self.connection.lock().channel = None;
+        self.replace_channel(None);
+    }
+
+    pub(crate) fn replace_channel(&self, channel: Option<(u64, Channel)>) {
+        self.connection.lock().channel = channel;
         self.number.send_modify(|number| *number += 1);
     }
 
     /// Returns the number of the current connection.
     pub fn connection(&self) -> u64 {
         *self.number.borrow()
+    }
+
+    /// Like [`ControlPlane::connection`], but waits while the node's heartbeats fail. Loops that retry call it, so that only
+    /// the heartbeats look for a server, and the loops go on as soon as one answers.
+    pub async fn reachable_connection(&self) -> u64 {
+        let mut is_reachable = self.is_reachable.subscribe();
+        let _ = is_reachable.wait_for(|is| *is).await;
+        self.connection()
+    }
+
+    /// Reports whether a server has answered the last heartbeat.
+    pub fn set_reachable(&self, is: bool) {
+        self.is_reachable.send_replace(is);
+    }
+
+    /// Sets the longest time for which the client stays with a server that cannot serve.
+    pub fn set_heartbeat_interval(&self, interval: Duration) {
+        self.connection.lock().switches.heartbeat_interval = interval;
     }
 
     /// Awaits a call that was made on the connection with that number. Returns `Unavailable` as soon as there is
@@ -136,9 +163,8 @@ impl ControlPlane {
     /// later calls go to the next server.
     pub fn failed(&self, connection: u64, error: &ApiError) {
         let mut current = self.connection.lock();
-        let since = current.switched.map(|at| at.elapsed());
-        if self.connection() == connection && switches(error, self.servers.all().len(), since) {
-            current.switched = Some(Instant::now());
+        let is_reason = self.connection() == connection && switches(error, self.servers.all().len());
+        if is_reason && current.switches.admit(Instant::now()) {
             drop(current);
             self.disconnect();
         }
@@ -198,8 +224,20 @@ impl ControlPlane {
     /// # Errors
     /// Any other error of the control plane, or that it is unreachable.
     pub async fn get(&self, key: &Key) -> Result<Option<Object>, ApiError> {
+        self.get_within(GET_TIMEOUT, key).await
+    }
+
+    /// Like [`ControlPlane::get`], with the timeout of a commit, for a caller that could only ask again.
+    ///
+    /// # Errors
+    /// As [`ControlPlane::get`].
+    pub async fn get_patiently(&self, key: &Key) -> Result<Option<Object>, ApiError> {
+        self.get_within(PATIENT_TIMEOUT, key).await
+    }
+
+    async fn get_within(&self, timeout: Duration, key: &Key) -> Result<Option<Object>, ApiError> {
         let request = rpc::GetRequest::of(key);
-        match in_time(GET_TIMEOUT, self.objects().get(request)).await {
+        match in_time(timeout, self.objects().get(request)).await {
             Ok(found) => found.object().map(Some),
             Err(error) if error.reason == Reason::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -305,7 +343,7 @@ impl ControlPlane {
             plans,
             idempotency_key: String::new(),
         };
-        let response = in_time(COMMIT_TIMEOUT, self.objects().commit(request)).await?;
+        let response = in_time(PATIENT_TIMEOUT, self.objects().commit(request)).await?;
         let result = |result: rpc::PlanResult| match result.result {
             Some(rpc::plan_result::Result::Failure(failure)) => Err(ApiError::from(&failure)),
             Some(rpc::plan_result::Result::Committed(committed)) => Ok(committed.revision),
@@ -327,11 +365,9 @@ async fn in_time<T>(timeout: Duration, call: impl Future<Output = Result<Respons
     }
 }
 
-/// Returns whether a failed call is a reason to switch to another of this many servers. `since` is the time since the
-/// last switch.
-fn switches(error: &ApiError, servers: usize, since: Option<Duration>) -> bool {
-    let cannot_serve = matches!(error.reason, Reason::Unavailable | Reason::Timeout);
-    cannot_serve && servers > 1 && since.is_none_or(|since| since >= SWITCH_INTERVAL)
+/// Returns whether a failed call is a reason to switch to another of this many servers.
+fn switches(error: &ApiError, servers: usize) -> bool {
+    matches!(error.reason, Reason::Unavailable | Reason::Timeout) && servers > 1
 }
 
 #[cfg(test)]
@@ -339,19 +375,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_leaves_a_server_that_cannot_serve_but_not_at_once_again() {
+    fn a_client_leaves_a_server_that_cannot_serve() {
         let no_leader = ApiError::unavailable("no leader");
-        assert!(switches(&no_leader, 3, None));
-        assert!(switches(&no_leader, 3, Some(SWITCH_INTERVAL)));
-        assert!(!switches(&no_leader, 3, Some(SWITCH_INTERVAL / 2)));
-        assert!(!switches(&no_leader, 1, None), "there is no other server");
+        assert!(switches(&no_leader, 3));
+        assert!(!switches(&no_leader, 1), "there is no other server");
         let forbidden = ApiError::new(Reason::Forbidden, "not yours");
-        assert!(!switches(&forbidden, 3, None), "another server would answer the same");
+        assert!(!switches(&forbidden, 3), "another server would answer the same");
     }
 
     #[tokio::test]
     async fn a_client_leaves_a_server_that_does_not_answer() {
         let error = in_time::<()>(Duration::from_millis(1), std::future::pending()).await;
-        assert!(switches(&error.unwrap_err(), 3, None));
+        assert!(switches(&error.unwrap_err(), 3));
     }
 }

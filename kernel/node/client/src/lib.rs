@@ -3,8 +3,10 @@
 mod backoff;
 mod control_plane;
 mod events;
+mod failover;
 mod pending_writes;
 mod pod_status;
+mod switches;
 #[cfg(test)]
 mod unreachable_plane;
 mod watch;

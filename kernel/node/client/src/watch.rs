@@ -94,7 +94,7 @@ async fn open(
 ) -> Result<(u64, Streaming<rpc::WatchEvent>), ApiError> {
     loop {
         let mut backoff = plane.openings.take().await;
-        let connection = plane.connection();
+        let connection = plane.reachable_connection().await;
         let mut with_level = tonic::Request::new(request.clone());
         with_level.metadata_mut().insert(LEVEL_HEADER, FEATURE_LEVEL.into());
         let call = async { Ok(plane.objects().watch(with_level).await?) };

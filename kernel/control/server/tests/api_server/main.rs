@@ -16,6 +16,7 @@ mod default_plugins;
 mod dual_stack;
 mod evicting;
 mod external_programs;
+mod failover;
 mod images;
 mod ingresses;
 mod keys;

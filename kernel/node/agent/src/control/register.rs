@@ -2,7 +2,7 @@
 //!
 //! Keeps the invariant J1 of `docs/internals/node.md`.
 use super::{
-    heartbeats::send_heartbeats,
+    heartbeats::Heartbeats,
     known_servers::KnownServers,
     readiness::Readiness,
     warnings::{MISSED_ROTATION, Outage, RANGE_ADVICE, UNREACHABLE_ADVICE, warn_of_deletion},
@@ -33,7 +33,7 @@ use std::{
     fs,
     net::{IpAddr, SocketAddr},
     sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::Instant,
 };
 use tokio::sync::{mpsc, watch};
 
@@ -333,8 +333,18 @@ enum RegisterError {
     Api(#[from] ApiError),
 }
 
-/// Updates the `Node` object.
+/// Updates the `Node` object, once a server answers.
 async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Result<(), RegisterError> {
+    let connection = plane.reachable_connection().await;
+    let writing = Box::pin(async { Ok(write_object(plane, identity, since).await) });
+    let written = plane.on_connection(connection, writing).await?;
+    if let Err(RegisterError::Api(error)) = &written {
+        plane.failed(connection, error);
+    }
+    written
+}
+
+async fn write_object(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Result<(), RegisterError> {
     let now = identity.clock.now();
     let status = identity.status_now(since, now);
     let kind = kinds::of_resource("nodes").ok_or_else(|| ApiError::internal("the kind Node is unknown"))?;
@@ -364,7 +374,10 @@ async fn register(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> Resu
     let mut attempts = 1;
     loop {
         // The watch may lag behind, whereas this read returns the current object.
-        let found = plane.get(&identity.key()).await?.ok_or(RegisterError::Deleted)?;
+        let found = plane
+            .get_patiently(&identity.key())
+            .await?
+            .ok_or(RegisterError::Deleted)?;
         if *identity.uid.get_or_init(|| found.metadata.uid.clone()) != found.metadata.uid {
             return Err(RegisterError::Deleted);
         }
@@ -424,40 +437,67 @@ pub async fn keep_registered(
     node_address: NodeAddress,
     ready: watch::Sender<bool>,
 ) {
+    identity.known_servers.add_to(plane.servers());
+    // Neither interrupts the other: a slow write must not silence the node, and a new connection is no reason to write.
+    tokio::select! {
+        () = keep_beating(&plane, &identity) => {}
+        () = keep_object(&plane, &identity, &node_address, &ready) => {}
+    }
+    warn_of_deletion(&identity.name, identity.has_server);
+}
+
+/// Sends heartbeats until the node's certificate is revoked.
+async fn keep_beating(plane: &ControlPlane, identity: &NodeInfo) {
+    let mut heartbeats = Heartbeats::new(plane, &identity.name, &identity.known_servers, &identity.clock);
+    let mut outage = Outage::default();
+    loop {
+        let error = heartbeats.until_failure().await;
+        if error.is_revoked() {
+            return;
+        }
+        if heartbeats.was_answered {
+            outage = Outage::default();
+        }
+        log_failure(plane, identity, &error, &mut outage);
+        heartbeats.wait_after(&error).await;
+    }
+}
+
+/// Writes the node's object after each change, until the node is deleted.
+async fn keep_object(
+    plane: &ControlPlane,
+    identity: &NodeInfo,
+    node_address: &NodeAddress,
+    ready: &watch::Sender<bool>,
+) {
     let since = identity.clock.now();
     let mut address = node_address.changes();
     let mut retry = Backoff::default();
-    let mut interval = Duration::MAX;
     let mut pressure = identity.pressure.subscribe();
     let mut devices = identity.devices.subscribe();
     let mut readiness = identity.readiness.subscribe();
     let mut outage = Outage::default();
-    identity.known_servers.add_to(plane.servers());
     loop {
         address.mark_unchanged();
         pressure.mark_unchanged();
         devices.mark_unchanged();
         readiness.mark_unchanged();
-        let identity = identity.at(&node_address);
+        let identity = identity.at(node_address);
         let mut network = identity.network.clone();
         network.iter_mut().for_each(watch::Receiver::mark_unchanged);
-        let line = plane.connection();
         let registering = async {
-            register(&plane, &identity, since).await?;
+            register(plane, &identity, since).await?;
             if identity.status["allocatable"] != identity.status["capacity"] {
                 // Servers copy a changed capacity to `allocatable`, which then counts unhealthy devices.
-                register(&plane, &identity, since).await?;
+                register(plane, &identity, since).await?;
             }
             retry.reset();
             outage = Outage::default();
             ready.send_replace(true);
-            stay_ready(&plane, &identity, since, network).await
+            stay_ready(plane, &identity, since, network).await
         };
-        let (servers, clock) = (&identity.known_servers, &identity.clock);
-        let beating = send_heartbeats(&plane, &identity.name, servers, clock, &mut interval);
+        let clock = &identity.clock;
         let result = tokio::select! {
-            // Heartbeats do not wait for the registration, which may take as long as the election of a leader.
-            result = beating => result.map_err(RegisterError::Api),
             result = registering => result,
             Ok(()) = address.changed() => Ok(()),
             Ok(()) = pressure.changed() => Ok(()),
@@ -468,15 +508,9 @@ pub async fn keep_registered(
         };
         match result {
             Ok(()) => {}
-            Err(RegisterError::Api(error)) if !error.is_revoked() => {
-                log_failure(&plane, &identity, &error, &mut outage);
-                plane.failed(line, &error);
-            }
-            Err(_) => return warn_of_deletion(&identity.name, identity.has_server),
+            Err(RegisterError::Api(error)) if !error.is_revoked() => log_failure(plane, &identity, &error, &mut outage),
+            Err(_) => return,
         }
-        // Retry at least as often as heartbeats are due: after a longer silence the node counts as dead, even for
-        // servers that were unreachable themselves.
-        retry.limit(interval);
         retry.wait().await;
     }
 }
@@ -485,7 +519,7 @@ pub async fn keep_registered(
 pub async fn report_shutdown(plane: ControlPlane, identity: NodeInfo, node_address: NodeAddress) {
     identity.readiness.send_modify(|now| now.is_shutting_down = true);
     if identity.uid.get().is_some()
-        && let Err(error) = register(&plane, &identity.at(&node_address), identity.clock.now()).await
+        && let Err(error) = write_object(&plane, &identity.at(&node_address), identity.clock.now()).await
     {
         tracing::debug!(%error, "cannot report the shutdown of the node");
     }
@@ -519,6 +553,7 @@ async fn stay_ready(
     let selection = rpc::Selection::of("nodes").with_fields(format!("metadata.name={}", identity.name));
     let watch = list_and_watch(plane.clone(), selection, changes);
     let react = async {
+        let mut is_first_list = true;
         loop {
             let is_current = tokio::select! {
                 change = seen.recv() => match change {
@@ -527,7 +562,8 @@ async fn stay_ready(
                         is_own && says_ready(&object.field_value("status"), identity.is_ready())
                     }
                     Some(WatchEvent::Deleted(_)) => false,
-                    Some(WatchEvent::Synced(all)) => !all.is_empty(),
+                    // A further list may follow a restore, which brings back an older status.
+                    Some(WatchEvent::Synced(all)) => std::mem::take(&mut is_first_list) && !all.is_empty(),
                     None => return Ok(()),
                 },
                 Some(changed) = OptionFuture::from(network.as_mut().map(watch::Receiver::changed)) => {

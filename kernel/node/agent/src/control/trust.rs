@@ -36,7 +36,8 @@ pub async fn follow_trust(node: Arc<Node>) {
         retry.limit(MAX_RETRY_DELAY);
         loop {
             // The heartbeats notice a server that cannot serve, and change the connection.
-            if let Err(error) = node.plane.on_connection(node.plane.connection(), follow(&node)).await {
+            let connection = node.plane.reachable_connection().await;
+            if let Err(error) = node.plane.on_connection(connection, follow(&node)).await {
                 tracing::debug!(%error, "the updates of trust were interrupted");
             }
             retry.wait().await;

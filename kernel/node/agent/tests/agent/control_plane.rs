@@ -83,6 +83,7 @@ struct State {
     revision: u64,
     objects: BTreeMap<Key, Object>,
     history: Vec<(u64, rpc::EventType, Key, Object)>,
+    node_writes: usize,
     /// Times at which pods were first seen in a phase.
     phases: BTreeMap<(String, String), Instant>,
 }
@@ -270,6 +271,11 @@ impl FakeControlPlane {
             .copied()
     }
 
+    /// Returns the number of writes to Nodes, also of those that changed nothing.
+    pub fn node_writes(&self) -> usize {
+        self.state.lock().unwrap().node_writes
+    }
+
     fn notify_watches(&self) {
         let revision = self.state.lock().unwrap().revision;
         self.changed.send_replace(revision);
@@ -323,6 +329,7 @@ impl State {
     fn commit(&mut self, plan: &Plan) -> Result<(), ApiError> {
         for write in &plan.writes {
             let key = &write.key;
+            self.node_writes += usize::from(&*key.resource == "nodes");
             if let Operation::Create(object) = &write.operation {
                 self.create(key.clone(), object.clone())?;
                 continue;

@@ -1,4 +1,4 @@
-//! Test of a node whose servers cannot commit, for example because they elect a leader.
+//! Tests that a node's heartbeats and its registration do not depend on each other.
 use crate::support::TestNode;
 use sampan_agent::Agent;
 use std::{sync::atomic::Ordering, time::Duration};
@@ -16,4 +16,25 @@ async fn heartbeats_do_not_wait_for_the_registration() {
     drop(held);
     tokio::time::timeout(TIMEOUT, agent.registered()).await.unwrap();
     bench.agent = Some(agent);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_connection_does_not_write_the_node() {
+    let mut bench = TestNode::prepare(true).await;
+    bench.start_agent().await;
+    // The first rounds may see writes that belong to the agent's start.
+    for _ in 0..5 {
+        bench.plane.pause();
+        let (writes, heartbeats) = (
+            bench.plane.node_writes(),
+            bench.plane.heartbeats.load(Ordering::Relaxed),
+        );
+        bench.plane.resume().await;
+        waits::until_async!(bench.plane.heartbeats.load(Ordering::Relaxed) >= heartbeats + 3,
+            within TIMEOUT, every 20 ms, "the node does not return");
+        if bench.plane.node_writes() == writes {
+            return;
+        }
+    }
+    panic!("each new connection has written the node");
 }
