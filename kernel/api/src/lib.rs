@@ -10,6 +10,7 @@ pub mod dormant;
 pub mod dual_stack;
 pub mod error;
 pub mod fields;
+pub mod framing;
 pub mod image;
 pub mod ingress_annotations;
 pub mod ingress_references;

@@ -17,7 +17,7 @@ const MAX_CRATE_LINES: usize = 19_000;
 pub const CLIENT: &str = "sampan-client-binary";
 
 /// Crates that every crate may import.
-const LIBRARIES: &str = "atomic-file backoff heap http introspection metrics mount-table supervision traces";
+const LIBRARIES: &str = "atomic-file backoff heap http introspection metrics mount-table pipeline supervision traces";
 
 /// Each crate with the crates that it may import, without the prefix `sampan-`. A crate imports only from rows above it.
 #[rustfmt::skip]
@@ -27,6 +27,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("heap",        ""),
     ("mount-table", ""),
     ("metrics",     ""),
+    ("pipeline",    ""),
     ("supervision", ""),
     ("tls",         ""),
     ("traces",      ""),

@@ -2,7 +2,7 @@
 use anyhow::{Context, Result, bail};
 use sampan_commands::commands::snapshot::{RestoreArgs, SourceArgs};
 use sampan_daemon::{
-    backup::{Contents, Names, Restore},
+    backup::{Names, Restore},
     up,
 };
 use sampan_output::terminal;
@@ -39,7 +39,7 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
         ));
     }
     file.keys.take_if(|_| without_keys);
-    let (contents, has_keys) = (Contents::of(&file), file.keys.is_some());
+    let (contents, has_keys) = (file.contents.clone(), file.keys.is_some());
     let restore = Restore::prepare(file, data, names)?;
     let addresses = Vec::from_iter(contents.members.iter().map(|member| member.address.clone()));
     if has_keys && let Some(server) = up::running_server(&restore.aside(), &addresses).await {

@@ -4,15 +4,14 @@
 //! keeps its authority if the file has the keys.
 //!
 //! Keeps the invariant S18 of `docs/internals/backup.md`.
-use sampan_api::{Key, Object, kinds::JOIN_TOKENS};
+use sampan_api::kinds::JOIN_TOKENS;
 use sampan_atomic_file::ignoring;
-use sampan_replica::{CHECKPOINTS, ReplicaConfig, clock, peers, write_checkpoint};
+use sampan_replica::{CHECKPOINTS, ReplicaConfig, clock, peers, write_encoded_checkpoint};
 use sampan_snapshot_file::{
     SnapshotFile,
     error::{BackupError, invalid, io_error},
-    name_in,
 };
-use sampan_state::{features, restore_as_new_cluster, skip_used_revisions};
+use sampan_state::{eraftpb::ConfState, features, genesis, skip_used_revisions};
 use sampan_tls::files::{private_dir, read_small, write_private};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -42,9 +41,9 @@ pub fn new_cluster(name: &str) -> String {
     format!("{name}-{:032x}", rand::random::<u128>())
 }
 
-/// Returns whether an object is restored: Member objects are of the old servers, and tokens may have been used or revoked since.
-fn stays(key: &Key, _: &Object) -> bool {
-    *key.resource != *peers::RESOURCE && *key.resource != *JOIN_TOKENS
+/// Returns whether a resource is restored: Member objects are of the old servers, and tokens may have been used or revoked since.
+fn stays(resource: &str) -> bool {
+    resource != peers::RESOURCE && resource != JOIN_TOKENS
 }
 
 /// A restore that is written, and takes effect with [`Restore::commit`]. Dropping it before that removes its files.
@@ -63,14 +62,14 @@ impl Restore {
     /// If this build is too old for the snapshot, or the data directory is not free or cannot be written.
     pub fn prepare(file: SnapshotFile, data: &Path, mut names: Names) -> Result<Self, BackupError> {
         check_free(data, file.keys.is_some())?;
-        let (needed, own) = (features::in_force(&file.store.snapshot()), features::LEVEL);
+        let (needed, own) = (file.contents.level, u64::from(features::LEVEL));
         if needed > own {
             let reason = format!("it has the feature level {needed}, and this build {own}: install a newer sampan");
             return Err(invalid(&file.path, reason));
         }
         let cluster_name = names
             .cluster_name
-            .get_or_insert_with(|| name_in(&file.header.cluster).to_owned());
+            .get_or_insert_with(|| file.contents.cluster_name.clone());
         let restore = Restore {
             cluster: new_cluster(cluster_name),
             cluster_name: cluster_name.clone(),
@@ -85,17 +84,24 @@ impl Restore {
         self.data.join(ASIDE)
     }
 
-    fn write(&self, file: SnapshotFile, names: &Names) -> io::Result<()> {
+    fn write(&self, mut file: SnapshotFile, names: &Names) -> io::Result<()> {
         let server = self.aside().join(SERVER);
         let member = ReplicaConfig::first_member(&server, &self.cluster).member;
-        let (mut store, mut header) = restore_as_new_cluster(file.store, &self.cluster, member, stays);
+        let members = ConfState {
+            voters: vec![member],
+            ..ConfState::default()
+        };
+        let (mut empty, mut header) = genesis(&self.cluster, members);
         // The file knows nothing of later repairs, or of its earlier restores.
-        skip_used_revisions(&mut store, &mut header, clock::now_as_revision());
+        let used = file.contents.revision.max(clock::now_as_revision());
+        skip_used_revisions(&mut empty, &mut header, used);
         ignoring(io::ErrorKind::NotFound, fs::remove_dir_all(self.aside()))?;
         let checkpoints = server.join(CHECKPOINTS);
         private_dir(&checkpoints)?;
         let disk_keys = sampan_keys::DiskKeys::open(&server, None, true).map_err(io::Error::other)?;
-        write_checkpoint(&checkpoints, &header, &store, disk_keys.in_use())?;
+        let chunks = file.copy(&header, stays).map_err(io::Error::other)?;
+        let chunks = chunks.map(|chunk| chunk.map_err(io::Error::other));
+        write_encoded_checkpoint(&checkpoints, header.index, chunks, disk_keys.in_use())?;
         if let Some(keys) = &file.keys {
             keys.write(&server)?;
         }

@@ -6,9 +6,9 @@ use crate::{
     restore::{ASIDE, SERVER},
     *,
 };
-use sampan_api::{Key, Object, Operation, Plan, Selection, Write, kinds};
+use sampan_api::{Key, Object, Operation, Plan, Selection, Write, framing::Framer, kinds};
 use sampan_replica::{ReplicaConfig, ReplicaHandle, peers};
-use sampan_state::{REVISION_GAP, encode_checkpoint, features};
+use sampan_state::{Command, Header, REVISION_GAP, Store, decode_checkpoint, encode_checkpoint, features};
 use sampan_tls::files::private_dir;
 use serde_json::json;
 use std::{
@@ -17,7 +17,7 @@ use std::{
 };
 
 fn inspect(path: &Path) -> Result<Contents, BackupError> {
-    Ok(Contents::of(&SnapshotFile::open(path, &Identities::default())?))
+    Ok(SnapshotFile::open(path, &Identities::default())?.contents)
 }
 
 /// Returns the id of the new cluster.
@@ -161,4 +161,46 @@ async fn a_snapshot_that_needs_a_newer_build_is_not_restored() {
     let error = restore(&path, &data, Names::default()).unwrap_err().to_string();
     assert!(error.contains("install a newer sampan"), "{error}");
     assert!(!data.join(SERVER).exists());
+}
+
+#[tokio::test]
+async fn a_file_that_changes_after_its_verification_is_not_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, _) = saved(dir.path()).await;
+    let file = SnapshotFile::open(&path, &Identities::default()).unwrap();
+    let (framer, first) = Framer::begin(&Header::default());
+    fs::write(&path, [first, framer.end()].concat()).unwrap();
+    let data = dir.path().join("new");
+    let error = Restore::prepare(file, &data, Names::default()).unwrap_err().to_string();
+    assert!(error.contains("has changed while it was read"), "{error}");
+    assert_eq!(fs::read_dir(&data).unwrap().count(), 0);
+}
+
+#[test]
+fn an_unreadable_record_is_refused_despite_its_checksum() {
+    let (mut framer, first) = Framer::begin(&Header::default());
+    let content = [first, framer.encoded(&["rubbish".into()]), framer.end()].concat();
+    let read = SnapshotFile::read(Path::new("x"), content, &Identities::default());
+    assert!(matches!(read, Err(BackupError::Unusable { .. })));
+}
+
+#[test]
+fn a_copy_of_several_chunks_lacks_only_dropped_resources_and_stored_results() {
+    let large = |name: &str| object("namespaces", name).with_field("spec", &"x".repeat(200_000));
+    let objects = [object(kinds::JOIN_TOKENS, "t"), large("a"), large("b"), large("c")];
+    let command = Command {
+        plans: objects.map(create).into(),
+        idempotency_key: "k".to_owned(),
+        ..Command::default()
+    };
+    let (mut store, header) = (Store::new("old"), Header::default());
+    store.apply(1, command.clone());
+    let content = encode_checkpoint(&header, &store).flatten().collect();
+    let mut file = SnapshotFile::read(Path::new("x"), content, &Identities::default()).unwrap();
+    assert_eq!(file.contents.objects["namespaces"], 3);
+    let chunks = file.copy(&header, |resource| resource == "namespaces").unwrap();
+    let (mut copy, _) = decode_checkpoint(&Vec::from_iter(chunks.flat_map(Result::unwrap))).unwrap();
+    let (old, new) = (store.snapshot(), copy.snapshot());
+    assert!(new.list(&Selection::of("*")).eq(old.list(&Selection::of("namespaces"))));
+    assert_eq!(copy.apply(1, command).events.len(), 1, "the token is created again");
 }

@@ -42,7 +42,7 @@ pub fn read(path: &Path, slot: &str) -> Result<Source, ScenarioError> {
         return Ok(Source::Recording(Box::new(Recording::read(path)?)));
     }
     let store = match SnapshotFile::open(path, &Identities::default()) {
-        Ok(file) => file.store,
+        Ok(mut file) => file.load()?,
         Err(BackupError::NoIdentity(_) | BackupError::NoPassphrase(_)) => {
             return Err(ScenarioError::Encrypted(path.display().to_string()));
         }

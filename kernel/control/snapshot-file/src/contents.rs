@@ -1,8 +1,8 @@
 //! The summary of a snapshot file.
-use crate::SnapshotFile;
-use sampan_api::{Object, Selection};
-use sampan_state::features;
-use std::collections::BTreeMap;
+use sampan_api::{Object, framing::Batch};
+use sampan_state::{CheckpointError, CheckpointItem, Header, features};
+use serde_json::Value;
+use std::{borrow::Cow, collections::BTreeMap};
 
 const MEMBERS: &str = "members.sampan.dev";
 
@@ -18,6 +18,8 @@ pub struct Contents {
     pub term: u64,
     pub voters: Vec<u64>,
     pub members: Vec<Member>,
+    /// The feature level in force; 0 if the state names none.
+    pub level: u64,
     /// A rotation of the authority was under way.
     pub is_rotating: bool,
     /// Number of objects by resource.
@@ -56,15 +58,81 @@ pub fn name_in(cluster: &str) -> &str {
     }
 }
 
-impl Contents {
-    pub fn of(file: &SnapshotFile) -> Self {
-        let (state, header) = (file.store.snapshot(), file.header.clone());
-        let mut objects = BTreeMap::new();
-        for (key, _) in state.list(&Selection::of("*")) {
-            *objects.entry(key.resource.to_string()).or_default() += 1;
+/// The sort of consecutive records.
+#[derive(PartialEq)]
+pub(crate) enum Section {
+    /// The objects of a resource.
+    Objects(Cow<'static, str>),
+    Blobs,
+    Responses,
+}
+
+/// The facts about consecutive records of a checkpoint.
+#[derive(Default)]
+pub(crate) struct Summary {
+    header: Option<Header>,
+    /// The records after the header, in their order, with the number in each section.
+    pub sections: Vec<(Section, usize)>,
+    blob_bytes: u64,
+    members: Vec<Member>,
+    /// The status of the Cluster object.
+    status: Option<Value>,
+}
+
+impl Summary {
+    /// Decodes each record as a server does, so that a file with a summary can be loaded.
+    pub fn of(batch: Batch) -> Result<Self, CheckpointError> {
+        let (mut summary, cluster) = (Summary::default(), features::key());
+        for item in CheckpointItem::decode_all(batch) {
+            match item? {
+                CheckpointItem::Header(header) => summary.header = Some(*header),
+                CheckpointItem::Object(key, object) => {
+                    if key.resource == MEMBERS {
+                        summary.members.extend(Member::of(&object));
+                    } else if key == cluster {
+                        summary.status = Some(object.field_value("status"));
+                    }
+                    summary.count(Section::Objects(key.resource), 1);
+                }
+                CheckpointItem::Blob(blob) => {
+                    summary.blob_bytes += blob.len() as u64;
+                    summary.count(Section::Blobs, 1);
+                }
+                CheckpointItem::Response(_) => summary.count(Section::Responses, 1),
+            }
         }
-        let blobs = state.blobs().filter_map(|digest| state.blob(digest));
-        let status = state.get(&features::key()).unwrap_or_default().field_value("status");
+        Ok(summary)
+    }
+
+    pub fn append(&mut self, next: Summary) {
+        self.header = self.header.take().or(next.header);
+        self.status = next.status.or(self.status.take());
+        self.blob_bytes += next.blob_bytes;
+        self.members.extend(next.members);
+        for (section, records) in next.sections {
+            self.count(section, records);
+        }
+    }
+
+    fn count(&mut self, section: Section, records: usize) {
+        match self.sections.last_mut() {
+            Some((last, count)) if *last == section => *count += records,
+            _ => self.sections.push((section, records)),
+        }
+    }
+
+    /// Returns the contents of a whole file of this size.
+    pub fn contents(&self, bytes: u64) -> Contents {
+        let (mut objects, mut blobs) = (BTreeMap::<String, u64>::new(), 0);
+        for (section, count) in &self.sections {
+            match section {
+                Section::Objects(resource) => *objects.entry(resource.to_string()).or_default() += *count as u64,
+                Section::Blobs => blobs += *count as u64,
+                Section::Responses => {}
+            }
+        }
+        let header = self.header.clone().unwrap_or_default();
+        let status = self.status.clone().unwrap_or_default();
         Contents {
             cluster_name: name_in(&header.cluster).to_owned(),
             cluster: header.cluster,
@@ -72,15 +140,13 @@ impl Contents {
             index: header.index,
             term: header.term,
             voters: header.members.map(|members| members.voters).unwrap_or_default(),
-            members: state
-                .list(&Selection::of(MEMBERS))
-                .filter_map(|(_, object)| Member::of(&object))
-                .collect(),
+            members: self.members.clone(),
+            level: status["level"].as_u64().unwrap_or_default(),
             is_rotating: status["authority"]["step"].as_str().is_some_and(|step| step != "Done"),
             objects,
-            blobs: state.blobs().count() as u64,
-            blob_bytes: blobs.map(|blob| blob.len() as u64).sum(),
-            bytes: file.bytes,
+            blobs,
+            blob_bytes: self.blob_bytes,
+            bytes,
         }
     }
 }

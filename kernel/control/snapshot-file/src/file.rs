@@ -4,13 +4,16 @@
 //! The cluster's keys precede the compressed checkpoint in a skippable frame (RFC 8878, 3.1.2), so `age -d | zstd -d` gives a
 //! plain checkpoint. Keeps the invariant B1 of `docs/internals/backup.md`.
 use crate::{
-    ClusterKeys, Encryption, Identities,
+    ClusterKeys, Contents, Encryption, Identities,
+    contents::{Section, Summary},
     error::{BackupError, invalid, io_error},
 };
-use sampan_state::{CheckpointError, Decoder, Header, Store};
+use sampan_api::framing::{Batch, Framer, Splitter};
+use sampan_state::{CheckpointError, CheckpointItem, Header, Loader, Store};
 use std::{
     fs::{self, File},
-    io::{self, BufRead, BufReader, Cursor, Read, Write},
+    io::{self, BufRead, BufReader, Cursor, Read, Seek, Write},
+    iter,
     path::{Path, PathBuf},
 };
 
@@ -35,7 +38,7 @@ const OTHERS: [(&[u8], &str); 3] = [
 ];
 
 const MAX_KEYS_BYTES: u32 = 8 << 20;
-const CHUNK_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Writes the bytes of a checkpoint in one of the forms.
 pub enum Encoder<W: Write> {
@@ -77,19 +80,24 @@ impl<W: Write> Encoder<W> {
     }
 }
 
-/// The verified content of a snapshot file.
+/// The decrypted bytes of a file, which can be read again.
+trait Source: Read + Seek + Send + Sync {}
+
+impl<T: Read + Seek + Send + Sync> Source for T {}
+
+/// A verified snapshot file. Its state is not in memory: each use reads the records again.
 pub struct SnapshotFile {
     pub path: PathBuf,
-    /// Size of the file.
-    pub bytes: u64,
     pub is_encrypted: bool,
     pub keys: Option<ClusterKeys>,
-    pub header: Header,
-    pub store: Store,
+    pub contents: Contents,
+    sections: Vec<(Section, usize)>,
+    source: Box<dyn Source>,
+    checksum: Option<u32>,
 }
 
 impl SnapshotFile {
-    /// Reads a whole file.
+    /// Verifies a whole file.
     ///
     /// # Errors
     /// If it cannot be read or decrypted, is cut short, or was changed.
@@ -98,64 +106,168 @@ impl SnapshotFile {
         if !metadata.is_file() {
             return Err(BackupError::NoFile(path.to_owned()));
         }
-        Self::read(
-            path,
-            File::open(path).map_err(io_error(path))?,
-            metadata.len(),
-            identities,
-        )
+        let file = File::open(path).map_err(io_error(path))?;
+        Self::verify(path, Box::new(file), metadata.len(), identities)
     }
 
     /// As [`SnapshotFile::open`], for content from elsewhere. `path` names it in errors.
-    pub fn read(path: &Path, input: impl Read, bytes: u64, identities: &Identities) -> Result<Self, BackupError> {
-        let unusable = |reason| BackupError::Unusable {
-            path: path.to_owned(),
-            reason,
-        };
-        let failed = |error: io::Error| match error.kind() {
-            _ if error.raw_os_error().is_some() => io_error(path)(error),
-            io::ErrorKind::UnexpectedEof => unusable(CheckpointError::CutShort),
-            _ => unusable(CheckpointError::Damaged(error.to_string())),
-        };
-        let (mut start, mut input) = peek(input).map_err(failed)?;
-        let is_encrypted = start.starts_with(AGE);
+    pub fn read(path: &Path, content: Vec<u8>, identities: &Identities) -> Result<Self, BackupError> {
+        let bytes = content.len() as u64;
+        Self::verify(path, Box::new(Cursor::new(content)), bytes, identities)
+    }
+
+    fn verify(
+        path: &Path,
+        mut source: Box<dyn Source>,
+        bytes: u64,
+        identities: &Identities,
+    ) -> Result<Self, BackupError> {
+        let is_encrypted = peek(&mut *source).map_err(failed(path))?.starts_with(AGE);
         if is_encrypted {
-            (start, input) = peek(identities.decrypt(path, BufReader::new(input))?).map_err(failed)?;
+            // The content is compressed, and a passphrase would take another second for each use.
+            let mut content = Vec::new();
+            let mut decrypted = identities.decrypt(path, BufReader::new(source))?;
+            decrypted.read_to_end(&mut content).map_err(failed(path))?;
+            source = Box::new(Cursor::new(content));
         }
-        if let Some((_, advice)) = OTHERS.into_iter().find(|(magic, _)| start.starts_with(magic)) {
-            return Err(invalid(path, advice));
-        }
-        let frame = start.starts_with(KEYS).then(|| read_frame(&mut input));
-        let frame = frame.transpose().map_err(failed)?;
-        if frame.is_some() || start.starts_with(ZSTD) {
-            input = Box::new(zstd::Decoder::new(input).map_err(failed)?);
-        }
-        let (mut input, mut decoder) = (BufReader::with_capacity(CHUNK_BYTES, input), Decoder::default());
-        while !input.fill_buf().map_err(failed)?.is_empty() {
-            decoder.push(input.buffer()).map_err(unusable)?;
-            input.consume(input.buffer().len());
-        }
-        let (store, header) = decoder.finish().map_err(unusable)?;
+        let (mut records, mut summary) = (Records::open(path, &mut *source, None)?, Summary::default());
+        let split = |send: &mut dyn FnMut(Batch) -> bool| -> Result<(), BackupError> {
+            while records.next_batch()?.is_some_and(&mut *send) {}
+            Ok(())
+        };
+        let append = |next: Result<Summary, CheckpointError>| next.map(|next| summary.append(next));
+        let (split, decoded) = sampan_pipeline::run(split, Summary::of, append).map_err(io_error(path))?;
+        decoded.map_err(unusable(path)).and(split)?;
+        let (keys, checksum) = (records.keys.as_deref().map(ClusterKeys::decode), records.checksum);
+        drop(records);
         Ok(SnapshotFile {
             path: path.to_owned(),
-            bytes,
             is_encrypted,
-            keys: frame
-                .as_deref()
-                .map(ClusterKeys::decode)
-                .transpose()
-                .map_err(unusable)?,
-            header,
-            store,
+            keys: keys.transpose().map_err(unusable(path))?,
+            contents: summary.contents(bytes),
+            sections: summary.sections,
+            source,
+            checksum,
         })
+    }
+
+    /// Reads the state into memory.
+    ///
+    /// # Errors
+    /// If the file cannot be read again, or has changed.
+    pub fn load(&mut self) -> Result<Store, BackupError> {
+        let mut records = Records::open(&self.path, &mut *self.source, self.checksum)?;
+        let (mut loader, unusable) = (Loader::default(), unusable(&self.path));
+        while let Some(batch) = records.next_batch()? {
+            loader.extend(CheckpointItem::decode_all(batch)).map_err(&unusable)?;
+        }
+        Ok(loader.finish().map_err(unusable)?.0)
+    }
+
+    /// Returns the chunks of a checkpoint for another cluster: the header, the objects of the resources that `keep` accepts,
+    /// and the blobs. The results of idempotency keys belong to the old cluster. No record is decoded.
+    ///
+    /// # Errors
+    /// As [`SnapshotFile::load`]. The last chunk may still be an error.
+    pub fn copy<'a>(
+        &'a mut self,
+        header: &'a Header,
+        keep: fn(&str) -> bool,
+    ) -> Result<impl Iterator<Item = Result<Vec<u8>, BackupError>> + 'a, BackupError> {
+        let mut records = Some(Records::open(&self.path, &mut *self.source, self.checksum)?);
+        let mut are_kept = self.sections.iter().flat_map(move |(section, count)| {
+            let is_kept = match section {
+                Section::Objects(resource) => keep(resource),
+                Section::Blobs => true,
+                Section::Responses => false,
+            };
+            iter::repeat_n(is_kept, *count)
+        });
+        let (mut framer, first) = Framer::begin(header);
+        let rest = iter::from_fn(move || match records.as_mut()?.next_batch() {
+            Ok(Some(mut batch)) => {
+                batch.records.retain(|_| are_kept.next() == Some(true));
+                Some(Ok(framer.encoded(&batch.records)))
+            }
+            end => {
+                records = None;
+                Some(end.map(|_| framer.end()))
+            }
+        });
+        Ok(iter::once(Ok(first)).chain(rest))
     }
 }
 
-/// Returns the first bytes, and a reader that still has them.
-fn peek<'a>(mut input: impl Read + 'a) -> io::Result<(Vec<u8>, Box<dyn Read + 'a>)> {
+/// One pass over the records of a decrypted file.
+struct Records<'a> {
+    path: &'a Path,
+    keys: Option<Vec<u8>>,
+    input: BufReader<Box<dyn Read + Send + 'a>>,
+    splitter: Splitter,
+    /// The checksum that the first pass finds at its end, and that later ones must find.
+    checksum: Option<u32>,
+}
+
+impl<'a> Records<'a> {
+    fn open(path: &'a Path, source: &'a mut dyn Source, checksum: Option<u32>) -> Result<Self, BackupError> {
+        let start = peek(source).map_err(failed(path))?;
+        if let Some((_, advice)) = OTHERS.into_iter().find(|(magic, _)| start.starts_with(magic)) {
+            return Err(invalid(path, advice));
+        }
+        let mut input: Box<dyn Read + Send + 'a> = Box::new(source);
+        let keys = start.starts_with(KEYS).then(|| read_frame(&mut input));
+        let keys = keys.transpose().map_err(failed(path))?;
+        if keys.is_some() || start.starts_with(ZSTD) {
+            input = Box::new(zstd::Decoder::new(input).map_err(failed(path))?);
+        }
+        Ok(Records {
+            path,
+            keys,
+            input: BufReader::with_capacity(CHUNK_BYTES, input),
+            splitter: Splitter::default(),
+            checksum,
+        })
+    }
+
+    /// Returns the next records; `None` at the end of an intact file.
+    fn next_batch(&mut self) -> Result<Option<Batch>, BackupError> {
+        let length = self.input.fill_buf().map_err(failed(self.path))?.len();
+        if length > 0 {
+            let batch = self.splitter.push(self.input.buffer());
+            self.input.consume(length);
+            return batch.map(Some).map_err(unusable(self.path));
+        }
+        let checksum = self.splitter.finish().map_err(unusable(self.path))?;
+        if *self.checksum.get_or_insert(checksum) != checksum {
+            return Err(invalid(self.path, "it has changed while it was read: try again"));
+        }
+        Ok(None)
+    }
+}
+
+fn unusable(path: &Path) -> impl Fn(CheckpointError) -> BackupError {
+    move |reason| BackupError::Unusable {
+        path: path.to_owned(),
+        reason,
+    }
+}
+
+/// Tells an error of the system from one of decryption or decompression.
+fn failed(path: &Path) -> impl Fn(io::Error) -> BackupError {
+    move |error| match error.kind() {
+        _ if error.raw_os_error().is_some() => io_error(path)(error),
+        io::ErrorKind::UnexpectedEof => unusable(path)(CheckpointError::CutShort),
+        _ => unusable(path)(CheckpointError::Damaged(error.to_string())),
+    }
+}
+
+/// Returns the first bytes, and leaves the source at its beginning.
+fn peek(source: &mut dyn Source) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
-    input.by_ref().take(AGE.len() as u64).read_to_end(&mut start)?;
-    Ok((start.clone(), Box::new(Cursor::new(start).chain(input))))
+    source.rewind()?;
+    Read::take(&mut *source, AGE.len() as u64).read_to_end(&mut start)?;
+    source.rewind()?;
+    Ok(start)
 }
 
 /// Returns the content of the skippable frame.

@@ -7,7 +7,8 @@ use crate::{
     io_error,
 };
 use bytes::Bytes;
-use sampan_state::{CheckpointError, Decoder, Header, Store, encode_checkpoint};
+use sampan_api::framing::{Batch, Splitter};
+use sampan_state::{CheckpointError, CheckpointItem, Decoder, Header, Loader, Store, encode_checkpoint};
 use std::{
     fs::{File, OpenOptions},
     io::{self, Read, Seek, Write},
@@ -91,8 +92,18 @@ fn open(path: PathBuf, keys: &EncryptionKeys) -> Result<(Store, Header, u64), Op
 /// # Errors
 /// If it cannot be read, is incomplete, or was changed.
 pub fn read(path: &Path, keys: &EncryptionKeys) -> Result<(Store, Header, u64), ReadError> {
+    let mut loader = Loader::default();
+    let decode = |batch: Batch| Vec::from_iter(CheckpointItem::decode_all(batch));
+    let (bytes, loaded) = sampan_pipeline::run(|send| split(path, keys, send), decode, |items| loader.extend(items))?;
+    let bytes = loaded.map_err(ReadError::Checkpoint).and(bytes)?;
+    let (store, header) = loader.finish()?;
+    Ok((store, header, bytes))
+}
+
+/// Decrypts and verifies a checkpoint, sends its records while they are taken, and returns its size.
+fn split(path: &Path, keys: &EncryptionKeys, send: &mut dyn FnMut(Batch) -> bool) -> Result<u64, ReadError> {
     let mut file = File::open(path)?;
-    let mut decoder = Decoder::default();
+    let mut splitter = Splitter::default();
     let mut frame = Vec::with_capacity(FRAME_BYTES + OVERHEAD);
     (&file).take(HEADER_BYTES as u64).read_to_end(&mut frame)?;
     let changed = |part: &str| CheckpointError::Damaged(format!("{part} has changed or is cut short"));
@@ -107,13 +118,16 @@ pub fn read(path: &Path, keys: &EncryptionKeys) -> Result<(Store, Header, u64), 
         if (&file).take((FRAME_BYTES + OVERHEAD) as u64).read_to_end(&mut frame)? == 0 {
             break;
         }
-        decoder.push(match &cipher {
+        let batch = splitter.push(match &cipher {
             Some(cipher) => cipher.open(number, &mut frame).ok_or_else(|| changed("a frame"))?,
             None => &frame,
         })?;
+        if !send(batch) {
+            break;
+        }
     }
-    let (store, header) = decoder.finish()?;
-    Ok((store, header, file.stream_position()?))
+    splitter.finish()?;
+    Ok(file.stream_position()?)
 }
 
 /// Writes a checkpoint and removes those that are no longer needed.
@@ -121,27 +135,33 @@ pub fn read(path: &Path, keys: &EncryptionKeys) -> Result<(Store, Header, u64), 
 /// # Errors
 /// If it cannot be written; existing checkpoints stay.
 pub fn write(dir: &Path, header: &Header, store: &Store, keys: &EncryptionKeys) -> io::Result<Written> {
-    let bytes = save(&path_of(dir, header.index), header, store, keys)?;
+    let bytes = save(dir, header.index, encode_checkpoint(header, store).map(Ok), keys)?;
     prune(dir, bytes)
 }
 
 /// Writes a checkpoint, and then removes all others.
 pub fn replace_all(dir: &Path, header: &Header, store: &Store, keys: &EncryptionKeys) -> io::Result<()> {
     let path = path_of(dir, header.index);
-    save(&path, header, store, keys)?;
+    save(dir, header.index, encode_checkpoint(header, store).map(Ok), keys)?;
     let mut others = files(dir, CHECKPOINT)?.into_iter().filter(|other| *other != path);
     others.try_for_each(std::fs::remove_file)?;
     sampan_atomic_file::sync_dir(dir)
 }
 
-/// Writes a checkpoint atomically to a file of any name, and returns its size.
+/// Writes the encoded checkpoint of an index atomically, and returns its size.
 ///
 /// # Errors
 /// If it cannot be written; an existing file stays.
-pub fn save(path: &Path, header: &Header, store: &Store, keys: &EncryptionKeys) -> io::Result<u64> {
+pub fn save(
+    dir: &Path,
+    index: u64,
+    chunks: impl Iterator<Item = io::Result<Vec<u8>>>,
+    keys: &EncryptionKeys,
+) -> io::Result<u64> {
+    let path = path_of(dir, index);
     let aside = path.with_extension(WRITTEN);
-    let written = write_file(&aside, encode_checkpoint(header, store).map(Ok::<_, io::Error>), keys);
-    let saved = written.and_then(|bytes| sampan_atomic_file::rename(&aside, path).map(|()| bytes));
+    let written = write_file(&aside, chunks, keys);
+    let saved = written.and_then(|bytes| sampan_atomic_file::rename(&aside, &path).map(|()| bytes));
     saved.inspect_err(|_| drop(std::fs::remove_file(&aside)))
 }
 

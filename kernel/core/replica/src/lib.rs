@@ -26,7 +26,7 @@ mod watermark;
 mod write_ahead_log;
 
 pub use changes::{Changes, IDLE_WAKE_UPS};
-pub use checkpoints::write as write_checkpoint;
+pub use checkpoints::{save as write_encoded_checkpoint, write as write_checkpoint};
 pub use driver::SendMessage;
 pub use encryption::{EncryptionKeys, KeyId};
 pub use lock::Lock;
@@ -218,10 +218,7 @@ impl ReplicaHandle {
     /// # Errors
     /// If another process has locked the directory, or its files are damaged.
     pub fn open_in_group(config: &ReplicaConfig, send_message: SendMessage) -> Result<Self, OpenError> {
-        let driver = Driver::open(config, send_message)?;
-        // Otherwise the threads that start next would spread their first allocations over the buffers of the recovery, and keep
-        // all of their pages in memory.
-        sampan_heap::trim();
+        let driver = sampan_heap::reusing_memory(|| Driver::open(config, send_message))?;
         let (handle, receiver, publisher) = Self::of(&driver);
         std::thread::Builder::new()
             .name("replica".to_owned())

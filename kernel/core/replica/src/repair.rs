@@ -77,7 +77,7 @@ impl Salvage {
             None if (1..REVISION_GAP).contains(&reached.revision) => genesis(&config.cluster, Default::default()),
             None => return Ok(None),
         };
-        let (mut recovered, _) = read_log(&config.dir.join(LOG), header, reached, &config.keys)?;
+        let (mut recovered, _) = read_log(&config.dir.join(LOG), header, reached, &config.keys, |_, _| {})?;
         let committed = std::mem::take(&mut recovered.hard_state.commit).max(reached.applied);
         let others = RefCell::new(Vec::new());
         let keep = |key: &Key, object: &Object| {

@@ -1,10 +1,10 @@
-//! The initial state of a Raft group: empty, restored from another cluster, or reset to a single surviving member.
+//! The initial state of a Raft group: empty, or reset to a single surviving member.
 //!
 //! Keeps the invariant S17 of `docs/internals/backup.md`.
 use crate::{
     checkpoint::Header,
     log::{Log, Recovered},
-    replica::{ReplicaError, apply_entry},
+    replica::{DecodedEntry, ReplicaError},
     store::Store,
 };
 use raft::{Storage as _, eraftpb::ConfState};
@@ -29,26 +29,6 @@ pub fn genesis(cluster: &str, members: ConfState) -> (Store, Header) {
     (store, header)
 }
 
-/// Returns the state of another cluster as the initial state of a single-member group with its own cluster id. Only the
-/// objects that `keep` accepts are kept. Results stored for idempotency keys are dropped: they belong to the other
-/// cluster.
-pub fn restore_as_new_cluster(
-    other: Store,
-    cluster: &str,
-    member: u64,
-    keep: impl Fn(&Key, &Object) -> bool,
-) -> (Store, Header) {
-    let mut store = Store {
-        state: other.state,
-        newest_ms: other.newest_ms,
-        index: 1,
-        ..Store::new(cluster)
-    };
-    skip_revisions(&mut store, keep);
-    let header = header(&store, 1, member);
-    (store, header)
-}
-
 /// Returns the state of one member as the initial state of a single-member group, for when the other members are lost.
 /// Its whole log counts as committed: acknowledged entries cannot be told from others, and must not be lost.
 ///
@@ -62,7 +42,7 @@ pub fn reset_to_single_member(
 ) -> Result<(Store, Header), ReplicaError> {
     let log = Log::new(recovered).map_err(|gap| ReplicaError::Log(gap.to_string()))?;
     for entry in log.all() {
-        apply_entry(&mut store, entry)?;
+        DecodedEntry::of(entry)?.apply(&mut store);
     }
     skip_revisions(&mut store, keep);
     let term = log.term(store.applied())?;

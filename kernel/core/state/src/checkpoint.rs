@@ -1,17 +1,17 @@
 //! Encoding of the whole state: for checkpoints on disk, and for snapshots to members that are too far behind.
 //!
-//! Format: the magic, then records, each a length (u32, little-endian) and a protobuf message; a record of length 0 ends
-//! them, and the CRC-32 of all before it follows. The first record is the [`Header`].
+//! [`sampan_api::framing`] joins and splits the records. The first one is the [`Header`].
 use crate::store::Store;
 use bytes::Bytes;
 use prost::Message;
 use raft::eraftpb::ConfState;
-use sampan_api::{Object, rpc, time::Timestamp};
-
-const MAGIC: &[u8; 8] = b"SAMPCKP1";
-
-/// Maximum size of a record in bytes; the largest are blobs.
-const MAX_RECORD_BYTES: usize = 1 << 29;
+use sampan_api::{
+    Key, Object,
+    framing::{Batch, CheckpointError, Framer, Splitter},
+    rpc,
+    time::Timestamp,
+};
+use std::sync::Arc;
 
 /// Size of the chunks in which [`decode`] reads a checkpoint.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -52,7 +52,7 @@ enum Content {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct StoredResponse {
+pub struct StoredResponse {
     #[prost(message, optional, tag = "2")]
     response: Option<rpc::CommitResponse>,
     /// The digest of the idempotency key, in two halves.
@@ -62,19 +62,6 @@ struct StoredResponse {
     low: u64,
     #[prost(uint64, tag = "5")]
     at_ms: u64,
-}
-
-/// An error in reading a checkpoint.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CheckpointError {
-    #[error("it is not a checkpoint of this version")]
-    NotACheckpoint,
-    #[error("it was written by a newer build of sampan: install that, or a later one, on this machine")]
-    Newer,
-    #[error("it is cut short")]
-    CutShort,
-    #[error("it is damaged: {0}")]
-    Damaged(String),
 }
 
 /// Encodes a checkpoint, chunk by chunk.
@@ -94,34 +81,12 @@ pub fn encode<'a>(header: &Header, store: &'a Store) -> impl Iterator<Item = Vec
             at_ms,
         })
     });
-    let records = objects
-        .chain(blobs)
-        .chain(answers)
-        .map(|content| Some(framed(&Record { content: Some(content) })));
-    let mut crc = crc32fast::Hasher::new();
-    let mut first = MAGIC.to_vec();
-    first.extend(framed(header));
-    let end: Option<Vec<u8>> = None;
-    let chunks = std::iter::once(Some(first)).chain(records).chain([end]);
-    chunks.map(move |chunk| match chunk {
-        Some(bytes) => {
-            crc.update(&bytes);
-            bytes
-        }
-        None => {
-            crc.update(&0_u32.to_le_bytes());
-            [0_u32.to_le_bytes(), crc.clone().finalize().to_le_bytes()].concat()
-        }
-    })
-}
-
-fn framed(record: &impl Message) -> Vec<u8> {
-    let length = record.encoded_len();
-    let mut bytes = Vec::with_capacity(4 + length);
-    bytes.extend(u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
-    // Writing to memory cannot fail.
-    let _ = record.encode(&mut bytes);
-    bytes
+    let (mut framer, first) = Framer::begin(header);
+    let contents = objects.chain(blobs).chain(answers).map(Some).chain([None]);
+    std::iter::once(first).chain(contents.map(move |content| match content {
+        Some(_) => framer.message(&Record { content }),
+        None => framer.end(),
+    }))
 }
 
 /// Converts the result of a plan to its message.
@@ -142,7 +107,7 @@ fn result_of(message: &rpc::PlanResult) -> Result<crate::Committed, sampan_api::
     match &message.result {
         Some(Message::Committed(committed)) => Ok(crate::Committed {
             revision: committed.revision,
-            keys: committed.keys.iter().map(sampan_api::Key::from).collect(),
+            keys: committed.keys.iter().map(Key::from).collect(),
             objects: Vec::new(),
         }),
         Some(Message::Failure(failure)) => Err(failure.into()),
@@ -163,13 +128,8 @@ pub fn decode(bytes: &[u8]) -> Result<(Store, Header), CheckpointError> {
 /// Decodes a checkpoint from the chunks in which it arrives, so that its bytes are never in memory as a whole.
 #[derive(Default)]
 pub struct Decoder {
-    /// Bytes that were received and are not decoded yet.
-    rest: Vec<u8>,
-    crc: crc32fast::Hasher,
-    begun: bool,
-    read: Option<(Store, Header)>,
-    /// All records were read; the checksum follows.
-    ended: bool,
+    splitter: Splitter,
+    loader: Loader,
 }
 
 impl Decoder {
@@ -178,18 +138,7 @@ impl Decoder {
     /// # Errors
     /// If they cannot be part of a checkpoint; the decoder must be dropped then.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), CheckpointError> {
-        let mut bytes = std::mem::take(&mut self.rest);
-        bytes.extend_from_slice(chunk);
-        let mut at = 0;
-        while let Some(length) = self.take(&bytes[at..])? {
-            at += length;
-        }
-        bytes.drain(..at);
-        if self.ended && bytes.len() > CHUNK_BYTES {
-            return Err(CheckpointError::Damaged("other data follows its end".to_owned()));
-        }
-        self.rest = bytes;
-        Ok(())
+        self.loader.extend(Item::decode_all(self.splitter.push(chunk)?))
     }
 
     /// Ends the checkpoint and returns its content.
@@ -197,126 +146,91 @@ impl Decoder {
     /// # Errors
     /// If it is incomplete or damaged.
     pub fn finish(self) -> Result<(Store, Header), CheckpointError> {
-        if !self.begun && (self.rest.is_empty() || !MAGIC.starts_with(&self.rest)) {
-            return Err(CheckpointError::NotACheckpoint);
-        }
-        let read = self.read.filter(|_| self.ended).ok_or(CheckpointError::CutShort)?;
-        let (crc, more) = self.rest.split_at_checked(4).ok_or(CheckpointError::CutShort)?;
-        if crc != self.crc.finalize().to_le_bytes() {
-            return Err(CheckpointError::Damaged("its checksum does not match".to_owned()));
-        }
-        match more.len() {
-            0 => Ok(read),
-            more => Err(CheckpointError::Damaged(format!("{more} bytes follow its end"))),
-        }
+        self.splitter.finish()?;
+        self.loader.finish()
+    }
+}
+
+/// A decoded record of a checkpoint. Decoding needs no state, so several threads can share that work.
+pub enum Item {
+    Header(Box<Header>),
+    Object(Key, Arc<Object>),
+    Blob(Bytes),
+    Response(StoredResponse),
+}
+
+impl Item {
+    pub fn decode_all(batch: Batch) -> impl Iterator<Item = Result<Item, CheckpointError>> {
+        let header = |record: Bytes| Header::decode(record).map(Box::new).map(Item::Header).map_err(damaged);
+        let records = batch.records.into_iter().map(Item::decode);
+        batch.header.map(header).into_iter().chain(records)
     }
 
-    /// Reads the magic or a record if it is complete, and returns its length.
-    fn take(&mut self, bytes: &[u8]) -> Result<Option<usize>, CheckpointError> {
-        if self.ended {
-            return Ok(None);
-        }
-        if !self.begun {
-            let Some(magic) = bytes.first_chunk::<8>() else {
-                return Ok(None);
-            };
-            if magic.starts_with(b"SAMPCKP") && magic > MAGIC {
-                return Err(CheckpointError::Newer);
-            }
-            if magic != MAGIC {
-                return Err(CheckpointError::NotACheckpoint);
-            }
-            self.begun = true;
-            self.crc.update(magic);
-            return Ok(Some(magic.len()));
-        }
-        let Some((length, rest)) = bytes.split_first_chunk::<4>() else {
-            return Ok(None);
-        };
-        let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
-        if length > MAX_RECORD_BYTES {
-            return Err(CheckpointError::Damaged(format!("a record would have {length} bytes")));
-        }
-        let Some(record) = rest.get(..length) else {
-            return Ok(None);
-        };
-        self.crc.update(&bytes[..4 + length]);
-        self.absorb(record)?;
-        Ok(Some(4 + length))
-    }
-
-    fn absorb(&mut self, record: &[u8]) -> Result<(), CheckpointError> {
-        let damaged = |error: prost::DecodeError| CheckpointError::Damaged(error.to_string());
-        let Some((store, _)) = &mut self.read else {
-            let header = Header::decode(record).map_err(damaged)?;
-            let mut store = Store::new(&header.cluster);
-            store.index = header.index;
-            store.state.revision = header.revision;
-            // A checkpoint contains no events.
-            store.state.compacted = header.revision;
-            self.read = Some((store, header));
-            return Ok(());
-        };
-        if record.is_empty() {
-            self.ended = true;
-            return Ok(());
-        }
+    fn decode(record: Bytes) -> Result<Self, CheckpointError> {
         match Record::decode(record).map_err(damaged)?.content {
             Some(Content::Object(message)) => {
-                let key = message.key.as_ref();
-                let key = key.ok_or_else(|| CheckpointError::Damaged("an object has no key".to_owned()))?;
+                let key = message.key.as_ref().ok_or_else(|| damaged("an object has no key"))?;
                 // The size limit of requests does not apply: whatever is stored must be readable.
-                let object: Object =
-                    serde_json::from_slice(&message.json).map_err(|e| CheckpointError::Damaged(e.to_string()))?;
+                let object: Object = serde_json::from_slice(&message.json).map_err(damaged)?;
+                Ok(Item::Object(key.into(), Arc::new(object)))
+            }
+            Some(Content::Blob(blob)) => Ok(Item::Blob(blob)),
+            Some(Content::StoredResponse(response)) => Ok(Item::Response(response)),
+            None => Err(damaged("a record has no content")),
+        }
+    }
+}
+
+fn damaged(why: impl ToString) -> CheckpointError {
+    CheckpointError::Damaged(why.to_string())
+}
+
+/// Builds the state from the items of a checkpoint, in their order.
+#[derive(Default)]
+pub struct Loader(Option<(Store, Header)>);
+
+impl Loader {
+    /// Adds items up to the first error, and returns that.
+    pub fn extend<E>(&mut self, items: impl IntoIterator<Item = Result<Item, E>>) -> Result<(), E> {
+        items.into_iter().try_for_each(|item| item.map(|item| self.add(item)))
+    }
+
+    /// Returns the state, which is complete if the checkpoint's [`Splitter`] has finished.
+    pub fn finish(self) -> Result<(Store, Header), CheckpointError> {
+        self.0.ok_or(CheckpointError::CutShort)
+    }
+
+    fn add(&mut self, item: Item) {
+        let (store, header) = self.0.get_or_insert_with(|| (Store::new(""), Header::default()));
+        match item {
+            Item::Header(read) => {
+                *header = *read;
+                *store = Store::new(&header.cluster);
+                store.index = header.index;
+                store.state.revision = header.revision;
+                // A checkpoint contains no events.
+                store.state.compacted = header.revision;
+            }
+            Item::Object(mut key, mut object) => {
                 let made = object.metadata.creation_timestamp.map_or(0, Timestamp::as_millis);
                 store.newest_ms = store.newest_ms.max(made);
-                let key = sampan_api::Key::from(key);
-                store.state.put(&key, Some(store.state.share_new(&key, object)));
+                // The objects are sorted, and many come before their namespaces.
+                if let Some((previous, neighbour)) = store.state.objects.get_max() {
+                    Arc::make_mut(&mut object).share_with_neighbour(neighbour);
+                    if previous.namespace == key.namespace {
+                        key.namespace = previous.namespace.clone();
+                    }
+                }
+                store.state.put(&key, Some(object));
             }
-            Some(Content::Blob(blob)) => store.state.keep_blob(blob),
-            Some(Content::StoredResponse(answer)) => {
+            // Without the copy the blob would keep the buffer of its batch in memory.
+            Item::Blob(blob) => store.state.keep_blob(Bytes::copy_from_slice(&blob)),
+            Item::Response(answer) => {
                 let results = answer.response.unwrap_or_default().results;
                 let digest = u128::from(answer.high) << 64 | u128::from(answer.low);
                 let results = results.iter().map(result_of).collect();
                 store.answers.insert(answer.at_ms, digest, results);
             }
-            None => return Err(CheckpointError::Damaged("a record has no content".to_owned())),
-        }
-        Ok(())
-    }
-}
-
-/// Verifies the checksum of a checkpoint without storing or decoding it.
-#[derive(Default)]
-pub struct ChecksumVerifier {
-    crc: crc32fast::Hasher,
-    /// The last four bytes so far: in the end they are the checksum.
-    last: Vec<u8>,
-    bytes: u64,
-}
-
-impl ChecksumVerifier {
-    /// Processes the next bytes.
-    pub fn push(&mut self, chunk: &[u8]) {
-        self.bytes += chunk.len() as u64;
-        self.last.extend_from_slice(chunk);
-        let before = self.last.len().saturating_sub(4);
-        self.crc.update(&self.last[..before]);
-        self.last.drain(..before);
-    }
-
-    /// Ends the checkpoint and returns its size in bytes.
-    ///
-    /// # Errors
-    /// If it is incomplete or damaged.
-    pub fn finish(self) -> Result<u64, CheckpointError> {
-        if self.bytes <= (MAGIC.len() + 8) as u64 {
-            return Err(CheckpointError::CutShort);
-        }
-        if self.last == self.crc.finalize().to_le_bytes() {
-            Ok(self.bytes)
-        } else {
-            Err(CheckpointError::Damaged("its checksum does not match".to_owned()))
         }
     }
 }

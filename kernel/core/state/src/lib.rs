@@ -33,9 +33,9 @@ pub use apply::{
     CORDON_LEVEL, EVENT_GENERATION_LEVEL, FINALIZERS_LEVEL, JOB_SELECTORS_LEVEL, MANAGED_FIELDS_LEVEL,
     QUOTA_STATUS_LEVEL, QUOTAS, RESIZE_LEVEL, lacking_resource, remove_excess_creations, would_admit,
 };
-pub use bootstrap::{REVISION_GAP, genesis, reset_to_single_member, restore_as_new_cluster, skip_used_revisions};
+pub use bootstrap::{REVISION_GAP, genesis, reset_to_single_member, skip_used_revisions};
 pub use checkpoint::{
-    CheckpointError, ChecksumVerifier, Decoder, Header, decode as decode_checkpoint, encode as encode_checkpoint,
+    Decoder, Header, Item as CheckpointItem, Loader, decode as decode_checkpoint, encode as encode_checkpoint,
     result_message,
 };
 pub use command::Command;
@@ -46,7 +46,8 @@ pub use index::ADMISSION_GROUP;
 pub use log::{Persisted, Recovered};
 pub use merge::merge_patch;
 pub use raft::eraftpb;
-pub use replica::{Heartbeats, Outcome, Output, Progress, Replica, ReplicaError, Role, announce_state};
+pub use replica::{DecodedEntry, Heartbeats, Outcome, Output, Progress, Replica, ReplicaError, Role, announce_state};
+pub use sampan_api::framing::{CheckpointError, ChecksumVerifier};
 pub use snapshot::{Event, EventKind, Snapshot};
 pub use static_blobs::set_static_blobs;
 pub use store::{Applied, Committed, RETENTION_LEVEL, Store, digest_of};

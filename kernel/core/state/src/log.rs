@@ -1,7 +1,7 @@
 //! Raft's view of the log: the latest entries, in memory. The driver keeps them on disk.
 use raft::{
     GetEntriesContext, RaftState, Storage, StorageError,
-    eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata},
+    eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata},
     util::limit_size,
 };
 use std::collections::VecDeque;
@@ -45,6 +45,24 @@ impl Recovered {
                 .truncate(usize::try_from(entry.index - self.checkpoint_index - 1).unwrap_or(usize::MAX));
             self.entries.push(entry);
         }
+    }
+
+    /// Removes the oldest entries, which the caller must apply, and counts them as part of the checkpoint. The newest
+    /// `kept_bytes` stay for followers, and so does all from the first entry that is uncommitted or changes the members.
+    pub fn take_committed(&mut self, kept_bytes: usize) -> Vec<Entry> {
+        let mut bytes = 0;
+        let newest_surplus = self.entries.iter().rposition(|entry| {
+            bytes += weight(entry);
+            bytes > kept_bytes
+        });
+        let surplus = self.entries.iter().take(newest_surplus.map_or(0, |at| at + 1));
+        let committed = surplus.take_while(|entry| entry.index <= self.hard_state.commit);
+        let commands = committed.take_while(|entry| entry.entry_type() == EntryType::EntryNormal);
+        let count = commands.count();
+        if let Some(last) = self.entries[..count].last() {
+            (self.checkpoint_index, self.checkpoint_term) = (last.index, last.term);
+        }
+        self.entries.drain(..count).collect()
     }
 }
 
@@ -243,5 +261,33 @@ impl Storage for Log {
             metadata: Some(metadata),
             ..Snapshot::default()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_old_committed_commands_are_taken() {
+        let entry = |index| Entry {
+            index,
+            term: 10 + index,
+            ..Entry::default()
+        };
+        let mut recovered = Recovered {
+            entries: (1..=6).map(entry).collect(),
+            ..Recovered::default()
+        };
+        recovered.entries[4].set_entry_type(EntryType::EntryConfChangeV2);
+        for (commit, kept, taken) in [(1, 0, 1..=1), (6, 3, 2..=3), (6, 0, 4..=4)] {
+            recovered.hard_state.commit = commit;
+            assert_eq!(
+                recovered.take_committed(kept * ENTRY_BYTES),
+                Vec::from_iter(taken.map(entry))
+            );
+        }
+        let log = Log::new(recovered).unwrap();
+        assert_eq!((log.before, log.entries.len()), ((4, 14), 2));
     }
 }

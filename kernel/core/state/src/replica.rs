@@ -3,7 +3,7 @@
 mod committed;
 mod heartbeats;
 
-pub(crate) use committed::apply_entry;
+pub use committed::DecodedEntry;
 pub use heartbeats::Heartbeats;
 
 use crate::{

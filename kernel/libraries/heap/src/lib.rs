@@ -21,6 +21,9 @@ pub const INTERVAL: Duration = Duration::from_secs(60);
 /// `mi_option_purge_delay`, which the bindings lack: the milliseconds for which free memory stays in the process.
 const PURGE_DELAY: mi_option_t = 15;
 
+/// mimalloc's default for [`PURGE_DELAY`].
+const DEFAULT_PURGE_DELAY: c_long = 1000;
+
 /// While this exists, mimalloc returns free memory at once. Otherwise new threads spread their first allocations over large
 /// buffers that were just freed, and keep all of their pages in memory.
 pub struct EagerPurge {
@@ -29,10 +32,14 @@ pub struct EagerPurge {
 
 impl EagerPurge {
     pub fn begin() -> Self {
+        Self::with_delay(0)
+    }
+
+    fn with_delay(millis: c_long) -> Self {
         // SAFETY: an option is one word, and other threads work with either value.
         let delay = unsafe { mi_option_get(PURGE_DELAY) };
         // SAFETY: as above.
-        unsafe { mi_option_set(PURGE_DELAY, 0) };
+        unsafe { mi_option_set(PURGE_DELAY, millis) };
         EagerPurge { delay }
     }
 }
@@ -42,6 +49,15 @@ impl Drop for EagerPurge {
         // SAFETY: as in `begin`.
         unsafe { mi_option_set(PURGE_DELAY, self.delay) };
     }
+}
+
+/// Runs work that frees and allocates many large buffers, and returns the free memory at its end. It suspends an [`EagerPurge`],
+/// under which each page of each buffer would be a page fault.
+pub fn reusing_memory<T>(work: impl FnOnce() -> T) -> T {
+    let _suspended = EagerPurge::with_delay(DEFAULT_PURGE_DELAY);
+    let result = work();
+    trim();
+    result
 }
 
 /// Calls [`trim`], unless this thread has done so here within the [`INTERVAL`]. The first call only starts the interval.

@@ -117,7 +117,7 @@ pub async fn run(args: SnapshotArgs, global: &Global, binary: &dyn Binary) -> Re
 }
 
 fn inspect(file: &SnapshotFile, output: Option<&Format>) -> Result<()> {
-    let seen = Contents::of(file);
+    let seen = &file.contents;
     let members: Vec<_> = seen
         .members
         .iter()
@@ -128,7 +128,7 @@ fn inspect(file: &SnapshotFile, output: Option<&Format>) -> Result<()> {
         "cluster": seen.cluster_name, "clusterID": seen.cluster, "revision": seen.revision,
         "raft": {"term": seen.term, "index": seen.index, "voters": seen.voters}, "members": members,
         "objects": seen.objects, "blobs": {"count": seen.blobs, "bytes": seen.blob_bytes}});
-    version::print(output, &value, || text(file, &seen))
+    version::print(output, &value, || text(file, seen))
 }
 
 fn text(file: &SnapshotFile, seen: &Contents) -> String {

@@ -25,7 +25,7 @@ fn encrypt(plain: &[u8], recipient: Recipient, keys: &[u8]) -> Vec<u8> {
 }
 
 fn read(bytes: &[u8], identities: &Identities) -> Result<SnapshotFile, BackupError> {
-    SnapshotFile::read(Path::new("x.snap"), bytes, 0, identities)
+    SnapshotFile::read(Path::new("x.snap"), bytes.to_vec(), identities)
 }
 
 #[tokio::test]
@@ -117,7 +117,7 @@ async fn the_first_encrypted_formats_open() {
     let identities = Identities::read(&[fixture.join("identity")], None).unwrap();
     let file = SnapshotFile::open(&fixture.join("saved.snap"), &identities).unwrap();
     assert!(file.keys.is_some());
-    assert_eq!(Contents::of(&file).blob_bytes, 256 << 10);
+    assert_eq!(file.contents.blob_bytes, 256 << 10);
 
     let dir = tempfile::tempdir().unwrap();
     for name in [

@@ -81,7 +81,8 @@ impl Scan {
 
     fn read_current(&mut self, each: &mut impl FnMut(Persisted)) -> Result<(), OpenError> {
         let path = self.current.path.clone();
-        let mut bytes = Vec::new();
+        let mut bytes = std::mem::take(&mut self.content);
+        bytes.clear();
         // The bytes before a bad sector are kept.
         if let Err(error) = File::open(&path).and_then(|mut file| file.read_to_end(&mut bytes)) {
             self.damage.get_or_insert(Damage::of_read(&path, error)?);

@@ -19,7 +19,7 @@ impl Replica {
             let applied = match entry.entry_type() {
                 EntryType::EntryNormal => match self.own_command(&entry) {
                     Some(command) => self.store.apply(entry.index, command),
-                    None => apply_entry(&mut self.store, &entry)?,
+                    None => DecodedEntry::of(&entry)?.apply(&mut self.store),
                 },
                 EntryType::EntryConfChange => {
                     let change = ConfChange::decode(entry.data.clone()).map_err(decode_error)?;
@@ -75,25 +75,39 @@ impl Replica {
     }
 }
 
-/// Applies an entry to the state machine. A membership change only advances the state machine's index.
-///
-/// # Errors
-/// If the entry cannot be decoded.
-pub(crate) fn apply_entry(store: &mut Store, entry: &Entry) -> Result<Applied, ReplicaError> {
-    // A new leader's first entry is empty.
-    if entry.data.is_empty() || entry.entry_type() != EntryType::EntryNormal {
-        return Ok(store.apply(entry.index, Command::default()));
+/// An entry for the state machine. A membership change only advances the state machine's index.
+pub struct DecodedEntry {
+    index: u64,
+    command: Command,
+    /// The plans that cannot be read, by their positions.
+    refused: Vec<(usize, ApiError)>,
+}
+
+impl DecodedEntry {
+    /// # Errors
+    /// If this build cannot read the entry. It must not be skipped: the members' states would diverge.
+    pub fn of(entry: &Entry) -> Result<Self, ReplicaError> {
+        // A new leader's first entry is empty.
+        let has_command = !entry.data.is_empty() && entry.entry_type() == EntryType::EntryNormal;
+        let read = has_command.then(|| Command::read(entry.data.clone()));
+        let (command, refused) = read.transpose().map_err(ReplicaError::Entry)?.unwrap_or_default();
+        Ok(DecodedEntry {
+            index: entry.index,
+            command,
+            refused,
+        })
     }
-    // An entry that this build cannot read must not be skipped: the members' states would diverge.
-    let (mut command, refused) = Command::read(entry.data.clone()).map_err(ReplicaError::Entry)?;
-    if !refused.is_empty() {
-        command.idempotency_key.clear();
+
+    pub fn apply(mut self, store: &mut Store) -> Applied {
+        if !self.refused.is_empty() {
+            self.command.idempotency_key.clear();
+        }
+        let mut applied = store.apply(self.index, self.command);
+        for (at, error) in self.refused {
+            applied.results[at] = Err(error);
+        }
+        applied
     }
-    let mut applied = store.apply(entry.index, command);
-    for (at, error) in refused {
-        applied.results[at] = Err(error);
-    }
-    Ok(applied)
 }
 
 fn decode_error(error: prost::DecodeError) -> ReplicaError {

@@ -1,10 +1,7 @@
 //! Checkpoints: encoding, decoding, and detecting damage.
 use crate::rules::{fixture::World, replays::play};
 use sampan_api::Reason;
-use sampan_state::{
-    CheckpointError, ChecksumVerifier, Command, Header, REVISION_GAP, Store, decode_checkpoint, encode_checkpoint,
-    restore_as_new_cluster,
-};
+use sampan_state::{CheckpointError, ChecksumVerifier, Command, Header, Store, decode_checkpoint, encode_checkpoint};
 
 fn header(store: &Store) -> Header {
     Header {
@@ -61,8 +58,6 @@ fn a_restored_state_knows_its_newest_time() {
     // Timestamps are stored in whole seconds.
     let (restored, _) = decode_checkpoint(&bytes(&world.store)).unwrap();
     assert_eq!(restored.newest_time() / 1000, world.now_ms / 1000);
-    let (refounded, _) = restore_as_new_cluster(restored.clone(), "other", 1, |_, _| false);
-    assert_eq!(refounded.newest_time(), restored.newest_time());
 }
 
 #[test]
@@ -140,35 +135,4 @@ fn every_cut_and_every_changed_byte_is_noticed() {
     assert_eq!(refused(b"SAMPCKP9"), CheckpointError::Newer);
     assert_eq!(refused(b"SAMPCKP0"), CheckpointError::NotACheckpoint);
     assert_eq!(refused(b"rubbish"), CheckpointError::NotACheckpoint);
-}
-
-#[test]
-fn a_new_cluster_begins_with_the_state_under_its_own_name() {
-    let world = play(3, 120);
-    let old = world.store.snapshot();
-    let gone = |key: &sampan_api::Key| *key.resource == *"pods";
-    let (store, header) = restore_as_new_cluster(world.store.clone(), "new", 1, |key, _| !gone(key));
-    assert_eq!((header.cluster.as_str(), header.index, store.applied()), ("new", 1, 1));
-    let (mut read, _) = decode_checkpoint(&encode_checkpoint(&header, &store).flatten().collect::<Vec<_>>()).unwrap();
-    assert_eq!(read.digest(), store.digest());
-    let new = read.snapshot();
-    assert_eq!(new.revision(), old.revision() + REVISION_GAP);
-    assert_eq!(new.since(old.revision()).unwrap_err().reason, Reason::Expired);
-    let all = sampan_api::Selection::of("*");
-    let kept: Vec<_> = old.list(&all).filter(|(key, _)| !gone(key)).collect();
-    assert_eq!(new.list(&all).collect::<Vec<_>>(), kept);
-    for node in ["n0", "n1", "n2"] {
-        assert_eq!(
-            new.usage(node),
-            Default::default(),
-            "nothing runs there that is not there"
-        );
-    }
-    let made = crate::rules::fixture::create(crate::rules::fixture::config("made", serde_json::json!({})));
-    let command = Command {
-        plans: vec![made.into()],
-        ..Command::default()
-    };
-    let applied = read.apply(2, command.clone()).results.remove(0).unwrap();
-    assert_eq!(applied.revision, old.revision() + REVISION_GAP + 1);
 }

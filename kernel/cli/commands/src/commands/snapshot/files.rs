@@ -31,7 +31,7 @@ impl SourceArgs {
         let read = if let Some((client, name)) = object(&self.file, &self.s3)? {
             bar = progress::stream("snapshot");
             let content = client.get(&name, |bytes| bar.inc(bytes)).await;
-            content.and_then(|content| SnapshotFile::read(&self.file, &content[..], content.len() as u64, &identities))
+            content.and_then(|content| SnapshotFile::read(&self.file, content, &identities))
         } else {
             bar = progress::spinner("reading the snapshot");
             SnapshotFile::open(&self.file, &identities)
