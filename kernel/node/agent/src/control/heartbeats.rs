@@ -34,7 +34,7 @@ pub struct Heartbeats<'a> {
     /// The longest recent wait for an answer. It decays with each heartbeat.
     latency: Duration,
     retry: Backoff,
-    /// Whether a server has answered during the last call of [`Heartbeats::until_failure`].
+    /// True if a server has answered during the last call of [`Heartbeats::until_failure`].
     pub was_answered: bool,
 }
 
