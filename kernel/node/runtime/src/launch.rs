@@ -12,7 +12,7 @@ use std::{
 };
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader},
-    process::Command,
+    process::{Child, Command},
     task::spawn_blocking,
     time::timeout,
 };
@@ -54,7 +54,8 @@ pub async fn launch(
             Err(error) => tracing::warn!(%error, "the template does not answer, so a Wasm pod takes more memory"),
         }
     }
-    execute(binary, client::command(binary, dir), network).await
+    let dir = dir.to_owned();
+    execute(binary, move |binary| client::command(binary, &dir), network).await
 }
 
 /// As [`launch`], for a keeper. `cache` has the compiled code.
@@ -66,7 +67,13 @@ pub async fn launch_keeper(
     network: Option<fs::File>,
 ) -> Result<ShimInfo, LaunchError> {
     prepare(dir, spec).await?;
-    execute(binary, sampan_keeper::command(binary, dir, cache), network).await
+    let (dir, cache) = (dir.to_owned(), cache.to_owned());
+    execute(
+        binary,
+        move |binary| sampan_keeper::command(binary, &dir, &cache),
+        network,
+    )
+    .await
 }
 
 async fn prepare(dir: &Path, spec: &PodSpec) -> Result<(), LaunchError> {
@@ -82,7 +89,7 @@ async fn prepare(dir: &Path, spec: &PodSpec) -> Result<(), LaunchError> {
 
 async fn execute(
     binary: &Path,
-    command: io::Result<std::process::Command>,
+    command: impl FnOnce(&Path) -> io::Result<std::process::Command> + Send + 'static,
     network: Option<fs::File>,
 ) -> Result<ShimInfo, LaunchError> {
     let failed = |source| LaunchError::Spawn {
@@ -91,10 +98,14 @@ async fn execute(
     };
     // No code runs between fork and exec, so the start takes equally long for an agent of any size. The shim leaves the
     // session by itself. Its errors go to a file, since a pipe would break when the agent ends.
-    let mut child = Command::from(command.map_err(failed)?)
-        .stdin(network.map_or_else(Stdio::null, Stdio::from))
-        .spawn()
-        .map_err(failed)?;
+    let program = binary.to_owned();
+    let spawn = move || -> io::Result<Child> {
+        let stdin = network.map_or_else(Stdio::null, Stdio::from);
+        Command::from(command(&program)?).stdin(stdin).spawn()
+    };
+    // The thread waits until the program is executed, which must not hold up the pod's token and network.
+    let spawned = spawn_blocking(spawn).await.unwrap_or_else(|error| Err(error.into()));
+    let mut child = spawned.map_err(failed)?;
     let output = child
         .stdout
         .take()
