@@ -298,8 +298,6 @@ impl Driver {
             self.outbox.flush().for_each(&**self.send_message);
         }
         self.timing.follow(&self.replica);
-        // Callers do not wait while the previous state is freed.
-        let _previous = publisher.published.snapshot.read().clone();
         let woken = publisher.publish(self.snapshot(), self.status(), self.leads(), has_leader);
         // The new snapshot is published before callers are answered, so they see their own writes. Watchers are woken
         // last.
