@@ -69,8 +69,22 @@ impl PeerIndex {
         match resource {
             PODS => apply(&mut self.pods, event, subject),
             NAMESPACES => apply(&mut self.namespaces, event, |one| Some(namespace(one))),
-            _ => apply(&mut self.policies, event, policy),
+            _ => {
+                let was_in_use = self.is_in_use(event);
+                apply(&mut self.policies, event, policy) && (was_in_use || self.is_in_use(event))
+            }
         }
+    }
+
+    /// Returns whether the known state of an event's policy selects a pod of this node. In a large cluster few do.
+    fn is_in_use(&self, event: &WatchEvent) -> bool {
+        let (WatchEvent::Applied(object) | WatchEvent::Deleted(object)) = event else {
+            return true;
+        };
+        let meta = &object.metadata;
+        let policy = self.policies.get(&meta.namespace).and_then(|all| all.get(&meta.uid));
+        let both = policy.zip(self.pods.get(&meta.namespace));
+        both.is_some_and(|(policy, pods)| pods.values().any(|labels| policy.subjects.matches(labels)))
     }
 
     pub fn selections(&self) -> BTreeSet<PeerSelection> {
@@ -185,4 +199,25 @@ fn selector(json: &Value) -> LabelSelector {
     let read = LabelSelector::from_json(&serde_json::from_value(json.clone()).unwrap_or_default());
     let has_text = |read: &LabelSelector| LabelSelector::parse(&read.to_string()).is_ok_and(|again| again == *read);
     read.ok().filter(has_text).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::resources::POLICIES;
+    use serde_json::json;
+
+    #[test]
+    fn only_a_policy_that_selects_or_selected_an_own_pod_counts_as_a_change() {
+        let (mut index, mut pod) = (PeerIndex::default(), Object::default());
+        pod.metadata.labels.insert("app".to_owned(), "own".to_owned());
+        index.take(PODS, &WatchEvent::Applied(Box::new(pod)));
+        let select = |app: &str| {
+            let spec =
+                json!({"podSelector": {"matchLabels": {"app": app}}, "ingress": [{"from": [{"podSelector": {}}]}]});
+            let policy = Object::default().with_field("spec", &spec);
+            index.take(POLICIES, &WatchEvent::Applied(Box::new(policy)))
+        };
+        assert_eq!(["a", "own", "b", "c"].map(select), [false, true, true, false]);
+    }
 }
