@@ -107,7 +107,7 @@ impl ReadyPods {
         let (mut old, mut new) = (Vec::new(), BTreeSet::new());
         match change {
             WatchEvent::Applied(object) => {
-                let (Ok(key), Ok(endpoints)) = (object.key(), of(object)) else {
+                let (Ok(key), Ok(endpoints)) = (object.key(), self.candidates(object)) else {
                     return;
                 };
                 old.extend(slices.remove(&key));
@@ -124,6 +124,20 @@ impl ReadyPods {
             }
         }
         self.uids.send_if_modified(|known| known.replace(&old, &new));
+    }
+
+    /// Returns the endpoints of a slice, or none if all are on other nodes. That is usual, and is found without their allocations.
+    fn candidates(&self, slice: &Object) -> Result<Vec<Endpoint>, ApiError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Placed<'a> {
+            node_name: &'a str,
+        }
+        let text = slice.fields.get("endpoints").map_or("[]", |raw| raw.get());
+        match serde_json::from_str::<Vec<Placed<'_>>>(text) {
+            Ok(all) if all.iter().all(|one| one.node_name != self.node) => Ok(Vec::new()),
+            _ => of(slice),
+        }
     }
 
     fn pods_in(&self, endpoints: &[Endpoint]) -> BTreeSet<String> {
@@ -186,6 +200,18 @@ mod tests {
         )));
         assert_eq!(pods(&known), ["a"], "the other Service still lists it");
         known.take(&WatchEvent::Deleted(slice("api-1", &[])));
+        assert_eq!(pods(&known), [""; 0]);
+    }
+
+    #[test]
+    fn an_endpoint_without_a_node_is_listed_until_it_names_another() {
+        let known = ReadyPods::new("n1");
+        known.take(&WatchEvent::Applied(slice(
+            "web",
+            &[json!({"targetRef": {"uid": "a"}})],
+        )));
+        assert_eq!(pods(&known), ["a"]);
+        known.take(&WatchEvent::Applied(slice("web", &[endpoint("a", "n2", ready())])));
         assert_eq!(pods(&known), [""; 0]);
     }
 
