@@ -43,6 +43,9 @@ pub struct FleetOptions {
     /// 100 nodes]
     #[arg(long, value_name = "COUNT")]
     service_namespaces: Option<usize>,
+    /// Pods for each node. With fewer, more nodes fit on a machine (`fleet`)
+    #[arg(long, value_name = "PODS", default_value_t = 30, value_parser = clap::value_parser!(u8).range(1..=30))]
+    pods_per_node: u8,
     /// Most pods that the rollout replaces in a second (`fleet`)
     #[arg(long, value_name = "PODS", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     rollout_rate: u32,
@@ -190,7 +193,8 @@ impl Benchmark<'_> {
     }
 
     async fn work(&self, phase: Phase, fleet: &mut SimulatedCluster<'_>) -> Result<()> {
-        let all = workloads::of(self.nodes, self.options.service_namespaces.unwrap_or(usize::MAX));
+        let full_nodes = (self.nodes * usize::from(self.options.pods_per_node)).div_ceil(workloads::PODS_OF_NODE);
+        let all = workloads::of(full_nodes, self.options.service_namespaces.unwrap_or(usize::MAX));
         match phase {
             Phase::Join => {
                 let token = fleet.machines.token("node")?.parse()?;
@@ -200,7 +204,7 @@ impl Benchmark<'_> {
             Phase::Pods => fleet.create_pods(&all).await?,
             Phase::Services => fleet.create_services(&all).await?,
             Phase::Rollout => {
-                let stretched = (self.nodes * workloads::PODS_OF_NODE / 10) as f64 / MIN_ROLLOUT_SECONDS;
+                let stretched = (full_nodes * workloads::PODS_OF_NODE / 10) as f64 / MIN_ROLLOUT_SECONDS;
                 let rate = stretched.min(self.options.rollout_rate.into());
                 fleet.roll_out(&workloads::tenth(&all), "2", rate).await?;
             }
