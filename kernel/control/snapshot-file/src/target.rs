@@ -111,6 +111,8 @@ fn list_files(dir: &Path, start: &str) -> io::Result<Vec<Listed>> {
 fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
     // Servers that share the directory must not write into one file.
     let temporary = sampan_atomic_file::create_new(&path.with_extension(UNFINISHED))?;
-    write(&mut Syncing::new(temporary.as_file()))?;
+    let mut writer = Syncing::new(temporary.as_file());
+    write(&mut writer)?;
+    writer.flush()?;
     sampan_atomic_file::commit(temporary, path, Fsync::FileAndDirectory).map(drop)
 }

@@ -246,6 +246,7 @@ fn write_file<P: AsRef<[u8]>, E: From<io::Error>>(
         frame.extend_from_slice(rest);
     }
     flush(&mut frame)?;
+    writer.flush()?;
     file.sync_all()?;
     Ok(file.stream_position()?)
 }

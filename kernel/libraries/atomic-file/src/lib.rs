@@ -2,6 +2,7 @@
 //!
 //! Temporary files are private, and are removed when they are dropped. A killed process leaves its temporary file
 //! behind, so callers choose a name that their next write reuses or their cleanup finds.
+mod syncing;
 #[cfg_attr(unix, path = "unix.rs")]
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;
@@ -11,11 +12,10 @@ use std::{
     io::{self, Write},
     path::Path,
 };
+pub use syncing::Syncing;
 pub use system::private_dir;
 pub use tempfile::NamedTempFile;
 use tempfile::TempPath;
-
-const BYTES_PER_SYNC: usize = 8 << 20;
 
 /// The syncs of a commit, which decide what a power failure leaves. No sync is needed against a crash of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,32 +130,6 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
 /// Turns an error of one kind into a success, so that a step that a killed process has done can be repeated.
 pub fn ignoring(harmless: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == harmless { Ok(()) } else { Err(error) })
-}
-
-/// Syncs a large file while it is written: one sync of the whole would delay those of other files, such as Raft's log.
-pub struct Syncing<'a> {
-    file: &'a File,
-    unsynced: usize,
-}
-
-impl<'a> Syncing<'a> {
-    pub fn new(file: &'a File) -> Self {
-        Syncing { file, unsynced: 0 }
-    }
-}
-
-impl Write for Syncing<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.unsynced >= BYTES_PER_SYNC {
-            self.file.sync_data()?;
-            self.unsynced = 0;
-        }
-        self.file.write(bytes).inspect(|written| self.unsynced += written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 #[cfg(test)]
