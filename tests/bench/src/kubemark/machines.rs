@@ -13,6 +13,7 @@ use std::{
     fs,
     io::{self, Write},
     net::{Ipv4Addr, TcpStream},
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -108,6 +109,8 @@ impl<'a> Machines<'a> {
         let mut join = all.sampan(&hosts.real, "real");
         join.args(["join", SERVERS[0], "--token", &all.token("node")?, "--stop-pods"]);
         join.args(["--metrics", METRICS, "--max-pods", &MAX_PODS.to_string()]);
+        // After a Ctrl-C, the signal of the drop would be its second, and end it before its pods.
+        join.process_group(0);
         all.real = Some(all.daemon(join, "real")?);
         let is_ready = || fs::read_to_string(logs.join("real.log")).is_ok_and(|log| log.contains("is ready on"));
         until("the real node is ready", || async { is_ready() }).await?;
