@@ -28,7 +28,7 @@ fn the_client_has_each_command_or_says_that_it_needs_linux() {
         let error = client.clone().try_get_matches_from(["sampan", name]).unwrap_err();
         let advice = sampan_commands::commands::unsupported::instead(&[name.to_owned()], &error, &client);
         assert!(
-            advice.is_some_and(|text| text.contains("needs the Linux build")),
+            advice.is_some_and(|text| text.contains("needs the full sampan")),
             "{name}"
         );
     }

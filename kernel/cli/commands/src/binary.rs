@@ -11,8 +11,7 @@ use std::{
 /// The commands that only the Linux binary parses.
 pub(crate) const NODE_COMMANDS: [&str; 7] = ["cluster", "demo", "doctor", "install", "join", "uninstall", "up"];
 
-pub(crate) const NEEDS_LINUX: &str =
-    "needs the Linux build of sampan, and this is only the client: run it on Linux, as in a virtual machine or WSL 2";
+pub(crate) const NEEDS_LINUX: &str = "needs the full sampan for Linux, and this is only the client: install that, if need be in a virtual machine or WSL 2";
 
 /// An asynchronous step of a command.
 pub type Step<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + 'a>>;

@@ -41,6 +41,7 @@ impl ControlPlane {
                 Ok(answer?)
             }
             channel = Box::pin(self.probe_until_answered(node, delay * 2)) => {
+                tracing::warn!(server = server.as_deref(), "the server does not answer, so the node follows another");
                 self.replace_channel(Some(channel));
                 Err(ApiError::unavailable(format!("the server has not answered a heartbeat for {delay:?}")))
             }

@@ -538,6 +538,7 @@ fn log_failure(plane: &ControlPlane, identity: &NodeInfo, error: &ApiError, outa
         }
         Reason::Unavailable | Reason::Timeout => tracing::debug!(%error, "the control plane is unreachable"),
         _ if has_joined && is_about_range => tracing::warn!(%error, "cannot register the node: {RANGE_ADVICE}"),
+        _ if identity.uid.get().is_some() => tracing::warn!(%error, "cannot report the node to the control plane"),
         _ => tracing::warn!(%error, "cannot register the node at the control plane"),
     }
 }
