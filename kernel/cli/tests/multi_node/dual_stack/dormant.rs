@@ -66,10 +66,11 @@ fn reaches(group: &Group, far: &Value, (from, to): (&Value, &str), expected: &st
 
 #[test]
 fn neighbours_have_their_own_source_addresses_and_policies() {
+    // The build may download crates, and the network of the test reaches no registry.
+    let component = harness::guests::workload("http");
     dual(async |group| {
         let _wipe = join_nodes(group).await;
         let group = &*group;
-        let component = harness::guests::workload("http");
         group.ok(0, &format!("image build {} -t http:1", component.display()));
         let names = ["server", "friend", "stranger", "confined"];
         apply(
