@@ -41,7 +41,7 @@ pub enum DialError {
 /// Connector that adds TLS to the connections of another.
 #[derive(Clone)]
 pub struct Dialer<C> {
-    inner: C,
+    pub(crate) inner: C,
     config: Arc<ClientConfig>,
     host: ServerName<'static>,
     /// None for a client without a certificate.
@@ -103,7 +103,7 @@ impl<C> Dialer<C> {
     }
 }
 
-type Dialling = Pin<Box<dyn Future<Output = Result<TokioIo<TlsStream<Socket>>, DialError>> + Send>>;
+pub(crate) type Dialling = Pin<Box<dyn Future<Output = Result<TokioIo<TlsStream<Socket>>, DialError>> + Send>>;
 
 impl<C> Service<Uri> for Dialer<C>
 where

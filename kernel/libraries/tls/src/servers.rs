@@ -149,7 +149,7 @@ impl Servers {
     }
 
     /// Returns all servers in the order in which the next connection tries them.
-    fn next_order(&self) -> Vec<String> {
+    pub(crate) fn next_order(&self) -> Vec<String> {
         let list = self.list.lock();
         let mut order = list.addresses.clone();
         if let Some(shuffle) = self
@@ -165,29 +165,33 @@ impl Servers {
     }
 
     async fn connect(self) -> io::Result<TokioIo<TcpStream>> {
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "no server is known");
+        let mut failure = none_known();
         for server in self.next_order() {
             // Before the attempt: if the caller gives up during it, the next connection continues with the next server.
             self.list.lock().last = Some(server.clone());
-            let error = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&server)).await {
-                Ok(Ok(stream)) => {
-                    stream.set_nodelay(true)?;
-                    if self.has_user_timeout {
-                        #[cfg(target_os = "linux")]
-                        socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(KEEP_ALIVE_TIMEOUT))?;
-                    }
-                    self.list.lock().reached = stream.peer_addr().ok();
-                    return Ok(TokioIo::new(stream));
-                }
-                Ok(Err(error)) => error,
-                Err(_) => io::ErrorKind::TimedOut.into(),
-            };
-            failure = io::Error::new(error.kind(), format!("{server}: {error}"));
+            match self.connect_directly(&server).await {
+                Ok(stream) => return Ok(TokioIo::new(stream)),
+                Err(error) => failure = error,
+            }
         }
         self.connect_through_proxy(failure).await.map(TokioIo::new)
     }
 
-    async fn connect_through_proxy(&self, direct: io::Error) -> io::Result<TcpStream> {
+    pub(crate) async fn connect_directly(&self, server: &str) -> io::Result<TcpStream> {
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(server))
+            .await
+            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            .map_err(|error| io::Error::new(error.kind(), format!("{server}: {error}")))?;
+        stream.set_nodelay(true)?;
+        if self.has_user_timeout {
+            #[cfg(target_os = "linux")]
+            socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(KEEP_ALIVE_TIMEOUT))?;
+        }
+        self.list.lock().reached = stream.peer_addr().ok();
+        Ok(stream)
+    }
+
+    pub(crate) async fn connect_through_proxy(&self, direct: io::Error) -> io::Result<TcpStream> {
         let mut message = direct.to_string();
         for server in self.next_order() {
             if let Some((host, Ok(port))) = server.rsplit_once(':').map(|(host, port)| (host, port.parse()))
@@ -203,6 +207,10 @@ impl Servers {
         }
         Err(io::Error::new(direct.kind(), message))
     }
+}
+
+pub(crate) fn none_known() -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, "no server is known")
 }
 
 impl tower::Service<Uri> for Servers {

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use http::Uri;
 use sampan_api::{ApiError, rpc};
 use sampan_tls::servers::Servers;
-use sampan_tls::{Credentials, KeyPair, Proxies};
+use sampan_tls::{Credentials, KeyPair, Proxies, RacingDialer};
 use std::{error::Error, io, sync::Arc};
 use tonic::{ConnectError, Status, transport::Channel};
 
@@ -41,7 +41,7 @@ pub fn channel_to(access: &Access, servers: Servers) -> Result<Channel> {
         .max_frame_size(rpc::MAX_FRAME_SIZE)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
-    Ok(endpoint.connect_with_connector_lazy(dialer))
+    Ok(endpoint.connect_with_connector_lazy(RacingDialer(dialer)))
 }
 
 /// Returns the client's certificate and trusted CA.
