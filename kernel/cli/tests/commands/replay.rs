@@ -151,6 +151,7 @@ fn damaged(stage: &TestServer, file: &str) {
             newer.as_bytes(),
             "version 7, and this build knows version 1",
         ),
+        ("empty.rec", b"", "is empty: write it again"),
         ("other.rec", b"PK\x03\x04", "is neither a snapshot nor a recording"),
     ] {
         let path = stage.dir.path().join(name);

@@ -137,7 +137,7 @@ async fn an_incomplete_snapshot_is_refused_and_nothing_is_written() {
         refused(&bad);
     }
     assert!(refused(&[&good[..], b"x"].concat()).contains("1 bytes follow"));
-    assert!(refused(b"").contains("not a checkpoint"));
+    assert!(refused(b"other").contains("not a checkpoint"));
     assert!(matches!(inspect(dir.path()), Err(BackupError::NoFile(_))));
 
     fs::write(&path, &good).unwrap();

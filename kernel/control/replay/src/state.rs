@@ -23,6 +23,8 @@ pub enum ScenarioError {
     Snapshot(#[from] BackupError),
     #[error("{0} is encrypted: decrypt it with `age -d` first")]
     Encrypted(String),
+    #[error("{0} is empty: write it again with `sampan snapshot save` or `sampan plugin record`")]
+    Empty(String),
     #[error(transparent)]
     Recording(#[from] RecordingError),
     #[error(
@@ -46,6 +48,7 @@ pub fn read(path: &Path, slot: &str) -> Result<Source, ScenarioError> {
         Err(BackupError::NoIdentity(_) | BackupError::NoPassphrase(_)) => {
             return Err(ScenarioError::Encrypted(path.display().to_string()));
         }
+        Err(BackupError::Empty(_)) => return Err(ScenarioError::Empty(path.display().to_string())),
         Err(BackupError::Unusable {
             reason: CheckpointError::NotACheckpoint,
             ..

@@ -1,10 +1,10 @@
 //! The keys of snapshot files in the format of age (<https://age-encryption.org/v1>): recipients, identities and passphrases.
-use crate::error::{BackupError, invalid, read_text};
+use crate::error::{BackupError, failed, invalid, read_text, unusable};
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, pq, scrypt, secrecy::SecretString, stream, x25519};
 use sampan_state::CheckpointError;
 use std::{
     fmt,
-    io::{self, BufRead, Write},
+    io::{self, BufRead, Read, Write},
     path::{Path, PathBuf},
     str::FromStr,
     sync::Arc,
@@ -129,10 +129,23 @@ impl Identities {
         Ok(all)
     }
 
-    pub(crate) fn decrypt<R: BufRead>(&self, path: &Path, input: R) -> Result<stream::StreamReader<R>, BackupError> {
-        let damaged = |error: DecryptError| BackupError::Unusable {
-            path: path.to_owned(),
-            reason: CheckpointError::Damaged(error.to_string()),
+    pub(crate) fn decrypt(&self, path: &Path, input: impl BufRead) -> Result<Vec<u8>, BackupError> {
+        let mut content = Vec::new();
+        match self.reader(path, input)?.read_to_end(&mut content) {
+            Ok(_) => Ok(content),
+            // A chunk has no stored length, so a part of one fails its authentication as a changed one does.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                let reason = "the key is right, but the content is cut short or was changed";
+                Err(unusable(path)(CheckpointError::Damaged(reason.to_owned())))
+            }
+            Err(error) => Err(failed(path)(error)),
+        }
+    }
+
+    fn reader<R: BufRead>(&self, path: &Path, input: R) -> Result<stream::StreamReader<R>, BackupError> {
+        let damaged = |error: DecryptError| match error {
+            DecryptError::Io(error) => failed(path)(error),
+            error => unusable(path)(CheckpointError::Damaged(error.to_string())),
         };
         let decryptor = Decryptor::new_buffered(input).map_err(damaged)?;
         let has_passphrase = decryptor.is_scrypt();

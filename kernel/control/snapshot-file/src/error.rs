@@ -15,7 +15,9 @@ pub enum BackupError {
     Io { path: PathBuf, cause: io::Error },
     #[error("{} is not a file: give one that `sampan snapshot save` wrote", .0.display())]
     NoFile(PathBuf),
-    #[error("{} is not a usable snapshot: {reason}", path.display())]
+    #[error("{} is empty: copy it again, or use another snapshot", .0.display())]
+    Empty(PathBuf),
+    #[error("{} is not a usable snapshot: {reason}{}", path.display(), next_step(reason))]
     Unusable { path: PathBuf, reason: CheckpointError },
     #[error("{} is encrypted to a recipient: give the file with its private key as --identity", .0.display())]
     NoIdentity(PathBuf),
@@ -39,10 +41,34 @@ pub enum BackupError {
     State(sampan_api::ApiError),
 }
 
+fn next_step(reason: &CheckpointError) -> &'static str {
+    match reason {
+        CheckpointError::NotACheckpoint => "; give a file that `sampan snapshot save` wrote",
+        CheckpointError::CutShort | CheckpointError::Damaged(_) => "; copy it again, or use another snapshot",
+        CheckpointError::Newer => "",
+    }
+}
+
 pub fn io_error(path: &Path) -> impl Fn(io::Error) -> BackupError {
     move |cause| BackupError::Io {
         path: path.to_owned(),
         cause,
+    }
+}
+
+pub(crate) fn unusable(path: &Path) -> impl Fn(CheckpointError) -> BackupError {
+    move |reason| BackupError::Unusable {
+        path: path.to_owned(),
+        reason,
+    }
+}
+
+/// Tells an error of the system from one of decryption or decompression.
+pub(crate) fn failed(path: &Path) -> impl Fn(io::Error) -> BackupError {
+    move |error| match error.kind() {
+        _ if error.raw_os_error().is_some() => io_error(path)(error),
+        io::ErrorKind::UnexpectedEof => unusable(path)(CheckpointError::CutShort),
+        _ => unusable(path)(CheckpointError::Damaged(error.to_string())),
     }
 }
 

@@ -6,7 +6,7 @@
 use crate::{
     ClusterKeys, Contents, Encryption, Identities,
     contents::{Section, Summary},
-    error::{BackupError, invalid, io_error},
+    error::{BackupError, failed, invalid, io_error, unusable},
 };
 use sampan_api::framing::{Batch, Framer, Splitter};
 use sampan_state::{CheckpointError, CheckpointItem, Header, Loader, Store};
@@ -116,20 +116,8 @@ impl SnapshotFile {
         Self::verify(path, Box::new(Cursor::new(content)), bytes, identities)
     }
 
-    fn verify(
-        path: &Path,
-        mut source: Box<dyn Source>,
-        bytes: u64,
-        identities: &Identities,
-    ) -> Result<Self, BackupError> {
-        let is_encrypted = peek(&mut *source).map_err(failed(path))?.starts_with(AGE);
-        if is_encrypted {
-            // The content is compressed, and a passphrase would take another second for each use.
-            let mut content = Vec::new();
-            let mut decrypted = identities.decrypt(path, BufReader::new(source))?;
-            decrypted.read_to_end(&mut content).map_err(failed(path))?;
-            source = Box::new(Cursor::new(content));
-        }
+    fn verify(path: &Path, source: Box<dyn Source>, bytes: u64, identities: &Identities) -> Result<Self, BackupError> {
+        let (mut source, is_encrypted) = decrypted(path, source, identities)?;
         let (mut records, mut summary) = (Records::open(path, &mut *source, None)?, Summary::default());
         let split = |send: &mut dyn FnMut(Batch) -> bool| -> Result<(), BackupError> {
             while records.next_batch()?.is_some_and(&mut *send) {}
@@ -245,20 +233,25 @@ impl<'a> Records<'a> {
     }
 }
 
-fn unusable(path: &Path) -> impl Fn(CheckpointError) -> BackupError {
-    move |reason| BackupError::Unusable {
-        path: path.to_owned(),
-        reason,
+/// Returns the decrypted bytes, and whether they were encrypted.
+fn decrypted(
+    path: &Path,
+    mut source: Box<dyn Source>,
+    identities: &Identities,
+) -> Result<(Box<dyn Source>, bool), BackupError> {
+    let start = peek(&mut *source).map_err(failed(path))?;
+    if start.is_empty() {
+        return Err(BackupError::Empty(path.to_owned()));
     }
-}
-
-/// Tells an error of the system from one of decryption or decompression.
-fn failed(path: &Path) -> impl Fn(io::Error) -> BackupError {
-    move |error| match error.kind() {
-        _ if error.raw_os_error().is_some() => io_error(path)(error),
-        io::ErrorKind::UnexpectedEof => unusable(path)(CheckpointError::CutShort),
-        _ => unusable(path)(CheckpointError::Damaged(error.to_string())),
+    if start.starts_with(AGE) {
+        // The content is compressed, and a passphrase would take another second for each use.
+        let content = identities.decrypt(path, BufReader::new(source))?;
+        return Ok((Box::new(Cursor::new(content)), true));
     }
+    if [AGE, ZSTD, KEYS].iter().any(|magic| magic.starts_with(&start)) {
+        return Err(unusable(path)(CheckpointError::CutShort));
+    }
+    Ok((source, false))
 }
 
 /// Returns the first bytes, and leaves the source at its beginning.

@@ -68,6 +68,22 @@ async fn a_missing_key_a_wrong_one_and_damage_are_told_apart() {
 }
 
 #[test]
+fn an_empty_or_short_file_is_refused_with_cause_and_next_step() {
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/encrypted-1");
+    let identities = Identities::read(&[fixture.join("identity")], None).unwrap();
+    let file = fs::read(fixture.join("saved.snap")).unwrap();
+    // The cuts are in the first line, the header, the nonce and the content.
+    for length in [0, 10, 100, 300, 400, file.len() - 1] {
+        let error = read(&file[..length], &identities).err().unwrap().to_string();
+        let cause = if length == 0 { "is empty" } else { "is cut short" };
+        assert!(
+            error.contains(cause) && error.contains("copy it again"),
+            "{length}: {error}"
+        );
+    }
+}
+
+#[test]
 fn data_after_the_end_of_a_compressed_snapshot_is_not_gathered() {
     let padded = [&b"SAMPCKP1"[..], &vec![0; 4 << 20]].concat();
     let refused = read(&zstd::encode_all(&padded[..], 1).unwrap(), &Identities::default());
