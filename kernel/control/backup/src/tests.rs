@@ -176,6 +176,18 @@ async fn a_file_that_changes_after_its_verification_is_not_restored() {
     assert_eq!(fs::read_dir(&data).unwrap().count(), 0);
 }
 
+#[tokio::test]
+async fn the_pass_that_loads_a_state_also_verifies_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, mut bytes) = saved(dir.path()).await;
+    let store = load_state(&path, &Identities::default()).unwrap();
+    assert!(store.snapshot().get(&Key::new("namespaces", "", "kept")).is_some());
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&path, bytes).unwrap();
+    let error = load_state(&path, &Identities::default()).err().unwrap().to_string();
+    assert!(error.contains("checksum does not match"), "{error}");
+}
+
 #[test]
 fn an_unreadable_record_is_refused_despite_its_checksum() {
     let (mut framer, first) = Framer::begin(&Header::default());

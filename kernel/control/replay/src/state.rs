@@ -4,7 +4,7 @@ use crate::recording::{self, Recording, RecordingError};
 use sampan_api::{Key, Object, Selection};
 use sampan_sandbox::scheduler::PodId;
 use sampan_scheduling::{Mirror, PodState, WATCHED_RESOURCES, delta};
-use sampan_snapshot_file::{BackupError, Identities, SnapshotFile};
+use sampan_snapshot_file::{BackupError, Identities, load_state};
 use sampan_state::{CheckpointError, Snapshot};
 use std::{fs::File, io::Read, path::Path};
 
@@ -43,8 +43,8 @@ pub fn read(path: &Path, slot: &str) -> Result<Source, ScenarioError> {
     if begins_as_recording(path) {
         return Ok(Source::Recording(Box::new(Recording::read(path)?)));
     }
-    let store = match SnapshotFile::open(path, &Identities::default()) {
-        Ok(mut file) => file.load()?,
+    let store = match load_state(path, &Identities::default()) {
+        Ok(store) => store,
         Err(BackupError::NoIdentity(_) | BackupError::NoPassphrase(_)) => {
             return Err(ScenarioError::Encrypted(path.display().to_string()));
         }

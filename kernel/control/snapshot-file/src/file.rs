@@ -102,12 +102,8 @@ impl SnapshotFile {
     /// # Errors
     /// If it cannot be read or decrypted, is cut short, or was changed.
     pub fn open(path: &Path, identities: &Identities) -> Result<Self, BackupError> {
-        let metadata = fs::metadata(path).map_err(io_error(path))?;
-        if !metadata.is_file() {
-            return Err(BackupError::NoFile(path.to_owned()));
-        }
-        let file = File::open(path).map_err(io_error(path))?;
-        Self::verify(path, Box::new(file), metadata.len(), identities)
+        let (file, bytes) = open_file(path)?;
+        Self::verify(path, Box::new(file), bytes, identities)
     }
 
     /// As [`SnapshotFile::open`], for content from elsewhere. `path` names it in errors.
@@ -139,24 +135,11 @@ impl SnapshotFile {
         })
     }
 
-    /// Reads the state into memory.
-    ///
-    /// # Errors
-    /// If the file cannot be read again, or has changed.
-    pub fn load(&mut self) -> Result<Store, BackupError> {
-        let mut records = Records::open(&self.path, &mut *self.source, self.checksum)?;
-        let (mut loader, unusable) = (Loader::default(), unusable(&self.path));
-        while let Some(batch) = records.next_batch()? {
-            loader.extend(CheckpointItem::decode_all(batch)).map_err(&unusable)?;
-        }
-        Ok(loader.finish().map_err(unusable)?.0)
-    }
-
     /// Returns the chunks of a checkpoint for another cluster: the header, the objects of the resources that `keep` accepts,
     /// and the blobs. The results of idempotency keys belong to the old cluster. No record is decoded.
     ///
     /// # Errors
-    /// As [`SnapshotFile::load`]. The last chunk may still be an error.
+    /// If the file cannot be read again, or has changed. The last chunk may still be an error.
     pub fn copy<'a>(
         &'a mut self,
         header: &'a Header,
@@ -184,6 +167,30 @@ impl SnapshotFile {
         });
         Ok(iter::once(Ok(first)).chain(rest))
     }
+}
+
+/// Reads the state of a snapshot file into memory, and verifies it in the same pass.
+///
+/// # Errors
+/// As [`SnapshotFile::open`].
+pub fn load_state(path: &Path, identities: &Identities) -> Result<Store, BackupError> {
+    let (mut source, _) = decrypted(path, Box::new(open_file(path)?.0), identities)?;
+    let (mut records, mut loader) = (Records::open(path, &mut *source, None)?, Loader::default());
+    while let Some(batch) = records.next_batch()? {
+        loader
+            .extend(CheckpointItem::decode_all(batch))
+            .map_err(unusable(path))?;
+    }
+    Ok(loader.finish().map_err(unusable(path))?.0)
+}
+
+/// Returns a regular file and its size.
+fn open_file(path: &Path) -> Result<(File, u64), BackupError> {
+    let metadata = fs::metadata(path).map_err(io_error(path))?;
+    if !metadata.is_file() {
+        return Err(BackupError::NoFile(path.to_owned()));
+    }
+    Ok((File::open(path).map_err(io_error(path))?, metadata.len()))
 }
 
 /// One pass over the records of a decrypted file.

@@ -12,7 +12,7 @@ pub use cluster_keys::ClusterKeys;
 pub use contents::{Contents, Member, name_in};
 pub use encryption::{Encryption, Identities, Recipient};
 pub use error::BackupError;
-pub use file::{Encoder, SnapshotFile};
+pub use file::{Encoder, SnapshotFile, load_state};
 pub use s3_args::S3Args;
 pub use sampan_state::ChecksumVerifier;
 pub use target::{Listed, Target};
