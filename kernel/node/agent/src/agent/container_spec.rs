@@ -1,7 +1,6 @@
 //! Builds a container's spec for the shim from the pod's spec and the image's configuration.
 use super::{
     actions::stop_signal,
-    mount_points,
     wasm::{Runner, WasmImage},
 };
 use crate::{
@@ -16,7 +15,6 @@ use crate::{
     reconcile::{Desired, Report, Role},
 };
 use k8s_openapi::api::core::v1::Container;
-use sampan_api::service_account::MOUNT_PATH;
 use sampan_atomic_file::ignoring;
 use sampan_container::{ImageConfig, Prepared, resolve_user};
 use sampan_network::dns;
@@ -202,7 +200,7 @@ impl ContainerSpecBuilder {
         Ok(ContainerSpec {
             image_volumes: image_volumes(image, &upper.with_file_name("volumes"))?,
             rootfs: Rootfs::Overlay {
-                lower: self.with_mount_points(image, lowers),
+                lower: lowers,
                 upper,
                 work,
             },
@@ -226,19 +224,6 @@ impl ContainerSpecBuilder {
             },
             ..base
         })
-    }
-
-    /// Adds a layer of [`mount_points`]. An image with `VOLUME`s gets none, since an empty one must stay empty.
-    fn with_mount_points(&self, image: &ImageConfig, mut lowers: Vec<PathBuf>) -> Vec<PathBuf> {
-        if image.volumes.is_empty() && lowers.len() < sampan_shim::MAX_LAYERS {
-            let mut mounts = self.container.volume_mounts.iter().flatten();
-            let has_token = mounts.any(|mount| mount.mount_path == MOUNT_PATH);
-            match mount_points::layer(&self.node.config.data, &lowers, has_token) {
-                Ok(layer) => lowers.push(layer),
-                Err(error) => tracing::warn!(%error, "cannot create the layer of mount points"),
-            }
-        }
-        lowers
     }
 
     /// Notes the container's user for its status.
@@ -272,7 +257,7 @@ impl ContainerSpecBuilder {
     ) -> Result<Vec<Mount>, ConfigError> {
         let mut of_volumes = volumes::mounts(&self.container, places, variables)?;
         of_volumes.sort_by_key(|mount| mount.target.trim_end_matches('/').matches('/').count());
-        let files = self.files(&mount_points::ETC_FILES);
+        let files = self.files(&["hosts", "hostname", "resolv.conf"]);
         let volumes = of_volumes.into_iter().map(|mount| Mount {
             propagation: match mount.propagation {
                 // A private copy of the mounts of other pods' volumes would keep their file systems in use.

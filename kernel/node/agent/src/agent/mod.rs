@@ -8,7 +8,6 @@ mod container_spec;
 mod devices;
 mod directory;
 mod dormant;
-mod mount_points;
 mod pinning;
 mod pod_controller;
 mod pod_trace;
