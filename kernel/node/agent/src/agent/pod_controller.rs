@@ -547,18 +547,7 @@ impl PodController {
             .iter()
             .map(|one| one.spec_image.clone())
             .collect();
-        let containers = &entry.actual.containers;
-        // The state of a starting container will change in a moment.
-        let starting = containers.iter().any(|one| matches!(one.state, State::Starting(_)));
-        let is_new = containers
-            .iter()
-            .all(|one| one.attempt == 0 && one.container_id.is_empty());
-        let record = PodRecord {
-            pod,
-            manifests,
-            images,
-            is_transient: desired.deletion == Deletion::Gone || (is_new && starting),
-        };
+        let record = PodRecord { pod, manifests, images };
         self.node.records.write(self.node.pod_dir(uid), record);
         if desired.deletion != Deletion::Gone {
             let phase = |status: &PodStatus| status.phase.clone();
@@ -566,6 +555,12 @@ impl PodController {
                 .shown
                 .as_ref()
                 .is_none_or(|shown| phase(shown).as_deref() == Some("Pending"));
+            // The state of a starting container will change in a moment.
+            let starting = entry
+                .actual
+                .containers
+                .iter()
+                .any(|container| matches!(container.state, State::Starting(_)));
             let urgent = !(starting || pending && phase(&status).as_deref() == Some("Pending"));
             if let Some(kind) = kinds::of_resource("pods") {
                 let mut object = Object::new(kind, &desired.namespace, &desired.name).with_field("status", &status);

@@ -2,7 +2,6 @@
 //!
 //! Keeps the invariant J4 of `docs/internals/node.md`.
 use k8s_openapi::api::core::v1::Pod;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use sampan_api::pod_needs::{self, LEVEL_WITHOUT_HEADER};
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use serde::{Deserialize, Serialize};
@@ -39,9 +38,6 @@ pub struct PodRecord {
     /// The `spec_image` of each container. Without it, as from an earlier version, they count as having the spec's images.
     #[serde(default)]
     pub images: Vec<Option<String>>,
-    /// True if no start after a power cut needs this version: the pod is about to run for the first time, or is deleted.
-    #[serde(skip)]
-    pub is_transient: bool,
 }
 
 impl PodRecord {
@@ -51,12 +47,7 @@ impl PodRecord {
     /// # Errors
     /// If writing fails, or the directory does not exist.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
-        let (file, path) = (self.write_temporary(dir)?, dir.join("record.json"));
-        // ext4 writes a file to the disk at once when a rename replaces another with it, but not after an exchange.
-        if self.is_transient && renameat_with(CWD, file.path(), CWD, &path, RenameFlags::EXCHANGE).is_ok() {
-            return file.close();
-        }
-        sampan_atomic_file::commit(file, &path, Fsync::Nothing).map(drop)
+        sampan_atomic_file::commit(self.write_temporary(dir)?, &dir.join("record.json"), Fsync::Nothing).map(drop)
     }
 
     /// Writes the record unless there already is one.
@@ -196,21 +187,6 @@ mod tests {
             let text = record.to_json().unwrap();
             assert_eq!(text.contains("\"pod\""), host_users);
             assert_eq!(serde_json::from_str::<PodRecord>(&text).unwrap().pod, record.pod);
-        }
-    }
-
-    #[test]
-    fn a_transient_record_replaces_the_last_and_leaves_no_other_file() {
-        let dir = tempfile::tempdir().unwrap();
-        for digest in ["sha256:0", "sha256:1"] {
-            let record = PodRecord {
-                manifests: vec![digest.into()],
-                is_transient: true,
-                ..PodRecord::default()
-            };
-            record.write(dir.path()).unwrap();
-            assert_eq!(PodRecord::read(dir.path()).unwrap().manifests, [digest]);
-            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
         }
     }
 
