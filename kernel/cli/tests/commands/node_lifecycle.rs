@@ -188,6 +188,27 @@ fn a_deleted_node_stays_away_until_it_joins_again() {
 }
 
 #[test]
+fn a_stopped_server_and_its_node_both_log_the_delay() {
+    let flags = ["--no-agent", "--node-monitor-grace-period", "4"];
+    let (mut cluster, mut node) = (TestServer::with(tempfile::tempdir().unwrap(), &flags), Machine::new());
+    let log = cluster.dir.path().join("output");
+    cluster.stop();
+    cluster.again_with(|up| up.stderr(File::create(&log).unwrap()));
+    node.start(&format!("{} --name n1", join(&cluster, "node")));
+    // The server's check of the nodes creates the Lease.
+    cluster.until("get leases -n kube-node-lease", |leases| leases.contains("n1"));
+
+    let server = Pid::from_raw(cluster.pid().cast_signed()).unwrap();
+    let warnings = || node.output().matches("a heartbeat has had no answer").count();
+    kill_process(server, Signal::STOP).unwrap();
+    let before = warnings();
+    waits::until!(warnings() > before, within TIMEOUT, every 20 ms, "{}", node.output());
+    kill_process(server, Signal::CONT).unwrap();
+    let output = || fs::read_to_string(&log).unwrap();
+    waits::until!(output().contains("silent nodes stay ready longer"), within TIMEOUT, every 20 ms, "{}", output());
+}
+
+#[test]
 fn a_node_that_has_missed_a_rotation_is_told_how_to_return() {
     let (cluster, mut node) = (TestServer::new(), Machine::new());
     node.start(&format!("{} --name n1", join(&cluster, "node")));

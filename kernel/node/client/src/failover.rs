@@ -33,7 +33,10 @@ impl ControlPlane {
             return Ok(answer?);
         }
         let server = self.servers().last_tried();
-        tracing::debug!(?server, "a heartbeat has had no answer for {delay:?}");
+        tracing::warn!(
+            server = server.as_deref(),
+            "a heartbeat has had no answer for {delay:.0?}, so the node may lack changes of pods and policies"
+        );
         tokio::select! {
             biased;
             answer = answer => {

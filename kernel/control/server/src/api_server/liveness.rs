@@ -34,6 +34,9 @@ const GATHER_DELAY: Duration = Duration::from_millis(100);
 /// Delay before heartbeats that have not reached the leader are forwarded again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// A check of the nodes that is later than this is logged.
+const LOGGED_DELAY: Duration = Duration::from_secs(1);
+
 /// The nodes' heartbeats, received here or forwarded by other servers.
 pub struct NodeLiveness {
     contacts: Mutex<Contacts>,
@@ -160,6 +163,9 @@ impl NodeLiveness {
             let delay = std::mem::replace(&mut checked, Instant::now())
                 .elapsed()
                 .saturating_sub(pause);
+            if delay > LOGGED_DELAY && !is_new {
+                tracing::warn!("this server is {delay:.0?} late, so silent nodes stay ready longer: check its load");
+            }
             self.contacts.lock().postpone(delay, self.now());
             let plans = self.node_updates(&replica, &peers, is_new || was_stopped);
             if plans.is_empty() {
