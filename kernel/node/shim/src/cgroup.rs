@@ -172,7 +172,7 @@ impl Cgroup {
 
     /// Removes the directories. Returns `false` if some could not be removed because they are not empty.
     pub fn remove(&mut self) -> bool {
-        self.dirs.retain(|dir| !remove_dir(&dir.path));
+        self.dirs.retain(|dir| sweep_dir(&dir.path).is_err());
         self.dirs.is_empty()
     }
 }
@@ -201,12 +201,6 @@ fn kill_in(path: &Path) {
             let _ = sys::kill(pid, libc::SIGKILL);
         }
     }
-}
-
-/// Removes a cgroup's directory, after killing its processes and removing nested cgroups if needed. Returns whether it
-/// is gone.
-fn remove_dir(path: &Path) -> bool {
-    sweep_dir(path).is_ok()
 }
 
 /// Removes the cgroup of a pod whose shim is gone, such as `sampan/<uid>`, with nested cgroups and all processes in
@@ -246,6 +240,7 @@ pub fn sweep(name: &str) -> io::Result<()> {
     Ok(())
 }
 
+/// Removes a cgroup's directory, after killing its processes and removing nested cgroups if needed.
 fn sweep_dir(path: &Path) -> io::Result<()> {
     // Most cgroups are empty by now, and listing their files and processes costs more than their removal.
     if sampan_atomic_file::ignoring(io::ErrorKind::NotFound, fs::remove_dir(path)).is_ok() {
