@@ -1,6 +1,6 @@
 //! Keeps a node's write of a pod's status from overwriting what others have written since the node saw the pod.
 //!
-//! Keeps the invariant N14 of `docs/internals/node.md`.
+//! Keeps the invariant N25 of `docs/internals/node.md`.
 use sampan_api::{Object, Revision, pod_model::conditions};
 use serde_json::Value;
 use std::{collections::HashMap, ops::RangeInclusive};
