@@ -241,10 +241,6 @@ impl UpArgs {
         let flags = [
             ("--pod-max-pids", self.pod_max_pids.is_some()),
             ("--ids-per-pod", self.ids_per_pod != IDS_PER_POD),
-            (
-                "--shutdown-grace-period-by-pod-priority",
-                !self.shutdown.shutdown_grace_period_by_pod_priority.is_empty(),
-            ),
             ("--tracing-config-file", self.access.tracing_config_file.is_some()),
             (
                 "--image-pull-credentials-verification-policy",
@@ -264,6 +260,7 @@ impl UpArgs {
         let given = flags
             .into_iter()
             .chain(self.resources.protections())
+            .chain(self.shutdown.protections())
             .filter(|(_, is_given)| *is_given);
         given.map(|(flag, _)| flag.to_owned()).collect()
     }
@@ -400,6 +397,8 @@ mod tests {
         for flag in flags.split_whitespace() {
             assert_eq!(parse(flag).unwrap().protections(), [flag.split_once('=').unwrap().0]);
         }
+        let stages = parse("--shutdown-grace-period=2s --shutdown-grace-period-critical-pods=1s").unwrap();
+        assert_eq!(stages.protections(), ["--shutdown-grace-period-critical-pods"]);
     }
 
     #[test]

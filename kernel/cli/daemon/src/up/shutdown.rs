@@ -16,7 +16,7 @@ pub struct ShutdownArgs {
     /// Stop pods in stages, from the lowest priority on, with these longest grace periods, as in '0=60s,100000=10s'
     #[arg(long, value_name = "PRIORITY=TIME", value_delimiter = ',', value_parser = stage, allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["shutdown_grace_period", "shutdown_grace_period_critical_pods"])]
-    pub(super) shutdown_grace_period_by_pod_priority: Vec<(i32, Duration)>,
+    shutdown_grace_period_by_pod_priority: Vec<(i32, Duration)>,
 }
 
 fn stage(text: &str) -> Result<(i32, Duration)> {
@@ -29,6 +29,20 @@ fn stage(text: &str) -> Result<(i32, Duration)> {
 }
 
 impl ShutdownArgs {
+    /// Returns the flags that order a shutdown, each with whether it is given.
+    pub fn protections(&self) -> [(&'static str, bool); 2] {
+        [
+            (
+                "--shutdown-grace-period-critical-pods",
+                self.shutdown_grace_period_critical_pods.is_some(),
+            ),
+            (
+                "--shutdown-grace-period-by-pod-priority",
+                !self.shutdown_grace_period_by_pod_priority.is_empty(),
+            ),
+        ]
+    }
+
     pub fn warning(&self) -> Option<String> {
         let text = "--shutdown-grace-period-critical-pods takes all of --shutdown-grace-period, so other pods get no time \
                     to stop: shorten it";
