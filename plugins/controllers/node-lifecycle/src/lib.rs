@@ -175,7 +175,8 @@ fn disrupted(status: &Value, reason: &str, message: &str, now_ms: u64) -> Vec<Va
 /// Emits an event if a node became ready or not ready.
 fn emit_readiness_event(plan: &mut Plan, node: &Object, taints: &[Value]) {
     let what = match (has_unready_taint(taints::of(node)), has_unready_taint(taints)) {
-        (false, true) => "NodeNotReady",
+        // A node that has just joined has no conditions yet.
+        (false, true) if node.condition("Ready").is_some() => "NodeNotReady",
         (true, false) => "NodeReady",
         _ => return,
     };

@@ -281,3 +281,12 @@ fn the_time_of_the_pods_of_a_node_that_shuts_down_counts_from_its_silence() {
     assert_eq!(taints::of(&cluster.state.get(&key).unwrap()), [no_schedule]);
     assert_eq!(cluster.set([0], "Unknown").until(3600), [341]);
 }
+
+#[test]
+fn a_joining_node_is_tainted_without_an_event() {
+    let state = FakeSnapshot::from_json(&json!([{"kind": "Node", "metadata": {"name": "n"}}]));
+    let plan = NodeLifecycle::default()
+        .reconcile(&Key::new("nodes", "", "n"), &state, 0)
+        .unwrap();
+    assert_eq!((plan.writes.len(), plan.events.len()), (1, 0));
+}
