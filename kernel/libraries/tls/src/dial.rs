@@ -103,7 +103,7 @@ impl<C> Dialer<C> {
     }
 }
 
-pub(crate) type Dialling = Pin<Box<dyn Future<Output = Result<TokioIo<TlsStream<Socket>>, DialError>> + Send>>;
+pub(crate) type Dialling<S> = Pin<Box<dyn Future<Output = Result<TokioIo<S>, DialError>> + Send>>;
 
 impl<C> Service<Uri> for Dialer<C>
 where
@@ -112,13 +112,13 @@ where
 {
     type Response = TokioIo<TlsStream<Socket>>;
     type Error = DialError;
-    type Future = Dialling;
+    type Future = Dialling<TlsStream<Socket>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), DialError>> {
         self.inner.poll_ready(context).map_err(DialError::Io)
     }
 
-    fn call(&mut self, uri: Uri) -> Dialling {
+    fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = self.inner.call(uri);
         let tls = Dialer::new((), self.config.clone(), self.host.clone(), self.credentials.clone());
         Box::pin(async move {

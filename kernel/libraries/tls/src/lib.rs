@@ -11,6 +11,7 @@ mod anonymous;
 mod authorities;
 mod certificate;
 mod certified_key;
+mod coalescing;
 mod connections;
 mod credentials;
 mod dial;

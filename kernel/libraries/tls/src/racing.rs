@@ -4,6 +4,7 @@
 //! It is for commands. Thousands of nodes would multiply the handshakes of servers that are already overloaded.
 use crate::{
     Socket,
+    coalescing::Coalescing,
     dial::{DialError, Dialer, Dialling},
     servers::{Servers, none_known},
 };
@@ -36,7 +37,7 @@ enum Attempt {
 }
 
 impl RacingDialer {
-    async fn connect(self) -> Result<TokioIo<TlsStream<Socket>>, DialError> {
+    async fn connect(self) -> Result<TlsStream<Socket>, DialError> {
         let servers = &self.0.inner;
         let (left, mut waiting) = (servers.last_tried(), VecDeque::from(servers.next_order()));
         let (mut unreachable, mut handshake_error) = (none_known(), None::<DialError>);
@@ -59,7 +60,7 @@ impl RacingDialer {
             match ended {
                 Attempt::Connected(server, stream) => {
                     servers.continue_after(Some(server));
-                    return Ok(TokioIo::new(*stream));
+                    return Ok(*stream);
                 }
                 Attempt::Unreachable(error) => unreachable = error,
                 Attempt::HandshakeFailed(_) if is_rejected => {}
@@ -73,7 +74,7 @@ impl RacingDialer {
             .connect_through_proxy(unreachable)
             .await
             .map_err(DialError::Io)?;
-        self.0.handshake_tcp(stream).await.map(TokioIo::new)
+        self.0.handshake_tcp(stream).await
     }
 
     async fn attempt(self, server: String) -> Attempt {
@@ -89,15 +90,16 @@ impl RacingDialer {
 }
 
 impl tower::Service<Uri> for RacingDialer {
-    type Response = TokioIo<TlsStream<Socket>>;
+    type Response = TokioIo<Coalescing<TlsStream<Socket>>>;
     type Error = DialError;
-    type Future = Dialling;
+    type Future = Dialling<Coalescing<TlsStream<Socket>>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), DialError>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, _: Uri) -> Dialling {
-        Box::pin(self.clone().connect())
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let dialer = self.clone();
+        Box::pin(async move { Ok(TokioIo::new(Coalescing::new(dialer.connect().await?))) })
     }
 }

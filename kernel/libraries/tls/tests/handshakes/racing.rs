@@ -23,7 +23,7 @@ async fn race(authority: &Authority, list: &str) -> Result<SocketAddr, DialError
     let stream = tokio::time::timeout(Duration::from_secs(30), connecting)
         .await
         .unwrap()?;
-    let winner = stream.inner().get_ref().0.peer_addr().unwrap();
+    let winner = stream.inner().get_ref().get_ref().0.peer_addr().unwrap();
     assert_eq!(servers.last_tried(), Some(winner.to_string()));
     Ok(winner)
 }
