@@ -446,14 +446,16 @@ mod tests {
 
     /// Returns the time in which a number of bytes is sent from one pod to the other.
     fn takes(from: &Namespace, to: &Namespace, address: Ipv4Addr, bytes: usize) -> Duration {
-        let listener = to.inside(move || TcpListener::bind((address, 7000)).unwrap());
+        // A child process of another test may still hold the last listener, so each takes a new port.
+        let listener = to.inside(move || TcpListener::bind((address, 0)).unwrap());
+        let address = listener.local_addr().unwrap();
         let reads = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             io::copy(&mut stream, &mut io::sink()).unwrap()
         });
         let begun = Instant::now();
         from.inside(move || {
-            let mut stream = TcpStream::connect((address, 7000)).unwrap();
+            let mut stream = TcpStream::connect(address).unwrap();
             stream.write_all(&vec![0; bytes]).unwrap();
         });
         assert_eq!(reads.join().unwrap(), bytes as u64);
