@@ -174,9 +174,12 @@ fn disrupted(status: &Value, reason: &str, message: &str, now_ms: u64) -> Vec<Va
 
 /// Emits an event if a node became ready or not ready.
 fn emit_readiness_event(plan: &mut Plan, node: &Object, taints: &[Value]) {
+    // Only a node that has never been ready lacks the condition, or has this reason.
+    let is_new = node
+        .condition("Ready")
+        .is_none_or(|ready| ready["reason"] == "NetworkPluginNotReady");
     let what = match (has_unready_taint(taints::of(node)), has_unready_taint(taints)) {
-        // A node that has just joined has no conditions yet.
-        (false, true) if node.condition("Ready").is_some() => "NodeNotReady",
+        (false, true) if !is_new => "NodeNotReady",
         (true, false) => "NodeReady",
         _ => return,
     };

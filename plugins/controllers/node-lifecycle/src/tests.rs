@@ -284,9 +284,16 @@ fn the_time_of_the_pods_of_a_node_that_shuts_down_counts_from_its_silence() {
 
 #[test]
 fn a_joining_node_is_tainted_without_an_event() {
-    let state = FakeSnapshot::from_json(&json!([{"kind": "Node", "metadata": {"name": "n"}}]));
-    let plan = NodeLifecycle::default()
-        .reconcile(&Key::new("nodes", "", "n"), &state, 0)
-        .unwrap();
-    assert_eq!((plan.writes.len(), plan.events.len()), (1, 0));
+    let unready = |reason| json!({"conditions": [{"type": "Ready", "status": "False", "reason": reason}]});
+    for (status, events) in [
+        (json!({}), 0),
+        (unready("NetworkPluginNotReady"), 0),
+        (unready("KubeletNotReady"), 1),
+    ] {
+        let state = FakeSnapshot::from_json(&json!([{"kind": "Node", "metadata": {"name": "n"}, "status": status}]));
+        let plan = NodeLifecycle::default()
+            .reconcile(&Key::new("nodes", "", "n"), &state, 0)
+            .unwrap();
+        assert_eq!((plan.writes.len(), plan.events.len()), (1, events), "{status}");
+    }
 }
