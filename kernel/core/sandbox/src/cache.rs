@@ -149,18 +149,24 @@ impl Cache {
         }
     }
 
-    /// Returns the cached code of a digest, if the file is trusted and was compiled for this engine.
+    /// As `peek`, and marks the entry as used.
     pub fn cached<C: CompiledCode>(&self, engine: &Engine, digest: &str) -> Option<C> {
+        let code = self.peek(engine, digest)?;
+        let path = path_of(engine, digest, self.dir.as_deref()?)?;
+        // The time of last use decides what is removed first; failing to set it does no harm.
+        let _ = File::open(path).and_then(|file| file.set_modified(SystemTime::now()));
+        Some(code)
+    }
+
+    /// Returns the cached code of a digest, if the file is trusted and was compiled for this engine. Writes nothing.
+    pub fn peek<C: CompiledCode>(&self, engine: &Engine, digest: &str) -> Option<C> {
         let dir = self.dir.as_deref()?;
         let path = path_of(engine, digest, dir)?;
         if !(trusted(dir) && trusted(&path)) {
             return None;
         }
         // SAFETY: only this user can write to the directory, and only `store` writes the file.
-        let code = unsafe { C::map(engine, &path) }.ok()?;
-        // The time of last use decides what is removed first; failing to set it does no harm.
-        let _ = File::open(&path).and_then(|file| file.set_modified(SystemTime::now()));
-        Some(code)
+        unsafe { C::map(engine, &path) }.ok()
     }
 
     fn compile_here<C: CompiledCode>(&self, engine: &Engine, bytes: &[u8], digest: &str) -> Result<C, CompileError> {

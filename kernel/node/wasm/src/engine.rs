@@ -294,12 +294,18 @@ impl WorkloadEngine {
         self.memory.clone()
     }
 
-    /// Returns true if the workload's code is in the cache.
+    /// Returns true if the workload's code is in the cache, and marks it as used.
     pub fn has(&self, digest: &str) -> bool {
-        self.cached::<Component>(digest).is_some() || self.cached::<Module>(digest).is_some()
+        let (cache, engine) = (&self.cache, &self.engine);
+        cache.cached::<Component>(engine, digest).is_some() || cache.cached::<Module>(engine, digest).is_some()
     }
 
     fn cached<C: CompiledCode>(&self, digest: &str) -> Option<C> {
+        // A wake must not wait for a stalled disk, and the agent pins the code of dormant pods.
+        let is_for_spares = self.linker.get().is_some();
+        if is_for_spares {
+            return self.cache.peek(&self.engine, digest);
+        }
         self.cache.cached(&self.engine, digest)
     }
 

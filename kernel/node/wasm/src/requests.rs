@@ -14,7 +14,7 @@ use std::{
     thread,
     time::Duration,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 
 /// Upper bounds of the buckets of durations, in seconds. A last bucket has no bound.
 pub const DURATION_BOUNDS: [f64; 9] = [0.001, 0.0025, 0.01, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0];
@@ -51,12 +51,12 @@ impl Counters {
 }
 
 /// The file of a running server.
-#[derive(Clone)]
 pub(crate) struct CountsFile {
     /// The counts of the container's earlier processes.
     earlier: [u64; COUNTERS],
     file: Arc<File>,
-    written: Option<[u64; COUNTERS]>,
+    /// Locked during a write.
+    written: Mutex<Option<[u64; COUNTERS]>>,
 }
 
 impl CountsFile {
@@ -65,7 +65,7 @@ impl CountsFile {
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);
         let (file, counts) = (Arc::new(file.ok()?), [0; COUNTERS]);
-        let written = write(&file, counts).then_some(counts);
+        let written = Mutex::new(write(&file, counts).then_some(counts));
         Some(CountsFile {
             earlier: counts,
             file,
@@ -78,7 +78,7 @@ impl CountsFile {
         let existing = || {
             let file = Arc::new(OpenOptions::new().read(true).write(true).open(path).ok()?);
             let RequestCounts(earlier) = RequestCounts::of(&file)?;
-            let written = Some(earlier);
+            let written = Mutex::new(Some(earlier));
             Some(CountsFile { earlier, file, written })
         };
         existing().or_else(|| Self::create(path))
@@ -88,19 +88,23 @@ impl CountsFile {
         std::array::from_fn(|at| self.earlier[at].wrapping_add(counters.0[at].load(Relaxed)))
     }
 
-    /// Writes the counters of a server that ends, in the calling thread.
-    pub fn finish(self, counters: &Counters) {
-        write(&self.file, self.total(counters));
+    /// Writes the counters of a server that ends in the calling thread, unless `update` has written them.
+    pub fn finish(&self, counters: &Counters) {
+        let counts = self.total(counters);
+        if !self.written.try_lock().is_ok_and(|written| *written == Some(counts)) {
+            write(&self.file, counts);
+        }
     }
 
     /// Writes the counters if they have changed. After a failure, as on a full disk, the next call tries again.
-    pub async fn update(&mut self, counters: &Counters) {
+    pub async fn update(&self, counters: &Counters) {
+        let mut written = self.written.lock().await;
         let counts = self.total(counters);
-        if self.written != Some(counts) {
+        if *written != Some(counts) {
             // A stalled disk must not stop the thread that serves. `spawn_blocking` would panic at the pod's limit of processes.
             let (file, (done, is_written)) = (self.file.clone(), oneshot::channel());
             let _ = thread::Builder::new().spawn(move || done.send(write(&file, counts)));
-            self.written = (is_written.await == Ok(true)).then_some(counts);
+            *written = (is_written.await == Ok(true)).then_some(counts);
         }
     }
 }
@@ -160,7 +164,7 @@ mod tests {
     async fn counts_pass_through_the_file_unless_it_is_damaged() {
         let dir = tempfile::tempdir().unwrap();
         let (path, counters) = (dir.path().join("requests"), Counters::default());
-        let mut file = CountsFile::create(&path).unwrap();
+        let file = CountsFile::create(&path).unwrap();
         assert_eq!(RequestCounts::read(&path).unwrap().responses(), [0; 5]);
         counters.answered(StatusCode::OK, Duration::from_millis(2));
         counters.answered(StatusCode::from_u16(999).unwrap(), Duration::from_secs(60));
@@ -172,5 +176,20 @@ mod tests {
         assert_eq!(counts.durations(), (&buckets[..], Duration::from_millis(60_002)));
         file.file.write_all_at(&[9], 0).unwrap();
         assert_eq!(RequestCounts::read(&path), None);
+    }
+
+    #[tokio::test]
+    async fn a_server_that_ends_writes_only_new_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, counters) = (dir.path().join("requests"), Counters::default());
+        let file = CountsFile::create(&path).unwrap();
+        counters.failed();
+        file.update(&counters).await;
+        file.file.set_len(0).unwrap();
+        file.finish(&counters);
+        assert_eq!(RequestCounts::read(&path), None);
+        counters.failed();
+        file.finish(&counters);
+        assert_eq!(RequestCounts::read(&path).unwrap().errors(), 2);
     }
 }

@@ -103,6 +103,7 @@ impl MainThread {
                 }
                 None => (bind(spec).await?, counts.and_then(CountsFile::create)),
             };
+            let counts = counts.map(Arc::new);
             // Ports below 1024 may need a capability.
             user::switch(spec)?;
             let server = Server::new(programs, spec, threads::Threads::by_load())?;
@@ -114,8 +115,8 @@ impl MainThread {
                 _ = self.terminate.recv() => (),
                 _ = self.interrupt.recv() => (),
                 // No task runs after this, so a new connection stays in the listener's queue.
-                () = idle::until_unused(&server, spec.dormant.as_ref(), &stop) => {
-                    if let Some(counts) = counts {
+                () = idle::until_unused(&server, spec.dormant.as_ref(), counts.as_deref(), &stop) => {
+                    if let Some(counts) = &counts {
                         counts.finish(&server.counters);
                     }
                     return Ok(ExitStatus::Exited(0));
@@ -151,10 +152,10 @@ fn subscribe(
 }
 
 /// Writes the counts of requests, and releases what the start and the requests have needed. An idle server has no timer.
-async fn keep_up(server: Arc<Server>, mut counts: Option<CountsFile>) {
+async fn keep_up(server: Arc<Server>, counts: Option<Arc<CountsFile>>) {
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
-        if let Some(counts) = &mut counts {
+        if let Some(counts) = &counts {
             counts.update(&server.counters).await;
         }
         let may_hold_more = server.expire();

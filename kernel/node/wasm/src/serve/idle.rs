@@ -2,7 +2,7 @@
 //!
 //! Keeps the invariant N21 of `docs/internals/node.md`.
 use super::request::Server;
-use crate::spec::Dormant;
+use crate::{requests::CountsFile, spec::Dormant};
 use std::{
     future::pending,
     time::{Duration, Instant},
@@ -25,7 +25,12 @@ pub(super) fn keeps_alive(dormant: Option<&Dormant>) -> bool {
 
 /// Returns once the idle time is over, and no request and no connection is left. A change of `close` closes connections,
 /// each of which has a receiver. This must be polled before the first is accepted.
-pub(super) async fn until_unused(server: &Server, dormant: Option<&Dormant>, close: &watch::Sender<()>) {
+pub(super) async fn until_unused(
+    server: &Server,
+    dormant: Option<&Dormant>,
+    counts: Option<&CountsFile>,
+    close: &watch::Sender<()>,
+) {
     let Some(dormant) = dormant else {
         return pending().await;
     };
@@ -33,9 +38,14 @@ pub(super) async fn until_unused(server: &Server, dormant: Option<&Dormant>, clo
     let (mut responses, mut since, mut timeout) = (0, Instant::now(), idle.min(UNUSED_TIMEOUT));
     loop {
         sleep(CHECK_INTERVAL.min(idle)).await;
+        let is_due = since.elapsed() >= timeout;
+        if is_due && let Some(counts) = counts {
+            // The server stays awake while the disk is stalled: a process cannot end during a write.
+            counts.update(&server.counters).await;
+        }
         if responses != server.counters.responses() {
             (responses, since, timeout) = (server.counters.responses(), Instant::now(), idle);
-        } else if since.elapsed() >= timeout && !server.turns.is_any_taken() {
+        } else if is_due && !server.turns.is_any_taken() {
             if close.receiver_count() == without_connections {
                 return;
             }

@@ -4,9 +4,10 @@ use harness::guests;
 use sampan_sandbox::Compiler;
 use sampan_wasm::{Mount, Pool, WorkloadEngine, WorkloadSpec, precompile, time_commands};
 use std::{
+    fs::File,
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
-    time::{Duration, Instant},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 fn command(args: &[&str]) -> WorkloadSpec {
@@ -14,6 +15,22 @@ fn command(args: &[&str]) -> WorkloadSpec {
     WorkloadSpec {
         args,
         ..cached("command")
+    }
+}
+
+#[test]
+fn only_the_engine_of_spares_loads_code_without_a_write() {
+    let (cache, spec) = (tempfile::tempdir().unwrap(), cached("command"));
+    let (dir, digest) = (cache.path().to_owned(), spec.digest.as_deref());
+    precompile(&Compiler::default(), &spec.module, digest, &dir).unwrap();
+    let entry = File::open(dir.read_dir().unwrap().next().unwrap().unwrap().path()).unwrap();
+    entry.set_modified(UNIX_EPOCH).unwrap();
+    for (engine, writes) in [
+        (WorkloadEngine::for_spares(dir.clone()), false),
+        (WorkloadEngine::new(Some(dir), Pool::of(1)), true),
+    ] {
+        engine.unwrap().load(&spec.module, digest).unwrap();
+        assert_eq!(entry.metadata().unwrap().modified().unwrap() != UNIX_EPOCH, writes);
     }
 }
 
