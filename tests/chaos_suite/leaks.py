@@ -1,7 +1,6 @@
 """The checks that the faults have left nothing behind, and that Sampan leaves nothing on a machine."""
 
 import asyncio
-from collections import Counter
 
 from .cluster import Cluster, Host
 from .health import Health
@@ -17,9 +16,7 @@ cut -d ' ' -f 5 /proc/self/mountinfo | sed 's/^/mount /'
 
 async def inventory(host: Host) -> set[str]:
     """Lists a machine's processes, cgroups, interfaces, routes, tables and mounts."""
-    # A pid may differ after a reboot, so processes with the same command line are counted.
-    commands = Counter(process.command[:80] for process in host.processes())
-    found = {f"process {command} ({count})" for command, count in commands.items()}
+    found = {f"process {process.path.name} {process.command[:80]}" for process in host.processes()}
     found |= {f"cgroup {cgroup}" for cgroup in host.cgroups()}
     return found | set((await run(*host.enter(), "bash", "-eo", "pipefail", "-c", LISTINGS)).splitlines())
 

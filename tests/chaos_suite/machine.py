@@ -23,7 +23,8 @@ LOOP_MAJOR = 7
 EXT4_IOC_SHUTDOWN = 0x8004587D
 EXT4_GOING_FLAGS_NOLOGFLUSH = 2
 
-# The shell reaps orphans while it waits for `cat`. An empty /run hides the host's systemd.
+# The shell reaps orphans while it waits for its subshell. That one prints, so it is there before the first inventory.
+# An empty /run hides the host's systemd.
 INIT = """
 read -r pid _ </proc/self/stat
 mount -t proc proc /proc
@@ -31,8 +32,7 @@ mount -t proc proc /proc
 mount --bind "$1.boot" /proc/sys/kernel/random/boot_id
 mount -o loop,noinit_itable "$1.img" "$1"
 mount -t tmpfs run /run
-echo "$pid"
-cat
+(echo "$pid" && read -r _)
 exit
 """
 
