@@ -45,12 +45,12 @@ async def deploy(cluster: Cluster) -> Host:
 def routes(cluster: Cluster) -> list[Route]:
     async def send(port: int) -> str:
         before = holder(cluster)
-        async with protocols.connection(protocols.Source(), (ADDRESS, port)) as stream:
-            try:
+        try:
+            async with protocols.connection(protocols.Source(), (ADDRESS, port)) as stream:
                 return await protocols.get(stream, "web")
-            except ConnectionResetError:
-                if holder(cluster) is before:
-                    raise
+        except ConnectionResetError:
+            if holder(cluster) is before:
+                raise
         # The connection was open when the address moved, and only the former holder knows it.
         return await send(port)
 
