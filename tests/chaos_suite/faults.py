@@ -191,6 +191,8 @@ async def reboot_offline(trial: Trial) -> None:
         return [f"no answer of {name}" for name in pods if name not in answered]
 
     await stop_servers(trial)
+    # A node has ten seconds to store the endpoints, which the fault before may have changed. Other files stay as they are.
+    await run("sync", victim.inside(victim.data / "node/network.journal"))
     allowance = await cut_power(trial)
     trial.allow(waits_for_secret)
     booted = now()
