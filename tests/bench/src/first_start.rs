@@ -1,7 +1,7 @@
 //! Benchmark of a first start: from `sampan up` on a directory that has nothing but an image, to the first answer of a Deployment.
 use crate::{
     baseline::{Process, TIMEOUT},
-    figure::{Figure, missing, percentile},
+    figure::{Figure, percentile},
     testbed::{self, Hosts, IMAGE, MTU, output_of},
 };
 use anyhow::{Context, Result, ensure};
@@ -37,7 +37,6 @@ pub fn run() -> Result<Vec<Figure>> {
         let case = format!("`up` to a Deployment's first answer, {word}");
         figures.push(Figure {
             target: Some(TARGET_MS),
-            peer: missing("k3s"),
             ..figure(&case, percentile(&mut answered, share))
         });
     }

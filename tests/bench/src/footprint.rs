@@ -1,9 +1,6 @@
 //! Benchmark of an idle single-node cluster: memory and CPU of `sampan up` with its data plane, and the size of the binary.
 //! With `--jobs`, also the memory and the disk space that are left after that many Jobs.
-use crate::{
-    figure::{Figure, missing},
-    testbed::output_of,
-};
+use crate::{figure::Figure, testbed::output_of};
 use anyhow::{Context, Result, ensure};
 use sampan_data_plane::supervisor;
 use serde_json::{Value, json};
@@ -64,7 +61,6 @@ pub fn run(jobs: usize) -> Result<Vec<Figure>> {
         "MB",
     );
     pss.target = Some(TARGET_MB);
-    pss.peer = missing("k3s");
     let private = Figure::new(
         "footprint",
         "of which private and dirty",

@@ -1,5 +1,5 @@
 //! Benchmark of the time from an empty directory to a ready single-node cluster, in this process.
-use crate::figure::{Figure, missing, percentile};
+use crate::figure::{Figure, percentile};
 use anyhow::Result;
 use sampan_daemon::up::{Cluster, Settings};
 use std::time::Instant;
@@ -20,7 +20,6 @@ pub async fn run() -> Result<Vec<Figure>> {
         let what = format!("empty directory to node ready, {name} of {RUNS}");
         let mut figure = Figure::new("up", &what, percentile(&mut samples.clone(), share), "ms");
         figure.target = Some(TARGET_MS);
-        figure.peer = missing("k3s");
         figure
     };
     Ok(vec![case(0.5, "median"), case(1.0, "slowest")])
