@@ -60,6 +60,16 @@ impl Figure {
         self.peer.as_ref().and_then(|peer| peer.value)
     }
 
+    /// Returns a value divided by the peer's, unless that is missing or zero.
+    fn ratio(&self, value: f64) -> Option<f64> {
+        self.peer_value().filter(|peer| *peer != 0.0).map(|peer| value / peer)
+    }
+
+    fn ratio_text(&self, value: f64) -> String {
+        let text = self.ratio(value).map(|ratio| format!(" (ratio {ratio:.2})"));
+        text.unwrap_or_default()
+    }
+
     fn met(&self) -> Option<bool> {
         self.target.map(|target| {
             if self.lower_is_better {
@@ -71,33 +81,31 @@ impl Figure {
     }
 
     pub fn print(&self, as_json: bool) {
-        let ratio = self.peer_value().map(|value| self.value / value);
         if as_json {
             let line = json!({
                 "bench": self.bench, "case": self.case, "value": self.value, "unit": self.unit,
                 "better": if self.lower_is_better { "lower" } else { "higher" },
                 "peer": self.peer.as_ref().map(|peer| peer.name), "peer_value": self.peer_value(),
-                "ratio": ratio, "floor": self.floor, "target": self.target, "met": self.met(),
+                "ratio": self.ratio(self.value), "floor": self.floor, "target": self.target, "met": self.met(),
             });
             println!("{line}");
             return;
         }
         let mut line = format!("{} {}: {:.2} {}", self.bench, self.case, self.value, self.unit);
-        match (&self.peer, ratio) {
-            (Some(peer), Some(ratio)) => {
-                let value = peer.value.unwrap_or_default();
-                line.push_str(&format!(", {} {value:.2} (ratio {ratio:.2})", peer.name));
-            }
-            (Some(peer), None) => line.push_str(&format!(", {} is not installed", peer.name)),
-            (None, _) => {}
+        match &self.peer {
+            Some(Peer { name, value: None }) => line.push_str(&format!(", {name} is not installed")),
+            Some(Peer {
+                name,
+                value: Some(value),
+            }) => line.push_str(&format!(", {name} {value:.2}{}", self.ratio_text(self.value))),
+            None => {}
         }
         if let Some(floor) = self.floor {
             line.push_str(&format!(", limit {floor:.2}"));
         }
         if let (Some(target), Some(met)) = (self.target, self.met()) {
-            let goal = self.peer_value().map(|value| format!(" (ratio {:.2})", target / value));
             let verdict = if met { "met" } else { "MISSED" };
-            line.push_str(&format!(", target {target:.2}{}: {verdict}", goal.unwrap_or_default()));
+            line.push_str(&format!(", target {target:.2}{}: {verdict}", self.ratio_text(target)));
         }
         println!("{line}");
     }
