@@ -82,6 +82,7 @@ impl Program {
         fs::set_permissions(&dirs, fs::Permissions::from_mode(0o755))?;
         let mut runs = PLACES.map(|_| Vec::new());
         for round in 0..ROUNDS {
+            eprintln!("{}: round {} of {ROUNDS}", self.name, round + 1);
             // The pace of a disk changes from minute to minute, so the places take turns, and each round begins with another.
             for at in (round..round + PLACES.len()).map(|at| at % PLACES.len()) {
                 let name = format!("{}-{}-{round}", self.name, PLACES[at]);
