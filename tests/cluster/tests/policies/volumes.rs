@@ -99,6 +99,7 @@ async fn claims_are_bound_and_pods_follow_their_volumes() {
         populator(&plane),
         csi_driver(&plane)
     );
+    nominated_claimant(&plane).await;
     nomination(&plane).await;
     lost_node(&plane).await;
     plane.server.shutdown().await;
@@ -211,6 +212,28 @@ async fn exclusive_claim(plane: &ControlPlane) {
     assert!(is_ending(plane) && status["nominatedNodeName"].is_string());
     delete(plane, "pods", &user, true).await;
     plane.until_bound("urgent").await;
+}
+
+/// A free ReadWriteOncePod claim waits for the nominated pod. That pod has no scheduler, so only the test ends its nomination.
+async fn nominated_claimant(plane: &ControlPlane) {
+    let mut freed = claim("freed", "local");
+    freed["spec"]["accessModes"] = json!(["ReadWriteOncePod"]);
+    plane.create(freed).await;
+    let spec = json!({"schedulerName": "absent", "containers": [{"name": "c", "image": "i"}],
+        "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "freed"}}]});
+    let metadata = json!({"name": "preemptor", "namespace": "default"});
+    plane
+        .create(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
+        .await;
+    let nominate = |node: Value| {
+        let status = Operation::MergeStatus(json!({"status": {"nominatedNodeName": node}}));
+        plane.commit(vec![Write::new(key("pods", "preemptor"), status)])
+    };
+    nominate("a".into()).await;
+    pods(plane, "second", &["freed"], json!({})).await;
+    until_status(plane, "second-0", "the nominated pod preemptor gets it first").await;
+    nominate(Value::Null).await;
+    plane.until_bound("second").await;
 }
 
 async fn until_status(plane: &ControlPlane, pod: &str, words: &str) -> Value {

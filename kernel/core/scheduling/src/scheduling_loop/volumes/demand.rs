@@ -43,6 +43,8 @@ pub enum ClaimError {
     InUse(String),
     #[error("is ReadWriteOncePod, and the pod {0} uses it until it has terminated")]
     Ending(String),
+    #[error("is ReadWriteOncePod, and the nominated pod {0} gets it first")]
+    Nominated(String),
     #[error("has lost its volume")]
     Lost,
     #[error("is moving to the node {0}")]
@@ -285,24 +287,29 @@ impl ClaimDemand {
     }
 }
 
-/// Returns the other pod that uses a claim. It is an error if this one cannot preempt it.
+/// Returns the other pod that uses a claim. It is an error if this one cannot preempt it, or a nominated pod comes first.
 fn victim(claim: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Key>, ClaimError> {
-    let pods = Selection::within("pods", &claim.namespace);
-    let runs = |facts: PodState| !facts.node.is_empty() && !facts.finished;
-    let uses =
-        |other: &Object| PodClaim::of(other).iter().any(|named| named.key == *claim) && runs(PodState::of(other));
-    let mut all = state.list(&pods);
-    let Some((key, user)) = all.find(|(_, other)| other.metadata.uid != pod.metadata.uid && uses(other)) else {
-        return Ok(None);
-    };
     let priority = |pod: &Object| pod.field_value("spec")["priority"].as_i64().unwrap_or_default();
-    if user.metadata.deletion_timestamp.is_some() {
-        Err(ClaimError::Ending(key.name.to_string()))
-    } else if priority(&user) >= priority(pod) || pod.field_value("spec")["preemptionPolicy"] == "Never" {
-        Err(ClaimError::InUse(key.name.to_string()))
-    } else {
-        Ok(Some(key))
+    let rank = |pod: &Object| (priority(pod), PodState::of(pod).nominated.is_some());
+    let mut result = Ok(None);
+    for (key, other) in state.list(&Selection::within("pods", &claim.namespace)) {
+        let names_claim = PodClaim::of(&other).iter().any(|named| named.key == *claim);
+        match (names_claim && other.metadata.uid != pod.metadata.uid).then(|| PodState::of(&other)) {
+            None | Some(PodState { finished: true, .. }) => {}
+            Some(facts) if facts.node.is_empty() => {
+                // Otherwise a pod could take the claim that a preemption has freed, and be preempted in turn.
+                if facts.nominated.is_some() && !facts.deleting && rank(&other) > rank(pod) {
+                    result = Err(ClaimError::Nominated(key.name.to_string()));
+                }
+            }
+            Some(facts) if facts.deleting => return Err(ClaimError::Ending(key.name.to_string())),
+            _ if priority(&other) >= priority(pod) || pod.field_value("spec")["preemptionPolicy"] == "Never" => {
+                return Err(ClaimError::InUse(key.name.to_string()));
+            }
+            _ => return Ok(Some(key)),
+        }
     }
+    result
 }
 
 /// Returns the free volumes that fit a claim's spec, the smallest first. `None` if a volume is reserved for the claim, which
