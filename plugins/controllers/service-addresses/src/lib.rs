@@ -70,7 +70,7 @@ impl Controller for ServiceAddresses {
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
         if key.resource != ALL {
-            let delay_ms = if key.resource == CIDRS && key.name != DEFAULT_CIDR {
+            let delay_ms = if awaits_finalizer(key, snapshot) {
                 0
             } else {
                 DEBOUNCE_MS
@@ -94,6 +94,12 @@ impl Controller for ServiceAddresses {
         }
         Ok(plan)
     }
+}
+
+/// Returns whether a key names a further ServiceCIDR that waits to get or to lose the finalizer.
+fn awaits_finalizer(key: &Key, snapshot: &dyn Snapshot) -> bool {
+    let waits = |cidr: Object| cidr.finalizers().contains(&PROTECTION) == cidr.is_deleting();
+    key.resource == CIDRS && key.name != DEFAULT_CIDR && snapshot.get(key).is_some_and(waits)
 }
 
 /// Creates the default ServiceCIDR, gives each one the condition `Ready`, and each other one the finalizer.
@@ -275,6 +281,20 @@ mod tests {
         let cidr = snapshot.get(&Key::new(CIDRS, "", DEFAULT_CIDR)).unwrap();
         assert_eq!(cidr.spec()["cidrs"], json!(["10.9.0.0/20", "fd00:9::/112"]));
         assert!(cidr.has_condition("Ready", "True"));
+    }
+
+    #[test]
+    fn only_a_range_that_waits_for_its_finalizer_is_compared_at_once() {
+        let (key, time) = (Key::new(CIDRS, "", "more"), "2026-01-01T00:00:00Z");
+        for (metadata, delay_ms) in [
+            (json!({}), 0),
+            (json!({"finalizers": [PROTECTION]}), DEBOUNCE_MS),
+            (json!({"finalizers": [PROTECTION], "deletionTimestamp": time}), 0),
+        ] {
+            let snapshot = FakeSnapshot::new(vec![Object::new(key.clone(), 1, json!({"metadata": metadata}))]);
+            let plan = ServiceAddresses.reconcile(&key, &snapshot, 0).unwrap();
+            assert_eq!(plan.wake_ups, [(Key::new(ALL, "", ""), delay_ms)], "{metadata}");
+        }
     }
 
     #[test]
