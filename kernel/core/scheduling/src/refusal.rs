@@ -109,7 +109,7 @@ pub fn reason(rule: &Rule, symbols: &Symbols) -> String {
 }
 
 /// Returns a remedy for the rule that excluded the most nodes. Of equals it is the rule that is checked last, since the
-/// nodes it excluded passed the others.
+/// nodes it excluded passed the others. If only one node is allowed, it is the rule that excluded that one.
 fn remedy(refusal: &Refusal, preemption: &Preemption, symbols: &Symbols) -> Option<String> {
     if preemption.node.is_some() {
         return None;
@@ -117,9 +117,10 @@ fn remedy(refusal: &Refusal, preemption: &Preemption, symbols: &Symbols) -> Opti
     if refusal.nodes == 0 {
         return Some("add a node (sampan join)".to_owned());
     }
-    let most = refusal.turned_down.iter().max_by_key(|one| one.nodes)?;
+    let rules = refusal.turned_down.iter();
+    let most = rules.max_by_key(|one| (one.rule != Rule::NodeName, one.nodes))?;
     let fixed = match &most.rule {
-        Rule::NodeName => "check that the node which the pod names exists and accepts pods",
+        Rule::NodeName => "check that the node which the pod or its volume names exists and accepts pods",
         Rule::Unschedulable => "sampan uncordon NODE",
         Rule::Taint(taint) if symbols.text(taint.key) == nodes::NOT_READY => {
             "see why the nodes are not ready (sampan describe node NODE)"
@@ -212,6 +213,13 @@ mod tests {
         assert!(
             text(&refusal, &nominated, &symbols).ends_with("preemption: 2 pod(s) of lower priority make room on n.")
         );
+    }
+
+    #[test]
+    fn the_remedy_is_for_the_only_allowed_node() {
+        let refusal = refusal(3, &[(Rule::NodeName, 2), (Rule::NodeAffinity, 1)]);
+        let message = text(&refusal, &Preemption::default(), &Symbols::default());
+        assert!(message.contains("Remedy: label a node"), "{message}");
     }
 
     #[test]
