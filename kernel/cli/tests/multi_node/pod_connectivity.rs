@@ -307,6 +307,8 @@ fn pods_are_reached_from_outside_and_traced() {
             nowhere.code != Some(0) && nowhere.out.contains("no node has 10.42.99.1"),
             "{nowhere:?}"
         );
+        let bare = group.run(0, &format!("net trace {client} web:80"));
+        assert!(bare.err.contains("pod/NAME:PORT"), "{bare:?}");
         figures_of(group);
         group.ok(0, "delete pod host-port");
         group.ok(0, "delete ingress web");

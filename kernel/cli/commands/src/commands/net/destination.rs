@@ -32,7 +32,9 @@ pub async fn find(text: &str, namespace: &str, session: &Session) -> Result<Trac
             protocol: "tcp".to_owned(),
         });
     }
-    let Some(targets::Target { kind, name: Some(name) }) = targets::parse(&[name.to_owned()])?.pop() else {
+    let parsed = name.contains('/').then(|| targets::parse(&[name.to_owned()]));
+    let target = parsed.transpose()?.and_then(|mut targets| targets.pop());
+    let Some(targets::Target { kind, name: Some(name) }) = target else {
         bail!("cannot read \"{text}\": expected {EXPECTED}");
     };
     // The name of a Service has no dot, so it may be written as in DNS. That of a pod may have one.
