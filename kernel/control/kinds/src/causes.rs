@@ -3,7 +3,7 @@
 use crate::{
     Document, FieldValue,
     document::invalid,
-    names::{MAX_LABEL_BYTES, bad_data_key, bad_dns_label, bad_name, is_data_key, is_dns_label, is_label_text},
+    names::{MAX_LABEL_BYTES, bad_data_key, bad_dns_label, bad_name, is_data_key, is_dns_label, label_errors},
     schema::{Constraint, Field, FieldType, Schema},
 };
 use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity, service_account::LIFETIMES};
@@ -57,22 +57,7 @@ impl Causes {
     }
 
     fn label(&mut self, field: impl Display, key: &str, value: &str) {
-        self.label_values(field, key, [value]);
-    }
-
-    fn label_values<'a>(&mut self, field: impl Display, key: &str, values: impl IntoIterator<Item = &'a str>) {
-        const RULE: &str = "at most 63 letters, digits, '-', '_' or '.'";
-        let name = key.rsplit('/').next().unwrap_or_default();
-        if !is_label_text(name) || name.is_empty() {
-            let message = format!("\"{key}\" is not a valid label key: {RULE}, with an optional prefix and '/'");
-            self.add(&field, message);
-        }
-        for value in values.into_iter().filter(|value| !is_label_text(value)) {
-            self.add(
-                &field,
-                format!("\"{value}\" (of {key}) is not a valid label value: {RULE}"),
-            );
-        }
+        label_errors(key, [value]).for_each(|message| self.add(&field, message));
     }
 
     /// Checks the keys of a ConfigMap or Secret.
@@ -261,18 +246,8 @@ impl Causes {
         }
     }
 
-    /// Checks a label selector. No object has an invalid label, so such a key or value would select nothing, or everything.
+    /// Checks a label selector.
     pub fn selector(&mut self, field: impl Display, value: &Value) {
-        self.labels(format_args!("{field}.matchLabels"), &value["matchLabels"]);
-        for (at, expression) in value["matchExpressions"].indexed() {
-            let (key, values) = (expression["key"].text(), expression["values"].strings());
-            self.label_values(format_args!("{field}.matchExpressions[{at}]"), key, values);
-        }
-        self.selector_operators(field, value);
-    }
-
-    /// As [`Self::selector`], for labels of any text, such as those of metrics.
-    pub fn selector_operators(&mut self, field: impl Display, value: &Value) {
         for (at, expression) in value["matchExpressions"].indexed() {
             let values = expression["values"].items().len();
             let message = match expression["operator"].as_str() {

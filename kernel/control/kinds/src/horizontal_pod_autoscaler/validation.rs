@@ -136,7 +136,7 @@ fn metric(path: &str, metric: &Value, causes: &mut Causes) {
         causes.by_schema(&path, source, "ResourceMetricSource.name");
     } else {
         causes.required(format_args!("{path}.metric"), &source["metric"], &["name"]);
-        causes.selector_operators(format_args!("{path}.metric.selector"), &source["metric"]["selector"]);
+        causes.selector(format_args!("{path}.metric.selector"), &source["metric"]["selector"]);
     }
     match kind {
         "ContainerResource" => causes.required(&path, source, &["container"]),

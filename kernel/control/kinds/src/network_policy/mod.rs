@@ -248,23 +248,6 @@ mod tests {
     }
 
     #[test]
-    fn selectors_have_valid_labels() {
-        let of = |selector: Value| wrong(&json!({"from": [{"podSelector": selector}]}));
-        let not_in =
-            |key, value| json!({"matchExpressions": [{"key": key, "operator": "NotIn", "values": ["", value]}]});
-        assert!(of(not_in("example.com/role", "client")).is_empty());
-        let field = "from[0].podSelector.matchExpressions[0]";
-        is(&of(not_in("role", "client,other")), field, "not a valid label value");
-        is(&of(not_in("!role", "client")), field, "not a valid label key");
-        let field = "from[0].podSelector.matchLabels";
-        is(
-            &of(json!({"matchLabels": {"role": "p,q"}})),
-            field,
-            "not a valid label value",
-        );
-    }
-
-    #[test]
     fn invalid_ports_are_refused() {
         assert!(
             wrong(&json!({"ports": [{"port": 80, "endPort": 90}, {"port": "http"}, {"protocol": "UDP"}]})).is_empty()

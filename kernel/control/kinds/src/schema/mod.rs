@@ -4,6 +4,7 @@ mod ownership;
 mod parse;
 mod path;
 mod read;
+mod selectors;
 #[cfg(test)]
 mod tests;
 

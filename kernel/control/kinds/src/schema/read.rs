@@ -1,5 +1,5 @@
 //! Reads values by the table: checks their types, finds unknown and refused fields, and completes them.
-use super::{Field, FieldType, Path, Schema, Support, Type};
+use super::{Field, FieldType, Path, Schema, Support, Type, selectors};
 use crate::{Document, FieldValue, table};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{Cause, KindInfo, Object, quantity, time::Timestamp};
@@ -199,6 +199,10 @@ impl Reader {
             Some(field) => {
                 self.check_support(field, path, value);
                 self.check_value(&field.value, path, value);
+                if let Some(warnings) = selectors::warnings(of.name, path, value) {
+                    let room = MAX_REPORTED - self.report.ignored.len();
+                    self.report.ignored.extend(warnings.take(room));
+                }
             }
         }
     }

@@ -14,7 +14,6 @@ const MAX_AFFINITY_SECONDS: i64 = 86_400;
 pub fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     name(object, causes);
-    causes.labels("spec.selector", &spec["selector"]);
     causes.by_schema("spec", spec, "ServiceSpec.type");
     causes.by_schema("spec", spec, "ServiceSpec.sessionAffinity");
     causes.by_schema("spec", spec, "ServiceSpec.externalTrafficPolicy");
@@ -195,12 +194,6 @@ mod tests {
         ] {
             assert_eq!(of("web", &spec), [], "{spec}");
         }
-    }
-
-    #[test]
-    fn selectors_have_valid_labels() {
-        let spec = json!({"ports": [{"port": 80}], "selector": {"app": "web, db"}});
-        all(&[(spec, "spec.selector", "not a valid label value")]);
     }
 
     #[test]
