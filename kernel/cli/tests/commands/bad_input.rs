@@ -97,6 +97,17 @@ fn unknown_fields_are_refused_with_their_place() {
 }
 
 #[test]
+fn a_patch_warns_of_unknown_fields_and_invalid_labels() {
+    let stage = TestServer::new();
+    assert_eq!(stage.feed("apply -f -", NGINX).code, 0);
+    let patch = r#"{"spec": {"replica": 1, "template": {"spec": {"nodeSelector": {"disk": "a,b"}}}}}"#;
+    let done = stage.run_with(&["patch", "deploy/nginx-deployment", "-p", patch], "", &[]);
+    for warning in ["unknown field \"spec.replica\"", "nodeSelector: \"a,b\" (of disk)"] {
+        assert!(done.code == 0 && done.err.contains(warning), "{done:?}");
+    }
+}
+
+#[test]
 fn an_invalid_document_stops_the_whole_file() {
     let stage = TestServer::new();
     let map = |name: &str| format!("---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\n");

@@ -108,7 +108,7 @@ impl WriteArgs {
         self.print_result(written.object.as_ref().unwrap_or(doc), done)
     }
 
-    /// Sends a patch of an object, or applies it here with `--dry-run=client`. Sets the key and the dry run of the request.
+    /// Sends a patch of an object, or applies it here with `--dry-run=client`. Sets the request's key, dry run and validation.
     ///
     /// # Errors
     /// As [`Session::once`], or if the patch does not fit the object.
@@ -116,6 +116,7 @@ impl WriteArgs {
         if !self.on_client() {
             request.key = Some((&doc.key()).into());
             request.dry_run = self.on_server();
+            request.field_validation = FieldValidation::Warn.into();
             return session.patch(request).await;
         }
         let value = Patch::read(request.r#type(), &request.patch)
