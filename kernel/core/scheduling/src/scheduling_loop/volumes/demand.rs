@@ -291,22 +291,26 @@ impl ClaimDemand {
 fn victim(claim: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Key>, ClaimError> {
     let priority = |pod: &Object| pod.field_value("spec")["priority"].as_i64().unwrap_or_default();
     let rank = |pod: &Object| (priority(pod), PodState::of(pod).nominated.is_some());
+    let is_claimant = |other: &Object| {
+        other.metadata.uid != pod.metadata.uid
+            && PodClaim::of(other).iter().any(|named| named.key == *claim)
+            && !PodState::of(other).finished
+    };
+    let pods = Selection::within("pods", &claim.namespace);
     let mut result = Ok(None);
-    for (key, other) in state.list(&Selection::within("pods", &claim.namespace)) {
-        let names_claim = PodClaim::of(&other).iter().any(|named| named.key == *claim);
-        match (names_claim && other.metadata.uid != pod.metadata.uid).then(|| PodState::of(&other)) {
-            None | Some(PodState { finished: true, .. }) => {}
-            Some(facts) if facts.node.is_empty() => {
-                // Otherwise a pod could take the claim that a preemption has freed, and be preempted in turn.
-                if facts.nominated.is_some() && !facts.deleting && rank(&other) > rank(pod) {
-                    result = Err(ClaimError::Nominated(key.name.to_string()));
-                }
+    for (key, other) in state.list(&pods).filter(|(_, other)| is_claimant(other)) {
+        let facts = PodState::of(&other);
+        if facts.node.is_empty() {
+            // Otherwise a pod could take the claim that a preemption has freed, and be preempted in turn.
+            if facts.nominated.is_some() && !facts.deleting && rank(&other) > rank(pod) {
+                result = Err(ClaimError::Nominated(key.name.to_string()));
             }
-            Some(facts) if facts.deleting => return Err(ClaimError::Ending(key.name.to_string())),
-            _ if priority(&other) >= priority(pod) || pod.field_value("spec")["preemptionPolicy"] == "Never" => {
-                return Err(ClaimError::InUse(key.name.to_string()));
-            }
-            _ => return Ok(Some(key)),
+        } else if facts.deleting {
+            return Err(ClaimError::Ending(key.name.to_string()));
+        } else if priority(&other) >= priority(pod) || pod.field_value("spec")["preemptionPolicy"] == "Never" {
+            return Err(ClaimError::InUse(key.name.to_string()));
+        } else {
+            return Ok(Some(key));
         }
     }
     result
@@ -357,4 +361,35 @@ fn free_volumes(
     }
     found.sort_by_key(|(capacity, _)| *capacity);
     Some(found.into_iter().map(|(_, volume)| volume).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::{Plan, kinds};
+
+    fn claimant(name: &str, priority: i64, nominated: Option<&str>) -> Object {
+        let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
+        Object::new(kinds::of_resource("pods").unwrap(), "a", name)
+            .with_field(
+                "spec",
+                &json!({"priority": priority, "containers": [], "volumes": volumes}),
+            )
+            .with_field("status", &json!({"nominatedNodeName": nominated}))
+    }
+
+    #[test]
+    fn a_free_claim_goes_to_the_higher_priority_and_then_to_the_nomination() {
+        let namespace = Object::new(kinds::of_resource("namespaces").unwrap(), "", "a");
+        let first = claimant("first", 5, Some("n"));
+        let writes = vec![
+            Write::new(Key::new("namespaces", "", "a"), Operation::Create(namespace)),
+            Write::new(Key::new("pods", "a", "first"), Operation::Create(first)),
+        ];
+        let state = Snapshot::default().after(&Plan { writes }, 0).unwrap();
+        let claim = Key::new(storage::CLAIMS, "a", "data");
+        let waits = |priority, nominated| victim(&claim, &claimant("second", priority, nominated), &state).is_err();
+        assert_eq!([4, 5, 6].map(|one| waits(one, None)), [true, true, false]);
+        assert_eq!([4, 5, 6].map(|one| waits(one, Some("n"))), [true, false, false]);
+    }
 }
