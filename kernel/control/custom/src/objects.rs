@@ -37,11 +37,12 @@ pub fn prune(custom: &KindVersion, document: &mut Document, metadata: Value) -> 
 pub fn unknown_in(
     custom: Option<&KindVersion>,
     object: &Document,
+    stored: &Object,
     wanted: FieldValidation,
 ) -> Result<Vec<String>, ApiError> {
     match custom {
         Some(custom) => validate::unknown_fields(object, custom.schema().prune(&mut object.to_object())?, wanted),
-        None => validate::unknown_in(object, wanted),
+        None => validate::unknown_in(object, Some(stored), wanted),
     }
 }
 

@@ -64,7 +64,7 @@ pub fn call(
         }
         match (request(&normal, metadata, unknown), stored) {
             (Err(left), Some(stored)) => {
-                unless_known(left, changed(&stored)).and_then(|()| unknown_in(document, unknown))
+                unless_known(left, changed(&stored)).and_then(|()| unknown_in(document, None, unknown))
             }
             (Err(left), None) if left.reason == Reason::Invalid => Err(error),
             (result, _) => result,
@@ -145,12 +145,23 @@ pub fn metadata_update(stored: &Object, next: &Object) -> Result<(), ApiError> {
     whole_metadata(next).or_else(|error| unless_known(error, whole_metadata(stored)))
 }
 
-/// Returns the warnings about the unknown and the ignored fields of a patched object.
+/// Returns the warnings about the unknown and the ignored fields of a patched object. An unknown field that it keeps from
+/// `stored` is not reported, or it would block each strict patch.
 ///
 /// # Errors
 /// `BadRequest` with every unknown field if they are refused.
-pub fn unknown_in(document: &Document, wanted: FieldValidation) -> Result<Vec<String>, ApiError> {
-    let report = schema::check_document(document.kind_info()?, document, &Value::Null);
+pub fn unknown_in(
+    document: &Document,
+    stored: Option<&Object>,
+    wanted: FieldValidation,
+) -> Result<Vec<String>, ApiError> {
+    let kind = document.kind_info()?;
+    let mut report = schema::check_document(kind, document, &Value::Null);
+    if let Some(stored) = stored.filter(|_| !report.unknown.is_empty()).map(Document::from) {
+        let before = schema::check_document(kind, &stored, &Value::Null).unknown;
+        let is_new = |path: &String| !before.contains(path) || stored.at(path) != document.at(path);
+        report.unknown.retain(is_new);
+    }
     let mut warnings = unknown_fields(document, report.unknown, wanted)?;
     warnings.extend(report.ignored);
     Ok(warnings)
@@ -310,6 +321,17 @@ mod tests {
                 "unknown field \"spec.template.spec.containers[0].imagee\"".to_owned()
             ])
         );
+    }
+
+    #[test]
+    fn a_strict_patch_may_keep_a_stored_unknown_field() {
+        let node =
+            |spec: Value| Object::new(sampan_api::kinds::of_name("Node").unwrap(), "", "a").with_field("spec", &spec);
+        let stored = node(serde_json::json!({"odd": 1}));
+        let passes = |spec| unknown_in(&Document::from(&node(spec)), Some(&stored), FieldValidation::Strict).is_ok();
+        assert!(passes(serde_json::json!({"odd": 1, "unschedulable": true})));
+        assert!(!passes(serde_json::json!({"odd": 2})));
+        assert!(!passes(serde_json::json!({"odd": 1, "other": 1})));
     }
 
     #[test]

@@ -64,10 +64,10 @@ impl Change<'_> {
         self.subresource.or(status).map_or("", Subresource::name)
     }
 
-    pub fn warnings_about(&self, next: &Document) -> Result<Vec<String>, ApiError> {
+    pub fn warnings_about(&self, stored: &Object, next: &Document) -> Result<Vec<String>, ApiError> {
         let mut warnings = self.warnings.clone();
         if matches!(self.unknown, rpc::FieldValidation::Warn | rpc::FieldValidation::Strict) {
-            warnings.extend(custom::unknown_in(self.custom.as_ref(), next, self.unknown)?);
+            warnings.extend(custom::unknown_in(self.custom.as_ref(), next, stored, self.unknown)?);
         }
         Ok(warnings)
     }

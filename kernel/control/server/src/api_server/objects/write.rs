@@ -227,7 +227,7 @@ impl Writer {
             if let Some(custom) = custom {
                 next.edit_object(|next| custom::reset_protected_fields(custom, change.is_of_status(), &stored, next))?;
             }
-            let mut warnings = change.warnings_about(&next)?;
+            let mut warnings = change.warnings_about(&stored, &next)?;
             let named = next.metadata.resource_version;
             let expect = if expect == 0 { named } else { expect };
             if ![0, stored.metadata.resource_version].contains(&expect) {
