@@ -108,6 +108,19 @@ fn a_patch_warns_of_unknown_fields_and_invalid_labels() {
 }
 
 #[test]
+fn each_server_side_apply_warns_of_invalid_labels() {
+    let stage = TestServer::new();
+    let odd = NGINX.replace(
+        "      containers:",
+        "      nodeSelector: {disk: 'a,b'}\n      containers:",
+    );
+    for _ in 0..2 {
+        let done = stage.feed("apply --server-side -f -", &odd);
+        assert_eq!((done.code, done.err.matches("(of disk)").count()), (0, 1), "{done:?}");
+    }
+}
+
+#[test]
 fn an_invalid_document_stops_the_whole_file() {
     let stage = TestServer::new();
     let map = |name: &str| format!("---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\n");

@@ -57,14 +57,15 @@ pub fn is_label_text(text: &str) -> bool {
         && edge(text.chars().last())
 }
 
-/// Returns what is wrong with the key of a label, and with each of its values.
+/// Returns what is wrong with the key of a label, and with each of its values. The messages cut long texts.
 pub fn label_errors<'a>(key: &str, values: impl IntoIterator<Item = &'a str>) -> impl Iterator<Item = String> {
     const RULE: &str = "at most 63 letters, digits, '-', '_' or '.'";
     let name = key.rsplit('/').next().unwrap_or_default();
     let of_key = (!is_label_text(name) || name.is_empty())
-        .then(|| format!("\"{key}\" is not a valid label key: {RULE}, with an optional prefix and '/'"));
+        .then(|| format!("\"{key:.128}\" is not a valid label key: {RULE}, with an optional prefix and '/'"));
     let wrong = values.into_iter().filter(|value| !is_label_text(value));
-    let of_values = wrong.map(move |value| format!("\"{value}\" (of {key}) is not a valid label value: {RULE}"));
+    let of_values =
+        wrong.map(move |value| format!("\"{value:.128}\" (of {key:.128}) is not a valid label value: {RULE}"));
     of_key.into_iter().chain(of_values)
 }
 

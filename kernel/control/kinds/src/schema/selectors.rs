@@ -9,7 +9,7 @@ pub fn warnings(of: &str, path: Path<'_>, value: &Value) -> Option<impl Iterator
     let (labels, expressions) = match (of, path) {
         // The labels of metrics may have any text.
         (_, Path::Field(Path::Field(Path::Field(_, "metric"), _), _)) => return None,
-        ("LabelSelector", Path::Field(_, "matchExpressions")) => (&Value::Null, value),
+        ("LabelSelector" | "NodeSelectorTerm", Path::Field(_, "matchExpressions")) => (&Value::Null, value),
         ("LabelSelector", _)
         | ("ServiceSpec", Path::Field(_, "selector"))
         | ("PodSpec", Path::Field(_, "nodeSelector")) => (value, &Value::Null),
@@ -56,6 +56,9 @@ mod tests {
         let count = |selector| accepted("NetworkPolicy", &policy(selector)).1.len();
         assert_eq!(count(not_in("example.com/role", &["", "a"])), 0);
         assert_eq!(count(not_in("role", &["?"; 1000])), MAX_REPORTED);
+        let long = "a".repeat(10_000);
+        let (_, warnings) = accepted("NetworkPolicy", &policy(not_in(&long, &[&long])));
+        assert!(warnings.len() == 2 && warnings.concat().len() < 1000, "{warnings:?}");
     }
 
     #[test]
@@ -65,7 +68,9 @@ mod tests {
         assert_warning("Service", &service, "spec.selector: \"web, db\"");
         let terms = json!([{"topologyKey": "zone", "labelSelector": {"matchLabels": labels}}]);
         let affinity = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}});
-        for (field, value) in [("nodeSelector", labels), ("affinity", affinity)] {
+        let terms = json!({"nodeSelectorTerms": [not_in("zone", &["a,b"])]});
+        let of_nodes = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}});
+        for (field, value) in [("nodeSelector", labels), ("affinity", affinity), ("affinity", of_nodes)] {
             let mut spec = workload_spec();
             spec["template"]["spec"][field] = value;
             assert_warning("Deployment", &spec, field);

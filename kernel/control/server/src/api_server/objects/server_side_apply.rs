@@ -60,7 +60,9 @@ impl Writer {
         if !causes.is_empty() {
             return Err(validate::invalid(&document.into_object(), causes));
         }
-        Manifest::new(document, custom, &request.default_namespace)
+        let mut manifest = Manifest::new(document, custom, &request.default_namespace)?;
+        manifest.warnings.extend(report.ignored);
+        Ok(manifest)
     }
 
     async fn apply_object(&self, who: &Identity, request: &rpc::ServerSideApplyRequest, manifest: Manifest) -> Written {
