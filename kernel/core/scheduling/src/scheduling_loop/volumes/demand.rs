@@ -291,11 +291,8 @@ impl ClaimDemand {
 fn victim(claim: &Key, pod: &Object, state: &Snapshot) -> Result<Option<Key>, ClaimError> {
     let priority = |pod: &Object| pod.field_value("spec")["priority"].as_i64().unwrap_or_default();
     let rank = |pod: &Object| (priority(pod), PodState::of(pod).nominated.is_some());
-    let is_claimant = |other: &Object| {
-        other.metadata.uid != pod.metadata.uid
-            && PodClaim::of(other).iter().any(|named| named.key == *claim)
-            && !PodState::of(other).finished
-    };
+    let is_other = |other: &Object| other.metadata.uid != pod.metadata.uid && !PodState::of(other).finished;
+    let is_claimant = |other: &Object| PodClaim::of(other).iter().any(|named| named.key == *claim) && is_other(other);
     let pods = Selection::within("pods", &claim.namespace);
     let mut result = Ok(None);
     for (key, other) in state.list(&pods).filter(|(_, other)| is_claimant(other)) {
