@@ -73,7 +73,8 @@ async fn pods_of_controllers_pass_webhooks_without_holding_up_others() {
         .create(replica_set("default", "refused", 1000, "bad"))
         .await
         .unwrap();
-    client.create(replica_set("default", "web", 40, "i")).await.unwrap();
+    // The image is a part that a UID may have, which the webhook must let pass.
+    client.create(replica_set("default", "web", 40, "0bad")).await.unwrap();
     client
         .until("replicasets", "web", |set| set["status"]["replicas"] == 40)
         .await;

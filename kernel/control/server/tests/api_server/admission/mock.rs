@@ -122,7 +122,8 @@ async fn answer(seen: Arc<Seen>, request: http::Request<Incoming>) -> Result<htt
         json!({"patchType": "JSONPatch", "patch": STANDARD.encode(patch)})
     };
     let more = match path.split('/').skip(1).collect::<Vec<_>>()[..] {
-        ["deny"] if object.is_null() || object.to_string().contains("bad") => {
+        // Only a whole string counts: these letters also occur among the hexadecimal digits of a random UID.
+        ["deny"] if object.is_null() || object.to_string().contains(r#""bad""#) => {
             json!({"allowed": false, "status": {"code": 403, "message": "it is bad"}})
         }
         ["deny"] => json!({"warnings": ["take care"]}),
