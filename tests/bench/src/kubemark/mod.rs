@@ -103,7 +103,10 @@ pub fn run(nodes: usize, options: &FleetOptions, as_json: bool) -> Result<()> {
     let binary = binary
         .canonicalize()
         .with_context(|| format!("--sampan {}", binary.display()))?;
-    let mut logs = tempfile::tempdir_in(options.keep_logs.clone().unwrap_or_else(std::env::temp_dir))?;
+    let parent = options.keep_logs.clone().unwrap_or_else(std::env::temp_dir);
+    let mut logs = std::fs::create_dir_all(&parent)
+        .and_then(|()| tempfile::tempdir_in(&parent))
+        .with_context(|| format!("cannot create a directory for the logs in {}", parent.display()))?;
     logs.disable_cleanup(options.keep_logs.is_some());
     let hosts = Hosts::make()?;
     // The syncs of thousands of joins would otherwise delay those of the servers.
