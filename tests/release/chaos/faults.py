@@ -29,6 +29,8 @@ NOT_READY = 65
 OUTAGE = 10
 # Seconds in which all servers refuse a revoked certificate, and end its watches.
 REVOCATION = 2
+# Seconds in which a node restores what another program has removed, and TCP repeats a dropped packet.
+REPAIR = 2
 
 SWAPPED_PLUGINS = ["service", "network-policy", "routes", "ingress", "endpoints"]
 
@@ -131,6 +133,25 @@ async def kill_worker(trial: Trial) -> None:
     for worker in workers:
         worker.kill(signal.SIGKILL)
     await asyncio.sleep(WORKER_RESTART + 2)
+
+
+def tampering(script: str, *, stopped: bool = False) -> Callable[[Trial], Awaitable[None]]:
+    """Changes the victim's network as another program would. As always, no forbidden connection may succeed."""
+
+    async def fault(trial: Trial) -> None:
+        victim, timeout = trial.victim, trial.cluster.timeout
+        allowance = trial.allow(lambda _: True)
+        if stopped:
+            await victim.stop(timeout)
+        await run(*victim.enter(), "bash", "-eo", "pipefail", "-c", script)
+        if stopped:
+            await asyncio.sleep(OUTAGE)
+            await victim.start()
+            await victim.ready(timeout)
+        trial.limit(allowance, REPAIR)
+        await asyncio.sleep(REPAIR + 2)
+
+    return fault
 
 
 async def cut_power(trial: Trial) -> Allowance:
@@ -348,6 +369,9 @@ FAULTS = {
     "kill": Fault(kill),
     "restart-offline": Fault(restart_offline, "nodes"),
     "kill-worker": Fault(kill_worker),
+    "flush-firewall": Fault(tampering("nft flush ruleset")),
+    "flush-firewall-stopped": Fault(tampering("nft flush ruleset", stopped=True), "nodes"),
+    "flush-routes": Fault(tampering("ip route flush proto 201; echo 0 >/proc/sys/net/ipv4/ip_forward")),
     "node-dies": Fault(node_dies),
     "cut-link": Fault(cut_link),
     "freeze-disk": Fault(freeze_disk),

@@ -37,6 +37,11 @@ const SET_WITH_DESCRIPTOR: u8 = 2;
 const REMOVE: u8 = 3;
 const COMMIT: u8 = 4;
 
+/// A [`Frame::Hold`] is three frames: the row [`HELD_ROW`] with the descriptor, this kind, and the row's removal. An older reader
+/// so closes the descriptor. With a frame that it does not know, it would give the descriptor to the next row.
+const HOLD: u8 = 18;
+const HELD_ROW: &str = "held";
+
 /// A message.
 pub enum Frame {
     /// To the worker: changed rows. From the supervisor, after [`Frame::Attach`]: all rows.
@@ -66,6 +71,9 @@ pub enum Frame {
     Ping,
     /// No worker will answer the questions so far.
     Unanswered,
+    /// The supervisor keeps this descriptor open, in place of the previous one. It passes the descriptor to each agent that
+    /// attaches, which sends it back. So an older agent, which could not replace the descriptor, closes it.
+    Hold(Arc<OwnedFd>),
 }
 
 fn invalid(why: &str) -> io::Error {
@@ -177,6 +185,10 @@ impl FrameReader {
             15 => Frame::Stop,
             16 => Frame::Ping,
             17 => Frame::Unanswered,
+            HOLD => {
+                let row = self.changes.rows.remove(HELD_ROW).flatten();
+                return Ok(row.and_then(|row| row.descriptor).map(Frame::Hold));
+            }
             _ => return Ok(None),
         }))
     }
@@ -210,6 +222,11 @@ impl FrameWriter {
             Frame::Stop => (15, ""),
             Frame::Ping => (16, ""),
             Frame::Unanswered => (17, ""),
+            Frame::Hold(descriptor) => {
+                self.push_text(SET_WITH_DESCRIPTOR, &[HELD_ROW, "\n"], Some(descriptor.clone()));
+                self.push_text(HOLD, &[], None);
+                (REMOVE, HELD_ROW)
+            }
         };
         self.push_text(kind, &[text], None);
     }

@@ -203,3 +203,26 @@ fn a_reader_without_changes_refuses_rows() {
         assert_eq!(error.to_string(), "the sender may not change rows");
     }
 }
+
+#[test]
+fn a_held_descriptor_reaches_no_row_even_if_the_reader_is_older() {
+    let row = row("2", Some(descriptor()));
+    let mut changes = Changes::default();
+    changes.rows.insert("a/1".to_owned(), Some(row.clone()));
+    let frames = [Frame::Hold(descriptor()), Frame::Changes(changes)];
+    let rows = BTreeMap::from([("a/1".to_owned(), Some(row)), (HELD_ROW.to_owned(), None)]);
+    for knows_kind in [true, false] {
+        let (read, _) = read_all(FrameReader::default(), |sender| {
+            let mut writer = FrameWriter::default();
+            frames.iter().for_each(|frame| writer.push(frame));
+            if !knows_kind {
+                let bytes = &mut writer.chunks[0].0;
+                let kind = bytes.iter().position(|byte| *byte == HOLD).unwrap();
+                bytes[kind] = 200;
+            }
+            writer.flush(sender).unwrap();
+        });
+        assert_eq!(read.len(), 1 + usize::from(knows_kind));
+        assert_eq!(read.last().unwrap().2, rows);
+    }
+}

@@ -19,6 +19,8 @@ pub enum Part {
     Peers,
     Endpoints,
     PolicyRules,
+    /// The table that closes pods while the main table is missing.
+    Guard,
     /// The queue for connections to workloads without replicas.
     Waking,
     /// The ingress at the addresses of the second IP family.
@@ -55,6 +57,7 @@ impl NetworkHealth {
             Part::Gateways => "GatewayUnavailable",
             Part::Endpoints => "TooManyEndpoints",
             Part::PolicyRules => "TooManyRules",
+            Part::Guard => "GuardUnavailable",
             Part::Waking => "WakingUnavailable",
             Part::Peers => "PeerUnreachable",
             Part::Upgrade => "DataPlaneOutdated",

@@ -3,7 +3,7 @@
 //! Keeps the invariants N6 and N8 of `docs/internals/networking.md`.
 use crate::{
     NetworkConfig,
-    datapath::{KernelDatapath, Listener, Settings},
+    datapath::{ChangeResult, DatapathError, KernelDatapath, Listener, Settings, create_guard},
     dns,
     firewall::{Firewall, HostFirewall},
     health::{HealthReporter, Part},
@@ -12,6 +12,7 @@ use crate::{
     objects::kube_dns,
     overlay::{OverlaySetup, interface_name},
     pod_index::PodIndex,
+    tampering::Suspect,
 };
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_data_plane::DataPlane;
@@ -19,6 +20,10 @@ use sampan_node_plugins::network::{Datapath, Entry, FrontendKey, Op, PodKey, Pod
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -35,6 +40,12 @@ pub struct HostNetwork {
     pub overlay: OverlaySetup,
     data_plane: DataPlane,
     kernel: Option<KernelDatapath>,
+    /// The netlink port with which `kernel` changes the table.
+    pub port: Arc<AtomicU32>,
+    /// The guard of the table was not created yet.
+    lacks_guard: bool,
+    /// Something that another program had changed was restored. The caller resets this.
+    pub has_repaired: bool,
     firewall: HostFirewall,
     pods: PodIndex,
     /// The datapath in the kernel may differ from the wanted one.
@@ -64,6 +75,9 @@ impl HostNetwork {
             overlay: OverlaySetup::new(config, range, data_plane),
             data_plane: data_plane.clone(),
             kernel: None,
+            port: Arc::default(),
+            lacks_guard: true,
+            has_repaired: false,
             pods: PodIndex::default(),
             stale: true,
             is_closed: false,
@@ -100,6 +114,8 @@ impl HostNetwork {
             self.health
                 .set(Part::Datapath, kernel.as_ref().err().map(ToString::to_string));
             (self.kernel, self.stale) = (kernel.ok(), true);
+            let port = self.kernel.as_ref().map_or(0, KernelDatapath::port);
+            self.port.store(port, Ordering::Relaxed);
         }
         let is_incomplete = self.kernel.is_none() || !self.overlay.is_up() || dns.is_err();
         self.retry = is_incomplete.then(|| Instant::now() + START_RETRY_DELAY);
@@ -168,16 +184,20 @@ impl HostNetwork {
         let done = if self.is_closed && !self.pods.is_empty() {
             let links = self.pods.links();
             let closed = Vec::from_iter(links.keys().map(deny_all));
-            kernel.replace_with(sum().entries().chain(&closed), &links).map(drop)
+            kernel.replace_with(sum().entries().chain(&closed), &links)
         } else if self.stale {
-            kernel.replace(&sum(), &self.pods.links()).map(drop)
+            kernel.replace(&sum(), &self.pods.links())
         } else {
-            kernel.change_pods(&pods).and_then(|_| kernel.change(ops)).map(drop)
+            let first = kernel.change_pods(&pods);
+            self.has_repaired |= first.as_ref().is_ok_and(|first| first.repaired);
+            first.and_then(|_| kernel.change(ops))
         };
         match done {
-            Ok(()) => {
+            Ok(done) => {
                 (self.stale, self.refused_since) = (false, None);
+                self.has_repaired |= done.repaired;
                 self.health.set(Part::Datapath, None);
+                self.guard();
             }
             Err(error) => {
                 tracing::error!(%error, "cannot change the datapath: the previous one remains");
@@ -186,6 +206,20 @@ impl HostNetwork {
                         .set(Part::Datapath, Some(format!("cannot change the datapath: {error}")));
                 }
                 self.stale = true;
+            }
+        }
+    }
+
+    /// Creates the guard, once. It would drop all that the table of an older version lets pass, so it follows our first table.
+    fn guard(&mut self) {
+        if !std::mem::take(&mut self.lacks_guard) {
+            return;
+        }
+        match create_guard(&self.settings) {
+            Ok(socket) => self.data_plane.hold(socket),
+            Err(error) => {
+                let problem = format!("a flush of the host's firewall would lift NetworkPolicies: {error}");
+                self.health.set(Part::Guard, Some(problem));
             }
         }
     }
@@ -240,10 +274,22 @@ impl HostNetwork {
             return;
         }
         self.firewall.allow();
-        self.verify_overlay();
-        match self.kernel.as_mut().map(KernelDatapath::repair) {
+        self.repair(Suspect::Everything);
+    }
+
+    /// Like [`HostNetwork::verify`], but runs `iptables` only if the table was changed, as a reload of the firewall does.
+    pub fn repair(&mut self, part: Suspect) {
+        let repair: fn(&mut KernelDatapath) -> Result<ChangeResult, DatapathError> = match part {
+            Suspect::Table => KernelDatapath::repair_table,
+            Suspect::Everything => {
+                self.verify_overlay();
+                KernelDatapath::repair
+            }
+        };
+        match self.kernel.as_mut().map(repair) {
             Some(Ok(done)) if done.repaired => {
-                tracing::warn!("another program had changed the datapath: it was restored")
+                self.has_repaired = true;
+                self.firewall.allow();
             }
             Some(Err(error)) => {
                 tracing::error!(%error, "cannot check the datapath");
@@ -254,7 +300,9 @@ impl HostNetwork {
     }
 
     pub fn verify_overlay(&mut self) {
+        let was_up = self.overlay.is_up();
         let repaired = self.overlay.repair();
+        self.has_repaired |= was_up && !self.overlay.is_up();
         if self.overlay.is_up() {
             self.health
                 .set(Part::Overlay, repaired.err().map(|error| error.to_string()));

@@ -26,12 +26,14 @@ mod metrics;
 mod network;
 mod node_address;
 mod node_ports;
+mod notifications;
 mod objects;
 mod overlay;
 mod plugins;
 mod pod_index;
 mod simulated;
 pub mod subscriptions;
+mod tampering;
 #[cfg(test)]
 mod testing;
 pub mod trace;

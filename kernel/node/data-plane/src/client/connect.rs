@@ -73,8 +73,14 @@ pub fn process(data: &Path) -> Option<Process> {
 /// Connects to the running data plane, and returns its rows. One that does not answer is killed.
 pub fn attach(data: &Path) -> Option<(Connection, Rows)> {
     let mut connection = Connection::new(connect(data).ok()?, None).ok()?;
-    let asked = frame::write(&connection.socket, &Frame::Attach);
-    let Ok(Frame::Changes(all)) = asked.and_then(|()| connection.reader.read(&connection.socket)) else {
+    let mut ask = |frame: &Frame| {
+        frame::write(&connection.socket, frame).and_then(|()| connection.reader.read(&connection.socket))
+    };
+    let answer = match ask(&Frame::Attach) {
+        Ok(held @ Frame::Hold(_)) => ask(&held),
+        answer => answer,
+    };
+    let Ok(Frame::Changes(all)) = answer else {
         tracing::warn!("the data plane does not answer: replacing it");
         Process::of_peer(&connection.socket)?.end(Duration::ZERO);
         return None;

@@ -21,7 +21,10 @@ use std::{
     collections::HashMap,
     fs, io,
     net::Shutdown,
-    os::unix::{fs::MetadataExt, net::UnixStream},
+    os::{
+        fd::OwnedFd,
+        unix::{fs::MetadataExt, net::UnixStream},
+    },
     path::{Path, PathBuf},
     sync::{Arc, mpsc},
     thread::{self, JoinHandle},
@@ -73,6 +76,8 @@ struct Shared {
 struct State {
     /// All rows but that of [`Process`]. The data plane behind `socket` has the same.
     rows: Rows,
+    /// The descriptor of [`DataPlane::hold`].
+    held: Option<Arc<OwnedFd>>,
     socket: Option<Arc<UnixStream>>,
     /// The connection of `socket`, until the thread takes it.
     unread: Option<Connection>,
@@ -100,6 +105,9 @@ impl State {
         }
         self.unread = Some(connection);
         self.send(&Frame::Changes(changes));
+        if let Some(descriptor) = self.held.clone() {
+            self.send(&Frame::Hold(descriptor));
+        }
     }
 }
 
@@ -181,6 +189,14 @@ impl DataPlane {
             state.send(&Frame::Changes(changes));
         }
         differs
+    }
+
+    /// Keeps a descriptor open, also while no agent runs, in place of the one that an earlier agent has left. Unlike the
+    /// descriptor of a row, it reaches neither a worker nor an older version.
+    pub fn hold(&self, descriptor: OwnedFd) {
+        let (mut state, descriptor) = (self.0.state.lock(), Arc::new(descriptor));
+        state.held = Some(descriptor.clone());
+        state.send(&Frame::Hold(descriptor));
     }
 
     pub fn is_empty<T: Table>(&self) -> bool {
@@ -283,7 +299,7 @@ impl DataPlane {
             // One that is starting has no socket in the directory yet.
             state.send(&Frame::Stop);
         }
-        (state.is_closed, state.rows) = (true, Rows::new());
+        (state.is_closed, state.rows, state.held) = (true, Rows::new(), None);
         if let Some(socket) = state.socket.take() {
             let _ = socket.shutdown(Shutdown::Both);
         }

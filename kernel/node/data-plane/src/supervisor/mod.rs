@@ -34,9 +34,13 @@ use rustix::{
 use std::{
     collections::VecDeque,
     fs, io,
-    os::{fd::AsFd, unix::net::UnixStream},
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::net::UnixStream,
+    },
     path::{Path, PathBuf},
     process::ExitCode,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -87,6 +91,8 @@ struct Supervisor {
     /// The node's directory.
     data: PathBuf,
     rows: Rows,
+    /// The descriptor of the last [`Frame::Hold`].
+    held: Option<Arc<OwnedFd>>,
     listener: Option<Listener>,
     clients: Vec<(Role, Connection)>,
     predecessor: Option<Connection>,
@@ -213,6 +219,7 @@ impl Supervisor {
                 match frame {
                     Frame::Changes(changes) => self.change(phase, changes),
                     Frame::Attach => self.attach(client),
+                    Frame::Hold(descriptor) => self.held = Some(descriptor),
                     Frame::Question(_) if self.child.is_none() => self.tell_clients(Frame::Unanswered),
                     Frame::Question(_) => self.tell_worker(&frame),
                     Frame::State(_) => self.tell_workers(&frame),
@@ -241,13 +248,16 @@ impl Supervisor {
     fn attach(&mut self, client: usize) {
         let (role, connection) = &mut self.clients[client];
         *role = Role::Agent;
+        if let Some(descriptor) = self.held.take() {
+            connection.send(&Frame::Hold(descriptor));
+        }
         connection.send(&Frame::Changes(Changes::replacing_all(self.rows.clone())));
         self.kept_logs.drain(..).for_each(|log| connection.send(&log));
         self.state.iter().for_each(|state| connection.send(state));
     }
 
     fn retire(&mut self, phase: &mut Phase, client: usize) {
-        self.clients[client].0 = Role::Successor;
+        (self.clients[client].0, self.held) = (Role::Successor, None);
         (*phase, self.rows, self.listener, self.restart) = (Phase::Retired, Rows::new(), None, None);
         match &mut self.child {
             Some(child) => child.connection.send(&Frame::Retire),

@@ -1,5 +1,5 @@
 //! Follows the addresses of this machine's interfaces.
-use crate::interfaces::own_address;
+use crate::{interfaces::own_address, notifications};
 use ipnet::IpNet;
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
@@ -7,16 +7,19 @@ use rtnetlink::{
         RouteNetlinkMessage,
         address::{AddressHeaderFlags, AddressMessage, AddressScope},
     },
-    sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE},
+    sys::protocols::NETLINK_ROUTE,
 };
 use sampan_netlink::Netlink;
-use sampan_tasks::supervision::spawn_loop;
 use std::{io, net::IpAddr};
-use tokio::io::{Interest, unix::AsyncFd};
 use tokio_util::task::AbortOnDropHandle;
 
 /// The offset of `ifa_scope` in a message about an address.
 const SCOPE: usize = 19;
+
+/// Returns whether a notification is about a link-local address, which each pod's interface has.
+pub fn is_link_local(message: &[u8]) -> bool {
+    message.get(SCOPE) == Some(&libc::RT_SCOPE_LINK)
+}
 
 /// The machine's addresses, without link-local ones.
 pub struct MachineAddresses {
@@ -28,12 +31,17 @@ pub struct MachineAddresses {
 impl MachineAddresses {
     /// Calls `on_change` when [`MachineAddresses::read`] is due. Must be called within a tokio runtime.
     pub fn follow(on_change: impl Fn() + Send + 'static) -> Self {
-        let socket = subscribe().inspect_err(|error| tracing::warn!(%error, "cannot follow the machine's addresses"));
+        let groups = libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR;
+        let receive = move |message: Option<&[u8]>| {
+            if !message.is_some_and(is_link_local) {
+                on_change();
+            }
+        };
+        let watch = notifications::follow(NETLINK_ROUTE, groups.cast_unsigned(), Box::new(receive));
+        let watch = watch.inspect_err(|error| tracing::warn!(%error, "cannot follow the machine's addresses"));
         let mut addresses = MachineAddresses {
             networks: Vec::new(),
-            _watch: socket
-                .ok()
-                .map(|socket| AbortOnDropHandle::new(spawn_loop(watch(socket, on_change)))),
+            _watch: watch.ok(),
         };
         addresses.read();
         addresses
@@ -73,25 +81,4 @@ fn network(answer: RouteNetlinkMessage) -> Option<(IpNet, u32)> {
     let network = IpNet::new(own_address(&message)?, header.prefix_len).ok()?;
     let is_usable = header.scope != AddressScope::Link && !header.flags.contains(AddressHeaderFlags::Tentative);
     is_usable.then_some((network, header.index))
-}
-
-#[allow(unsafe_code)] // tokio cannot check who owns a descriptor.
-fn subscribe() -> io::Result<AsyncFd<Socket>> {
-    let mut socket = Socket::new(NETLINK_ROUTE)?;
-    let groups = libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR;
-    socket.bind(&SocketAddr::new(0, groups.cast_unsigned()))?;
-    socket.set_non_blocking(true)?;
-    // SAFETY: the socket neither closes nor replaces its descriptor before it is dropped.
-    Ok(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?)
-}
-
-async fn watch(socket: AsyncFd<Socket>, on_change: impl Fn()) {
-    loop {
-        match socket.async_io(Interest::READABLE, Socket::recv_from_full).await {
-            // Each pod's interface has such an address.
-            Ok((message, _)) if message.get(SCOPE) == Some(&libc::RT_SCOPE_LINK) => {}
-            Err(error) if error.raw_os_error() != Some(libc::ENOBUFS) => return,
-            _ => on_change(),
-        }
-    }
 }

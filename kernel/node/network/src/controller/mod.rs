@@ -5,6 +5,7 @@ mod host_port_conflicts;
 mod limits;
 mod pacing;
 mod parts;
+mod repairing;
 mod serving;
 mod storing;
 
@@ -26,6 +27,7 @@ use crate::{
         events::PluginEvent, filters::FilterPlugins, informers::Informers, ipam::Ipam, isolation::Isolation,
         listeners::Listeners, machine_ports::MachinePorts, peers::Peers, persist::NetworkPersister,
     },
+    tampering::{Suspect, Tampering},
     trace::{Packet, PacketLocation, TraceContext, TraceStep},
     waking::Waking,
 };
@@ -59,7 +61,7 @@ use tokio::sync::oneshot;
 /// Delay before a change that the kernel has refused is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Interval at which changes by other programs are detected.
+/// Interval of the check for changes by other programs that Linux does not announce, such as those of legacy iptables.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The worlds whose plugins the pods wait for.
@@ -105,6 +107,8 @@ pub enum ControllerEvent {
     Moved(IpAddr),
     /// An interface of the machine has gained or lost an address.
     MachineAddresses,
+    /// Another program may have changed this part of the network.
+    Tampered(Suspect),
     /// Other nodes must take the announced addresses. The sender learns whether there are any.
     Leave(oneshot::Sender<bool>),
     /// All existing pods are known. The sender is notified when the first datapath is applied.
@@ -157,6 +161,7 @@ pub struct NetworkController {
     pub informers: Informers,
     pub dns_names: Arc<DnsNames>,
     pub host_network: HostNetwork,
+    pub tampering: Tampering,
     pub peers: Peers,
     pub away_peers: AwayPeers,
     pub persister: NetworkPersister,
@@ -222,6 +227,7 @@ impl NetworkController {
                     input => self.take(input),
                 }
             }
+            self.tampering.check(|part| self.host_network.repair(part));
             let mut ops = self.reconcile();
             if Instant::now() >= look {
                 self.host_network.verify();
@@ -241,6 +247,7 @@ impl NetworkController {
             self.publish();
             self.settle(&ops);
             self.waking.release();
+            self.report_repair();
             self.publish();
             self.announce();
             self.upgrade();
@@ -269,6 +276,7 @@ impl NetworkController {
             self.gateway_sockets.due(),
             self.node_ports.due(),
             self.host_network.due(),
+            self.tampering.due(),
             self.ingress_ports.due(),
             self.announced.due(),
         ];
@@ -320,6 +328,7 @@ impl NetworkController {
                 self.machine.read();
                 self.follow_addresses();
             }
+            ControllerEvent::Tampered(part) => self.tampering.suspect(part),
             ControllerEvent::Leave(answer) => drop(answer.send(self.announced.leave())),
             ControllerEvent::Adopted(done) => {
                 self.adopting = false;

@@ -19,6 +19,7 @@ use crate::{
         filters::FilterPlugins, informers::Informers, ipam::Ipam, isolation::Isolation, listeners::Listeners,
         machine_ports::MachinePorts, persist::NetworkPersister,
     },
+    tampering::Tampering,
     waking::Waking,
 };
 use sampan_client::{BatchWriter, ControlPlane};
@@ -91,6 +92,7 @@ impl ControllerParts<'_> {
             machine: MachineAddresses::follow(move || drop(changed.send(ControllerEvent::MachineAddresses))),
             derived: DerivedObjects::new(&config.name, host_network.gateways(), &config.ingress),
             announced: AnnouncedAddresses::restore(&config.name, &config.data, data_plane),
+            tampering: tampering(&host_network, inputs.clone()),
             waking: waking(plane, inputs),
             filter_plugins,
             resuming: true,
@@ -114,6 +116,18 @@ impl ControllerParts<'_> {
             writer: writer.clone(),
         }
     }
+}
+
+fn tampering(network: &HostNetwork, inputs: Sender<ControllerEvent>) -> Tampering {
+    if network.is_rootless {
+        return Tampering::default();
+    }
+    let report = move |part| drop(inputs.send(ControllerEvent::Tampered(part)));
+    Tampering::follow(
+        network.port.clone(),
+        network.overlay.interface.clone(),
+        Arc::new(report),
+    )
 }
 
 fn waking(plane: &ControlPlane, inputs: Sender<ControllerEvent>) -> Waking {

@@ -150,6 +150,23 @@ impl KernelDatapath {
         if self.known.is_none() || self.is_intact()? {
             return Ok(ChangeResult { bytes: 0, repaired });
         }
+        self.recreate()
+    }
+
+    /// Like [`KernelDatapath::repair`], but checks only the table.
+    pub fn repair_table(&mut self) -> Result<ChangeResult, DatapathError> {
+        if self.known.is_none() || self.table_is_intact()? {
+            return Ok(ChangeResult::default());
+        }
+        self.recreate()
+    }
+
+    /// Returns the netlink port that Linux names in its notifications of this datapath's changes to the table.
+    pub fn port(&self) -> u32 {
+        self.socket.port
+    }
+
+    fn recreate(&mut self) -> Result<ChangeResult, DatapathError> {
         let (next, changes) = self.state.rebuild(&self.settings)?;
         let done = self.replace_all(next, changes)?;
         Ok(ChangeResult { repaired: true, ..done })

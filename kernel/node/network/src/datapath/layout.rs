@@ -1,6 +1,7 @@
 //! The static part of the table: its sets, and its chains with their hooks.
 use super::{
     changes::Changes,
+    guard::{POLICY_PRIORITY, marking},
     intervals,
     nft::{Element, Hook, HookPoint, SetKind, Verdict, set::*},
     registers::{FAMILIES, PacketRegisters, named, no_priority, number, rule, verdict},
@@ -153,8 +154,10 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
         point(Hook::Output, -100, true),
         rules::by_origin("balance", false),
     );
-    changes.chain("forwarding", point(Hook::Forward, 0, false), rules::forwarding());
-    changes.chain("entering", point(Hook::Input, 0, false), rules::entering());
+    let forwarding = rules::forwarding(marking(Hook::Forward, settings));
+    changes.chain("forwarding", point(Hook::Forward, POLICY_PRIORITY, false), forwarding);
+    let entering = rules::entering(marking(Hook::Input, settings));
+    changes.chain("entering", point(Hook::Input, POLICY_PRIORITY, false), entering);
     changes.chain(
         "leaving",
         point(Hook::Postrouting, 100, true),

@@ -24,6 +24,7 @@ mod conntrack;
 mod error;
 mod forwarding;
 mod further;
+mod guard;
 mod holding;
 mod intervals;
 mod kernel;
@@ -44,6 +45,7 @@ mod settings;
 mod state;
 
 pub use error::DatapathError;
+pub use guard::create_guard;
 pub(crate) use holding::HoldingTable;
 pub use kernel::{ChangeResult, KernelDatapath};
 pub use listeners::Listener;

@@ -12,10 +12,11 @@ const ICMP_V6: u8 = 58;
 
 const TCP: u8 = 6;
 
-fn answers_pass() -> Vec<Expression> {
+pub(super) fn answers_pass() -> Vec<Expression> {
     let known = bits(Expression::State(SCRATCH), STATE_ESTABLISHED | STATE_RELATED, false);
     rule([known, verdict(Verdict::Accept)])
 }
+
 /// Checks source addresses: packets from a pod must have one of its addresses, and packets from elsewhere must not have
 /// an address of this node's pods.
 pub(super) fn spoofing(settings: &Settings) -> Result<Vec<Vec<Expression>>, InvalidInterface> {
@@ -231,8 +232,9 @@ fn drop_invalid(family: Family) -> [Vec<Expression>; 2] {
     })
 }
 
-pub(super) fn forwarding() -> Vec<Vec<Expression>> {
-    let mut rules = vec![answers_pass()];
+/// Checks forwarded packets. The rules `marking` see all packets that belong to no open connection.
+pub(super) fn forwarding(marking: Vec<Vec<Expression>>) -> Vec<Vec<Expression>> {
+    let mut rules = [vec![answers_pass()], marking].concat();
     rules.extend(FAMILIES.into_iter().flat_map(drop_invalid));
     rules.extend(FAMILIES.map(|family| rule([is_hairpin(family), verdict(Verdict::Accept)])));
     rules.extend(FAMILIES.map(|family| rules_of("rules-out", family)));
@@ -241,8 +243,9 @@ pub(super) fn forwarding() -> Vec<Vec<Expression>> {
     rules
 }
 
-pub(super) fn entering() -> Vec<Vec<Expression>> {
-    let mut rules = vec![answers_pass()];
+/// Like [`forwarding`], for packets to this machine.
+pub(super) fn entering(marking: Vec<Vec<Expression>>) -> Vec<Vec<Expression>> {
+    let mut rules = [vec![answers_pass()], marking].concat();
     let of_v6 = PacketRegisters(Family::V6).is_family();
     rules.push(rule([of_v6, neighbours(), verdict(Verdict::Accept)]));
     rules.extend(FAMILIES.into_iter().flat_map(drop_invalid));

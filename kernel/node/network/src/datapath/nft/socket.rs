@@ -5,8 +5,11 @@ use super::{
     batch::Batch,
     message::{Received, attribute, messages},
 };
-use rtnetlink::sys::{SocketAddr, protocols::NETLINK_NETFILTER};
-use std::{io, os::fd::AsFd};
+use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use std::{
+    io,
+    os::fd::{AsFd, OwnedFd},
+};
 
 /// Maximum size of a batch: far above what the limits of the world `network` permit.
 const MAX_BATCH_BYTES: usize = 512 << 20;
@@ -72,6 +75,8 @@ impl From<SendError> for io::Error {
 /// A socket in the network namespace that the thread was in when it was opened.
 pub(in crate::datapath) struct Socket {
     pub(super) socket: rtnetlink::sys::Socket,
+    /// The socket's netlink address, which the notifications of its changes name.
+    pub(in crate::datapath) port: u32,
     send_room: usize,
     pub(super) sequence: u32,
     buffer: Vec<u8>,
@@ -80,17 +85,23 @@ pub(in crate::datapath) struct Socket {
 impl Socket {
     pub(in crate::datapath) fn open() -> io::Result<Self> {
         let mut socket = rtnetlink::sys::Socket::new(NETLINK_NETFILTER)?;
-        socket.bind(&SocketAddr::new(0, 0))?;
+        let port = socket.bind_auto()?.port_number();
         socket.set_cap_ack(true)?;
         socket.set_ext_ack(true)?;
         // Forcing the size needs CAP_NET_ADMIN. Without it the default size must do, and large batches are refused.
         let _ = rustix::net::sockopt::set_socket_recv_buffer_size_force(socket.as_fd(), RECEIVE_BUFFER);
         Ok(Socket {
             socket,
+            port,
             send_room: 0,
             sequence: 0,
             buffer: Vec::with_capacity(1 << 17),
         })
+    }
+
+    /// Returns a copy of the socket's descriptor.
+    pub(in crate::datapath) fn descriptor(&self) -> io::Result<OwnedFd> {
+        self.socket.as_fd().try_clone_to_owned()
     }
 
     /// Reads one datagram from the kernel, if there is one.

@@ -1,0 +1,79 @@
+//! A second table, which drops the new connections of pods while the main table is missing, as after `nft flush ruleset`.
+//!
+//! The main table marks the packets that it checks. The guard drops those without the mark, and then removes the mark. The guard
+//! belongs to a socket, so no other program can change or flush it. The main table cannot be protected in that way: it must
+//! outlive all processes of Sampan, and before Linux 6.9 an owned table ends with its socket.
+//!
+//! Keeps the invariant N26 of `docs/internals/networking.md`.
+use super::{
+    nft::{Batch, Expression, Hook, HookPoint, Register, Socket, Verdict, expression::Meta},
+    registers::{SCRATCH, bits, number, rule, verdict},
+    rules::answers_pass,
+    settings::Settings,
+};
+use std::{io, os::fd::OwnedFd};
+
+/// The priority of the main table's chains that check policies. The guard's chains follow directly, and the host's firewall is
+/// unlikely to use these numbers, so none of its rules can overwrite the mark in between.
+pub(super) const POLICY_PRIORITY: i32 = 7;
+
+/// The bit of the packet mark for packets that the main table has seen.
+const CHECKED_MARK: u32 = 0x1000;
+
+/// Returns a rule for each of the interfaces of a packet at a hook that can be a pod's.
+fn at_pods(hook: Hook, settings: &Settings, rest: &[Expression]) -> Vec<Vec<Expression>> {
+    let ends: &[Meta] = match hook {
+        Hook::Forward => &[Meta::InputName, Meta::OutputName],
+        _ => &[Meta::InputName],
+    };
+    let prefix = settings.pod_interface_prefix.as_bytes();
+    let is_pod = |end: &Meta| {
+        vec![
+            Expression::Meta(end.clone(), Register(0)),
+            Expression::Equal(Register(0), prefix.to_vec()),
+        ]
+    };
+    ends.iter().map(|end| rule([is_pod(end), rest.to_vec()])).collect()
+}
+
+fn set_mark(value: u32) -> Vec<Expression> {
+    vec![
+        Expression::Meta(Meta::Mark, SCRATCH),
+        Expression::Bits(SCRATCH, number(!CHECKED_MARK), number(value)),
+        Expression::SetMark(SCRATCH),
+    ]
+}
+
+/// Returns the rules of the main table that let packets pass the guard.
+pub(super) fn marking(hook: Hook, settings: &Settings) -> Vec<Vec<Expression>> {
+    at_pods(hook, settings, &set_mark(CHECKED_MARK))
+}
+
+/// Creates a guard for the main table of these settings, which must exist. The guard lasts until all copies of the returned
+/// socket are closed. Its name is random, so that it can be created before that of an earlier agent ends.
+///
+/// # Errors
+/// If the kernel refuses the table.
+pub fn create_guard(settings: &Settings) -> io::Result<OwnedFd> {
+    let mut batch = Batch::new(&format!("{}-guard-{:08x}", settings.table, rand::random::<u32>()), None);
+    batch.owned_table();
+    let mut chain = |name: &str, hook, priority, is_nat, rules: Vec<Vec<Expression>>| {
+        batch.chain(name, Some(HookPoint { hook, priority, is_nat }));
+        rules.iter().for_each(|rule| batch.rule(name, rule));
+    };
+    let has_mark = |has: bool| bits(Expression::Meta(Meta::Mark, SCRATCH), CHECKED_MARK, !has);
+    let drop = rule([has_mark(false), vec![Expression::Counter], verdict(Verdict::Drop)]);
+    let unmark = rule([has_mark(true), set_mark(0)]);
+    for (name, hook) in [("forwarding", Hook::Forward), ("entering", Hook::Input)] {
+        let dropping = [vec![answers_pass()], at_pods(hook, settings, &drop)].concat();
+        chain(name, hook, POLICY_PRIORITY + 1, false, dropping);
+        // A packet to a pod of another node on this machine must keep the mark until it has passed both guards.
+        let unmarking = at_pods(hook, settings, &unmark);
+        chain(&format!("{name}-unmark"), hook, POLICY_PRIORITY + 2, false, unmarking);
+    }
+    // Linux translates the packets of open connections only while some table has a chain for NAT.
+    chain("translating", Hook::Prerouting, -100, true, Vec::new());
+    let mut socket = Socket::open()?;
+    socket.submit(&mut batch)?;
+    socket.descriptor()
+}
