@@ -78,7 +78,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("manifests",   "yaml api printers patch system"),
     ("output",      "api printers kinds system manifests"),
     ("session",     "tls yaml api printers system manifests output"),
-    ("dashboard",   "api printers kinds addons manifests session"),
+    ("dashboard",   "api printers kinds addons builtin manifests session"),
     ("daemon",      "tls images api state sandbox replica printers kinds auth server gateway devices netlink \
                      client node-plugins data-plane network agent builtin system hosts manifests output session"),
     ("authoring",   "api sandbox printers worlds replay addons builtin manifests output"),

@@ -4,7 +4,9 @@ use crate::{
     Listed,
     error::{BackupError, invalid, read_text},
 };
-use reqwest::{Method, Proxy, Response, Url, redirect};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use md5::{Digest, Md5};
+use reqwest::{Method, Proxy, RequestBuilder, Response, StatusCode, Url, redirect};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle, actions::ListObjectsV2};
 use sampan_tls::Proxies;
 use std::{
@@ -14,7 +16,7 @@ use std::{
     str::FromStr,
     time::Duration,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 pub const SCHEME: &str = "s3://";
 
@@ -24,6 +26,16 @@ const SIGNATURE_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// Time for a response to begin, and for each further chunk. An upload gets a second more for each `MIN_UPLOAD_RATE` bytes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_UPLOAD_RATE: u64 = 64 << 10;
+
+/// The pauses before a request is repeated that the provider was too busy for.
+const RETRY_DELAYS: [Duration; 3] = [
+    Duration::from_millis(200),
+    Duration::from_secs(1),
+    Duration::from_secs(5),
+];
+
+/// The header without which a bucket with Object Lock refuses an upload.
+const CHECKSUM: &str = "content-md5";
 
 /// The most that S3 takes in one request.
 const MAX_OBJECT_BYTES: u64 = 5 << 30;
@@ -90,6 +102,19 @@ pub struct Config {
     pub credentials: Option<PathBuf>,
     /// File with authorities that are trusted besides the machine's.
     pub ca: Option<PathBuf>,
+    pub bucket_lookup: BucketLookup,
+}
+
+/// The place of the bucket's name in a URL.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum BucketLookup {
+    /// In the host name for AWS, and in the path for any other endpoint
+    #[default]
+    Auto,
+    /// In the host name
+    Dns,
+    /// In the path
+    Path,
 }
 
 pub use reqwest::Url as Endpoint;
@@ -115,10 +140,10 @@ impl Config {
         let given = given.or(variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]));
         // AWS's certificate covers only one more label.
         let is_in_host = given.is_none() && !at.bucket.contains('.');
-        let style = if is_in_host {
-            UrlStyle::VirtualHost
-        } else {
-            UrlStyle::Path
+        let style = match self.bucket_lookup {
+            BucketLookup::Dns => UrlStyle::VirtualHost,
+            BucketLookup::Auto if is_in_host => UrlStyle::VirtualHost,
+            BucketLookup::Auto | BucketLookup::Path => UrlStyle::Path,
         };
         let url = given.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
         let url = endpoint(&url).map_err(|why| at.error(why))?;
@@ -211,11 +236,14 @@ impl Client {
             return Err(self.prefix.error("the snapshot exceeds 5 GiB: save it to a directory"));
         }
         let key = self.prefix.key_of(name);
-        let url = self
-            .bucket
-            .put_object(Some(&self.credentials), &key)
-            .sign(SIGNATURE_LIFETIME);
-        self.send(Method::PUT, url, content).await.map(drop)
+        let hashed = sampan_tasks::spawn_blocking(move || (STANDARD.encode(Md5::digest(&content)), content)).await;
+        let (checksum, content) = hashed.map_err(|error| self.prefix.error(error))?;
+        let mut action = self.bucket.put_object(Some(&self.credentials), &key);
+        action.headers_mut().insert(CHECKSUM, checksum.clone());
+        let limit = IDLE_TIMEOUT + Duration::from_secs(content.len() as u64 / MIN_UPLOAD_RATE);
+        let request = self.http.put(action.sign(SIGNATURE_LIFETIME));
+        let request = request.header(CHECKSUM, checksum).body(content);
+        self.exchange(&Method::PUT, request, limit).await.map(drop)
     }
 
     /// Fetches an object, and passes the size of each chunk to `progress`.
@@ -225,7 +253,7 @@ impl Client {
             .bucket
             .get_object(Some(&self.credentials), &key)
             .sign(SIGNATURE_LIFETIME);
-        let response = self.send(Method::GET, url, Vec::new()).await?;
+        let response = self.send(Method::GET, url).await?;
         self.read(response, MAX_OBJECT_BYTES, progress).await
     }
 
@@ -235,7 +263,7 @@ impl Client {
             .bucket
             .delete_object(Some(&self.credentials), &key)
             .sign(SIGNATURE_LIFETIME);
-        self.send(Method::DELETE, url, Vec::new()).await.map(drop)
+        self.send(Method::DELETE, url).await.map(drop)
     }
 
     /// Lists the objects whose names begin with `start`.
@@ -245,10 +273,8 @@ impl Client {
         request.with_prefix(self.prefix.key_of(start));
         request.with_delimiter("/");
         for _ in 0..MAX_PAGES {
-            let response = self
-                .send(Method::GET, request.sign(SIGNATURE_LIFETIME), Vec::new())
-                .await?;
-            let page = ListObjectsV2::parse_response(&self.read_xml(response).await?);
+            let response = self.send(Method::GET, request.sign(SIGNATURE_LIFETIME)).await?;
+            let page = ListObjectsV2::parse_response(&in_amazons_namespace(&self.read_xml(response).await?));
             let page = page.map_err(|error| self.failed(format!("its answer is not a list of S3 ({error})")))?;
             all.extend(page.contents.into_iter().filter_map(|object| {
                 Some(Listed {
@@ -272,14 +298,40 @@ impl Client {
         Err(self.failed(format!("its list has more than {MAX_PAGES} pages")))
     }
 
-    async fn send(&self, method: Method, url: Url, body: Vec<u8>) -> Result<Response, BackupError> {
-        let limit = IDLE_TIMEOUT + Duration::from_secs(body.len() as u64 / MIN_UPLOAD_RATE);
-        let request = self.http.request(method.clone(), url).body(body);
-        let response = self.within(limit, request.send()).await?;
-        let status = response.status();
-        if status.is_success() {
-            return Ok(response);
+    async fn send(&self, method: Method, url: Url) -> Result<Response, BackupError> {
+        let request = self.http.request(method.clone(), url);
+        self.exchange(&method, request, IDLE_TIMEOUT).await
+    }
+
+    /// Sends a request, again if the provider is busy. Each request of this client is safe to repeat.
+    async fn exchange(
+        &self,
+        method: &Method,
+        mut request: RequestBuilder,
+        limit: Duration,
+    ) -> Result<Response, BackupError> {
+        let mut delays = RETRY_DELAYS.into_iter();
+        loop {
+            let again = request.try_clone().zip(delays.next());
+            let response = self.within(limit, request.send()).await?;
+            match again {
+                _ if response.status().is_success() => return Ok(response),
+                Some((copy, delay)) if is_busy(response.status()) => {
+                    request = copy;
+                    sleep(delay).await;
+                }
+                _ => return Err(self.refusal(method, response).await),
+            }
         }
+    }
+
+    async fn refusal(&self, method: &Method, response: Response) -> BackupError {
+        let status = response.status();
+        let region = response.headers().get("x-amz-bucket-region");
+        let region = region.and_then(|region| region.to_str().ok());
+        let advice = region
+            .filter(|region| *region != self.bucket.region())
+            .map(|region| format!(": the bucket is in another region, so give --s3-region {region}"));
         let xml = self.read_xml(response).await.unwrap_or_default();
         let element = |tag: &str| {
             let text = xml.split_once(tag)?.1.chars().take_while(|c| *c != '<');
@@ -289,7 +341,12 @@ impl Client {
             ))
         };
         let details = String::from_iter(["<Code>", "<Message>"].into_iter().filter_map(element));
-        Err(self.failed(format!("{method} is answered with {status}{details}")))
+        let needs_host = details.contains("SecondLevelDomainForbidden") || details.contains("PathStyleDomainForbidden");
+        let advice = advice.or(needs_host.then(|| ": give --s3-bucket-lookup dns".to_owned()));
+        self.failed(format!(
+            "{method} is answered with {status}{details}{}",
+            advice.unwrap_or_default()
+        ))
     }
 
     async fn read_xml(&self, response: Response) -> Result<String, BackupError> {
@@ -332,34 +389,19 @@ impl Client {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn is_busy(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 429 | 500 | 502..=504)
+}
 
-    #[test]
-    fn credentials_are_read_from_a_profile_or_from_variables() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let secret = |text: &str, profile| {
-            std::fs::write(file.path(), text).unwrap();
-            read_credentials(file.path(), profile).map(|found| found.secret().to_owned())
-        };
-        let profiles =
-            "\u{feff}[a]\r\naws_access_key_id = 1\r\naws_secret_access_key = x=\r\n[b]\r\naws_secret_access_key=y";
-        assert_eq!(secret(profiles, "a").unwrap(), "x=");
-        assert!(secret(profiles, "b").unwrap_err().to_string().contains("profile [b]"));
-        assert_eq!(
-            secret("AWS_ACCESS_KEY_ID=1\nexport AWS_SECRET_ACCESS_KEY='z'\n", "a").unwrap(),
-            "z"
-        );
-    }
-
-    #[test]
-    fn locations_are_parsed() {
-        for (text, key) in [("s3://b", "x"), ("s3://b/", "x"), ("s3://b/one/two/", "one/two/x")] {
-            assert_eq!(Location::from_str(text).unwrap().key_of("x"), key);
-        }
-        for text in ["b/x", "s3://", "s3://host:9000/b", "s3://b/../c"] {
-            assert!(Location::from_str(text).is_err(), "{text}");
-        }
+/// Gives a list the only XML namespace that the parser knows. Google Cloud Storage has another.
+fn in_amazons_namespace(xml: &str) -> String {
+    let root = xml.split_once("<ListBucketResult");
+    match root.and_then(|(_, rest)| rest.split_once('>')) {
+        Some((_, content)) => format!("<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{content}"),
+        None => xml.to_owned(),
     }
 }
+
+#[cfg(test)]
+#[path = "s3_tests.rs"]
+mod tests;

@@ -18,6 +18,9 @@ pub struct S3Args {
     /// File with CA certificates of the S3 server, in PEM
     #[arg(long, value_name = "FILE")]
     s3_ca: Option<PathBuf>,
+    /// Where the bucket's name goes in a URL [default: auto]
+    #[arg(long, value_name = "WHERE")]
+    s3_bucket_lookup: Option<s3::BucketLookup>,
 }
 
 impl S3Args {
@@ -27,6 +30,7 @@ impl S3Args {
             region: self.s3_region.clone(),
             credentials: self.s3_credentials.clone(),
             ca: self.s3_ca.clone(),
+            bucket_lookup: self.s3_bucket_lookup.unwrap_or_default(),
         }
     }
 }
