@@ -170,3 +170,28 @@ fn damaged_snapshots_and_unusable_paths_are_refused() {
     stage.again();
     assert_eq!(stage.ok("get cm kept -o jsonpath={.data.a}"), "1");
 }
+
+#[test]
+fn only_a_closed_output_ends_a_command_in_silence() {
+    use std::{os::unix::process::ExitStatusExt, process::Stdio};
+    let stage = TestServer::new();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut list = sampan(stage.dir.path());
+    let closed = list.args(["get", "namespaces"]).stdout(writer).output().unwrap();
+    assert_eq!(
+        (closed.status.signal(), closed.stderr.len()),
+        (Some(13), 0),
+        "{closed:?}"
+    );
+
+    // Linux sends this signal for a write to a connection that the server has closed.
+    let mut save = sampan(stage.dir.path());
+    save.args(["snapshot", "save", "-"]).stdout(Stdio::piped());
+    let mut save = save.stderr(Stdio::piped()).spawn().unwrap();
+    // The snapshot is larger than a pipe, so the command still runs after its first byte.
+    std::io::Read::read_exact(save.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+    rustix::process::kill_process(rustix::process::Pid::from_child(&save), rustix::process::Signal::PIPE).unwrap();
+    let saved = save.wait_with_output().unwrap();
+    assert!(saved.status.success(), "{:?}", saved.status);
+}

@@ -30,11 +30,36 @@ impl Listener {
     }
 }
 
-/// Restores the default action of SIGPIPE, so that `sampan get pods | head -1` ends quietly. Not for servers, which
-/// must survive a closed pipe.
+/// Lets SIGPIPE end the process if the reader of its output is gone, so that `sampan get pods | head -1` ends quietly. A write
+/// to a closed connection returns an error instead. Not for servers, which must survive a closed pipe.
 pub fn restore_sigpipe() {
-    // SAFETY: SIG_DFL is a valid disposition, and runs no code.
-    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+    // SAFETY: the handler calls only functions that are safe in a handler.
+    unsafe {
+        libc::signal(
+            libc::SIGPIPE,
+            end_if_output_is_closed as *const () as libc::sighandler_t,
+        )
+    };
+}
+
+extern "C" fn end_if_output_is_closed(signal: libc::c_int) {
+    let mut outputs = [libc::STDOUT_FILENO, libc::STDERR_FILENO].map(|fd| libc::pollfd {
+        fd,
+        events: libc::POLLOUT,
+        revents: 0,
+    });
+    // SAFETY: the array has two entries. The interrupted write sets `errno` only after the handler has returned.
+    unsafe { libc::poll(outputs.as_mut_ptr(), 2, 0) };
+    if outputs
+        .iter()
+        .any(|output| output.revents & (libc::POLLERR | libc::POLLHUP) != 0)
+    {
+        // SAFETY: SIG_DFL is a valid disposition. The signal stays blocked until the handler returns.
+        unsafe {
+            libc::signal(signal, libc::SIG_DFL);
+            libc::raise(signal);
+        }
+    }
 }
 
 /// Ignores SIGPIPE again, for a command that must clean up. A write to a closed pipe then returns an error.
