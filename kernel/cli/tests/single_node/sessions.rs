@@ -30,12 +30,29 @@ fn refused(cluster: &Cluster, args: &str, expected: &str) {
     assert!(error.contains(expected), "{args}: {error}");
 }
 
+fn auditing(cluster: &Cluster, log: &str) {
+    assert_eq!(script(cluster, "exec web -c main", "echo marker&").code, 0);
+    let uri = "/api/v1/namespaces/default/pods/web/exec?container=main&command=sh&command=-c&command=echo+marker%26";
+    let text = test_support::until!(let text = fs::read_to_string(log).unwrap(); text.matches(uri).count() == 2,
+        within std::time::Duration::from_secs(60), every 20 ms, "the command is missing: {text}");
+    let lines = text.lines().filter(|line| line.contains(uri));
+    let events = Vec::from_iter(lines.map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()));
+    let stages = Vec::from_iter(events.iter().map(|event| json!([event["stage"], event["requestURI"]])));
+    let expected = [
+        ["ResponseStarted", uri],
+        ["ResponseComplete", "/sampan.v1.Runtime/Exec"],
+    ];
+    assert_eq!(json!(stages), json!(expected));
+}
+
 #[test]
 fn users_work_in_containers() {
     if !have(&["busybox"]) || !is_root() {
         return;
     }
-    let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let audit_log = dir.path().join("audit.log").display().to_string();
+    let mut cluster = Cluster::start(dir, &["--audit-log", &audit_log]);
     let root = cluster.dir.path().join("busybox");
     busybox(&root);
     for tool in ["tar", "test", "ps", "stty", "tty", "id"] {
@@ -54,6 +71,7 @@ fn users_work_in_containers() {
     cluster.ok("wait pod/web --for=condition=Ready --timeout=60s");
 
     commands(&cluster);
+    auditing(&cluster, &audit_log);
     signals(&cluster);
     terminals(&cluster);
     attaching(&cluster);

@@ -20,6 +20,9 @@ use tonic::Code;
 /// Texts that the caller chooses are cut at this length in bytes.
 const MAX_TEXT_BYTES: usize = 512;
 
+/// The same for the URL of a session, which has its command.
+const MAX_SESSION_BYTES: usize = 64 << 10;
+
 tokio::task_local! {
     static NOTES: RefCell<Notes>;
 }
@@ -30,6 +33,8 @@ struct Notes {
     checks: Vec<(Check, Bodies)>,
     /// The JSON of the write that is checked next.
     request: Option<Bytes>,
+    /// The URL by which Kubernetes would have opened the call's session.
+    session: Option<String>,
 }
 
 #[derive(PartialEq)]
@@ -104,6 +109,28 @@ pub fn note_request(json: &Bytes) {
     let _ = NOTES.try_with(|notes| notes.borrow_mut().request = Some(json.clone()));
 }
 
+/// Notes the command and the container of an `exec` or `attach` that the caller has the right to.
+pub fn note_session(start: &rpc::ExecStart, subresource: &str) {
+    let _ = NOTES.try_with(|notes| {
+        let mut query = url::form_urlencoded::Serializer::new(String::new());
+        // The container comes first, so that a long command cannot push it beyond the limit.
+        if !start.container.is_empty() {
+            query.append_pair("container", &start.container);
+        }
+        if let Some(rpc::exec_start::Process::Command(command)) = &start.process {
+            query.extend_pairs(command.tty.then_some(("tty", "true")));
+            query.extend_pairs(command.args.iter().map(|word| ("command", word)));
+        }
+        let (namespace, pod, query) = (cut(&start.namespace), cut(&start.pod), query.finish());
+        let mut url = format!("/api/v1/namespaces/{namespace}/pods/{pod}/{subresource}?{query}");
+        if url.len() > MAX_SESSION_BYTES {
+            url.truncate(url.floor_char_boundary(MAX_SESSION_BYTES));
+            url += "&truncated=true";
+        }
+        notes.borrow_mut().session = Some(url);
+    });
+}
+
 /// Notes the object that the current call returns.
 pub fn note_object(object: &rpc::Object) {
     note_response(|| Body::One(object.json.clone()));
@@ -175,15 +202,30 @@ impl<'a> Recording<'a> {
         let method = cut(self.call.path.rsplit('/').next().unwrap_or_default()).to_lowercase();
         let (verb, target) = check.map_or((&method, &path), |check| (&check.verb, &check.target));
         let Some(policy) = &self.log.policy else {
-            return self.log.write(&self.event(id, verb, check));
+            return self.write_stages(self.event(id, verb, check), true);
         };
         if let Some(detail) = policy.detail(self.call.user.as_ref(), verb, target) {
             let mut event = self.event(id, verb, check);
             if let Some((_, bodies)) = action {
                 bodies.add_to(&mut event, detail);
             }
-            self.log.write(&event);
+            self.write_stages(event, detail.logs_start);
         }
+    }
+
+    /// Writes a line, and for a session that has begun also the line of its start, which detectors such as Falco look for.
+    fn write_stages(&self, mut event: Value, logs_start: bool) {
+        let is_of_session = matches!(event["objectRef"]["subresource"].as_str(), Some("exec" | "attach"));
+        if let Some(url) = self.notes.session.as_deref().filter(|_| is_of_session) {
+            if logs_start && self.code == Code::Ok {
+                let mut start = event.clone();
+                (start["stage"], start["requestURI"]) = ("ResponseStarted".into(), url.into());
+                start["responseStatus"]["code"] = 101.into();
+                self.log.write(&start);
+            }
+            event["annotations"]["sampan.dev/session-uri"] = url.into();
+        }
+        self.log.write(&event);
     }
 
     fn event(&self, id: &str, verb: &str, check: Option<&Check>) -> Value {

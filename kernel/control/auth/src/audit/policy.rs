@@ -30,6 +30,8 @@ pub(super) enum Level {
 pub(super) struct Detail {
     pub level: Level,
     pub omits_managed_fields: bool,
+    /// The stage `ResponseStarted` is logged.
+    pub logs_start: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -81,10 +83,11 @@ impl Policy {
     /// # Errors
     /// The first field that is unknown or invalid.
     pub fn from_value(document: &Value) -> Result<Self, PolicyError> {
-        let policy: Policy = serde_path_to_error::deserialize(document).map_err(|error| PolicyError {
-            field: error.path().to_string(),
-            message: error.inner().to_string(),
-        })?;
+        let policy: Policy =
+            serde_path_to_error::deserialize(without_nulls(document)).map_err(|error| PolicyError {
+                field: error.path().to_string(),
+                message: error.inner().to_string(),
+            })?;
         require(
             policy.api_version == "audit.k8s.io/v1",
             "apiVersion",
@@ -129,7 +132,21 @@ impl Policy {
         Some(Detail {
             level: rule.level.filter(|level| *level != Level::None)?,
             omits_managed_fields: rule.omit_managed_fields.unwrap_or(self.omit_managed_fields),
+            logs_start: !(self.omit_stages.iter().chain(&rule.omit_stages))
+                .any(|stage| *stage == Stage::ResponseStarted),
         })
+    }
+}
+
+/// Go reads a null field, such as `omitStages:` without items, as an absent one.
+fn without_nulls(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().map(without_nulls).collect(),
+        Value::Object(fields) => {
+            let set = fields.iter().filter(|(_, value)| !value.is_null());
+            set.map(|(name, value)| (name, without_nulls(value))).collect()
+        }
+        other => other.clone(),
     }
 }
 
@@ -141,7 +158,7 @@ fn require(holds: bool, field: &str, message: &str) -> Result<(), PolicyError> {
 }
 
 fn check_stages(omitted: &[Stage]) -> Result<(), PolicyError> {
-    let message = "ResponseComplete is the only stage that is logged: to log nothing, use the level None";
+    let message = "ResponseComplete is the only stage that most actions have: to log nothing, use the level None";
     require(!omitted.contains(&Stage::ResponseComplete), "omitStages", message)
 }
 
@@ -260,6 +277,16 @@ mod tests {
                 .map(|target| u8::from(policy.detail(Some(&who), "get", target).is_some()));
             assert_eq!(logged, expected, "{policy:?}");
         }
+    }
+
+    #[test]
+    fn a_null_list_is_empty_and_the_start_of_a_session_can_be_omitted() {
+        let logs_start = |stages: Value| {
+            let policy = policy(json!({"omitStages": stages, "resources": [{"resources": null}]})).unwrap();
+            let detail = policy.detail(None, "create", &json!({"resource": "pods"}));
+            detail.unwrap().logs_start
+        };
+        assert!(logs_start(Value::Null) && !logs_start(json!(["ResponseStarted"])));
     }
 
     #[test]

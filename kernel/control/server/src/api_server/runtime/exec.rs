@@ -6,7 +6,7 @@ use sampan_api::{
     ApiError,
     rpc::{self, exec_request::Input, exec_start::Process},
 };
-use sampan_auth::{authorization::Verb, pki::Identity};
+use sampan_auth::{audit, authorization::Verb, pki::Identity};
 use tokio::sync::oneshot;
 use tonic::{Code, Streaming};
 
@@ -30,6 +30,7 @@ pub async fn forward(
         _ => "exec",
     };
     service.check_pod(who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
+    audit::note_session(&start, subresource);
     service.admission.allow_session(who, &start).await?;
     let mut node = service.nodes.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are
