@@ -10,6 +10,9 @@ use crate::{ApiError, Reason};
 /// The resource of the tokens with which machines join.
 pub const JOIN_TOKENS: &str = "tokens.sampan.dev";
 
+/// The resource of revoked certificates.
+pub const REVOCATIONS: &str = "revocations.sampan.dev";
+
 /// A kind of object.
 #[derive(Debug, PartialEq, Eq)]
 pub struct KindInfo {

@@ -90,6 +90,7 @@ pub struct Authentication {
     /// Calls in progress.
     pub calls: TaskTracker,
     pub open_calls: OpenCalls,
+    pub awake: revocation::Awake,
     /// Has the revocations.
     pub credentials: Arc<Credentials>,
 }
@@ -217,6 +218,10 @@ async fn admit(
     recording: Option<&mut Recording<'_>>,
     span: &mut Span,
 ) -> Result<Identity, ApiError> {
+    // The server catches up through the calls of its peers.
+    if steps.awake.is_behind() && !head.uri.path().starts_with(HEARTBEAT_PATHS) {
+        Box::pin(steps.awake.wait()).await;
+    }
     let certified = of_certificate(head);
     let has_certificate = certified.is_some();
     let request = head.extensions.get::<Arc<RestRequest>>().map(Arc::as_ref);

@@ -45,6 +45,8 @@ pub struct SharedKeys {
     pub(crate) replica: ReplicaHandle,
     held: watch::Sender<ById>,
     changes: watch::Sender<()>,
+    /// The errors of the last push of keys, by the id of the server.
+    pub(super) push_errors: parking_lot::Mutex<BTreeMap<u64, String>>,
     /// The server's directory. It stays locked until a new key is listed, since unlisted keys are erased.
     dir: Arc<Mutex<PathBuf>>,
 }
@@ -105,6 +107,7 @@ impl SharedKeys {
             replica,
             held: watch::Sender::new(held.ok_or(KeyError::SharedDamaged(path))?),
             changes: watch::Sender::new(()),
+            push_errors: Default::default(),
             dir: Arc::new(Mutex::new(dir.to_owned())),
         })
     }
@@ -194,9 +197,14 @@ impl SharedKeys {
         for (id, key) in self.held.borrow().iter() {
             let others = lacking(&self.replica.snapshot(), id).into_iter();
             let others = others.filter(|peer| peer.id != peers.own().member);
-            pushes.extend(others.map(|peer| push_to(peers, peer, key.clone())));
+            pushes.extend(others.map(|peer| {
+                let (id, push) = (peer.id, push_to(peers, peer, key.clone()));
+                async move { Some((id, push.await.err()?)) }
+            }));
         }
-        futures::future::join_all(pushes).await.into_iter().collect()
+        let errors = Vec::from_iter(futures::future::join_all(pushes).await.into_iter().flatten());
+        *self.push_errors.lock() = errors.iter().map(|(id, error)| (*id, error.message.clone())).collect();
+        errors.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
     }
 
     /// Erases, reports and pushes keys until the server closes.

@@ -122,7 +122,7 @@ pub async fn rotate(
     let mut new = TokenKey::of(&signer(&secret)?);
     let id = shared.add(PURPOSE, secret.as_ref()).await?;
     new.shared_key = Some(id.clone());
-    wait_for_servers(&shared.replica, &id).await?;
+    wait_for_servers(shared, &id).await?;
     let now = clock::now_millis();
     let until = now + u64::from(grace_seconds) * 1000;
     loop {
@@ -170,7 +170,8 @@ fn token_secrets(state: &Snapshot) -> Vec<String> {
 }
 
 /// Waits until the other servers have a key. Those that are unavailable receive it when they return.
-async fn wait_for_servers(replica: &ReplicaHandle, id: &str) -> Result<(), ApiError> {
+async fn wait_for_servers(shared: &SharedKeys, id: &str) -> Result<(), ApiError> {
+    let replica = &shared.replica;
     let (own, deadline) = (replica.status().member, tokio::time::Instant::now() + SHARE_TIMEOUT);
     loop {
         let state = replica.snapshot();
@@ -185,9 +186,12 @@ async fn wait_for_servers(replica: &ReplicaHandle, id: &str) -> Result<(), ApiEr
         };
         let changed = replica.changed_since(state, &[peers::RESOURCE]);
         if tokio::time::timeout_at(deadline, changed).await.is_err() {
+            let why = shared.push_errors.lock().get(&peer.id).map(|why| format!(" ({why})"));
             return Err(ApiError::unavailable(format!(
-                "server \"{}\" has not stored the new key, so the old one still signs: see `sampan member list`, and try again",
-                peer.name
+                "server \"{}\" has not stored the new key{}, so the old one still signs: repair or stop that server, and try \
+                 again. A stopped server gets the key when it returns",
+                peer.name,
+                why.unwrap_or_default()
             )));
         }
     }

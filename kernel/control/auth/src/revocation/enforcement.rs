@@ -1,7 +1,7 @@
 //! Enforces the revocations of the state on a server, and removes those that have expired.
 //!
 //! Keeps the invariant C9 of `docs/internals/security.md`.
-use super::{RESOURCE, expired, generation, stored};
+use super::{Awake, RESOURCE, expired, generation, stored};
 use crate::pki::{Generation, Identity};
 use sampan_api::{ApiError, Operation, Plan, Reason, Revision, Write, plan::Deletion};
 use sampan_replica::{ReplicaHandle, clock::now_millis, peers};
@@ -57,6 +57,7 @@ pub fn enforce(
     credentials: Arc<Credentials>,
     issued: Generation,
     dir: PathBuf,
+    awake: Awake,
     closing: CancellationToken,
 ) -> impl Future<Output = ()> {
     let mut applied = apply(&replica, &credentials, &issued);
@@ -71,9 +72,15 @@ pub fn enforce(
                 sleep(MIN_INTERVAL).await;
             }
         };
+        let catch_up = || async {
+            let is_current = replica.barrier().await.is_ok();
+            apply(&replica, &credentials, &issued);
+            is_current
+        };
         tokio::select! {
             () = closing.cancelled() => {}
             () = following => {}
+            () = awake.tick(catch_up) => {}
             () = issued.keep_stored(dir) => {}
             () = remove_expired(&replica) => {}
         }

@@ -3,9 +3,11 @@
 //! Keeps the invariant C8 of `docs/internals/security.md`.
 mod enforcement;
 mod service;
+mod waking;
 
 pub use enforcement::{check, enforce, update_generation};
 pub use service::TrustService;
+pub use waking::Awake;
 
 use crate::pki::{NODE_PREFIX, SERVER_PREFIX};
 use sampan_api::{ApiError, Key, Object, Operation, Selection, Write, kinds, time::Timestamp};
@@ -17,7 +19,7 @@ use sampan_state::{Snapshot, features};
 use sampan_tls::{Certificate, Lifetimes, Revocation, lifetimes::BACKDATED};
 use serde::{Deserialize, Serialize};
 
-pub const RESOURCE: &str = "revocations.sampan.dev";
+pub const RESOURCE: &str = kinds::REVOCATIONS;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

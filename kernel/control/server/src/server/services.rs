@@ -72,6 +72,7 @@ impl Parts<'_> {
             flow_control: Arc::default(),
             calls: self.lifecycle.calls.clone(),
             open_calls: Default::default(),
+            awake: Default::default(),
             credentials: self.certificate.credentials.clone(),
         }
     }
@@ -154,6 +155,7 @@ impl Parts<'_> {
                 steps.credentials.clone(),
                 generation,
                 data,
+                steps.awake.clone(),
                 closing(),
             )),
             spawn_loop(steps.open_calls.clone().keep_checked(replica(), closing())),

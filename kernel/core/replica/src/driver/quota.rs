@@ -2,10 +2,10 @@
 //! At the quota reads, deletions and the nodes' status updates go on; writes that enlarge the state are refused until
 //! something is deleted or the quota is raised.
 use bytes::Bytes;
-use sampan_api::{ApiError, Operation, Plan, Reason};
+use sampan_api::{ApiError, Operation, Plan, Reason, kinds::REVOCATIONS};
 use sampan_state::{Snapshot, Store};
 
-/// Updates of existing objects, such as a pod's final status, may exceed the quota by this fraction.
+/// Revocations, and updates of existing objects such as a pod's final status, may exceed the quota by this fraction.
 const OVERRUN_DIVISOR: u64 = 10;
 
 /// Checks plans against the quota. Below it all pass; beyond it those that do not enlarge the state, and some updates of
@@ -38,7 +38,7 @@ fn check(quota: u64, state: &Snapshot, plan: &Plan) -> Result<(), ApiError> {
     let creates = plan
         .writes
         .iter()
-        .any(|write| matches!(write.operation, Operation::Create(_)));
+        .any(|write| matches!(write.operation, Operation::Create(_)) && &*write.key.resource != REVOCATIONS);
     let most = if creates {
         state.bytes()
     } else {

@@ -3,7 +3,7 @@
 //! Keeps the invariant S20 of `docs/internals/state.md`.
 use super::Driver;
 use crate::write_ahead_log::RESERVE_BYTES;
-use sampan_api::{ApiError, Operation, Write};
+use sampan_api::{ApiError, Operation, Write, kinds::REVOCATIONS};
 use sampan_state::{Command, Snapshot};
 
 /// The last part of the reserve, which deletions may not use: Raft writes its own records there at a start and in an election.
@@ -27,9 +27,12 @@ impl Space {
 }
 
 /// Returns whether a command contains a step of a deletion. Nodes and controllers batch such steps with other writes, so the
-/// whole command may use the reserve.
+/// whole command may use the reserve. A revocation counts too: it locks out the user who fills the disk.
 pub fn is_deletion(command: &Command, state: &Snapshot) -> bool {
     let is_step = |write: &Write| {
+        if &*write.key.resource == REVOCATIONS && matches!(write.operation, Operation::Create(_)) {
+            return true;
+        }
         // The expiry of events would use up the reserve, and free nothing.
         let stored = state.get(&write.key).filter(|_| &*write.key.resource != "events");
         stored.is_some_and(|stored| match write.operation {
@@ -73,5 +76,23 @@ impl Driver {
             "too many servers have a full disk, and only deletions are accepted: free space there (`sampan status` \
              shows them)",
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::{Key, Object, kinds};
+
+    #[test]
+    fn a_revocation_is_the_only_creation_that_may_use_the_reserve() {
+        for (resource, may) in [(REVOCATIONS, true), ("namespaces", false)] {
+            let object = Object::new(kinds::of_resource(resource).unwrap(), "", "a");
+            let command = Command {
+                plans: vec![Write::new(Key::new(resource, "", "a"), Operation::Create(object)).into()],
+                ..Command::default()
+            };
+            assert_eq!(is_deletion(&command, &Snapshot::default()), may);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of a state at its quota: what is refused, what still works, and how to free space.
 use super::{close, config, create, has, key, open, put, relabel};
 use crate::{ReplicaConfig, ReplicaHandle};
-use sampan_api::{Operation, Plan, Reason, Write, plan::Deletion};
+use sampan_api::{Key, Object, Operation, Plan, Reason, Write, kinds, plan::Deletion};
 
 const MIB: usize = 1 << 20;
 
@@ -31,6 +31,9 @@ fn at_the_quota_nothing_is_added_until_something_was_deleted() {
         put(&replica, create(name, MIB));
     }
     refused(&replica, create("e", 10));
+    let revocation = Object::new(kinds::of_resource(kinds::REVOCATIONS).unwrap(), "", "r");
+    let revoke = Write::new(Key::new(kinds::REVOCATIONS, "", "r"), Operation::Create(revocation));
+    put(&replica, revoke.into());
     // Existing objects may still be updated, but only a little beyond the quota.
     put(&replica, relabel("a", 1));
     let grow = |bytes: usize| Operation::Merge(serde_json::json!({"spec": "x".repeat(bytes)}));
