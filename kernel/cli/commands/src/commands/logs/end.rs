@@ -155,12 +155,11 @@ mod tests {
             .unwrap();
         for (status, wants) in [("False", true), ("True", false)] {
             let job = Doc::new(json!({"apiVersion": "batch/v1", "kind": "Job",
-                "metadata": {"name": "a"}, "spec": {"parallelism": 1},
+                "metadata": {"name": "a"}, "spec": {"parallelism": 1, "template": {"metadata": {"labels": {"app": "b"}}}},
                 "status": {"conditions": [{"type": "Complete", "status": status}]}}));
-            assert_eq!(
-                wants_pods(&job.unwrap(), field, &LabelSelector::parse("job-name=a").unwrap()),
-                wants
-            );
+            let job = job.unwrap();
+            let follows = |selector| wants_pods(&job, field, &LabelSelector::parse(selector).unwrap());
+            assert_eq!(["job-name=a", "app=b", "app=c"].map(follows), [wants, wants, false]);
         }
     }
 }
