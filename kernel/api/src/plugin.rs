@@ -24,6 +24,12 @@ pub const INGRESS_POLICY: &str = "sampan:ingress/policy@0.2.0";
 /// The slot of IPAM plugins.
 pub const IPAM: &str = "ipam";
 
+/// The slot of the plugins that enforce NetworkPolicies.
+pub const NETWORK_POLICY: &str = "network-policy";
+
+/// The name of the copy that goes on enforcing NetworkPolicies after their plugin was deleted.
+pub const KEPT_NETWORK_POLICY: &str = "network-policy.kept";
+
 /// The end of the name of the plugin that keeps the version before of another.
 pub const PREVIOUS_SUFFIX: &str = ".previous";
 

@@ -14,7 +14,7 @@ use std::{
 
 const HOST: usize = NODES[0];
 
-const POLICY: &str =
+pub const POLICY: &str =
     "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}}}";
 
 fn ingress_answers(status: &str) -> bool {
@@ -33,12 +33,12 @@ fn node_says(group: &Group, words: &str) -> bool {
 }
 
 /// Succeeds if a request gets no answer.
-fn is_denied(address: SocketAddr) -> io::Result<()> {
+pub fn is_denied(address: SocketAddr) -> io::Result<()> {
     page(address, Duration::from_millis(200)).map_or(Ok(()), |()| Err(io::Error::other("a request has passed")))
 }
 
 /// Waits until some further requests were denied, and checks that none has passed.
-async fn stays_closed(group: &Group, client: &Steady) {
+pub async fn stays_closed(group: &Group, client: &Steady) {
     let before = client.tally().done;
     until(group, "further requests are denied", || {
         client.tally().done > before + 4

@@ -18,7 +18,8 @@ pub mod watches;
 pub use liveness::NodeLiveness;
 pub use peer_service::PeersService;
 pub use service::{
-    Discovery, Kinds, NodeCounters, Objects, Reader, Writer, admit_controller_plan, check_write, plugins,
+    Discovery, Kinds, NodeCounters, Objects, Reader, Writer, admit_controller_plan, check_write, plugin_deletions,
+    plugins,
 };
 
 /// Size limit of a unary request.

@@ -232,7 +232,10 @@ impl DeleteArgs {
             ..rpc::DeleteRequest::of(&doc.key(), doc.uid())
         };
         match session.delete(request).await {
-            Ok(written) => Ok(Some(written.outcome)),
+            Ok(written) => {
+                written.warn();
+                Ok(Some(written.outcome))
+            }
             // Another client has deleted it since.
             Err(error) if failure::is_not_found(&error) && (self.ignore_not_found || self.by_selector()) => Ok(None),
             Err(error) => Err(error),

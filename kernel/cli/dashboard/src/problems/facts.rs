@@ -2,7 +2,7 @@
 use super::{Problem, status};
 use crate::capacity;
 use sampan_api::{pod_model::well_known, quantity::Resources};
-use sampan_manifests::doc::{Doc, list, text, text_map};
+use sampan_manifests::doc::{Doc, list, number, text, text_map};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -68,6 +68,9 @@ pub enum Detail {
     },
     ActivePlugin {
         slot: String,
+    },
+    Cluster {
+        level: i64,
     },
     /// A claim for which no node is selected.
     UnusedClaim {
@@ -165,6 +168,9 @@ fn detail(doc: &Doc, has_problem: bool) -> Detail {
         "CustomResourceDefinition" => webhooks(std::slice::from_ref(doc.at("/spec/conversion/webhook"))),
         "Plugin" if doc.text("/spec/mode") == "Active" => Detail::ActivePlugin {
             slot: field("/spec/slot"),
+        },
+        "Cluster" => Detail::Cluster {
+            level: number(value, "/status/level"),
         },
         "PersistentVolumeClaim" if metadata("annotations", well_known::SELECTED_NODE).is_empty() => {
             Detail::UnusedClaim {

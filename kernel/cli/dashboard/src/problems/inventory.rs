@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 pub const SLICES: &str = "endpointslices.discovery.k8s.io";
 pub const CLASSES: &str = "storageclasses.storage.k8s.io";
+pub const CLUSTERS: &str = "clusters.sampan.dev";
 pub const CRON_JOBS: &str = "cronjobs.batch";
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 
@@ -17,7 +18,7 @@ pub const SERVERS: &str = "servers";
 
 #[rustfmt::skip]
 const RESOURCES: &[&str] = &[
-    "nodes", "namespaces", plugin::RESOURCE, "clusters.sampan.dev", "members.sampan.dev",
+    "nodes", "namespaces", plugin::RESOURCE, CLUSTERS, "members.sampan.dev",
     "pods", "deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps", "daemonsets.apps",
     "jobs.batch", CRON_JOBS, "horizontalpodautoscalers.autoscaling",
     "services", SLICES, INGRESSES,

@@ -9,6 +9,7 @@ mod read;
 mod relations;
 mod report;
 mod restrictions;
+mod slots;
 mod status;
 #[cfg(test)]
 mod tests;

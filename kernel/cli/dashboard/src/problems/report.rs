@@ -4,6 +4,7 @@ use super::{
     facts::{Facts, Reference},
     inventory::{CUSTOM, Inventory, RESOLUTIONS, Scope, State, WARNINGS},
     relations::Relations,
+    slots,
 };
 use crate::capacity;
 use sampan_api::time::Timestamp;
@@ -200,6 +201,9 @@ impl Report {
             if list.state == State::Read {
                 self.counts.insert(name, count);
             }
+        }
+        for (plugin, problem) in slots::empty(inventory).into_iter().filter(|_| scope.only.is_none()) {
+            findings.about(&plugin).own.get_or_insert(problem);
         }
         if !scope.namespace.is_empty()
             && inventory

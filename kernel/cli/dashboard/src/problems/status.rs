@@ -8,6 +8,9 @@ use serde_json::Value;
 /// The condition of a namespace that names the finalizers of its objects.
 const HELD_CONTENT: &str = "NamespaceFinalizersRemaining";
 
+/// The characters that are shown of the last line of a container's termination message.
+const MAX_LAST_WORDS: usize = 300;
+
 /// Returns an object's most important problem.
 pub fn of(doc: &Doc) -> Option<Problem> {
     deletion(&doc.value)
@@ -50,7 +53,12 @@ pub fn of_custom(object: &Value) -> Option<Problem> {
     let failure = all(&["Stalled", "Degraded", "Failed"]).find(|found| found["status"] == "True");
     let unmet = all(&["Ready", "Available"]).find(|found| found.is_object() && found["status"] != "True");
     let refusal = all(&["Accepted", "Programmed", "Synced", "Healthy"]).find(|found| found["status"] == "False");
-    let found = failure.or(unmet).or(refusal);
+    // The Gateway API has the conditions of a route under each of its Gateways, and those of a Gateway also under each listener.
+    let parts = ["/status/parents", "/status/ancestors", "/status/listeners"].map(|field| list(object, field));
+    let mut of_parts = parts.into_iter().flatten().flat_map(|part| list(part, "/conditions"));
+    let of_part = of_parts
+        .find(|found| ["Accepted", "ResolvedRefs"].contains(&text(found, "/type")) && found["status"] == "False");
+    let found = failure.or(unmet).or(refusal).or(of_part);
     deletion(object).or_else(|| found.map(|found| Problem::of_condition(found).at(Level::Waiting)))
 }
 
@@ -145,8 +153,11 @@ fn container(status: &Value, since: &str) -> Option<Problem> {
     let exit = |state: &str| {
         let end = &status[state]["terminated"];
         let code = end["exitCode"].as_i64()?;
+        let last_line = text(end, "/message").lines().rfind(|line| !line.trim().is_empty());
+        let words = last_line.map(|line| line.chars().filter(|c| !c.is_control()).take(MAX_LAST_WORDS));
+        let words = words.map_or(String::new(), |words| format!(": {}", String::from_iter(words)));
         Some(format!(
-            "container {name} exited with code {code} ({})",
+            "container {name} exited with code {code} ({}){words}",
             text(end, "/reason")
         ))
     };
@@ -319,6 +330,22 @@ mod tests {
         assert_eq!(waiting("ContainerCreating").unwrap().0, Level::Waiting);
         let crash = "CrashLoopBackOff: container c exited with code 137 (OOMKilled)";
         assert_eq!(waiting("CrashLoopBackOff"), Some((Level::Wrong, crash.to_owned())));
+    }
+
+    #[test]
+    fn a_crash_has_the_last_line_of_the_termination_message() {
+        let end = json!({"exitCode": 128, "reason": "StartError", "message": "first\nno such \u{1b}file\n"});
+        let found = of_pod(json!({"containerStatuses": [{"name": "c", "state": {"terminated": end}}]}));
+        assert!(found.unwrap().1.ends_with("code 128 (StartError): no such file"));
+    }
+
+    #[test]
+    fn a_route_has_the_problem_of_any_of_its_gateways() {
+        for (status, reason) in [("False", Some("BackendNotFound")), ("True", None)] {
+            let condition = json!({"type": "ResolvedRefs", "status": status, "reason": "BackendNotFound"});
+            let route = json!({"status": {"parents": [{"conditions": []}, {"conditions": [condition]}]}});
+            assert_eq!(of_custom(&route).map(|problem| problem.reason).as_deref(), reason);
+        }
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Commits plans, each atomically.
-use super::{Writer, planned::PlanAdmission};
+use super::{Writer, planned::PlanAdmission, plugin_deletions::keep_policies};
 use crate::request_span;
 use sampan_admission::Author;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc};
@@ -63,6 +63,7 @@ impl Writer {
                 Ok(mut plan) => chain
                     .admit_plan(Author::client(who), &mut plan.writes, false)
                     .await
+                    .and_then(|_| keep_policies(&mut plan.writes, &state))
                     .map(|_| plan),
                 refused => refused,
             };
@@ -94,7 +95,7 @@ impl Writer {
     }
 }
 
-/// Returns the result of a plan without the revocations that were added to it.
+/// Returns the result of a plan without the writes that were added to it.
 fn message((mut result, plan): (Result<Committed, ApiError>, &rpc::Plan)) -> rpc::PlanResult {
     if let Ok(Committed { keys, .. }) = &mut result {
         keys.truncate(plan.writes.len());

@@ -4,6 +4,7 @@ use super::{
     change::check_uid,
     eviction,
     list_at_revision::Listing,
+    plugin_deletions::keep_policies,
     read,
     response::{deleted, response},
     subresources::is_served,
@@ -132,7 +133,11 @@ impl Writer {
         let before = (strategy_of(&key.resource).before_deletion)(&key);
         let revocations = revocation::for_deletions(std::slice::from_ref(&write), state, self.generation.get())?;
         warnings.extend(revocation::warning(&key, state));
-        let writes = before.into_iter().chain(revocations).chain([write]).collect();
+        let mut writes = Vec::from_iter(before.into_iter().chain(revocations).chain([write]));
+        let count = writes.len();
+        warnings.extend(keep_policies(&mut writes, state)?);
+        // The response is about the last write.
+        writes.rotate_left(count);
         let committed = self.replica.commit_one(Plan { writes }).await?;
         Ok(rpc::WriteResponse {
             warnings,

@@ -13,6 +13,7 @@ mod list_at_revision;
 mod metrics;
 mod older_agents;
 mod planned;
+pub mod plugin_deletions;
 pub mod plugins;
 mod read;
 mod response;

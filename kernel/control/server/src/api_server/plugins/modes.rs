@@ -8,6 +8,7 @@ use sampan_api::{
     rpc,
     time::Timestamp,
 };
+use sampan_objects::plugin_deletions::keep_policies;
 use sampan_plugin_host::{
     modes::{self, SlotPlugin},
     restart_controller,
@@ -198,8 +199,11 @@ impl Plugins {
                 check_not_active(&self.replica.snapshot(), &key, &spec)?;
             }
             let write = Write::new(key.clone(), Operation::Delete(Deletion::default()));
-            let write = write.expecting(object.metadata.resource_version);
-            match self.commit(write.into()).await {
+            let mut writes = vec![write.expecting(object.metadata.resource_version)];
+            if !force {
+                keep_policies(&mut writes, &self.replica.snapshot())?;
+            }
+            match self.commit(Plan { writes }).await {
                 Err(error) if error.reason == Reason::Conflict => continue,
                 result => result?,
             };
