@@ -6,10 +6,10 @@ mod report;
 mod steps;
 mod swaps;
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, anyhow};
 use client::Client;
 use pod_history::PodHistory;
-use report::{Point, Report};
+use report::{Point, Report, say};
 use sampan_api::dual_stack::ClusterRanges;
 use sampan_commands::commands::image::demo as images;
 use sampan_daemon::{
@@ -20,7 +20,10 @@ use sampan_hosts::{Namespace, leftovers};
 use sampan_session::channel;
 use std::{fs, path::Path, process::ExitCode, sync::Arc, time::Instant};
 use steps::{App, DemoSteps};
-use tokio::sync::{Mutex, watch};
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    sync::{Mutex, watch},
+};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  sudo sampan demo\n  sampan demo              # without root: Wasm only")]
@@ -43,6 +46,9 @@ pub fn enter_own_network(args: &DemoArgs) {
 
 /// Runs the demo. The exit code is 0 only if every point was seen that was not skipped.
 pub async fn run(args: DemoArgs) -> Result<ExitCode> {
+    // From now on a signal only ends the steps, so that the cluster is removed in any case.
+    let signals = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+    let signals = signals.into_iter().collect::<Result<Vec<_>, _>>()?;
     let home = tempfile::Builder::new()
         .prefix("sampan-demo-")
         .tempdir()
@@ -50,7 +56,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     let number = std::process::id();
     let cgroup = format!("sampan-demo-{number}");
     let mut report = Report::new();
-    println!("A cluster with one node, in {}:", home.path().display());
+    say(&format!("A cluster with one node, in {}:", home.path().display()));
     let mut settings = Settings::new(home.path().join("data"));
     settings.rootless |= args.rootless;
     settings.name = "demo".to_owned();
@@ -75,7 +81,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     report.check(Point::ClusterStarts, true, format!("ready after {took:.0} ms"));
 
     let client = Client::new(channel(&cluster.access())?);
-    let outcome = run_demo(client, report, home.path(), rootless).await;
+    let outcome = run_demo(client, report, home.path(), rootless, signals).await;
     let (mut report, error) = match outcome {
         (report, Ok(())) => (report, None),
         (report, Err(error)) => (report, Some(error)),
@@ -94,7 +100,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     report.check(Point::NothingIsLeft, left.is_empty(), seen);
     report.print();
     if !sampan_api::version::IS_OPTIMISED {
-        println!("These times are from an unoptimised build. For real clusters, build with `cargo build --release`.");
+        say("These times are from an unoptimised build. For real clusters, build with `cargo build --release`.");
     }
     match error {
         Some(error) => Err(error.context("the demo failed")),
@@ -106,8 +112,14 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     }
 }
 
-/// Runs all steps on the started cluster.
-async fn run_demo(client: Client, report: Report, home: &Path, rootless: bool) -> (Report, Result<()>) {
+/// Runs all steps on the started cluster, or those before one of the signals.
+async fn run_demo(
+    client: Client,
+    report: Report,
+    home: &Path,
+    rootless: bool,
+    mut signals: Vec<Signal>,
+) -> (Report, Result<()>) {
     let (web, web_ready) = watch::channel(Vec::new());
     let (hello, hello_ready) = watch::channel(Vec::new());
     let history = Arc::new(Mutex::new(PodHistory::default()));
@@ -126,7 +138,11 @@ async fn run_demo(client: Client, report: Report, home: &Path, rootless: bool) -
         apps,
         front: None,
     };
-    let outcome = run_steps(&mut demo, home, rootless).await;
+    let interrupted = futures::future::select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv())));
+    let outcome = tokio::select! {
+        outcome = run_steps(&mut demo, home, rootless) => outcome,
+        _ = interrupted => Err(anyhow!("it was interrupted")),
+    };
     watcher.abort();
     (demo.report, outcome)
 }

@@ -159,9 +159,15 @@ impl Report {
             }
             table.add_row([cell, Cell::new(point.text()), Cell::new(details)]);
         }
-        println!("\n{table}");
-        println!("{}, in {:.1} s.", self.verdict(), self.started.elapsed().as_secs_f64());
+        say(&format!("\n{table}"));
+        let seconds = self.started.elapsed().as_secs_f64();
+        say(&format!("{}, in {seconds:.1} s.", self.verdict()));
     }
+}
+
+/// Prints a line if it can. The demo must remove its cluster even if the reader of its output is gone.
+pub fn say(line: &str) {
+    let _ = std::io::Write::write_all(&mut std::io::stdout(), format!("{line}\n").as_bytes());
 }
 
 /// A running step.
@@ -177,8 +183,8 @@ impl Step {
         if let Some(spinner) = &self.spinner {
             spinner.finish_and_clear();
         }
-        let took = self.started.elapsed();
-        println!("  {:<46} {outcome} ({:.0} ms)", self.what, took.as_secs_f64() * 1000.0);
+        let millis = self.started.elapsed().as_secs_f64() * 1000.0;
+        say(&format!("  {:<46} {outcome} ({millis:.0} ms)", self.what));
     }
 }
 

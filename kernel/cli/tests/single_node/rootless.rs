@@ -68,6 +68,25 @@ fn the_demo_runs_without_root() {
 }
 
 #[test]
+fn the_demo_removes_its_cluster_after_an_interrupt_and_without_a_reader() {
+    let Some(dir) = home() else { return };
+    let mut demo = sampan(dir.path(), &["demo"]);
+    let mut demo = demo.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(demo.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("two pods")));
+    drop(lines);
+    rustix::process::kill_process(rustix::process::Pid::from_child(&demo), rustix::process::Signal::INT).unwrap();
+    let done = demo.wait_with_output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&done.stderr).contains("it was interrupted"),
+        "{done:?}"
+    );
+    let home = dir.path().join("home");
+    assert_eq!(fs::read_dir(&home).unwrap().count(), 0);
+    assert_eq!(harness::leftovers::processes(&home), [0; 0]);
+}
+
+#[test]
 fn a_cluster_runs_without_root() {
     let Some(dir) = home() else { return };
     let ingress = test_support::ports::reserve().unwrap();
