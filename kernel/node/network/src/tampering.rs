@@ -13,8 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 /// The least time between two checks, in case another program changes its rules all the time.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
-/// A check lists the whole table. The pause after it is this many times as long.
+/// A check lists the whole table. The pause after it is this many times as long, up to a limit: pods may be closed meanwhile.
 const PAUSE_FACTOR: u32 = 10;
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// Offsets in a message, by `include/uapi/linux/netlink.h`, `rtnetlink.h` and `netconf.h`.
 const KIND: usize = 4;
@@ -97,7 +98,7 @@ impl Tampering {
         let is_due = self.not_before.is_none_or(|time| time <= begun);
         if let Some(part) = self.waiting.take_if(|_| is_due) {
             check(part);
-            self.not_before = Some(Instant::now() + MIN_PAUSE.max(begun.elapsed() * PAUSE_FACTOR));
+            self.not_before = Some(Instant::now() + (begun.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE));
         }
     }
 }

@@ -37,7 +37,7 @@ pub fn keep_policies(writes: &mut Vec<Write>, state: &Snapshot) -> Result<Option
     }
     let Some(deciding) = deciding else { return Ok(None) };
     let advice = format!(
-        "activate a plugin in the slot \"{NETWORK_POLICY}\", or lift all NetworkPolicies with `sampan plugin remove \
+        "activate another plugin in the slot \"{NETWORK_POLICY}\", or lift all NetworkPolicies with `sampan plugin remove \
          {KEPT_NETWORK_POLICY} --force`"
     );
     if deletes_copy {
