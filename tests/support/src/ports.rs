@@ -34,8 +34,10 @@ mod tests {
         for _ in 0..2 {
             let refusal = TcpStream::connect(address).unwrap_err();
             assert_eq!(refusal.kind(), io::ErrorKind::ConnectionRefused);
-            let _server = TcpListener::bind(address).unwrap();
+            let server = TcpListener::bind(address).unwrap();
             TcpStream::connect(address).unwrap();
+            // A child that another test is starting has a copy of the listener until its exec, so a close would not end it.
+            net::shutdown(&server, net::Shutdown::Read).unwrap();
         }
     }
 
