@@ -160,7 +160,15 @@ impl Server {
             // Among the node's pods, those that are awake weigh as much as with cgroups of their own.
             let awake = self.by_pid.values().filter_map(|number| self.pods.get(number));
             let shares = awake.filter_map(|pod| pod.container.spec.limits.cpu_shares);
-            sampan_shim::set_cgroup_weight(cgroup, shares.sum::<u64>().max(MIN_SHARES));
+            let set = sampan_shim::set_cgroup_weight(cgroup, shares.sum::<u64>().max(MIN_SHARES));
+            if let Err(error) = set {
+                static WARNING: std::sync::Once = std::sync::Once::new();
+                WARNING.call_once(|| {
+                    eprintln!(
+                        "the requests of dormant pods for CPU have no effect, since their weight cannot be set: {error}"
+                    )
+                });
+            }
         }
         self.spares.leftover.retain_mut(|cgroup| !cgroup.remove());
     }

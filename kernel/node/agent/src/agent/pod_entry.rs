@@ -49,8 +49,14 @@ impl PodEntry {
         let runs = self.actual.containers.iter().any(|one| one.state.is_running());
         let has_cgroup = runs && !node.config.rootless && !self.desired.is_dormant;
         let wanted = has_cgroup.then(|| limits::pod_cpu_shares(&self.desired.pod));
-        if let Some(shares) = wanted.filter(|_| wanted != self.cpu_shares) {
-            sampan_shim::set_cgroup_weight(&node.cgroup(&self.desired.uid), shares);
+        if let Some(shares) = wanted.filter(|_| wanted != self.cpu_shares)
+            && let Err(error) = sampan_shim::set_cgroup_weight(&node.cgroup(&self.desired.uid), shares)
+        {
+            let pod =
+                sampan_client::ObjectReference::pod(&self.desired.namespace, &self.desired.name, &self.desired.uid);
+            let message = format!("the pod's request for CPU has no effect, since its weight cannot be set: {error}");
+            node.writer
+                .event(sampan_client::NodeEvent::warning(pod, "FailedCPUWeight", message));
         }
         self.cpu_shares = wanted;
     }

@@ -128,11 +128,14 @@ impl Hierarchy {
 
 /// Sets the weight of a pod's cgroup, such as `sampan/<uid>`, in [`Limits::cpu_shares`]. The weights of its containers
 /// count only among themselves. Does nothing where the pod has no cgroup with the controller `cpu`.
-pub fn set_weight(name: &str, shares: u64) {
-    set_weight_in(&HIERARCHY, name, shares);
+///
+/// # Errors
+/// If Linux refuses the weight.
+pub fn set_weight(name: &str, shares: u64) -> io::Result<()> {
+    set_weight_in(&HIERARCHY, name, shares)
 }
 
-fn set_weight_in(hierarchy: &Hierarchy, name: &str, shares: u64) {
+fn set_weight_in(hierarchy: &Hierarchy, name: &str, shares: u64) -> io::Result<()> {
     let limits = Limits {
         cpu_shares: Some(shares),
         ..Limits::default()
@@ -142,8 +145,13 @@ fn set_weight_in(hierarchy: &Hierarchy, name: &str, shares: u64) {
         .iter()
         .filter(|mount| mount.controllers.contains(&"cpu"))
     {
-        let _ = apply(&mount.path.join(name), mount.v2, &["cpu"], &limits);
+        for (file, value, _) in files("cpu", mount.v2, &limits) {
+            let path = mount.path.join(name).join(file);
+            // Linux refuses to create a missing file of a cgroup with EACCES, so the error does not tell.
+            fs::write(&path, value).or_else(|error| if path.exists() { Err(error) } else { Ok(()) })?;
+        }
     }
+    Ok(())
 }
 
 fn resize_in(hierarchy: &Hierarchy, name: &str, limits: &Limits) -> io::Result<()> {
@@ -377,8 +385,10 @@ mod tests {
             let table = format!("1 1 0:1 / {} rw - {kind} cgroup rw,cpu", dir.path().display());
             let hierarchy = Hierarchy::parse(&table, |_| "cpu memory pids".to_owned());
             fs::create_dir(dir.path().join("pod")).unwrap();
-            set_weight_in(&hierarchy, "pod", 1024);
-            set_weight_in(&hierarchy, "gone", 1024);
+            set_weight_in(&hierarchy, "pod", 1024).unwrap();
+            set_weight_in(&hierarchy, "gone", 1024).unwrap();
+            fs::create_dir_all(dir.path().join("refusing").join(file)).unwrap();
+            set_weight_in(&hierarchy, "refusing", 1024).unwrap_err();
             assert_eq!(fs::read_to_string(dir.path().join("pod").join(file)).unwrap(), weight);
             assert_eq!(fs::read_dir(dir.path().join("pod")).unwrap().count(), 1);
             assert!(!dir.path().join("gone").exists());

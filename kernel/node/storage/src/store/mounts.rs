@@ -95,9 +95,8 @@ impl Entry<'_> {
             return detach(&path);
         }
         // Another process may keep the file system alive, and the image must be complete for a copy.
-        if let Ok(Some(root)) = self.mounted_at() {
-            let _ = File::open(root).map(rustix::fs::syncfs);
-        }
+        let root = self.mounted_at().ok().flatten().and_then(|root| File::open(root).ok());
+        let synced = root.map_or(Ok(()), rustix::fs::syncfs);
         // A file system that has shut down fails `stat`, so it is not asked whether it is mounted.
         match mount::unmount(&path, UnmountFlags::NOFOLLOW) {
             Ok(()) | Err(Errno::INVAL | Errno::NOENT | Errno::PERM) => {}
@@ -106,7 +105,12 @@ impl Entry<'_> {
             Err(error) => return Err(error.into()),
         }
         // The shims of other pods have copies of the mount. Linux detaches those when the mount point is removed.
-        found(fs::remove_dir(path)).map(drop)
+        found(fs::remove_dir(path))?;
+        // The volume is unmounted all the same, so that a failed disk blocks nothing for good.
+        synced.map_err(|error| {
+            tracing::error!(dir = %self.dir.display(), %error, "the last writes to a volume have failed, and may be lost");
+            io::Error::other(format!("the last writes to the volume have failed, and may be lost: {error}"))
+        })
     }
 }
 
