@@ -49,6 +49,8 @@ type List<T> = Option<Vec<T>>;
 pub struct Profile {
     pub default_action: String,
     pub default_errno_ret: Option<u16>,
+    /// Podman writes the name of the error beside its number.
+    default_errno: Option<String>,
     architectures: List<String>,
     arch_map: List<ArchFamily>,
     flags: List<String>,
@@ -69,6 +71,7 @@ pub struct Calls {
     pub names: List<String>,
     pub action: String,
     pub errno_ret: Option<u16>,
+    errno: Option<String>,
     pub args: List<Comparison>,
     includes: Option<Conditions>,
     excludes: Option<Conditions>,
@@ -130,7 +133,21 @@ impl SeccompProgram {
             return Err(ProfileError::NoFile);
         }
         file.take(MAX_BYTES).read_to_string(&mut text)?;
-        serde_json::from_str::<Profile>(text.trim_start_matches('\u{feff}'))?.compile(capabilities)
+        let profile: Profile = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+        let errors = profile
+            .syscalls
+            .iter()
+            .flatten()
+            .map(|calls| (&calls.errno, calls.errno_ret));
+        for error in errors.chain([(&profile.default_errno, profile.default_errno_ret)]) {
+            if let (Some(name), None) = error {
+                return Err(ProfileError::Unsupported(
+                    "without its number in errnoRet, the error",
+                    name.clone(),
+                ));
+            }
+        }
+        profile.compile(capabilities)
     }
 }
 
