@@ -268,8 +268,13 @@ impl<'a> Review<'a> {
     pub fn warn(&mut self, warning: &str) {
         let text = warning.chars().map(|c| if c.is_control() { ' ' } else { c });
         let text: String = text.take(MAX_WARNING).collect();
-        if self.warnings.len() < MAX_WARNINGS && !text.is_empty() && !self.warnings.contains(&text) {
-            self.warnings.push(text);
+        match self.warnings.len() {
+            _ if text.is_empty() || self.warnings.contains(&text) => {}
+            ..MAX_WARNINGS => self.warnings.push(text),
+            MAX_WARNINGS => self
+                .warnings
+                .push(format!("admission has more warnings than these {MAX_WARNINGS}")),
+            _ => {}
         }
     }
 
