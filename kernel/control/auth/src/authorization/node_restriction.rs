@@ -143,6 +143,11 @@ fn protected_in_node(stored: Option<&Object>, next: &Object, is_of_server: bool)
         let adds = old.len() < new.len() && stored.field_value("status")["nodeInfo"].is_null();
         (old.len() == new.len() || adds) && old.iter().zip(&new).all(is_kept)
     };
+    // Its absence would let the node add taints again.
+    let has_info = |node: &Object| !node.field_value("status")["nodeInfo"].is_null();
+    if stored.is_some_and(has_info) && !has_info(next) {
+        return Some("status.nodeInfo by removing it".to_owned());
+    }
     first_changed([
         ("taints", !stored.is_none_or(keeps_taints)),
         ("ownerReferences", old.owner_references != new.owner_references),
