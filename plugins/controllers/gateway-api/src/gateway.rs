@@ -1,6 +1,7 @@
 //! Writes the status of a Gateway and of its ListenerSets.
 use crate::{
     conditions::{CHECKED, Conditions},
+    expiry,
     objects::{Objects, port_of},
     service, triggers, warnings,
 };
@@ -64,6 +65,9 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     for (parent, own) in &merged {
         warnings::warn_later(plan, &parent.object, objects);
         let mut status = shared.status(parent, own);
+        if let Some(changes_at) = expiry::check(&parent.object, &mut status, objects) {
+            plan.requeue_after(key, changes_at - objects.now_ms);
+        }
         if parent.object.key == *key {
             let sets = merged
                 .iter()

@@ -4,6 +4,7 @@
 //! Traffic does not wait for a status: the plugin `ingress` of each node resolves the same objects with the same library.
 mod class;
 mod conditions;
+mod expiry;
 mod gateway;
 mod objects;
 mod policy;

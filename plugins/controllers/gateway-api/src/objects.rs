@@ -13,6 +13,7 @@ pub struct Objects<'a> {
     pub snapshot: &'a dyn Snapshot,
     /// The time of the call, as in conditions.
     pub now: String,
+    pub now_ms: u64,
     /// Many routes and listeners refer to the same objects.
     parsed: RefCell<BTreeMap<Key, Option<Rc<Object>>>>,
 }
@@ -22,6 +23,7 @@ impl<'a> Objects<'a> {
         Objects {
             snapshot,
             now: time::format(now_ms),
+            now_ms,
             parsed: RefCell::default(),
         }
     }

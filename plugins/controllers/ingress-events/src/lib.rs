@@ -150,9 +150,16 @@ impl IngressEvents {
             return;
         };
         let Checked { reported, certificates } = all.entry(key.clone()).or_default();
-        let mut problems = match class {
-            Ok(true) => problems::of(&ingress, &settings, snapshot, certificates),
-            other => Vec::from_iter(other.err()),
+        let (mut problems, changes_at) = match class {
+            Ok(true) => (
+                problems::of(&ingress, &settings, snapshot, certificates, now_ms),
+                problems::next_change(certificates, now_ms),
+            ),
+            Ok(false) => match problems::unserved_from(&ingress) {
+                Some(from) if from <= now_ms => (vec![problems::unserved()], None),
+                later => (Vec::new(), later),
+            },
+            Err(problem) => (vec![problem], None),
         };
         problems.extend(conflicts.of(key));
         problems.extend(bypasses.of(key));
@@ -167,7 +174,7 @@ impl IngressEvents {
                 now_ms + REPEAT_MS
             });
         }
-        if let Some(again) = reported.values().min() {
+        if let Some(again) = reported.values().chain(&changes_at).min() {
             plan.requeue_after(key, again - now_ms);
         }
     }
@@ -374,6 +381,19 @@ mod tests {
         assert!(found.len() == 1 && found[0].starts_with("ClassMissing: "), "{found:?}");
         objects.push(object(CLASSES, "nginx", json!({"controller": "example.com/nginx"})));
         assert!(events(&IngressEvents::default(), &objects, 0).is_empty());
+    }
+
+    #[test]
+    fn an_ingress_that_gets_no_address_from_its_controller_is_reported() {
+        let class = object(CLASSES, "nginx", json!({"controller": "example.com/nginx"}));
+        let (controller, mut objects) = (
+            IngressEvents::default(),
+            [ingress("nginx", &json!({"number": 80})), class],
+        );
+        let later = objects[0].created_ms() + 30_000;
+        assert!(events(&controller, &objects, later).concat().starts_with("NotServed: "));
+        objects[0].json["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
+        assert!(events(&controller, &objects, later).concat().starts_with("Resolved: "));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use crate::{
     settings,
 };
 use network_annotations::{
-    Meaning,
+    Meaning, certificates,
     ingress::{self as annotations, CONTROLLER, Class, OWN_CLASS},
     nginx::Settings,
 };
@@ -19,8 +19,11 @@ pub const CLASSES: &str = "ingressclasses.networking.k8s.io";
 /// Maximum number of problems reported for one Ingress.
 const MAX_PROBLEMS: usize = 10;
 
-/// The revision of each Secret of an Ingress, and why its certificate is unusable. The server's check of a key is expensive.
-pub type Certificates = BTreeMap<String, (u64, Option<String>)>;
+/// The revision of each Secret of an Ingress, and the description of its certificate. The server's check of a key is expensive.
+pub type Certificates = BTreeMap<String, (u64, Value)>;
+
+/// Time after its creation in which the controller of another class gives an Ingress its address.
+const ADDRESS_TIMEOUT_MS: u64 = 25_000;
 
 /// Returns whether Sampan serves the class of an Ingress.
 pub fn check_class(ingress: &Object, snapshot: &dyn Snapshot) -> Result<bool, Problem> {
@@ -48,6 +51,7 @@ pub fn of(
     settings: &Settings,
     snapshot: &dyn Snapshot,
     certificates: &mut Certificates,
+    now_ms: u64,
 ) -> Vec<Problem> {
     let mut problems = Vec::from_iter(settings::restrictions(settings));
     problems.extend(settings::missing_secrets(ingress, settings, snapshot));
@@ -55,6 +59,7 @@ pub fn of(
     problems.extend(settings::of_canary(ingress, settings, snapshot));
     problems.extend(of_resources(ingress));
     problems.extend(of_secrets(ingress, snapshot, certificates));
+    problems.extend(of_certificates(ingress, certificates, now_ms));
     problems.extend(of_services(ingress, settings, snapshot));
     problems.extend(settings::ignored(settings));
     problems.truncate(MAX_PROBLEMS);
@@ -134,19 +139,60 @@ fn of_secrets(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Cert
             });
             continue;
         };
-        let why = match known.remove(name) {
-            Some((revision, why)) if revision == secret.revision => why,
-            _ => {
-                get(&format!("{name}/certificate")).and_then(|check| check.json["problem"].as_str().map(str::to_owned))
-            }
+        let description = match known.remove(name) {
+            Some((revision, description)) if revision == secret.revision => description,
+            _ => get(&format!("{name}/certificate"))
+                .map(|check| check.json)
+                .unwrap_or_default(),
         };
-        problems.extend(why.iter().map(|why| Problem {
+        problems.extend(description["problem"].as_str().map(|why| Problem {
             reason: "SecretInvalid",
             message: format!("no new certificate is served: Secret \"{name}\" is invalid: {why}"),
         }));
-        certificates.insert(name.to_owned(), (secret.revision, why));
+        certificates.insert(name.to_owned(), (secret.revision, description));
     }
     problems
+}
+
+/// Returns the problems of the usable certificates: their time, and the hosts that they lack.
+fn of_certificates(ingress: &Object, known: &Certificates, now_ms: u64) -> Vec<Problem> {
+    let of_time = known
+        .iter()
+        .filter_map(|(name, (_, description))| certificates::of_time(name, description, now_ms));
+    let of_hosts = items(&ingress.spec()["tls"]).filter_map(|tls| {
+        let (name, (_, description)) = known.get_key_value(tls["secretName"].as_str()?)?;
+        let mut hosts = items(&tls["hosts"]).filter_map(Value::as_str);
+        hosts.find_map(|host| certificates::of_host(name, description, host))
+    });
+    of_time
+        .chain(of_hosts)
+        .map(|(reason, message)| Problem { reason, message })
+        .collect()
+}
+
+/// Returns the next time at which a certificate has another problem.
+pub fn next_change(known: &Certificates, now_ms: u64) -> Option<u64> {
+    known
+        .values()
+        .filter_map(|(_, description)| certificates::next_change(description, now_ms))
+        .min()
+}
+
+/// Returns the time from which an Ingress of another controller counts as not served; `None` if it has an address.
+pub fn unserved_from(ingress: &Object) -> Option<u64> {
+    let has_address = items(&ingress.status()["loadBalancer"]["ingress"]).next().is_some();
+    (!has_address).then(|| ingress.created_ms() + ADDRESS_TIMEOUT_MS)
+}
+
+pub fn unserved() -> Problem {
+    let message = format!(
+        "its IngressClass belongs to another controller, which has given it no address: start that controller and let it \
+         publish its address, or set ingressClassName to \"{OWN_CLASS}\""
+    );
+    Problem {
+        reason: "NotServed",
+        message,
+    }
 }
 
 fn of_services(ingress: &Object, settings: &Settings, snapshot: &dyn Snapshot) -> Vec<Problem> {

@@ -1,10 +1,13 @@
-//! Computes how TLS connections to a host are handled. Of several Ingresses the oldest decides.
+//! Computes how TLS connections to a host are handled. Of several Ingresses the oldest decides, unless its certificate is unusable.
 use crate::{access, parsed::Parsed, routes, served::Served};
 use network_annotations::nginx::{Upstream, Verification};
 use sampan_sdk::ingress_02::{
     Action, Authority, ClientValidation, ClientValidationMode, Entry, Forward, HostKey, HostName, Path, Reference,
     Route, Termination, TlsMode, View, VirtualHost,
 };
+
+/// Limit of the certificates of a host. Each handshake compares them all.
+const MAX_SECRETS: usize = 4;
 
 pub fn of(host: &HostName, served: &Served, view: &View) -> Vec<Entry> {
     let entry = |tls| {
@@ -24,16 +27,16 @@ pub fn of(host: &HostName, served: &Served, view: &View) -> Vec<Entry> {
             .filter(|ingress| ingress.settings.canary.is_none())
     };
     let clients = affecting().find_map(client_validation);
-    let mut secret = certificate(host, served);
+    let mut certificates = secrets(host, served);
     if clients.is_some() {
         // The entry hides those of wider hosts.
-        secret = secret.or_else(|| wider(host).find_map(|host| certificate(&host, served)));
+        let mut all = std::iter::once(certificates).chain(wider(host).map(|host| secrets(&host, served)));
+        certificates = all.find(|secrets| !secrets.is_empty()).unwrap_or_default();
     } else if let Some([route, pool]) = affecting().find_map(|ingress| passthrough(host, ingress, view)) {
         return vec![entry(TlsMode::Passthrough), route, pool];
-    } else if secret.is_none() {
+    } else if certificates.is_empty() {
         return Vec::new();
     }
-    let certificates = Vec::from_iter(secret);
     vec![entry(TlsMode::Https(Termination { certificates, clients }))]
 }
 
@@ -45,10 +48,20 @@ fn wider(host: &HostName) -> impl Iterator<Item = HostName> {
     parent.map(HostName::Wildcard).into_iter().chain([HostName::Any])
 }
 
-fn certificate(host: &HostName, served: &Served) -> Option<Reference> {
-    let ingress = served.by_certificate.of(host).next()?;
-    let (_, secret) = ingress.certificates.iter().find(|(own, _)| own == host)?;
-    Some(ingress.secret(secret))
+/// Returns the Secrets for a host, the oldest Ingress's first. The proxy takes the first that is usable and names the host.
+fn secrets(host: &HostName, served: &Served) -> Vec<Reference> {
+    let mut secrets = Vec::new();
+    for ingress in served.by_certificate.of(host) {
+        let own = ingress.certificates.iter().find(|(own, _)| own == host);
+        let secret = own
+            .map(|(_, name)| ingress.secret(name))
+            .filter(|secret| !secrets.contains(secret));
+        secrets.extend(secret);
+        if secrets.len() == MAX_SECRETS {
+            break;
+        }
+    }
+    secrets
 }
 
 /// The routes refuse a client without a certificate, since they can tell it why.

@@ -5,21 +5,38 @@
 use k8s_openapi::api::core::v1::Secret;
 use sampan_api::{Key, Object};
 use sampan_state::Snapshot;
-use sampan_tls::{KeyPair, authorities_in};
+use sampan_tls::{Certificate, KeyPair, authorities_in};
 use std::sync::Arc;
 
-/// Returns the result for such a key: an object whose field `problem` says why the certificate is unusable, or is null.
+/// Returns the result for such a key: an object whose field `problem` says why the certificate is unusable, or is null. A usable
+/// one also has the fields that `network_annotations::certificates` reads.
 pub fn document(key: &Key, state: &Snapshot) -> Option<Arc<Object>> {
     let name = key
         .name
         .strip_suffix("/certificate")
         .filter(|_| &*key.resource == "secrets" || &*key.resource == "configmaps")?;
     let object = state.get(&key.sibling(name))?;
-    let problem = match &*key.resource {
-        "secrets" => problem(&object),
-        _ => authorities_problem(&object),
-    };
-    Some(Arc::new(Object::default().with_field("problem", &problem)))
+    let with_problem = |problem: Option<String>| Object::default().with_field("problem", &problem);
+    Some(Arc::new(match &*key.resource {
+        "secrets" => match pair(&object).map(|pair| Certificate::of_pem(&pair.cert_pem)) {
+            Ok(Ok(certificate)) => described(with_problem(None), certificate),
+            other => with_problem(other.err()),
+        },
+        _ => with_problem(authorities_problem(&object)),
+    }))
+}
+
+fn described(object: Object, certificate: Certificate) -> Object {
+    let mut names = certificate.names;
+    // ingress-nginx and curl fall back to the common name, too.
+    if names.is_empty() {
+        names.push(certificate.user);
+    }
+    object
+        .with_field("beginsMs", &certificate.not_before.as_millisecond().max(0))
+        .with_field("endsMs", &certificate.not_after.as_millisecond().max(0))
+        .with_field("ends", &certificate.not_after.to_string())
+        .with_field("names", &names)
 }
 
 fn authorities_problem(config_map: &Object) -> Option<String> {
@@ -30,24 +47,25 @@ fn authorities_problem(config_map: &Object) -> Option<String> {
         .then(|| "its key ca.crt has no certificate in PEM".to_owned())
 }
 
-fn problem(secret: &Object) -> Option<String> {
-    let secret: Secret = match secret.typed() {
-        Ok(secret) => secret,
-        Err(error) => return Some(error.message),
-    };
+/// Returns the certificate and key of a Secret, or why they are unusable.
+fn pair(secret: &Object) -> Result<KeyPair, String> {
+    let secret: Secret = secret.typed().map_err(|error| error.message)?;
     let kind = secret.type_.as_deref().unwrap_or("Opaque");
     if kind != "kubernetes.io/tls" {
-        return Some(format!("its type is {kind}, but must be kubernetes.io/tls"));
+        return Err(format!("its type is {kind}, but must be kubernetes.io/tls"));
     }
     let mut data = secret.data.unwrap_or_default();
-    let texts = ["tls.crt", "tls.key"].map(|name| match data.remove(name) {
-        None => Err(format!("it has no {name}")),
-        Some(bytes) => String::from_utf8(bytes.0).map_err(|_| format!("{name} is not PEM")),
-    });
-    let error = match texts {
-        [Ok(cert_pem), Ok(key_pem)] => KeyPair { cert_pem, key_pem }.certified().err()?,
-        [Err(why), _] | [_, Err(why)] => return Some(why),
+    let mut text = |name: &str| {
+        let bytes = data.remove(name).ok_or_else(|| format!("it has no {name}"))?;
+        String::from_utf8(bytes.0).map_err(|_| format!("{name} is not PEM"))
     };
-    let field = if error.is_of_key() { "tls.key" } else { "tls.crt" };
-    Some(format!("{field}: {error}"))
+    let pair = KeyPair {
+        cert_pem: text("tls.crt")?,
+        key_pem: text("tls.key")?,
+    };
+    match pair.certified() {
+        Ok(_) => Ok(pair),
+        Err(error) if error.is_of_key() => Err(format!("tls.key: {error}")),
+        Err(error) => Err(format!("tls.crt: {error}")),
+    }
 }

@@ -55,7 +55,7 @@ async fn until_events(client: &mut Client, wanted: &[&str]) {
 async fn each_problem_of_an_ingress_is_reported_once() {
     let mut bench = TestServer::start_as(|dir| config_with("ingress-events", dir)).await;
     let mut client = bench.objects();
-    let pair = bench.server().authority().issue_admin().unwrap();
+    let pair = bench.server().authority().issue_node("shop.example", &[]).unwrap();
     let other = bench.server().authority().issue_admin().unwrap();
     let mixed = KeyPair {
         cert_pem: pair.cert_pem.clone(),
