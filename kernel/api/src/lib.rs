@@ -5,11 +5,13 @@ pub mod allowed_hosts;
 #[cfg(feature = "rpc")]
 mod codec;
 pub mod decode;
+pub mod defaults;
 pub mod definition;
 pub mod dormant;
 pub mod dual_stack;
 pub mod duration;
 pub mod error;
+pub mod failures;
 pub mod fields;
 pub mod framing;
 pub mod image;

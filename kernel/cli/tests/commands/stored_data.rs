@@ -1,4 +1,4 @@
-//! Data directories of earlier formats open with all their objects. Each of `format-1` to `format-3` was written by one
+//! Data directories of earlier formats open with all their objects. Each of `format-1` to `format-4` was written by one
 //! release; objects.json has what was in it, without events and tokens, which expire. `single_node/stored_volumes.rs` checks
 //! the volumes.
 use harness::test_server::TestServer;
@@ -67,7 +67,17 @@ fn data_of_format_3_opens_whole() {
 /// That release has saved the snapshot from its data. The source paths in its components are overwritten with `x`.
 #[test]
 fn a_snapshot_of_format_3_is_restored_whole() {
-    let (fixture, dir) = (fixture("format-3"), tempfile::tempdir().unwrap());
+    assert!(is_restored_whole("format-3").ok("defaults").contains("kept from 0.3"));
+}
+
+#[test]
+fn a_snapshot_of_format_4_is_restored_whole() {
+    let kept = is_restored_whole("format-4").ok("defaults -o jsonpath={.items[*].name}");
+    assert_eq!(kept.trim(), "audit-exec-commands");
+}
+
+fn is_restored_whole(format: &str) -> TestServer {
+    let (fixture, dir) = (fixture(format), tempfile::tempdir().unwrap());
     let packed = fs::File::open(fixture.join("saved.snap.zst")).unwrap();
     fs::write(dir.path().join("saved.snap"), zstd::decode_all(packed).unwrap()).unwrap();
     let mut restore = Command::new(env!("CARGO_BIN_EXE_sampan"));
@@ -81,6 +91,7 @@ fn a_snapshot_of_format_3_is_restored_whole() {
     before.retain(|object| object["kind"] != "Member" && !object["data"].to_string().contains("BEGIN CERTIFICATE"));
     before.retain(|object| !(key(object).0.starts_with("Endpoint") && key(object).2 == "kubernetes"));
     has_all(&server, &before);
+    server
 }
 
 fn fixture(format: &str) -> PathBuf {
@@ -101,6 +112,12 @@ fn opens_whole(format: &str, archive: &str, name: &str) {
     unpacked.unpack(dir.path()).unwrap();
     let server = TestServer::with(dir, &["--no-agent", "--name", name]);
     has_all(&server, &objects(&fixture));
+    // The rise of the feature level must not make it a cluster of 0.4.
+    let level = sampan_api::FEATURE_LEVEL.to_string();
+    server.until("status --servers-only -o jsonpath={.features.level}", |found| {
+        found.trim() == level
+    });
+    assert!(server.ok("defaults").contains("ingress-addresses: kept from 0.3"));
 }
 
 fn has_all(server: &TestServer, before: &[Value]) {

@@ -2,7 +2,7 @@
 mod access;
 mod admission;
 mod beside_kubectl;
-mod clients;
+pub(crate) mod clients;
 mod conformance;
 mod custom_resources;
 mod formats;

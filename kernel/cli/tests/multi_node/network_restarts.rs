@@ -3,12 +3,13 @@ use crate::multi_node::{
     endpoint_churn::{dns_of, of_app, set_up_on},
     group::{Group, NODES, SERVERS, TIMEOUT, with_group},
     nodes::{ended_on, is_ready, until},
-    steady_clients::{Steady, address, lookups, of_pod, on, page, page_of},
+    steady_clients::{Steady, address, lookups, of_pod, on, page, page_of, pages},
 };
 use harness::{network::ip, tools::have};
 use std::{
     fs, io,
     net::{SocketAddr, TcpListener, UdpSocket},
+    os::unix::fs::FileExt,
     time::Duration,
 };
 
@@ -117,6 +118,101 @@ fn a_crash_opens_nothing_and_taken_ports_are_reported() {
             ingress_answers("403") && node_says(group, "NetworkIsComplete")
         })
         .await;
+        group.ok(0, "delete deployment web client");
+        group.ok(0, "delete service web");
+        ended_on(group, &[HOST]).await;
+    });
+}
+
+/// Returns whether the writable memory of a process has a text.
+fn has_in_memory(pid: i32, text: &str) -> bool {
+    let (memory, maps) = (
+        fs::File::open(format!("/proc/{pid}/mem")).unwrap(),
+        fs::read_to_string(format!("/proc/{pid}/maps")).unwrap(),
+    );
+    maps.lines().filter(|line| line.contains(" rw-p ")).any(|line| {
+        let range = line
+            .split([' ', '-'])
+            .take(2)
+            .map(|hex| u64::from_str_radix(hex, 16).unwrap());
+        let [start, end] = Vec::from_iter(range)[..] else {
+            unreachable!()
+        };
+        // The allocator reserves a gigabyte, and uses its beginning.
+        let mut bytes = vec![0; (end - start).min(128 << 20) as usize];
+        let _ = memory.read_exact_at(&mut bytes, start);
+        let used = Vec::from_iter(bytes.chunks(4096).filter(|page| **page != [0; 4096])).concat();
+        String::from_utf8_lossy(&used).contains(text)
+    })
+}
+
+/// Checks that the data plane has the overlay's key and not the node's, and that the servers refuse the overlay's.
+fn data_plane_reads_no_secret(group: &Group) {
+    let pair = |file: &str| {
+        sampan_tls::files::read_pair(&group.data(HOST).join(file))
+            .unwrap()
+            .unwrap()
+    };
+    let (node, overlay) = (pair("node.pem"), pair("node/overlay.pem"));
+    let processes = harness::leftovers::data_plane(&group.data(HOST));
+    let is_held = |key: &str| {
+        processes
+            .iter()
+            .any(|pid| has_in_memory(*pid, key.lines().nth(2).unwrap()))
+    };
+    assert!(is_held(&overlay.key_pem) && !is_held(&node.key_pem));
+    for (user, pair, is_accepted) in [("node", node, true), ("overlay", overlay, false)] {
+        let [certificate, key] = ["crt", "key"].map(|extension| group.home(0).join(user).with_extension(extension));
+        fs::write(&certificate, pair.cert_pem).unwrap();
+        fs::write(&key, pair.key_pem).unwrap();
+        for port in [6443, 7443] {
+            let mut curl = group.network.command(HOST, "curl".as_ref());
+            curl.args([
+                "-ksS",
+                "--noproxy",
+                "*",
+                "-m",
+                "20",
+                &format!("https://{}:{port}/version", ip(0)),
+            ]);
+            let answer = curl
+                .arg("--cert")
+                .arg(&certificate)
+                .arg("--key")
+                .arg(&key)
+                .output()
+                .unwrap();
+            assert_eq!(answer.status.success(), is_accepted, "{user} at {port}: {answer:?}");
+        }
+    }
+}
+
+/// A full disk costs the node its file, while the table in Linux is newer than any file.
+#[test]
+fn a_start_without_file_and_servers_keeps_the_table_and_no_key_of_the_node() {
+    if !have(&["busybox", "nsenter", "curl"]) {
+        return;
+    }
+    with_group(None, async |group| {
+        let (_wipe, clients) = set_up_on(group, &[HOST]).await;
+        data_plane_reads_no_secret(group);
+        let service = format!("{}:80", group.ok(0, "get service web -o jsonpath={.spec.clusterIP}"));
+        let client = Steady::begin(&of_pod(group, &clients[0]), "Service", pages(service.parse().unwrap()));
+        client.answered();
+        (0..SERVERS).chain([HOST]).for_each(|host| group.kill(host));
+        fs::remove_file(group.data(HOST).join("node/network.json")).unwrap();
+        let before = group.output(HOST).len();
+        group.launch_node(HOST);
+        group.wait_for_output(HOST, before, "keeps its pods running").await;
+        let before = client.tally().done;
+        until(group, "further requests are made", || client.tally().done > before + 10).await;
+        group.start_all().await;
+        until(group, "the plans are stored again", || {
+            group.data(HOST).join("node/network.json").exists()
+        })
+        .await;
+        let tally = client.end();
+        assert!(tally.failed.is_empty(), "{tally:?}");
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web");
         ended_on(group, &[HOST]).await;

@@ -7,7 +7,11 @@ use crate::multi_node::{
     steady_clients::{Steady, address, lookups, of_pod, on, page},
 };
 use harness::tools::have;
-use std::{fs, net::SocketAddr, time::Duration};
+use std::{
+    fs,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 const HOST: usize = NODES[0];
 
@@ -45,6 +49,13 @@ async fn is_repaired_with_an_event(group: &Group) {
     }
 }
 
+async fn is_reconnected(group: &Group, pod: IpAddr, interface: &str, passes: &dyn Fn() -> bool) {
+    for damage in [format!("ip route del {pod}"), format!("ip link set {interface} down")] {
+        shell(group, &damage);
+        until(group, &damage, passes).await;
+    }
+}
+
 #[test]
 fn policies_outlast_a_flush_of_the_firewall_and_the_deletion_of_their_plugin() {
     if !have(&["busybox", "nsenter", "nft"]) {
@@ -66,6 +77,8 @@ fn policies_outlast_a_flush_of_the_firewall_and_the_deletion_of_their_plugin() {
         fs::write(&file, format!("---\n{POLICY}")).unwrap();
         let apply = format!("apply -f {}", file.display());
         until(group, "the pod is open", passes).await;
+        let interface = format!("$(ip route get {} | grep -o 'sp[0-9a-f]*')", web.ip());
+        is_reconnected(group, web.ip(), &interface, &passes).await;
         group.ok(0, &apply);
         until(group, "the pod is closed", || !passes()).await;
         let denied = Steady::begin(&client, "denied", move || is_denied(web));
@@ -102,6 +115,12 @@ fn policies_outlast_a_flush_of_the_firewall_and_the_deletion_of_their_plugin() {
         group.ok(0, "plugin remove network-policy.kept --force");
         until(group, "the forced removal opens the pod", passes).await;
         assert!(group.ok(0, "status").contains("no NetworkPolicy is enforced"));
+
+        shell(group, &format!("ip link del {interface}"));
+        until(group, "the pod without an interface is a problem", || {
+            group.ok(0, "status").contains("InterfaceMissing")
+        })
+        .await;
 
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web");

@@ -170,17 +170,24 @@ fn disk_pressure_takes_pulled_images_first_and_then_the_pod_that_fills_the_disk(
     cluster.load_busybox("unused:1");
     let built = cluster.ok("image ls -q");
     cluster.ok(&format!("image pull {}/busybox:2", registry.host));
-    let writes = format!("dd if=/dev/zero of=/large bs=1M count=4; echo written; {SLEEP}");
-    apply_pod(&cluster, "small", "busybox:1", SLEEP, None);
+    // The file of the large pod is deleted, and still open.
+    let writes = format!("exec 3>/large; busybox rm /large; dd if=/dev/zero bs=1M count=14 >&3; echo written; {SLEEP}");
+    let bystander = format!("dd if=/dev/zero of=/small bs=1M count=2; {SLEEP}");
+    apply_pod(&cluster, "small", "busybox:1", &bystander, None);
     apply_pod(&cluster, "large", "busybox:1", &writes, None);
     cluster.ok("wait --for=condition=Ready pod/small --timeout=60s");
     cluster.until("logs large", |log| log.contains("written"));
 
-    fs::write(disk.filler(), vec![1; 34 << 20]).unwrap();
+    fs::write(disk.filler(), vec![1; 16 << 20]).unwrap();
     let evicted = cluster.until("get pod large -o yaml", |pod| pod.contains("reason: Evicted"));
     assert!(evicted.contains("low on resource: ephemeral-storage"), "{evicted}");
     assert!(evicted.contains("TerminationByKubelet"), "{evicted}");
     assert_eq!(cluster.ok("image ls -q"), built);
+    // No eviction could end this shortage.
+    fs::write(disk.filler(), vec![1; 34 << 20]).unwrap();
+    cluster.until("status", |found| {
+        found.contains("the largest user of the disk is the pod default/small")
+    });
     cluster.until("get node n1 -o jsonpath={.spec.taints}", |taints| {
         taints.contains("disk-pressure")
     });

@@ -22,6 +22,8 @@ mod log_shipping;
 mod logs;
 mod manifests;
 mod nginx;
+mod older_defaults;
+mod outcomes;
 mod pod_lifecycle;
 mod proxies;
 mod resources;

@@ -4,6 +4,7 @@
 use crate::new_object;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Reason, Selection, Write,
+    defaults::{self, Change},
     dual_stack::ClusterRanges,
     plugin::{self, HOLDS_PODS, PluginSpec, World},
 };
@@ -82,6 +83,9 @@ pub fn first(build: &Build, of: &ClusterRanges) -> Result<Write, ApiError> {
     if build.level >= Feature::Defaults.level() {
         status[DEFAULTS] = true.into();
     }
+    if build.level >= LEVEL {
+        status[defaults::VERSION_FIELD] = defaults::CURRENT.into();
+    }
     ranges::note(of, &mut status);
     let object = new_object(RESOURCE, NAME)?.with_field("status", &status);
     Ok(Write::new(key(), Operation::Create(object)))
@@ -106,7 +110,9 @@ pub fn raise(state: &Snapshot) -> Result<Option<Plan>, ApiError> {
         Write::new(key.clone(), nothing).expecting(object.metadata.resource_version)
     };
     let mut writes: Vec<Write> = found.iter().map(as_it_was).collect();
-    let mut status = json!({"level": level});
+    // Without a recorded version the level tells it, so it is recorded before the level changes.
+    let before = state.get(&key()).map(|cluster| cluster.field_value("status"));
+    let mut status = json!({"level": level, defaults::VERSION_FIELD: defaults::version(&before.unwrap_or_default())});
     if let Some(time) = sampan_kinds::agent_level::unchecked_pods_until(state) {
         status["uncheckedPodsUntil"] = time.into();
     }
@@ -186,6 +192,27 @@ pub fn has_defaults(state: &Snapshot) -> bool {
 /// None that a user could cause.
 pub fn note_defaults(state: &Snapshot) -> Result<Write, ApiError> {
     written(state, &json!({DEFAULTS: true}))
+}
+
+/// Returns the write that adopts the newer behaviour of some defaults, and keeps the older one of others.
+///
+/// # Errors
+/// `BadRequest` for a name that this build does not know.
+pub fn choose_defaults(state: &Snapshot, adopt: &[String], keep: &[String]) -> Result<Write, ApiError> {
+    let mut chosen = json!({});
+    for (names, is_kept) in [(adopt, false), (keep, true)] {
+        for name in names {
+            let unknown = || {
+                ApiError::bad_request(format!(
+                    "the server knows no default {name:?}: see `sampan defaults --all`"
+                ))
+            };
+            chosen[Change::named(name).ok_or_else(unknown)?.name] = is_kept.into();
+        }
+    }
+    let write = written(state, &json!({defaults::KEPT_FIELD: chosen}))?;
+    // The choice depends on nothing that was read, and each join changes the object.
+    Ok(Write::new(write.key, write.operation))
 }
 
 /// Returns the write that each join adds to its plan. Of two joins decided on the same state only one commits, so no range

@@ -77,6 +77,8 @@ pub fn share_authority(one: &str, other: &str) -> bool {
 pub(crate) struct ClientVerifier {
     pub authorities: SharedAuthorities,
     pub is_mandatory: bool,
+    /// It also accepts the certificates that are only for the overlay.
+    pub is_of_overlay: bool,
 }
 
 impl ClientVerifier {
@@ -101,7 +103,11 @@ impl ClientCertVerifier for ClientVerifier {
         rest: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.inner().verify_client_cert(leaf, rest, now)
+        let verified = self.inner().verify_client_cert(leaf, rest, now)?;
+        if !self.is_of_overlay && Certificate::of_der(leaf).is_ok_and(|shown| shown.is_for_overlay) {
+            return Err(rustls::CertificateError::InvalidPurpose.into());
+        }
+        Ok(verified)
     }
 
     fn verify_tls12_signature(

@@ -1,7 +1,7 @@
 //! Parsed certificates: subject, names, validity, and time of renewal.
 use crate::{
     Lineage,
-    lifetimes::{BACKDATED, renewed_after},
+    lifetimes::{BACKDATED, node_renewed_after, renewed_after},
 };
 use jiff::Timestamp;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
@@ -17,6 +17,12 @@ use x509_parser::{
 /// Size limit of a certificate.
 const MAX_CERTIFICATE: usize = 16 << 10;
 const MAX_NAMES: usize = 256;
+
+/// The alternative name that limits a node's certificate to the overlay. Older nodes ignore it, and accept the certificate there.
+pub const OVERLAY_URI: &str = "urn:sampan:only-for:overlay";
+
+/// The beginning of the user name of a node.
+const NODE_PREFIX: &str = "system:node:";
 
 /// Why a certificate cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,6 +48,8 @@ pub struct Certificate {
     pub names: Vec<String>,
     pub addresses: Vec<IpAddr>,
     pub lineage: Lineage,
+    /// It has [`OVERLAY_URI`], so no TCP connection accepts it.
+    pub is_for_overlay: bool,
     /// Common name of the issuer.
     pub issuer: String,
     /// Hexadecimal.
@@ -74,7 +82,7 @@ impl Certificate {
         };
         let mut names = Vec::new();
         let mut addresses = Vec::new();
-        let mut lineage = None;
+        let (mut lineage, mut is_for_overlay) = (None, false);
         let alternatives = parsed.subject_alternative_name().ok().flatten();
         for name in alternatives
             .iter()
@@ -84,6 +92,7 @@ impl Certificate {
             match name {
                 GeneralName::DNSName(name) => names.push((*name).to_owned()),
                 GeneralName::IPAddress(bytes) => addresses.extend(address(bytes)),
+                GeneralName::URI(OVERLAY_URI) => is_for_overlay = true,
                 GeneralName::URI(uri) => lineage = lineage.or(Lineage::of_uri(uri)),
                 _ => {}
             }
@@ -95,6 +104,7 @@ impl Certificate {
             names,
             addresses,
             lineage: lineage.unwrap_or_default(),
+            is_for_overlay,
             issuer: common_names(parsed.issuer()),
             serial: serial.join(""),
             fingerprint: format!("{:x}", Sha256::digest(der)),
@@ -148,7 +158,11 @@ impl Certificate {
         let life = Duration::try_from(self.issued().duration_until(self.not_after)).unwrap_or_default();
         // The fingerprint serves as a random number that stays the same after a restart.
         let chance = u16::from_str_radix(self.fingerprint.get(..4).unwrap_or_default(), 16).unwrap_or_default();
-        let after = renewed_after(life, f64::from(chance) / f64::from(u16::MAX));
+        let chance = f64::from(chance) / f64::from(u16::MAX);
+        let mut after = renewed_after(life, chance);
+        if self.user.starts_with(NODE_PREFIX) {
+            after = after.min(node_renewed_after(chance));
+        }
         self.issued().saturating_add(after).unwrap_or(self.not_after)
     }
 
@@ -204,6 +218,7 @@ mod tests {
             names: Vec::new(),
             addresses: Vec::new(),
             lineage: Lineage::default(),
+            is_for_overlay: false,
             issuer: String::new(),
             serial: String::new(),
             fingerprint: "8000".into(),
@@ -237,6 +252,18 @@ mod tests {
         );
         assert_eq!(certificate.validity(hours(-25)), Validity::NotYet);
         assert!(certificate.is_due(hours(-25)));
+    }
+
+    #[test]
+    fn a_node_can_be_off_for_eighty_days_at_any_time() {
+        let issued: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
+        let day = |days: i64| issued + (24 * days).hours();
+        let user = "system:node:n1".to_owned();
+        let certificate = Certificate {
+            user,
+            ..made(issued - BACKDATED, day(90))
+        };
+        assert!(!certificate.is_due(day(6)) && certificate.is_due(day(8)));
     }
 
     #[test]

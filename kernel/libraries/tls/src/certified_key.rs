@@ -11,7 +11,7 @@ use std::fmt;
 const MAX_CHAIN_LENGTH: usize = 16;
 
 /// A certificate and its key, in PEM.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct KeyPair {
     pub cert_pem: String,
     pub key_pem: String,

@@ -50,6 +50,8 @@ pub struct Credentials {
     shown: RwLock<Arc<CurrentCertificate>>,
     /// The same certificate in PEM.
     pair: watch::Sender<KeyPair>,
+    /// What a node gives its data plane; `None` until it has that.
+    pub overlay_pair: watch::Sender<Option<KeyPair>>,
     revocations: watch::Sender<Revocations>,
     connections: OpenConnections,
 }
@@ -72,6 +74,7 @@ impl Credentials {
             authorities: authorities.shared(),
             shown,
             pair: watch::Sender::new(own.clone()),
+            overlay_pair: watch::Sender::default(),
             revocations: watch::Sender::default(),
             connections: OpenConnections::default(),
         }))
@@ -201,6 +204,12 @@ impl Credentials {
             return Ok(());
         };
         let peer = Certificate::of_der(shown).map_err(std::io::Error::other)?;
+        if peer.is_for_overlay {
+            return Err(std::io::Error::other(format!(
+                "the certificate of \"{}\" is only for the overlay",
+                peer.user
+            )));
+        }
         // Before the check, so that no revocation falls between the two.
         if let Some(socket) = socket {
             self.connections.add(socket, peer.clone());
@@ -241,7 +250,7 @@ impl Credentials {
         asks.resumption = Resumption::disabled();
         let mut answers = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(only)?
-            .with_client_cert_verifier(self.client_verifier(true))
+            .with_client_cert_verifier(self.client_verifier(true, true))
             .with_cert_resolver(Arc::new(Resolver(self.clone())));
         answers.alpn_protocols = vec![protocol.to_vec()];
         answers.session_storage = Arc::new(NoServerSessionStorage {});
@@ -249,11 +258,12 @@ impl Credentials {
         Ok((asks, answers))
     }
 
-    fn client_verifier(&self, is_mandatory: bool) -> Arc<ClientVerifier> {
+    fn client_verifier(&self, is_mandatory: bool, is_of_overlay: bool) -> Arc<ClientVerifier> {
         let authorities = self.authorities.clone();
         Arc::new(ClientVerifier {
             authorities,
             is_mandatory,
+            is_of_overlay,
         })
     }
 
@@ -261,7 +271,7 @@ impl Credentials {
     pub fn server_config(self: &Arc<Self>, optional: bool) -> Result<Arc<ServerConfig>, CredentialsError> {
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(self.client_verifier(!optional))
+            .with_client_cert_verifier(self.client_verifier(!optional, false))
             .with_cert_resolver(Arc::new(Resolver(self.clone())));
         config.alpn_protocols = vec![b"h2".to_vec()];
         config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -50,6 +50,12 @@ pub fn renewed_after(life: Duration, chance: f64) -> Duration {
     life * 2 / 3 + life.mul_f64(chance.clamp(0.0, 1.0) / 10.0)
 }
 
+/// Returns when a node's certificate is renewed at the latest. A node needs a valid certificate to get the next one, so it can
+/// be switched off only for the rest of that life.
+pub fn node_renewed_after(chance: f64) -> Duration {
+    DAY * 7 + DAY.mul_f64(chance.clamp(0.0, 1.0))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

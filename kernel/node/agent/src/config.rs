@@ -3,6 +3,7 @@ use crate::{
     pod::{resource_config::ResourceConfig, sysctls::SysctlPattern},
     pressure::PressureConfig,
 };
+use sampan_api::defaults::Defaults;
 use sampan_api::dual_stack::{ClusterRanges, RangeError};
 use sampan_network::{
     DataPlaneProgram, IngressAddresses, NetworkConfig,
@@ -19,6 +20,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use tokio::sync::watch;
 
 /// Configuration of an agent.
 #[derive(Clone)]
@@ -83,6 +85,8 @@ pub struct AgentConfig {
     pub ingress: IngressAddresses,
     /// Ranges of the machine's further addresses for Ingresses. Empty: all.
     pub ingress_ranges: Vec<IpNet>,
+    /// The older defaults that the cluster keeps. The agent updates them, and clones share them.
+    pub defaults: watch::Sender<Defaults>,
     pub registration: Registration,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
@@ -164,6 +168,7 @@ impl AgentConfig {
             overlay: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             ingress: IngressAddresses::default(),
             ingress_ranges: Vec::new(),
+            defaults: watch::Sender::default(),
             registration: Registration::default(),
             trusted_proxies: Vec::new(),
             access_log: None,
@@ -245,6 +250,7 @@ impl AgentConfig {
             overlay: self.overlay,
             ingress: self.ingress.clone(),
             ingress_ranges: self.ingress_ranges.clone(),
+            defaults: self.defaults.subscribe(),
             is_rootless: self.rootless,
             trusted_proxies: self.trusted_proxies.clone(),
             access_log: self.access_log.clone(),

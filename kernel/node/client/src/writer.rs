@@ -42,6 +42,8 @@ enum WriteRequest {
 #[derive(Clone)]
 pub struct BatchWriter {
     requests: mpsc::UnboundedSender<WriteRequest>,
+    /// The agent writes these with the status of its Node.
+    pub failures: crate::Failures,
 }
 
 impl BatchWriter {
@@ -50,7 +52,10 @@ impl BatchWriter {
     pub fn start(plane: ControlPlane, node: &str, salt: u64) -> Self {
         let (requests, receiver) = mpsc::unbounded_channel();
         spawn_loop(BatchWriterTask::new(plane, EventCorrelator::new(node, salt), receiver).run());
-        BatchWriter { requests }
+        BatchWriter {
+            requests,
+            failures: crate::Failures::default(),
+        }
     }
 
     /// Queues a pod's status. `object` has the pod's uid, its whole status, and the revision of the pod that this status
@@ -244,7 +249,10 @@ mod tests {
     #[tokio::test]
     async fn the_task_ends_with_its_writers_although_the_control_plane_is_unreachable() {
         let (requests, receiver) = mpsc::unbounded_channel();
-        let writer = BatchWriter { requests };
+        let writer = BatchWriter {
+            requests,
+            failures: crate::Failures::default(),
+        };
         writer.delete(Key::new("pods", "default", "web"), "u1");
         drop(writer);
         let task = BatchWriterTask::new(unreachable_plane(), EventCorrelator::new("n1", 7), receiver);

@@ -13,6 +13,7 @@ mod avoided;
 mod client;
 mod counters;
 pub mod dns;
+mod failures;
 mod frame;
 pub mod held;
 pub mod ingress;
@@ -28,5 +29,6 @@ mod worker;
 
 pub use avoided::{AvoidedAddresses, Reachability};
 pub use client::{DataPlane, Program, Status, is_running, stop};
+pub use failures::{LastingFailure, Subject};
 pub use report::{Event, OverlayStatus};
 pub use rows::{Changes, Entry, Table};

@@ -1,5 +1,5 @@
 //! The agent's questions to the worker, and what the worker reports. They are JSON within frames.
-use crate::AvoidedAddresses;
+use crate::{AvoidedAddresses, LastingFailure};
 use ipnet::IpNet;
 use sampan_overlay::{Drops, Peer, PeerStatus};
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,8 @@ pub(crate) struct State {
     pub starting: Vec<IpAddr>,
     /// Why the overlay cannot start.
     pub problem: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<LastingFailure>,
 }
 
 impl State {

@@ -21,7 +21,7 @@ use sampan_tls::{KeyPair, Revocations};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
@@ -68,10 +68,14 @@ tables! {
     DnsForwarding "dns-forwarding": () => Forwarding;
     /// The addresses of the Service `kube-dns`, while it leads to the DNS server.
     DnsServiceAddresses "dns-service-addresses": () => Vec<SocketAddr>;
+    /// The name servers in the node's `resolv.conf`, if only root may read that.
+    DnsNodeServers "dns-node-servers": () => Vec<String>;
     /// With a listener of the ingress. The value is true for HTTPS.
     IngressSockets "ingress-sockets": SocketAddr => bool;
     /// By name.
     Pools "pools": String => Pool;
+    /// The addresses of all nodes, if backends outside the cluster are refused.
+    InsideBackends "inside-backends": () => BTreeSet<IpAddr>;
     /// With a socket of another listener than that for Ingresses.
     ListenerSockets "listener-sockets": (SocketAddr, Protocol) => ListenerSocket;
     Routes "routes": RouteKey => Box<Route>;

@@ -65,7 +65,7 @@ impl KubeletApi {
         }
     }
 
-    /// Returns a connection for the node proxy. The server has checked the right to `nodes/proxy`, which covers all paths.
+    /// Returns a connection for the node proxy. The server has checked the right to `nodes/proxy`.
     pub fn connect(self: Arc<Self>) -> DuplexStream {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         sampan_tasks::spawn(async move {
@@ -91,7 +91,13 @@ impl KubeletApi {
     async fn serve_http(self: Arc<Self>, connection: Connection) -> io::Result<()> {
         let service = service_fn(move |request: Request<Incoming>| {
             let (own, request) = (self.clone(), request.into_parts().0);
-            async move { Ok::<_, Infallible>(own.answer(&request).await.unwrap_or_else(refused)) }
+            async move {
+                let answer = match access::check_proxied(&own.node, request.uri.path()) {
+                    Ok(()) => own.answer(&request).await,
+                    Err(refusal) => Err(refusal),
+                };
+                Ok::<_, Infallible>(answer.unwrap_or_else(refused))
+            }
         });
         let serving = server::http1(HEADER_TIMEOUT).serve_connection(TokioIo::new(connection), service);
         serving.await.map_err(io::Error::other)

@@ -12,9 +12,10 @@ use crate::{
     objects::kube_dns,
     overlay::{OverlaySetup, interface_name},
     pod_index::PodIndex,
+    pod_routes::PodRoutes,
     tampering::Suspect,
 };
-use sampan_api::dual_stack::ClusterRanges;
+use sampan_api::{dual_stack::ClusterRanges, failures::Failure};
 use sampan_data_plane::DataPlane;
 use sampan_node_plugins::network::{Datapath, Entry, FrontendKey, Op, PodKey, PodRules, ranges_of};
 use std::{
@@ -48,6 +49,9 @@ pub struct HostNetwork {
     pub has_repaired: bool,
     firewall: HostFirewall,
     pods: PodIndex,
+    pub pod_routes: PodRoutes,
+    /// The node's directory.
+    owner: String,
     /// The datapath in the kernel may differ from the wanted one.
     stale: bool,
     /// The rules of the pods are unknown, so they get no new connections.
@@ -79,6 +83,8 @@ impl HostNetwork {
             lacks_guard: true,
             has_repaired: false,
             pods: PodIndex::default(),
+            pod_routes: PodRoutes::default(),
+            owner: owner.to_string(),
             stale: true,
             is_closed: false,
             settings: settings(&owner, range, config.ranges),
@@ -126,6 +132,11 @@ impl HostNetwork {
         self.kernel.is_some()
     }
 
+    /// Returns whether Linux has a table of this node, which may be that of an earlier agent.
+    pub fn has_table(&mut self) -> bool {
+        self.kernel.as_mut().is_some_and(KernelDatapath::has_table)
+    }
+
     /// Denies all new connections of pods, or ends that.
     pub fn set_closed(&mut self, is_closed: bool) {
         // Without pods both tables are the same, and a replacement costs a scan of all connections.
@@ -169,6 +180,7 @@ impl HostNetwork {
             .and_then(KernelDatapath::due)
             .into_iter()
             .chain(self.retry)
+            .chain(self.pod_routes.due())
             .min()
     }
 
@@ -181,7 +193,13 @@ impl HostNetwork {
         if !self.stale && ops.is_empty() && pods.is_empty() {
             return;
         }
+        let was_stale = self.stale;
         let done = if self.is_closed && !self.pods.is_empty() {
+            if self.stale {
+                tracing::warn!(
+                    "the node does not know the rules of its pods, so they get no new connections until a server is reachable"
+                );
+            }
             let links = self.pods.links();
             let closed = Vec::from_iter(links.keys().map(deny_all));
             kernel.replace_with(sum().entries().chain(&closed), &links)
@@ -197,7 +215,10 @@ impl HostNetwork {
                 (self.stale, self.refused_since) = (false, None);
                 self.has_repaired |= done.repaired;
                 self.health.set(Part::Datapath, None);
-                self.guard();
+                // After a refusal only the periodic check tries again.
+                if was_stale {
+                    self.guard();
+                }
             }
             Err(error) => {
                 tracing::error!(%error, "cannot change the datapath: the previous one remains");
@@ -216,8 +237,12 @@ impl HostNetwork {
             return;
         }
         match create_guard(&self.settings) {
-            Ok(socket) => self.data_plane.hold(socket),
+            Ok(socket) => {
+                self.data_plane.hold(socket);
+                self.health.set(Part::Guard, None);
+            }
             Err(error) => {
+                self.lacks_guard = true;
                 let problem = format!("a flush of the host's firewall would lift NetworkPolicies: {error}");
                 self.health.set(Part::Guard, Some(problem));
             }
@@ -275,13 +300,18 @@ impl HostNetwork {
         }
         self.firewall.allow();
         self.repair(Suspect::Everything);
+        if !self.stale {
+            self.guard();
+        }
     }
 
     /// Like [`HostNetwork::verify`], but runs `iptables` only if the table was changed, as a reload of the firewall does.
     pub fn repair(&mut self, part: Suspect) {
         let repair: fn(&mut KernelDatapath) -> Result<ChangeResult, DatapathError> = match part {
+            Suspect::Pods => return self.pod_routes.suspect(),
             Suspect::Table => KernelDatapath::repair_table,
             Suspect::Everything => {
+                self.pod_routes.suspect();
                 self.verify_overlay();
                 KernelDatapath::repair
             }
@@ -297,6 +327,15 @@ impl HostNetwork {
             }
             _ => {}
         }
+    }
+
+    /// Restores the routes of pods, if a check is due. Returns the failures of the pods that are left without one.
+    pub fn repair_pods(&mut self) -> Option<Vec<Failure>> {
+        let checked = self
+            .pod_routes
+            .check(&mut self.pods.iter(), &self.owner, self.overlay.range.gateway())?;
+        self.has_repaired |= checked.has_repaired;
+        Some(checked.failures)
     }
 
     pub fn verify_overlay(&mut self) {

@@ -13,6 +13,7 @@ mod controller;
 pub mod datapath;
 pub mod dns;
 mod error;
+mod failures;
 pub mod firewall;
 mod health;
 mod host_network;
@@ -31,6 +32,7 @@ mod objects;
 mod overlay;
 mod plugins;
 mod pod_index;
+mod pod_routes;
 mod simulated;
 pub mod subscriptions;
 mod tampering;
@@ -50,7 +52,10 @@ pub use local_pod::{HostPort, LocalPod};
 pub use network::{Network, PreparedNetwork};
 pub use node_address::{NodeAddress, local_address_toward};
 pub use objects::endpoints::ReadyUids;
-pub use plugins::ipam::ClaimError;
+pub use plugins::{
+    ipam::ClaimError,
+    persist::{has_stored_state, is_state_before_0_4},
+};
 pub use sampan_data_plane::{Program as DataPlaneProgram, is_running as has_data_plane, stop as stop_data_plane};
 pub use sampan_overlay::PeerStatus;
 pub use simulated::simulate;

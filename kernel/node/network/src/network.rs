@@ -27,7 +27,7 @@ use sampan_api::{
     plugin::{PluginSpec, World},
     rpc::NodeDiff,
 };
-use sampan_client::{BatchWriter, ControlPlane};
+use sampan_client::{BatchWriter, ControlPlane, FailureSource, Failures};
 use sampan_data_plane::{DataPlane, tables::Settings};
 use sampan_node_plugins::{PluginHost, ipam::Pod, network::Protocol};
 use sampan_overlay::PeerStatus;
@@ -150,7 +150,7 @@ impl PreparedNetwork {
             .start_access_log(access_log)
             .map_err(NetworkError::AccessLog)?;
         let names = DnsNames::start(data_plane, config.data.join("dns.json"));
-        forward_reports(data_plane, self.health.clone(), inputs.clone());
+        forward_reports(data_plane, self.health.clone(), writer.failures.clone(), inputs.clone());
         data_plane.start()?;
         let subscribers = WatchSubscribers::new(&config.name, events, names, self.host_network.gateways());
         let (services, synced) = (subscribers.services.clone(), subscribers.synced.subscribe());
@@ -172,8 +172,9 @@ impl PreparedNetwork {
             ipam: ipam.clone(),
             dns_names,
         };
+        forward_changes(config.defaults.clone(), ControllerEvent::Defaults, inputs.clone());
         let controller = parts.assemble(self.host_network, informers, (inputs.clone(), receiver));
-        forward_address_changes(node_address.changes(), inputs.clone());
+        forward_changes(node_address.changes(), ControllerEvent::Moved, inputs.clone());
         Ok(Network {
             inputs,
             isolation: controller.isolation.clone(),
@@ -206,7 +207,12 @@ pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
 }
 
 /// Forwards the state of the data plane to the node's health, and its events to the network controller.
-fn forward_reports(data_plane: &DataPlane, health: HealthReporter, inputs: Sender<ControllerEvent>) {
+fn forward_reports(
+    data_plane: &DataPlane,
+    health: HealthReporter,
+    failures: Failures,
+    inputs: Sender<ControllerEvent>,
+) {
     let (mut status, mut events) = (data_plane.status(), data_plane.events());
     spawn_loop(async move {
         loop {
@@ -215,6 +221,8 @@ fn forward_reports(data_plane: &DataPlane, health: HealthReporter, inputs: Sende
                     let status = status.borrow_and_update().clone();
                     health.set(Part::DataPlane, status.problem);
                     health.set(Part::Upgrade, status.failed_upgrade);
+                    let lasting = status.failures.iter().filter_map(crate::failures::of_data_plane);
+                    failures.set(FailureSource::DataPlane, lasting.collect());
                     ControllerEvent::Avoided(status.avoided)
                 }
                 event = events.recv() => match event {
@@ -248,12 +256,16 @@ fn forward_assignments(host: &Arc<PluginHost>, config: &NetworkConfig, inputs: S
     });
 }
 
-/// Forwards changes of the node's address to the network controller.
-fn forward_address_changes(mut address: watch::Receiver<IpAddr>, inputs: Sender<ControllerEvent>) {
+/// Forwards the changes of a value to the network controller.
+fn forward_changes<T: Copy + Send + Sync + 'static>(
+    mut value: watch::Receiver<T>,
+    event: fn(T) -> ControllerEvent,
+    inputs: Sender<ControllerEvent>,
+) {
     spawn_loop(async move {
-        while address.changed().await.is_ok() {
-            let to = *address.borrow_and_update();
-            if inputs.send(ControllerEvent::Moved(to)).is_err() {
+        while value.changed().await.is_ok() {
+            let next = *value.borrow_and_update();
+            if inputs.send(event(next)).is_err() {
                 return;
             }
         }

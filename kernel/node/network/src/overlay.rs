@@ -1,5 +1,5 @@
 //! The agent's part of the overlay: it creates the socket and the device, configures the interface, and gives the data plane
-//! the peers and the node's certificate.
+//! the peers and a certificate.
 use crate::{
     NetworkConfig,
     interfaces::{self, Gateway, InterfaceError, PodCidr},
@@ -49,27 +49,31 @@ pub fn interface_name(owner: &str) -> String {
     interfaces::owned_name("so", owner, "overlay")
 }
 
-/// Gives the data plane the node's certificate, the authorities and the revocations, and their changes until the handle is
+/// Gives the data plane the overlay's certificate, the authorities and the revocations, and their changes until the handle is
 /// dropped. Must be called within a tokio runtime.
 pub fn share_identity(data_plane: &DataPlane, credentials: &Arc<Credentials>) -> AbortOnDropHandle<()> {
-    let (data_plane, mut pairs) = (data_plane.clone(), credentials.pairs());
-    let credentials = credentials.clone();
+    let (data_plane, credentials) = (data_plane.clone(), credentials.clone());
+    // The node's own pair also changes with the authorities.
+    let (mut own, mut authorities) = (credentials.overlay_pair.subscribe(), credentials.pairs());
     let mut revocations = credentials.revocations();
-    let share = move |own: sampan_tls::KeyPair, revoked: sampan_tls::Revocations| {
-        let mut changes = Changes::default();
-        changes.set::<Identity>(&(), Some(&(credentials.authority_pem(), own.into())));
-        changes.set::<Revoked>(&(), Some(&revoked));
+    let share = move || {
+        let (mut changes, own) = (Changes::default(), credentials.overlay_pair.borrow().clone());
+        if let Some(own) = own {
+            changes.set::<Identity>(&(), Some(&(credentials.authority_pem(), own.into())));
+        }
+        changes.set::<Revoked>(&(), Some(&credentials.revocations().borrow()));
         data_plane.commit(changes);
     };
-    share(pairs.borrow().clone(), revocations.borrow().clone());
+    share();
     AbortOnDropHandle::new(spawn_loop(async move {
         loop {
             tokio::select! {
-                Ok(()) = pairs.changed() => {}
+                Ok(()) = own.changed() => {}
+                Ok(()) = authorities.changed() => {}
                 Ok(()) = revocations.changed() => {}
                 else => return,
             }
-            share(pairs.borrow().clone(), revocations.borrow().clone());
+            share();
         }
     }))
 }

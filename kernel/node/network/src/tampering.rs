@@ -32,6 +32,8 @@ const ALL_INTERFACES: u32 = u32::MAX;
 /// The part of the network that needs a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Suspect {
+    /// The interfaces and routes of pods, which have a check of their own.
+    Pods,
     Table,
     Everything,
 }
@@ -57,6 +59,8 @@ impl Tampering {
         let of_routing = move |message: Option<&[u8]>| {
             if message.is_none_or(|message| may_break_routing(message, &overlay)) {
                 on_suspicion(Suspect::Everything);
+            } else if message.is_some_and(may_cut_pod) {
+                on_suspicion(Suspect::Pods);
             }
         };
         let routing = mask(&[
@@ -111,14 +115,28 @@ fn number(message: &[u8], offset: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(*message.get(offset..)?.first_chunk()?))
 }
 
+fn kind(message: &[u8]) -> Option<u16> {
+    Some(u16::from_ne_bytes(*message.get(KIND..)?.first_chunk()?))
+}
+
+fn is_down(message: &[u8]) -> bool {
+    number(message, LINK_FLAGS).is_some_and(|flags| flags & libc::IFF_UP.cast_unsigned() == 0)
+}
+
+/// Linux announces no removal of an IPv4 route whose interface goes down.
+fn may_cut_pod(message: &[u8]) -> bool {
+    match kind(message) {
+        Some(libc::RTM_NEWLINK) => is_down(message),
+        kind => matches!(kind, Some(libc::RTM_DELLINK | libc::RTM_DELROUTE)),
+    }
+}
+
 /// Leaves out the notifications that each start and end of a pod causes, and those of the node's own repairs.
 fn may_break_routing(message: &[u8], overlay: &str) -> bool {
-    let kind = message.get(KIND..).and_then(<[u8]>::first_chunk);
     let is_overlay = || message.windows(overlay.len()).any(|name| name == overlay.as_bytes());
-    let is_down = || number(message, LINK_FLAGS).is_some_and(|flags| flags & libc::IFF_UP.cast_unsigned() == 0);
-    match kind.map(|bytes| u16::from_ne_bytes(*bytes)) {
+    match kind(message) {
         Some(libc::RTM_DELLINK) => is_overlay(),
-        Some(libc::RTM_NEWLINK) => is_down() && is_overlay(),
+        Some(libc::RTM_NEWLINK) => is_down(message) && is_overlay(),
         Some(libc::RTM_DELADDR) => !is_link_local(message),
         Some(libc::RTM_DELROUTE) => {
             let is_v4 = message

@@ -91,7 +91,9 @@ pub fn credentials() -> Arc<Credentials> {
         cert_pem: identity.cert.pem(),
         key_pem: identity.signing_key.serialize_pem(),
     };
-    Credentials::new(&own.cert_pem, &own).unwrap()
+    let credentials = Credentials::new(&own.cert_pem, &own).unwrap();
+    credentials.overlay_pair.send_replace(Some(own));
+    credentials
 }
 
 /// Runs a test on a thread with a network namespace of its own, which is deleted with it.

@@ -1,7 +1,9 @@
-//! Probes the volumes that pods use, and reports the problems that their drivers see as events of the claims.
+//! Probes the volumes that pods use, and reports the problems that their drivers see as events of the claims and as
+//! failures of the node.
 use super::{Storage, StorageError};
 use rustix::fs::{StatVfsMountFlags, statvfs};
-use sampan_api::{Key, storage};
+use sampan_api::{Key, failures::Failure, json::FieldValue, storage};
+use sampan_client::FailureSource;
 use sampan_node_plugins::storage::{Layout, Probe};
 use std::{
     collections::HashMap,
@@ -29,7 +31,8 @@ struct Health {
     pending: Option<oneshot::Receiver<Probe>>,
     /// The last probe that the driver has judged, and when.
     judged: Option<(Summary, Instant)>,
-    is_abnormal: bool,
+    /// The problem that the driver has found last.
+    failure: Option<Failure>,
 }
 
 impl Storage {
@@ -50,6 +53,8 @@ impl Storage {
             });
             let checks: Vec<_> = checks.collect();
             known = futures::future::join_all(checks).await.into_iter().collect();
+            let failures = known.values().filter_map(|health| health.failure.clone());
+            self.writer.failures.set(FailureSource::Volumes, failures.collect());
             if known.is_empty() {
                 self.published.notified().await;
             }
@@ -69,7 +74,7 @@ impl Storage {
         let percent = probe.free_bytes / (probe.total_bytes / 100).max(1);
         let summary = (probe.failure.clone(), probe.read_only, percent, free.leading_zeros());
         let is_known = |(known, at): &(Summary, Instant)| {
-            *known == summary && !(health.is_abnormal && at.elapsed() > REPORT_INTERVAL)
+            *known == summary && !(health.failure.is_some() && at.elapsed() > REPORT_INTERVAL)
         };
         if health.judged.as_ref().is_some_and(is_known) {
             return Ok(());
@@ -89,7 +94,15 @@ impl Storage {
         let driver = self.drivers.of(&volume).await?;
         health.judged = Some((summary, Instant::now()));
         let problem = self.blocking(move |_| driver.health(&layout, probe)).await?;
-        let was_abnormal = std::mem::replace(&mut health.is_abnormal, problem.is_some());
+        let claim = volume.field_value("spec")["claimRef"].take();
+        let failure = problem.clone().map(|problem| {
+            Failure::new("VolumeConditionAbnormal", problem).about(
+                "PersistentVolumeClaim",
+                claim["namespace"].text(),
+                claim["name"].text(),
+            )
+        });
+        let was_abnormal = std::mem::replace(&mut health.failure, failure).is_some();
         let on_this_node = |what: &str| format!("on the node {}, {what}", self.node);
         match problem {
             Some(problem) => self.record_claim_event(&volume, true, "VolumeConditionAbnormal", on_this_node(&problem)),

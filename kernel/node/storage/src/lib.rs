@@ -17,6 +17,7 @@ mod drivers;
 mod fence;
 mod follow;
 mod health;
+mod held_files;
 mod host_path;
 mod image;
 mod ioctl;
@@ -38,6 +39,7 @@ mod usage;
 
 pub use claimed::{ClaimedVolume, is_claim};
 pub use disk_usage::{DiskUsage, disk_usage};
+pub use held_files::{HeldFiles, held_files};
 pub use host_path::host_path;
 pub use metrics::{ClaimStats, Stats, file_system_stats};
 pub use share::FUSE_VARIABLE;

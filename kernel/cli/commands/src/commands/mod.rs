@@ -13,6 +13,7 @@ pub mod cp;
 pub mod create;
 pub mod dashboard;
 pub mod debug;
+pub mod defaults;
 pub mod delete;
 pub mod describe;
 pub mod diff;

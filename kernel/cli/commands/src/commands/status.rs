@@ -39,15 +39,11 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
     let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
     let (ready, nodes) = count_nodes(session).await?;
     let widening = widening_plugins(session).await?;
-    let namespace = if session.namespace_given {
-        &session.namespace
-    } else {
-        ""
-    };
+    let namespace = session.namespace_given.then_some(session.namespace.as_str());
     let health = if args.servers_only {
         None
     } else {
-        Some(problems::check(&found, namespace, session).await)
+        Some(problems::check(&found, namespace.unwrap_or_default(), session).await)
     };
     let next = next_level(&found.members).filter(|next| *next > found.level);
     let value = json!({"cluster": found.cluster_name, "server": session.server, "answeredBy": found.server,
@@ -55,6 +51,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         "objects": found.objects, "logBytes": found.log_bytes,
         "raft": {"term": found.raft_term, "index": found.raft_index, "leader": found.leader},
         "features": {"level": found.level, "next": next, "behind": behind(&found.members)},
+        "keptDefaults": found.kept_defaults.as_ref().map(|kept| &kept.names),
         "members": found.members.iter().map(to_json).collect::<Vec<_>>(),
         "time": time, "clockWarnings": clocks,
         "nodes": {"ready": ready, "all": nodes}, "nodeReadsWidenedBy": widening, "health": health});
@@ -88,6 +85,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
             size(found.log_bytes),
             found.raft_index,
         );
+        text.extend(kept_defaults(&found));
         text.extend(time.iter().map(|time| format!("Time:\t{time}\n")));
         text.extend(clocks.iter().flatten().map(|warning| format!("Clock:\t{warning}\n")));
         text.extend(
@@ -103,6 +101,11 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         text.extend(health.iter().map(health_lines));
         format!("{}\n{}", tabwriter::align(&text, 2), table(&found.members, true))
     })
+}
+
+fn kept_defaults(found: &rpc::StatusResponse) -> Option<String> {
+    let count = found.kept_defaults.as_ref()?.names.len();
+    (count > 0).then(|| format!("Defaults:\t{count} kept from an earlier version: see `sampan defaults`\n"))
 }
 
 /// Returns a stale read, since the status must also be available without a leader.

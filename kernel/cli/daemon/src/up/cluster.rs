@@ -1,7 +1,7 @@
 //! Server and node agent of this machine in one process. They communicate over gRPC as if they were remote.
 use super::{
-    Settings, addresses, data_dir, kube_api, max_pods, ports, quorum, ranges, readiness, saved_flags::SavedFlags,
-    servers,
+    Settings, addresses, data_dir, ingress_addresses::IngressPlaces, kube_api, max_pods, ports, quorum, ranges,
+    readiness, saved_flags::SavedFlags, servers,
 };
 use crate::in_container;
 use anyhow::{Context, Result, bail};
@@ -40,8 +40,7 @@ pub struct Cluster {
     /// Ranges of the node's pods.
     pod_cidr: String,
     rootless: bool,
-    /// The line that says where Ingresses answer.
-    ingress: Option<String>,
+    ingress: Option<IngressPlaces>,
 }
 
 impl Cluster {
@@ -106,7 +105,10 @@ impl Cluster {
             }
         }
         settings.keep_name(server.name());
-        settings.save_flags();
+        // The flags of a first start describe a cluster that exists from now on. Later ones count once the node has started.
+        if matches!(SavedFlags::load(&settings.data), Ok(None)) {
+            settings.save_flags();
+        }
         let serve = |(listener, at)| kube_api::serve(listener, &server, &settings).map(|gateway| (gateway, at));
         let mut cluster = Cluster {
             gateway: listening.map(serve).transpose()?,
@@ -115,7 +117,7 @@ impl Cluster {
             unready: OnceLock::new(),
             server: Some(server),
             agent: None,
-            ingress: settings.describe_ingress(),
+            ingress: settings.ingress_places(),
             node: settings.name.clone(),
             pod_cidr: settings.pod_cidr.clone(),
             rootless: settings.rootless,
@@ -132,6 +134,7 @@ impl Cluster {
             // No agent will update its tables.
             sampan_network::stop_data_plane(&settings.data.join("node"));
         }
+        settings.save_flags();
         Ok(cluster)
     }
 
@@ -168,11 +171,11 @@ impl Cluster {
         Ok(Cluster {
             server: None,
             gateway: None,
+            ingress: settings.ingress_places(),
             agent: Some(agent),
             access,
             reached: OnceLock::new(),
             unready: OnceLock::new(),
-            ingress: settings.describe_ingress(),
             node: settings.name,
             pod_cidr: settings.pod_cidr,
             rootless: settings.rootless,
@@ -330,8 +333,9 @@ impl Cluster {
         ))
     }
 
-    pub(super) fn describe_ingress(&self) -> Option<&str> {
-        self.ingress.as_deref()
+    /// A node that has just joined knows the cluster's defaults only once it is ready.
+    pub(super) fn describe_ingress(&self) -> Option<String> {
+        Some(self.ingress.as_ref()?.describe(self.agent.as_ref()?.defaults()))
     }
 
     /// Stops the agent and the server. Pods keep running unless `stop_pods` is set.

@@ -1,8 +1,37 @@
-//! Parses `--ingress-addresses`, and compares it with the machine's addresses.
+//! Parses `--ingress-addresses`, compares it with the machine's addresses, and says where Ingresses answer.
 use anyhow::{Context, Result};
 use sampan_agent::AgentConfig;
+use sampan_api::defaults::{Defaults, Setting};
 use sampan_network::dns::IpNet;
 use std::net::IpAddr;
+
+/// The settings that decide where a node's Ingresses answer.
+pub struct IngressPlaces {
+    /// Each with its scheme.
+    pub ports: Vec<(&'static str, u16)>,
+    pub has_ranges: bool,
+    pub is_rootless: bool,
+}
+
+impl IngressPlaces {
+    pub fn describe(&self, defaults: Defaults) -> String {
+        let (host, others) = match (self.has_ranges, self.is_rootless) {
+            (true, _) => (
+                "ADDRESS",
+                ", for the node's address and those within --ingress-addresses",
+            ),
+            (false, true) => ("localhost", ""),
+            _ if defaults.keeps(Setting::IngressAddresses) => ("localhost", ", and at the node's address"),
+            _ => ("localhost", ", and at this machine's other addresses"),
+        };
+        let urls = Vec::from_iter(
+            self.ports
+                .iter()
+                .map(|(scheme, port)| format!("{scheme}://{host}:{port}")),
+        );
+        format!("Ingresses answer at {}{others}", urls.join(" and "))
+    }
+}
 
 /// Parses a range or a single address.
 pub fn parse(text: &str) -> Result<IpNet> {

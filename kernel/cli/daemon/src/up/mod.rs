@@ -178,7 +178,7 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
         print_line(&services);
     }
     if let Some(ingress) = cluster.describe_ingress() {
-        print_line(ingress);
+        print_line(&ingress);
     }
     notify::ready();
     Ok(())

@@ -1,5 +1,8 @@
 //! Settings of this machine's server and node, and the configurations made from them.
-use super::{data_dir, kube_api_flag::KubeApi, plugin_images::PluginImages, saved_flags::SavedFlags};
+use super::{
+    data_dir, ingress_addresses::IngressPlaces, kube_api_flag::KubeApi, plugin_images::PluginImages,
+    saved_flags::SavedFlags,
+};
 use crate::compile;
 use anyhow::{Context, Result};
 use sampan_agent::{
@@ -332,20 +335,15 @@ impl Settings {
         }
     }
 
-    /// Returns a line that says where Ingresses answer, if they do.
-    pub(super) fn describe_ingress(&self) -> Option<String> {
-        let (host, others) = match (self.ingress_ranges.is_empty(), self.rootless) {
-            (true, true) => ("localhost", ""),
-            (true, false) => ("localhost", ", and at this machine's other addresses"),
-            (false, _) => (
-                "ADDRESS",
-                ", for the node's address and those within --ingress-addresses",
-            ),
-        };
+    /// Returns where Ingresses answer, if they do.
+    pub(super) fn ingress_places(&self) -> Option<IngressPlaces> {
         let ports = [("http", self.ingress_ports.0), ("https", self.ingress_ports.1)];
-        let open = ports.iter().filter(|(_, port)| *port > 0 && self.agent);
-        let urls = Vec::from_iter(open.map(|(scheme, port)| format!("{scheme}://{host}:{port}")));
-        (!urls.is_empty()).then(|| format!("Ingresses answer at {}{others}", urls.join(" and ")))
+        let ports = Vec::from_iter(ports.into_iter().filter(|(_, port)| *port > 0 && self.agent));
+        (!ports.is_empty()).then_some(IngressPlaces {
+            ports,
+            has_ranges: !self.ingress_ranges.is_empty(),
+            is_rootless: self.rootless,
+        })
     }
 
     /// Returns the addresses on which a node at `address` accepts requests to Ingresses.

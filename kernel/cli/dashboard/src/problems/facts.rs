@@ -1,11 +1,14 @@
 //! The little that the rules need of an object, so that the objects of a large cluster need not be kept.
 use super::{Problem, status};
 use crate::capacity;
-use sampan_api::{pod_model::well_known, quantity::Resources};
+use sampan_api::{failures::Failure, pod_model::well_known, quantity::Resources, service_account::NODE_ANNOTATION};
 use sampan_manifests::doc::{Doc, list, number, text, text_map};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+
+/// The label of the nodes that announce no address.
+const EXCLUDED_NODE: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 pub type Labels = BTreeMap<String, String>;
 
@@ -30,12 +33,24 @@ pub struct Facts {
     pub resources: Resources,
 }
 
+pub struct NodeFacts {
+    pub is_ready: bool,
+    /// Its agent runs without root.
+    pub is_rootless: bool,
+    pub may_announce: bool,
+    pub certificate_expiry: String,
+    pub failures: Vec<Failure>,
+}
+
 pub enum Detail {
     None,
+    Node(NodeFacts),
     /// A pod with a problem.
     Pod {
         node: String,
         labels: Labels,
+        /// The start of the last run that has ended, of any container.
+        last_start: String,
     },
     /// `labels` are those of its template.
     Workload {
@@ -142,7 +157,9 @@ fn detail(doc: &Doc, has_problem: bool) -> Detail {
         "Pod" if has_problem => Detail::Pod {
             node: field("/spec/nodeName"),
             labels: text_map(value, "/metadata/labels"),
+            last_start: last_start(value),
         },
+        "Node" => node(doc),
         "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet" | "Job" => {
             Detail::Workload {
                 labels: text_map(value, "/spec/template/metadata/labels"),
@@ -185,6 +202,25 @@ fn detail(doc: &Doc, has_problem: bool) -> Detail {
         },
         _ => Detail::None,
     }
+}
+
+fn last_start(pod: &Value) -> String {
+    let containers = list(pod, "/status/containerStatuses").iter();
+    let starts = containers
+        .flat_map(|one| ["/state/terminated/startedAt", "/lastState/terminated/startedAt"].map(|at| text(one, at)));
+    starts.max().unwrap_or_default().to_owned()
+}
+
+fn node(node: &Doc) -> Detail {
+    let (metadata, has_range) = (&node.value["metadata"], !node.text("/spec/podCIDR").is_empty());
+    let has_agent = !metadata["annotations"][NODE_ANNOTATION].is_null();
+    Detail::Node(NodeFacts {
+        is_ready: node.condition("Ready")["status"] == "True",
+        is_rootless: has_agent && !has_range,
+        may_announce: has_agent && has_range && metadata["labels"][EXCLUDED_NODE].is_null(),
+        certificate_expiry: node.text("/status/certificateExpiry").to_owned(),
+        failures: Vec::deserialize(node.at("/status/failures")).unwrap_or_default(),
+    })
 }
 
 fn webhooks(all: &[Value]) -> Detail {

@@ -1,6 +1,6 @@
 //! The lists that the rules need, and how far each has been read.
 use super::{facts::Facts, restrictions};
-use sampan_api::{definition, kinds, plugin, rpc};
+use sampan_api::{definition, ingress_references::INGRESSES, kinds, plugin, rpc};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -8,7 +8,6 @@ pub const SLICES: &str = "endpointslices.discovery.k8s.io";
 pub const CLASSES: &str = "storageclasses.storage.k8s.io";
 pub const CLUSTERS: &str = "clusters.sampan.dev";
 pub const CRON_JOBS: &str = "cronjobs.batch";
-const INGRESSES: &str = "ingresses.networking.k8s.io";
 
 /// The names of lists that are not those of resources.
 pub const WARNINGS: &str = "warnings";
@@ -48,6 +47,13 @@ pub struct Focus {
     fields: String,
 }
 
+impl Focus {
+    pub fn is_of_kind(&self, kind: &str) -> bool {
+        // Of the custom kinds, only that of the object is read.
+        kinds::of_resource(&self.resource).map_or(kind != "Node", |own| own.kind == kind)
+    }
+}
+
 impl Scope {
     /// Returns the built-in lists, by name.
     pub fn sources(&self) -> Vec<(&'static str, rpc::Selection)> {
@@ -75,6 +81,12 @@ impl Scope {
             Some(only) if resource == "pods" => {
                 let has_pods = !only.labels.is_empty() || !only.fields.is_empty();
                 has_pods.then(|| all.with_labels(only.labels.clone()).with_fields(only.fields.clone()))
+            }
+            // Nodes report the failures of these objects.
+            Some(only) if resource == "nodes" => {
+                let is_route = only.resource.ends_with("routes.gateway.networking.k8s.io");
+                (is_route || ["services", INGRESSES, "persistentvolumeclaims"].contains(&&*only.resource))
+                    .then_some(all)
             }
             // The rules for these kinds look at other objects.
             Some(only) => match only.resource.as_str() {
@@ -130,6 +142,8 @@ pub struct Inventory {
     pub lists: BTreeMap<&'static str, List>,
     /// The cluster's time when the servers were last asked. This machine's clock may differ.
     pub time_ms: Option<u64>,
+    /// The servers have reported another build than this program's.
+    pub is_other_build: bool,
     /// A line for each server that takes snapshots.
     pub backups: Vec<String>,
     /// The reason why the lists may be outdated.

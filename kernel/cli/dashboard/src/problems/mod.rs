@@ -1,10 +1,12 @@
 //! The problems of a cluster, for the page and for `sampan status`.
 //!
 //! `read` fills an `Inventory` with the `Facts` of each object. `status` has the rules that need only the object, `relations`
-//! those that need warnings or other objects, and `report` groups the results and gives the verdict.
+//! those that need warnings or other objects, and `failures` those for what the nodes see fail. `report` groups the results and gives the verdict.
 mod backups;
 mod facts;
+mod failures;
 mod inventory;
+mod last_lines;
 mod read;
 mod relations;
 mod report;
@@ -49,6 +51,9 @@ pub(crate) struct Problem {
     message: String,
     /// RFC 3339; empty if it is not known.
     since: String,
+    /// The request for the log of a crashed container, if only that can tell the cause.
+    #[serde(skip)]
+    log: Option<Box<sampan_api::rpc::LogsRequest>>,
 }
 
 impl Problem {
@@ -58,6 +63,7 @@ impl Problem {
             reason: reason.to_owned(),
             message: message.to_owned(),
             since: since.to_owned(),
+            log: None,
         }
     }
 

@@ -3,7 +3,7 @@ use super::{
     Problem, Report, backups,
     facts::Facts,
     inventory::{CUSTOM, Inventory, List, SERVERS, Scope, State},
-    status,
+    last_lines, status,
 };
 use crate::{
     heartbeat,
@@ -57,7 +57,9 @@ pub async fn check(servers: &rpc::StatusResponse, namespace: &str, session: &Ses
     {
         inventory.lists.insert(CUSTOM, custom(&scope, session).await);
     }
-    Report::of(&inventory, &scope)
+    let mut report = Report::of(&inventory, &scope);
+    last_lines::add(&mut report, session).await;
+    report
 }
 
 /// Returns lines of JSON, each a report. They come without changes too, so that the page notices if they stop.
@@ -157,6 +159,7 @@ pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusRespo
     }
     inventory.lists.insert(SERVERS, list);
     inventory.time_ms = servers.time_ms;
+    inventory.is_other_build = !servers.version.is_empty() && servers.version != sampan_api::version::full();
     inventory.backups = backups(servers);
 }
 

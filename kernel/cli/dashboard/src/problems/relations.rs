@@ -3,6 +3,7 @@ use super::{
     Level, Problem, TERMINATING, UNAVAILABLE,
     facts::{Detail, Facts, Labels, Reference},
     inventory::{CLASSES, CRON_JOBS, Inventory, RESOLUTIONS, SLICES, WARNINGS},
+    versions::OUTDATED,
 };
 use sampan_api::plugin;
 use sampan_printers::Moment;
@@ -42,6 +43,10 @@ pub struct Relations<'a> {
     now: Moment,
     /// The revision of the latest warning about each UID, and that warning.
     warnings: HashMap<&'a str, (u64, &'a Problem)>,
+    /// The latest failure of a probe that restarts its container, by the UID of the pod.
+    fatal_probes: HashMap<&'a str, &'a Problem>,
+    /// The name of a node without root, if there is one.
+    rootless: Option<&'a str>,
     /// The ports that have a ready endpoint, by the namespace and name of their Service.
     served: HashMap<(&'a str, &'a str), Vec<&'a String>>,
     /// The controllers of pods that start, stop or are stuck.
@@ -63,10 +68,16 @@ impl<'a> Relations<'a> {
         for (uid, revision, message) in all(RESOLUTIONS).filter_map(event) {
             resolutions.entry(uid).or_default().push((revision, message));
         }
-        let mut warnings = HashMap::new();
+        let (mut warnings, mut fatal_probes) = (HashMap::new(), HashMap::<_, &Problem>::new());
         for ((uid, revision, message), warning) in
             all(WARNINGS).filter_map(|facts| event(facts).zip(facts.problem.as_ref()))
         {
+            let is_fatal = ["Liveness probe failed", "Startup probe failed"]
+                .iter()
+                .any(|words| message.starts_with(words));
+            if is_fatal && fatal_probes.get(uid).is_none_or(|known| known.since < warning.since) {
+                fatal_probes.insert(uid, warning);
+            }
             let mut resolved = resolutions.get(uid).into_iter().flatten();
             let is_resolved = resolved.any(|(at, text)| *at > revision && text.ends_with(message));
             let is_latest = warnings.get(uid).is_none_or(|(latest, _)| *latest < revision);
@@ -92,6 +103,10 @@ impl<'a> Relations<'a> {
             namespace,
             now,
             warnings,
+            fatal_probes,
+            rootless: all("nodes")
+                .find(|node| matches!(&node.detail, Detail::Node(own) if own.is_rootless))
+                .map(|node| node.object.name.as_str()),
             served,
             busy,
             nodes: inventory
@@ -113,9 +128,18 @@ impl<'a> Relations<'a> {
                 &format!("its node \"{node}\" does not exist"),
             ));
         }
-        if let Some(own) = &facts.problem {
+        // This program can tell which parts fit the servers only if it is of their build.
+        let is_known = |own: &&Problem| own.reason != OUTDATED || !self.inventory.is_other_build;
+        if let Some(own) = facts.problem.as_ref().filter(is_known) {
             let is_harmless = self.is_superseded(facts, own) || (warning.is_none() && self.awaits_pod(facts, own));
-            return (!is_harmless).then(|| self.explain(facts, own, warning));
+            return (!is_harmless).then(|| self.with_cause(facts, self.explain(facts, own, warning)));
+        }
+        if let Some(node) = self
+            .rootless
+            .filter(|_| facts.object.api_version == "networking.k8s.io/v1" && facts.object.kind == "NetworkPolicy")
+        {
+            let message = format!("it restricts no pod on the node {node}, which runs without root");
+            return Some(Problem::wrong("NotEnforced", &message));
         }
         match &facts.detail {
             Detail::Service { selector, ports } => self.service(&facts.object, selector, ports),
@@ -140,6 +164,30 @@ impl<'a> Relations<'a> {
                 .filter(|warning| WITHOUT_STATUS.contains(&warning.reason.as_str()) && self.is_recent(warning))
                 .cloned(),
         }
+    }
+
+    /// Names the cause that the status of a node or a pod hides.
+    fn with_cause(&self, facts: &Facts, mut problem: Problem) -> Problem {
+        match &facts.detail {
+            Detail::Node(node) if !node.is_ready && self.now.seconds_since(&node.certificate_expiry) > Some(0) => {
+                problem.message = format!(
+                    "its certificate has expired at {}: run `sampan token create`, and `sampan join` with that token on the machine",
+                    node.certificate_expiry
+                );
+            }
+            Detail::Pod { last_start, .. } if problem.log.is_some() => {
+                if let Some(probe) = self
+                    .fatal_probes
+                    .get(facts.uid.as_str())
+                    .filter(|probe| probe.since >= *last_start)
+                {
+                    problem.message = format!("{}, after: {}", problem.message, probe.message);
+                    problem.log = None;
+                }
+            }
+            _ => {}
+        }
+        problem
     }
 
     fn age(&self, problem: &Problem) -> Option<i64> {

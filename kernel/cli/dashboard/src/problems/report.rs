@@ -2,6 +2,7 @@
 use super::{
     Level, Problem,
     facts::{Facts, Reference},
+    failures,
     inventory::{CUSTOM, Inventory, RESOLUTIONS, Scope, State, WARNINGS},
     relations::Relations,
     slots,
@@ -76,6 +77,22 @@ impl Finding {
     /// Returns false for a server.
     pub fn is_object(&self) -> bool {
         !self.object.api_version.is_empty()
+    }
+
+    pub(super) fn problems_mut(&mut self) -> impl Iterator<Item = &mut Problem> {
+        self.causes
+            .iter_mut()
+            .map(|cause| &mut cause.problem)
+            .chain(&mut self.own)
+    }
+
+    /// Adds what clients get. It replaces a mere wait, and explains the problem of a node. Other objects know their cause better.
+    fn add_failure(&mut self, failure: Problem) {
+        match self.own.as_mut().filter(|own| own.level == Level::Wrong) {
+            Some(own) if self.object.kind == "Node" => own.message = format!("{}; {}", own.message, failure.message),
+            Some(_) => {}
+            None => self.own = Some(failure),
+        }
     }
 
     fn has(&self, level: Level) -> bool {
@@ -204,6 +221,15 @@ impl Report {
         }
         for (plugin, problem) in slots::empty(inventory).into_iter().filter(|_| scope.only.is_none()) {
             findings.about(&plugin).own.get_or_insert(problem);
+        }
+        for (object, failure) in failures::of_nodes(inventory) {
+            if scope
+                .only
+                .as_ref()
+                .is_none_or(|only| only.name == object.name && only.is_of_kind(&object.kind))
+            {
+                findings.about(object).add_failure(failure);
+            }
         }
         if !scope.namespace.is_empty()
             && inventory

@@ -1,14 +1,14 @@
 //! The problem that an object's own status shows.
 use super::{Level, Problem, TERMINATING, UNAVAILABLE};
-use sampan_api::plugin::ROLLED_BACK;
-use sampan_kinds::event::last_seen;
+use sampan_api::{plugin::ROLLED_BACK, rpc};
+use sampan_kinds::{annotations::of_cni_policy, event::last_seen};
 use sampan_manifests::doc::{Doc, condition, is_true, list, number, text, texts};
 use serde_json::Value;
 
 /// The condition of a namespace that names the finalizers of its objects.
 const HELD_CONTENT: &str = "NamespaceFinalizersRemaining";
 
-/// The characters that are shown of the last line of a container's termination message.
+/// The characters that are shown of the last line of a container's termination message or log.
 const MAX_LAST_WORDS: usize = 300;
 
 /// Returns an object's most important problem.
@@ -59,7 +59,33 @@ pub fn of_custom(object: &Value) -> Option<Problem> {
     let of_part = of_parts
         .find(|found| ["Accepted", "ResolvedRefs"].contains(&text(found, "/type")) && found["status"] == "False");
     let found = failure.or(unmet).or(refusal).or(of_part);
-    deletion(object).or_else(|| found.map(|found| Problem::of_condition(found).at(Level::Waiting)))
+    let certificate = all(&["sampan.dev/CertificateProblem"]).find(|found| found["status"] == "True");
+    let unenforced = of_cni_policy(text(object, "/apiVersion"), text(object, "/kind"));
+    deletion(object)
+        .or_else(|| unenforced.map(|why| Problem::wrong("NotEnforced", &why)))
+        .or_else(|| certificate.map(Problem::of_condition))
+        .or_else(|| found.map(|found| Problem::of_condition(found).at(Level::Waiting)))
+        .or_else(|| unserved(object))
+}
+
+/// Returns a problem for a Gateway or a route that no controller has taken up.
+fn unserved(object: &Value) -> Option<Problem> {
+    text(object, "/apiVersion").strip_prefix("gateway.networking.k8s.io/")?;
+    let message = match text(object, "/kind") {
+        "Gateway" if condition(object, "Accepted")["status"] != "True" => {
+            "no controller has accepted it: check its gatewayClassName"
+        }
+        kind if kind.ends_with("Route") && list(object, "/status/parents").is_empty() => {
+            "no Gateway serves it: check its parentRefs"
+        }
+        _ => return None,
+    };
+    Some(Problem::new(
+        Level::Waiting,
+        "NotServed",
+        message,
+        text(object, "/metadata/creationTimestamp"),
+    ))
 }
 
 fn member(member: &Doc) -> Option<Problem> {
@@ -134,7 +160,7 @@ fn pod(pod: &Doc) -> Option<Problem> {
     let mut containers = ["/status/initContainerStatuses", "/status/containerStatuses"]
         .into_iter()
         .flat_map(|field| list(&pod.value, field));
-    let own = containers.find_map(|status| container(status, since));
+    let own = containers.find_map(|status| container(pod, status, since));
     if phase == "Failed" {
         let reason = pod.at("/status/reason").as_str();
         let of_pod = Problem::new(Level::Past, reason.unwrap_or(phase), pod.text("/status/message"), since);
@@ -147,35 +173,56 @@ fn pod(pod: &Doc) -> Option<Problem> {
     Some(unscheduled.or(own).unwrap_or_else(waiting))
 }
 
+/// Returns the last line of a text that a container has written, fit for a terminal.
+pub fn last_line(text: &str) -> Option<String> {
+    let line = text.lines().rfind(|line| !line.trim().is_empty())?;
+    Some(line.chars().filter(|c| !c.is_control()).take(MAX_LAST_WORDS).collect())
+}
+
 /// Returns why a container does not run, unless it is starting or has completed.
-fn container(status: &Value, since: &str) -> Option<Problem> {
+fn container(pod: &Doc, status: &Value, since: &str) -> Option<Problem> {
     let name = text(status, "/name");
-    let exit = |state: &str| {
+    let exit = |reason: &str, state: &str| {
         let end = &status[state]["terminated"];
-        let code = end["exitCode"].as_i64()?;
-        let last_line = text(end, "/message").lines().rfind(|line| !line.trim().is_empty());
-        let words = last_line.map(|line| line.chars().filter(|c| !c.is_control()).take(MAX_LAST_WORDS));
-        let words = words.map_or(String::new(), |words| format!(": {}", String::from_iter(words)));
-        Some(format!(
-            "container {name} exited with code {code} ({}){words}",
+        let message = format!(
+            "container {name} exited with code {} ({})",
+            end["exitCode"].as_i64()?,
             text(end, "/reason")
-        ))
+        );
+        let mut problem = Problem::new(Level::Wrong, reason, &message, since);
+        match last_line(text(end, "/message")) {
+            Some(words) => problem.message = format!("{message}: {words}"),
+            None if end["reason"] == "OOMKilled" => {}
+            None => {
+                problem.log = Some(Box::new(rpc::LogsRequest {
+                    namespace: pod.namespace().to_owned(),
+                    pod: pod.name().to_owned(),
+                    container: name.to_owned(),
+                    container_id: text(end, "/containerID").to_owned(),
+                    tail: Some(3),
+                    ..rpc::LogsRequest::default()
+                }));
+            }
+        }
+        Some(problem)
     };
-    let (reason, message) = match text(status, "/state/waiting/reason") {
+    match text(status, "/state/waiting/reason") {
         "" if number(status, "/state/terminated/exitCode") != 0 => {
-            (text(status, "/state/terminated/reason"), exit("state")?)
+            exit(text(status, "/state/terminated/reason"), "state")
         }
-        "" | "ContainerCreating" | "PodInitializing" => return None,
-        reason => {
-            let last = exit("lastState").filter(|_| reason == "CrashLoopBackOff");
-            let (image, why) = (text(status, "/image"), text(status, "/state/waiting/message"));
-            (
-                reason,
-                last.unwrap_or_else(|| format!("container {name} ({image}): {why}")),
-            )
-        }
-    };
-    Some(Problem::new(Level::Wrong, reason, &message, since))
+        "" | "ContainerCreating" | "PodInitializing" => None,
+        reason => exit(reason, "lastState")
+            .filter(|_| reason == "CrashLoopBackOff")
+            .or_else(|| {
+                let (image, why) = (text(status, "/image"), text(status, "/state/waiting/message"));
+                Some(Problem::new(
+                    Level::Wrong,
+                    reason,
+                    &format!("container {name} ({image}): {why}"),
+                    since,
+                ))
+            }),
+    }
 }
 
 fn node(node: &Doc) -> Option<Problem> {

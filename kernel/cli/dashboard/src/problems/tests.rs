@@ -290,3 +290,102 @@ fn unfinished_changes_of_keys_are_problems() {
     let member = json!({"status": {"encryption": {"problem": "no space"}}});
     finds(&[("members", member)], "no space");
 }
+
+/// Returns the problems of a cluster with these objects, and with a ready node for each list of failures.
+fn with_failures(objects: &[(&str, Value)], of_nodes: &[Value]) -> String {
+    let mut inventory = inventory(objects);
+    for (number, failures) in of_nodes.iter().enumerate() {
+        let name = format!("n{number}");
+        let metadata =
+            json!({"name": name, "uid": name, "annotations": {sampan_api::service_account::NODE_ANNOTATION: "true"}});
+        let mut node =
+            json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": {"podCIDR": "10.42.0.0/24"}});
+        node["status"] = json!({"conditions": [{"type": "Ready", "status": "True"}], "failures": failures});
+        inventory
+            .lists
+            .get_mut("nodes")
+            .unwrap()
+            .insert(Facts::of(&Doc::new(node).unwrap()));
+    }
+    let report = Report::of(&inventory, &Scope::default());
+    Vec::from_iter(report.problems.iter().map(ToString::to_string)).join("\n")
+}
+
+#[test]
+fn a_failure_that_nodes_report_is_one_problem_of_its_object() {
+    let failure = json!([{"kind": "Ingress", "name": "web", "reason": "RequestsFail", "message": "why"}]);
+    let nodes = [Value::Null, failure.clone(), failure];
+    assert_eq!(
+        with_failures(&[("ing", json!({}))], &nodes),
+        "Ingress web: RequestsFail: why (node n1 and 1 more)"
+    );
+    assert_eq!(
+        with_failures(&[], &nodes),
+        "",
+        "the Ingress is gone, or is in another namespace"
+    );
+    let own = json!([{"reason": "NameServerFails", "message": "why"}]);
+    assert_eq!(with_failures(&[], &[own]), "Node n0: NameServerFails: why");
+}
+
+#[test]
+fn an_address_is_a_problem_if_no_node_can_announce_it() {
+    let service = [("svc", json!({"spec": {"type": "ExternalName"}}))];
+    let failure =
+        json!([{"kind": "Service", "name": "web", "address": "192.0.2.9", "reason": "NotAnnounced", "message": "why"}]);
+    assert_eq!(with_failures(&service, &[failure.clone(), Value::Null]), "");
+    let expected = "Service web: NotAnnounced: no node can announce 192.0.2.9 (node n0: why)";
+    assert_eq!(with_failures(&service, &[failure.clone(), failure]), expected);
+}
+
+#[test]
+fn a_crash_after_a_failed_probe_names_the_probe() {
+    let end = json!({"terminated": {"exitCode": 143, "reason": "Error", "startedAt": "2020-01-02T00:00:00Z"}});
+    let status = json!({"name": "c", "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": end});
+    for (time, expected) in [
+        ("2020-01-02T00:00:09Z", "(Error), after: Liveness probe failed: 404"),
+        (LONG_AGO, "(Error)"),
+    ] {
+        let (name, mut probe) = event("Warning", "po", "Unhealthy");
+        (probe["message"], probe["lastTimestamp"]) = ("Liveness probe failed: 404".into(), time.into());
+        let pod = ("po", json!({"status": {"containerStatuses": [status]}}));
+        let found = with_failures(
+            &[pod, (name, probe), ("events", event("Warning", "po", "BackOff").1)],
+            &[],
+        );
+        assert!(found.ends_with(expected), "{found}");
+    }
+}
+
+#[test]
+fn a_silent_node_whose_certificate_has_ended_says_so() {
+    let mut node = condition("Ready", "Unknown");
+    node["status"]["certificateExpiry"] = LONG_AGO.into();
+    finds(&[("no", node)], "its certificate has expired at 2020");
+}
+
+#[test]
+fn objects_that_nothing_serves_are_problems() {
+    let reason = |api_version: &str, kind: &str, status: Value| {
+        let object = json!({"apiVersion": api_version, "kind": kind, "status": status});
+        super::status::of_custom(&object)
+            .map(|problem| problem.reason)
+            .unwrap_or_default()
+    };
+    let (gateways, accepted) = ("gateway.networking.k8s.io/v1", |status| {
+        condition("Accepted", status)["status"].take()
+    });
+    assert_eq!(
+        reason("cilium.io/v2", "CiliumNetworkPolicy", Value::Null),
+        "NotEnforced"
+    );
+    assert_eq!(reason(gateways, "HTTPRoute", Value::Null), "NotServed");
+    assert_eq!(reason(gateways, "Gateway", accepted("Unknown")), "NotServed");
+    assert_eq!(reason(gateways, "Gateway", accepted("True")), "");
+    let rootless = json!({"metadata": {"annotations": {sampan_api::service_account::NODE_ANNOTATION: "true"}},
+        "status": condition("Ready", "True")["status"]});
+    finds(
+        &[("no", rootless), ("netpol", json!({"spec": {"podSelector": {}}}))],
+        "which runs without root",
+    );
+}

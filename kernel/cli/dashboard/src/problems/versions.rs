@@ -4,6 +4,8 @@ use sampan_addons::{FEDERATION_CONTROLLER, SHIPPER_IMAGE, WORKER_IMAGE};
 use sampan_manifests::doc::Doc;
 use sha2::{Digest, Sha256};
 
+pub const OUTDATED: &str = "Outdated";
+
 const JOIN: &str = "`sampan federation join CONTEXT` for each member";
 const SHIP: &str = "`sampan logs ship` with its flags";
 
@@ -25,7 +27,7 @@ pub fn outdated(doc: &Doc) -> Option<Problem> {
         _ => return None,
     };
     let message = format!("it is not of this sampan's version: after an upgrade, repeat {command}");
-    (!hex_digest(component).starts_with(digest)).then(|| Problem::wrong("Outdated", &message))
+    (!hex_digest(component).starts_with(digest)).then(|| Problem::wrong(OUTDATED, &message))
 }
 
 fn hex_digest(component: &[u8]) -> String {

@@ -14,7 +14,8 @@ pub enum KeyError {
              `openssl rand -base64 32` prints them", path.display())]
     Malformed { path: PathBuf, reason: String },
     #[error("{} is encrypted with the key {id}, but the key file {} {}. Nothing was changed. Put the key back, or name its file \
-             with --encryption-key-file. If it is lost, run `sampan member remove` for this server and join again with --rejoin, \
+             with --encryption-key-file. The systemd credential encryption-key exists only within its unit: in a shell, name a \
+             file from `systemd-creds decrypt`. If the key is lost, run `sampan member remove` for this server and join again with --rejoin, \
              or restore a snapshot", encrypted.display(), path.display(), if *exists { "has the wrong key" } else { "is missing" })]
     Missing {
         encrypted: PathBuf,

@@ -15,6 +15,5 @@ pub use error::KeyError;
 pub use key_file::check as check_key_file;
 pub use shared::{FILE as SHARED_KEYS_FILE, SharedKeys, lacking, listed, store as store_shared_keys};
 pub use tokens::{
-    TokenKey, TokenKeys, ensure as ensure_token_key, next_signing_id, rotate as rotate_token_key,
-    signer as token_signer, signing_id,
+    TokenKey, TokenKeys, ensure as ensure_token_key, rotate as rotate_token_key, signer as token_signer, signing_id,
 };

@@ -10,7 +10,7 @@ use sampan_api::{
     ApiError, Operation, Reason, Selection, Write, rpc::RotateTokenKeyResponse, service_account::SECRET_TYPE,
     time::Timestamp,
 };
-use sampan_replica::{ReplicaHandle, clock, peers};
+use sampan_replica::{clock, peers};
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
@@ -200,16 +200,4 @@ async fn wait_for_servers(shared: &SharedKeys, id: &str) -> Result<(), ApiError>
 /// Returns the id of the key that signs; an empty one while that is the authority's.
 pub fn signing_id(state: &Snapshot) -> String {
     TokenKeys::of(state).map(|keys| keys.signing.id).unwrap_or_default()
-}
-
-/// Waits until [`signing_id`] differs from `known`, and returns it.
-pub async fn next_signing_id(replica: &ReplicaHandle, known: String) -> String {
-    loop {
-        let state = replica.snapshot();
-        let id = signing_id(&state);
-        if id != known {
-            return id;
-        }
-        replica.changed_since(state, &[features::RESOURCE]).await;
-    }
 }

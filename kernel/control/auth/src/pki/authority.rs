@@ -197,6 +197,15 @@ impl Authority {
         self.sign(&LeafUsage { lineage, ..leaf }, csr_pem)
     }
 
+    /// Signs a certificate of a node that only the overlay accepts. A revocation of the node's lineage covers it.
+    ///
+    /// # Errors
+    /// If the request is invalid.
+    pub fn sign_for_overlay(&self, name: &str, lineage: Lineage, csr_pem: &str) -> Result<String, PkiError> {
+        let leaf = self.node(name, &[])?;
+        self.sign_with(&LeafUsage { lineage, ..leaf }, Some(sampan_tls::OVERLAY_URI), csr_pem)
+    }
+
     /// Signs a client's certificate in the lineage of `who`, as [`Authority::renew_node`] does for a node.
     ///
     /// # Errors
@@ -327,9 +336,17 @@ impl Authority {
     }
 
     fn sign(&self, leaf: &LeafUsage, csr_pem: &str) -> Result<String, PkiError> {
+        self.sign_with(leaf, None, csr_pem)
+    }
+
+    /// `uri` is a further alternative name.
+    fn sign_with(&self, leaf: &LeafUsage, uri: Option<&str>, csr_pem: &str) -> Result<String, PkiError> {
         let sign = || {
             let mut request = CertificateSigningRequestParams::from_pem(csr_pem)?;
             request.params = self.params(leaf)?;
+            if let Some(uri) = uri {
+                request.params.subject_alt_names.push(SanType::URI(uri.try_into()?));
+            }
             Ok(request.signed_by(&leaf.signer.issuer)?.pem())
         };
         sign().map_err(|error: rcgen::Error| leaf.failed(&error))

@@ -10,7 +10,7 @@ pub use service::TrustService;
 pub use waking::Awake;
 
 use crate::pki::{NODE_PREFIX, SERVER_PREFIX};
-use sampan_api::{ApiError, Key, Object, Operation, Selection, Write, kinds, time::Timestamp};
+use sampan_api::{ApiError, Key, Object, Operation, Selection, Write, defaults::Setting, kinds, time::Timestamp};
 use sampan_replica::{
     clock::now_millis,
     peers::{self, Peer},
@@ -125,7 +125,8 @@ pub fn for_deletions(writes: &[Write], state: &Snapshot, issued: u64) -> Result<
         }
         let stays =
             |resource: &str| has_machine(state, resource, name) && !deleted.contains(&&Key::new(resource, "", name));
-        if !stays("nodes") && !stays(peers::RESOURCE) {
+        let may_return = key.resource == "nodes" && features::defaults(state).keeps(Setting::NodeRevocation);
+        if !stays("nodes") && !stays(peers::RESOURCE) && !may_return {
             revocations.push(creation(all_of(NODE_PREFIX), "the node was deleted", None)?);
         }
     }
@@ -151,6 +152,10 @@ pub fn warning(key: &Key, state: &Snapshot) -> Option<String> {
         format!("all servers are upgraded, and you run `sampan certificate revoke {NODE_PREFIX}{name}`")
     } else if has_machine(state, peers::RESOURCE, name) {
         format!("its server is removed, too (`sampan member remove {name}`)")
+    } else if features::defaults(state).keeps(Setting::NodeRevocation) {
+        format!(
+            "you run `sampan certificate revoke {NODE_PREFIX}{name}`, since the cluster keeps the default node-revocation of 0.3"
+        )
     } else {
         return None;
     };

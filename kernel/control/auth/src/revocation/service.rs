@@ -3,17 +3,18 @@ use super::{RESOURCE, creation, has_machine, of_user, stored, update_generation}
 use crate::{
     authentication::caller,
     authorization::check_admin,
-    keys::{next_signing_id, signing_id},
+    keys::signing_id,
     pki::{Authority, Identity, MASTERS, NODE_PREFIX, SERVER_PREFIX},
 };
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
+    defaults::Setting,
     rpc::{self, revoke_request::Target},
 };
 use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::{Snapshot, features};
-use sampan_tls::{Certificate, Credentials, Revocation};
+use sampan_tls::{Certificate, Credentials, Proxies, Revocation};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -30,22 +31,29 @@ pub struct TrustService {
     pub credentials: Arc<Credentials>,
     /// Ends the streams.
     pub serving: CancellationToken,
-    /// Notified by [`TrustService::follow_token_key`].
-    pub token_key: watch::Sender<()>,
+    /// Notified by [`TrustService::follow_cluster_object`].
+    pub cluster_object: watch::Sender<()>,
 }
 
 impl TrustService {
-    /// Tells the streams of each new key of tokens. They do not follow the Cluster object themselves, since each join changes it.
-    pub async fn follow_token_key(self) {
-        let mut key = String::new();
-        while let Some(next) = self
-            .serving
-            .run_until_cancelled(next_signing_id(&self.replica, key))
-            .await
-        {
-            key = next;
-            self.token_key.send_replace(());
-        }
+    /// Tells the streams of each new key of tokens, and of changed defaults. They do not follow the Cluster object themselves,
+    /// since each join changes it.
+    pub async fn follow_cluster_object(self) {
+        let following = async {
+            let mut known = None;
+            loop {
+                let state = self.replica.snapshot();
+                let (key, defaults) = (signing_id(&state), features::defaults(&state));
+                Proxies::set_only_for_images(defaults.keeps(Setting::ProxyVariables));
+                let next = Some((key, defaults));
+                if known != next {
+                    known = next;
+                    self.cluster_object.send_replace(());
+                }
+                self.replica.changed_since(state, &[features::RESOURCE]).await;
+            }
+        };
+        self.serving.run_until_cancelled(following).await;
     }
 
     /// Returns the cluster's current state for an administrator, who may have been admitted on an older one.
@@ -140,10 +148,12 @@ impl TrustService {
             .iter()
             .map(message)
             .collect();
+        let state = self.replica.snapshot();
         rpc::TrustUpdate {
             ca_pem: self.credentials.authority_pem(),
             revocations,
-            token_key: signing_id(&self.replica.snapshot()),
+            token_key: signing_id(&state),
+            kept_defaults: features::defaults(&state).names(),
         }
     }
 }
@@ -204,7 +214,7 @@ impl rpc::trust_server::Trust for TrustService {
             self.clone(),
             self.credentials.revocations(),
             self.credentials.pairs(),
-            self.token_key.subscribe(),
+            self.cluster_object.subscribe(),
         );
         let later = stream::unfold(sources, |(service, mut revocations, mut pairs, mut key)| async move {
             tokio::select! {

@@ -186,11 +186,13 @@ impl Rotator<'_> {
         if step == Step::Sharing {
             let mut lacking = crate::keys::lacking(state, &record.key);
             lacking.retain(|peer| awaited.iter().all(|one| one.kind == NODE || one.name != peer.name));
-            awaited.extend(
-                lacking
-                    .iter()
-                    .map(|peer| entry("server", &peer.name, "it has not stored the new key")),
-            );
+            awaited.extend(lacking.iter().map(|peer| {
+                entry(
+                    "server",
+                    &peer.name,
+                    "it has not stored the new key: check its disk for free space, and its log",
+                )
+            }));
         }
         let users = awaited::users(machines, &old.certificate, new, |one| {
             revocation::is_revoked(state, one)

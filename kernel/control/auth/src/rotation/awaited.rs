@@ -1,6 +1,6 @@
 //! Finds the servers, nodes, users and pods that the next step of a rotation would lock out.
 use crate::pki::{RECOVERY_PREFIX, Step};
-use sampan_api::{Object, Selection, rpc};
+use sampan_api::{Object, Selection, rbac::Subject, rpc};
 use sampan_state::Snapshot;
 use sampan_tls::{Certificate, Validity};
 use std::collections::BTreeMap;
@@ -99,8 +99,14 @@ pub(super) fn users(
     users
 }
 
-/// Returns the pods that have an account of their own, and so probably call the API, and are older than a time in milliseconds.
+/// Returns the pods whose account is their own or has a role, so that they probably call the API, and are older than a time in milliseconds.
 pub(super) fn pods(state: &Snapshot, trusted_since: u64) -> Vec<rpc::Awaited> {
+    let has_role = |namespace: &str| {
+        let account = || Subject::User(format!("system:serviceaccount:{namespace}:default"));
+        ["", namespace]
+            .iter()
+            .any(|scope| state.grants(account(), scope).next().is_some())
+    };
     let is_awaited = |pod: &Object| {
         let spec = pod.field_value("spec");
         pod.metadata
@@ -108,7 +114,7 @@ pub(super) fn pods(state: &Snapshot, trusted_since: u64) -> Vec<rpc::Awaited> {
             .is_some_and(|at| at.as_millis() < trusted_since)
             && spec["serviceAccountName"]
                 .as_str()
-                .is_some_and(|name| name != "default")
+                .is_some_and(|name| name != "default" || has_role(&pod.metadata.namespace))
             && spec["automountServiceAccountToken"] != false
             && pod.field_value("status")["phase"] == "Running"
     };

@@ -9,4 +9,4 @@ mod tests;
 
 pub use advance::{Machines, Rotator};
 pub use follow::Follower;
-pub use record::check_server_join;
+pub use record::{check_server_join, is_under_way};

@@ -27,6 +27,14 @@ pub(super) struct Record {
     pub trusted_since: u64,
 }
 
+/// Returns whether a rotation has begun and is not done.
+pub fn is_under_way(state: &Snapshot) -> bool {
+    let stored = state
+        .get(&features::key())
+        .map(|cluster| cluster.field_value("status")["authority"].take());
+    serde_json::from_value::<Record>(stored.unwrap_or_default()).is_ok_and(|record| record.step != Step::Done)
+}
+
 impl Record {
     /// Returns the first record of a rotation, without the ids of keys, and the new key in PEM.
     pub fn new(old: &Signer, cluster: &str, last: Option<&Record>) -> Result<(Self, String), ApiError> {

@@ -4,6 +4,8 @@ mod known;
 mod tests;
 mod unenforced;
 
+pub use unenforced::of_cni_policy;
+
 use crate::{Document, FieldValue, pod::template_path};
 use known::{ANY, APPARMOR, OF_INTERFACE, OWN, POD_SECURITY, RESTRICTING, WITHOUT_EFFECT};
 use network_annotations::{Meaning, ingress, nginx, service};

@@ -29,6 +29,7 @@ pub use service_account::{automounts, require_account};
 use crate::{Causes, Document, FieldValue, Request, Strategy, agent_level};
 use sampan_api::{
     ApiError, Key, Object, Reason, Selection,
+    defaults::Setting,
     plan::POLICY_ANNOTATION,
     pod_model::{conditions, qos::QosClass},
     runtime_class::HANDLER_ANNOTATION,
@@ -126,7 +127,11 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     runtime_class::admit(key, pod, state)?;
     agent_level::admit_pod(None, pod, state)?;
     dormant::admit(request, pod)?;
-    exclusive::admit(pod)?;
+    if let Err(refusal) = exclusive::admit(pod)
+        && !features::defaults(state).keeps(Setting::DeviceRequests)
+    {
+        return Err(refusal);
+    }
     if features::enabled(state, Feature::MergedLabelKeys) {
         label_keys::merge(pod);
     }

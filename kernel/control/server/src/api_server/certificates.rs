@@ -227,6 +227,19 @@ impl rpc::certificates_server::Certificates for Certificates {
         Ok(Response::new(self.renew(&who, request.get_ref())?))
     }
 
+    async fn renew_for_overlay(&self, request: Request<rpc::RenewRequest>) -> RpcResult<rpc::RenewResponse> {
+        let (who, csr_pem) = (caller(&request)?, &request.get_ref().csr_pem);
+        // The Node need not exist yet: the overlay admits only the peers that have one.
+        let refusal = || ApiError::new(Reason::Forbidden, "only a node gets a certificate for the overlay");
+        let node = who.node().ok_or_else(refusal)?;
+        check_csr(csr_pem)?;
+        let signed = self.authority.sign_for_overlay(node, who.lineage, csr_pem);
+        Ok(Response::new(rpc::RenewResponse {
+            cert_pem: signed.map_err(|error| ApiError::bad_request(error.to_string()))?,
+            ca_pem: self.authority.ca_pem(),
+        }))
+    }
+
     async fn rotate(&self, request: Request<rpc::RotateRequest>) -> RpcResult<rpc::Certificate> {
         authorization::check_admin(&caller(&request)?, "renew the certificates of servers and nodes")?;
         Ok(Response::new(self.rotate(request.get_ref()).await?))

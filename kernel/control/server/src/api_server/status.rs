@@ -55,6 +55,9 @@ impl ServerStatus {
             level: features::in_force(&state),
             time_ms: Some(self.replica.now_millis()),
             time_jump: self.replica.clock.jump(),
+            kept_defaults: Some(sampan_api::rpc::KeptDefaults {
+                names: features::defaults(&state).names(),
+            }),
         }
     }
 
@@ -141,6 +144,8 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
         .unwrap_or(here)
         .clone();
     all.server.clone_from(&here.server);
+    // The leader may be of a version that does not report them.
+    all.kept_defaults = all.kept_defaults.or_else(|| here.kept_defaults.clone());
     all.members.sort_by(|one, other| one.name.cmp(&other.name));
     for member in &mut all.members {
         match status_of(member.id) {

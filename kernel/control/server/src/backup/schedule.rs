@@ -4,7 +4,8 @@
 //! Keeps the invariant B2 of `docs/internals/backup.md`.
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use parking_lot::Mutex;
-use sampan_api::rpc::ScheduledSnapshots;
+use sampan_api::{defaults::Setting, rpc::ScheduledSnapshots};
+use sampan_auth::rotation;
 use sampan_metrics::{Exposition, Labels, Value::Gauge};
 use sampan_replica::{ReplicaHandle, peers::LocalMember};
 use sampan_snapshot_file::{
@@ -12,9 +13,17 @@ use sampan_snapshot_file::{
     error::{io_error, read_text},
     target::{UNFINISHED, blocking},
 };
-use sampan_state::encode_checkpoint;
+use sampan_state::{encode_checkpoint, features};
 use sampan_tls::files::write_private;
-use std::{io::Write, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    io::Write,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -62,6 +71,19 @@ async fn sleep_until_due(every: Duration) {
     }
 }
 
+/// Returns when a rotation of the authority is next completed.
+async fn rotation_ended(replica: &ReplicaHandle) {
+    let mut was_rotating = false;
+    loop {
+        let state = replica.snapshot();
+        let is_rotating = rotation::is_under_way(&state);
+        if std::mem::replace(&mut was_rotating, is_rotating) && !is_rotating {
+            return;
+        }
+        replica.changed_since(state, &[features::RESOURCE]).await;
+    }
+}
+
 /// The scheduled snapshots of one server.
 pub struct Snapshots {
     schedule: SnapshotSchedule,
@@ -70,6 +92,8 @@ pub struct Snapshots {
     /// The parts of the files' names before and after the time.
     prefix: String,
     suffix: String,
+    /// The files have the names and the form of 0.3, as of the last look at the cluster's defaults.
+    is_plain: AtomicBool,
     started: Timestamp,
     last_good: Mutex<Option<Timestamp>>,
     /// Why the last attempt failed; empty if it did not.
@@ -91,6 +115,7 @@ impl Snapshots {
             data,
             prefix,
             suffix,
+            is_plain: AtomicBool::new(false),
             started: Timestamp::now(),
             last_good: Mutex::default(),
             failure: Mutex::default(),
@@ -106,6 +131,7 @@ impl Snapshots {
                 "the snapshots in {place} are not encrypted, and have all Secrets: set --snapshot-recipient"
             );
         }
+        self.follow_defaults(&replica);
         let taking = async {
             // If the list fails, so does the snapshot, which reports it.
             let newest = self
@@ -123,7 +149,11 @@ impl Snapshots {
                 self.take_with_retries(&replica).await;
             }
             loop {
-                sleep_until_due(every).await;
+                tokio::select! {
+                    () = sleep_until_due(every) => {}
+                    // Each earlier snapshot has the retired authority, and its restore would lock all nodes out.
+                    () = rotation_ended(&replica) => {}
+                }
                 let taken = self.take_with_retries(&replica).await;
                 if let Err(error) = self.remove_old(taken).await {
                     self.fail(format!("cannot remove old snapshots: {error}"));
@@ -131,6 +161,14 @@ impl Snapshots {
             }
         };
         closing.run_until_cancelled(taking).await;
+    }
+
+    /// Returns whether snapshots are written as by version 0.3, which knew neither buckets nor encryption.
+    fn follow_defaults(&self, replica: &ReplicaHandle) -> bool {
+        let is_of_0_3 = matches!(self.schedule.target, Target::Directory(_)) && self.schedule.encryption.is_none();
+        let is_plain = is_of_0_3 && features::defaults(&replica.snapshot()).keeps(Setting::SnapshotFiles);
+        self.is_plain.store(is_plain, Ordering::Relaxed);
+        is_plain
     }
 
     /// Returns the time of the snapshot.
@@ -156,6 +194,7 @@ impl Snapshots {
         replica.barrier().await.map_err(BackupError::State)?;
         let (header, store) = replica.state().await.map_err(BackupError::State)?;
         let (encryption, data) = (self.schedule.encryption.clone(), self.data.clone());
+        let is_plain = self.follow_defaults(replica);
         let write = move |out: &mut dyn Write| {
             let mut encoder = match &encryption {
                 Some(encryption) if encryption.with_keys => {
@@ -163,6 +202,7 @@ impl Snapshots {
                     Encoder::encrypted(out, encryption, &keys.encode())?
                 }
                 Some(encryption) => Encoder::encrypted(out, encryption, &[])?,
+                None if is_plain => Encoder::Plain(out),
                 None => Encoder::compressed(out)?,
             };
             encode_checkpoint(&header, &store).try_for_each(|record| encoder.push(&record))?;
@@ -194,7 +234,12 @@ impl Snapshots {
     }
 
     fn name(&self, time: Timestamp, extension: &str) -> String {
-        format!("{}{}{}.{extension}", self.prefix, time.strftime(TIME), self.suffix)
+        let suffix = if self.is_plain.load(Ordering::Relaxed) {
+            ""
+        } else {
+            &self.suffix
+        };
+        format!("{}{}{suffix}.{extension}", self.prefix, time.strftime(TIME))
     }
 
     /// Returns the content of [`LAST`] for a snapshot with the current settings.
@@ -208,7 +253,9 @@ impl Snapshots {
         let with_time = |name: String| {
             let (time, _) = name.strip_prefix(&self.prefix)?.split_once(['.', '-'])?;
             let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
-            (name == self.name(time, extension)).then_some((time, name))
+            // The files with this server's name are its own under either default.
+            let own = format!("{}{}{}.{extension}", self.prefix, time.strftime(TIME), self.suffix);
+            (name == own || name == self.name(time, extension)).then_some((time, name))
         };
         let files = self.schedule.target.list(&self.prefix).await?;
         let mut own = Vec::from_iter(files.into_iter().filter_map(|file| with_time(file.name)));

@@ -159,7 +159,7 @@ impl Parts<'_> {
                 closing(),
             )),
             spawn_loop(steps.open_calls.clone().keep_checked(replica(), closing())),
-            spawn_loop(services.trust.clone().follow_token_key()),
+            spawn_loop(services.trust.clone().follow_cluster_object()),
             spawn_loop(self.rotation().run(closing())),
             spawn_loop(move_volumes(services.volumes.clone(), closing())),
             spawn_loop(follow_plugins(Arc::new(self.plugins()), closing())),
@@ -233,7 +233,7 @@ impl Parts<'_> {
             authority: self.authority.clone(),
             credentials: self.certificate.credentials.clone(),
             serving: self.lifecycle.serving.clone(),
-            token_key: Default::default(),
+            cluster_object: Default::default(),
         }
     }
 

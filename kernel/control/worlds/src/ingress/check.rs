@@ -6,15 +6,15 @@
 //! Keeps the invariant I2 of `docs/internals/networking.md`.
 use super::{Bounds, Entry, HostName, Listener, Op, Path, Pool, Route, Routing, Table, may_be_backend};
 use crate::tables::{EntriesAfterPlan, short};
+pub use network_annotations::ingress::MAX_PATH_BYTES;
 use network_annotations::ingress::is_rootless_pod;
 use sampan_api::{is_name, ranges::NODE_PORTS};
 use sampan_sandbox::{InvalidAnswer, invalid};
 
 pub const MAX_BACKENDS: usize = 10_000;
 
-/// Limits of a name and of a path, in bytes. Request heads are limited, so longer paths never match.
+/// Limit of a name, in bytes.
 pub const MAX_NAME_BYTES: usize = 1024;
-pub const MAX_PATH_BYTES: usize = 16 << 10;
 
 /// Checks a plan of a plugin that fills these tables.
 ///

@@ -5,6 +5,7 @@ mod admission;
 mod adopt;
 mod allocation;
 mod container_spec;
+mod defaults;
 mod devices;
 mod directory;
 mod dormant;
@@ -42,7 +43,10 @@ pub use stopped::StoppedNode;
 use crate::{
     apparmor::AppArmor,
     config::AgentConfig,
-    control::{NodeInfo, keep_address_certified, keep_certificate, keep_registered, monitor_disk, report_shutdown},
+    control::{
+        NodeInfo, keep_address_certified, keep_certificate, keep_overlay_certificate, keep_registered, monitor_disk,
+        report_shutdown, restore_overlay_pair,
+    },
     eviction, host,
     images::Images,
     metrics,
@@ -191,11 +195,12 @@ async fn assemble(
         renewer,
         own,
         network,
-        identity,
+        mut identity,
         node_address,
     } = parts;
     let (inputs, receiver) = mpsc::unbounded_channel();
     let writer = BatchWriter::start(plane.clone(), &config.name, sampan_client::unix_millis());
+    (identity.failures, identity.credentials) = (writer.failures.clone(), Some(credentials.clone()));
     let dns = cluster_dns(network.as_ref());
     let addresses = Arc::new(Mutex::new(AddressPool::new(own)));
     let events = writer.clone();
@@ -254,6 +259,7 @@ impl Agent {
         let (listener, serves) = listen(config.listen).await?;
         let metrics = OptionFuture::from(config.metrics.map(listen)).await.transpose()?;
         let credentials = initial_credentials(&config)?;
+        defaults::restore(&config);
         let plane = ControlPlane::new(&config.server, credentials.clone())?;
         if !config.control_plane {
             plane.servers().start_anywhere();
@@ -335,6 +341,11 @@ impl Agent {
     /// Returns the certificate of the node, which can be replaced.
     pub fn credentials(&self) -> &Credentials {
         &self.node.credentials
+    }
+
+    /// Returns the older defaults that the node keeps, as far as it knows.
+    pub fn defaults(&self) -> sampan_api::defaults::Defaults {
+        *self.node.config.defaults.borrow()
     }
 
     /// Returns the node's image store.
@@ -489,6 +500,14 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
         )),
     ];
     tasks.extend(endpoints);
+    if node.network.is_some() {
+        let (plane, credentials) = (node.plane.clone(), node.credentials.clone());
+        tasks.push(spawn_loop(keep_overlay_certificate(
+            plane,
+            credentials,
+            node.config.clone(),
+        )));
+    }
     tasks.extend(node.pinning.clone().map(|shared| spawn_loop(pinning::follow(shared))));
     tasks.extend((!node.config.rootless).then(|| spawn_loop(devices::serve(node.clone()))));
     (tasks, registered)
@@ -542,6 +561,9 @@ fn initial_credentials(config: &AgentConfig) -> Result<Arc<Credentials>, Credent
     };
     let credentials = Credentials::new(&config.ca_pem, &own)?;
     credentials.set_revocations(stored_revocations(&config.data));
+    if !config.rootless {
+        restore_overlay_pair(config, &credentials);
+    }
     Ok(credentials)
 }
 

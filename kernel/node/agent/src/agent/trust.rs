@@ -1,7 +1,8 @@
-//! Follows what the servers trust, and stores it for a start without servers.
+//! Follows what the servers trust and which defaults they keep, and stores both for a start without servers.
+use super::defaults;
 use crate::node::{Node, event::AgentEvent};
-use futures::future::{OptionFuture, join3};
-use sampan_api::{ApiError, rpc};
+use futures::future::{OptionFuture, join4};
+use sampan_api::{ApiError, defaults::Defaults, rpc};
 use sampan_client::Backoff;
 use sampan_tls::{
     Revocation, Revocations,
@@ -50,7 +51,7 @@ pub async fn follow_trust(node: Arc<Node>) {
     let store = |path| keep_stored(path, pem(), credentials.pairs(), pem);
     let authorities = OptionFuture::from(config.authority_file.clone().map(store));
     // Side by side, so that a stalled disk delays no revocation.
-    join3(revocations, authorities, following).await;
+    join4(revocations, authorities, defaults::store(config), following).await;
 }
 
 async fn follow(node: &Node) -> Result<(), ApiError> {
@@ -59,6 +60,8 @@ async fn follow(node: &Node) -> Result<(), ApiError> {
         .as_ref()
         .is_err_and(|status| status.code() == Code::Unimplemented)
     {
+        // Only the servers before 0.4 lack the call.
+        defaults::set(&node.config, Defaults::of_version("0.3"));
         tokio::time::sleep(LONG_DELAY).await;
     }
     let mut updates = response?.into_inner();
@@ -69,6 +72,7 @@ async fn follow(node: &Node) -> Result<(), ApiError> {
 }
 
 fn apply(node: &Node, update: rpc::TrustUpdate) {
+    defaults::set(&node.config, Defaults::of_names(&update.kept_defaults));
     let revocations = update.revocations.into_iter().map(|one| Revocation {
         user: one.user,
         generation: one.generation,

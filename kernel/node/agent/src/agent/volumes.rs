@@ -94,13 +94,19 @@ pub async fn update(node: Arc<Node>, desired: Desired, ips: Vec<String>) {
 /// Compares the pod's local storage with its limits, and reports the result.
 pub async fn measure(node: Arc<Node>, desired: Desired) {
     let uid = desired.uid.clone();
-    let dirs = storage::PodDirs {
+    let mut dirs = storage::PodDirs {
         volumes: node.volumes_dir(&uid),
         rootfs: node.rootfs_dir(&uid),
         logs: node.logs_dir(&uid),
         files: [node.etc_dir(&uid), node.termination_dir(&uid), node.wasm_dir(&uid)],
+        held: Default::default(),
     };
-    let measured = spawn_blocking(move || storage::excess(&desired.pod, &dirs)).await;
+    let measuring = node.clone();
+    let measured = spawn_blocking(move || {
+        dirs.held = measuring.held_files(&desired.uid);
+        storage::excess(&desired.pod, &dirs)
+    });
+    let measured = measured.await;
     let excess = measured.ok().flatten();
     node.report(&uid, Report::StorageMeasured { excess });
 }

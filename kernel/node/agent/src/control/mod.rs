@@ -1,12 +1,14 @@
 //! Keeps the node registered and ready at the control plane, and its certificate valid.
 mod heartbeats;
 mod known_servers;
+mod overlay_certificate;
 mod readiness;
 mod register;
 mod renew_certificate;
 mod warnings;
 
 pub use known_servers::known_servers;
+pub use overlay_certificate::{has_same_authority, keep_overlay_certificate, restore_overlay_pair};
 pub use readiness::monitor_disk;
 pub use register::{NodeInfo, keep_registered, report_shutdown};
 pub use renew_certificate::{keep_address_certified, keep_certificate};

@@ -24,10 +24,11 @@ use sampan_api::{
     runtime_class::Handler,
     time::Timestamp,
 };
-use sampan_client::{Backoff, ControlPlane, WatchEvent, list_and_watch};
+use sampan_client::{Backoff, ControlPlane, Failures, WatchEvent, list_and_watch};
 use sampan_devices::Counts;
 use sampan_kubelet_api::machine::proc_value;
 use sampan_network::{NetworkHealth, NodeAddress, PreparedNetwork, interfaces::PodCidr};
+use sampan_tls::Credentials;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -72,6 +73,10 @@ pub struct NodeInfo {
     pub devices: watch::Sender<Counts>,
     /// Clones share it.
     pub readiness: watch::Sender<Readiness>,
+    /// Clones share them.
+    pub failures: Failures,
+    /// For the end of the node's certificate.
+    pub credentials: Option<Arc<Credentials>>,
     /// The uid of the object since the first registration, which alone may create it. Clones share it.
     uid: Arc<OnceLock<String>>,
     known_servers: KnownServers,
@@ -141,6 +146,8 @@ impl NodeInfo {
             pressure: watch::Sender::new(Conditions::new(clock.now())),
             devices: watch::Sender::default(),
             readiness: watch::Sender::default(),
+            failures: Failures::default(),
+            credentials: None,
             uid: Arc::default(),
             known_servers: KnownServers::new(&config.data),
             has_server: config.control_plane,
@@ -191,6 +198,13 @@ impl NodeInfo {
         let health = self.network.as_ref().map(|health| health.borrow().clone());
         let lacking = health.as_ref().and_then(NetworkHealth::lacking);
         let mut status = self.status.clone();
+        let failures = self.failures.all();
+        if !failures.is_empty() {
+            status["failures"] = json!(failures);
+        }
+        if let Some(credentials) = &self.credentials {
+            status["certificateExpiry"] = credentials.certificate().not_after.to_string().into();
+        }
         status["conditions"] = json!([
             memory,
             disk,
@@ -385,7 +399,10 @@ async fn write_object(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> 
             return Ok(());
         }
         let stored = found.field_value("status");
-        let status = with_other_addresses(with_other_conditions(status.clone(), &stored), &stored);
+        let mut status = with_other_addresses(with_other_conditions(status.clone(), &stored), &stored);
+        if status["failures"].is_null() && !stored["failures"].is_null() {
+            status["failures"] = Value::Null;
+        }
         let merge = Operation::Merge(json!({"metadata": metadata, "spec": identity.spec(&found)}));
         let writes = [merge, Operation::MergeStatus(json!({"status": status}))];
         let writes =
@@ -483,6 +500,8 @@ async fn keep_object(
         devices.mark_unchanged();
         readiness.mark_unchanged();
         let identity = identity.at(node_address);
+        let failures = identity.failures.changed();
+        let mut pairs = identity.credentials.as_ref().map(|own| own.pairs());
         let mut network = identity.network.clone();
         network.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let registering = async {
@@ -503,6 +522,8 @@ async fn keep_object(
             Ok(()) = pressure.changed() => Ok(()),
             Ok(()) = devices.changed() => Ok(()),
             Ok(()) = readiness.changed() => Ok(()),
+            () = failures => Ok(()),
+            Some(Ok(())) = OptionFuture::from(pairs.as_mut().map(watch::Receiver::changed)) => Ok(()),
             () = clock.stepped(clock.offsets().wall) => Ok(()),
             () = node_address.listening.others_than(&identity.status["daemonEndpoints"]["ports"]) => Ok(()),
         };

@@ -1,5 +1,6 @@
 //! Keeps the node from running out of memory, disk and process ids: measures them, sets the node's conditions, frees what
 //! no pod needs, and then evicts pods, one at a time.
+mod largest;
 mod reclaim;
 mod victim;
 
@@ -9,10 +10,14 @@ use crate::{
     reconcile::{Desired, Millis, Report, Sandbox},
 };
 use reclaim::ImageCollector;
+use sampan_client::FailureSource;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Interval at which the largest user of a full disk is determined.
+const LARGEST_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Interval at which images are collected without pressure.
 const IMAGE_INTERVAL: Duration = Duration::from_secs(60);
@@ -49,7 +54,7 @@ pub(crate) fn measure(node: &Node) -> Vec<Shortage> {
 /// Watches the node's resources, forever.
 pub(crate) async fn monitor(node: Arc<Node>) {
     let mut images = ImageCollector::default();
-    let mut collected = Instant::now();
+    let (mut collected, mut named) = (Instant::now(), None::<Instant>);
     let is_of_disk = |shortage: &Shortage| shortage.signal.is_of_disk();
     let lacks_disk = || shortages(&node).iter().any(is_of_disk);
     loop {
@@ -66,6 +71,14 @@ pub(crate) async fn monitor(node: Arc<Node>) {
             let is_full = || space().is_some_and(|space| node.config.pressure.collects_images(space));
             images.collect(&node, MIN_IMAGE_AGE, is_full).await;
             collected = Instant::now();
+        }
+        if !found.iter().any(|shortage| shortage.signal == Signal::Space) {
+            named = None;
+            node.writer.failures.set(FailureSource::Disk, Vec::new());
+        } else if named.is_none_or(|at| at.elapsed() >= LARGEST_INTERVAL) {
+            named = Some(Instant::now());
+            let largest = largest::user(&node, with_sandbox(&node).await).await;
+            node.writer.failures.set(FailureSource::Disk, Vec::from_iter(largest));
         }
         if !found.is_empty() {
             evict_one(&node, found).await;

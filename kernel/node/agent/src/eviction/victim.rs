@@ -18,7 +18,7 @@ pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Optio
     let measured = pods.iter().zip(usage(node, pods, signal));
     // The end of a sleeper frees only its files.
     let useful = measured.filter(|(pod, _)| signal.is_of_disk() || !node.keepers.is_asleep(&pod.uid));
-    let (pod, used) = first(useful, signal)?;
+    let (pod, used) = first(worth_evicting(useful.collect(), shortage).into_iter(), signal)?;
     let [threshold, available, used, requested] =
         [shortage.threshold, shortage.available, used, request(pod, signal)].map(|amount| signal.quantity(amount));
     let message = format!(
@@ -27,6 +27,19 @@ pub(super) fn choose(node: &Node, pods: &[Desired], shortage: Shortage) -> Optio
         signal.resource()
     );
     Some((pod.clone(), message))
+}
+
+/// Leaves out the pods whose end would not relieve a full disk. If all together cannot end the shortage, only a large pod that
+/// uses more than is left remains: it may be about to take the rest.
+fn worth_evicting(mut pods: Vec<(&Desired, u64)>, shortage: Shortage) -> Vec<(&Desired, u64)> {
+    pods.retain(|(desired, _)| !is_critical(&desired.pod));
+    let (available, threshold) = (shortage.available, shortage.threshold);
+    if shortage.signal.is_of_disk()
+        && pods.iter().map(|(_, used)| used).sum::<u64>() < threshold.saturating_sub(available)
+    {
+        pods.retain(|(_, used)| *used > available.max(threshold / 10));
+    }
+    pods
 }
 
 fn first<'a>(pods: impl Iterator<Item = (&'a Desired, u64)>, signal: Signal) -> Option<(&'a Desired, u64)> {
@@ -48,7 +61,7 @@ fn request(desired: &Desired, signal: Signal) -> u64 {
 }
 
 /// Returns what each pod uses. Without cgroups, memory and processes count as 0.
-fn usage(node: &Node, pods: &[Desired], signal: Signal) -> Vec<u64> {
+pub(super) fn usage(node: &Node, pods: &[Desired], signal: Signal) -> Vec<u64> {
     let on_disk = pods.iter().map(|pod| node.disk_usage(&pod.uid));
     let cgroups = pods
         .iter()
@@ -57,7 +70,10 @@ fn usage(node: &Node, pods: &[Desired], signal: Signal) -> Vec<u64> {
     match signal {
         Signal::Memory => cgroups.map(|name| meter.usage(&name).memory.unwrap_or(0)).collect(),
         Signal::Pids => cgroups.map(|name| meter.threads(&name).unwrap_or(0)).collect(),
-        Signal::Space => on_disk.map(|usage| usage.bytes).collect(),
+        Signal::Space => {
+            let held = pods.iter().map(|pod| node.held_files(&pod.uid).values().sum::<u64>());
+            on_disk.zip(held).map(|(usage, held)| usage.bytes + held).collect()
+        }
         Signal::Inodes => on_disk.map(|usage| usage.inodes).collect(),
     }
 }
@@ -68,6 +84,21 @@ mod tests {
     use crate::pod::priority::CRITICAL_PRIORITY;
     use serde_json::json;
     use std::sync::Arc;
+
+    #[test]
+    fn a_pod_stays_if_no_eviction_would_relieve_the_disk() {
+        let pod = Desired::new(Arc::default());
+        let left = |used: &[u64], available| {
+            let shortage = Shortage {
+                signal: Signal::Space,
+                available,
+                threshold: 200,
+            };
+            worth_evicting(used.iter().map(|used| (&pod, *used)).collect(), shortage).len()
+        };
+        assert_eq!([left(&[2], 80), left(&[2], 0), left(&[2, 70], 80)], [0, 0, 0]);
+        assert_eq!([left(&[60, 60], 80), left(&[2, 90], 80)], [2, 1]);
+    }
 
     #[test]
     fn pods_above_their_requests_go_first_and_critical_ones_never() {

@@ -150,6 +150,11 @@ impl Node {
         usage
     }
 
+    /// Measures the deleted files that a pod holds open. Blocks.
+    pub fn held_files(&self, uid: &str) -> sampan_storage::HeldFiles {
+        sampan_storage::held_files(&CgroupMeter::detect().processes(&self.cgroup(uid)), uid)
+    }
+
     /// Returns the pod's cgroup, relative to the mount of each controller.
     pub fn cgroup(&self, uid: &str) -> String {
         format!("{}/{uid}", self.config.cgroup)

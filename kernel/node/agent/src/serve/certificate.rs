@@ -1,9 +1,12 @@
 //! Shows the node's certificate, and renews it on request.
 use super::authorization;
-use crate::node::Node;
+use crate::{control::has_same_authority, node::Node};
 use sampan_api::{ApiError, rpc};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
+
+/// Time for which a renewal waits for the overlay's certificate, which follows the node's.
+const OVERLAY_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct OwnCertificateService {
     pub node: Arc<Node>,
@@ -35,7 +38,13 @@ impl OwnCertificateService {
                 path.display()
             ));
         }
-        let is_behind = !self.node.network.as_ref()?.overlay_trusts(ca_pem).await;
+        let network = self.node.network.as_ref()?;
+        if !has_same_authority(&self.node.credentials) {
+            return Some(format!(
+                "node \"{name}\" has no certificate of its authority for the overlay yet"
+            ));
+        }
+        let is_behind = !network.overlay_trusts(ca_pem).await;
         is_behind
             .then(|| format!("the data plane of node \"{name}\" is of an earlier version, or has other authorities"))
     }
@@ -49,11 +58,15 @@ impl rpc::own_certificate_server::OwnCertificate for OwnCertificateService {
 
     async fn rotate(&self, request: Request<rpc::RotateOwnRequest>) -> Result<Response<rpc::Certificate>, Status> {
         authorization::check(&request)?;
+        let mut for_overlay = self.node.credentials.overlay_pair.subscribe();
         let renewed = self.node.renewer.now().await;
         renewed.map_err(|why| {
             let name = &self.node.config.name;
             ApiError::unavailable(format!("node \"{name}\" cannot renew its certificate: {why}"))
         })?;
+        if self.node.network.is_some() {
+            let _ = tokio::time::timeout(OVERLAY_TIMEOUT, for_overlay.changed()).await;
+        }
         Ok(Response::new(self.shown().await))
     }
 }

@@ -142,7 +142,7 @@ impl Shared {
             if let Some(avoided) = state.avoided(&self.process.settings.own_ranges) {
                 status.avoided = avoided;
             }
-            status.problem = state.problem;
+            (status.problem, status.failures) = (state.problem, state.failures);
         });
     }
 

@@ -53,6 +53,7 @@ pub struct Status {
     pub problem: Option<String>,
     /// Why the data plane of an earlier agent still serves in place of this one's.
     pub failed_upgrade: Option<String>,
+    pub failures: Vec<crate::LastingFailure>,
 }
 
 /// A node's data plane; copies share it.

@@ -106,6 +106,16 @@ impl Dns {
         self.responder.forwarder.configure(forwarding, service);
     }
 
+    /// Sets the node's own upstream servers, in place of those in a file that this process cannot read.
+    pub fn set_node_servers(&self, servers: Option<Vec<String>>) {
+        self.responder.forwarder.upstreams.set_node_servers(servers);
+    }
+
+    /// Returns the upstream servers that keep failing.
+    pub fn lasting_failures(&self, now: std::time::Instant) -> Vec<crate::LastingFailure> {
+        self.responder.forwarder.failures.lasting(now)
+    }
+
     /// Adds all counters since the start.
     pub fn add_metrics(&self, exposition: &mut Exposition) {
         self.responder.metrics.add_to(exposition);

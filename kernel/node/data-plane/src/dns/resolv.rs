@@ -1,10 +1,5 @@
 //! Reads and writes `resolv.conf`.
-use std::{
-    fs,
-    io::{self, Read},
-    path::Path,
-    sync::Once,
-};
+use std::{fs, io::Read, path::Path};
 
 /// Maximum size of a file, in bytes.
 const MAX_FILE_SIZE: u64 = 64 << 10;
@@ -30,17 +25,8 @@ impl ResolvConf {
     pub fn read(path: &Path) -> Self {
         let mut text = Vec::new();
         let read = fs::File::open(path).and_then(|file| file.take(MAX_FILE_SIZE).read_to_end(&mut text));
-        match read {
-            Ok(_) => Self::parse(&String::from_utf8_lossy(&text)),
-            Err(error) => {
-                static WARNING: Once = Once::new();
-                if error.kind() == io::ErrorKind::PermissionDenied {
-                    let path = path.display();
-                    WARNING.call_once(|| tracing::warn!("pods resolve no outside names: let all users read {path}"));
-                }
-                Self::default()
-            }
-        }
+        read.map(|_| Self::parse(&String::from_utf8_lossy(&text)))
+            .unwrap_or_default()
     }
 
     /// Parses the format of `resolv.conf(5)`: the last `search` or `domain` applies, and the last value of each option.

@@ -1,5 +1,6 @@
 //! Bodies of requests and responses: short texts of the proxy, or streams that are passed on without buffering.
 use super::{activity::ActivityTimer, http1_connection::ResponseBody};
+use crate::failures::Outcomes;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
@@ -17,6 +18,8 @@ pub struct Body {
     /// Records each piece as progress.
     activity: Option<Arc<ActivityTimer>>,
     held: Option<Box<dyn Send>>,
+    /// Learns if the body ends too early.
+    pub(super) outcomes: Option<Arc<Outcomes>>,
 }
 
 enum Content {
@@ -34,6 +37,7 @@ impl Body {
             content,
             activity: None,
             held: None,
+            outcomes: None,
         }
     }
 
@@ -96,6 +100,9 @@ impl HttpBody for Body {
             Content::Received(body) => body.poll_frame(cx).map_err(BoxError::from).map(Result::transpose),
             Content::Filtered(body) => Pin::new(body).poll_frame(cx),
         };
+        if let (Poll::Ready(Some(Err(_))), Some(outcomes)) = (&frame, &self.outcomes) {
+            outcomes.cut();
+        }
         match (&frame, &self.activity) {
             (Poll::Ready(Some(Err(_))), Some(activity)) => activity.fail(),
             (Poll::Ready(_), Some(activity)) => activity.moved(),

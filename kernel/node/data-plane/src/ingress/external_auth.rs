@@ -56,6 +56,7 @@ pub async fn ask(
         timeout: Some(proxy.timeouts.answer),
         preferred: None,
         repeats: true,
+        is_login: true,
     };
     let routing = proxy.routing.read().clone();
     let answer = proxy.forward(&routing, &auth.pool, question, &how).await;
@@ -83,7 +84,9 @@ fn cause(error: ForwardError) -> &'static str {
     match error {
         ForwardError::NoBackend => "has no usable address",
         ForwardError::Unresolved => "has a name that does not resolve",
-        ForwardError::Forbidden => "has an address that the proxy may not connect to, such as a loopback one",
+        ForwardError::Forbidden | ForwardError::Outside => {
+            "has an address that the proxy may not connect to, such as a loopback one"
+        }
         ForwardError::Unreached => "accepts no connections",
         ForwardError::Handshake => "failed the TLS handshake",
         ForwardError::Broken | ForwardError::Incomplete => "closed the connection without a valid answer",

@@ -14,7 +14,7 @@ use super::{
     state::Proxy,
     upstream::{HandshakeError, Upstream},
 };
-use crate::held::HeldServices;
+use crate::{Subject, held::HeldServices};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use hyper::body::Body as _;
 use sampan_wasm::BoxError;
@@ -56,6 +56,8 @@ pub struct Forwarding {
     pub preferred: Option<SocketAddr>,
     /// A request that a backend may have received is sent again, where that is safe.
     pub repeats: bool,
+    /// The pool is that of an authentication server, which may always be outside the cluster.
+    pub is_login: bool,
 }
 
 impl Proxy {
@@ -70,11 +72,10 @@ impl Proxy {
     ) -> Result<(Response<Body>, SocketAddr), ForwardError> {
         let backends = self.backends(routing, pool).await?;
         let mut backends = backends.in_order(&routing.avoided, how.preferred);
-        if !backends.iter().all(|one| {
-            self.cluster_ranges
-                .iter()
-                .any(|range| range.contains(&one.address.ip()))
-        }) {
+        if !how.is_login {
+            self.keep_inside(routing, pool, &mut backends)?;
+        }
+        if !backends.iter().all(|one| self.is_in_cluster_ranges(one)) {
             count_hop(request.headers_mut())?;
         }
         let upload = (!request.body().is_end_stream()).then(|| request.body_mut().track());
@@ -90,12 +91,16 @@ impl Proxy {
                 error = self.given_up(backend, may_repeat.then_some(&backends), how, upload.as_deref()) => Err(error),
             };
             match result {
-                Ok(response) => return Ok((response, backend.address)),
+                Ok(response) => {
+                    backend.outcomes.succeeded();
+                    return Ok((response, backend.address));
+                }
                 Err(_) if upload.as_deref().is_some_and(ActivityTimer::has_failed) => {
                     return Err(ForwardError::Incomplete);
                 }
                 Err(UpstreamError::Late) => {
                     self.metrics.count(IngressCounter::Late);
+                    self.count_failure(pool, backend, "it does not answer in time");
                     tracing::debug!(pool, backend = %backend.address, "a backend did not answer in time");
                     return Err(ForwardError::Late);
                 }
@@ -107,6 +112,7 @@ impl Proxy {
                 }
                 Err(error) => {
                     self.metrics.count(IngressCounter::Broken);
+                    self.count_failure(pool, backend, &error.to_string());
                     tracing::debug!(pool, backend = %backend.address, %error, "a backend did not answer");
                     if !may_repeat || matches!(error, UpstreamError::Invalid(_)) {
                         return Err(ForwardError::Broken);
@@ -122,8 +128,39 @@ impl Proxy {
         Err(failure)
     }
 
+    fn is_in_cluster_ranges(&self, backend: &Upstream) -> bool {
+        self.cluster_ranges
+            .iter()
+            .any(|range| range.contains(&backend.address.ip()))
+    }
+
+    /// Leaves out the backends that are neither pods, Services nor nodes, if the cluster allows no others.
+    pub fn keep_inside(
+        &self,
+        routing: &RoutingState,
+        pool: &str,
+        backends: &mut VecDeque<&Upstream>,
+    ) -> Result<(), ForwardError> {
+        let Some(nodes) = &routing.only_nodes else {
+            return Ok(());
+        };
+        let is_by_name = routing.pools.get(pool).is_some_and(|pool| pool.dns.is_some());
+        backends.retain(|one| !is_by_name && (self.is_in_cluster_ranges(one) || nodes.contains(&one.address.ip())));
+        if backends.is_empty() {
+            Err(ForwardError::Outside)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn count_failure(&self, pool: &str, backend: &Upstream, cause: &str) {
+        let subject = || Subject::Backend(pool.to_owned(), backend.address);
+        self.failures.record(&backend.outcomes, &subject, cause);
+    }
+
     pub fn count_unreached(&self, pool: &str, backend: &Upstream, error: &BoxError) {
         self.metrics.count(IngressCounter::Unreached);
+        self.count_failure(pool, backend, &error.to_string());
         let mut warned = self.warned.lock();
         if error.is::<HandshakeError>() && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned = Some(Instant::now());

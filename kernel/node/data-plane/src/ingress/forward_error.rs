@@ -10,6 +10,10 @@ pub enum ForwardError {
         "the name of this path's backend has an address that the proxy may not connect to, such as a loopback or link-local one"
     )]
     Forbidden,
+    #[error(
+        "the backend of this path is outside the cluster, which is allowed after `sampan defaults adopt outside-backends`"
+    )]
+    Outside,
     #[error("no endpoint of this path's Service accepts connections")]
     Unreached,
     #[error("the TLS handshake with the backend failed")]

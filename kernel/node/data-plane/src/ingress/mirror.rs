@@ -43,6 +43,7 @@ impl Proxy {
         let (proxy, routing, pool) = (self.clone(), routing.clone(), mirror.pool.clone());
         tokio::spawn(tokio::time::timeout(self.timeouts.answer, async move {
             let how = Forwarding {
+                is_login: false,
                 timeout: None,
                 preferred: None,
                 repeats: false,

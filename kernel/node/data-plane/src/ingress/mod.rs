@@ -42,6 +42,7 @@ mod request_target;
 mod retry;
 mod route;
 mod route_metrics;
+mod route_outcomes;
 mod routing;
 mod server;
 mod slots;
@@ -242,6 +243,16 @@ impl Ingress {
     /// Sets the addresses of the backends that are tried last.
     pub fn set_avoided(&mut self, avoided: AvoidedAddresses) {
         self.update(|next| next.avoided = Arc::new(avoided));
+    }
+
+    /// Limits backends to pods, Services and these addresses of nodes, or with `None` ends that.
+    pub fn set_only_nodes(&mut self, nodes: Option<std::collections::BTreeSet<IpAddr>>) {
+        self.update(|next| next.only_nodes = nodes.map(Arc::new));
+    }
+
+    /// Returns the routes and backends that keep failing.
+    pub fn lasting_failures(&self, now: std::time::Instant) -> Vec<crate::LastingFailure> {
+        self.proxy.failures.lasting(now)
     }
 
     fn update(&mut self, change: impl FnOnce(&mut RoutingState)) {

@@ -5,13 +5,14 @@ use super::{
     affinity,
     body::Body,
     client::{ClientInfo, RequestContext},
-    error_response::{self, OwnResponse, Throttled},
+    error_response::{self, OwnResponse},
     forward::Forwarding,
     forward_error::ForwardError,
     headers,
     metrics::IngressCounter,
     request_target,
     route::{CompiledRoute, Outcome, rewrite},
+    route_outcomes::Pending,
     routing::RoutingState,
     state::Proxy,
     table::Lookup,
@@ -56,7 +57,13 @@ impl Proxy {
                     line.route = Some(route.entry.name.clone());
                 }
                 let mut request = Request::from_parts(head, Body::passed(incoming));
-                let response = if found.https_only && !context.is_https {
+                let (failures, started) = (&self.failures, context.started);
+                let pending = Pending {
+                    failures,
+                    route,
+                    started,
+                };
+                let mut response = if found.https_only && !context.is_https {
                     routed.redirect_to_https(request.uri(), &context)
                 } else if route.cors.is_some() || route.guard.is_some() {
                     Box::pin(routed.with_cors(&mut request, &mut context)).await
@@ -64,10 +71,7 @@ impl Proxy {
                     routed.serve(&mut request, &mut context).await
                 };
                 let is_own = response.extensions().get::<OwnResponse>().is_some();
-                let may_be_error = is_own && response.extensions().get::<Throttled>().is_none();
-                route
-                    .metrics
-                    .observe(response.status(), may_be_error, context.started.elapsed());
+                pending.answered(&mut response);
                 if let Some(line) = &mut line {
                     line.backend = context.backend.filter(|_| !is_own);
                 }
@@ -228,6 +232,7 @@ impl Routed<'_> {
                     timeout: Some(proxy.timeouts.answer),
                     preferred: context.backend,
                     repeats: true,
+                    is_login: false,
                 };
                 let answer = proxy.forward(routing, pool, take(request), &how).await;
                 answer.map_err(error_response::unanswered)

@@ -48,6 +48,7 @@ impl Proxy {
         let silence = self.silence(timeouts);
         context.client.activity.outlast(silence);
         let how = Forwarding {
+            is_login: false,
             timeout: Some(silence),
             preferred: context.backend,
             repeats: retry.is_none(),

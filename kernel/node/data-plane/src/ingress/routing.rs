@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{AvoidedAddresses, tables::ListenerSocket};
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
@@ -16,6 +17,8 @@ use std::{
 pub struct RoutingState {
     pub table: Table,
     pub avoided: Arc<AvoidedAddresses>,
+    /// The addresses of the nodes, if backends outside the cluster are refused.
+    pub only_nodes: Option<Arc<BTreeSet<IpAddr>>>,
     pub pools: imbl::HashMap<String, Arc<BackendPool>>,
 }
 

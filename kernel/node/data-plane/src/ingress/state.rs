@@ -4,7 +4,7 @@ use super::{
     certificates::Certificates, filter_interface::Filters, metrics::IngressMetrics, mirror_limit::MirrorLimit,
     routing::RoutingState, slots::Slots, threads::Threads,
 };
-use crate::{dns::Resolver, held::HeldServices};
+use crate::{dns::Resolver, failures::Failures, held::HeldServices};
 use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
@@ -16,6 +16,7 @@ pub struct Proxy {
     pub certificates: Certificates,
     pub access: AccessState,
     pub metrics: IngressMetrics,
+    pub failures: Failures,
     pub access_log: AccessLog,
     pub mirrors: MirrorLimit,
     pub timeouts: IngressTimeouts,
@@ -59,6 +60,7 @@ impl Proxy {
             certificates: Certificates::default(),
             access: AccessState::default(),
             metrics: IngressMetrics::default(),
+            failures: Failures::default(),
             access_log: AccessLog::default(),
             mirrors: MirrorLimit::default(),
             timeouts: config.timeouts,

@@ -34,10 +34,15 @@ impl StreamConnection {
 async fn connect(proxy: &Proxy, pool: &str, is_encrypted: bool) -> Result<Connection, ForwardError> {
     let routing = proxy.routing.read().clone();
     let backends = proxy.backends(&routing, pool).await?;
-    for backend in backends.in_order(&routing.avoided, None) {
+    let mut backends = backends.in_order(&routing.avoided, None);
+    proxy.keep_inside(&routing, pool, &mut backends)?;
+    for backend in backends {
         let tls = backend.tls.as_deref().filter(|_| !is_encrypted);
         match backend.connect(&proxy.certificates, &proxy.timeouts, tls, &[]).await {
-            Ok(stream) => return Ok(stream),
+            Ok(stream) => {
+                backend.outcomes.succeeded();
+                return Ok(stream);
+            }
             Err(error) => proxy.count_unreached(pool, backend, &error),
         }
     }

@@ -6,6 +6,7 @@ use super::{
     exchange::UpstreamError,
     headers, http1_connection, http2,
 };
+use crate::failures::Outcomes;
 use http::{Request, Response};
 use parking_lot::Mutex;
 use rustix::net::sockopt;
@@ -30,6 +31,7 @@ const USER_TIMEOUT_MILLIS: u32 = 30_000;
 pub struct Upstream {
     pub address: SocketAddr,
     pub tls: Option<Arc<BackendTls>>,
+    pub outcomes: Arc<Outcomes>,
     connections: Connections,
     failed: Mutex<Option<Instant>>,
 }
@@ -53,6 +55,7 @@ impl Upstream {
         Arc::new(Upstream {
             address,
             tls,
+            outcomes: Arc::default(),
             connections,
             failed: Mutex::default(),
         })

@@ -2,7 +2,10 @@
 use crate::{
     Changes,
     dns::{Dns, DnsConfig, Forwarding, Upstream, zone::Records},
-    tables::{DnsForwarding, DnsNodes, DnsRecords, DnsServiceAddresses, DnsSockets, Services, Settings, Slices},
+    tables::{
+        DnsForwarding, DnsNodeServers, DnsNodes, DnsRecords, DnsServiceAddresses, DnsSockets, Services, Settings,
+        Slices,
+    },
 };
 use sampan_node_plugins::network::Protocol;
 use std::{collections::BTreeMap, io, net::SocketAddr};
@@ -74,6 +77,9 @@ impl DnsService {
     pub fn apply(&mut self, changes: &Changes) {
         self.apply_names(changes);
         self.apply_forwarding(changes);
+        for ((), servers) in changes.values::<DnsNodeServers>() {
+            self.server.set_node_servers(servers);
+        }
         for (key @ (address, protocol), entry) in changes.of::<DnsSockets>() {
             self.listeners.remove(&key);
             let Some(socket) = entry.and_then(|entry| entry.descriptor) else {

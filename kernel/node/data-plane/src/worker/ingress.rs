@@ -63,6 +63,9 @@ impl IngressService {
             self.ingress
                 .set_access_log(row.and_then(|row| row.descriptor).as_deref());
         }
+        for ((), nodes) in changes.values::<tables::InsideBackends>() {
+            self.ingress.set_only_nodes(nodes);
+        }
         for (slot, filter) in changes.of::<Filters>() {
             // The machine code of a later version may be of no use here. Clients then reconnect to the successor.
             if !self.filters.set(&slot, filter) && is_retired {

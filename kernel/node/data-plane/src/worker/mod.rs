@@ -44,6 +44,9 @@ const START_TIME: Duration = Duration::from_secs(10);
 /// Time in which the tasks end and close their sockets.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// Interval of the look at the failures of requests.
+const FAILURES_INTERVAL: Duration = Duration::from_secs(2);
+
 enum Input {
     Frame(Frame),
     Overlay(OverlayEvent),
@@ -134,12 +137,13 @@ impl Worker {
 
     fn serve(mut self, inputs: &Receiver<Input>) {
         self.reporter.send(&Frame::Ready);
+        let mut checked = Instant::now();
         loop {
             let due = self
                 .overlay
                 .due()
                 .map(|due| due.saturating_duration_since(Instant::now()));
-            match inputs.recv_timeout(due.unwrap_or(sampan_heap::INTERVAL)) {
+            match inputs.recv_timeout(due.unwrap_or(Duration::MAX).min(FAILURES_INTERVAL)) {
                 Ok(Input::Frame(frame)) => self.take(frame),
                 Ok(Input::Overlay(OverlayEvent::Silent(peers))) => self.avoid(|state| state.silent = Some(peers)),
                 Ok(Input::Overlay(OverlayEvent::Starting(pods))) => self.avoid(|state| state.starting = pods),
@@ -152,6 +156,14 @@ impl Worker {
                 Err(RecvTimeoutError::Timeout) => {}
             }
             self.state.problem = self.overlay.settle();
+            if checked.elapsed() >= FAILURES_INTERVAL {
+                checked = Instant::now();
+                self.state.failures = [
+                    self.ingress.proxy().lasting_failures(checked),
+                    self.dns.server().lasting_failures(checked),
+                ]
+                .concat();
+            }
             if self.reported.as_ref().is_some_and(|known| *known != self.state) {
                 self.report();
             }

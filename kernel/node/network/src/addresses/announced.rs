@@ -3,7 +3,12 @@
 use crate::{json_file, objects::endpoints};
 use ipnet::IpNet;
 use network_annotations::service::{ANNOUNCED, EXCLUDED_NODE};
-use sampan_api::{DEFAULT_NAMESPACE, Key, Object, json::FieldValue, pod_model::conditions};
+use sampan_api::{
+    DEFAULT_NAMESPACE, Key, Object,
+    failures::{Failure, NOT_ANNOUNCED},
+    json::FieldValue,
+    pod_model::conditions,
+};
 use sampan_client::{NodeEvent, ObjectReference};
 use sampan_data_plane::{
     Changes, DataPlane, announcer,
@@ -60,6 +65,8 @@ pub struct AnnouncedAddresses {
     is_leaving: bool,
     /// The addresses whose failure has been reported.
     failed: BTreeSet<IpAddr>,
+    /// All current failures, after each look at the addresses. The caller takes them.
+    pub failures: Option<Vec<Failure>>,
     due: Option<Instant>,
 }
 
@@ -81,6 +88,7 @@ impl AnnouncedAddresses {
             is_stale: true,
             is_leaving: false,
             failed: BTreeSet::new(),
+            failures: None,
             due: None,
         }
     }
@@ -126,17 +134,25 @@ impl AnnouncedAddresses {
         self.due = (!self.wanted.is_empty()).then(|| Instant::now() + INTERVAL);
         let mut rows = Rows::new(&self.data_plane, networks);
         let (reported, mut events) = (std::mem::take(&mut self.failed), Vec::new());
+        let mut failures = Vec::new();
         for (&address, &fitness) in &self.wanted {
             let Err(error) = rows.add(address, fitness) else {
                 continue;
             };
             self.failed.insert(address);
+            let failure = Failure::new(NOT_ANNOUNCED, error.to_string()).at(address.to_string());
+            let services = self
+                .services
+                .iter()
+                .filter(|(_, service)| service.addresses.contains(&address));
+            failures.extend(services.map(|(key, _)| failure.clone().about("Service", &key.namespace, &key.name)));
             if !reported.contains(&address) {
                 let message = format!("node {} cannot announce {address}: {error}", self.node.name);
-                events.extend(self.events(address, "NotAnnounced", &message));
+                events.extend(self.events(address, NOT_ANNOUNCED, &message));
             }
         }
         self.data_plane.commit(rows.changes);
+        self.failures = Some(failures);
         self.store();
         events
     }

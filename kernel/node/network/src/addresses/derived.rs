@@ -1,11 +1,12 @@
 //! Adds what differs on each node to the node's own copy of the objects, so that every network plugin, also an older one,
-//! serves it: the proxy as the endpoint of its Services, and the addresses at which NAT delivers to a load balancer.
+//! serves it: the proxy as the endpoint of its Services, and the addresses at which NAT delivers to a load balancer. It also
+//! removes an annotation that the cluster's defaults ignore.
 use crate::{
     IngressAddresses,
     objects::{endpoints, kube_dns::NodeEndpoint},
 };
 use network_annotations::service::{PROXY, PROXY_GATEWAY, PROXY_INGRESS};
-use sampan_api::{Key, Object, json::FieldValue};
+use sampan_api::{Key, Object, ingress_references::INGRESSES, json::FieldValue};
 use sampan_client::WatchEvent;
 use sampan_node_plugins::{ObjectChange, ObjectIndex};
 use serde_json::{Value, json};
@@ -13,6 +14,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
 };
+
+const SSL_REDIRECT: &str = "nginx.ingress.kubernetes.io/ssl-redirect";
 
 pub struct DerivedObjects {
     endpoint: NodeEndpoint,
@@ -23,6 +26,10 @@ pub struct DerivedObjects {
     balancers: BTreeMap<Key, Box<Object>>,
     /// Pairs of an address that this node shows, and one at which its packets may arrive.
     translations: Vec<(IpAddr, IpAddr)>,
+    /// The Ingresses with [`SSL_REDIRECT`] and without TLS, as the servers have them.
+    redirecting: BTreeMap<Key, Box<Object>>,
+    /// The annotation does not apply to those.
+    needs_tls: bool,
 }
 
 impl DerivedObjects {
@@ -36,6 +43,8 @@ impl DerivedObjects {
             proxied: BTreeSet::new(),
             balancers: BTreeMap::new(),
             translations: Vec::new(),
+            redirecting: BTreeMap::new(),
+            needs_tls: false,
         }
     }
 
@@ -60,8 +69,30 @@ impl DerivedObjects {
                 derived.extend(objects.take(resource, self.behind_nat(service)));
             }
         }
+        for ObjectChange { key, object } in changes.iter().filter(|_| resource == INGRESSES) {
+            self.redirecting.remove(key);
+            if let Some(ingress) = object.as_ref().filter(|ingress| redirects_without_tls(ingress)) {
+                self.redirecting.insert(key.clone(), ingress.clone());
+                derived.extend(objects.take(resource, self.by_defaults(ingress)));
+            }
+        }
         changes.extend(derived);
         changes
+    }
+
+    /// Sets whether ingress-nginx's `ssl-redirect` needs `spec.tls`. Returns the changes of the objects.
+    pub fn set_needs_tls(&mut self, needs_tls: bool, objects: &mut ObjectIndex) -> Vec<ObjectChange> {
+        self.needs_tls = needs_tls;
+        let ingresses = self.redirecting.values().map(|ingress| self.by_defaults(ingress));
+        ingresses.flat_map(|ingress| objects.take(INGRESSES, ingress)).collect()
+    }
+
+    fn by_defaults(&self, ingress: &Object) -> WatchEvent {
+        let mut ingress = Box::new(ingress.clone());
+        if self.needs_tls {
+            ingress.metadata.annotations.remove(SSL_REDIRECT);
+        }
+        WatchEvent::Applied(ingress)
     }
 
     /// Follows the addresses of this node's object and of the machine. Returns the changes of the objects.
@@ -112,6 +143,10 @@ impl DerivedObjects {
         }
         WatchEvent::Applied(service)
     }
+}
+
+fn redirects_without_tls(ingress: &Object) -> bool {
+    ingress.metadata.annotations.contains_key(SSL_REDIRECT) && ingress.field_value("spec")["tls"].items().is_empty()
 }
 
 fn parsed<'a>(texts: impl Iterator<Item = &'a Value>) -> BTreeSet<IpAddr> {

@@ -12,6 +12,10 @@ use std::{
 #[derive(Default)]
 pub struct FurtherAddresses {
     allowed: Vec<IpNet>,
+    /// If the operator has named no ranges: the addresses that are left while `is_limited` is set, besides the loopback.
+    gateways: Option<Vec<IpAddr>>,
+    /// The cluster keeps the default of 0.3, which listened only at the node's address.
+    pub is_limited: bool,
     addresses: Vec<IpAddr>,
     /// These are not tried again, or the ingress would take the port while its program restarts.
     refused: BTreeSet<SocketAddr>,
@@ -30,6 +34,10 @@ impl FurtherAddresses {
         }
         FurtherAddresses {
             allowed,
+            gateways: config
+                .ingress_ranges
+                .is_empty()
+                .then(|| range.gateway().iter().collect()),
             ..Self::default()
         }
     }
@@ -37,6 +45,10 @@ impl FurtherAddresses {
     pub fn set_machine(&mut self, addresses: &[IpAddr]) {
         let is_allowed = |address: &IpAddr| self.allowed.iter().any(|range| range.contains(address));
         self.addresses = addresses.iter().copied().filter(is_allowed).collect();
+        if let Some(gateways) = self.gateways.as_ref().filter(|_| self.is_limited) {
+            self.addresses
+                .retain(|address| address.is_loopback() || gateways.contains(address));
+        }
     }
 
     /// Returns the sockets with the ports of these, at the addresses that these do not cover.

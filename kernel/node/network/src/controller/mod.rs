@@ -3,6 +3,7 @@
 mod away_peers;
 mod host_port_conflicts;
 mod limits;
+mod older_defaults;
 mod pacing;
 mod parts;
 mod repairing;
@@ -36,7 +37,7 @@ use host_port_conflicts::HostPortConflicts;
 use limits::ReachedLimits;
 use pacing::Pacing;
 pub use parts::ControllerParts;
-use sampan_api::{ingress_references, plugin::World};
+use sampan_api::{defaults::Defaults, ingress_references, plugin::World};
 use sampan_client::BatchWriter;
 use sampan_data_plane::{AvoidedAddresses, Changes, DataPlane, Event, tables::StartingPods};
 use sampan_node_plugins::{
@@ -107,6 +108,8 @@ pub enum ControllerEvent {
     Moved(IpAddr),
     /// An interface of the machine has gained or lost an address.
     MachineAddresses,
+    /// The cluster keeps these older defaults now.
+    Defaults(Defaults),
     /// Another program may have changed this part of the network.
     Tampered(Suspect),
     /// Other nodes must take the announced addresses. The sender learns whether there are any.
@@ -128,6 +131,7 @@ pub type Inspection = Box<dyn FnOnce(&NetworkController) + Send>;
 
 pub struct NetworkController {
     pub me: Identity,
+    pub defaults: Defaults,
     /// The ranges of all pods of the cluster.
     pub cluster: Vec<Range>,
     pub inputs: Receiver<ControllerEvent>,
@@ -175,6 +179,8 @@ pub struct NetworkController {
     pub listed_at: Option<Instant>,
     /// Existing pods are still being discovered.
     pub adopting: bool,
+    /// No plans are stored, so the table and the peers of the previous agent stay until the plugins have answered.
+    pub inherits: bool,
     /// Notified when the first datapath is applied.
     pub adopted: Option<oneshot::Sender<()>>,
     pub listeners: Listeners,
@@ -186,7 +192,8 @@ impl NetworkController {
     /// Starts the thread, which runs until it receives [`ControllerEvent::Stop`], or all senders are dropped.
     pub fn spawn(mut self) -> io::Result<JoinHandle<()>> {
         self.informers.narrow(&mut self.objects);
-        self.follow_addresses();
+        self.set_defaults(self.defaults);
+        self.share_name_servers();
         // The node's first report must list the stored ports of the ingress, or a waiting load balancer would get them.
         self.serve_ingresses(&[]);
         self.publish();
@@ -231,6 +238,7 @@ impl NetworkController {
             let mut ops = self.reconcile();
             if Instant::now() >= look {
                 self.host_network.verify();
+                self.share_name_servers();
                 self.data_plane
                     .postpone_upgrade("the node needs a server to compile its filters anew");
                 self.away_peers.report(self.data_plane.overlay().peers);
@@ -328,6 +336,8 @@ impl NetworkController {
                 self.machine.read();
                 self.follow_addresses();
             }
+            ControllerEvent::Defaults(defaults) => self.set_defaults(defaults),
+            ControllerEvent::Tampered(Suspect::Pods) => self.host_network.pod_routes.suspect(),
             ControllerEvent::Tampered(part) => self.tampering.suspect(part),
             ControllerEvent::Leave(answer) => drop(answer.send(self.announced.leave())),
             ControllerEvent::Adopted(done) => {
@@ -365,6 +375,7 @@ impl NetworkController {
     fn follow_addresses(&mut self) {
         let addresses = self.machine.all();
         self.ingress_listeners.further.set_machine(&addresses);
+        self.limit_backends();
         let changes = self.derived.set_addresses(&addresses, &mut self.objects);
         self.update(changes);
     }
@@ -436,6 +447,13 @@ impl NetworkController {
     /// Applies operations to the kernel and the overlay, and notifies those who wait for them.
     fn settle(&mut self, ops: &[Op]) {
         if self.adopting {
+            return;
+        }
+        if self.inherits {
+            self.adopted
+                .take()
+                .into_iter()
+                .for_each(|waits| waits.send(()).unwrap_or_default());
             return;
         }
         let of_slots = self.slots.sums().map(|(_, datapath)| datapath);

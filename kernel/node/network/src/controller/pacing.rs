@@ -35,6 +35,7 @@ pub fn may_wait(event: &ControllerEvent) -> bool {
     matches!(
         event,
         ControllerEvent::Plugin(PluginEvent::Revision { .. } | PluginEvent::AwaitsPeers(_) | PluginEvent::Assigned(_))
+            | ControllerEvent::Tampered(crate::tampering::Suspect::Pods)
     )
 }
 

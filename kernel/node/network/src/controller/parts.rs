@@ -27,6 +27,8 @@ use sampan_data_plane::{Changes, DataPlane};
 use sampan_node_plugins::{
     ClusterBounds, ObjectIndex, PluginHost,
     network::{Datapath, Identity, ranges_of},
+    planner::NetworkPlugin,
+    tables::Slots,
 };
 use std::sync::{
     Arc,
@@ -50,26 +52,27 @@ impl ControllerParts<'_> {
     /// Must be called within a tokio runtime. Blocks while the stored state is read.
     pub fn assemble(
         self,
-        host_network: HostNetwork,
+        mut host_network: HostNetwork,
         informers: Informers,
         (inputs, receiver): (Sender<ControllerEvent>, Receiver<ControllerEvent>),
     ) -> NetworkController {
         let (config, plane, plugin_host, writer) = (self.config, self.plane, self.plugin_host, self.writer);
         let (node_address, data_plane, range, health) = (self.node_address, self.data_plane, self.range, self.health);
         let changed = inputs.clone();
-        let (persister, restored) = NetworkPersister::open(config.data.join("network.json"));
-        if restored.slots.sums().next().is_some() {
+        let (persister, restored) = NetworkPersister::open(config.data.join(crate::plugins::persist::FILE));
+        let inherits = !persister.knows_rules() && host_network.has_table();
+        if restored.slots.sums().next().is_some() || inherits {
             health.establish();
         }
         let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
         let filter_plugins = FilterPlugins::new(plugin_host, data_plane, writer.clone(), compiler, cache);
-        let stored = restored.slots.sums().flat_map(|(_, datapath)| datapath.entries());
-        let loopback = LoopbackPorts::new(range.gateway(), &config.ingress, stored);
-        let checks = HealthChecks::new(&config.name, config.ranges.is_dual());
+        let node_ports = self.node_ports(&restored.slots);
         let mut ingress_listeners = IngressListeners::new(&config.ingress, data_plane);
         ingress_listeners.further = FurtherAddresses::new(config, range);
         NetworkController {
             me: identity(config, range),
+            defaults: *config.defaults.borrow(),
+            inherits,
             cluster: ranges_of(config.ranges.pods),
             inputs: receiver,
             objects: ObjectIndex::default(),
@@ -79,7 +82,7 @@ impl ControllerParts<'_> {
             data_plane: data_plane.clone(),
             changes: Changes::default(),
             avoidance: Avoidance::default(),
-            node_ports: NodePorts::new(loopback, checks, data_plane, health),
+            node_ports,
             host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
             gateway_sockets: GatewaySockets::new(range.gateway().iter().collect()),
             ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
@@ -115,6 +118,13 @@ impl ControllerParts<'_> {
             machine_ports: MachinePorts::resuming(restored.reserved.machines),
             writer: writer.clone(),
         }
+    }
+
+    fn node_ports(&self, stored: &Slots<NetworkPlugin>) -> NodePorts {
+        let stored = stored.sums().flat_map(|(_, datapath)| datapath.entries());
+        let loopback = LoopbackPorts::new(self.range.gateway(), &self.config.ingress, stored);
+        let checks = HealthChecks::new(&self.config.name, self.config.ranges.is_dual());
+        NodePorts::new(loopback, checks, self.data_plane, self.health)
     }
 }
 

@@ -3,15 +3,19 @@ use super::NetworkController;
 use crate::{health::Part, listening::ListenerOwner, objects::endpoints, plugins::filters};
 use network_annotations::service::{PROXY, PROXY_GATEWAY};
 use sampan_api::ingress_references::INGRESSES;
+use sampan_client::FailureSource;
 use sampan_data_plane::{
     Event,
-    tables::{IngressSockets, ListenerSockets, Peers, Routes, StartingPods},
+    dns::ResolvConf,
+    tables::{DnsNodeServers, IngressSockets, ListenerSockets, Peers, Routes, StartingPods},
 };
 use sampan_node_plugins::{
     ingress::{Entry, Op, Routing, Table},
     tables::TableEntry,
 };
-use std::{cell::LazyCell, time::Duration};
+use std::{cell::LazyCell, os::unix::fs::PermissionsExt, path::Path, time::Duration};
+
+const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// Time after the list of Services in which the servers learn which pods are not ready, and all nodes learn it of them.
 /// From then on the EndpointSlices decide alone, since a Service may publish such pods.
@@ -98,7 +102,7 @@ impl NetworkController {
             self.changes.clear::<StartingPods>();
         }
         // The host ports are those of the pods.
-        if !self.adopting && !self.host_network.is_rootless {
+        if !self.adopting && !self.inherits && !self.host_network.is_rootless {
             self.node_ports.publish(are_known, &mut self.changes);
         }
         self.data_plane.commit(std::mem::take(&mut self.changes));
@@ -111,7 +115,18 @@ impl NetworkController {
         if !self.adopting && !self.host_network.is_rootless && self.health.is_established() {
             let events = self.announced.publish(&self.objects, &self.machine.networks);
             events.into_iter().for_each(|event| self.writer.event(event));
+            if let Some(failures) = self.announced.failures.take() {
+                self.writer.failures.set(FailureSource::Announcer, failures);
+            }
         }
+    }
+
+    /// Gives the data plane the node's name servers, if its user may not read their file.
+    pub(super) fn share_name_servers(&mut self) {
+        let path = Path::new(RESOLV_CONF);
+        let is_private = path.metadata().is_ok_and(|file| file.permissions().mode() & 0o004 == 0);
+        let servers = is_private.then(|| ResolvConf::read(path).servers);
+        self.changes.set::<DnsNodeServers>(&(), servers.as_ref());
     }
 
     /// Replaces the data plane of an earlier build, once this one's has all that it needs.

@@ -1,6 +1,9 @@
 //! Stores the plans of a round before they take effect, and keeps pods closed while their rules are unknown.
 use super::NetworkController;
-use crate::plugins::persist::{Current, ReservedPorts};
+use crate::{
+    local_pod::LocalPod,
+    plugins::persist::{Current, ReservedPorts},
+};
 use sampan_api::plugin::World;
 use sampan_node_plugins::{ingress, network};
 use std::time::{Duration, Instant};
@@ -33,11 +36,21 @@ impl NetworkController {
             let addresses = self.host_network.pods().iter().flat_map(|pod| pod.addresses.iter());
             self.dns_names.store_if_outdated(addresses);
         }
-        self.host_network.set_closed(!self.persister.knows_rules());
+        self.inherits = self.inherits && self.may_inherit();
+        self.host_network
+            .set_closed(!self.persister.knows_rules() && !self.inherits);
         // A restart without a file allows nothing. So an empty node gets ready first, and writes at the end of the round.
         if self.persister.has_file() || !self.host_network.pods().is_empty() {
             self.persist();
         }
+    }
+
+    /// Returns whether the table of the previous agent is still the best that there is. It has no rules for a new sandbox.
+    fn may_inherit(&mut self) -> bool {
+        let is_loaded = self.assignments.is_synced && !self.assignments.is_loading(World::Network);
+        let is_planned = is_loaded && !self.slots.have_pending_work();
+        let is_covered = |(pod, _): &(LocalPod, _)| self.isolation.needs_plan(&pod.namespace, &pod.uid);
+        !is_planned && self.waiting.iter().all(is_covered) && self.host_network.has_table()
     }
 
     /// Returns whether a plugin has planned the Services, or none will. A plugin that fails, or never starts, must not keep pods from starting.

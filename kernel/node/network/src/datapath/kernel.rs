@@ -138,6 +138,11 @@ impl KernelDatapath {
         counted.map_err(DatapathError::step("list what frontends have counted"))
     }
 
+    /// Returns whether a table of our name exists, whichever process has created it.
+    pub fn has_table(&mut self) -> bool {
+        matches!(self.socket.table_handle(&self.settings.table), Ok(Some(_)))
+    }
+
     /// Returns whether no other program has changed our table and routes. Takes microseconds if no firewall of this
     /// network namespace has changed, else a listing.
     pub fn is_intact(&mut self) -> Result<bool, DatapathError> {

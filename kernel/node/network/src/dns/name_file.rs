@@ -20,8 +20,8 @@ pub struct NameFile {
     path: PathBuf,
     data_plane: DataPlane,
     changed: Notify,
-    /// Locked during a write, before `outdated`.
-    writing: Mutex<()>,
+    /// Locked during a write, before `outdated`. It says whether the last write has failed.
+    writing: Mutex<bool>,
     outdated: Mutex<Outdated>,
 }
 
@@ -87,15 +87,18 @@ impl NameFile {
     }
 
     fn store(&self, is_urgent: bool) {
-        let _writing = self.writing.lock();
+        let mut has_failed = self.writing.lock();
         let number = {
             let mut outdated = self.outdated.lock();
             outdated.writes += 1;
             outdated.writes
         };
         let written = persist::write(&self.path, &self.data_plane);
+        let had_failed = std::mem::replace(&mut *has_failed, written.is_err());
         if let Err(error) = &written {
-            tracing::warn!(path = %self.path.display(), %error, "cannot store the DNS names");
+            if !had_failed {
+                tracing::warn!(path = %self.path.display(), %error, "cannot store the DNS names; trying again");
+            }
             self.changed();
             if is_urgent {
                 self.remove();

@@ -11,6 +11,7 @@ mod gateway;
 mod ipv6;
 mod namespace;
 mod overlap;
+mod restore;
 mod shared;
 mod veth;
 
@@ -22,5 +23,7 @@ pub(crate) use ipv6::own_address;
 pub use ipv6::{NoIpv6, available as has_ipv6, beside};
 pub use namespace::create_namespace;
 pub use overlap::{OverlapError, check_overlap as check_host_overlap, check_service_range};
+pub(crate) use restore::restore;
 pub use shared::SharedVethPair;
+pub(crate) use veth::interface_name;
 pub use veth::{VethPair, mtu, owned_name, pod_prefix, sweep};

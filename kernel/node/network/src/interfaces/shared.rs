@@ -32,6 +32,14 @@ const LOOPBACK: [IpNet; 2] = [
     IpNet::new_assert(IpAddr::V6(Ipv6Addr::LOCALHOST), 128),
 ];
 
+/// Returns the next hops in the families of the node's addresses.
+pub(super) fn next_hops(node: Addresses) -> Addresses {
+    Addresses {
+        v4: NEXT_HOP.0,
+        v6: node.v6.and(Some(NEXT_HOP.1)),
+    }
+}
+
 /// The veth pair of a keeper of dormant pods. All methods but [`SharedVethPair::connect`] block.
 #[derive(Clone, Debug)]
 pub struct SharedVethPair {
@@ -50,10 +58,7 @@ impl SharedVethPair {
         VethPair {
             owner: self.owner.clone(),
             uid: self.id.clone(),
-            addresses: Addresses {
-                v4: NEXT_HOP.0,
-                v6: node.v6.and(Some(NEXT_HOP.1)),
-            },
+            addresses: next_hops(node),
             node,
             mtu: self.mtu,
             bandwidth: Bandwidth::default(),

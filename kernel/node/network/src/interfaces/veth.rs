@@ -50,6 +50,11 @@ pub fn pod_prefix(owner: &str) -> String {
     format!("sp{}", hex(hash((owner, "pods")), 2))
 }
 
+/// Returns the name of the node's end of the pair of a pod or a keeper.
+pub fn interface_name(owner: &str, uid: &str) -> String {
+    format!("{}{}", pod_prefix(owner), hex(hash((owner, uid, "name")), 4))
+}
+
 fn hex(hash: [u8; 8], bytes: usize) -> String {
     hash.iter().take(bytes).map(|byte| format!("{byte:02x}")).collect()
 }
@@ -63,15 +68,11 @@ fn hash(of: impl Hash) -> [u8; 8] {
 impl VethPair {
     /// Returns the name of the node's end.
     pub fn name(&self) -> String {
-        format!(
-            "{}{}",
-            pod_prefix(&self.owner),
-            hex(hash((&self.owner, &self.uid, "name")), 4)
-        )
+        interface_name(&self.owner, &self.uid)
     }
 
     /// Returns a locally administered hardware address.
-    fn hardware(&self, end: &str) -> [u8; 6] {
+    pub(super) fn hardware(&self, end: &str) -> [u8; 6] {
         let [a, b, c, d, e, ..] = hash((&self.owner, &self.uid, end));
         [0x02, a, b, c, d, e]
     }
@@ -200,7 +201,7 @@ impl VethPair {
     }
 }
 
-fn alias_prefix(owner: &str) -> String {
+pub(super) fn alias_prefix(owner: &str) -> String {
     // The kernel limits an alias to 255 bytes.
     let tail: String = owner.chars().skip(owner.chars().count().saturating_sub(180)).collect();
     format!("sampan:{tail}:")

@@ -5,6 +5,7 @@
 //! continues. Failures are reported as events, at a limited rate.
 //!
 //! Keeps the invariant I6 of `docs/internals/networking.md`.
+use sampan_api::ingress_references::INGRESSES;
 use sampan_api::{Key, Object, plugin::World};
 use sampan_client::{BatchWriter, NodeEvent, ObjectReference};
 use sampan_data_plane::{
@@ -21,8 +22,6 @@ use std::{
     sync::Arc,
 };
 use tokio::sync::watch;
-
-const INGRESSES: &str = "ingresses.networking.k8s.io";
 
 pub struct FilterPlugins {
     /// The slots whose filters the data plane has.

@@ -78,6 +78,19 @@ pub struct Current<'a> {
     pub isolation: &'a Isolation,
 }
 
+/// The name of the file in the node's directory.
+pub const FILE: &str = "network.json";
+
+/// Returns whether an earlier agent has stored the network in a node's directory.
+pub fn has_stored_state(data: &Path) -> bool {
+    data.join(FILE).exists()
+}
+
+/// Returns whether an agent before 0.4, which had no journal, has stored it.
+pub fn is_state_before_0_4(data: &Path) -> bool {
+    has_stored_state(data) && !journal_of(&data.join(FILE)).exists()
+}
+
 fn journal_of(path: &Path) -> PathBuf {
     path.with_extension("journal")
 }
@@ -158,7 +171,7 @@ impl NetworkPersister {
         let restored = read(&path);
         if let Some(error) = restored.as_ref().err().filter(|_| path.exists()) {
             let path = path.display();
-            tracing::warn!(%path, %error, "cannot read the stored network state: pods get no new connections until a server is reachable");
+            tracing::warn!(%path, %error, "cannot read the stored network state");
         }
         let persister = NetworkPersister {
             has_file: path.exists(),

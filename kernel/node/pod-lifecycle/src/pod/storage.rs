@@ -6,7 +6,7 @@ use k8s_openapi::{
     apimachinery::pkg::api::resource::Quantity,
 };
 use sampan_api::quantity;
-use sampan_storage::disk_usage;
+use sampan_storage::{HeldFiles, disk_usage};
 use std::path::{Path, PathBuf};
 
 /// Directories of a pod. Those of `rootfs` and `logs` have one directory for each container.
@@ -16,13 +16,15 @@ pub struct PodDirs {
     pub logs: PathBuf,
     /// Other files that containers write: `hosts` and the like, termination messages, and key-value stores.
     pub files: [PathBuf; 3],
+    pub held: HeldFiles,
 }
 
 /// Returns which limit the pod exceeds, if it does. Blocks.
 pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
     let spec = pod.spec.as_ref()?;
     let limit = quantity::pod_limit(spec, "ephemeral-storage", quantity::units);
-    let mut total = 0;
+    let held = |name: &str| dirs.held.get(name).copied().unwrap_or(0);
+    let mut total = held("");
     for volume in spec.volumes.iter().flatten() {
         let Some(source) = volume.empty_dir.as_ref().filter(|source| is_on_disk(source)) else {
             continue;
@@ -30,7 +32,7 @@ pub fn excess(pod: &Pod, dirs: &PodDirs) -> Option<String> {
         if limit.is_none() && source.size_limit.is_none() {
             continue;
         }
-        let used = usage(&dirs.volumes.join(&volume.name));
+        let used = usage(&dirs.volumes.join(&volume.name)) + held(&volume.name);
         if let Some(size) = source.size_limit.as_ref().filter(|size| exceeds(used, size)) {
             return Some(format!(
                 "Usage of EmptyDir volume \"{}\" exceeds the limit \"{}\".",
@@ -117,6 +119,7 @@ mod tests {
             rootfs: at("rootfs"),
             logs: at("logs"),
             files: [at("etc"), at("termination"), at("wasm")],
+            held: HeldFiles::new(),
         };
         Fixture { _dir: dir, dirs }
     }

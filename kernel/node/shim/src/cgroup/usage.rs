@@ -84,6 +84,23 @@ impl Meter {
             .number(&mount_of(&self.hierarchy, "pids")?.path.join(name).join("pids.current"))
     }
 
+    /// Returns the processes of a pod's cgroup and of those of its containers.
+    pub fn processes(&self, name: &str) -> Vec<i32> {
+        let Some(mount) = mount_of(&self.hierarchy, "pids") else {
+            return Vec::new();
+        };
+        let pod = mount.path.join(name);
+        let containers = std::fs::read_dir(&pod)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
+        containers
+            .chain([pod.clone()])
+            .flat_map(|dir| super::detect::processes(&dir))
+            .collect()
+    }
+
     /// Returns the swap of a cgroup in bytes, given its usage.
     pub fn swap(&self, name: &str, usage: &Usage) -> Option<u64> {
         match mount_of(&self.hierarchy, "memory")? {

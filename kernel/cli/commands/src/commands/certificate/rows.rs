@@ -200,7 +200,7 @@ mod tests {
             lines[2].contains("system:node:n1") && lines[2].contains(&node.not_after.to_string()),
             "{text}"
         );
-        assert!(lines[2].ends_with('d'), "{text}");
+        assert!(lines[2].contains(" 7d") || lines[2].ends_with(" 8d"), "{text}");
         let age = rows[0].issued(&authority.certificate()).duration_until(node.issued());
         assert_eq!(age.as_hours(), 0, "{text}");
         assert!(lines[3].contains("<unknown>"), "{text}");

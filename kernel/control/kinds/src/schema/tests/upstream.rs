@@ -11,7 +11,7 @@ use serde::{
 use std::{cell::RefCell, collections::BTreeSet};
 
 /// Fields that Kubernetes does not have.
-const OURS: [&str; 8] = [
+const OURS: [&str; 10] = [
     "PersistentVolumeStatus.attachments",
     "PersistentVolumeStatus.data",
     "PersistentVolumeStatus.modification",
@@ -20,6 +20,8 @@ const OURS: [&str; 8] = [
     "CronJobStatus.observedSchedule",
     "NodeDaemonEndpoints.overlayEndpoint",
     "NodeDaemonEndpoints.ports",
+    "NodeStatus.certificateExpiry",
+    "NodeStatus.failures",
 ];
 
 /// Returns the fields that only Kubernetes or only the table has.

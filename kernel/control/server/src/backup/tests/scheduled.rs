@@ -40,6 +40,8 @@ fn they_are_due_at_full_intervals() {
 async fn the_newest_are_kept_and_other_files_are_left_alone() {
     let (data, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let replica = ReplicaHandle::open(&ReplicaConfig::first_member(data.path(), "lab-1")).unwrap();
+    let cluster = crate::cluster_object::first(&crate::cluster_object::Build::this(), &Default::default());
+    replica.commit_one(cluster.unwrap().into()).await.unwrap();
     let others = [
         "lab-by-hand.snap",
         // Of an earlier version, another cluster, and another server.
@@ -64,6 +66,14 @@ async fn the_newest_are_kept_and_other_files_are_left_alone() {
     }
     assert!(others.iter().all(|name| dir.path().join(name).exists()));
     assert_eq!(fs::read_dir(&dir).unwrap().count(), others.len() + 2);
+
+    let keep = crate::cluster_object::choose_defaults(&replica.snapshot(), &[], &["snapshot-files".to_owned()]);
+    replica.commit_one(keep.unwrap().into()).await.unwrap();
+    snapshots.take(&replica, time("25T06:09:00")).await.unwrap();
+    snapshots.remove_old(time("25T06:09:00")).await.unwrap();
+    let plain = dir.path().join("lab-20201125T060900Z.snap");
+    assert!(inspect(&plain).is_ok() && zstd::decode_all(&fs::read(plain).unwrap()[..]).is_err());
+    assert!(!dir.path().join(others[1]).exists(), "0.3 has removed its older files");
     replica.shutdown().await;
 }
 

@@ -14,6 +14,7 @@ use super::{
     message::Question,
     metrics::{DnsCounter, DnsMetrics},
 };
+use crate::failures::{Failures, Subject};
 use cache::Cache;
 use exchange::exchange;
 use futures::{
@@ -115,7 +116,8 @@ type InFlightQuery = Shared<BoxFuture<'static, Option<Arc<UpstreamAnswer>>>>;
 
 /// Forwards queries to the upstream servers.
 pub struct Forwarder {
-    upstreams: Upstreams,
+    pub upstreams: Upstreams,
+    pub failures: Failures,
     /// Number of changes of the cluster's servers. It changes while `cache` is locked.
     generation: AtomicUsize,
     cache: Mutex<Cache>,
@@ -128,6 +130,7 @@ impl Forwarder {
     pub fn new(upstream: Upstream, own: Vec<SocketAddr>, metrics: Arc<DnsMetrics>) -> Self {
         Forwarder {
             upstreams: Upstreams::new(upstream, own),
+            failures: Failures::default(),
             generation: AtomicUsize::new(0),
             cache: Mutex::default(),
             in_flight: Mutex::default(),
@@ -191,23 +194,36 @@ impl Forwarder {
         let servers = self.upstreams.servers(&question.name);
         let first = servers.first.load(Ordering::Relaxed);
         let mut last = None;
+        if let Some(outcomes) = servers.unserved.as_ref().filter(|_| servers.all.is_empty()) {
+            let cause = "the node's /etc/resolv.conf names no name server";
+            self.failures.record(outcomes, &|| Subject::NameServer(None), cause);
+        }
         for number in 0..servers.all.len() * ATTEMPTS_PER_SERVER {
             let at = (first + number) % servers.all.len();
+            let subject = || Subject::NameServer(Some(servers.all[at].address));
             let (message, bytes) = match exchange(&servers.all[at], question, &self.metrics).await {
                 Ok(exchanged) => exchanged,
                 Err(error) => {
                     tracing::debug!(server = %servers.all[at].address, %error, "a name server does not answer");
                     self.metrics.count(DnsCounter::UpstreamFailures);
+                    self.failures
+                        .record(&servers.outcomes[at], &subject, &error.to_string());
                     continue;
                 }
             };
             let answer = Arc::new(UpstreamAnswer::of(message, question));
             if !matches!(answer.code, ResponseCode::NoError | ResponseCode::NXDomain) {
                 self.metrics.count(DnsCounter::UpstreamFailures);
+                // The other servers get only the names that have failed, for which their domains may be to blame.
+                if number == 0 {
+                    let cause = format!("it answers with the error \"{}\"", answer.code);
+                    self.failures.record(&servers.outcomes[at], &subject, &cause);
+                }
                 last = Some(answer);
                 continue;
             }
             servers.first.store(at, Ordering::Relaxed);
+            servers.outcomes[at].succeeded();
             let mut cache = self.cache.lock();
             if self.generation.load(Ordering::SeqCst) == generation {
                 cache.put(question.clone(), answer.clone(), bytes, Instant::now());

@@ -1,9 +1,12 @@
 //! Chooses the upstream servers for a name: those of its stub domain, those of the cluster, or those in the node's
 //! `resolv.conf`, which may change while the node runs.
 use super::NameServer;
-use crate::dns::{
-    ResolvConf,
-    domains::{Domains, absolute},
+use crate::{
+    dns::{
+        ResolvConf,
+        domains::{Domains, absolute},
+    },
+    failures::Outcomes,
 };
 use hickory_proto::rr::Name;
 use parking_lot::Mutex;
@@ -43,12 +46,18 @@ pub struct Servers {
     pub all: Vec<NameServer>,
     /// Index of the server that answered last. It is asked first.
     pub first: AtomicUsize,
+    /// Those of each server.
+    pub outcomes: Vec<Arc<Outcomes>>,
+    /// The outcomes of the queries while the node has no server. A stub domain may lack servers on purpose.
+    pub unserved: Option<Arc<Outcomes>>,
 }
 
 #[derive(Debug)]
 pub struct Upstreams {
     upstream: Upstream,
     own: Vec<SocketAddr>,
+    /// The servers in the file, if the agent has read it for this process.
+    of_agent: Mutex<Option<Vec<String>>>,
     state: Mutex<State>,
 }
 
@@ -72,6 +81,7 @@ impl Upstreams {
         Upstreams {
             upstream,
             own,
+            of_agent: Mutex::default(),
             state: Mutex::default(),
         }
     }
@@ -80,15 +90,22 @@ impl Upstreams {
     pub fn configure(&self, forwarding: &Forwarding, service: &[SocketAddr]) {
         let mut state = State {
             service: service.to_vec(),
-            of_cluster: self.others(parse(&forwarding.upstream), service),
+            of_cluster: self.others(parse(&forwarding.upstream), service).into(),
             ..State::default()
         };
         for (domain, servers) in &forwarding.stub_domains {
             if let Some(domain) = absolute(domain) {
-                state.stub_domains.insert(domain, self.others(parse(servers), service));
+                state
+                    .stub_domains
+                    .insert(domain, self.others(parse(servers), service).into());
             }
         }
         *self.state.lock() = state;
+    }
+
+    pub fn set_node_servers(&self, servers: Option<Vec<String>>) {
+        *self.of_agent.lock() = servers;
+        self.state.lock().read = None;
     }
 
     /// Returns the current servers for a name, without this DNS server itself.
@@ -103,21 +120,29 @@ impl Upstreams {
         if state.read.is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL) {
             let named: Vec<NameServer> = match &self.upstream {
                 Upstream::These(servers) => servers.iter().copied().map(NameServer::from).collect(),
-                Upstream::ResolvConf(path) => parse(&ResolvConf::read(path).servers),
+                Upstream::ResolvConf(path) => {
+                    let of_agent = self.of_agent.lock().clone();
+                    parse(&of_agent.unwrap_or_else(|| ResolvConf::read(path).servers))
+                }
             };
-            let servers = self.others(named, &state.service);
-            if servers.all != state.of_node.all {
-                state.of_node = servers;
+            let mut servers = self.others(named, &state.service);
+            servers.unserved = Some(Arc::default());
+            if servers.all != state.of_node.all || state.of_node.unserved.is_none() {
+                state.of_node = Arc::new(servers);
             }
             state.read = Some(Instant::now());
         }
         state.of_node.clone()
     }
 
-    fn others(&self, mut all: Vec<NameServer>, service: &[SocketAddr]) -> Arc<Servers> {
+    fn others(&self, mut all: Vec<NameServer>, service: &[SocketAddr]) -> Servers {
         all.retain(|server| !self.own.contains(&server.address) && !service.contains(&server.address));
-        let first = AtomicUsize::new(0);
-        Arc::new(Servers { all, first })
+        let outcomes = all.iter().map(|_| Arc::default()).collect();
+        Servers {
+            all,
+            outcomes,
+            ..Servers::default()
+        }
     }
 }
 
@@ -141,8 +166,10 @@ mod tests {
         assert_eq!(asked(&upstreams, "example"), "10.96.0.10:53 [fe80::1%1]:53");
         upstreams.configure(&Forwarding::default(), &["10.96.0.10:53".parse().unwrap()]);
         assert_eq!(asked(&upstreams, "example"), "[fe80::1%1]:53");
-        let missing = Upstream::ResolvConf(dir.path().join("none"));
-        assert_eq!(asked(&Upstreams::new(missing, vec![own]), "example"), "");
+        let unreadable = Upstreams::new(Upstream::ResolvConf(dir.path().join("none")), vec![own]);
+        assert_eq!(asked(&unreadable, "example"), "");
+        unreadable.set_node_servers(Some(vec!["192.0.2.53".to_owned()]));
+        assert_eq!(asked(&unreadable, "example"), "192.0.2.53:53");
     }
 
     #[test]

@@ -7,9 +7,10 @@ mod target;
 pub use target::{CompiledTarget, Outcome};
 
 use super::{access::Guard, route_metrics::RouteMetrics, weights::Turn};
+use crate::failures::{Outcomes, Subject};
 use cors::CorsPolicy;
 use matcher::Matcher;
-use sampan_node_plugins::ingress::{Access, Action, Forward, Limits, Route};
+use sampan_node_plugins::ingress::{Access, Action, Forward, Limits, Path, Route};
 use std::sync::Arc;
 
 pub struct CompiledRoute {
@@ -18,6 +19,7 @@ pub struct CompiledRoute {
     pub(super) guard: Option<Box<Guard>>,
     pub(super) cors: Option<Box<CorsPolicy>>,
     pub(super) metrics: Arc<RouteMetrics>,
+    pub(super) outcomes: Arc<Outcomes>,
     /// At least one, each after the sum of the weights up to it.
     pub(super) targets: Vec<(u64, CompiledTarget)>,
     turn: Turn,
@@ -53,10 +55,16 @@ impl CompiledRoute {
             guard: Guard::new(&entry).map(Box::new),
             cors,
             metrics,
+            outcomes: Arc::default(),
             targets,
             turn: Turn::default(),
             entry,
         }
+    }
+
+    pub(super) fn subject(&self) -> Subject {
+        let (Path::Exact(path) | Path::Prefix(path) | Path::Regex(path)) = &self.entry.path;
+        Subject::Route(self.entry.name.clone(), format!("{}{path}", self.entry.key.host))
     }
 
     /// Returns the number of the next target, each as often as its weight specifies.
