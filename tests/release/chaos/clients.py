@@ -53,6 +53,11 @@ class Route:
     def crosses_link_of(self, host: Host) -> bool:
         return self.target is not None and (self.source is host) != (self.target is host)
 
+    def has_failed_for(self, seconds: float) -> bool:
+        """Says whether all requests of the last seconds have failed, as far as they have ended."""
+        ended = (request for request in reversed(self.requests) if request.ended < math.inf)
+        return any(request.ended < now() - seconds for request in itertools.takewhile(lambda r: r.error, ended))
+
     def works(self, since: float) -> bool:
         """Says whether the latest requests were answered. Those that still wait after them do not count."""
         latest = itertools.dropwhile(lambda request: request.ended == math.inf, reversed(self.requests))

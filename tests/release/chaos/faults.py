@@ -15,7 +15,7 @@ from .clients import Route
 from .cluster import Host
 from .health import Health
 from .system import Violation, now, run, until
-from .trial import Allowance, Selector, Trial
+from .trial import REPORT, Allowance, Selector, Trial
 
 # Seconds after which new connections avoid a silent node.
 DETECTION = 3
@@ -262,9 +262,42 @@ async def drain(trial: Trial) -> None:
     await cluster.sampan("uncordon", victim.name)
 
 
+async def becomes_healthy(trial: Trial, timeout: float, *, may_be_red: bool) -> None:
+    async def missing() -> list[str]:
+        verdict, problems = await health.status(trial.cluster)
+        if verdict == "problems" and not may_be_red:
+            raise Violation(f"status is red: {problems}")
+        return [] if verdict == "healthy" else [f"status says {verdict}: {problems}"]
+
+    await until("status is healthy", missing, timeout, interval=1)
+
+
+async def wrong_port(trial: Trial) -> None:
+    """Points a Service at a closed port. All objects stay valid and ready, so only the requests show it."""
+
+    async def target(port: int) -> None:
+        change = [{"op": "replace", "path": "/spec/ports/0/targetPort", "value": port}]
+        await trial.cluster.sampan("patch", "service", "api", "--type=json", "-p", json.dumps(change))
+
+    async def unreported() -> list[str]:
+        verdict, problems = await health.status(trial.cluster)
+        return [] if "RequestsFail" in problems else [f"status says {verdict}: {problems}"]
+
+    trial.allow(lambda route: route.name.endswith("-wasm"))
+    await target(workloads.POD_PORT + 1)
+    with trial.checking():
+        await until("status reports the requests", unreported, trial.timeout(REPORT), interval=1)
+    await target(workloads.POD_PORT)
+    await becomes_healthy(trial, trial.timeout(REPORT), may_be_red=True)
+
+
 async def rollout(trial: Trial) -> None:
+    # The problems of the fault before may not have ended yet.
+    await becomes_healthy(trial, trial.cluster.timeout, may_be_red=True)
     trial.restarted = [pod for pod in trial.before.pods if pod.app in ("web", "api", "dormant")]
     await trial.cluster.sampan("rollout", "restart", "deploy/web", "deploy/api", "deploy/dormant")
+    with trial.checking():
+        await becomes_healthy(trial, trial.cluster.timeout, may_be_red=False)
 
 
 async def plugin_swap(trial: Trial) -> None:
@@ -383,6 +416,7 @@ FAULTS = {
     "revoke": Fault(revoke),
     "rotate-authority": Fault(rotate_authority),
     "rollout": Fault(rollout),
+    "wrong-port": Fault(wrong_port),
     "plugin-swap": Fault(plugin_swap),
     "reboot-holder": Fault(reboot, "holder"),
     "drain-holder": Fault(drain, "holder"),

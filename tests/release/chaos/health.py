@@ -96,5 +96,11 @@ async def wait_for(cluster: Cluster, what: str, missing: Callable[[Health], list
     return health
 
 
+async def status(cluster: Cluster) -> tuple[str, str]:
+    """Returns the verdict of `sampan status`, and its problems as JSON."""
+    found = json.loads(await cluster.sampan("status", "-o", "json"))["health"]
+    return found["verdict"], json.dumps(found["problems"])
+
+
 async def at_rest(cluster: Cluster) -> Health:
     return await wait_for(cluster, "nodes and pods are ready", Health.problems, cluster.timeout)

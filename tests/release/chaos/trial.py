@@ -18,6 +18,9 @@ from .system import Violation, now, until
 # Seconds in which all nodes must follow the API, once it says that everything is ready.
 PROPAGATION = 3
 
+# Seconds in which failures that last are a problem in `sampan status`, and in which the problem ends after them.
+REPORT = 30
+
 Selector = Callable[[Route], bool]
 
 
@@ -77,17 +80,29 @@ class Trial:
 
         await until(what, failing, timeout)
 
+    async def watch_status(self) -> None:
+        """Finds a `status` that is green while a path keeps failing."""
+        while self.cluster.timed:
+            await asyncio.sleep(2)
+            if failing := [route.name for route in self.clients.routes if route.has_failed_for(REPORT)]:
+                # Without an answer it is not green either.
+                with contextlib.suppress(Violation):
+                    if (await health.status(self.cluster))[0] == "healthy":
+                        self.violations.append(f"status is healthy, although {failing[0]} has failed for {REPORT} s")
+                        return
+
     async def run(self, fault: Callable[["Trial"], Awaitable[None]]) -> Health | None:
         """Returns the state after the fault, or none if the cluster has not recovered."""
         self.cluster.server = next(server for server in self.cluster.servers if server is not self.victim)
         self.clients.start()
-        after = None
+        after, watching = None, asyncio.create_task(self.watch_status())
         with self.checking():
             await self.paths_work("the clients are answered before the fault", lambda _: True, self.cluster.timeout)
             self.cluster.note("the fault begins")
             self.begun = now()
             await fault(self)
             after = await self.recover()
+        watching.cancel()
         await self.clients.stop(lambda route, request: after is not None and not self.is_allowed(route, request))
         for route in self.clients.routes:
             self.judge(route)
