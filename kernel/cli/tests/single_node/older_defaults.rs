@@ -99,7 +99,11 @@ fn older_defaults_hold_until_the_newer_ones_are_adopted() {
     assert!(logs().all(|page| page.contains("sampan defaults adopt node-proxy-logs")));
     assert_eq!(cluster.feed("create --dry-run=server -f -", DEVICES).code, 0);
 
-    assert_eq!(cluster.run("defaults adopt ssl-redirects").code, 2);
+    assert!(
+        cluster
+            .refused("defaults adopt ssl-redirects")
+            .contains("possible values")
+    );
     assert_eq!(
         cluster.ok("defaults adopt --all").matches(" adopted: ").count(),
         CHANGES.len()
