@@ -114,7 +114,7 @@ fn older_defaults_hold_until_the_newer_ones_are_adopted() {
         ("outside", "127.0.0.1", " 200 "),
         ("outside", SECOND, " 200 "),
     ]);
-    assert!(logs().all(|page| page.contains("pods/")));
+    assert!(logs().all(|page| !page.contains("node-proxy-logs")));
     assert!(
         cluster
             .feed("create --dry-run=server -f -", DEVICES)
