@@ -23,7 +23,7 @@ use crate::{
     waking::Waking,
 };
 use sampan_client::{BatchWriter, ControlPlane};
-use sampan_data_plane::{Changes, DataPlane};
+use sampan_data_plane::{Changes, DataPlane, tables::Services};
 use sampan_node_plugins::{
     ClusterBounds, ObjectIndex, PluginHost,
     network::{Datapath, Identity, ranges_of},
@@ -61,7 +61,8 @@ impl ControllerParts<'_> {
         let changed = inputs.clone();
         let (persister, restored) = NetworkPersister::open(config.data.join(crate::plugins::persist::FILE));
         let inherits = !persister.knows_rules() && host_network.has_table();
-        if restored.slots.sums().next().is_some() || inherits {
+        // A table without a data plane may be left from a data directory that was removed.
+        if restored.slots.sums().next().is_some() || (inherits && !data_plane.is_empty::<Services>()) {
             health.establish();
         }
         let (compiler, cache) = (config.compiler.clone(), config.cache.clone());

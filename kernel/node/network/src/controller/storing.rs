@@ -48,7 +48,9 @@ impl NetworkController {
     /// Returns whether the table of the previous agent is still the best that there is. It has no rules for a new sandbox.
     fn may_inherit(&mut self) -> bool {
         let is_loaded = self.assignments.is_synced && !self.assignments.is_loading(World::Network);
-        let is_planned = is_loaded && !self.slots.have_pending_work();
+        // A plugin that never answers must not hold back the policies that another one has planned.
+        let is_overdue = self.listed_at.is_some_and(|at| at.elapsed() >= PLAN_TIMEOUT);
+        let is_planned = is_overdue || (is_loaded && !self.slots.have_pending_work());
         let is_covered = |(pod, _): &(LocalPod, _)| self.isolation.needs_plan(&pod.namespace, &pod.uid);
         !is_planned && self.waiting.iter().all(is_covered) && self.host_network.has_table()
     }
