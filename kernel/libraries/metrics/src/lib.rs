@@ -3,6 +3,7 @@
 //! Servers and nodes read most values from their state at each scrape, so they build an [`Exposition`] each time.
 mod global;
 pub mod page;
+#[cfg(unix)]
 pub mod process;
 
 pub use global::{Counter, Distribution, Gauge, OTHER, SECONDS, Share, text};
