@@ -40,6 +40,7 @@ pub mod ingress;
 pub mod ingress_02;
 #[cfg(feature = "ipam")]
 pub mod ipam;
+mod json;
 mod lifecycle;
 pub mod log;
 #[cfg(feature = "network")]
@@ -61,5 +62,6 @@ pub mod time;
 mod watched;
 
 pub use config::check_keys;
+pub use json::items;
 pub use pod_model;
 pub use serde_json::{self, Value};

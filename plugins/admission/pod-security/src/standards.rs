@@ -1,7 +1,7 @@
 //! The Pod Security Standards, in each version of Kubernetes.
 //!
 //! Source: <https://kubernetes.io/docs/concepts/security/pod-security-standards/>
-use sampan_sdk::Value;
+use sampan_sdk::{Value, items};
 use std::fmt;
 
 pub const LATEST: u32 = u32::MAX;
@@ -126,10 +126,6 @@ pub fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
     ["initContainers", "containers", "ephemeralContainers"]
         .into_iter()
         .flat_map(move |field| items(&spec[field]))
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 fn text(value: &Value) -> &str {

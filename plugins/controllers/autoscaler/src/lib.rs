@@ -17,6 +17,7 @@ use metric::{Metric, Proposal};
 use sampan_sdk::{
     Value,
     controller::{Access, Controller, Description, Key, Object, Plan, Predicate, Snapshot, Watch, description},
+    items,
     pod_model::well_known,
 };
 use status::{ABLE, ACTIVE, Status};
@@ -261,10 +262,6 @@ fn recommend(
         &format!("the replicas follow {metric}"),
     );
     Some((replicas, metric))
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn text(value: &Value) -> &str {

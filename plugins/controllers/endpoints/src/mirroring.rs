@@ -3,7 +3,7 @@ use crate::{
     GroupKey, Groups,
     endpoint::{Endpoint, family, with_shared_fields},
 };
-use sampan_sdk::{Value, controller::Object, pod_model::well_known::SKIP_MIRROR as SKIP, serde_json::json};
+use sampan_sdk::{Value, controller::Object, items, pod_model::well_known::SKIP_MIRROR as SKIP, serde_json::json};
 use std::net::IpAddr;
 
 pub fn endpoints(object: &Object) -> Groups {
@@ -12,7 +12,7 @@ pub fn endpoints(object: &Object) -> Groups {
         return groups;
     }
     for subset in items(&object.json["subsets"]) {
-        let ports = items(&subset["ports"]).map(port).collect::<Value>().to_string();
+        let ports = items(&subset["ports"]).iter().map(port).collect::<Value>().to_string();
         for (field, ready) in [("addresses", true), ("notReadyAddresses", false)] {
             for address in items(&subset[field]) {
                 let Some(Ok(ip)) = address["ip"].as_str().map(str::parse::<IpAddr>) else {
@@ -29,10 +29,6 @@ pub fn endpoints(object: &Object) -> Groups {
         }
     }
     groups
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 /// Returns a port with the defaults of a slice, so that it equals the stored one.

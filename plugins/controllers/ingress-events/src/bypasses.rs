@@ -1,7 +1,7 @@
 //! Finds restricted paths that a longer pattern of another Ingress may serve without their restrictions.
 //!
 //! The order of paths is that of `routes.rs` in the plugin `ingress`. Only the literal parts of patterns are compared.
-use crate::problem::{Problem, items};
+use crate::problem::Problem;
 use network_annotations::{
     ingress::{FILTER, literal_prefix},
     nginx::{Access, path_regex},
@@ -9,6 +9,7 @@ use network_annotations::{
 use sampan_sdk::{
     Value,
     controller::{Key, Object},
+    items,
 };
 use std::{
     cmp::Reverse,
@@ -168,7 +169,10 @@ fn paths(key: &Key, object: &Object) -> BTreeMap<String, Vec<Path>> {
     let mut by_host = BTreeMap::<_, Vec<_>>::new();
     for rule in items(&object.spec()["rules"]) {
         let host = rule["host"].as_str().unwrap_or_default();
-        for path in items(&rule["http"]["paths"]).filter_map(|path| Path::new(&ingress, path, settings.uses_regex)) {
+        for path in items(&rule["http"]["paths"])
+            .iter()
+            .filter_map(|path| Path::new(&ingress, path, settings.uses_regex))
+        {
             by_host.entry(host.to_owned()).or_default().push(path);
         }
     }

@@ -1,6 +1,9 @@
 //! Finds the paths that several Ingresses have, of which only the oldest is served.
-use crate::problem::{Problem, items};
-use sampan_sdk::controller::{Key, Object};
+use crate::problem::Problem;
+use sampan_sdk::{
+    controller::{Key, Object},
+    items,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A host with a path, and whether that is exact.

@@ -1,8 +1,9 @@
 //! Finds the endpoints to which the proxy sends no requests.
-use crate::problem::{Problem, items};
+use crate::problem::Problem;
 use network_annotations::ingress::may_be_backend;
 use sampan_sdk::{
     controller::{Object, Query, Snapshot},
+    items,
     pod_model::well_known,
     serde_json::json,
 };

@@ -1,8 +1,5 @@
 //! Finds what keeps an Ingress from being served.
-use crate::{
-    problem::{Problem, items},
-    settings,
-};
+use crate::{problem::Problem, settings};
 use network_annotations::{
     Meaning, certificates,
     ingress::{self as annotations, CONTROLLER, Class, OWN_CLASS},
@@ -11,6 +8,7 @@ use network_annotations::{
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
+    items,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +78,9 @@ fn restrictions(service: &Object, is_of_canary: bool) -> impl Iterator<Item = Pr
 }
 
 fn paths(ingress: &Object) -> impl Iterator<Item = &Value> {
-    items(&ingress.spec()["rules"]).flat_map(|rule| items(&rule["http"]["paths"]))
+    items(&ingress.spec()["rules"])
+        .iter()
+        .flat_map(|rule| items(&rule["http"]["paths"]))
 }
 
 fn backends(ingress: &Object) -> impl Iterator<Item = &Value> {
@@ -129,7 +129,9 @@ fn class_missing(ingress: &Object, name: &str, classes: &[Object]) -> Problem {
 
 fn of_secrets(ingress: &Object, snapshot: &dyn Snapshot, certificates: &mut Certificates) -> Vec<Problem> {
     let get = |name: &str| snapshot.get(&Key::new("secrets", &ingress.key.namespace, name));
-    let names = items(&ingress.spec()["tls"]).filter_map(|tls| tls["secretName"].as_str());
+    let names = items(&ingress.spec()["tls"])
+        .iter()
+        .filter_map(|tls| tls["secretName"].as_str());
     let (mut known, mut problems) = (std::mem::take(certificates), Vec::new());
     for name in names.filter(|name| !name.is_empty()).collect::<BTreeSet<_>>() {
         let Some(secret) = get(name) else {
@@ -159,9 +161,9 @@ fn of_certificates(ingress: &Object, known: &Certificates, now_ms: u64) -> Vec<P
     let of_time = known
         .iter()
         .filter_map(|(name, (_, description))| certificates::of_time(name, description, now_ms));
-    let of_hosts = items(&ingress.spec()["tls"]).filter_map(|tls| {
+    let of_hosts = items(&ingress.spec()["tls"]).iter().filter_map(|tls| {
         let (name, (_, description)) = known.get_key_value(tls["secretName"].as_str()?)?;
-        let mut hosts = items(&tls["hosts"]).filter_map(Value::as_str);
+        let mut hosts = items(&tls["hosts"]).iter().filter_map(Value::as_str);
         hosts.find_map(|host| certificates::of_host(name, description, host))
     });
     of_time
@@ -180,7 +182,7 @@ pub fn next_change(known: &Certificates, now_ms: u64) -> Option<u64> {
 
 /// Returns the time from which an Ingress of another controller counts as not served; `None` if it has an address.
 pub fn unserved_from(ingress: &Object) -> Option<u64> {
-    let has_address = items(&ingress.status()["loadBalancer"]["ingress"]).next().is_some();
+    let has_address = !items(&ingress.status()["loadBalancer"]["ingress"]).is_empty();
     (!has_address).then(|| ingress.created_ms() + ADDRESS_TIMEOUT_MS)
 }
 
@@ -215,7 +217,7 @@ fn of_services(ingress: &Object, settings: &Settings, snapshot: &dyn Snapshot) -
         let (reason, what) = match service {
             None => ("ServiceMissing", "not found".to_owned()),
             Some(service) if service.spec()["type"] == "ExternalName" && field == "port" => continue,
-            Some(service) if items(&service.spec()["ports"]).any(is_wanted) => continue,
+            Some(service) if items(&service.spec()["ports"]).iter().any(is_wanted) => continue,
             Some(_) => ("ServicePortMissing", format!("has no TCP port {wanted}")),
         };
         let message = format!("requests get status 503: Service \"{name}\" {what}");

@@ -5,6 +5,7 @@ pub mod replicas;
 pub mod revisions;
 pub mod template;
 
+pub use sampan_sdk::items;
 use sampan_sdk::{Value, controller::Object};
 
 /// The maximum number of pods that are created or deleted per plan, and of those that are adopted or released.
@@ -18,11 +19,6 @@ pub fn is_active(workload: &Object) -> bool {
 /// Returns whether only the members of a federation run a workload. The hub keeps its history, for `rollout undo`.
 pub fn is_template(workload: &Object) -> bool {
     workload.labels().contains_key(federation_model::TEMPLATE)
-}
-
-/// Returns the items of a list; none if the value is not a list.
-pub fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Returns a count for the patch of a status, where 0 removes the field.

@@ -5,6 +5,7 @@ use crate::{addresses, age, cordons, ingresses, planned::Planned};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Query, Snapshot},
+    items,
     serde_json::json,
     time,
 };
@@ -22,17 +23,16 @@ const PREFIX: &str = "ports.sampan.dev/";
 /// Retry interval of a Service that waits for a port whose release does not trigger it.
 const RETRY_MS: u64 = 60_000;
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 fn port_of(condition: &Value) -> Option<Port> {
     let (protocol, number) = condition["type"].as_str()?.strip_prefix(PREFIX)?.split_once('-')?;
     Some((number.parse().ok()?, protocol.to_owned()))
 }
 
 pub fn recorded(service: &Object) -> BTreeSet<Port> {
-    items(&service.status()["conditions"]).filter_map(port_of).collect()
+    items(&service.status()["conditions"])
+        .iter()
+        .filter_map(port_of)
+        .collect()
 }
 
 /// Returns the patch of a status that records exactly these ports.
@@ -42,7 +42,11 @@ pub fn record(service: &Object, held: &BTreeSet<Port>, now_ms: u64) -> Value {
         return json!({});
     }
     let stays = |condition: &&Value| port_of(condition).is_none_or(|port| held.contains(&port));
-    let mut conditions: Vec<Value> = items(&service.status()["conditions"]).filter(stays).cloned().collect();
+    let mut conditions: Vec<Value> = items(&service.status()["conditions"])
+        .iter()
+        .filter(stays)
+        .cloned()
+        .collect();
     conditions.extend(held.difference(&before).map(|(number, protocol)| {
         json!({"type": format!("{PREFIX}{protocol}-{number}"), "status": "True", "reason": "Allocated",
             "message": format!("The Service holds port {number}/{protocol} of the nodes"),
@@ -56,7 +60,7 @@ fn parsed<'a>(texts: impl Iterator<Item = &'a Value>) -> BTreeSet<IpAddr> {
 }
 
 fn external_addresses(service: &Object) -> BTreeSet<IpAddr> {
-    parsed(items(&service.spec()["externalIPs"]))
+    parsed(items(&service.spec()["externalIPs"]).iter())
 }
 
 /// Returns the ports that a Service holds. Older versions did not record them: without a record, a Service that has an address of
@@ -129,7 +133,9 @@ fn of_ingress(wanted: &BTreeSet<Port>, nodes: &[Object], snapshot: &dyn Snapshot
             .any(|is_v6| crate::address_of(node, *is_v6).is_some())
     };
     let listed = nodes.iter().filter(is_reachable).filter_map(|node| {
-        let own = items(&node.status()["daemonEndpoints"]["ports"]).filter(|own| own["name"] == "ingress");
+        let own = items(&node.status()["daemonEndpoints"]["ports"])
+            .iter()
+            .filter(|own| own["name"] == "ingress");
         let mut numbers = own.filter_map(|own| own["port"].as_u64());
         Some((
             node,

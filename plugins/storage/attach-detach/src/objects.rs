@@ -1,5 +1,6 @@
 //! The names of attachments, and the fields that the controller reads.
 use sampan_sdk::controller::Object;
+pub use sampan_sdk::items;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -17,10 +18,6 @@ pub const UNIQUE_NAME: &str = "storage.sampan.dev/unique-name";
 
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
-}
-
-pub fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 pub fn volume_of(attachment: &Object) -> &str {

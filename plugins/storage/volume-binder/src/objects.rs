@@ -1,5 +1,6 @@
 //! Names and fields that volumes, claims and snapshots share. `kernel/api/src/storage.rs` has the kernel's side.
 use crate::view::{Claim, Volume};
+pub use sampan_sdk::items;
 use sampan_sdk::{
     controller::{Key, Object, Query},
     pod_model::{claims::needs_populator, well_known},
@@ -31,10 +32,6 @@ pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
-}
-
-pub fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 pub fn node_of(object: &Object) -> Option<&str> {
