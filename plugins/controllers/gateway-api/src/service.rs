@@ -59,13 +59,17 @@ pub fn addresses(gateway: &Object, objects: &Objects<'_>) -> (Vec<Value>, Option
         });
     let requested = parents::requested_addresses(gateway).unwrap_or_default();
     let is_assigned = |address| assigned.iter().any(|one| text(&one["ip"]).parse() == Ok(address));
-    let problem = if requested.into_iter().all(is_assigned) {
-        problem("AddressNotAssigned", why).filter(|_| addresses.is_empty())
-    } else {
+    let problem = if !requested.into_iter().all(is_assigned) {
         problem(
             "AddressNotUsable",
             &format!("it lacks an address of spec.addresses: {why}"),
         )
+    } else if addresses.is_empty() {
+        problem("AddressNotAssigned", why)
+    } else {
+        service
+            .condition(PENDING)
+            .and_then(|_| problem("AddressNotUsable", why))
     };
     (addresses, problem)
 }

@@ -170,6 +170,17 @@ fn the_class_follows_its_definition() {
 }
 
 #[test]
+fn a_gateway_whose_address_no_node_announces_is_not_programmed() {
+    let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
+    let pending =
+        json!([{"type": "sampan.dev/AddressPending", "status": "True", "message": "no node can announce it"}]);
+    cluster.patch(SERVICE, json!({"status": {"conditions": pending}}));
+    assert_eq!(cluster.problems(EDGE, ""), "!Programmed:AddressNotUsable");
+    cluster.patch(SERVICE, json!({"status": {"conditions": null}}));
+    assert_eq!(cluster.problems(EDGE, ""), "");
+}
+
+#[test]
 fn the_service_follows_the_gateway_and_keeps_what_others_have_set() {
     let mut cluster = Cluster::with(json!({"listeners": [http("x")], "infrastructure": {"annotations": {"old": "1"}}}));
     assert_eq!(cluster.problems(EDGE, ""), "");

@@ -13,7 +13,7 @@ pub struct Conditions {
     pub held: BTreeSet<Port>,
     pub cordoned: BTreeSet<IpAddr>,
     pub announced: BTreeSet<IpAddr>,
-    /// The reason why an address is missing.
+    /// The reason why an address is missing or unusable.
     pub pending: String,
 }
 

@@ -16,6 +16,8 @@ const RUNTIME_BEFORE_0_4: &str = "sampan://0.1.0";
 pub struct NodeAddresses {
     pub all: BTreeSet<IpAddr>,
     schedulable: BTreeSet<IpAddr>,
+    /// Those of the nodes that are not ready. Such a node may still serve, and must not stop when its agent returns.
+    pub away: BTreeSet<IpAddr>,
 }
 
 impl NodeAddresses {

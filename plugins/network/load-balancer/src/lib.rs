@@ -135,6 +135,8 @@ impl LoadBalancer {
         if service.annotation(PROXY).is_some() && (given.is_empty() || !requests::parsed(service).is_subset(&given)) {
             let cause = plan.events.last().map(|event| event.message.clone());
             conditions.pending = cause.unwrap_or_else(|| update_message(&given));
+        } else if service.annotation(PROXY).is_some() {
+            conditions.pending = nodes::unannounced(&conditions.announced, snapshot).unwrap_or_default();
         }
         let mut status = conditions.patch(service, now_ms);
         if given != known {
@@ -174,7 +176,9 @@ impl LoadBalancer {
         }
         let given = nodes::addresses(plan, service, &mut conditions.held, &self.planned_ports, snapshot)?;
         requests::check_without_pool(plan, service, &given.all);
-        conditions.cordoned = &given.all - &given.listed();
+        if !given.all.is_empty() {
+            conditions.cordoned = &(&given.all | &given.away) - &given.listed();
+        }
         Ok(given.listed())
     }
 

@@ -8,7 +8,7 @@ use crate::{
     planned::Planned,
     takes_traffic,
 };
-use network_annotations::service::PROXY;
+use network_annotations::service::{EXCLUDED_NODE, PROXY};
 use sampan_sdk::{
     Value,
     controller::{Object, Plan, Query, Snapshot},
@@ -42,6 +42,16 @@ pub fn addresses(
     let serves = |node: &Object| takes_traffic(node) && (!local || with_endpoints.contains(node.name()));
     let families = families(service);
     let (mut given, mut taken, mut unreachable) = (NodeAddresses::default(), None, None);
+    let is_away = |node: &&Object| !node.has_condition("Ready", "True") && !node.labels().contains_key(EXCLUDED_NODE);
+    for node in nodes
+        .iter()
+        .filter(is_away)
+        .filter(|node| !local && listens(node, &wanted).is_none())
+    {
+        given
+            .away
+            .extend(families.iter().filter_map(|is_v6| address_of(node, *is_v6)));
+    }
     for node in nodes.into_iter().filter(serves) {
         let mut own = families.iter().filter_map(|is_v6| address_of(&node, *is_v6)).peekable();
         if own.peek().is_none() {
@@ -63,6 +73,22 @@ pub fn addresses(
         *held = wanted;
     }
     Ok(given)
+}
+
+/// Returns a message if all nodes that could announce one of these addresses report that they cannot.
+pub fn unannounced(addresses: &BTreeSet<IpAddr>, snapshot: &dyn Snapshot) -> Option<String> {
+    let fields = &["metadata", "spec.podCIDR", "status.conditions", "status.failures"];
+    let mut nodes = (!addresses.is_empty()).then(|| snapshot.list(&Query::all("nodes").only(fields)))?;
+    nodes.retain(|node| takes_traffic(node) && !node.spec()["podCIDR"].is_null());
+    addresses.iter().map(IpAddr::to_string).find_map(|address| {
+        let cause = |node: &Object| {
+            let mut failures = node.status()["failures"].as_array()?.iter();
+            let failure = failures.find(|one| one["reason"] == "NotAnnounced" && one["address"] == *address)?;
+            Some(format!("node {}: {}", node.name(), failure["message"].as_str()?))
+        };
+        let causes: Vec<String> = nodes.iter().map(cause).collect::<Option<_>>()?;
+        Some(format!("no node can announce {address} ({})", causes.first()?))
+    })
 }
 
 pub fn all_addresses(snapshot: &dyn Snapshot) -> BTreeSet<IpAddr> {

@@ -57,7 +57,7 @@ fn a_cordoned_node_is_listed_only_if_no_other_is_left() {
         (vec![node(1, false), node(2, false), node(3, true)], "1 2", "3"),
         (vec![node(1, true), node(2, true)], "1 2", ""),
         (vec![node(1, false), node(2, true)], "1", "2"),
-        (vec![node(1, false), stopped], "1", ""),
+        (vec![node(1, false), stopped], "1", "2"),
         (vec![node(1, true)], "1", ""),
     ] {
         let after = reconcile(&json!({}), &mut service, &nodes);
@@ -102,5 +102,28 @@ fn the_condition_goes_with_the_addresses_of_nodes() {
         service["spec"]["type"] = json!(kind);
         assert_eq!(shown(&reconcile(&config, &mut service, &nodes)), expected);
         assert!(service["status"]["conditions"].is_null(), "{service}");
+    }
+}
+
+#[test]
+fn the_address_of_a_gateway_is_pending_while_no_node_can_announce_it() {
+    let config = json!({"pools": {"lan": {"addresses": ["198.51.100.7"], "announce": true}}});
+    let mut service = service();
+    service["metadata"]["annotations"] = json!({"sampan.dev/proxy": "gateway"});
+    let mut nodes = [node(1, false), node(2, false)];
+    nodes
+        .iter_mut()
+        .for_each(|node| node["spec"]["podCIDR"] = json!("10.42.0.0/24"));
+    for (at, is_pending) in [(0, false), (1, true)] {
+        nodes[at]["status"]["failures"] =
+            json!([{"reason": "NotAnnounced", "address": "198.51.100.7", "message": "no link"}]);
+        let after = reconcile(&config, &mut service, &nodes);
+        let message = after
+            .condition("sampan.dev/AddressPending")
+            .map(|found| found["message"].clone());
+        assert_eq!(
+            message,
+            is_pending.then(|| json!("no node can announce 198.51.100.7 (node n1: no link)"))
+        );
     }
 }
