@@ -21,6 +21,8 @@ pub struct Rejections {
     pub failures: u32,
     /// Those that are waited out.
     pub waits: u32,
+    /// Those by silence, including one of the request that the lines were split from.
+    pub timeouts: u32,
 }
 
 /// Lines of a batch that are sent together.

@@ -8,7 +8,7 @@ use sampan_image_http::{Request, Response};
 use serde_json::Value;
 use std::{fs, path::PathBuf, time::Duration};
 
-const TIMEOUT: Duration = Duration::from_secs(90);
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Loki's status for a tenant whose lines it discards for the time being.
 const INGESTION_BLOCKED: u16 = 260;
@@ -62,6 +62,8 @@ pub enum Severity {
     Unavailable,
     /// The same, and further requests would make it worse.
     RateLimited,
+    /// No response came in time. Each attempt delays all other lines.
+    Unanswered,
 }
 
 /// Returns true for a status that the content of a line can cause. A firewall answers some texts with 403.

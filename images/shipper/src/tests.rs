@@ -25,6 +25,9 @@ use std::{
 
 const TIME: &str = "2016-10-06T00:17:09.669794202Z";
 
+/// The status that stands for no response.
+const HANGS: u16 = 0;
+
 /// A node with the log of one container.
 #[derive(Clone)]
 struct Node(PathBuf);
@@ -147,6 +150,10 @@ impl Host for Network {
         let body = std::str::from_utf8(body).unwrap();
         let response = (self.respond)(body);
         waiting();
+        if response.status == HANGS {
+            self.now += request.timeout;
+            return Err("timed out".to_owned());
+        }
         if response.status == 200 {
             self.taken.push(body.to_owned());
         }

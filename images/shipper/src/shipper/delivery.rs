@@ -7,7 +7,7 @@ use super::Shipper;
 use crate::{
     batch::Item,
     held::{Part, Rejections},
-    receiver::{Outcome, Rejected, Severity},
+    receiver::{Outcome, Rejected, Severity, TIMEOUT},
     state::Counts,
 };
 use sampan_image_http::Host;
@@ -30,6 +30,17 @@ const SAMPLES: usize = 16;
 
 fn retry_delay(earlier_failures: u32) -> Duration {
     (FIRST_RETRY_DELAY * 2_u32.saturating_pow(earlier_failures)).min(MAX_RETRY_DELAY)
+}
+
+/// Lines that a working receiver leaves unanswered are held for this many times their timeout, so that others pass.
+const HOLD_FACTOR: u32 = 10;
+
+/// Returns the timeout of a request. It is short while the shipper looks for the line that makes the receiver hang.
+fn timeout(earlier: Rejections) -> Duration {
+    match earlier.timeouts {
+        0 => TIMEOUT,
+        count => TIMEOUT.min(Duration::from_secs(5) * 2_u32.pow(count.min(5))),
+    }
 }
 
 /// Divides the lines of a rejected request by their files, or else into halves.
@@ -61,7 +72,7 @@ impl<H: Host> Shipper<H> {
         while !parts.is_empty() {
             let (sent, mut rejections) = (self.input.counts.sent, Vec::new());
             for part in take(&mut parts) {
-                let rejected = self.send(part.items, take(&mut repetitions));
+                let rejected = self.send(part.items, take(&mut repetitions), timeout(part.rejections));
                 rejections.extend(rejected.into_iter().map(|lines| (lines, part.rejections)));
             }
             let probes = match rejections.iter().map(|(_, earlier)| earlier.failures).max() {
@@ -93,12 +104,14 @@ impl<H: Host> Shipper<H> {
             let may_halve = match lines.severity {
                 Severity::Permanent | Severity::Temporary => may_halve,
                 // Halving again at each attempt would end in a request for each line.
-                Severity::Unavailable => may_halve && earlier.waits == 0,
+                Severity::Unavailable | Severity::Unanswered => may_halve && earlier.waits == 0,
                 Severity::RateLimited => false,
             };
             if lines.is_of_request
-                && let Some(smaller) = split(&items, may_halve)
+                && let Some(mut smaller) = split(&items, may_halve)
             {
+                let timeouts = u32::from(lines.severity == Severity::Unanswered);
+                smaller.iter_mut().for_each(|part| part.rejections.timeouts = timeouts);
                 parts.extend(smaller);
                 continue;
             }
@@ -106,7 +119,12 @@ impl<H: Host> Shipper<H> {
                 Severity::Permanent => (Some(ATTEMPTS), FIRST_RETRY_DELAY),
                 Severity::Temporary => (Some(TEMPORARY_ATTEMPTS), retry_delay(earlier.failures)),
                 Severity::Unavailable | Severity::RateLimited => (None, retry_delay(earlier.waits.saturating_add(1))),
+                Severity::Unanswered if earlier.timeouts == 0 => (None, FIRST_RETRY_DELAY),
+                Severity::Unanswered => (None, timeout(earlier) * HOLD_FACTOR),
             };
+            rejections.timeouts = earlier
+                .timeouts
+                .saturating_add(u32::from(lines.severity == Severity::Unanswered));
             if let Some(attempts) = attempts {
                 rejections.failures += 1;
                 if rejections.failures >= attempts {
@@ -139,7 +157,7 @@ impl<H: Host> Shipper<H> {
         let step = parts.len().div_ceil(SAMPLES).max(1);
         for (number, lines) in parts.into_iter().step_by(step).enumerate() {
             let at = number % lines.items.len();
-            if self.send(vec![lines.items[at].clone()], 0).is_empty() {
+            if self.send(vec![lines.items[at].clone()], 0, TIMEOUT).is_empty() {
                 lines.items.remove(at);
                 return true;
             }
@@ -160,13 +178,14 @@ impl<H: Host> Shipper<H> {
     }
 
     /// Sends lines until the receiver has taken or rejected each. An error that is waited out counts as a rejection after
-    /// `repetitions`, unless the receiver asks for a pause.
-    fn send(&mut self, mut waiting: Vec<Item>, repetitions: u32) -> Vec<Rejected> {
+    /// `repetitions`, unless the receiver asks for a pause. A timeout counts at once.
+    fn send(&mut self, mut waiting: Vec<Item>, repetitions: u32, timeout: Duration) -> Vec<Rejected> {
         let (mut rejections, mut failures) = (Vec::new(), 0);
         while !waiting.is_empty() {
             let lines = waiting.len().min(self.max_lines);
             let (items, input) = (&waiting[..lines], &mut self.input);
-            let request = self.receiver.request(self.batch.body(items, &mut self.body));
+            let mut request = self.receiver.request(self.batch.body(items, &mut self.body));
+            request.timeout = timeout;
             let (mut delay, mut severity) = (Duration::ZERO, Severity::Unavailable);
             let (begun, arrived) = (self.host.now(), input.counts.arrived());
             let mut outcome = match self.host.send(&request, &mut || input.scan()) {
@@ -181,11 +200,16 @@ impl<H: Host> Shipper<H> {
                     }
                     self.receiver.outcome(items, &response, &mut input.counts)
                 }
-                Err(error) => Outcome {
-                    again: items.to_vec(),
-                    problem: Some(error),
-                    ..Outcome::default()
-                },
+                Err(error) => {
+                    if self.host.now() - begun >= timeout {
+                        severity = Severity::Unanswered;
+                    }
+                    Outcome {
+                        again: items.to_vec(),
+                        problem: Some(error),
+                        ..Outcome::default()
+                    }
+                }
             };
             input
                 .readiness
@@ -207,7 +231,8 @@ impl<H: Host> Shipper<H> {
             if outcome.again.len() < lines {
                 failures = 0;
             }
-            if !outcome.again.is_empty() && failures >= repetitions && delay.is_zero() {
+            let is_rejected = failures >= repetitions || severity == Severity::Unanswered;
+            if !outcome.again.is_empty() && is_rejected && delay.is_zero() {
                 rejections.push(Rejected {
                     items: take(&mut outcome.again),
                     is_of_request: !outcome.is_of_items,

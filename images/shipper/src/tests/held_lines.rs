@@ -32,6 +32,22 @@ fn later_lines_pass_one_that_waits() {
 }
 
 #[test]
+fn a_line_that_makes_the_receiver_hang_takes_a_tenth_of_the_time() {
+    let (node, _cleanup) = node("hangs");
+    node.count(0..100);
+    let mut shipper = node.start(Protocol::Loki, bounded(rejecting(r#""3""#, HANGS)));
+    let begun = shipper.host.now;
+    shipper.step();
+    assert_eq!(node.counts().sent, 99);
+    assert!(shipper.host.now - begun < Duration::from_secs(200));
+    // Each step sleeps for a second.
+    let begun = shipper.host.now;
+    (0..3600).for_each(|_| shipper.step());
+    assert!(shipper.host.now - begun < Duration::from_secs(4200));
+    assert_eq!(node.counts().refused, 0);
+}
+
+#[test]
 fn a_line_with_an_error_that_may_pass_is_never_refused() {
     let (node, _cleanup) = node("never-refused");
     node.count(0..100);
