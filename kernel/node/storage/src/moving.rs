@@ -65,6 +65,9 @@ impl Storage {
                 self.node
             )));
         }
+        entry
+            .check_synced()
+            .map_err(|error| StorageError::Refused(error.to_string()))?;
         self.fences.set(name, Fence::Move(wanted.revision));
         responder.send(rpc::VolumeChunk {
             disk_bytes: disk_usage(&dir).bytes,

@@ -41,6 +41,8 @@ const LAYOUT: &str = "layout.json";
 const FILES: &str = "files";
 const IMAGE: &str = "disk.img";
 const MOUNT: &str = "mount";
+/// An empty file that says that the last sync of the image has failed.
+const SYNC_FAILED: &str = "sync-failed";
 const OVERLAYS: &str = "overlays";
 const DRIVER: &str = "driver";
 const PROJECT: &str = "project";
@@ -277,6 +279,7 @@ impl Entry<'_> {
     }
 
     fn copy_to(self, target: &Entry<'_>) -> io::Result<()> {
+        self.check_synced()?;
         self.image().copy(self.mounted_at()?.as_deref(), &target.image())
     }
 

@@ -1,5 +1,5 @@
 //! Mounts and unmounts the volumes of the store.
-use super::{ATTACHED, Entry, FILES, IMAGE, MOUNT, SHARE, Store, found, is_directory};
+use super::{ATTACHED, Entry, FILES, IMAGE, MOUNT, SHARE, SYNC_FAILED, Store, found, is_directory};
 use crate::{ioctl, mount_flags::mount_flags};
 use rustix::{
     io::Errno,
@@ -78,6 +78,30 @@ impl Entry<'_> {
         Ok(path)
     }
 
+    /// Linux reports a failed write only once, so the result is kept until the next sync.
+    fn record_sync(&self, result: Result<(), Errno>) -> Result<(), Errno> {
+        let path = self.dir.join(SYNC_FAILED);
+        let recorded = match result {
+            Ok(()) => found(fs::remove_file(path)).map(drop),
+            Err(_) => File::create(path).map(drop),
+        };
+        if let Err(error) = recorded {
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot record the result of a volume's sync");
+        }
+        result
+    }
+
+    /// Refuses the copy of an image that may lack its last writes.
+    pub fn check_synced(&self) -> io::Result<()> {
+        if self.dir.join(SYNC_FAILED).exists() && self.mounted_at()?.is_none() {
+            return Err(io::Error::other(
+                "the last writes to the volume have failed, and may be lost: free or repair the node's disk, and check \
+                 the files with a pod that uses the volume",
+            ));
+        }
+        Ok(())
+    }
+
     pub(super) fn unmount_if_unused(&self) -> io::Result<()> {
         if self.users()?.is_empty() {
             self.unmount()
@@ -96,7 +120,7 @@ impl Entry<'_> {
         }
         // Another process may keep the file system alive, and the image must be complete for a copy.
         let root = self.mounted_at().ok().flatten().and_then(|root| File::open(root).ok());
-        let synced = root.map_or(Ok(()), rustix::fs::syncfs);
+        let synced = root.map_or(Ok(()), |root| self.record_sync(rustix::fs::syncfs(root)));
         // A file system that has shut down fails `stat`, so it is not asked whether it is mounted.
         match mount::unmount(&path, UnmountFlags::NOFOLLOW) {
             Ok(()) | Err(Errno::INVAL | Errno::NOENT | Errno::PERM) => {}
@@ -118,4 +142,29 @@ impl Entry<'_> {
 pub fn detach(path: &Path) -> io::Result<()> {
     while mount::unmount(path, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH).is_ok() {}
     found(fs::remove_dir(path)).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_is_not_copied_between_a_failed_sync_and_a_good_one() {
+        let root = tempfile::tempdir().unwrap();
+        let store = Store {
+            root: root.path().to_owned(),
+            pods: root.path().join("pods"),
+            daemons: Default::default(),
+            locked: Default::default(),
+            unlocked: Default::default(),
+        };
+        let [entry, copy] = ["volume", "copy"].map(|name| store.lock(name).unwrap());
+        private_dir(&entry.dir).unwrap();
+        assert_eq!(entry.record_sync(Err(Errno::IO)), Err(Errno::IO));
+        entry.unmount().unwrap();
+        assert!(entry.copy_to(&copy).unwrap_err().to_string().contains("may be lost"));
+        let entry = store.lock("volume").unwrap();
+        entry.record_sync(Ok(())).unwrap();
+        entry.check_synced().unwrap();
+    }
 }
