@@ -76,8 +76,11 @@ changes! {
     Swap "swap" "0.3"
         "Without --swap-behavior, a container without a memory limit may use swap."
         "On cgroup v2, containers that start use no swap, unless the node has --swap-behavior LimitedSwap.";
+    DeletedFiles "deleted-files" "0.4"
+        "Deleted files that a pod holds open do not count for its limits of local storage."
+        "Deleted files that a pod holds open count for its limits of local storage, and can have it evicted.";
     SnapshotFiles "snapshot-files" "0.3"
-        "Unencrypted scheduled snapshots in a directory are named CLUSTER-TIME.snap, and are not compressed."
+        "Unencrypted scheduled snapshots in a directory are named CLUSTER-TIME.snap, and are not compressed. --snapshot-keep counts all files with such names, whoever wrote them."
         "Scheduled snapshots are compressed and named CLUSTER-TIME-ID-SERVER.snap. Files with the older names are no longer removed.";
 }
 
@@ -127,6 +130,12 @@ impl Defaults {
         Defaults(kept.map(|change| 1 << change.setting as u64).sum())
     }
 
+    /// Keeps each older default that either keeps.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Defaults(self.0 | other.0)
+    }
+
     /// Returns whether the older behaviour is in force.
     pub fn keeps(self, setting: Setting) -> bool {
         self.0 & (1 << setting as u64) != 0
@@ -152,7 +161,7 @@ mod tests {
         assert_eq!(Defaults::of_cluster(None).names().len(), CHANGES.len());
         assert_eq!(kept(&json!({"level": 11})).len(), CHANGES.len());
         assert_eq!(kept(&json!({"level": 12, VERSION_FIELD: "0.3"})).len(), CHANGES.len());
-        assert_eq!(kept(&json!({"level": 12})), ["audit-exec-commands"]);
+        assert_eq!(kept(&json!({"level": 12})), ["audit-exec-commands", "deleted-files"]);
         for version in [CURRENT, "0.10"] {
             assert_eq!(kept(&json!({"level": 12, VERSION_FIELD: version})), [""; 0]);
         }
@@ -162,7 +171,7 @@ mod tests {
     fn the_choices_of_an_operator_win() {
         let choices = json!({"swap": true, "audit-exec-commands": false, "of-a-later-version": true});
         let names = kept(&json!({"level": 12, KEPT_FIELD: choices}));
-        assert_eq!(names, ["swap"]);
+        assert_eq!(names, ["swap", "deleted-files"]);
         assert!(Defaults::of_names(&names).keeps(Setting::Swap));
     }
 }

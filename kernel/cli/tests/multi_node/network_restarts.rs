@@ -146,21 +146,21 @@ fn has_in_memory(pid: i32, text: &str) -> bool {
     })
 }
 
+fn pair(group: &Group, file: &str) -> sampan_tls::KeyPair {
+    sampan_tls::files::read_pair(&group.data(HOST).join(file))
+        .unwrap()
+        .unwrap()
+}
+
+fn data_plane_holds(group: &Group, pair: &sampan_tls::KeyPair) -> bool {
+    let mut processes = harness::leftovers::data_plane(&group.data(HOST)).into_iter();
+    processes.any(|pid| has_in_memory(pid, pair.key_pem.lines().nth(2).unwrap()))
+}
+
 /// Checks that the data plane has the overlay's key and not the node's, and that the servers refuse the overlay's.
 fn data_plane_reads_no_secret(group: &Group) {
-    let pair = |file: &str| {
-        sampan_tls::files::read_pair(&group.data(HOST).join(file))
-            .unwrap()
-            .unwrap()
-    };
-    let (node, overlay) = (pair("node.pem"), pair("node/overlay.pem"));
-    let processes = harness::leftovers::data_plane(&group.data(HOST));
-    let is_held = |key: &str| {
-        processes
-            .iter()
-            .any(|pid| has_in_memory(*pid, key.lines().nth(2).unwrap()))
-    };
-    assert!(is_held(&overlay.key_pem) && !is_held(&node.key_pem));
+    let (node, overlay) = (pair(group, "node.pem"), pair(group, "node/overlay.pem"));
+    assert!(data_plane_holds(group, &overlay) && !data_plane_holds(group, &node));
     for (user, pair, is_accepted) in [("node", node, true), ("overlay", overlay, false)] {
         let [certificate, key] = ["crt", "key"].map(|extension| group.home(0).join(user).with_extension(extension));
         fs::write(&certificate, pair.cert_pem).unwrap();
@@ -187,7 +187,7 @@ fn data_plane_reads_no_secret(group: &Group) {
     }
 }
 
-/// A full disk costs the node its file, while the table in Linux is newer than any file.
+/// A full disk costs the node its files, while the table in Linux is newer than any file.
 #[test]
 fn a_start_without_file_and_servers_keeps_the_table_and_no_key_of_the_node() {
     if !have(&["busybox", "nsenter", "curl"]) {
@@ -211,6 +211,13 @@ fn a_start_without_file_and_servers_keeps_the_table_and_no_key_of_the_node() {
             group.data(HOST).join("node/network.json").exists()
         })
         .await;
+        (0..SERVERS).chain([HOST]).for_each(|host| group.kill(host));
+        fs::remove_file(group.data(HOST).join("node/overlay.pem")).unwrap();
+        let before = group.output(HOST).len();
+        group.launch_node(HOST);
+        group.wait_for_output(HOST, before, "keeps its pods running").await;
+        assert!(!data_plane_holds(group, &pair(group, "node.pem")));
+        group.start_all().await;
         let tally = client.end();
         assert!(tally.failed.is_empty(), "{tally:?}");
         group.ok(0, "delete deployment web client");

@@ -94,9 +94,9 @@ fn older_defaults_hold_until_the_newer_ones_are_adopted() {
     let logs = || {
         clients
             .iter()
-            .map(|clients| clients.get("/api/v1/nodes/n1/proxy/logs/").body)
+            .map(|clients| clients.get("/api/v1/nodes/n1/proxy/logs/"))
     };
-    assert!(logs().all(|page| page.contains("sampan defaults adopt node-proxy-logs")));
+    assert!(logs().all(|page| page.code == 403 && page.body.contains("sampan defaults adopt node-proxy-logs")));
     assert_eq!(cluster.feed("create --dry-run=server -f -", DEVICES).code, 0);
 
     assert!(
@@ -114,7 +114,7 @@ fn older_defaults_hold_until_the_newer_ones_are_adopted() {
         ("outside", "127.0.0.1", " 200 "),
         ("outside", SECOND, " 200 "),
     ]);
-    assert!(logs().all(|page| !page.contains("node-proxy-logs")));
+    assert!(logs().all(|page| page.code == 200));
     assert!(
         cluster
             .feed("create --dry-run=server -f -", DEVICES)

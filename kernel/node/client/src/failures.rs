@@ -17,6 +17,7 @@ pub enum FailureSource {
     Interfaces,
     Volumes,
     Disk,
+    OverlayCertificate,
 }
 
 /// The current failures. Clones share them.

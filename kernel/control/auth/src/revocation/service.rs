@@ -153,7 +153,9 @@ impl TrustService {
             ca_pem: self.credentials.authority_pem(),
             revocations,
             token_key: signing_id(&state),
-            kept_defaults: features::defaults(&state).names(),
+            kept_defaults: Some(rpc::KeptDefaults {
+                names: features::defaults(&state).names(),
+            }),
         }
     }
 }

@@ -18,17 +18,16 @@ pub fn restore(config: &AgentConfig) {
     let path = config.data.join(FILE);
     let read = read_small(&path, MAX_FILE)
         .and_then(|text| Ok(text.as_deref().map(serde_json::from_str::<Vec<_>>).transpose()?));
-    match read {
-        Ok(Some(names)) => set(config, Defaults::of_names(&names)),
-        Ok(None) if !sampan_network::is_state_before_0_4(&config.data) => {}
-        unknown => {
-            set(config, Defaults::of_version("0.3"));
-            // The network's next write hides the version.
-            let stored = unknown.and_then(|_| write_private(&path, text(config).as_bytes()));
-            if let Err(error) = stored {
-                tracing::warn!(path = %path.display(), %error, "the node has the defaults of 0.3 until a server answers");
-            }
-        }
+    let version = match &read {
+        Ok(Some(names)) => return set(config, Defaults::of_names(names)),
+        Ok(None) => sampan_network::stored_version(&config.data),
+        Err(_) => Some("0.3"),
+    };
+    let Some(version) = version else { return };
+    set(config, Defaults::of_version(version));
+    // The network's next write hides the version.
+    if let Err(error) = read.and_then(|_| write_private(&path, text(config).as_bytes())) {
+        tracing::warn!(path = %path.display(), %error, "the node has the defaults of {version} until a server answers");
     }
 }
 

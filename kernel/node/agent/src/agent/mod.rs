@@ -506,6 +506,7 @@ fn spawn_control_plane_tasks(node: &Arc<Node>, asks: RenewalRequests) -> (Vec<Jo
             plane,
             credentials,
             node.config.clone(),
+            node.writer.failures.clone(),
         )));
     }
     tasks.extend(node.pinning.clone().map(|shared| spawn_loop(pinning::follow(shared))));
@@ -562,7 +563,7 @@ fn initial_credentials(config: &AgentConfig) -> Result<Arc<Credentials>, Credent
     let credentials = Credentials::new(&config.ca_pem, &own)?;
     credentials.set_revocations(stored_revocations(&config.data));
     if !config.rootless {
-        restore_overlay_pair(config, &credentials);
+        restore_overlay_pair(&config.data, &credentials);
     }
     Ok(credentials)
 }

@@ -72,7 +72,8 @@ async fn follow(node: &Node) -> Result<(), ApiError> {
 }
 
 fn apply(node: &Node, update: rpc::TrustUpdate) {
-    defaults::set(&node.config, Defaults::of_names(&update.kept_defaults));
+    let known = *node.config.defaults.borrow();
+    defaults::set(&node.config, kept_after(&update, known));
     let revocations = update.revocations.into_iter().map(|one| Revocation {
         user: one.user,
         generation: one.generation,
@@ -87,5 +88,28 @@ fn apply(node: &Node, update: rpc::TrustUpdate) {
     node.credentials.close_refused();
     if is_new {
         let _ = node.inputs.send(AgentEvent::TrustChanged);
+    }
+}
+
+/// A server of 0.4 does not know what the cluster keeps, so the node keeps all that it has.
+fn kept_after(update: &rpc::TrustUpdate, known: Defaults) -> Defaults {
+    match &update.kept_defaults {
+        Some(kept) => Defaults::of_names(&kept.names),
+        None => known.union(Defaults::of_version("0.4")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_server_that_knows_the_defaults_ends_older_ones() {
+        let [oldest, older] = ["0.3", "0.4"].map(Defaults::of_version);
+        let mut update = rpc::TrustUpdate::default();
+        assert_eq!(kept_after(&update, oldest), oldest);
+        assert_eq!(kept_after(&update, Defaults::default()), older);
+        update.kept_defaults = Some(rpc::KeptDefaults::default());
+        assert_eq!(kept_after(&update, oldest), Defaults::default());
     }
 }

@@ -103,7 +103,14 @@ pub async fn measure(node: Arc<Node>, desired: Desired) {
     };
     let measuring = node.clone();
     let measured = spawn_blocking(move || {
-        dirs.held = measuring.held_files(&desired.uid);
+        if !measuring
+            .config
+            .defaults
+            .borrow()
+            .keeps(sampan_api::defaults::Setting::DeletedFiles)
+        {
+            dirs.held = measuring.held_files(&desired.uid);
+        }
         storage::excess(&desired.pod, &dirs)
     });
     let measured = measured.await;

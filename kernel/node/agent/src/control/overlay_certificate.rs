@@ -4,14 +4,18 @@
 //! the same node, and only the overlay accepts it.
 use crate::config::AgentConfig;
 use jiff::Timestamp;
-use sampan_api::{ApiError, rpc};
-use sampan_client::{Backoff, ControlPlane};
+use sampan_api::{ApiError, failures::Failure, rpc};
+use sampan_client::{Backoff, ControlPlane, FailureSource, Failures};
 use sampan_tls::{
     Certificate, Credentials, KeyPair, Request,
     files::{read_pair, write_pair},
     lifetimes::CHECK_INTERVAL,
 };
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
@@ -25,17 +29,25 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Delay before a server that is too old for the call is asked again.
 const OLD_SERVER_DELAY: Duration = Duration::from_secs(10);
 
+/// Time after which failing requests are a failure of the node.
+const FAILURE_TIME: Duration = Duration::from_secs(10);
+
 /// Sets the key with which the overlay starts before any server has answered.
-pub fn restore_overlay_pair(config: &AgentConfig, credentials: &Credentials) {
-    let stored = read_pair(&config.data.join(FILE));
-    let pair = match stored
+pub fn restore_overlay_pair(data: &Path, credentials: &Credentials) {
+    let pair = match read_pair(&data.join(FILE))
         .inspect_err(|error| tracing::warn!(%error, "cannot read {FILE}: the overlay waits for a server"))
     {
         Ok(Some(pair)) => Certificate::of_pem(&pair.cert_pem)
             .is_ok_and(|own| own.user == credentials.certificate().user && issuer(&own, credentials).is_some())
             .then_some(pair),
         // The data plane of the earlier version has had the node's key, and an upgrade must not stop its overlay.
-        Ok(None) if sampan_network::has_stored_state(&config.data) => Some(credentials.pairs().borrow().clone()),
+        Ok(None) if sampan_network::stored_version(data).is_some() => {
+            tracing::warn!("the data plane keeps the node's key until an upgraded server issues one for the overlay");
+            let own = credentials.pairs().borrow().clone();
+            // The network's next write hides the version.
+            store(data, &own);
+            Some(own)
+        }
         _ => None,
     };
     credentials.overlay_pair.send_replace(pair);
@@ -57,7 +69,13 @@ pub fn has_same_authority(credentials: &Credentials) -> bool {
 }
 
 /// Keeps the overlay's certificate valid, and replaces it with the node's, for as long as the future is polled.
-pub async fn keep_overlay_certificate(plane: ControlPlane, credentials: Arc<Credentials>, config: AgentConfig) {
+pub async fn keep_overlay_certificate(
+    plane: ControlPlane,
+    credentials: Arc<Credentials>,
+    config: AgentConfig,
+    failures: Failures,
+) {
+    let mut failing_since = None;
     let (mut changes, mut retry) = (credentials.pairs(), Backoff::default());
     retry.limit(MAX_RETRY_DELAY);
     let mut node = credentials.certificate();
@@ -73,10 +91,14 @@ pub async fn keep_overlay_certificate(plane: ControlPlane, credentials: Arc<Cred
         }
         node = credentials.certificate();
         current = None;
-        match request(&plane, &credentials).await {
+        let answer = request(&plane, &credentials).await;
+        failures.set(
+            FailureSource::OverlayCertificate,
+            lasting(answer.as_ref().err(), &mut failing_since),
+        );
+        match answer {
             Ok(Some(pair)) => {
-                store(&config.data, pair.clone()).await;
-                credentials.overlay_pair.send_replace(Some(pair));
+                replace(&config.data, &credentials, pair).await;
                 current = in_use(&credentials);
                 // With a wrong clock each new certificate is due at once.
                 if current.as_ref().is_some_and(|own| own.is_due(Timestamp::now())) {
@@ -86,9 +108,11 @@ pub async fn keep_overlay_certificate(plane: ControlPlane, credentials: Arc<Cred
             }
             // Such a server would give any certificate of this node all its rights.
             Ok(None) => {
-                let own = Some(credentials.pairs().borrow().clone());
-                let replace = |known: &mut Option<KeyPair>| std::mem::replace(known, own) != *known;
-                credentials.overlay_pair.send_if_modified(replace);
+                let own = credentials.pairs().borrow().clone();
+                if credentials.overlay_pair.borrow().as_ref() != Some(&own) {
+                    tracing::warn!("the data plane gets the node's key, since the server is too old to issue another");
+                    replace(&config.data, &credentials, own).await;
+                }
                 let _ = timeout(OLD_SERVER_DELAY, changes.changed()).await;
                 continue;
             }
@@ -119,9 +143,40 @@ async fn request(plane: &ControlPlane, credentials: &Credentials) -> Result<Opti
     }
 }
 
-async fn store(data: &Path, pair: KeyPair) {
-    let path = data.join(FILE);
-    if let Ok(Err(error)) = sampan_tasks::spawn_blocking(move || write_pair(&path, &pair)).await {
+/// Returns the failure for the node's status, once the requests have failed for some time.
+fn lasting(error: Option<&ApiError>, since: &mut Option<Instant>) -> Vec<Failure> {
+    *since = error.map(|_| since.unwrap_or_else(Instant::now));
+    let error = error.filter(|_| since.is_some_and(|since| since.elapsed() >= FAILURE_TIME));
+    Vec::from_iter(error.map(|error| {
+        let message =
+            format!("the node gets no certificate for the overlay, so its pods may reach no other node: {error}");
+        Failure::new("OverlayCertificateFails", message)
+    }))
+}
+
+async fn replace(data: &Path, credentials: &Credentials, pair: KeyPair) {
+    let (data, stored) = (data.to_owned(), pair.clone());
+    let _ = sampan_tasks::spawn_blocking(move || store(&data, &stored)).await;
+    credentials.overlay_pair.send_replace(Some(pair));
+}
+
+fn store(data: &Path, pair: &KeyPair) {
+    if let Err(error) = write_pair(&data.join(FILE), pair) {
         tracing::warn!(%error, "cannot store {FILE}: after a restart the overlay may have to wait for a server");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_errors_that_last_are_a_failure() {
+        let (error, mut since) = (ApiError::internal("no signature"), None);
+        assert_eq!(lasting(Some(&error), &mut since), []);
+        since = since.and_then(|since| since.checked_sub(FAILURE_TIME));
+        assert!(lasting(Some(&error), &mut since)[0].message.contains("no signature"));
+        assert_eq!(lasting(None, &mut since), []);
+        assert_eq!(lasting(Some(&error), &mut since), []);
     }
 }

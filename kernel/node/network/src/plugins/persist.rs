@@ -42,12 +42,15 @@ struct PersistedNetwork {
     ports: BTreeMap<String, u16>,
     #[serde(default)]
     reserved: ReservedPorts,
-    /// A random number that the journal's records repeat. An older agent writes none of the last three fields.
+    /// A random number that the journal's records repeat. An older agent writes none of the fields from here on.
     id: Option<u64>,
     /// By slot. None: no plugin has planned the routes yet.
     routes: Option<BTreeMap<String, Vec<ingress::Entry>>>,
     #[serde(default)]
     isolation: StoredIsolation,
+    /// Only [`stored_version`] reads this.
+    #[serde(default)]
+    is_after_0_4: bool,
 }
 
 /// The ports that the stored frontends must not take.
@@ -81,14 +84,16 @@ pub struct Current<'a> {
 /// The name of the file in the node's directory.
 pub const FILE: &str = "network.json";
 
-/// Returns whether an earlier agent has stored the network in a node's directory.
-pub fn has_stored_state(data: &Path) -> bool {
-    data.join(FILE).exists()
-}
-
-/// Returns whether an agent before 0.4, which had no journal, has stored it.
-pub fn is_state_before_0_4(data: &Path) -> bool {
-    has_stored_state(data) && !journal_of(&data.join(FILE)).exists()
+/// Returns "0.4" or "0.3" if the last agent that stored the network in a node's directory had that version or an earlier one.
+pub fn stored_version(data: &Path) -> Option<&'static str> {
+    #[derive(Deserialize)]
+    struct Writer {
+        #[serde(default)]
+        is_after_0_4: bool,
+        id: Option<u64>,
+    }
+    let writer: Writer = json_file::read(&data.join(FILE)).ok()?;
+    (!writer.is_after_0_4).then_some(if writer.id.is_some() { "0.4" } else { "0.3" })
 }
 
 fn journal_of(path: &Path) -> PathBuf {
@@ -320,6 +325,7 @@ impl NetworkPersister {
             reserved,
             id: Some(id),
             isolation: state.isolation.stored(),
+            is_after_0_4: true,
         };
         json_file::write(&self.path, &persisted)?;
         self.has_file = true;

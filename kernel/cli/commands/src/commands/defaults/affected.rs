@@ -21,6 +21,7 @@ pub async fn by(setting: Setting, session: &Session) -> Result<Option<Vec<String
         Setting::Swap => ("nodes", |node| {
             number(&node.value, "/status/nodeInfo/swap/capacity") > 0
         }),
+        Setting::DeletedFiles => ("pods", limits_local_storage),
         _ => return Ok(None),
     };
     let objects = session.list(&rpc::Selection::of(resource)).await?.objects;
@@ -42,6 +43,12 @@ fn may_lead_outside(service: &Doc) -> bool {
             .at("/spec/selector")
             .as_object()
             .is_none_or(serde_json::Map::is_empty)
+}
+
+fn limits_local_storage(pod: &Doc) -> bool {
+    let any_has = |items, field| list(&pod.value, items).iter().any(|one| one.pointer(field).is_some());
+    any_has("/spec/containers", "/resources/limits/ephemeral-storage")
+        || any_has("/spec/volumes", "/emptyDir/sizeLimit")
 }
 
 fn grants_node_proxy(role: &Doc) -> bool {
