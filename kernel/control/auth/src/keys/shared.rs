@@ -46,7 +46,7 @@ pub struct SharedKeys {
     held: watch::Sender<ById>,
     changes: watch::Sender<()>,
     /// The errors of the last push of keys, by the id of the server.
-    pub(super) push_errors: parking_lot::Mutex<BTreeMap<u64, String>>,
+    pub(crate) push_errors: parking_lot::Mutex<BTreeMap<u64, String>>,
     /// The server's directory. It stays locked until a new key is listed, since unlisted keys are erased.
     dir: Arc<Mutex<PathBuf>>,
 }

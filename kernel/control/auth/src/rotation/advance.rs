@@ -187,11 +187,9 @@ impl Rotator<'_> {
             let mut lacking = crate::keys::lacking(state, &record.key);
             lacking.retain(|peer| awaited.iter().all(|one| one.kind == NODE || one.name != peer.name));
             awaited.extend(lacking.iter().map(|peer| {
-                entry(
-                    "server",
-                    &peer.name,
-                    "it has not stored the new key: check its disk for free space, and its log",
-                )
+                let cause = self.keys.push_errors.lock().get(&peer.id).cloned();
+                let cause = cause.as_deref().unwrap_or("check its disk for free space, and its log");
+                entry("server", &peer.name, format!("it has not stored the new key: {cause}"))
             }));
         }
         let users = awaited::users(machines, &old.certificate, new, |one| {

@@ -2,7 +2,12 @@
 use super::authorization;
 use crate::{control::has_same_authority, node::Node};
 use sampan_api::{ApiError, rpc};
-use std::{sync::Arc, time::Duration};
+use std::{
+    io::{self, Write},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 use tonic::{Request, Response, Status};
 
 /// Time for which a renewal waits for the overlay's certificate, which follows the node's.
@@ -33,9 +38,11 @@ impl OwnCertificateService {
                 .await
                 .is_ok_and(|stored| stored == ca_pem)
         {
+            let cause = write_error(path, ca_pem).await.map(|error| format!(": {error}"));
             return Some(format!(
-                "node \"{name}\" has not stored its authorities in {}",
-                path.display()
+                "node \"{name}\" has not stored its authorities in {}{}",
+                path.display(),
+                cause.unwrap_or_default()
             ));
         }
         let network = self.node.network.as_ref()?;
@@ -48,6 +55,13 @@ impl OwnCertificateService {
         is_behind
             .then(|| format!("the data plane of node \"{name}\" is of an earlier version, or has other authorities"))
     }
+}
+
+/// Returns the error with which a write beside a file fails, such as a full disk.
+async fn write_error(beside: &Path, text: &str) -> Option<io::Error> {
+    let (dir, text) = (beside.parent()?.to_owned(), text.to_owned());
+    let write = move || sampan_atomic_file::create_in(&dir, "probe")?.write_all(text.as_bytes());
+    sampan_tasks::spawn_blocking(write).await.ok()?.err()
 }
 
 impl rpc::own_certificate_server::OwnCertificate for OwnCertificateService {
