@@ -21,6 +21,9 @@ pub struct ResolvConf {
 }
 
 impl ResolvConf {
+    /// The path of the machine's own file.
+    pub const PATH: &str = "/etc/resolv.conf";
+
     /// Reads a file. An unreadable file is treated as empty.
     pub fn read(path: &Path) -> Self {
         let mut text = Vec::new();

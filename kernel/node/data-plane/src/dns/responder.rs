@@ -35,7 +35,7 @@ pub enum ResponseAction {
 pub struct PendingQuery {
     /// The aliases that led to the question.
     answers: Vec<Record>,
-    question: Question,
+    pub question: Question,
 }
 
 impl Responder {

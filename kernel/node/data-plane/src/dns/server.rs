@@ -51,7 +51,8 @@ pub async fn serve_udp(socket: UdpSocket, responder: Arc<Responder>, tasks: Task
             ResponseAction::Nothing => {}
             ResponseAction::Send(answer) => send(&socket, &answer, from).await,
             ResponseAction::Ask(request, onward) => {
-                let Some(counted) = CountGuard::new(&counts, from.ip(), MAX_PENDING_REQUESTS) else {
+                let is_of_stub = responder.forwarder.upstreams.is_in_stub_domain(&onward.question.name);
+                let Some(counted) = CountGuard::new(&counts, (from.ip(), is_of_stub), MAX_PENDING_REQUESTS) else {
                     responder.metrics.count(DnsCounter::Overload);
                     continue;
                 };
@@ -80,18 +81,21 @@ struct ConcurrencyLimit {
     one: usize,
 }
 
-/// Number of uses for each client address.
-type Counts = Arc<Mutex<HashMap<IpAddr, usize>>>;
+/// A client's address, and whether it asks for a stub domain. A silent server of one must leave the client its other names.
+type Share = (IpAddr, bool);
+
+/// Number of uses of each share.
+type Counts = Arc<Mutex<HashMap<Share, usize>>>;
 
 /// Counts as one use until it is dropped.
 struct CountGuard {
     counts: Counts,
-    of: IpAddr,
+    of: Share,
 }
 
 impl CountGuard {
     /// None if a limit is reached.
-    fn new(counts: &Counts, of: IpAddr, most: ConcurrencyLimit) -> Option<Self> {
+    fn new(counts: &Counts, of: Share, most: ConcurrencyLimit) -> Option<Self> {
         let mut all = counts.lock();
         let count = all.get(&of).copied().unwrap_or_default();
         if count >= most.one || all.values().sum::<usize>() >= most.all {
@@ -117,7 +121,7 @@ pub async fn serve_tcp(listener: TcpListener, responder: Arc<Responder>, tasks: 
     let counts = Counts::default();
     loop {
         let (stream, from) = sampan_http::listen::accept(&listener).await;
-        let Some(counted) = CountGuard::new(&counts, from.ip(), MAX_CONNECTIONS) else {
+        let Some(counted) = CountGuard::new(&counts, (from.ip(), false), MAX_CONNECTIONS) else {
             responder.metrics.count(DnsCounter::Overload);
             continue;
         };

@@ -71,10 +71,11 @@ impl Proxy {
         how: &Forwarding,
     ) -> Result<(Response<Body>, SocketAddr), ForwardError> {
         let backends = self.backends(routing, pool).await?;
-        let mut backends = backends.in_order(&routing.avoided, how.preferred);
-        if !how.is_login {
-            self.keep_inside(routing, pool, &mut backends)?;
-        }
+        let mut backends = if how.is_login {
+            backends.in_order(&routing.avoided, how.preferred, &|_| true)
+        } else {
+            self.allowed_in_order(routing, pool, &backends, how.preferred)?
+        };
         if !backends.iter().all(|one| self.is_in_cluster_ranges(one)) {
             count_hop(request.headers_mut())?;
         }
@@ -134,23 +135,22 @@ impl Proxy {
             .any(|range| range.contains(&backend.address.ip()))
     }
 
-    /// Leaves out the backends that are neither pods, Services nor nodes, if the cluster allows no others.
-    pub fn keep_inside(
+    /// Orders a pool's backends, without those that are neither pods, Services nor nodes if the cluster allows no others.
+    pub fn allowed_in_order<'a>(
         &self,
         routing: &RoutingState,
         pool: &str,
-        backends: &mut VecDeque<&Upstream>,
-    ) -> Result<(), ForwardError> {
+        backends: &'a Backends,
+        preferred: Option<SocketAddr>,
+    ) -> Result<VecDeque<&'a Upstream>, ForwardError> {
         let Some(nodes) = &routing.only_nodes else {
-            return Ok(());
+            return Ok(backends.in_order(&routing.avoided, preferred, &|_| true));
         };
         let is_by_name = routing.pools.get(pool).is_some_and(|pool| pool.dns.is_some());
-        backends.retain(|one| !is_by_name && (self.is_in_cluster_ranges(one) || nodes.contains(&one.address.ip())));
-        if backends.is_empty() {
-            Err(ForwardError::Outside)
-        } else {
-            Ok(())
-        }
+        let is_inside =
+            |one: &Upstream| !is_by_name && (self.is_in_cluster_ranges(one) || nodes.contains(&one.address.ip()));
+        let order = backends.in_order(&routing.avoided, preferred, &is_inside);
+        (!order.is_empty()).then_some(order).ok_or(ForwardError::Outside)
     }
 
     fn count_failure(&self, pool: &str, backend: &Upstream, cause: &str) {

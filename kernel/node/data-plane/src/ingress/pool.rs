@@ -115,10 +115,15 @@ impl Backends {
     }
 
     /// Returns backends in the order in which to try them. Unless one is preferred, each comes first as often as its weight
-    /// specifies. Those that were unreachable recently come later, and the avoided ones last.
-    pub fn in_order(&self, avoided: &AvoidedAddresses, preferred: Option<SocketAddr>) -> VecDeque<&Upstream> {
+    /// specifies. Those that were unreachable recently come later, and the avoided ones last. Only the allowed ones count.
+    pub fn in_order(
+        &self,
+        avoided: &AvoidedAddresses,
+        preferred: Option<SocketAddr>,
+        is_allowed: &dyn Fn(&Upstream) -> bool,
+    ) -> VecDeque<&Upstream> {
         if self.list.len() < 2 {
-            return self.all().map(Arc::as_ref).collect();
+            return self.all().map(Arc::as_ref).filter(|one| is_allowed(one)).collect();
         }
         let preferred = preferred.and_then(|address| self.all().position(|one| one.address == address));
         let first = preferred.unwrap_or_else(|| self.turn.choose(&self.list));
@@ -130,7 +135,10 @@ impl Backends {
             Reachability::Silent => 3,
         };
         let ranked = (0..4).flat_map(|wanted| order().filter(move |upstream| rank(upstream) == wanted));
-        ranked.take(MAX_ATTEMPTS.min(self.list.len())).collect()
+        ranked
+            .filter(|one| is_allowed(one))
+            .take(MAX_ATTEMPTS.min(self.list.len()))
+            .collect()
     }
 }
 
@@ -155,7 +163,7 @@ mod tests {
     fn firsts(pool: &BackendPool, turns: usize) -> [usize; 4] {
         let mut counts = [0; 4];
         for _ in 0..turns {
-            let first = pool.backends().in_order(&AvoidedAddresses::default(), None)[0].address;
+            let first = pool.backends().in_order(&AvoidedAddresses::default(), None, &|_| true)[0].address;
             counts[usize::from(first.port())] += 1;
         }
         counts
@@ -169,6 +177,15 @@ mod tests {
         let even = pool(&[1, 1, 1, 1], None);
         assert!((0..50).all(|_| !firsts(&even, 8).contains(&0)));
         assert!(pool(&[0], None).backends().is_empty());
+    }
+
+    #[test]
+    fn an_allowed_backend_is_found_among_many_others() {
+        let backends = pool(&[1; 20], None).backends();
+        for _ in 0..20 {
+            let order = backends.in_order(&AvoidedAddresses::default(), None, &|one| one.address.port() == 7);
+            assert_eq!(order.len(), 1);
+        }
     }
 
     #[test]

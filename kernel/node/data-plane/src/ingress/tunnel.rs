@@ -34,9 +34,7 @@ impl StreamConnection {
 async fn connect(proxy: &Proxy, pool: &str, is_encrypted: bool) -> Result<Connection, ForwardError> {
     let routing = proxy.routing.read().clone();
     let backends = proxy.backends(&routing, pool).await?;
-    let mut backends = backends.in_order(&routing.avoided, None);
-    proxy.keep_inside(&routing, pool, &mut backends)?;
-    for backend in backends {
+    for backend in proxy.allowed_in_order(&routing, pool, &backends, None)? {
         let tls = backend.tls.as_deref().filter(|_| !is_encrypted);
         match backend.connect(&proxy.certificates, &proxy.timeouts, tls, &[]).await {
             Ok(stream) => {

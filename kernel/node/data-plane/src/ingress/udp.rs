@@ -132,7 +132,11 @@ impl Session {
     async fn backend(&self) -> Result<SocketAddr, BoxError> {
         let routing = self.listener.proxy.routing.read().clone();
         let backends = self.listener.proxy.backends(&routing, &self.pool).await?;
-        let first = backends.in_order(&routing.avoided, None).pop_front();
+        let first = self
+            .listener
+            .proxy
+            .allowed_in_order(&routing, &self.pool, &backends, None)?
+            .pop_front();
         Ok(first.ok_or("the pool is empty")?.address)
     }
 

@@ -10,6 +10,7 @@ use rustix::{
     process::{Pid, WaitOptions},
 };
 use std::{
+    fs,
     io::{self, PipeReader, Read},
     net::Shutdown,
     os::unix::net::UnixStream,
@@ -21,8 +22,11 @@ const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A worker that leaves this many pings in a row unanswered is replaced. They are counted, since time also passes while the
 /// whole machine stands still.
-const MAX_UNANSWERED: u32 = 10;
-const PING_INTERVAL: Duration = Duration::from_secs(2);
+const MAX_UNANSWERED: u32 = 20;
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A worker that is stopped or deadlocked is replaced after this many. One that is busy or starved always has a runnable thread.
+const MAX_UNANSWERED_WHILE_IDLE: u32 = 3;
 
 /// The capacity of a pipe. Each line is one write, so a read of this size splits none.
 const LOG_BUFFER: usize = 64 << 10;
@@ -34,7 +38,9 @@ pub struct Child {
     pub log: PipeReader,
     pub started: Instant,
     pub next_ping: Instant,
-    pub unanswered: u32,
+    unanswered: u32,
+    /// The unanswered pings in a row after which no thread was at work.
+    idle: u32,
 }
 
 pub enum Forked {
@@ -63,16 +69,27 @@ impl Child {
             started: Instant::now(),
             next_ping: Instant::now() + PING_INTERVAL,
             unanswered: 0,
+            idle: 0,
         })))
     }
 
     /// Sends a ping if one is due, and gives up a worker that does not answer.
     pub fn ping(&mut self) {
         if self.next_ping <= Instant::now() {
-            self.connection.is_closed |= self.unanswered >= MAX_UNANSWERED;
+            let is_idle = self.unanswered > 0 && is_idle(self.pid).unwrap_or(false);
+            self.idle = if is_idle { self.idle + 1 } else { 0 };
+            self.connection.is_closed |= self.is_given_up();
             self.connection.send(&Frame::Ping);
             (self.next_ping, self.unanswered) = (Instant::now() + PING_INTERVAL, self.unanswered + 1);
         }
+    }
+
+    pub fn answered(&mut self) {
+        (self.unanswered, self.idle) = (0, 0);
+    }
+
+    fn is_given_up(&self) -> bool {
+        self.unanswered > MAX_UNANSWERED || self.idle >= MAX_UNANSWERED_WHILE_IDLE
     }
 
     /// Returns the new lines of its log.
@@ -98,9 +115,46 @@ impl Child {
             Some((_, Some(code))) => format!("exit code {code}"),
             _ => "an unknown status".to_owned(),
         };
-        if self.unanswered > MAX_UNANSWERED {
+        if self.is_given_up() {
             return format!("{status}, since it did not answer");
         }
         status
+    }
+}
+
+/// Returns whether no thread of a process is runnable or waits for a disk.
+fn is_idle(pid: Pid) -> io::Result<bool> {
+    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+        // The state follows the thread's name, which may contain parentheses.
+        let stat = fs::read_to_string(thread?.path().join("stat"))?;
+        if stat
+            .rsplit_once(") ")
+            .is_none_or(|(_, rest)| rest.starts_with(['R', 'D']))
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::process::{Signal, kill_process};
+
+    #[test]
+    fn a_busy_process_is_idle_only_while_it_is_stopped() {
+        let mut busy = std::process::Command::new("sh")
+            .args(["-c", "while :; do :; done"])
+            .spawn()
+            .unwrap();
+        let pid = Pid::from_child(&busy);
+        let while_busy = is_idle(pid);
+        kill_process(pid, Signal::STOP).unwrap();
+        rustix::process::waitpid(Some(pid), WaitOptions::UNTRACED).unwrap();
+        let while_stopped = is_idle(pid);
+        busy.kill().unwrap();
+        busy.wait().unwrap();
+        assert_eq!((while_busy.unwrap(), while_stopped.unwrap()), (false, true));
     }
 }

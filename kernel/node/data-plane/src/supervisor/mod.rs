@@ -297,7 +297,7 @@ impl Supervisor {
             match (frame, *phase) {
                 (Frame::Ready, Phase::Starting) => self.take_over(phase),
                 (Frame::Ready, Phase::Serving) => self.tell_worker(&Frame::Proceed),
-                (Frame::Ping, _) => self.child.iter_mut().for_each(|child| child.unanswered = 0),
+                (Frame::Ping, _) => self.child.iter_mut().for_each(Child::answered),
                 (frame @ Frame::State(_), _) => {
                     self.predecessor.iter_mut().for_each(|older| older.send(&frame));
                     self.tell_clients(frame);

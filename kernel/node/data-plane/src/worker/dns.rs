@@ -23,7 +23,7 @@ impl DnsService {
         let config = DnsConfig {
             domain: settings.domain.clone(),
             addresses: settings.dns_addresses.clone(),
-            upstream: Upstream::ResolvConf("/etc/resolv.conf".into()),
+            upstream: Upstream::ResolvConf(crate::dns::ResolvConf::PATH.into()),
             ranges: [&settings.own_ranges[..], &settings.cluster_ranges].concat(),
         };
         Ok(DnsService {

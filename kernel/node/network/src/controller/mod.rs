@@ -337,7 +337,7 @@ impl NetworkController {
                 self.follow_addresses();
             }
             ControllerEvent::Defaults(defaults) => self.set_defaults(defaults),
-            ControllerEvent::Tampered(Suspect::Pods) => self.host_network.pod_routes.suspect(),
+            ControllerEvent::Tampered(Suspect::Pods) => self.host_network.repair(Suspect::Pods),
             ControllerEvent::Tampered(part) => self.tampering.suspect(part),
             ControllerEvent::Leave(answer) => drop(answer.send(self.announced.leave())),
             ControllerEvent::Adopted(done) => {

@@ -15,8 +15,6 @@ use sampan_node_plugins::{
 };
 use std::{cell::LazyCell, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
-const RESOLV_CONF: &str = "/etc/resolv.conf";
-
 /// Time after the list of Services in which the servers learn which pods are not ready, and all nodes learn it of them.
 /// From then on the EndpointSlices decide alone, since a Service may publish such pods.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -123,7 +121,7 @@ impl NetworkController {
 
     /// Gives the data plane the node's name servers, if its user may not read their file.
     pub(super) fn share_name_servers(&mut self) {
-        let path = Path::new(RESOLV_CONF);
+        let path = Path::new(ResolvConf::PATH);
         let is_private = path.metadata().is_ok_and(|file| file.permissions().mode() & 0o004 == 0);
         let servers = is_private.then(|| ResolvConf::read(path).servers);
         self.changes.set::<DnsNodeServers>(&(), servers.as_ref());

@@ -93,7 +93,7 @@ pub fn write_files(pod: &Pod, addresses: Addresses, dns: &ClusterDns, dir: &Path
         return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
     let of_node = NodeFiles {
-        resolv_conf: ResolvConf::read(Path::new("/etc/resolv.conf")),
+        resolv_conf: ResolvConf::read(Path::new(ResolvConf::PATH)),
         hosts: fs::read_to_string("/etc/hosts").unwrap_or_default(),
     };
     fs::create_dir_all(dir)?;

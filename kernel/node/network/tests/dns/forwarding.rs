@@ -187,3 +187,21 @@ async fn services_that_are_names_of_others() {
     }
     assert_eq!(upstream.asked(), 1);
 }
+
+#[tokio::test]
+async fn a_silent_stub_domain_leaves_a_client_its_other_names() {
+    let silent = Server::new(|_, _| vec![]).await;
+    let good = Server::new(|request, _| vec![address(request, 1)]).await;
+    let dns = dns(&[good.address]);
+    let forwarding = sampan_data_plane::dns::Forwarding {
+        stub_domains: [("corp.example".to_owned(), vec![silent.address.to_string()])].into(),
+        upstream: Vec::new(),
+    };
+    dns.server.set_forwarding(&forwarding, &[]);
+    let socket = tokio::net::UdpSocket::bind(anywhere()).await.unwrap();
+    for _ in 0..140 {
+        let packet = query("db.corp.example.", A).to_vec().unwrap();
+        socket.send_to(&packet, dns.address).await.unwrap();
+    }
+    assert_eq!(data(&by_udp(dns.address, "example.org.", A).await), ["192.0.2.1"]);
+}

@@ -108,6 +108,10 @@ impl Upstreams {
         self.state.lock().read = None;
     }
 
+    pub fn is_in_stub_domain(&self, name: &Name) -> bool {
+        self.state.lock().stub_domains.at_or_above(name).is_some()
+    }
+
     /// Returns the current servers for a name, without this DNS server itself.
     pub fn servers(&self, name: &Name) -> Arc<Servers> {
         let mut state = self.state.lock();
