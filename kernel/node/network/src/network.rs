@@ -338,6 +338,29 @@ impl Network {
         Ok(())
     }
 
+    /// Returns whether a NetworkPolicy may name pods, which other nodes then admit only once they know their addresses.
+    pub fn has_policies(&self) -> bool {
+        self.isolation.has_policies()
+    }
+
+    /// Completes once the servers have sent this node the address of one of its pods, and its plugins have handled that.
+    /// The other nodes get the address at the same time.
+    pub async fn has_heard_address(&self, pod: &sampan_api::Key) {
+        loop {
+            let pod = pod.clone();
+            let lacks_address = self.ask(|answer| {
+                ControllerEvent::Inspection(Box::new(move |controller| {
+                    let status = controller.objects.get(&pod).map(|pod| pod.field_value("status"));
+                    let _ = answer.send(status.is_some_and(|status| status["podIP"].is_null()));
+                }))
+            });
+            if !lacks_address.await {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    }
+
     /// Returns the maximum time that a pod waits for the plugins.
     fn plugin_timeout(&self) -> Duration {
         if self.health.is_established() {

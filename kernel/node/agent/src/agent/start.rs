@@ -9,13 +9,20 @@ use crate::{
     reconcile::{Desired, Index, Report},
     runtime::{CallError, ShimClient},
 };
+use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use sampan_devices::Edits;
 use sampan_images::{Kind, Prepared};
 use sampan_keeper::protocol::Request as KeeperRequest;
 use sampan_shim::{ContainerSpec, ErrorKind, Reply, Request};
 use sampan_tasks::spawn_blocking;
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// Longest time for which a container waits until other nodes know its pod's address.
+const ADDRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Starts a container, and reports a failure. The shim itself reports when the container runs.
 pub async fn start(
@@ -104,8 +111,9 @@ async fn try_start(
         }
         Ok::<_, ConfigError>((prepared, kind))
     };
-    let (mut tokens, mut sources, (prepared, wasm_kind)) =
-        futures::try_join!(tokens::fetch(node, &desired, true), sources, prepared)?;
+    let published = publish_address(node, &desired).map(Ok);
+    let (mut tokens, mut sources, (prepared, wasm_kind), ()) =
+        futures::try_join!(tokens::fetch(node, &desired, true), sources, prepared, published)?;
     tokens.add_to(&mut sources, node);
     if let Some(error) = tokens.missing.take() {
         node.warn(&desired.uid, None, error.reason, error.message);
@@ -131,6 +139,25 @@ async fn try_start(
         return node.turns.dormant_starts.run(created).await;
     }
     created.await
+}
+
+/// Writes the status of a new pod before its first container starts. The policies of other nodes drop the packets of an
+/// address that they do not know yet, and TCP repeats its first packet only after a second.
+async fn publish_address(node: &Node, desired: &Desired) {
+    let is_published = desired
+        .pod
+        .status
+        .as_ref()
+        .is_some_and(|status| status.pod_ip.is_some());
+    let is_new = !is_published && !desired.is_on_host() && !desired.is_dormant;
+    if let Some(network) = node.network.as_ref().filter(|network| is_new && network.has_policies()) {
+        let key = sampan_api::Key::new("pods", &desired.namespace, &desired.name);
+        let heard = node
+            .writer
+            .flush(ADDRESS_TIMEOUT)
+            .then(|()| network.has_heard_address(&key));
+        let _ = tokio::time::timeout(ADDRESS_TIMEOUT, heard).await;
+    }
 }
 
 /// Returns the error of a container that lacks an object. While no server answers its status reaches nobody, so the log

@@ -105,6 +105,11 @@ impl Isolation {
         self.0.lock().awaits_peers = awaits;
     }
 
+    /// Returns whether the cluster has any NetworkPolicy.
+    pub fn has_policies(&self) -> bool {
+        !self.0.lock().policies.is_empty()
+    }
+
     pub fn stored(&self) -> StoredIsolation {
         self.0.lock().stored.clone()
     }
