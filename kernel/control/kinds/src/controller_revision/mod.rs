@@ -1,12 +1,13 @@
 //! ControllerRevisions.
-use crate::{Causes, Document, FieldValue, Strategy};
-use sampan_api::kinds;
+use crate::{Causes, Document, FieldValue, Request, Strategy};
+use sampan_api::{ApiError, kinds};
 use sampan_printers::columns::{AGE, NAME, or_none, standard};
 use serde_json::Value;
 
 pub(crate) const CONTROLLER_REVISION: Strategy = Strategy {
     kinds: &["ControllerRevision"],
     validate,
+    prepare,
     check_immutable,
     columns: &[
         NAME,
@@ -21,6 +22,29 @@ fn validate(revision: &Document, causes: &mut Causes) {
     causes.not_negative("revision", &revision["revision"]);
     if !revision["data"].is_object() {
         causes.add("data", "required: an object with fields");
+    }
+}
+
+/// The data is itself a patch, so a patch that repeats it loses its directive and its nulls. That is no change.
+fn prepare(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
+    if let Some(stored) = request.stored.filter(|stored| stored["data"] != next["data"])
+        && as_patched(&stored["data"]) == next["data"]
+    {
+        next.set("data", stored["data"].clone());
+    }
+    Ok(())
+}
+
+fn as_patched(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let kept = fields
+                .iter()
+                .filter(|(name, value)| *name != "$patch" && !value.is_null());
+            kept.map(|(name, value)| (name.clone(), as_patched(value))).collect()
+        }
+        Value::Array(items) => items.iter().map(as_patched).collect(),
+        other => other.clone(),
     }
 }
 

@@ -22,6 +22,7 @@ pub(crate) mod validation;
 pub(crate) mod volumes;
 pub(crate) mod wasm;
 
+pub use label_keys::keep as keep_merged_label_keys;
 pub use resize::resized;
 pub use runtime_class::missing_class_warning;
 pub use service_account::{automounts, require_account};

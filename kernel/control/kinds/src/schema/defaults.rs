@@ -67,11 +67,16 @@ pub fn set_defaults(document: &mut Document) {
         return;
     };
     document.retain(|name| of.field(name).is_some());
+    // Servers of other versions may have written further fields into Sampan's own kinds.
+    let is_of_kubernetes = !document.api_version.contains("sampan.dev/");
     for field in &of.fields {
         let name = field.name;
         let has_defaults = rules.schema.fields_of(&field.value).is_some() && rules.changes(&field.value);
         // Most data needs no change, and may be large. A null has only one spelling.
-        if has_defaults || document.raw(name).is_some_and(|raw| raw.get().contains("null")) {
+        if has_defaults
+            || (name == "spec" && is_of_kubernetes)
+            || document.raw(name).is_some_and(|raw| raw.get().contains("null"))
+        {
             document.update(name, |value| {
                 complete_value(rules, &field.value, value) | (name == "spec" && (strategy.spec_defaults)(value))
             });

@@ -5,7 +5,7 @@ use super::{
     custom::key_of,
     planned::check_write,
     response::response,
-    subresources::{Subresource, is_served, missing},
+    subresources::{Subresource, is_served, missing, unknown_in_scale},
 };
 use crate::request_span;
 use futures::FutureExt;
@@ -77,8 +77,12 @@ impl Writer {
         given: impl Fn(&Object) -> Result<Object, ApiError> + Sync,
     ) -> Written {
         let (key, custom) = (change.key.clone(), change.custom.clone());
+        let (unknown, warnings) = (change.unknown, parking_lot::Mutex::new(Vec::new()));
         let next = |stored: &Object| {
             let given = given(stored)?;
+            if subresource == Subresource::Scale && unknown != rpc::FieldValidation::Unspecified {
+                *warnings.lock() = unknown_in_scale(&given, unknown)?;
+            }
             check_uid(&key, &given.metadata.uid, stored)?;
             // The update ignores labels, but a node is told that it may not set them.
             if who.node().is_some() && key.resource == "pods" {
@@ -86,7 +90,9 @@ impl Writer {
             }
             subresource.update(stored, &given, custom.as_ref())
         };
-        self.change_part(who, change, next).await
+        let mut written = self.change_part(who, change, next).await?;
+        written.warnings.extend(warnings.into_inner());
+        Ok(written)
     }
 
     /// Writes the change of a subresource, and responds with the new view.

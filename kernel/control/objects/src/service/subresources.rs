@@ -135,6 +135,28 @@ fn scale_of(stored: &Object, paths: Option<&ScalePaths>) -> Object {
         .with_field("status", &status)
 }
 
+/// Returns the warnings about the unknown fields of a Scale, or an error if they are refused.
+pub fn unknown_in_scale(scale: &Object, wanted: sampan_api::rpc::FieldValidation) -> Result<Vec<String>, ApiError> {
+    let (scale, mut unknown) = (Document::from(scale), Vec::new());
+    for (part, value) in scale.iter() {
+        let known: &[&str] = match part {
+            "spec" => &["replicas"],
+            "status" => &["replicas", "selector"],
+            _ => {
+                unknown.push(part.to_owned());
+                continue;
+            }
+        };
+        let names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
+        unknown.extend(
+            names
+                .filter(|name| !known.contains(&name.as_str()))
+                .map(|name| format!("{part}.{name}")),
+        );
+    }
+    validate::unknown_fields(&scale, unknown, wanted)
+}
+
 /// Returns the replicas that a Scale asks for. Go's clients omit 0.
 fn replicas_of(scale: &Object) -> Result<i32, ApiError> {
     let given = scale.field_value("spec")["replicas"].clone();

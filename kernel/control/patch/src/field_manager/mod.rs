@@ -91,6 +91,10 @@ impl<V: CustomVersion> Apply<'_, V> {
         merge::prune(shape, &mut merged, &applied, &owned);
         let mut next = Document::from_value(merged)?;
         schema::set_defaults(&mut next);
+        if self.custom.is_none() && stored.kind == "Pod" {
+            // A selector is owned as a whole, so what the server has merged into it would be a conflict.
+            sampan_kinds::pod::keep_merged_label_keys(&Document::from(stored), &mut next);
+        }
         let merged = next.to_value();
         go_types::align(&mut live, &merged);
         if owners.0.iter().any(|owner| !owner.fields.is_empty()) {

@@ -1,8 +1,8 @@
 //! Tests of apply: the three-way merge known from Kubernetes.
-use crate::test_server::{TestServer, config_map, deployment, written};
+use crate::test_server::{TestServer, config_map, deployment, key, written};
 use sampan_api::{
     Reason,
-    rpc::{PatchType, write_response::Outcome},
+    rpc::{self, PatchType, write_response::Outcome},
 };
 use serde_json::json;
 
@@ -146,9 +146,70 @@ async fn a_pod_with_merged_label_keys_takes_its_manifest_again() {
         pod["metadata"]["labels"] = json!({"version": version});
         objects.apply(pod.clone()).await.unwrap();
     }
+    let switch = rpc::ServerSideApplyRequest {
+        json: pod.to_string().into(),
+        field_manager: "kubectl".to_owned(),
+        ..Default::default()
+    };
+    objects.0.server_side_apply(switch.clone()).await.unwrap();
+    let of_another = rpc::ServerSideApplyRequest {
+        field_manager: "helm".to_owned(),
+        ..switch
+    };
+    objects.0.server_side_apply(of_another).await.unwrap();
     objects.replace(pod).await.unwrap();
     let stored = objects.get("pods", "a").await.unwrap();
     let merged = json!({"matchExpressions": [{"key": "version", "operator": "In", "values": ["1"]}]});
     assert_eq!(stored["spec"]["topologySpreadConstraints"][0]["labelSelector"], merged);
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn a_revision_takes_itself_as_a_patch() {
+    let bench = TestServer::start().await;
+    let data = json!({"spec": {"template": {"$patch": "replace", "metadata": {"labels": {"app": "db"}}}}});
+    let mut revision = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision", "metadata": {"name": "a"},
+        "revision": 1, "data": data});
+    let mut objects = bench.objects();
+    objects.create(revision.clone()).await.unwrap();
+    let patched = objects
+        .patch("controllerrevisions", "a", PatchType::Strategic, revision.clone())
+        .await;
+    assert_eq!(written(&patched.unwrap())["data"], data);
+    revision["data"]["spec"]["template"]["metadata"]["labels"]["app"] = "web".into();
+    let changed = objects
+        .patch("controllerrevisions", "a", PatchType::Strategic, revision)
+        .await;
+    assert_eq!(changed.unwrap_err().reason, Reason::Invalid);
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn misspelt_fields_and_keys_of_nodes_and_scales_get_warnings() {
+    let bench = TestServer::start().await;
+    let mut objects = bench.objects();
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n", "labels": {"a/b/c": "1"}},
+        "spec": {"unschedulable": true, "unschedulabel": true}});
+    let created = objects.create(node).await.unwrap();
+    assert_eq!(written(&created)["spec"], json!({"unschedulable": true}));
+    assert!(
+        created
+            .warnings
+            .concat()
+            .contains("Kubernetes refuses the key \"a/b/c\""),
+        "{created:?}"
+    );
+    objects.create(deployment("web", 1, "nginx:1")).await.unwrap();
+    let scale = |validation: rpc::FieldValidation| rpc::PatchRequest {
+        key: Some(key("deployments", "web")),
+        r#type: PatchType::Merge.into(),
+        patch: json!({"spec": {"replica": 2}}).to_string().into(),
+        subresource: "scale".to_owned(),
+        field_validation: validation.into(),
+        ..Default::default()
+    };
+    let warned = objects.0.patch(scale(rpc::FieldValidation::Warn)).await.unwrap();
+    assert_eq!(warned.into_inner().warnings, ["unknown field \"spec.replica\""]);
+    assert!(objects.0.patch(scale(rpc::FieldValidation::Strict)).await.is_err());
     bench.stop().await;
 }
