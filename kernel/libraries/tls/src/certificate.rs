@@ -22,7 +22,7 @@ const MAX_NAMES: usize = 256;
 pub const OVERLAY_URI: &str = "urn:sampan:only-for:overlay";
 
 /// The beginning of the user name of a node.
-const NODE_PREFIX: &str = "system:node:";
+pub const NODE_PREFIX: &str = "system:node:";
 
 /// Why a certificate cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -34,7 +34,7 @@ mod verify_error;
 
 pub use anonymous::AnonymousConnections;
 pub use authorities::share_authority;
-pub use certificate::{Certificate, InvalidCertificate, OVERLAY_URI, Validity};
+pub use certificate::{Certificate, InvalidCertificate, NODE_PREFIX, OVERLAY_URI, Validity};
 pub use certified_key::{KeyPair, KeyPairError};
 pub use credentials::Credentials;
 pub use credentials_error::CredentialsError;

@@ -2,6 +2,7 @@
 use super::Validity;
 use rustls_pki_types::CertificateDer;
 use sampan_tls::Lineage;
+pub use sampan_tls::NODE_PREFIX;
 use std::{collections::BTreeMap, sync::Arc};
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509Name};
 
@@ -11,8 +12,6 @@ pub const MASTERS: &str = "system:masters";
 pub const AUTHENTICATED: &str = "system:authenticated";
 /// The node agents' group.
 pub const NODES: &str = "system:nodes";
-/// Prefix of a node agent's user name, before the node's name.
-pub const NODE_PREFIX: &str = "system:node:";
 
 /// Prefix of a server's user name, before the member's name.
 pub const SERVER_PREFIX: &str = "system:server:";

@@ -239,6 +239,10 @@ impl Snapshots {
         } else {
             &self.suffix
         };
+        self.name_with(time, suffix, extension)
+    }
+
+    fn name_with(&self, time: Timestamp, suffix: &str, extension: &str) -> String {
         format!("{}{}{suffix}.{extension}", self.prefix, time.strftime(TIME))
     }
 
@@ -254,7 +258,7 @@ impl Snapshots {
             let (time, _) = name.strip_prefix(&self.prefix)?.split_once(['.', '-'])?;
             let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
             // The files with this server's name are its own under either default.
-            let own = format!("{}{}{}.{extension}", self.prefix, time.strftime(TIME), self.suffix);
+            let own = self.name_with(time, &self.suffix, extension);
             (name == own || name == self.name(time, extension)).then_some((time, name))
         };
         let files = self.schedule.target.list(&self.prefix).await?;

@@ -226,6 +226,8 @@ struct Files {
     dir: PathBuf,
     /// The size of each file, in bytes.
     sizes: HashMap<String, u64>,
+    /// The sum of the sizes.
+    total: u64,
     max_total: u64,
 }
 
@@ -233,8 +235,14 @@ impl Files {
     fn open(dir: PathBuf, max_total: u64) -> Self {
         let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
         let size = |entry: fs::DirEntry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len()));
-        let sizes = entries.filter_map(size).collect();
-        Files { dir, sizes, max_total }
+        let sizes = HashMap::from_iter(entries.filter_map(size));
+        let total = sizes.values().sum();
+        Files {
+            dir,
+            sizes,
+            total,
+            max_total,
+        }
     }
 
     fn run(mut self, jobs: &mpsc::Receiver<Job>, state: &Mutex<State>) {
@@ -268,7 +276,7 @@ impl Files {
         if before == Some(bytes) && fs::read(&path).is_ok_and(|stored| stored == text) {
             return Ok(());
         }
-        let total = self.sizes.values().sum::<u64>() - before.unwrap_or(0) + bytes;
+        let total = self.total - before.unwrap_or(0) + bytes;
         if bytes > MAX_FILE || total > self.max_total {
             let (each, all) = (MAX_FILE >> 20, self.max_total >> 20);
             return Err(io::Error::other(format!(
@@ -280,13 +288,13 @@ impl Files {
             self.dir.parent().map_or(Ok(()), sync_dir)?;
         }
         self.sizes.insert(name.to_owned(), bytes);
+        self.total = total;
         sampan_atomic_file::write(&path, &self.dir.join(TEMPORARY), text, Fsync::FileAndDirectory)
     }
 
     fn remove(&mut self, name: &str) {
-        if self.sizes.remove(name).is_none() {
-            return;
-        }
+        let Some(bytes) = self.sizes.remove(name) else { return };
+        self.total -= bytes;
         let path = self.dir.join(name);
         if let Err(error) = sampan_atomic_file::remove(&path) {
             tracing::error!(path = %path.display(), %error, "cannot remove a stored object: delete the file");

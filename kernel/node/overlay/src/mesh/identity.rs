@@ -1,11 +1,10 @@
 //! Identifies the node at the other end of a connection by its certificate, which TLS has verified.
 use quinn_proto::Connection;
 use rustls_pki_types::CertificateDer;
-use sampan_tls::{Certificate, Credentials};
+use sampan_tls::{Certificate, Credentials, NODE_PREFIX};
 
-/// Group of nodes, and the prefix of their user names.
+/// Group of nodes.
 const NODES: &str = "system:nodes";
-const NODE_PREFIX: &str = "system:node:";
 
 /// Returns the name of the node at the other end, or None if it is not a node or its certificate is refused.
 pub(super) fn node(connection: &Connection, credentials: &Credentials) -> Option<String> {
