@@ -217,6 +217,7 @@ fn a_start_without_file_and_servers_keeps_the_table_and_no_key_of_the_node() {
         group.launch_node(HOST);
         group.wait_for_output(HOST, before, "keeps its pods running").await;
         assert!(!data_plane_holds(group, &pair(group, "node.pem")));
+        assert!(group.output(HOST)[before..].contains("overlay.pem is missing"));
         group.start_all().await;
         let tally = client.end();
         assert!(tally.failed.is_empty(), "{tally:?}");

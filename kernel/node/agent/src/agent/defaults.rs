@@ -1,6 +1,6 @@
 //! Keeps the older defaults that the cluster has in force, and stores them for a start without servers.
 use crate::config::AgentConfig;
-use sampan_api::defaults::{Defaults, Setting};
+use sampan_api::defaults::{CURRENT, Defaults, Setting};
 use sampan_tls::{
     Proxies,
     files::{keep_stored, read_small, write_private},
@@ -20,7 +20,7 @@ pub fn restore(config: &AgentConfig) {
         .and_then(|text| Ok(text.as_deref().map(serde_json::from_str::<Vec<_>>).transpose()?));
     let version = match &read {
         Ok(Some(names)) => return set(config, Defaults::of_names(names)),
-        Ok(None) => sampan_network::stored_version(&config.data),
+        Ok(None) => sampan_network::stored_version(&config.data).filter(|version| *version != CURRENT),
         Err(_) => Some("0.3"),
     };
     let Some(version) = version else { return };

@@ -4,7 +4,7 @@
 //! the same node, and only the overlay accepts it.
 use crate::config::AgentConfig;
 use jiff::Timestamp;
-use sampan_api::{ApiError, failures::Failure, rpc};
+use sampan_api::{ApiError, defaults::CURRENT, failures::Failure, rpc};
 use sampan_client::{Backoff, ControlPlane, FailureSource, Failures};
 use sampan_tls::{
     Certificate, Credentials, KeyPair, Request,
@@ -40,17 +40,23 @@ pub fn restore_overlay_pair(data: &Path, credentials: &Credentials) {
         Ok(Some(pair)) => Certificate::of_pem(&pair.cert_pem)
             .is_ok_and(|own| own.user == credentials.certificate().user && issuer(&own, credentials).is_some())
             .then_some(pair),
-        // The data plane of the earlier version has had the node's key, and an upgrade must not stop its overlay.
-        Ok(None) if sampan_network::stored_version(data).is_some() => {
-            tracing::warn!("the data plane keeps the node's key until an upgraded server issues one for the overlay");
-            let own = credentials.pairs().borrow().clone();
-            // The network's next write hides the version.
-            store(data, &own);
-            Some(own)
-        }
-        _ => None,
+        Ok(None) => without_file(data, credentials),
+        Err(_) => None,
     };
     credentials.overlay_pair.send_replace(pair);
+}
+
+fn without_file(data: &Path, credentials: &Credentials) -> Option<KeyPair> {
+    if sampan_network::stored_version(data)? == CURRENT {
+        tracing::warn!("{FILE} is missing: an overlay that does not run yet waits for a server");
+        return None;
+    }
+    // The data plane of the earlier version has had the node's key, and an upgrade must not stop its overlay.
+    tracing::warn!("the data plane keeps the node's key until an upgraded server issues one for the overlay");
+    let own = credentials.pairs().borrow().clone();
+    // The network's next write hides the version.
+    store(data, &own);
+    Some(own)
 }
 
 /// Returns the trusted authority that has issued a certificate.

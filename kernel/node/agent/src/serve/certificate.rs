@@ -59,8 +59,9 @@ impl OwnCertificateService {
 
 /// Returns the error with which a write beside a file fails, such as a full disk.
 async fn write_error(beside: &Path, text: &str) -> Option<io::Error> {
-    let (dir, text) = (beside.parent()?.to_owned(), text.to_owned());
-    let write = move || sampan_atomic_file::create_in(&dir, "probe")?.write_all(text.as_bytes());
+    // The error names the path, and must be the same each time, or the command would print it again.
+    let (probe, text) = (beside.with_extension("probe"), text.to_owned());
+    let write = move || sampan_atomic_file::create(&probe)?.write_all(text.as_bytes());
     sampan_tasks::spawn_blocking(write).await.ok()?.err()
 }
 

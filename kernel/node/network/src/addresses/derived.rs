@@ -22,8 +22,8 @@ pub struct DerivedObjects {
     ingress: IngressAddresses,
     /// The Services whose endpoint is the proxy.
     proxied: BTreeSet<Key>,
-    /// The load balancers, as the servers have them.
-    balancers: BTreeMap<Key, Box<Object>>,
+    /// The load balancers. Only a node that has been behind NAT keeps them as the servers have them, beside its own copies.
+    balancers: BTreeMap<Key, Option<Box<Object>>>,
     /// Pairs of an address that this node shows, and one at which its packets may arrive.
     translations: Vec<(IpAddr, IpAddr)>,
     /// The Ingresses with [`SSL_REDIRECT`] and without TLS, as the servers have them.
@@ -65,8 +65,13 @@ impl DerivedObjects {
                 .as_ref()
                 .filter(|service| service.may_mention("status", "ingress"))
             {
-                self.balancers.insert(key.clone(), service.clone());
-                derived.extend(objects.take(resource, self.behind_nat(service)));
+                let original = (!self.translations.is_empty()).then(|| service.clone());
+                derived.extend(
+                    original
+                        .iter()
+                        .flat_map(|service| objects.take(resource, self.behind_nat(service))),
+                );
+                self.balancers.insert(key.clone(), original);
             }
         }
         for ObjectChange { key, object } in changes.iter().filter(|_| resource == INGRESSES) {
@@ -102,7 +107,14 @@ impl DerivedObjects {
         if std::mem::replace(&mut self.translations, translations) == self.translations {
             return Vec::new();
         }
-        let services = self.balancers.values().map(|service| self.behind_nat(service));
+        for (key, original) in self.balancers.iter_mut().filter(|(_, original)| original.is_none()) {
+            *original = objects.get(key).map(|service| Box::new(Object::clone(service)));
+        }
+        let services = self
+            .balancers
+            .values()
+            .flatten()
+            .map(|service| self.behind_nat(service));
         services.flat_map(|service| objects.take("services", service)).collect()
     }
 

@@ -9,6 +9,7 @@ use super::{
     peers::Peers,
 };
 use crate::{datapath::Listener, json_file};
+use sampan_api::defaults::CURRENT;
 use sampan_node_plugins::{
     ingress::{self, v1},
     network::{Entry, EntryKey, Op},
@@ -84,7 +85,8 @@ pub struct Current<'a> {
 /// The name of the file in the node's directory.
 pub const FILE: &str = "network.json";
 
-/// Returns "0.4" or "0.3" if the last agent that stored the network in a node's directory had that version or an earlier one.
+/// Returns the version of the last agent that stored the network in a node's directory: "0.3", which includes earlier ones,
+/// "0.4", or [`CURRENT`].
 pub fn stored_version(data: &Path) -> Option<&'static str> {
     #[derive(Deserialize)]
     struct Writer {
@@ -93,7 +95,11 @@ pub fn stored_version(data: &Path) -> Option<&'static str> {
         id: Option<u64>,
     }
     let writer: Writer = json_file::read(&data.join(FILE)).ok()?;
-    (!writer.is_after_0_4).then_some(if writer.id.is_some() { "0.4" } else { "0.3" })
+    Some(match writer {
+        Writer { is_after_0_4: true, .. } => CURRENT,
+        Writer { id: Some(_), .. } => "0.4",
+        _ => "0.3",
+    })
 }
 
 fn journal_of(path: &Path) -> PathBuf {
