@@ -7,10 +7,11 @@
 //! Keeps the invariant N26 of `docs/internals/networking.md`.
 use super::{
     nft::{Batch, Expression, Hook, HookPoint, Register, Socket, Verdict, expression::Meta},
-    registers::{SCRATCH, bits, number, rule, verdict},
+    registers::{PacketRegisters, SCRATCH, bits, named, number, rule, verdict},
     rules::answers_pass,
     settings::Settings,
 };
+use sampan_node_plugins::network::Family;
 use std::{io, os::fd::OwnedFd};
 
 /// The priority of the main table's chains that check policies. The guard's chains follow directly, and the host's firewall is
@@ -47,6 +48,17 @@ fn set_mark(value: u32) -> Vec<Expression> {
 /// Returns the rules of the main table that let packets pass the guard.
 pub(super) fn marking(hook: Hook, settings: &Settings) -> Vec<Vec<Expression>> {
     at_pods(hook, settings, &set_mark(CHECKED_MARK))
+}
+
+/// Returns the last rules of a chain that checks policies.
+///
+/// A packet can be amid the chain when the table is removed or replaced. It has the mark then, but finds the maps empty, as if
+/// no policy applied. So it passes only if the sentinel frontend, which always exists, is found after all other lookups.
+pub(super) fn ending(hook: Hook, settings: &Settings) -> Vec<Vec<Expression>> {
+    let registers = PacketRegisters(Family::V4);
+    let is_whole = Expression::Map(named("inside", Family::V4), registers.destination(), SCRATCH);
+    let accept = rule([registers.load_sentinel(), vec![is_whole], verdict(Verdict::Accept)]);
+    [vec![accept], at_pods(hook, settings, &verdict(Verdict::Drop))].concat()
 }
 
 /// Creates a guard for the main table of these settings, which must exist. The guard lasts until all copies of the returned

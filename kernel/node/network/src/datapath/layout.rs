@@ -1,7 +1,7 @@
 //! The static part of the table: its sets, and its chains with their hooks.
 use super::{
     changes::Changes,
-    guard::{POLICY_PRIORITY, marking},
+    guard::{POLICY_PRIORITY, ending, marking},
     intervals,
     nft::{Element, Hook, HookPoint, SetKind, Verdict, set::*},
     registers::{FAMILIES, PacketRegisters, named, no_priority, number, rule, verdict},
@@ -154,9 +154,11 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
         point(Hook::Output, -100, true),
         rules::by_origin("balance", false),
     );
-    let forwarding = rules::forwarding(marking(Hook::Forward, settings));
+    let mut forwarding = rules::forwarding(marking(Hook::Forward, settings));
+    forwarding.extend(ending(Hook::Forward, settings));
     changes.chain("forwarding", point(Hook::Forward, POLICY_PRIORITY, false), forwarding);
-    let entering = rules::entering(marking(Hook::Input, settings));
+    let mut entering = rules::entering(marking(Hook::Input, settings));
+    entering.extend(ending(Hook::Input, settings));
     changes.chain("entering", point(Hook::Input, POLICY_PRIORITY, false), entering);
     changes.chain(
         "leaving",
