@@ -29,7 +29,9 @@ impl Failures {
     pub fn set(&self, source: FailureSource, mut all: Vec<Failure>) {
         // Sorted, so that nodes with the same failures report the same ones of them.
         all.sort();
-        all.truncate(MAX_OF_SOURCE);
+        if all.len() > MAX_OF_SOURCE {
+            all = sample(&all);
+        }
         for Failure {
             kind,
             namespace,
@@ -71,6 +73,24 @@ impl Failures {
     }
 }
 
+/// Takes turns among the namespaces, and adds a failure of the node for the rest, since their objects would seem healthy.
+fn sample(sorted: &[Failure]) -> Vec<Failure> {
+    let (mut counts, mut ranked) = (BTreeMap::<_, usize>::new(), Vec::new());
+    for failure in sorted {
+        let count = counts.entry(&failure.namespace).or_default();
+        *count += 1;
+        ranked.push((*count, failure));
+    }
+    ranked.sort();
+    let (listed, rest) = ranked.split_at(MAX_OF_SOURCE);
+    let message = format!(
+        "at least {} more failures are not listed, so an object without a problem may fail too: mend the listed ones to see them",
+        rest.len()
+    );
+    let listed = listed.iter().map(|(_, failure)| Failure::clone(failure));
+    listed.chain([Failure::new("TooManyFailures", message)]).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -89,8 +109,22 @@ mod tests {
         );
         assert_eq!(changed.now_or_never(), Some(()));
         assert_eq!(
-            failures.all(),
+            failures.all()[..MAX_OF_SOURCE],
             vec![Failure::new("A", "é".repeat(MAX_TEXT / 3)); MAX_OF_SOURCE]
         );
+    }
+
+    #[test]
+    fn many_failures_hide_no_namespace_and_are_counted() {
+        let of = |namespace, number: usize| Failure::default().about("Ingress", namespace, &number.to_string());
+        let many = (0..50).map(|number| of("first", number)).chain([of("last", 0)]);
+        let failures = Failures::default();
+        failures.set(FailureSource::DataPlane, many.collect());
+        let all = failures.all();
+        assert!(all.contains(&of("last", 0)));
+        let [rest] = &all[MAX_OF_SOURCE..] else {
+            panic!("{all:?}")
+        };
+        assert!(rest.kind.is_empty() && rest.message.contains("19 more"), "{rest:?}");
     }
 }

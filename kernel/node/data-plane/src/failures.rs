@@ -30,7 +30,7 @@ const IDLE_TIME: Duration = Duration::from_secs(60);
 const CAUSE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Limit of the failures in a report.
-const MAX_REPORTED: usize = 100;
+const MAX_REPORTED: usize = 1000;
 
 /// The thing that fails.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -127,7 +127,7 @@ async fn show(defaults: Defaults, all: bool, output: Option<&Format>, session: &
 fn summary(objects: &[String]) -> String {
     match objects.split_at_checked(MAX_NAMED).filter(|(_, more)| !more.is_empty()) {
         _ if objects.is_empty() => "no current object".to_owned(),
-        Some((named, more)) => format!("{} and {} more", named.join(", "), more.len()),
+        Some((named, more)) => format!("{} and {} more (-o yaml lists all)", named.join(", "), more.len()),
         None => objects.join(", "),
     }
 }
