@@ -108,6 +108,7 @@ mod tests {
             vec![Failure::new("A", "\u{1b}é".repeat(900)); 900],
         );
         assert_eq!(changed.now_or_never(), Some(()));
+        assert_eq!(failures.all().len(), MAX_OF_SOURCE + 1);
         assert_eq!(
             failures.all()[..MAX_OF_SOURCE],
             vec![Failure::new("A", "é".repeat(MAX_TEXT / 3)); MAX_OF_SOURCE]
