@@ -3,11 +3,12 @@ use crate::multi_node::{
     endpoint_churn::{dns_of, of_app, service, set_up},
     group::{Group, NODES, SERVERS, with_group},
     nodes::{ended, is_ready, until},
-    steady_clients::{Flow, Steady, address, lookups, of_pod, page, pages},
+    steady_clients::{Flow, REQUEST_LIMIT, Steady, address, lookups, of_pod, page, page_of, pages},
 };
 use harness::tools::have;
 use serde_json::Value;
 use std::{
+    io,
     net::SocketAddr,
     time::{Duration, Instant},
 };
@@ -123,6 +124,57 @@ fn endpoints_of_a_dead_node_are_removed() {
         requests.end_well(SUCCESSES_IN_A_ROW);
         group.network.reconnect(dies);
         until(group, "the node is ready again", || is_ready(group, dies)).await;
+        group.ok(0, "delete deployment web client");
+        group.ok(0, "delete service web");
+        ended(group).await;
+    });
+}
+
+#[test]
+fn a_node_without_an_agent_avoids_a_dead_node() {
+    if !have(&["busybox", "nsenter"]) {
+        return;
+    }
+    with_group(None, async |group| {
+        let (_wipe, clients) = set_up(group).await;
+        let [stays, dies] = NODES;
+        let (service, client) = (service(group), of_pod(group, &clients[0]));
+        let far = of_app(group, "web", dies)[0]["metadata"]["name"]
+            .as_str()
+            .unwrap()
+            .to_owned();
+        let reaching = || {
+            let (far, missed) = (far.clone(), || io::Error::other("another pod has answered"));
+            let ask = move || {
+                page_of("web", service, REQUEST_LIMIT)?
+                    .contains(&far)
+                    .then_some(())
+                    .ok_or_else(missed)
+            };
+            Steady::begin(&client, "a pod of the other node", ask).answered();
+        };
+        reaching();
+        group.kill(stays);
+        group.network.cut(dies);
+        // The limit allows for two retransmissions, which go to the same endpoint unless the first packet was dropped here.
+        let requests = Steady::begin(&client, "Service without an agent", pages(service));
+        let (mut failures, mut done_before) = (0, 0);
+        until(group, "requests avoid the dead node", || {
+            let tally = requests.tally();
+            if tally.failed.len() > failures {
+                (failures, done_before) = (tally.failed.len(), tally.done);
+            }
+            tally.done >= done_before + SUCCESSES_IN_A_ROW
+        })
+        .await;
+        requests.end();
+        group.network.reconnect(dies);
+        reaching();
+        group.start_node(stays).await;
+        until(group, "both nodes are ready", || {
+            NODES.iter().all(|host| is_ready(group, *host))
+        })
+        .await;
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web");
         ended(group).await;

@@ -5,7 +5,8 @@ use serde_json::Value;
 use std::{collections::BTreeSet, fs, path::Path};
 
 /// Sets of the datapath with elements for each pod or endpoint.
-const OF_PODS: [&str; 7] = [
+const OF_PODS: [&str; 8] = [
+    "unrestricted",
     "speakers",
     "senders",
     "hairpins",

@@ -69,6 +69,8 @@ pub enum Frame {
     Stop,
     /// The supervisor checks that the worker still serves, which sends this back.
     Ping,
+    /// No agent is connected. The supervisor repeats this before each ping.
+    WithoutAgent,
     /// No worker will answer the questions so far.
     Unanswered,
     /// The supervisor keeps this descriptor open, in place of the previous one. It passes the descriptor to each agent that
@@ -185,6 +187,7 @@ impl FrameReader {
             15 => Frame::Stop,
             16 => Frame::Ping,
             17 => Frame::Unanswered,
+            19 => Frame::WithoutAgent,
             HOLD => {
                 let row = self.changes.rows.remove(HELD_ROW).flatten();
                 return Ok(row.and_then(|row| row.descriptor).map(Frame::Hold));
@@ -222,6 +225,7 @@ impl FrameWriter {
             Frame::Stop => (15, ""),
             Frame::Ping => (16, ""),
             Frame::Unanswered => (17, ""),
+            Frame::WithoutAgent => (19, ""),
             Frame::Hold(descriptor) => {
                 self.push_text(SET_WITH_DESCRIPTOR, &[HELD_ROW, "\n"], Some(descriptor.clone()));
                 self.push_text(HOLD, &[], None);

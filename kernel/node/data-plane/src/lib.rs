@@ -22,6 +22,7 @@ mod process;
 mod report;
 mod reporter;
 mod rows;
+pub mod signals;
 pub mod sockets;
 pub mod supervisor;
 pub mod tables;

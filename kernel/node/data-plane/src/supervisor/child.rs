@@ -74,11 +74,14 @@ impl Child {
     }
 
     /// Sends a ping if one is due, and gives up a worker that does not answer.
-    pub fn ping(&mut self) {
+    pub fn ping(&mut self, has_agent: bool) {
         if self.next_ping <= Instant::now() {
             let is_idle = self.unanswered > 0 && is_idle(self.pid).unwrap_or(false);
             self.idle = if is_idle { self.idle + 1 } else { 0 };
             self.connection.is_closed |= self.is_given_up();
+            if !has_agent {
+                self.connection.send(&Frame::WithoutAgent);
+            }
             self.connection.send(&Frame::Ping);
             (self.next_ping, self.unanswered) = (Instant::now() + PING_INTERVAL, self.unanswered + 1);
         }

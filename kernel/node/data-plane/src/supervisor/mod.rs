@@ -306,7 +306,8 @@ impl Supervisor {
                 _ => {}
             }
         }
-        self.child.iter_mut().for_each(Child::ping);
+        let has_agent = self.has(Role::Agent);
+        self.child.iter_mut().for_each(|child| child.ping(has_agent));
         let mut ended = self.child.take_if(|child| child.connection.is_closed);
         let status = ended.as_ref().map(|child| (child.started, child.end()));
         if let Some(lines) = self.child.as_mut().or(ended.as_mut()).and_then(Child::read_log) {

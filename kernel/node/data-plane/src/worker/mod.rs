@@ -13,6 +13,7 @@ use crate::{
     report::{Question, State},
     reporter::Reporter,
     rows::json,
+    signals,
     tables::{Process, Settings},
 };
 use dns::DnsService;
@@ -197,6 +198,12 @@ impl Worker {
             // Only the successor's overlay hears the peers now.
             Frame::State(text) if self.is_retired => {
                 self.avoid(|state| *state = serde_json::from_str(&text).unwrap_or_default());
+            }
+            Frame::WithoutAgent if !self.is_retired => {
+                signals::send(
+                    self.state.silent.as_deref().unwrap_or_default(),
+                    &self.settings.own_ranges,
+                );
             }
             // The answer also shows that the runtime has a thread that is not stuck.
             Frame::Ping => {

@@ -7,11 +7,10 @@
 //! Keeps the invariant N26 of `docs/internals/networking.md`.
 use super::{
     nft::{Batch, Expression, Hook, HookPoint, Register, Socket, Verdict, expression::Meta},
-    registers::{PacketRegisters, SCRATCH, bits, named, number, rule, verdict},
+    registers::{SCRATCH, bits, number, rule, verdict},
     rules::answers_pass,
     settings::Settings,
 };
-use sampan_node_plugins::network::Family;
 use std::{io, os::fd::OwnedFd};
 
 /// The priority of the main table's chains that check policies. The guard's chains follow directly, and the host's firewall is
@@ -21,23 +20,27 @@ pub(super) const POLICY_PRIORITY: i32 = 7;
 /// The bit of the packet mark for packets that the main table has seen.
 const CHECKED_MARK: u32 = 0x1000;
 
+/// Matches if this interface of a packet is a pod's.
+pub(super) fn is_pod(end: Meta, settings: &Settings) -> Vec<Expression> {
+    vec![
+        Expression::Meta(end, Register(0)),
+        Expression::Equal(Register(0), settings.pod_interface_prefix.as_bytes().to_vec()),
+    ]
+}
+
 /// Returns a rule for each of the interfaces of a packet at a hook that can be a pod's.
-fn at_pods(hook: Hook, settings: &Settings, rest: &[Expression]) -> Vec<Vec<Expression>> {
+pub(super) fn at_pods(hook: Hook, settings: &Settings, rest: &[Expression]) -> Vec<Vec<Expression>> {
     let ends: &[Meta] = match hook {
         Hook::Forward => &[Meta::InputName, Meta::OutputName],
         _ => &[Meta::InputName],
     };
-    let prefix = settings.pod_interface_prefix.as_bytes();
-    let is_pod = |end: &Meta| {
-        vec![
-            Expression::Meta(end.clone(), Register(0)),
-            Expression::Equal(Register(0), prefix.to_vec()),
-        ]
-    };
-    ends.iter().map(|end| rule([is_pod(end), rest.to_vec()])).collect()
+    let one = |end: &Meta| rule([is_pod(end.clone(), settings), rest.to_vec()]);
+    ends.iter().map(one).collect()
 }
 
-fn set_mark(value: u32) -> Vec<Expression> {
+/// Sets or clears the mark with which a packet passes the guard.
+pub(super) fn set_checked(is_checked: bool) -> Vec<Expression> {
+    let value = if is_checked { CHECKED_MARK } else { 0 };
     vec![
         Expression::Meta(Meta::Mark, SCRATCH),
         Expression::Bits(SCRATCH, number(!CHECKED_MARK), number(value)),
@@ -45,20 +48,12 @@ fn set_mark(value: u32) -> Vec<Expression> {
     ]
 }
 
-/// Returns the rules of the main table that let packets pass the guard.
-pub(super) fn marking(hook: Hook, settings: &Settings) -> Vec<Vec<Expression>> {
-    at_pods(hook, settings, &set_mark(CHECKED_MARK))
+fn has_mark(has: bool) -> Vec<Expression> {
+    bits(Expression::Meta(Meta::Mark, SCRATCH), CHECKED_MARK, !has)
 }
 
-/// Returns the last rules of a chain that checks policies.
-///
-/// A packet can be amid the chain when the table is removed or replaced. It has the mark then, but finds the maps empty, as if
-/// no policy applied. So it passes only if the sentinel frontend, which always exists, is found after all other lookups.
-pub(super) fn ending(hook: Hook, settings: &Settings) -> Vec<Vec<Expression>> {
-    let registers = PacketRegisters(Family::V4);
-    let is_whole = Expression::Map(named("inside", Family::V4), registers.destination(), SCRATCH);
-    let accept = rule([registers.load_sentinel(), vec![is_whole], verdict(Verdict::Accept)]);
-    [vec![accept], at_pods(hook, settings, &verdict(Verdict::Drop))].concat()
+pub(super) fn drop_unchecked() -> Vec<Expression> {
+    rule([has_mark(false), vec![Expression::Counter], verdict(Verdict::Drop)])
 }
 
 /// Creates a guard for the main table of these settings, which must exist. The guard lasts until all copies of the returned
@@ -73,9 +68,7 @@ pub fn create_guard(settings: &Settings) -> io::Result<OwnedFd> {
         batch.chain(name, Some(HookPoint { hook, priority, is_nat }));
         rules.iter().for_each(|rule| batch.rule(name, rule));
     };
-    let has_mark = |has: bool| bits(Expression::Meta(Meta::Mark, SCRATCH), CHECKED_MARK, !has);
-    let drop = rule([has_mark(false), vec![Expression::Counter], verdict(Verdict::Drop)]);
-    let unmark = rule([has_mark(true), set_mark(0)]);
+    let (drop, unmark) = (drop_unchecked(), rule([has_mark(true), set_checked(false)]));
     for (name, hook) in [("forwarding", Hook::Forward), ("entering", Hook::Input)] {
         let dropping = [vec![answers_pass()], at_pods(hook, settings, &drop)].concat();
         chain(name, hook, POLICY_PRIORITY + 1, false, dropping);

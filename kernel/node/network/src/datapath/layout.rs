@@ -1,12 +1,14 @@
 //! The static part of the table: its sets, and its chains with their hooks.
 use super::{
     changes::Changes,
-    guard::{POLICY_PRIORITY, ending, marking},
+    enforcing::{self, ALLOWING, UNRESTRICTED},
+    guard::POLICY_PRIORITY,
     intervals,
     nft::{Element, Hook, HookPoint, SetKind, Verdict, set::*},
     registers::{FAMILIES, PacketRegisters, named, no_priority, number, rule, verdict},
     rules,
     settings::Settings,
+    silent::{self, SILENT},
 };
 use sampan_node_plugins::network::{Family, Range};
 
@@ -105,6 +107,11 @@ fn sets_of(family: Family, keys: &'static KeyTypes) -> Vec<SetKind> {
         of("hairpins", keys.pair, MapValue::Keys),
         of("rules-in", keys.address, MapValue::Verdicts),
         of("rules-out", keys.address, MapValue::Verdicts),
+        of(UNRESTRICTED, keys.address, MapValue::Keys),
+        SetKind {
+            dynamic: Some(silent::MAX_ENTRIES),
+            ..of(SILENT, keys.address, MapValue::Keys)
+        },
         of("inside", keys.frontend, MapValue::Values(&[Field::Number])),
         of("outside", keys.frontend, MapValue::Values(&[Field::Number])),
         of("sourced", keys.frontend, MapValue::Values(&[Field::Number])),
@@ -139,11 +146,10 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
         point(Hook::Prerouting, -145, false),
         rules::by_origin("refuse", true),
     );
-    changes.chain(
-        "refusing-own",
-        point(Hook::Output, -145, false),
-        rules::by_origin("refuse", false),
-    );
+    let mut refusing_own = rules::by_origin("refuse", false);
+    // The first rule has let the packets of open connections pass, which so cost nothing more.
+    refusing_own.splice(1..1, FAMILIES.map(silent::recording));
+    changes.chain("refusing-own", point(Hook::Output, -145, false), refusing_own);
     changes.chain(
         "balancing",
         point(Hook::Prerouting, -100, true),
@@ -154,17 +160,19 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
         point(Hook::Output, -100, true),
         rules::by_origin("balance", false),
     );
-    let mut forwarding = rules::forwarding(marking(Hook::Forward, settings));
-    forwarding.extend(ending(Hook::Forward, settings));
-    changes.chain("forwarding", point(Hook::Forward, POLICY_PRIORITY, false), forwarding);
-    let mut entering = rules::entering(marking(Hook::Input, settings));
-    entering.extend(ending(Hook::Input, settings));
-    changes.chain("entering", point(Hook::Input, POLICY_PRIORITY, false), entering);
     changes.chain(
-        "leaving",
-        point(Hook::Postrouting, 100, true),
-        rules::leaving(settings)?,
+        "forwarding",
+        point(Hook::Forward, POLICY_PRIORITY, false),
+        enforcing::forwarding(settings),
     );
+    changes.chain(
+        "entering",
+        point(Hook::Input, POLICY_PRIORITY, false),
+        enforcing::entering(settings),
+    );
+    changes.chain(ALLOWING, None, enforcing::allowing());
+    let leaving = [vec![silent::dropping(Family::V6)], rules::leaving(settings)?].concat();
+    changes.chain("leaving", point(Hook::Postrouting, 100, true), leaving);
     changes.chain("rejecting", None, rules::reject());
     for family in FAMILIES {
         for side in ["inside", "outside"] {

@@ -7,8 +7,8 @@
 //! because the kernel checks all jumps of a table again when one is added.
 //!
 //! [`KernelDatapath`] is the entry point. `state` holds the wanted state and computes differences (`frontends`,
-//! `policies`, `pods`); `layout`, `rules` and `service_chains` define the table; `nft` accesses nf_tables, `routes`,
-//! `forwarding` and `connections` the rest of the kernel.
+//! `policies`, `pods`); `layout`, `rules`, `enforcing`, `silent` and `service_chains` define the table; `nft` accesses
+//! nf_tables, `routes`, `forwarding` and `connections` the rest of the kernel.
 //!
 //! Invariants:
 //! - a change is one transaction; if it is refused, the previous state remains;
@@ -21,6 +21,7 @@
 mod changes;
 mod connections;
 mod conntrack;
+mod enforcing;
 mod error;
 mod forwarding;
 mod further;
@@ -42,6 +43,7 @@ mod rules;
 mod service_chains;
 mod services;
 mod settings;
+mod silent;
 mod state;
 
 pub use error::DatapathError;

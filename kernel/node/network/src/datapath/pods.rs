@@ -1,6 +1,7 @@
 //! The pods of this node: the source addresses of each, and the rules for each address.
 use super::{
     changes::Changes,
+    enforcing::UNRESTRICTED,
     nft::{Element, Verdict},
     policies::Policies,
     registers::named,
@@ -80,6 +81,7 @@ type Elements = BTreeMap<(String, Vec<u8>), Element>;
 /// Returns the set elements that depend on the changed links.
 fn elements(pods: &Pods, changed: &[&PodLink], policies: &Policies) -> Result<Elements, (PodKey, String)> {
     let mut found = Elements::new();
+    let mut open = Vec::new();
     let mut put = |name: String, element: Element| {
         found.insert((name, element.key.clone()), element);
     };
@@ -98,6 +100,7 @@ fn elements(pods: &Pods, changed: &[&PodLink], policies: &Policies) -> Result<El
                 named("hairpins", family),
                 Element::key([bytes.as_slice(), &bytes].concat()),
             );
+            open.push((family, bytes.clone()));
             for (set, chain) in [("rules-in", &ingress), ("rules-out", &egress)] {
                 if let Some(chain) = chain {
                     let jump = Verdict::Jump(chain.clone());
@@ -110,6 +113,15 @@ fn elements(pods: &Pods, changed: &[&PodLink], policies: &Policies) -> Result<El
     for link in changed {
         if let Some(key) = pods.with_part(LinkPart::Speaker(link.interface.clone())).next() {
             put("speakers".to_owned(), Element::key(interface_of(key, link)?));
+        }
+    }
+    // An address is open unless one of its pods has rules.
+    for (family, bytes) in open {
+        let key = |set| (named(set, family), bytes.clone());
+        let accept = Element::verdict(bytes.clone(), Verdict::Accept);
+        found.entry(key("rules-in")).or_insert(accept);
+        if !found.contains_key(&key("rules-out")) {
+            found.insert(key(UNRESTRICTED), Element::key(bytes.clone()));
         }
     }
     Ok(found)

@@ -4,6 +4,7 @@
 //! buckets, each with its own chain.
 use super::{
     changes::Changes,
+    enforcing::ALLOWING,
     intervals::{self, Intervals},
     layout::ranges,
     nft::{
@@ -107,8 +108,7 @@ enum Chain<'a> {
     Ingress(&'a [Rule]),
     /// Jumps to the buckets with these names.
     Buckets(Vec<String>),
-    /// Some ingress rules. They accept a packet, which skips the other buckets; egress rules cannot, since the ingress rules of
-    /// the receiver follow them.
+    /// Some ingress rules. They accept a packet, which skips the other buckets.
     Bucket(Vec<&'a Rule>),
 }
 
@@ -253,8 +253,8 @@ impl Policies {
 
     fn compile_chain(&self, chain: Chain<'_>) -> Result<Vec<Vec<Expression>>, RulesError> {
         let mut compiled = match chain {
-            Chain::Egress(rules) => self.compile(rules, false, &Verdict::Return)?,
-            Chain::Ingress(rules) => self.compile(rules, true, &Verdict::Return)?,
+            Chain::Egress(rules) => self.compile(rules, false, &Verdict::Goto(ALLOWING.to_owned()))?,
+            Chain::Ingress(rules) => self.compile(rules, true, &Verdict::Accept)?,
             Chain::Buckets(names) => names.into_iter().map(Verdict::Jump).map(verdict).collect(),
             Chain::Bucket(rules) => return self.compile(rules, true, &Verdict::Accept),
         };

@@ -89,7 +89,7 @@ pub(super) fn spoofing_pods() -> Vec<Vec<Expression>> {
 }
 
 /// Matches IPv6 neighbour discovery.
-fn neighbours() -> Vec<Expression> {
+pub(super) fn neighbours() -> Vec<Expression> {
     vec![
         Expression::Meta(Meta::Protocol, SCRATCH),
         Expression::Equal(SCRATCH, vec![ICMP_V6]),
@@ -188,69 +188,14 @@ pub(super) fn reject() -> Vec<Vec<Expression>> {
     ]
 }
 
-fn rules_of(map: &str, family: Family) -> Vec<Expression> {
-    let registers = PacketRegisters(family);
-    let (load, at) = match map {
-        "rules-in" => (registers.load_destination(), registers.destination()),
-        _ => (registers.load_source(), registers.source()),
-    };
-    rule([
-        registers.is_family(),
-        vec![load, Expression::VerdictMap(named(map, family), at)],
-    ])
-}
-
 /// Matches packets from a pod to itself through a Service.
-fn is_hairpin(family: Family) -> Vec<Expression> {
+pub(super) fn is_hairpin(family: Family) -> Vec<Expression> {
     let registers = PacketRegisters(family);
     let pair = Expression::In(named("hairpins", family), registers.source());
     rule([
         registers.is_family(),
         vec![registers.load_source(), registers.load_destination(), pair],
     ])
-}
-
-/// Drops packets of pods that conntrack cannot assign to a connection, such as those outside of TCP's window. They would
-/// pass untranslated, and their receiver would answer with a reset that ends the real connection.
-fn drop_invalid(family: Family) -> [Vec<Expression>; 2] {
-    let registers = PacketRegisters(family);
-    let ends = [
-        (registers.load_source(), registers.source()),
-        (registers.load_destination(), registers.destination()),
-    ];
-    ends.map(|(load, address)| {
-        rule([
-            bits(Expression::State(SCRATCH), STATE_INVALID, false),
-            registers.is_family(),
-            vec![
-                load,
-                Expression::In(named("cluster", family), address),
-                Expression::Counter,
-            ],
-            verdict(Verdict::Drop),
-        ])
-    })
-}
-
-/// Checks forwarded packets. The rules `marking` see all packets that belong to no open connection.
-pub(super) fn forwarding(marking: Vec<Vec<Expression>>) -> Vec<Vec<Expression>> {
-    let mut rules = [vec![answers_pass()], marking].concat();
-    rules.extend(FAMILIES.into_iter().flat_map(drop_invalid));
-    rules.extend(FAMILIES.map(|family| rule([is_hairpin(family), verdict(Verdict::Accept)])));
-    rules.extend(FAMILIES.map(|family| rules_of("rules-out", family)));
-    // These come last, since they may accept a packet.
-    rules.extend(FAMILIES.map(|family| rules_of("rules-in", family)));
-    rules
-}
-
-/// Like [`forwarding`], for packets to this machine.
-pub(super) fn entering(marking: Vec<Vec<Expression>>) -> Vec<Vec<Expression>> {
-    let mut rules = [vec![answers_pass()], marking].concat();
-    let of_v6 = PacketRegisters(Family::V6).is_family();
-    rules.push(rule([of_v6, neighbours(), verdict(Verdict::Accept)]));
-    rules.extend(FAMILIES.into_iter().flat_map(drop_invalid));
-    rules.extend(FAMILIES.map(|family| rules_of("rules-out", family)));
-    rules
 }
 
 /// Gives connections from outside a source that peers accept: the lowest address of the node's pod range, which no pod

@@ -4,10 +4,15 @@ use super::{
     layout::{COUNTED, PASS},
     nft::{Element, Expression, Verdict},
     registers::{PacketRegisters, mark, named, no_priority, number, rule, verdict},
+    silent,
 };
 use imbl::OrdMap;
 use sampan_node_plugins::network::Family;
 use std::collections::BTreeSet;
+
+/// Backends that are drawn for a packet before it is dropped because all are silent. With a third of them silent, one connection
+/// in 81 waits for its retransmission.
+const DRAWS: usize = 4;
 
 /// Origin of connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +68,9 @@ impl Shape {
                 port: registers.backend_port(),
             }]
         };
+        let is_heard = silent::is_heard(self.family).filter(|_| self.places > 1);
+        let draws = if is_heard.is_some() { DRAWS } else { 1 };
+        let is_heard = || is_heard.clone().unwrap_or_default();
         let draw = || {
             let place = if self.places == 1 {
                 Expression::Value(registers.backend(), number(0))
@@ -70,7 +78,7 @@ impl Shape {
                 Expression::Random(registers.backend(), self.places)
             };
             let find = Expression::Map(set("places"), registers.destination(), registers.backend());
-            rule([registers.load_frontend(self.at_node), vec![place, find]])
+            rule([registers.load_frontend(self.at_node), vec![place, find], is_heard()])
         };
         let counted = Expression::In(named(COUNTED, self.family), registers.destination());
         let mut rules = vec![
@@ -85,7 +93,7 @@ impl Shape {
             let note = || Expression::Note {
                 map: map.clone(),
                 key: registers.source(),
-                data: registers.backend(),
+                data: Some(registers.backend()),
                 seconds: self.affinity,
             };
             let forget = Expression::Forget {
@@ -96,12 +104,13 @@ impl Shape {
             let known = vec![
                 Expression::Map(map.clone(), registers.source(), registers.backend()),
                 Expression::In(set("members"), registers.destination()),
-                note(),
             ];
             rules.push(rule([
                 vec![registers.load_source()],
                 registers.load_frontend(self.at_node),
                 known,
+                is_heard(),
+                vec![note()],
                 go(),
             ]));
             rules.push(rule([
@@ -112,8 +121,8 @@ impl Shape {
             ]));
         }
         // With session affinity: the map is full.
-        rules.push(rule([draw(), go()]));
-        // The number of places is being changed. The client retransmits.
+        rules.extend(std::iter::repeat_n(rule([draw(), go()]), draws));
+        // The number of places is being changed, or each draw was silent. The client retransmits.
         rules.push(rule([vec![Expression::Counter], verdict(Verdict::Drop)]));
         rules
     }

@@ -15,5 +15,6 @@ mod policies;
 mod refusing;
 mod serving;
 mod sharing;
+mod silent;
 mod traffic;
 mod v6;

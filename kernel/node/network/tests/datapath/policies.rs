@@ -160,23 +160,29 @@ fn a_change_of_one_among_many_ingress_rules_writes_few_of_them() {
     }
 }
 
-/// A packet sees this state when the table is removed while the packet is amid its rules.
+/// A packet also sees empty maps when the table is removed while the packet is amid its rules.
 #[test]
-fn no_packet_of_a_pod_passes_while_the_maps_are_empty() {
+fn no_emptied_map_set_or_chain_lifts_a_policy() {
     or_skip!();
     let mut lab = Lab::of(2);
     lab.servers.start(&lab.node, "node", 9090);
-    lab.set(&[rules(&lab.pods[1].key, Some(Vec::new()), Some(Vec::new()))]);
-    let Some(listing) = lab.listing() else { return };
-    let after = |word| {
-        listing
-            .lines()
-            .filter_map(move |line| line.trim().strip_prefix(word)?.strip_suffix(" {"))
-    };
-    let table = after("table ").next().unwrap();
-    let flushes = Vec::from_iter(after("map ").map(|map| format!("flush map {table} {map}")));
-    lab.node.nft(&[&flushes.join("; ")]);
-    assert_silent(&lab.pods[0].namespace, lab.pods[1].address(), 8080);
-    assert_silent(&lab.pods[1].namespace, NODE, 9090);
-    assert_eq!(ask(&lab.outside, NODE, 9090).0, "node");
+    let closed = [rules(&lab.pods[1].key, Some(Vec::new()), Some(Vec::new()))];
+    if lab.listing().is_none() {
+        return;
+    }
+    for emptied in [
+        &["map rules-in4", "map rules-out4"][..],
+        &["chain in-1", "chain out-1", "chain allowing"],
+        &["set unrestricted4", "map inside4"],
+    ] {
+        lab.open();
+        let pods = lab.links();
+        lab.act(|datapath| datapath.replace_with(&closed, &pods)).unwrap();
+        let flush = |part: &&str| format!("flush {}", part.replace(' ', &format!(" inet {TABLE} ")));
+        lab.node.nft(&[&Vec::from_iter(emptied.iter().map(flush)).join("; ")]);
+        assert_silent(&lab.pods[0].namespace, lab.pods[1].address(), 8080);
+        assert_silent(&lab.pods[1].namespace, lab.pods[0].address(), 8080);
+        assert_silent(&lab.pods[1].namespace, NODE, 9090);
+        assert_eq!(ask(&lab.outside, NODE, 9090).0, "node");
+    }
 }

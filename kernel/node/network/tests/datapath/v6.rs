@@ -1,5 +1,6 @@
 //! Tests of the datapath with IPv6.
-use crate::datapath::{entries::*, lab::*, traffic::*};
+use crate::datapath::{entries::*, lab::*, silent::signal, traffic::*};
+use sampan_data_plane::signals;
 use sampan_node_plugins::network::{Destination, Fallback, Family, Frontend, FrontendKey, Pool, Protocol, Scope};
 use std::{fs, net::IpAddr};
 
@@ -48,6 +49,23 @@ fn node_port_v6(inside: Pool) -> Frontend {
             ..frontend.key
         },
         ..frontend
+    }
+}
+
+#[test]
+fn no_packet_goes_to_a_silent_backend_by_ipv6() {
+    or_skip!();
+    let mut lab = dual(3);
+    let (heard, silent) = (v6(&lab.pods[1]), v6(&lab.pods[2]));
+    lab.set(&entries([at(SERVICE_V6, Protocol::Udp, pool(&[heard, silent]))]));
+    // The same client tries again, as TCP does.
+    let client = || UdpClient::of(&lab.pods[0].namespace, SERVICE_V6, 80).unwrap();
+    for client in [(); 5].map(|()| client()) {
+        let answer = (0..40).find_map(|_| {
+            assert!(signal(&lab, signals::USER, signals::HOP_LIMIT, silent));
+            client.ask(NO_RESPONSE_TIMEOUT).ok()
+        });
+        assert_eq!(answer.unwrap().0, "pod3");
     }
 }
 

@@ -48,6 +48,8 @@ pub(in crate::datapath) enum Meta {
     OutputName,
     Family,
     Protocol,
+    /// The user of the local socket that sends the packet.
+    User,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,11 +103,11 @@ pub(in crate::datapath) enum Expression {
     Masquerade,
     RejectReset,
     RejectUnreachable,
-    /// Adds `data` for `key` to a map, or removes it.
+    /// Adds `data` for `key` to a map, or removes it. A set takes no data.
     Note {
         map: String,
         key: Register,
-        data: Register,
+        data: Option<Register>,
         seconds: u32,
     },
     Forget {
@@ -187,6 +189,7 @@ impl Expression {
                     Meta::Mark => 3,
                     Meta::InputName => 6,
                     Meta::OutputName => 7,
+                    Meta::User => 10,
                     Meta::Family => 15,
                     Meta::Protocol => 16,
                 };
@@ -300,7 +303,7 @@ impl Expression {
                 bytes.text(1, map);
                 bytes.u32(3, 1);
                 bytes.u32(4, key.number());
-                bytes.u32(5, data.number());
+                data.iter().for_each(|data| bytes.u32(5, data.number()));
                 bytes.u64(6, u64::from(*seconds) * 1000);
             }
             Expression::Forget { map, key, data } => {
