@@ -4,13 +4,11 @@ use crate::{
     interfaces,
     listening::{ListenerOwner, Listening},
 };
-use parking_lot::Mutex;
 use sampan_client::{ControlPlane, Servers};
 use sampan_node_plugins::network::Protocol;
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-    sync::Arc,
     time::Duration,
 };
 use tokio::{net::lookup_host, sync::watch, task::JoinSet};
@@ -31,7 +29,7 @@ pub struct NodeAddress {
     /// The cluster is dual-stack, and the node has root: it has an address of each family, if the machine does.
     is_dual: bool,
     /// An IPv4 address, and the IPv6 address that belongs to it.
-    beside: Arc<Mutex<Option<(IpAddr, IpAddr)>>>,
+    beside: watch::Sender<Option<(IpAddr, IpAddr)>>,
     pub listening: Listening,
 }
 
@@ -45,7 +43,7 @@ impl NodeAddress {
             listening,
             address: watch::Sender::new(address),
             is_dual,
-            beside: Arc::default(),
+            beside: watch::Sender::default(),
             follows: listens == address && !address.is_loopback() && is_local(address),
         }
     }
@@ -60,11 +58,32 @@ impl NodeAddress {
         if !self.is_dual {
             return vec![now];
         }
-        let mut known = self.beside.lock();
-        if known.is_none_or(|(of, _)| of != now) {
-            *known = interfaces::beside(now).map(|beside| (now, beside));
+        if self.beside.borrow().is_none_or(|(of, _)| of != now) {
+            self.find_beside();
         }
-        [now].into_iter().chain(known.map(|(_, beside)| beside)).collect()
+        let beside = self.beside.borrow().map(|(_, beside)| beside);
+        [now].into_iter().chain(beside).collect()
+    }
+
+    fn find_beside(&self) {
+        let now = self.now();
+        let found = interfaces::beside(now).map(|beside| (now, beside));
+        self.beside
+            .send_if_modified(|known| std::mem::replace(known, found) != found);
+    }
+
+    /// Looks for the address of the second family if the machine has lost it, as when a provider changes the prefix.
+    fn check_beside(&self) {
+        let known = *self.beside.borrow();
+        if self.is_dual && known.is_none_or(|(_, beside)| !is_local(beside)) {
+            self.find_beside();
+        }
+    }
+
+    /// Completes after the next change of the address of the second family from now on.
+    pub fn beside_changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.beside.subscribe();
+        async move { changes.changed().await.unwrap_or_default() }
     }
 
     /// Returns all addresses as text.
@@ -80,13 +99,14 @@ impl NodeAddress {
     /// Checks the address forever. If the machine loses it, the node uses the address of the route to the control
     /// plane.
     pub async fn follow(self, plane: ControlPlane) {
-        if !self.follows {
+        if !self.follows && !self.is_dual {
             return;
         }
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
+            self.check_beside();
             let before = self.now();
-            if is_local(before) {
+            if !self.follows || is_local(before) {
                 continue;
             }
             let found = address_toward_servers(plane.servers(), before).await;
@@ -173,10 +193,41 @@ pub fn local_address_toward(server: SocketAddr) -> io::Result<IpAddr> {
 mod tests {
     use super::*;
     use crate::testing::in_namespace;
+    use futures::FutureExt;
 
     fn ip(line: &str) {
         let status = test_support::programs::command("ip").args(line.split(' ')).status();
         assert!(status.unwrap().success(), "ip {line}");
+    }
+
+    #[test]
+    fn the_second_address_follows_a_new_prefix() {
+        if !test_support::programs::have(&["ip"]) {
+            return;
+        }
+        if let Err(error) = interfaces::has_ipv6() {
+            test_support::skip!("{error}");
+            return;
+        }
+        in_namespace(|| {
+            ip("link add eth0 type veth peer name other");
+            for interface in ["lo", "eth0", "other"] {
+                ip(&format!("link set {interface} up"));
+            }
+            ip("addr add 192.0.2.2/24 dev eth0");
+            ip("addr add 2001:db8:1::2/64 dev eth0 nodad");
+            let own = IpAddr::from([192, 0, 2, 2]);
+            let address = NodeAddress::new(own, own, true, []);
+            assert_eq!(address.texts(), ["192.0.2.2", "2001:db8:1::2"]);
+            let mut changed = Box::pin(address.beside_changed());
+            ip("addr add 2001:db8:2::2/64 dev eth0 nodad");
+            address.check_beside();
+            assert_eq!(changed.as_mut().now_or_never(), None, "the old address still works");
+            ip("addr del 2001:db8:1::2/64 dev eth0");
+            address.check_beside();
+            assert_eq!(changed.now_or_never(), Some(()));
+            assert_eq!(address.texts(), ["192.0.2.2", "2001:db8:2::2"]);
+        });
     }
 
     #[test]

@@ -499,6 +499,7 @@ async fn keep_object(
         pressure.mark_unchanged();
         devices.mark_unchanged();
         readiness.mark_unchanged();
+        let beside = node_address.beside_changed();
         let identity = identity.at(node_address);
         let failures = identity.failures.changed();
         let mut pairs = identity.credentials.as_ref().map(|own| own.pairs());
@@ -523,6 +524,7 @@ async fn keep_object(
             Ok(()) = devices.changed() => Ok(()),
             Ok(()) = readiness.changed() => Ok(()),
             () = failures => Ok(()),
+            () = beside => Ok(()),
             Some(Ok(())) = OptionFuture::from(pairs.as_mut().map(watch::Receiver::changed)) => Ok(()),
             () = clock.stepped(clock.offsets().wall) => Ok(()),
             () = node_address.listening.others_than(&identity.status["daemonEndpoints"]["ports"]) => Ok(()),
