@@ -142,7 +142,13 @@ impl PreparedNetwork {
         let (inputs, receiver) = channel();
         let events = inputs.clone();
         let events = EventSink(Arc::new(move |event| drop(events.send(ControllerEvent::Plugin(event)))));
-        let ipam = Arc::new(Ipam::new(&config.name, self.range, pool.clone(), events.clone()));
+        let ipam = Arc::new(Ipam::new(
+            &config.name,
+            &config.data,
+            self.range,
+            pool.clone(),
+            events.clone(),
+        ));
         let comparer = PluginComparer::new(plugin_host.clone(), plane.clone(), ipam.clone(), inputs.clone());
         let data_plane = &self.data_plane;
         let access_log = config.access_log.as_deref();

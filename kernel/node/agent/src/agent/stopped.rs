@@ -16,12 +16,13 @@ use std::{
 };
 
 /// The files in which an agent stores the state of its cluster, for a start without servers.
-const CLUSTER_FILES: [&str; 7] = [
+const CLUSTER_FILES: [&str; 8] = [
     "servers",
     "revocations.json",
     "network.json",
     "network.journal",
     "announced.json",
+    "stale-addresses.json",
     "dns.json",
     "certificates.json",
 ];

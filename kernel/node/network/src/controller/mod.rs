@@ -368,6 +368,7 @@ impl NetworkController {
             self.waking.update(&change);
             self.isolation.update(&change);
             self.announced.update(&change);
+            self.ipam.stale.lock().update(&change);
         }
     }
 
@@ -425,6 +426,10 @@ impl NetworkController {
             self.informers.want_whole(plugin, resources);
         }
         self.informers.narrow(&mut self.objects);
+        if !self.adopting && self.objects.is_synced("nodes") {
+            let has_policies = self.isolation.has_policies();
+            self.ipam.stale.lock().settle(has_policies, Instant::now());
+        }
         ops.extend(self.slots.ask(&self.objects, &self.cluster_bounds));
         onward.extend(self.ingresses.ask(&self.objects, &self.cluster_bounds));
         self.store_plans(&ops, &onward);

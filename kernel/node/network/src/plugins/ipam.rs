@@ -8,7 +8,10 @@
 //! plugins have planned, and the tables are stored at once while an address changes its pod.
 //!
 //! Keeps the invariant N15 of `docs/internals/networking.md`.
-use super::events::{EventSink, PluginEvent};
+use super::{
+    events::{EventSink, PluginEvent},
+    stale_addresses::{Risk, StaleAddresses},
+};
 use crate::interfaces::{AddressPool, AddressPoolExhausted, Addresses, PodCidr};
 use parking_lot::Mutex;
 use sampan_api::plugin::{self, World};
@@ -20,6 +23,7 @@ use sampan_tasks::spawn_blocking;
 use std::{
     collections::HashMap,
     net::Ipv4Addr,
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -42,6 +46,7 @@ pub struct Ipam {
     /// True once the tables are those of the plugins, and no longer the stored ones.
     planned: watch::Sender<bool>,
     reuse: Mutex<Reuse>,
+    pub stale: Mutex<StaleAddresses>,
     sink: EventSink,
 }
 
@@ -67,7 +72,8 @@ impl Reuse {
 }
 
 impl Ipam {
-    pub fn new(node: &str, range: PodCidr, pool: Arc<Mutex<AddressPool>>, sink: EventSink) -> Self {
+    /// Blocks while the stored state is read from the node's directory `data`.
+    pub fn new(node: &str, data: &Path, range: PodCidr, pool: Arc<Mutex<AddressPool>>, sink: EventSink) -> Self {
         let v4 = range.ranges().v4;
         let me = Identity {
             node: node.to_owned(),
@@ -81,6 +87,7 @@ impl Ipam {
             known: watch::channel(false).0,
             planned: watch::channel(false).0,
             reuse: Mutex::default(),
+            stale: Mutex::new(StaleAddresses::restore(node, data)),
             sink,
         }
     }
@@ -123,14 +130,20 @@ impl Ipam {
             }
             pool.keep(&pod.uid, address);
             drop(pool);
-            self.reuse.lock().assigned(address, Instant::now());
+            self.assigned(&pod, address);
             slot.keep(pod, address);
         });
     }
 
     /// Adds a pod that existed before the agent started, with its address.
     pub fn found(&self, pod: Pod, address: Ipv4Addr) {
+        self.stale.lock().assigned(address, &pod.namespace);
         self.with_slot(|slot| slot.keep(pod, address));
+    }
+
+    fn assigned(&self, pod: &Pod, address: Ipv4Addr) {
+        self.reuse.lock().assigned(address, Instant::now());
+        self.stale.lock().assigned(address, &pod.namespace);
     }
 
     /// Returns the addresses of a pod, and assigns new ones if it has none. Waits up to `load_timeout` for a plugin that is
@@ -165,18 +178,63 @@ impl Ipam {
         if let Some(has) = has {
             return Ok(has);
         }
-        let chosen = slot
-            .claim(&pod, |address| self.pool.lock().check(address))
-            .transpose()?;
-        if let Some(address) = chosen {
-            self.pool.lock().keep(&pod.uid, address);
+        let mut passed = Vec::new();
+        let chosen = self.choose_harmless(slot, &pod, &mut passed);
+        for (_, address) in &passed {
+            self.forget(slot, &placeholder(*address).uid);
         }
-        let addresses = self.pool.lock().claim(&pod.uid)?;
-        self.reuse.lock().assigned(addresses.v4, Instant::now());
-        if chosen.is_none() {
-            slot.keep(pod, addresses.v4);
-        }
+        let addresses = match (chosen, passed.iter().min()) {
+            (Err(_), Some((risk, address))) => {
+                if let Risk::OtherNamespace(node) = risk {
+                    // A pod that accepts no other address has asked for this one. Otherwise the node would start no more pods.
+                    if passed.len() == 1 {
+                        return Err(ClaimError::Stale(*address, node.clone()));
+                    }
+                    tracing::warn!(pod = pod.name, %address, node, "the policies of an unreachable node may know each free address as another pod's");
+                }
+                self.keep(slot, pod.clone(), *address);
+                self.pool.lock().claim(&pod.uid)?
+            }
+            (chosen, _) => chosen?,
+        };
+        self.assigned(&pod, addresses.v4);
         Ok(addresses)
+    }
+
+    /// Asks until the pod gets an address with which it can inherit nothing. Placeholders keep the addresses in `passed`.
+    fn choose_harmless(
+        &self,
+        slot: &mut IpamSlot,
+        pod: &Pod,
+        passed: &mut Vec<(Risk, Ipv4Addr)>,
+    ) -> Result<Addresses, ClaimError> {
+        loop {
+            let chosen = slot.claim(pod, |address| self.pool.lock().check(address)).transpose()?;
+            if let Some(address) = chosen {
+                self.pool.lock().keep(&pod.uid, address);
+            }
+            let addresses = self.pool.lock().claim(&pod.uid)?;
+            let risk = self.stale.lock().risk(addresses.v4, &pod.namespace, Instant::now());
+            let Some(risk) = risk else {
+                if chosen.is_none() {
+                    slot.keep(pod.clone(), addresses.v4);
+                }
+                return Ok(addresses);
+            };
+            self.forget(slot, &pod.uid);
+            self.keep(slot, placeholder(addresses.v4), addresses.v4);
+            passed.push((risk, addresses.v4));
+        }
+    }
+
+    fn keep(&self, slot: &mut IpamSlot, pod: Pod, address: Ipv4Addr) {
+        self.pool.lock().keep(&pod.uid, address);
+        slot.keep(pod, address);
+    }
+
+    fn forget(&self, slot: &mut IpamSlot, uid: &str) {
+        self.pool.lock().release(uid);
+        slot.release(uid);
     }
 
     /// Releases the addresses of a pod.
@@ -186,9 +244,9 @@ impl Ipam {
                 let had = self.pool.lock().of(&uid);
                 if let Some(had) = had {
                     self.reuse.lock().released.insert(had.v4, Instant::now());
+                    self.stale.lock().released(had.v4, Instant::now());
                 }
-                self.pool.lock().release(&uid);
-                slot.release(&uid);
+                self.forget(slot, &uid);
             });
         });
         if let Err(error) = released.await {
@@ -207,6 +265,17 @@ impl Ipam {
     }
 }
 
+/// Returns a pod that does not exist, for which the plugin regards an address as taken.
+fn placeholder(address: Ipv4Addr) -> Pod {
+    Pod {
+        namespace: "kube-system".to_owned(),
+        name: "placeholder".to_owned(),
+        uid: format!("placeholder-{address}"),
+        labels: Vec::new(),
+        annotations: Vec::new(),
+    }
+}
+
 /// Why a pod gets no address. The message is for users.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
@@ -221,17 +290,28 @@ pub enum ClaimError {
          Services may still name any free one"
     )]
     NotPlanned,
+    #[error(
+        "the NetworkPolicies of the unreachable node {1} may still know {0} as a pod of another namespace: start the agent of \
+         that node, delete the Node, or let the pod have another address"
+    )]
+    Stale(Ipv4Addr, String),
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plugins::stale_addresses::tests::tainted;
     use futures::FutureExt;
+    use sampan_api::pod_model::well_known::UNREACHABLE;
 
     fn ipam() -> Arc<Ipam> {
-        let range: PodCidr = "10.42.0.0/24,fd42::/64".parse().unwrap();
+        ipam_of("10.42.0.0/24,fd42::/64", tempfile::tempdir().unwrap().path())
+    }
+
+    fn ipam_of(range: &str, data: &Path) -> Arc<Ipam> {
+        let range: PodCidr = range.parse().unwrap();
         let pool = Arc::new(Mutex::new(AddressPool::new(Some(range))));
-        Arc::new(Ipam::new("n1", range, pool, EventSink(Arc::new(|_| {}))))
+        Arc::new(Ipam::new("n1", data, range, pool, EventSink(Arc::new(|_| {}))))
     }
 
     fn pod(uid: &str) -> Pod {
@@ -259,6 +339,37 @@ mod tests {
         }
         ipam.set_planned();
         assert_ne!(claim("second").await.unwrap(), old);
+    }
+
+    #[tokio::test]
+    async fn an_address_that_an_unreachable_node_knows_is_the_last_choice() {
+        let data = tempfile::tempdir().unwrap();
+        let ipam = ipam_of("10.42.0.0/29", data.path());
+        ipam.set_planned();
+        let claim = async |namespace: &str, uid: &str| {
+            let namespace = namespace.to_owned();
+            let claimed = ipam.clone().claim(Pod { namespace, ..pod(uid) }, Duration::ZERO).await;
+            claimed
+                .map(|addresses| addresses.v4.octets()[3])
+                .map_err(|error| error.to_string())
+        };
+        assert_eq!(claim("trusted", "peer").await, Ok(2));
+        ipam.stale.lock().update(&tainted("away", UNREACHABLE));
+        ipam.stale.lock().settle(true, Instant::now());
+        ipam.clone().release("peer".to_owned()).await;
+        for round in 0..10 {
+            assert_ne!(claim("other", "short").await.unwrap(), 2, "round {round}");
+            ipam.clone().release("short".to_owned()).await;
+        }
+        for uid in ["a", "b", "c", "d"] {
+            assert_ne!(claim("other", uid).await.unwrap(), 2);
+        }
+        let refusal = claim("other", "last").await.unwrap_err();
+        assert!(
+            refusal.contains("unreachable node away may still know 10.42.0.2"),
+            "{refusal}"
+        );
+        assert_eq!(claim("trusted", "successor").await, Ok(2));
     }
 
     #[tokio::test]

@@ -21,3 +21,4 @@ pub mod listeners;
 pub mod machine_ports;
 pub mod peers;
 pub mod persist;
+pub mod stale_addresses;

@@ -8,8 +8,8 @@ pub const POLICIES: &str = "networkpolicies.networking.k8s.io";
 /// Only pods of other nodes are reduced to these.
 const POD: &str = "metadata.labels spec.nodeName spec.hostNetwork spec.containers.ports spec.initContainers.ports \
     spec.initContainers.restartPolicy status.phase status.podIP status.podIPs";
-const NODE: &str = "metadata.labels spec.podCIDR spec.podCIDRs spec.unschedulable status.addresses \
-    status.daemonEndpoints";
+const NODE: &str = "metadata.labels spec.podCIDR spec.podCIDRs spec.unschedulable spec.taints \
+    status.addresses status.daemonEndpoints";
 const SLICE: &str = "metadata.labels metadata.annotations addressType ports endpoints.addresses endpoints.conditions \
     endpoints.hostname endpoints.nodeName endpoints.zone endpoints.hints endpoints.targetRef.uid";
 
