@@ -3,7 +3,7 @@
 pub mod components;
 mod configuration;
 
-use crate::{cluster_object::Build, new_object, plugin_supervisor::GATEWAY_SLOT};
+use crate::{cluster_object::Build, new_object};
 use bytes::Bytes;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
@@ -91,8 +91,7 @@ fn outdated(
     for (builtin, digest) in builtins.iter().zip(digests) {
         let key = Key::new(plugin::RESOURCE, "", builtin.name);
         let plan = match state.get(&key) {
-            // It would report Gateways as programmed, which the stored ingress plugin does not serve.
-            None if builtin.name == GATEWAY_SLOT && older_agent(state).is_some() => None,
+            None if builtin.needs_ingress && older_agent(state).is_some() => None,
             None => {
                 let object = new_plugin(builtin, digest, mode_in(state, builtin))?;
                 Some(Plan::from(Write::new(key, Operation::Create(object))))

@@ -158,9 +158,9 @@ impl Server {
         }
         let engine = plugin_engine(&config)?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
-        let (declared, defaults) = (&config.builtin_plugins, builtins::defaults(&config.builtin_plugins));
+        let declared = &config.builtin_plugins;
         let controllers = Arc::new(ControllerApi::new(config.event_ttl, config.pod_gc, declared));
-        let policies = Policies::start(&replica, &engine, defaults, &events, controllers.clone());
+        let policies = Policies::start(&replica, &engine, declared, &events, controllers.clone());
         let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone(), &peers));
         let parts = Parts {
             config: &config,

@@ -7,12 +7,12 @@ use crate::volume_topology::VolumeRules;
 use sampan_admission::AdmissionPlugins;
 use sampan_api::{
     ApiError, Key, definition,
-    plugin::{DEFAULT_SCHEDULER, RESOURCE, Runs, World},
+    plugin::{BuiltinPlugin, DEFAULT_SCHEDULER, RESOURCE, Runs, World},
     rpc::{self, PluginFigures},
 };
 use sampan_plugin_host::{
-    ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, DefaultPlugin, EventRecorder, LoadFailure,
-    PluginRegistry, PolicyHandler, PolicyLoop, pause_between_passes,
+    ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, EventRecorder, LoadFailure, PluginRegistry,
+    PolicyHandler, PolicyLoop, pause_between_passes,
 };
 use sampan_replay::{Scenario, SimulationError, SimulationResult, simulate_placement};
 use sampan_replica::{Batch, ReplicaHandle};
@@ -30,11 +30,6 @@ use tokio_util::sync::CancellationToken;
 
 /// Delay before a plugin that could not be compiled is loaded again.
 const RELOAD_DELAY: Duration = Duration::from_secs(10);
-
-/// The slot of the Gateway API's controller, and the definition that its loop waits for. Without that, each change of a
-/// Secret, ConfigMap or Service would call it in vain.
-pub(crate) const GATEWAY_SLOT: &str = "gateway-api";
-const GATEWAY_CLASSES: &str = "gatewayclasses.gateway.networking.k8s.io";
 
 /// The running policies of this replica.
 pub struct Policies {
@@ -55,23 +50,23 @@ impl Policies {
     pub fn start(
         replica: &ReplicaHandle,
         engine: &Arc<PluginEngine>,
-        defaults: Vec<DefaultPlugin>,
+        builtins: &[BuiltinPlugin],
         events: &EventRecorder,
         control_plane: Arc<dyn ControlPlane>,
     ) -> Self {
         let (replica, leadership, engine) = (replica.clone(), replica.leadership(), engine.clone());
-        Self::start_with_leadership(replica, leadership, engine, defaults, events, control_plane)
+        Self::start_with_leadership(replica, leadership, engine, builtins, events, control_plane)
     }
 
     fn start_with_leadership(
         replica: ReplicaHandle,
         leadership: watch::Receiver<Option<u64>>,
         engine: Arc<PluginEngine>,
-        defaults: Vec<DefaultPlugin>,
+        builtins: &[BuiltinPlugin],
         events: &EventRecorder,
         control_plane: Arc<dyn ControlPlane>,
     ) -> Self {
-        let stop = CancellationToken::new();
+        let (stop, defaults) = (CancellationToken::new(), crate::builtins::defaults(builtins));
         let registry =
             Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")).with_defaults(defaults));
         let queries = Arc::new(QueryRouter::default());
@@ -89,6 +84,7 @@ impl Policies {
             registry: registry.clone(),
             events: events.clone(),
             stop: stop.clone(),
+            builtins: builtins.to_vec(),
             slots: HashSet::new(),
             loops: Vec::new(),
             term: None,
@@ -194,6 +190,7 @@ struct PluginSupervisor {
     registry: Arc<PluginRegistry>,
     events: EventRecorder,
     stop: CancellationToken,
+    builtins: Vec<BuiltinPlugin>,
     /// The slots that have a loop, by world.
     slots: HashSet<(World, String)>,
     loops: Vec<JoinHandle<()>>,
@@ -224,17 +221,26 @@ impl PluginSupervisor {
         }
     }
 
+    /// Returns whether a slot has only its built-in plugin, and that one has nothing to do yet. The activation of another plugin
+    /// is confirmed only by a running loop.
+    fn waits_for_definition(&self, world: World, slot: &str) -> bool {
+        let mut builtins = self
+            .builtins
+            .iter()
+            .filter(|one| one.world == world && one.slot == slot);
+        builtins.any(|builtin| {
+            let is_missing = |resource| self.replica.snapshot().custom_kind(resource).is_none();
+            builtin.waits_for.is_some_and(is_missing) && self.registry.names_in_slot(world, slot) == [builtin.name]
+        })
+    }
+
     fn reconcile(&mut self) {
         for world in World::ALL.into_iter().filter(|world| world.runs() == Runs::InLoop) {
             let mut slots = self.registry.wanted_slots(world);
             if world == World::Scheduler {
                 slots.push(DEFAULT_SCHEDULER.to_owned());
-            } else if self.replica.snapshot().custom_kind(GATEWAY_CLASSES).is_none()
-                // The activation of another plugin is confirmed only by a running loop.
-                && self.registry.names_in_slot(world, GATEWAY_SLOT) == [GATEWAY_SLOT]
-            {
-                slots.retain(|slot| slot != GATEWAY_SLOT);
             }
+            slots.retain(|slot| !self.waits_for_definition(world, slot));
             for slot in slots {
                 if self.slots.insert((world, slot.clone())) {
                     let thread = self.start_loop(world, &slot);
@@ -292,7 +298,9 @@ impl PolicyHandler for PluginSupervisor {
 
     fn handle_changes(&mut self, changes: &Batch) {
         let mut keys = changes.events.iter().map(|event| &event.key);
-        self.stale |= keys.any(|key| &*key.resource == RESOURCE || &*key.name == GATEWAY_CLASSES);
+        let is_awaited = |name: &str| self.builtins.iter().any(|builtin| builtin.waits_for == Some(name));
+        let is_definition = |key: &Key| &*key.resource == definition::RESOURCE && is_awaited(&key.name);
+        self.stale |= keys.any(|key| &*key.resource == RESOURCE || is_definition(key));
     }
 
     fn sync_plugins(&mut self, term: Option<u64>) {

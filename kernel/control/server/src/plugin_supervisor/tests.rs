@@ -30,7 +30,7 @@ fn start(replica: &ReplicaHandle, leadership: watch::Receiver<Option<u64>>) -> P
         replica.clone(),
         leadership,
         engine,
-        Vec::new(),
+        &[sampan_builtin::declared("gateway-api").unwrap()],
         &events,
         ControllerApi::without_review(),
     )
