@@ -21,6 +21,7 @@ pub const CONTROLLER: &str = "sampan.dev/ingress";
 /// With the value `master`, the annotations of an Ingress apply to all others with its host.
 pub const MERGEABLE: &str = "nginx.org/mergeable-ingress-type";
 
+pub const NGINX_SSL_REDIRECT: &str = "nginx.ingress.kubernetes.io/ssl-redirect";
 pub const NGINX_TIMEOUT: &str = "nginx.ingress.kubernetes.io/proxy-read-timeout";
 
 /// The cause for which most annotations have no effect.
@@ -134,6 +135,11 @@ pub fn meaning(key: &str, value: &str) -> Meaning {
         (false, _) if !key.starts_with("ingress.sampan.dev/") => Meaning::NoEffect,
         _ => Meaning::Accepted,
     }
+}
+
+/// Returns whether this value of [`NGINX_SSL_REDIRECT`] redirects in Sampan, but not in ingress-nginx, which needs `spec.tls`.
+pub fn redirects_without_tls(value: &str, spec: &Value) -> bool {
+    !is_off(value) && spec["tls"].as_array().is_none_or(Vec::is_empty)
 }
 
 /// Returns whether an annotation forbids plain HTTP. `spec.tls` does not matter: the certificate may be in another Ingress,

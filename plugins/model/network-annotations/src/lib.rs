@@ -8,6 +8,7 @@
 //! assert_eq!(ingress::meaning("nginx.ingress.kubernetes.io/auth-type", "basic"), Meaning::Restriction);
 //! assert_eq!(ingress::meaning("cert-manager.io/issuer", "ca"), Meaning::Accepted);
 //! ```
+pub mod bypasses;
 pub mod certificates;
 pub mod ingress;
 pub mod nginx;

@@ -1,14 +1,12 @@
 //! The little that the rules need of an object, so that the objects of a large cluster need not be kept.
 use super::{Problem, status};
 use crate::capacity;
+use network_annotations::service::EXCLUDED_NODE;
 use sampan_api::{failures::Failure, pod_model::well_known, quantity::Resources, service_account::NODE_ANNOTATION};
 use sampan_manifests::doc::{Doc, list, number, text, text_map};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
-
-/// The label of the nodes that announce no address.
-const EXCLUDED_NODE: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 pub type Labels = BTreeMap<String, String>;
 

@@ -29,10 +29,7 @@ pub(super) struct Record {
 
 /// Returns whether a rotation has begun and is not done.
 pub fn is_under_way(state: &Snapshot) -> bool {
-    let stored = state
-        .get(&features::key())
-        .map(|cluster| cluster.field_value("status")["authority"].take());
-    serde_json::from_value::<Record>(stored.unwrap_or_default()).is_ok_and(|record| record.step != Step::Done)
+    Record::stored(state).is_some_and(|record| record.step != Step::Done)
 }
 
 impl Record {
@@ -56,10 +53,14 @@ impl Record {
         Ok((record, new.key_pem()))
     }
 
+    fn stored(state: &Snapshot) -> Option<Self> {
+        let stored = state.get(&features::key())?.field_value("status")["authority"].take();
+        serde_json::from_value(stored).ok()
+    }
+
     /// Reads the record, unless it is about other authorities, as after a restore without the keys.
     pub fn of(state: &Snapshot, authority: &Authority) -> Option<Self> {
-        let stored = state.get(&features::key())?.field_value("status")["authority"].take();
-        let record: Record = serde_json::from_value(stored).ok()?;
+        let record = Record::stored(state)?;
         let is_named = |own: &Signer| own.pem == record.certificate || own.certificate.fingerprint == record.replaces;
         let is_own = authority.signers().all().any(|own| is_named(own));
         is_own.then_some(record)

@@ -1,4 +1,5 @@
 //! Warnings about well-known annotations, which count as fields. Annotations that other programs read on their own get none.
+mod bypasses;
 mod known;
 #[cfg(test)]
 mod tests;
@@ -9,7 +10,13 @@ pub use unenforced::of_cni_policy;
 use crate::{Document, FieldValue, pod::template_path};
 use known::{ANY, APPARMOR, OF_INTERFACE, OWN, POD_SECURITY, RESTRICTING, WITHOUT_EFFECT};
 use network_annotations::{Meaning, ingress, nginx, service};
-use sampan_api::{Selection, kinds::nearest, meta::LAST_APPLIED, pod_model::well_known, wasm_annotations};
+use sampan_api::{
+    Selection,
+    kinds::nearest,
+    meta::{LAST_APPLIED, Meta},
+    pod_model::well_known,
+    wasm_annotations,
+};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -31,7 +38,8 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
     let of_mesh = |key: &str, value: &str| no_effect(&unenforced::of_mesh(key, value, state)?);
     let is_served = kind == "Ingress" && may_be_served(object, state);
     let problems = if is_served {
-        ingress_problems(object)
+        warnings.extend(bypasses::warning(object, state));
+        settings(&object.metadata, &object["spec"]).problems
     } else {
         Vec::new()
     };
@@ -197,10 +205,12 @@ fn may_be_served(object: &Document, state: &Snapshot) -> bool {
     ) != Some(false)
 }
 
-fn ingress_problems(object: &Document) -> Vec<nginx::Problem> {
-    let rules = nginx::Rules::of(&object.metadata.namespace, &object["spec"]);
-    let annotations = object.metadata.annotations.iter();
-    nginx::Settings::read(annotations.map(|(key, value)| (key.as_str(), value.as_str())), &rules).problems
+fn settings(meta: &Meta, spec: &Value) -> nginx::Settings {
+    let annotations = meta
+        .annotations
+        .iter()
+        .map(|(key, value)| (key.as_str(), value.as_str()));
+    nginx::Settings::read(annotations, &nginx::Rules::of(&meta.namespace, spec))
 }
 
 fn of_ingress(problems: &[nginx::Problem], key: &str, value: &str) -> Option<String> {
@@ -216,10 +226,10 @@ fn of_ingress(problems: &[nginx::Problem], key: &str, value: &str) -> Option<Str
 
 /// ingress-nginx ignores its `ssl-redirect` for a host without a certificate, so some manifests have it without meaning it.
 fn without_tls(spec: &Value, key: &str, value: &str) -> Option<String> {
-    let applies = key == "nginx.ingress.kubernetes.io/ssl-redirect" && ingress::needs_https(key, value);
+    let applies = key == ingress::NGINX_SSL_REDIRECT && ingress::redirects_without_tls(value, spec);
     let warning = "HTTP is redirected although the Ingress has no spec.tls: add a certificate, name a load balancer \
                    that ends TLS in --ingress-trusted-proxies, or remove the annotation";
-    (applies && spec["tls"].items().is_empty()).then(|| warning.to_owned())
+    applies.then(|| warning.to_owned())
 }
 
 fn of_namespace_label(key: &str) -> Option<String> {

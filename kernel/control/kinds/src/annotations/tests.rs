@@ -232,3 +232,36 @@ fn an_account_may_restrict_the_secrets_of_its_pods() {
     assert!(!admits(None, json!({"imagePullSecrets": [{"name": "own"}]})));
     assert!(!admits(Some(&stored), uses("ephemeralContainers", "other")));
 }
+
+#[test]
+fn either_ingress_of_a_bypass_gets_a_warning() {
+    let ingress = |name: &str, host: &str, path: &str, mut annotations: Value| {
+        annotations["nginx.ingress.kubernetes.io/use-regex"] = "true".into();
+        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+        let path = json!({"path": path, "pathType": "ImplementationSpecific", "backend": backend});
+        let mut ingress = manifest(
+            "Ingress",
+            annotations,
+            json!({"rules": [{"host": host, "http": {"paths": [path]}}]}),
+        );
+        ingress["metadata"]["name"] = name.into();
+        ingress
+    };
+    let empty = || with(cluster(), manifest("Namespace", json!({}), json!({})));
+    let login = || json!({"nginx.ingress.kubernetes.io/auth-url": "http://login"});
+    let admin = ingress("admin", "shop.example", "/(api|v1)/admin", login());
+    let open = |host, annotations| ingress("api", host, "/api/([a-z0-9]+)(.*)", annotations);
+    for (first, second) in [
+        (admin.clone(), open("shop.example", json!({}))),
+        (open("shop.example", json!({})), admin.clone()),
+    ] {
+        assert_eq!(warned(first.clone(), &with(empty(), first.clone())), "");
+        let warning = warned(second, &with(empty(), first));
+        let words = "shop.example/(api|v1)/admin of the Ingress default/admin may be served without its restrictions, by the \
+                     pattern /api/([a-z0-9]+)(.*) of the Ingress default/api";
+        assert!(warning.contains(words), "{warning}");
+    }
+    for harmless in [open("other.example", json!({})), open("shop.example", login())] {
+        assert_eq!(warned(harmless, &with(empty(), admin.clone())), "");
+    }
+}

@@ -62,7 +62,7 @@ pub fn of_policy(object: &Document, state: &Snapshot) -> Option<String> {
     let mut agents = state
         .list(&selection)
         .filter(|(_, node)| node.metadata.annotations.contains_key(NODE_ANNOTATION));
-    let (_, node) = agents.find(|(_, node)| node.field_value("spec")["podCIDR"].text().is_empty())?;
+    let (_, node) = agents.find(|(_, node)| !node.may_mention("spec", "podCIDR"))?;
     Some(format!(
         "the policy restricts no pod on the node {}, which runs without root: run it as root, or set the annotation \
          wasm.sampan.dev/allowed-hosts on the pods",

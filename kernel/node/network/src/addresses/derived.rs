@@ -5,7 +5,10 @@ use crate::{
     IngressAddresses,
     objects::{endpoints, kube_dns::NodeEndpoint},
 };
-use network_annotations::service::{PROXY, PROXY_GATEWAY, PROXY_INGRESS};
+use network_annotations::{
+    ingress::{self, NGINX_SSL_REDIRECT},
+    service::{PROXY, PROXY_GATEWAY, PROXY_INGRESS},
+};
 use sampan_api::{Key, Object, ingress_references::INGRESSES, json::FieldValue};
 use sampan_client::WatchEvent;
 use sampan_node_plugins::{ObjectChange, ObjectIndex};
@@ -14,8 +17,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
 };
-
-const SSL_REDIRECT: &str = "nginx.ingress.kubernetes.io/ssl-redirect";
 
 pub struct DerivedObjects {
     endpoint: NodeEndpoint,
@@ -26,7 +27,7 @@ pub struct DerivedObjects {
     balancers: BTreeMap<Key, Option<Box<Object>>>,
     /// Pairs of an address that this node shows, and one at which its packets may arrive.
     translations: Vec<(IpAddr, IpAddr)>,
-    /// The Ingresses with [`SSL_REDIRECT`] and without TLS, as the servers have them.
+    /// The Ingresses with [`NGINX_SSL_REDIRECT`] and without TLS, as the servers have them.
     redirecting: BTreeMap<Key, Box<Object>>,
     /// The annotation does not apply to those.
     needs_tls: bool,
@@ -95,7 +96,7 @@ impl DerivedObjects {
     fn by_defaults(&self, ingress: &Object) -> WatchEvent {
         let mut ingress = Box::new(ingress.clone());
         if self.needs_tls {
-            ingress.metadata.annotations.remove(SSL_REDIRECT);
+            ingress.metadata.annotations.remove(NGINX_SSL_REDIRECT);
         }
         WatchEvent::Applied(ingress)
     }
@@ -158,7 +159,8 @@ impl DerivedObjects {
 }
 
 fn redirects_without_tls(ingress: &Object) -> bool {
-    ingress.metadata.annotations.contains_key(SSL_REDIRECT) && ingress.field_value("spec")["tls"].items().is_empty()
+    let value = ingress.metadata.annotations.get(NGINX_SSL_REDIRECT);
+    value.is_some_and(|value| ingress::redirects_without_tls(value, &ingress.field_value("spec")))
 }
 
 fn parsed<'a>(texts: impl Iterator<Item = &'a Value>) -> BTreeSet<IpAddr> {

@@ -1,5 +1,6 @@
 //! Finds the objects of a cluster for which the two behaviours of a default differ.
 use anyhow::Result;
+use network_annotations::ingress::{self, NGINX_SSL_REDIRECT};
 use sampan_api::{defaults::Setting, ingress_references::INGRESSES, rpc};
 use sampan_manifests::doc::{Doc, list, number, text};
 use sampan_session::Session;
@@ -61,6 +62,6 @@ fn grants_node_proxy(role: &Doc) -> bool {
 }
 
 fn redirects_without_tls(ingress: &Doc) -> bool {
-    ingress.value["metadata"]["annotations"]["nginx.ingress.kubernetes.io/ssl-redirect"] == "true"
-        && list(&ingress.value, "/spec/tls").is_empty()
+    let value = ingress.value["metadata"]["annotations"][NGINX_SSL_REDIRECT].as_str();
+    value.is_some_and(|value| ingress::redirects_without_tls(value, &ingress.value["spec"]))
 }
