@@ -86,7 +86,7 @@ fn find(host: &str, paths: Vec<&Path>) -> BTreeMap<Key, Problem> {
                 path.text()
             ),
         };
-        (Key::new(crate::INGRESSES, &own.namespace, &own.name), problem)
+        (Key::new(crate::CHECKS, &own.namespace, &own.name), problem)
     };
     bypasses::find(paths).into_iter().map(problem).collect()
 }

@@ -52,12 +52,14 @@ pub fn warning(object: &Document, state: &Snapshot) -> Option<String> {
         theirs.iter().find_map(|(host, theirs)| {
             let (path, pattern) = *bypasses::find(own.get(host)?.iter().chain(theirs).collect()).first()?;
             let [restricted, open] = [path, pattern].map(Path::ingress);
+            // The writer may have no right to read the Ingresses of that namespace.
+            let whose = if restricted.namespace == meta.namespace {
+                format!("{host}{:.200} of the Ingress {}/{}", path.text(), restricted.namespace, restricted.name)
+            } else {
+                format!("a path of {host} in an Ingress of another namespace")
+            };
             Some(format!(
-                "spec.rules: {host}{:.200} of the Ingress {}/{} may be served without its restrictions, by the pattern {:.200} \
-                 of the Ingress {}/{}: {REMEDY}",
-                path.text(),
-                restricted.namespace,
-                restricted.name,
+                "spec.rules: {whose} may be served without its restrictions, by the pattern {:.200} of the Ingress {}/{}: {REMEDY}",
                 pattern.text(),
                 open.namespace,
                 open.name

@@ -261,6 +261,13 @@ fn either_ingress_of_a_bypass_gets_a_warning() {
                      pattern /api/([a-z0-9]+)(.*) of the Ingress default/api";
         assert!(warning.contains(words), "{warning}");
     }
+    let mut foreign = open("shop.example", json!({}));
+    foreign["metadata"]["namespace"] = "other".into();
+    let warning = warned(foreign, &with(empty(), admin.clone()));
+    assert!(
+        warning.contains("of another namespace") && !warning.contains("admin"),
+        "{warning}"
+    );
     for harmless in [open("other.example", json!({})), open("shop.example", login())] {
         assert_eq!(warned(harmless, &with(empty(), admin.clone())), "");
     }
