@@ -7,12 +7,12 @@
 use super::{
     guard::{at_pods, drop_unchecked, is_pod, set_checked},
     nft::{
-        Expression, Hook, Verdict,
+        Expression, Hook, Register, Verdict,
         expression::{Meta, STATE_INVALID},
     },
     registers::{FAMILIES, PacketRegisters, SCRATCH, bits, named, rule, verdict},
     rules::{answers_pass, is_hairpin, neighbours},
-    settings::Settings,
+    settings::{Settings, octets},
 };
 use sampan_node_plugins::network::Family;
 
@@ -63,7 +63,20 @@ fn drop_invalid(family: Family) -> [Vec<Expression>; 2] {
 
 /// Lets open connections pass, and marks the other packets of pods for the guard.
 fn beginning(hook: Hook, settings: &Settings) -> Vec<Vec<Expression>> {
-    [vec![answers_pass()], at_pods(hook, settings, &set_checked(true))].concat()
+    let mut rules = [vec![answers_pass()], at_pods(hook, settings, &set_checked(true))].concat();
+    // With one of these sets emptied, a packet could arrive with another source than its own, which a policy may admit.
+    for (pods, set) in settings
+        .pod_ranges
+        .iter()
+        .flat_map(|pods| [(pods, "own"), (pods, "cluster")])
+    {
+        let is_emptied = vec![
+            Expression::Value(Register(0), octets(pods.address)),
+            Expression::NotIn(named(set, pods.address.family()), Register(0)),
+        ];
+        rules.extend(at_pods(hook, settings, &rule([is_emptied, verdict(Verdict::Drop)])));
+    }
+    rules
 }
 
 /// Takes the mark from the packets of restricted pods, and drops those to which no egress rule gives it back.

@@ -10,12 +10,13 @@ use super::{
         expression::{Layer, Meta, STATUS_DNAT},
     },
     registers::{PacketRegisters, SCRATCH, bits, named, no_priority, number, rule, verdict},
-    services::protocol,
 };
 use sampan_data_plane::signals;
-use sampan_node_plugins::network::{Family, Protocol};
+use sampan_node_plugins::network::Family;
 
 pub(super) const SILENT: &str = "silent";
+
+const UDP: u8 = 17;
 
 /// Elements that have expired count until Linux collects them.
 pub(super) const MAX_ENTRIES: u32 = 2 * signals::MAX_ADDRESSES as u32;
@@ -36,7 +37,7 @@ pub(super) fn recording(family: Family) -> Vec<Expression> {
         Expression::Payload(Layer::Network, hop_limit, 1, SCRATCH),
         Expression::Equal(SCRATCH, vec![signals::HOP_LIMIT]),
         Expression::Meta(Meta::Protocol, SCRATCH),
-        Expression::Equal(SCRATCH, vec![protocol(Protocol::Udp)]),
+        Expression::Equal(SCRATCH, vec![UDP]),
         Expression::Payload(Layer::Transport, 2, 2, SCRATCH),
         Expression::Equal(SCRATCH, signals::PORT.to_be_bytes().to_vec()),
     ];

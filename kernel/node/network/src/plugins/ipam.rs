@@ -185,12 +185,21 @@ impl Ipam {
         }
         let addresses = match (chosen, passed.iter().min()) {
             (Err(_), Some((risk, address))) => {
-                if let Risk::OtherNamespace(node) = risk {
-                    // A pod that accepts no other address has asked for this one. Otherwise the node would start no more pods.
-                    if passed.len() == 1 {
-                        return Err(ClaimError::Stale(*address, node.clone()));
+                // A pod that accepts no other address has asked for this one, and can wait. Among several it must get one, or the
+                // node would start no more pods.
+                match (risk, passed.len()) {
+                    (Risk::OtherNamespace(node), 1) => return Err(ClaimError::Stale(*address, node.clone())),
+                    (
+                        Risk::Recent {
+                            is_of_other_namespace: true,
+                            ..
+                        },
+                        1,
+                    ) => return Err(ClaimError::Recent(*address)),
+                    (Risk::OtherNamespace(node), _) => {
+                        tracing::warn!(pod = pod.name, %address, node, "an unreachable node may know each free address as another pod's");
                     }
-                    tracing::warn!(pod = pod.name, %address, node, "the policies of an unreachable node may know each free address as another pod's");
+                    _ => {}
                 }
                 self.keep(slot, pod.clone(), *address);
                 self.pool.lock().claim(&pod.uid)?
@@ -295,6 +304,11 @@ pub enum ClaimError {
          that node, delete the Node, or let the pod have another address"
     )]
     Stale(Ipv4Addr, String),
+    #[error(
+        "a pod of another namespace had {0} less than two minutes ago, and some node's NetworkPolicies may not know that it is \
+         gone: wait, or let the pod have another address"
+    )]
+    Recent(Ipv4Addr),
 }
 
 #[cfg(test)]
@@ -370,6 +384,19 @@ mod tests {
             "{refusal}"
         );
         assert_eq!(claim("trusted", "successor").await, Ok(2));
+
+        // Before any node is known to have missed it, a release already counts.
+        ipam.stale.lock().update(&tainted("away", "other"));
+        ipam.stale.lock().settle(true, Instant::now());
+        ipam.clone().release("d".to_owned()).await;
+        let refusal = claim("third", "early").await.unwrap_err();
+        assert!(refusal.contains("less than two minutes ago"), "{refusal}");
+        ipam.clone().release("successor".to_owned()).await;
+        assert_ne!(
+            claim("third", "early").await.unwrap(),
+            2,
+            "the earliest release goes first"
+        );
     }
 
     #[tokio::test]

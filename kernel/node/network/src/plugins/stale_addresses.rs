@@ -29,7 +29,10 @@ const MAX_ABSENCES: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Risk {
     /// The address was just released, and a node that has missed this may not count as unreachable yet.
-    Recent,
+    Recent {
+        released: Instant,
+        is_of_other_namespace: bool,
+    },
     /// This unreachable node knows the address as that of a pod in the same namespace, whose labels the new pod could have, too.
     SameNamespace(String),
     OtherNamespace(String),
@@ -152,8 +155,13 @@ impl StaleAddresses {
                 Risk::OtherNamespace(node)
             })
         };
-        let released = self.holders.get(&address).and_then(|(_, released)| *released);
-        let recent = released.filter(|at| now < *at + NOTICE_TIME).map(|_| Risk::Recent);
+        let recent = self.holders.get(&address).and_then(|(last, released)| {
+            let (released, is_of_other_namespace) = (released.filter(|at| now < *at + NOTICE_TIME)?, last != namespace);
+            Some(Risk::Recent {
+                released,
+                is_of_other_namespace,
+            })
+        });
         let worst = self.absences.iter().filter_map(of_absence).chain(recent).max();
         worst.filter(|_| self.has_policies)
     }
@@ -204,7 +212,13 @@ pub(super) mod tests {
         stale.settle(true, lost);
         assert_eq!(
             [old, recent].map(|one| stale.risk(one, "shop", lost)),
-            [None, Some(Risk::Recent)]
+            [
+                None,
+                Some(Risk::Recent {
+                    released: lost,
+                    is_of_other_namespace: false
+                })
+            ]
         );
 
         stale.update(&tainted("away", UNREACHABLE));

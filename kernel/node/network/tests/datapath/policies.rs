@@ -185,4 +185,11 @@ fn no_emptied_map_set_or_chain_lifts_a_policy() {
         assert_silent(&lab.pods[1].namespace, NODE, 9090);
         assert_eq!(ask(&lab.outside, NODE, 9090).0, "node");
     }
+    // Without the cluster's ranges, a pod would reach the pods of other nodes from the node's address.
+    lab.open();
+    let pods = lab.links();
+    lab.act(|datapath| datapath.replace_with(&[], &pods)).unwrap();
+    assert_eq!(ask(&lab.pods[0].namespace, OUTSIDE, 8080).0, "outside");
+    lab.node.nft(&[&format!("flush set inet {TABLE} cluster4")]);
+    assert_silent(&lab.pods[0].namespace, OUTSIDE, 8080);
 }
