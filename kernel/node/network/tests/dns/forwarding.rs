@@ -8,7 +8,8 @@ use hickory_proto::{
         rdata,
     },
 };
-use tokio::net::TcpStream;
+use std::net::SocketAddr;
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 #[tokio::test]
 async fn asked_once_and_kept() {
@@ -83,7 +84,7 @@ async fn another_server_helps_out() {
     let dns = dns(&[silent.address, broken.address, good.address]);
     let server = dns.address;
     assert_eq!(data(&by_udp(server, "one.example.", A).await), ["192.0.2.1"]);
-    // The server that has answered is asked first from then on.
+    // The server that has answered is asked first for a while.
     assert_eq!(data(&by_udp(server, "two.example.", A).await), ["192.0.2.1"]);
     assert_eq!((silent.asked(), broken.asked(), good.asked()), (1, 1, 2));
     assert_eq!(figure(&dns, "sampan_dns_upstream_failures_total"), 2);
@@ -115,6 +116,63 @@ async fn a_truncated_upstream_answer_is_fetched_by_tcp() {
     let mut stream = TcpStream::connect(server).await.unwrap();
     assert_eq!(by_tcp(&mut stream, "example.org.", A).await.answers.len(), 200);
     assert_eq!(upstream.asked(), 2);
+}
+
+/// Starts a server that has 400 addresses, and sends the first bytes of that answer by UDP, with these flags in its third byte.
+async fn cutting(bytes: usize, flags: u8) -> SocketAddr {
+    let (udp, tcp) = loop {
+        let udp = UdpSocket::bind(anywhere()).await.unwrap();
+        if let Ok(tcp) = TcpListener::bind(udp.local_addr().unwrap()).await {
+            break (udp, tcp);
+        }
+    };
+    let whole = |request: Message| {
+        let mut answer = plain(&request, ResponseCode::NoError);
+        answer.answers = (0..400)
+            .map(|number| a(&request.queries[0].name, (number % 200) as u8))
+            .collect();
+        answer
+    };
+    let address = udp.local_addr().unwrap();
+    tokio::spawn(async move {
+        let mut buffer = [0; 512];
+        let (length, from) = udp.recv_from(&mut buffer).await.unwrap();
+        let mut packet = whole(Message::from_vec(&buffer[..length]).unwrap()).to_vec().unwrap();
+        packet[2] |= flags;
+        udp.send_to(&packet[..bytes], from).await.unwrap();
+        let (mut stream, _) = tcp.accept().await.unwrap();
+        let answer = whole(read(&mut stream).await.unwrap());
+        write(&mut stream, &answer).await;
+    });
+    address
+}
+
+#[tokio::test]
+async fn an_answer_that_ends_within_a_record_is_fetched_by_tcp() {
+    for (bytes, flags) in [(511, 0x02), (5000, 0)] {
+        let dns = dns(&[cutting(bytes, flags).await]);
+        let mut stream = TcpStream::connect(dns.address).await.unwrap();
+        assert_eq!(
+            by_tcp(&mut stream, "example.org.", A).await.answers.len(),
+            400,
+            "{bytes}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_answer_still_counts_after_the_next_attempt_has_begun() {
+    let upstream = UdpSocket::bind(anywhere()).await.unwrap();
+    let dns = dns(&[upstream.local_addr().unwrap()]);
+    let answer_late = async {
+        let mut buffer = [0; 512];
+        let (length, from) = upstream.recv_from(&mut buffer).await.unwrap();
+        let answer = address(&Message::from_vec(&buffer[..length]).unwrap(), 1);
+        upstream.recv_from(&mut buffer).await.unwrap();
+        upstream.send_to(&answer.to_vec().unwrap(), from).await.unwrap();
+    };
+    let (answer, ()) = tokio::join!(by_udp(dns.address, "example.org.", A), answer_late);
+    assert_eq!(data(&answer), ["192.0.2.1"]);
 }
 
 /// Answers with a wrong id, to another question, and to no question, and a message that is not an answer.
@@ -198,7 +256,7 @@ async fn a_silent_stub_domain_leaves_a_client_its_other_names() {
         upstream: Vec::new(),
     };
     dns.server.set_forwarding(&forwarding, &[]);
-    let socket = tokio::net::UdpSocket::bind(anywhere()).await.unwrap();
+    let socket = UdpSocket::bind(anywhere()).await.unwrap();
     for _ in 0..140 {
         let packet = query("db.corp.example.", A).to_vec().unwrap();
         socket.send_to(&packet, dns.address).await.unwrap();

@@ -8,32 +8,30 @@ use hickory_proto::op::Message;
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    time::Duration,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpStream, UdpSocket},
-    time::timeout,
 };
-
-/// Timeout of the UDP exchange, and of the TCP exchange.
-const EXCHANGE_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// Maximum size of a UDP answer: larger than requested, to detect servers that ignore the request.
 const MAX_PACKET: usize = 4096;
 
+/// Flags in the third byte of a message.
+const RESPONSE: u8 = 0x80;
+const TRUNCATED: u8 = 0x02;
+
 /// Sends a query, and returns the answer and its size. Packets from other addresses, or which do not match the query,
-/// are ignored: the real answer may still arrive.
+/// are ignored: the real answer may still arrive. The caller limits the time.
 ///
 /// # Errors
-/// If there is no answer in time, or the server's interface is missing.
+/// If the server refuses the connection, or its interface is missing.
 pub async fn exchange(server: &NameServer, question: &Question, metrics: &DnsMetrics) -> io::Result<(Message, usize)> {
     let server = server.scoped()?;
-    let by_udp = timeout(EXCHANGE_TIMEOUT, udp(server, question, metrics)).await??;
-    if !by_udp.0.metadata.truncation {
-        return Ok(by_udp);
+    match udp(server, question, metrics).await? {
+        Some(whole) => Ok(whole),
+        None => tcp(server, question).await,
     }
-    timeout(EXCHANGE_TIMEOUT, tcp(server, question)).await?
 }
 
 fn query(question: &Question) -> io::Result<(u16, Vec<u8>)> {
@@ -42,7 +40,8 @@ fn query(question: &Question) -> io::Result<(u16, Vec<u8>)> {
     Ok((id, packet))
 }
 
-async fn udp(server: SocketAddr, question: &Question, metrics: &DnsMetrics) -> io::Result<(Message, usize)> {
+/// Returns `None` if the answer is truncated.
+async fn udp(server: SocketAddr, question: &Question, metrics: &DnsMetrics) -> io::Result<Option<(Message, usize)>> {
     // The kernel chooses a random port, and accepts packets only from the connected server.
     let any = match server {
         SocketAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
@@ -52,11 +51,19 @@ async fn udp(server: SocketAddr, question: &Question, metrics: &DnsMetrics) -> i
     socket.connect(server).await?;
     let (id, packet) = query(question)?;
     socket.send(&packet).await?;
-    let mut buffer = vec![0; MAX_PACKET];
+    let mut buffer = vec![0; MAX_PACKET + 1];
     loop {
         let length = socket.recv(&mut buffer).await?;
+        // A truncated answer may end within a record, so only its header counts.
+        if let [high, low, flags, ..] = buffer[..length]
+            && [high, low] == id.to_be_bytes()
+            && flags & RESPONSE != 0
+            && (flags & TRUNCATED != 0 || length > MAX_PACKET)
+        {
+            return Ok(None);
+        }
         match parse_response(&buffer[..length], id, question) {
-            Some(message) => return Ok((message, length)),
+            Some(message) => return Ok(Some((message, length))),
             None => metrics.count(DnsCounter::Mismatched),
         }
     }

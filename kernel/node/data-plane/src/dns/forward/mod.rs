@@ -18,8 +18,9 @@ use crate::failures::{Failures, Subject};
 use cache::Cache;
 use exchange::exchange;
 use futures::{
-    FutureExt,
+    FutureExt, StreamExt,
     future::{BoxFuture, Shared},
+    stream::FuturesUnordered,
 };
 use hickory_proto::{
     op::{Message, ResponseCode},
@@ -35,10 +36,14 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use upstreams::Upstreams;
+use tokio::time::timeout_at;
+use upstreams::{Servers, Upstreams};
 
 /// Timeout of a query over all attempts: clients give up after five seconds.
 const RESOLVE_TIMEOUT: Duration = Duration::from_millis(4500);
+
+/// Time after which the next server is asked as well.
+const LATE_AFTER: Duration = Duration::from_millis(1200);
 
 /// Maximum number of different queries in flight.
 const MAX_IN_FLIGHT: usize = 512;
@@ -176,10 +181,7 @@ impl Forwarder {
         let (this, of) = (self.clone(), question.clone());
         // In a separate task, so that the query ends and is removed from the map even if the caller is cancelled.
         let task = tokio::spawn(async move {
-            let answer = tokio::time::timeout(RESOLVE_TIMEOUT, this.ask_all(&of))
-                .await
-                .ok()
-                .flatten();
+            let answer = this.ask_all(&of).await;
             this.in_flight.lock().remove(&of);
             answer
         });
@@ -188,49 +190,84 @@ impl Forwarder {
         Some(waiting)
     }
 
-    /// Asks the servers in turn until one has an answer. An error response is returned only if no server has an answer.
+    /// Counts a query that the server at this index has not answered. Only one with a cause counts against its health.
+    fn count_failure(&self, servers: &Servers, at: usize, cause: Option<&str>) {
+        let server = servers.all[at].address;
+        tracing::debug!(%server, cause, "a name server has no answer");
+        self.metrics.count(DnsCounter::UpstreamFailures);
+        if let Some(cause) = cause {
+            let subject = || Subject::NameServer(Some(server));
+            self.failures.record(&servers.outcomes[at], &subject, cause);
+        }
+    }
+
+    /// Asks the servers in turn until one has an answer. If one is late, the next is asked as well, and either may answer. An
+    /// error response is returned only if no server has an answer.
     async fn ask_all(&self, question: &Question) -> Option<Arc<UpstreamAnswer>> {
         let generation = self.generation.load(Ordering::SeqCst);
         let servers = self.upstreams.servers(&question.name);
-        let first = servers.first.load(Ordering::Relaxed);
-        let mut last = None;
         if let Some(outcomes) = servers.unserved.as_ref().filter(|_| servers.all.is_empty()) {
             let cause = "the node's /etc/resolv.conf names no name server";
             self.failures.record(outcomes, &|| Subject::NameServer(None), cause);
         }
-        for number in 0..servers.all.len() * ATTEMPTS_PER_SERVER {
-            let at = (first + number) % servers.all.len();
-            let subject = || Subject::NameServer(Some(servers.all[at].address));
-            let (message, bytes) = match exchange(&servers.all[at], question, &self.metrics).await {
-                Ok(exchanged) => exchanged,
+        let (first, deadline) = (
+            servers.first(Instant::now()),
+            tokio::time::Instant::now() + RESOLVE_TIMEOUT,
+        );
+        let index = |attempt: usize| (first + attempt) % servers.all.len();
+        let fail = |attempt, cause: Option<&str>| self.count_failure(&servers, index(attempt), cause);
+        let (mut attempts, mut waiting) = (0..servers.all.len() * ATTEMPTS_PER_SERVER, FuturesUnordered::new());
+        // The last attempt and the time at which it is late, until it has failed.
+        let (mut current, mut last) = (None, None);
+        loop {
+            if current.is_none()
+                && let Some(attempt) = attempts.next()
+            {
+                waiting.push(
+                    exchange(&servers.all[index(attempt)], question, &self.metrics)
+                        .map(move |result| (attempt, result)),
+                );
+                current = Some((attempt, deadline.min(tokio::time::Instant::now() + LATE_AFTER)));
+            }
+            let until = current.map_or(deadline, |(_, late)| late);
+            let (attempt, result) = match timeout_at(until, waiting.next()).await {
+                Ok(Some(ended)) => ended,
+                Err(_) if until < deadline => {
+                    current
+                        .take()
+                        .inspect(|(attempt, _)| fail(*attempt, Some("it does not answer in time")));
+                    continue;
+                }
+                Ok(None) | Err(_) => return last,
+            };
+            // An earlier attempt was counted when it became late.
+            let is_current = current.take_if(|(current, _)| *current == attempt).is_some();
+            let (answer, bytes) = match result {
+                Ok((message, bytes)) => (Arc::new(UpstreamAnswer::of(message, question)), bytes),
                 Err(error) => {
-                    tracing::debug!(server = %servers.all[at].address, %error, "a name server does not answer");
-                    self.metrics.count(DnsCounter::UpstreamFailures);
-                    self.failures
-                        .record(&servers.outcomes[at], &subject, &error.to_string());
+                    if is_current {
+                        fail(attempt, Some(&error.to_string()));
+                    }
                     continue;
                 }
             };
-            let answer = Arc::new(UpstreamAnswer::of(message, question));
             if !matches!(answer.code, ResponseCode::NoError | ResponseCode::NXDomain) {
-                self.metrics.count(DnsCounter::UpstreamFailures);
                 // The other servers get only the names that have failed, for which their domains may be to blame.
-                if number == 0 {
-                    let cause = format!("it answers with the error \"{}\"", answer.code);
-                    self.failures.record(&servers.outcomes[at], &subject, &cause);
+                let cause = format!("it answers with the error \"{}\"", answer.code);
+                if is_current {
+                    fail(attempt, (attempt == 0).then_some(&cause));
                 }
                 last = Some(answer);
                 continue;
             }
-            servers.first.store(at, Ordering::Relaxed);
-            servers.outcomes[at].succeeded();
+            servers.answered(first, index(attempt), Instant::now());
+            servers.outcomes[index(attempt)].succeeded();
             let mut cache = self.cache.lock();
             if self.generation.load(Ordering::SeqCst) == generation {
                 cache.put(question.clone(), answer.clone(), bytes, Instant::now());
             }
             return Some(answer);
         }
-        last
     }
 }
 

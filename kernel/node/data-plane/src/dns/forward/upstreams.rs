@@ -15,7 +15,7 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, atomic::AtomicUsize},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -44,12 +44,37 @@ pub struct Forwarding {
 #[derive(Debug, Default)]
 pub struct Servers {
     pub all: Vec<NameServer>,
-    /// Index of the server that answered last. It is asked first.
-    pub first: AtomicUsize,
+    /// The server that is asked first in place of the first one, and when the first one was last tried.
+    substitute: Mutex<Option<(usize, Instant)>>,
     /// Those of each server.
     pub outcomes: Vec<Arc<Outcomes>>,
     /// The outcomes of the queries while the node has no server. A stub domain may lack servers on purpose.
     pub unserved: Option<Arc<Outcomes>>,
+}
+
+/// Interval at which one query tries the first server again. The servers may know different names, so their order matters.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Servers {
+    /// Returns the index of the server that a new query asks first.
+    pub fn first(&self, now: Instant) -> usize {
+        match &mut *self.substitute.lock() {
+            Some((at, tried)) if now < *tried + RETRY_INTERVAL => *at,
+            Some((_, tried)) => {
+                *tried = now;
+                0
+            }
+            None => 0,
+        }
+    }
+
+    /// Notes the server that has answered a query which began with the server `first`.
+    pub fn answered(&self, first: usize, at: usize, now: Instant) {
+        // A query that began with the substitute says nothing about the servers before it.
+        if at == 0 || at != first {
+            *self.substitute.lock() = (at != 0).then_some((at, now));
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -153,6 +178,19 @@ impl Upstreams {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_query_tries_the_first_server_again_and_its_answer_brings_all_back() {
+        let (servers, start) = (Servers::default(), Instant::now());
+        servers.answered(0, 1, start);
+        assert_eq!(servers.first(start), 1);
+        let later = start + RETRY_INTERVAL;
+        servers.answered(1, 1, later);
+        assert_eq!([servers.first(later), servers.first(later)], [0, 1]);
+        servers.answered(0, 0, later);
+        servers.answered(1, 1, later);
+        assert_eq!(servers.first(later), 0);
+    }
 
     fn asked(upstreams: &Upstreams, name: &str) -> String {
         let servers = upstreams.servers(&absolute(name).unwrap());
