@@ -1,35 +1,27 @@
 //! The built-in functions that the interpreter lacks, or has otherwise than OPA.
-use crate::budget;
-use regex::{Regex, RegexBuilder};
+use crate::{budget, patterns};
 use rego_format::Term;
 use regorus::{Engine, Value, unstable::BUILTINS};
-use std::{cell::RefCell, collections::BTreeMap};
 
 /// `None` is Rego's undefined. The interpreter checks the number of arguments.
 type Function = fn(&[Value]) -> Option<Value>;
 
-const FUNCTIONS: [(&str, u8, Function); 8] = [
+const FUNCTIONS: [(&str, u8, Function); 11] = [
     ("all", 1, |args| Some(items(&args[0])?.into_iter().all(is_true).into())),
     ("any", 1, |args| Some(items(&args[0])?.into_iter().any(is_true).into())),
     ("glob.match", 3, glob_match),
     ("numbers.range", 2, range),
-    ("re_match", 2, regex_match),
-    ("regex.match", 2, regex_match),
+    ("re_match", 2, patterns::is_match),
+    ("regex.find_all_string_submatch_n", 3, patterns::find_groups),
+    ("regex.find_n", 3, patterns::find),
+    ("regex.match", 2, patterns::is_match),
+    ("regex.replace", 3, patterns::replace),
     ("sprintf", 2, sprintf),
     ("to_number", 1, to_number),
 ];
 
 /// One call can fill the memory, and the budget cannot interrupt it.
 const UNBOUNDED: &str = "numbers.range_step";
-
-const MAX_PATTERNS: usize = 64;
-const MAX_PATTERN_BYTES: usize = 512 << 10;
-
-thread_local! {
-    static PATTERNS: RefCell<BTreeMap<String, Regex>> = RefCell::default();
-    /// Kept here, because the interpreter can drop an error that occurs within a function of the template.
-    static FAILURE: RefCell<Option<String>> = RefCell::default();
-}
 
 pub fn add(engine: &mut Engine) -> Result<(), String> {
     for (name, arity, function) in FUNCTIONS {
@@ -46,11 +38,6 @@ pub fn arity(name: &str) -> Option<usize> {
     let own = FUNCTIONS.iter().find(|own| own.0 == name).map(|own| own.1);
     let arity = own.or_else(|| Some(BUILTINS.get(name)?.1))?;
     (name != UNBOUNDED).then_some(arity.into())
-}
-
-/// Returns an error if a function has failed since the last call.
-pub fn take_failure() -> Result<(), String> {
-    FAILURE.take().map_or(Ok(()), Err)
 }
 
 fn is_true(value: &Value) -> bool {
@@ -146,49 +133,5 @@ fn glob_match(args: &[Value]) -> Option<Value> {
             _ => {}
         }
     }
-    regex_match(&[format!("(?s)^{regex}$").into(), args[2].clone()])
-}
-
-/// A pattern that does not compile is a failure and not undefined, since Go might have accepted it.
-fn regex_match(args: &[Value]) -> Option<Value> {
-    let (pattern, text): (&str, &str) = (args[0].as_string().ok()?, args[1].as_string().ok()?);
-    // Matching allocates nothing.
-    budget::charge(100 * text.len() as u64);
-    budget::check().ok()?;
-    PATTERNS.with_borrow_mut(|patterns| {
-        if !patterns.contains_key(pattern) {
-            let Ok(regex) = RegexBuilder::new(&with_ascii_classes(pattern))
-                .size_limit(MAX_PATTERN_BYTES)
-                .build()
-            else {
-                FAILURE.set(Some(format!(
-                    "the regular expression `{pattern}` is invalid or too large"
-                )));
-                return None;
-            };
-            if patterns.len() == MAX_PATTERNS {
-                patterns.pop_first();
-            }
-            patterns.insert(pattern.to_owned(), regex);
-        }
-        Some(patterns.get(pattern)?.is_match(text).into())
-    })
-}
-
-/// In Go, `\w`, `\d` and `\s` are ASCII. With all of Unicode, `\w{1,63}` would compile to megabytes.
-fn with_ascii_classes(pattern: &str) -> String {
-    let classes = [
-        (r"\w", "[[:word:]]"),
-        (r"\W", "[[:^word:]]"),
-        (r"\d", "[0-9]"),
-        (r"\D", "[^0-9]"),
-        (r"\s", r"[\t\n\f\r ]"),
-        (r"\S", r"[^\t\n\f\r ]"),
-    ];
-    let replace = |part: &str| {
-        classes
-            .iter()
-            .fold(part.to_owned(), |part, (from, to)| part.replace(from, to))
-    };
-    pattern.split(r"\\").map(replace).collect::<Vec<_>>().join(r"\\")
+    patterns::is_match(&[format!("(?s)^{regex}$").into(), args[2].clone()])
 }

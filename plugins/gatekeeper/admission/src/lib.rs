@@ -8,6 +8,7 @@ mod constraint;
 mod enforce;
 mod inventory;
 mod matching;
+mod patterns;
 mod program;
 mod references;
 mod syntax;

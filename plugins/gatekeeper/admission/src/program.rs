@@ -2,6 +2,7 @@
 use crate::{
     budget, builtins,
     inventory::Version,
+    patterns,
     references::{self, Read},
     syntax::normalize,
     undefined,
@@ -35,11 +36,12 @@ impl Program {
             return Err(format!("the Rego and its libs have more than {} KiB", MAX_SOURCE >> 10));
         }
         let mut engine = Engine::new();
-        engine.set_rego_v0(match source.version.as_str() {
+        let is_v0 = match source.version.as_str() {
             "" | "v0" => true,
             "v1" => false,
             other => return Err(format!("the version {other:?} of Rego is unknown: expected v0 or v1")),
-        });
+        };
+        engine.set_rego_v0(is_v0);
         // As in OPA, a built-in function is undefined for wrong arguments, and lines have any length.
         engine.set_strict_builtin_errors(false);
         engine.set_policy_length_config(PolicyLengthConfig {
@@ -48,7 +50,7 @@ impl Program {
         });
         let mut parser = engine.clone();
         let mut add = |name: &str, rego: &str| {
-            let rego = normalize(rego)?;
+            let rego = normalize(rego, is_v0)?;
             parser.add_policy(name.to_owned(), rego.clone()).map_err(one_line)?;
             let module = parser.get_modules().last().ok_or("the Rego is empty")?;
             engine
@@ -98,7 +100,7 @@ impl Program {
         budget::limit(&mut engine);
         engine.set_input(input);
         let result = engine.eval_rule(self.rule.clone());
-        builtins::take_failure()?;
+        patterns::take_failure()?;
         budget::check()?;
         let message = |violation: &Value| match &violation["msg"] {
             Value::String(text) => Ok(text.to_string()),

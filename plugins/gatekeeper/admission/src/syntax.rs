@@ -4,6 +4,8 @@
 //! |---|---|
 //! | a statement that starts with `(`, which it takes as a call of the line before | `;(` |
 //! | several bodies, `head { a } { b }` | `head { a } head { b }` |
+//! | a set or a function without a body, `names[list[_]]` or `is_ours("a")` | the same with the body `{ true }` |
+//! | `walk(x)`, which yields nothing without a second argument | `[w \| walk(x, w)][_]` |
 use regorus::{
     Source,
     unstable::{Lexer, Token, TokenKind},
@@ -13,7 +15,7 @@ use std::num::NonZeroU32;
 /// A position in the source, and the text to insert there.
 pub type Insertion<'a> = (u32, &'a str);
 
-pub fn normalize(rego: &str) -> Result<String, String> {
+pub fn normalize(rego: &str, is_v0: bool) -> Result<String, String> {
     // The parser reports what the lexer refuses.
     let tokens = tokens(rego).unwrap_or_default();
     let (mut insertions, mut rules, mut depth) = (Vec::new(), vec![Vec::new()], 0_usize);
@@ -33,7 +35,53 @@ pub fn normalize(rego: &str) -> Result<String, String> {
         depth += usize::from(is_any(token, &["(", "[", "{"]));
     }
     insertions.extend(rules.iter().flat_map(|rule| of_rule(rego, rule)));
+    let body = if is_v0 { " { true }" } else { " if { true }" };
+    // The first tokens are the package's.
+    insertions.extend(
+        rules
+            .iter()
+            .skip(1)
+            .filter_map(|rule| Some((end_without_body(rule, is_v0)?, body))),
+    );
+    insertions.extend(of_walks(&tokens));
     insert(rego, insertions)
+}
+
+/// Returns the end of a rule that is only the head of a set or a function. `rule` is as for [`of_rule`].
+fn end_without_body(rule: &[&Token], is_v0: bool) -> Option<u32> {
+    let [_, _, close] = rule else { return None };
+    (is_any(close, &[")"]) || (is_v0 && is_any(close, &["]"]))).then_some(close.1.end)
+}
+
+fn of_walks(tokens: &[Token]) -> Vec<Insertion<'static>> {
+    // Each open bracket has the start of its call of `walk`, as long as that has one argument.
+    let (mut insertions, mut open) = (Vec::new(), Vec::<Option<u32>>::new());
+    for (at, token) in tokens.iter().enumerate() {
+        if is_any(token, &["(", "[", "{"]) {
+            // The head of a function follows the end of another rule.
+            let is_head = |before: &Token| open.is_empty() && ends_term(before);
+            let is_call = |before: &Token| !is_any(before, &["."]) && !is_head(before);
+            open.push(match &tokens[..at] {
+                [.., before, name] if is_any(token, &["("]) && is_any(name, &["walk"]) && is_call(before) => {
+                    Some(name.1.start)
+                }
+                _ => None,
+            });
+        } else if is_any(token, &[","])
+            && let Some(call) = open.last_mut()
+        {
+            *call = None;
+        } else if is_any(token, &[")", "]", "}"])
+            && let Some(Some(start)) = open.pop()
+        {
+            insertions.extend([
+                (start, "[walked__ | "),
+                (token.1.start, ", walked__"),
+                (token.1.end, "][_]"),
+            ]);
+        }
+    }
+    insertions
 }
 
 /// Insertions at one position keep their order.

@@ -343,3 +343,50 @@ fn the_default_budget_covers_thousands_of_objects_and_ends_before_the_memory() {
     let same = "data.inventory.namespace[_].v1.Service[msg].spec.selector == input.review.object.metadata.labels";
     assert_eq!(denial(same, services.collect()), "[a] web-1");
 }
+
+/// The messages are those of `opa eval`.
+#[test]
+fn walks_rules_without_a_body_and_patterns_decide_as_in_opa() {
+    let v0 = |rules: &str, body: &str| json!({"rego": format!("package p\n{rules}\nviolation[{{\"msg\": msg}}] {{ {body} }}")});
+    let v1 = |rules: &str, body: &str| {
+        let rego = format!("package p\n{rules}\nviolation contains {{\"msg\": msg}} if {{ {body} }}");
+        json!({"code": [{"engine": "Rego", "source": {"version": "v1", "rego": rego}}]})
+    };
+    let printed = |term: &str| rule(&format!("msg := sprintf(`%v`, [{term}])"));
+    let walking = "[at, part] := walk({`a`: [{`b`: 1}]}); part.b; msg := sprintf(`%v`, [at])";
+    for (target, message) in [
+        (rule(walking), r#"["a", 0]"#),
+        (v1("", walking), r#"["a", 0]"#),
+        (rule("walk([[7]]) = [at, 7]; msg := sprintf(`%v`, [at])"), "[0, 0]"),
+        (rule("walk([[7]], [at, 7]); msg := sprintf(`%v`, [at])"), "[0, 0]"),
+        (printed("count([one | one := walk([1, [2]])])"), "4"),
+        (
+            v0(
+                "names[input.review.object.spec.none[_]]",
+                "msg := sprintf(`%v`, [count(names)])",
+            ),
+            "0",
+        ),
+        (
+            v0("list := [`a`, `b`]\nnames[list[_]]", "msg := concat(`+`, names)"),
+            "a+b",
+        ),
+        (
+            v1("is_ours(`a`)", "is_ours(`a`); not is_ours(`b`); msg := `ours`"),
+            "ours",
+        ),
+        (printed(r"regex.replace(`a web`, `([\w.-]{2,63})`, `<$1>`)"), "a <web>"),
+        (printed(r"regex.find_n(`\w{1,127}`, `a b c`, 2)"), r#"["a", "b"]"#),
+        (
+            printed(r"regex.find_all_string_submatch_n(`(\w{1,127})(:)?`, `a b:`, -1)"),
+            r#"[["a", "a", ""], ["b:", "b", ":"]]"#,
+        ),
+        (printed(r"regex.match(`^{{.*}}\p{Lu}{2}\{$`, `{{a}}AB{`)"), "true"),
+    ] {
+        assert_eq!(
+            denial(policy("K", target.clone(), json!({}))),
+            format!("[k] {message}"),
+            "{target}"
+        );
+    }
+}
