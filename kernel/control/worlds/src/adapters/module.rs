@@ -26,6 +26,23 @@ pub(crate) struct Module<'a> {
 /// Limit of the custom sections, which nothing else bounds.
 const MAX_CUSTOM_SECTIONS: usize = 1000;
 
+const PAGE: u64 = 64 << 10;
+
+/// Returns 0 for what is no plain constant.
+fn constant(expression: &ConstExpr<'_>) -> i32 {
+    match expression.get_operators_reader().read() {
+        Ok(Operator::I32Const { value }) => value,
+        _ => 0,
+    }
+}
+
+fn address(segment: &Data<'_>) -> i32 {
+    match &segment.kind {
+        DataKind::Active { offset_expr, .. } => constant(offset_expr),
+        DataKind::Passive => 0,
+    }
+}
+
 fn all<T>(items: impl IntoIterator<Item = wasmparser::Result<T>>) -> wasmparser::Result<Vec<T>> {
     items.into_iter().collect()
 }
@@ -58,9 +75,17 @@ impl<'a> Module<'a> {
                 _ => {}
             }
         }
-        if module.memories.is_empty() {
+        let end = |segment: &Data<'_>| u64::from(address(segment).cast_unsigned()) + segment.data.len() as u64;
+        let active = module
+            .data
+            .iter()
+            .filter(|one| matches!(one.kind, DataKind::Active { .. }));
+        let pages = active.map(end).max().unwrap_or(0).div_ceil(PAGE);
+        let Some(memory) = module.memories.first_mut() else {
             return Err(AdaptError::Module("it has no memory".to_owned()));
-        }
+        };
+        // The minimum that OPA declares leaves out its last data segment.
+        memory.initial = memory.initial.max(pages.min(memory.maximum.unwrap_or(pages)));
         Ok(module)
     }
 
@@ -99,16 +124,37 @@ impl<'a> Module<'a> {
     /// Returns the address below which there is only the stack, or 0. With `--stack-first`, as for Rust, lld starts the stack
     /// pointer, which is the first global, where the data begins.
     pub fn data_start(&self) -> i32 {
-        let constant = |expression: &ConstExpr<'_>| match expression.get_operators_reader().read() {
-            Ok(Operator::I32Const { value }) => value,
-            _ => 0,
-        };
-        let address = |segment: &Data<'_>| match &segment.kind {
-            DataKind::Active { offset_expr, .. } => constant(offset_expr),
-            DataKind::Passive => 0,
-        };
         let stack = self.globals.first().map(|global| constant(&global.init_expr));
         let lowest = self.data.iter().map(address).min();
         lowest.filter(|_| lowest == stack).unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wasm_encoder::{DataSection, ImportSection};
+
+    #[test]
+    fn the_memory_has_room_for_all_data() {
+        for (address, pages) in [(0, 2), (131_000, 2), (131_037, 3)] {
+            let (mut imports, mut data, mut module) =
+                (ImportSection::new(), DataSection::new(), wasm_encoder::Module::new());
+            let memory = wasm_encoder::MemoryType {
+                minimum: 2,
+                maximum: None,
+                memory64: false,
+                shared: false,
+                page_size_log2: None,
+            };
+            imports.import("env", "memory", memory);
+            data.active(0, &wasm_encoder::ConstExpr::i32_const(address), [1; 72]);
+            module.section(&imports).section(&data);
+            assert_eq!(
+                Module::parse(module.as_slice()).unwrap().memories[0].initial,
+                pages,
+                "{address}"
+            );
+        }
     }
 }
