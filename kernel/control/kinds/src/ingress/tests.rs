@@ -151,12 +151,14 @@ fn a_backend_is_a_service_or_a_resource() {
 }
 
 #[test]
-fn a_class_is_named_once() {
+fn a_class_may_be_named_twice_if_the_names_agree() {
     let mut spec = with("", "Prefix", "/", &web());
     let annotation = json!({"kubernetes.io/ingress.class": "sampan"});
     assert!(wrong("Ingress", &spec, &annotation).is_empty());
     spec["ingressClassName"] = json!("sampan");
     assert!(ingress(&spec).is_empty());
+    assert!(wrong("Ingress", &spec, &annotation).is_empty());
+    spec["ingressClassName"] = json!("other");
     assert_eq!(
         wrong("Ingress", &spec, &annotation),
         ["metadata.annotations.kubernetes.io/ingress.class"]

@@ -27,9 +27,14 @@ pub fn ingress(object: &Document, causes: &mut Causes) {
     }
     if let Some(class) = spec["ingressClassName"].as_str() {
         causes.name("spec.ingressClassName", class);
-        if object.metadata.annotations.contains_key(CLASS_ANNOTATION) {
+        if object
+            .metadata
+            .annotations
+            .get(CLASS_ANNOTATION)
+            .is_some_and(|annotated| annotated != class)
+        {
             let field = format!("metadata.annotations.{CLASS_ANNOTATION}");
-            causes.add(field, "must not be there beside spec.ingressClassName");
+            causes.add(field, "must match spec.ingressClassName, or be left out");
         }
     }
     if !spec["defaultBackend"].is_null() {

@@ -22,8 +22,9 @@ pub fn validate(object: &Document, causes: &mut Causes) {
     for (at, one) in spec["ports"].indexed() {
         port(&format!("spec.ports[{at}]"), one, causes);
     }
-    if spec["type"] == "ExternalName" {
-        causes.optional_name("spec.externalName", &spec["externalName"]);
+    let name = spec["externalName"].text();
+    if spec["type"] == "ExternalName" && !name.is_empty() {
+        causes.name("spec.externalName", name.strip_suffix('.').unwrap_or(name));
     }
     let timeout = &spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"];
     if timeout
@@ -186,6 +187,7 @@ mod tests {
             json!({"ports": [{"port": 80, "targetPort": ""}]}),
             json!({"clusterIP": "None", "selector": {"a": "b"}}),
             json!({"type": "ExternalName", "externalName": "db.example.org"}),
+            json!({"type": "ExternalName", "externalName": "db.example.org."}),
             json!({"type": "ClusterIP", "externalIPs": ["192.0.2.7", "2001:db8::7"], "externalTrafficPolicy": "Local"}),
             json!({"sessionAffinity": "ClientIP", "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 86_400}}}),
             json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["198.51.100.0/24", " 2001:db8::/32 "],
