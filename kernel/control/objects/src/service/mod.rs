@@ -96,6 +96,8 @@ pub struct Writer {
     /// Answers TokenRequests and TokenReviews.
     pub authenticator: Arc<Authenticator>,
     pub generation: Generation,
+    /// Whether an object that only Kubernetes refuses is an error, and not a warning.
+    pub strict_validation: bool,
 }
 
 /// Maximum number of attempts for a change that conflicts with others. A follower loses most attempts to the leader's clients.

@@ -69,6 +69,8 @@ pub struct ServerConfig {
     /// Time for which events are kept.
     pub event_ttl: Duration,
     pub pod_gc: crate::PodGcConfig,
+    /// Whether the server refuses the objects that only Kubernetes refuses.
+    pub strict_validation: bool,
     /// Schedule of snapshots; none: only on request.
     pub snapshots: Option<SnapshotSchedule>,
     /// Version and feature level of this program.
@@ -119,6 +121,7 @@ impl ServerConfig {
             node_clock: None,
             event_ttl: Duration::from_secs(60 * 60),
             pod_gc: crate::PodGcConfig::default(),
+            strict_validation: false,
             snapshots: None,
             build: Build::this(),
             lifetimes: Lifetimes::default(),

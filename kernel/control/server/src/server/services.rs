@@ -199,6 +199,7 @@ impl Parts<'_> {
                 }),
                 authenticator: self.authenticator.clone(),
                 generation: self.authority.generation.clone(),
+                strict_validation: self.config.strict_validation,
             },
             discovery: Discovery {
                 replica: self.replica.clone(),
