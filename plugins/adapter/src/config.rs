@@ -16,6 +16,17 @@ pub struct Config {
     pub namespace_selector: Selector,
     pub object_selector: Selector,
     pub entrypoint: Option<String>,
+    pub input: Option<Input>,
+}
+
+/// What a policy in Rego gets as its `input`.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Input {
+    /// The AdmissionReview.
+    Review,
+    /// The reviewed object, as with Conftest.
+    Object,
 }
 
 impl Config {
@@ -64,6 +75,8 @@ pub struct Metadata {
     pub data: Map<String, Value>,
     /// The keys of `data` for objects of the cluster that are among the strings of a policy in Rego.
     pub cluster_keys: Vec<String>,
+    /// Whether a policy in Rego seems to take its `input` for the object.
+    pub expects_object: bool,
 }
 
 impl Metadata {

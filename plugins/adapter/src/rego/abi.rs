@@ -1,12 +1,10 @@
 //! OPA's ABI 1 for Wasm. Values live on the policy's heap, which is freed by setting its end back.
-use super::{
-    builtins::{self, Builtin},
-    literal,
-};
+use super::literal;
 use crate::{
     host::{Level, fail, log},
     memory::{read_c_string, write},
 };
+use rego_builtins::{Builtin, Term};
 use serde_json::Value;
 use std::cell::RefCell;
 
@@ -23,6 +21,7 @@ unsafe extern "C" {
     pub safe fn opa_heap_ptr_set(end: u32);
     safe fn opa_malloc(length: usize) -> u32;
     safe fn opa_json_parse(address: u32, length: usize) -> Handle;
+    safe fn opa_value_parse(address: u32, length: usize) -> Handle;
     safe fn opa_json_dump(value: Handle) -> u32;
     safe fn opa_value_dump(value: Handle) -> u32;
     safe fn opa_value_add_path(object: Handle, path: Handle, value: Handle) -> u32;
@@ -38,14 +37,25 @@ unsafe extern "C" {
 
 thread_local! {
     /// The builtins that the policy calls, with its numbers for them.
-    static LINKED: RefCell<Vec<(u32, Builtin)>> = RefCell::default();
+    static LINKED: RefCell<Vec<(u32, Linked)>> = RefCell::default();
+}
+
+#[derive(Clone, Copy)]
+enum Linked {
+    Shared(Builtin),
+    /// `trace`, which writes to the plugin's log.
+    Trace,
 }
 
 impl Handle {
     pub fn parse(json: &str) -> Self {
-        let address = opa_malloc(json.len());
-        write(address, json.as_bytes());
-        match opa_json_parse(address, json.len()) {
+        Handle::parse_with(opa_json_parse, json)
+    }
+
+    fn parse_with(parse: extern "C" fn(u32, usize) -> Handle, text: &str) -> Self {
+        let address = opa_malloc(text.len());
+        write(address, text.as_bytes());
+        match parse(address, text.len()) {
             UNDEFINED => fail("the policy cannot parse its input"),
             value => value,
         }
@@ -79,7 +89,8 @@ pub fn numbered_entrypoints() -> Vec<(u32, String)> {
 pub fn link_builtins() -> Result<(), String> {
     let mut lacking = Vec::new();
     for (number, name) in builtins().to_numbered_names() {
-        match builtins::named(&name) {
+        let trace = (name == "trace").then_some(Linked::Trace);
+        match Builtin::named(&name).map(Linked::Shared).or(trace) {
             Some(builtin) => LINKED.with_borrow_mut(|linked| linked.push((number, builtin))),
             None => lacking.push(name),
         }
@@ -112,7 +123,16 @@ fn call_builtin(number: u32, arguments: &[Handle]) -> Handle {
     let (Some(builtin), Some(arguments)) = (builtin, arguments.iter().map(term).collect::<Option<Vec<_>>>()) else {
         fail("the policy's call of a builtin is invalid");
     };
-    builtin(&arguments).map_or(UNDEFINED, |result| Handle::parse(&result.to_string()))
+    let result = match builtin {
+        Linked::Shared(builtin) => builtin.call(&arguments).unwrap_or_else(|why| fail(&why)),
+        Linked::Trace => arguments.first().and_then(Term::text).map(|note| {
+            log(Level::Debug, note);
+            Term::Bool(true)
+        }),
+    };
+    result.map_or(UNDEFINED, |result| {
+        Handle::parse_with(opa_value_parse, &literal::write(&result))
+    })
 }
 
 macro_rules! export_builtin {

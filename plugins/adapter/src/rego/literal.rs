@@ -1,8 +1,24 @@
-//! Reads what `opa_value_dump` writes: JSON, but with sets, and with keys of any type.
-use rego_format::Term;
+//! Reads and writes the format of `opa_value_dump` and `opa_value_parse`: JSON, but with sets, and with keys of any type.
+use rego_builtins::Term;
 
 pub fn parse(mut text: &str) -> Option<Term> {
     term(&mut text)
+}
+
+pub fn write(term: &Term) -> String {
+    let list = |members: Vec<String>| members.join(",");
+    match term {
+        Term::String(text) => serde_json::Value::from(text.as_str()).to_string(),
+        Term::Array(items) => format!("[{}]", list(items.iter().map(write).collect())),
+        Term::Set(items) if !items.is_empty() => format!("{{{}}}", list(items.iter().map(write).collect())),
+        Term::Object(pairs) => {
+            let fields = pairs
+                .iter()
+                .map(|(key, value)| format!("{}:{}", write(key), write(value)));
+            format!("{{{}}}", list(fields.collect()))
+        }
+        _ => term.to_string(),
+    }
 }
 
 fn skip(rest: &mut &str, prefix: &str) -> bool {

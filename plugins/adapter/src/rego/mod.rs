@@ -1,21 +1,31 @@
 //! Policies that `opa build -t wasm` has compiled, with Kubewarden's metadata or without.
 mod abi;
-mod builtins;
 mod data;
 mod decision;
 mod literal;
 
 use crate::{
-    config::{Config, Metadata, Mode},
+    config::{Config, Input, Metadata, Mode},
     host::{Verdict, fail},
 };
 use abi::Handle;
 use data::Data;
 use decision::{Convention, Decision};
-use serde_json::json;
+use serde::Deserialize;
+use serde_json::{json, value::RawValue};
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Objects<'a> {
+    #[serde(borrow)]
+    object: Option<&'a RawValue>,
+    #[serde(borrow)]
+    old_object: Option<&'a RawValue>,
+}
 
 pub struct Rego {
     mode: Mode,
+    input: Input,
     entrypoints: Vec<(u32, String)>,
     /// The input without the request, in JSON.
     envelope: String,
@@ -27,11 +37,19 @@ impl Rego {
         if metadata.mutating {
             return Err("a policy in Rego cannot be mutating".to_owned());
         }
+        if metadata.expects_object && config.input.is_none() {
+            return Err(
+                "the policy reads neither input.request nor input.review: if its input is the object, as with \
+                        Conftest, set \"input\" in the config to \"object\", and otherwise to \"review\""
+                    .to_owned(),
+            );
+        }
         abi::link_builtins()?;
         let envelope =
             json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "parameters": config.settings});
         let mut policy = Rego {
             mode: metadata.execution_mode,
+            input: config.input.unwrap_or(Input::Review),
             entrypoints: abi::numbered_entrypoints(),
             envelope: envelope.to_string(),
             data: Data::new(metadata, config)?,
@@ -62,12 +80,22 @@ impl Rego {
             .unwrap_or_else(|wrong| fail(&wrong)))
     }
 
-    /// Evaluates the entrypoints with the wanted conventions. The error names one whose value breaks its convention.
-    fn decide(&self, request: &str, data: Handle, is_wanted: fn(Convention) -> bool) -> Result<Verdict, String> {
+    fn input_for(&self, request: &str) -> Handle {
+        if matches!(self.input, Input::Object) {
+            let Objects { object, old_object } = serde_json::from_str(request)
+                .unwrap_or_else(|error| fail(&format!("cannot read the request: {error}")));
+            return Handle::parse(object.or(old_object).map_or("{}", RawValue::get));
+        }
         let (input, request) = (Handle::parse(&self.envelope), Handle::parse(request));
         // OPA's name and Gatekeeper's: a rule that looked for the other one would accept everything.
         input.insert(&["request"], request);
         input.insert(&["review"], request);
+        input
+    }
+
+    /// Evaluates the entrypoints with the wanted conventions. The error names one whose value breaks its convention.
+    fn decide(&self, request: &str, data: Handle, is_wanted: fn(Convention) -> bool) -> Result<Verdict, String> {
+        let input = self.input_for(request);
         let mut decision = Decision::default();
         for (number, name) in &self.entrypoints {
             let convention = match self.mode {

@@ -3,15 +3,9 @@
 //!
 //! A plugin has no clock, so work is estimated from the interpreter's steps and from allocations. The latter also measure
 //! compiling, parsing, and built-in functions on large values.
-use regorus::{
-    Engine,
-    utils::limits::{ExecutionTimerConfig, TimeSource, set_time_source},
-};
 use std::{
     alloc::{GlobalAlloc, Layout, System},
     cell::Cell,
-    num::NonZeroU32,
-    time::Duration,
 };
 
 /// The work for one request in milliseconds, of the 3 s that a call has.
@@ -62,25 +56,13 @@ pub fn check() -> Result<(), String> {
     Ok(())
 }
 
-/// Makes an engine stop at its first step beyond the budget.
-pub fn limit(engine: &mut Engine) {
-    // This fails only if the source is set already.
-    let _ = set_time_source(&Meter);
-    engine.set_execution_timer_config(ExecutionTimerConfig {
-        limit: Duration::ZERO,
-        check_interval: NonZeroU32::MIN,
-    });
+/// Counts a step of the evaluation, and fails at the first one beyond the budget.
+pub fn step() -> Result<(), String> {
+    charge(STEP);
+    if is_spent() { check() } else { Ok(()) }
 }
 
 struct Meter;
-
-impl TimeSource for Meter {
-    /// The time stands still until the budget is spent.
-    fn now(&self) -> Option<Duration> {
-        charge(STEP);
-        Some(Duration::from_nanos(SPENT.get().saturating_sub(LIMIT.get())))
-    }
-}
 
 /// Returns the bytes of a block with its header. A large one counts more: it misses the processor's caches, and leaves gaps as it grows.
 fn weight(layout: Layout) -> u64 {

@@ -3,7 +3,7 @@ use crate::{
     budget,
     cache::{Cache, parse},
     config::{Config, kind_in},
-    references::Read,
+    rego::Read,
 };
 use regorus::Value;
 use sampan_sdk::admission::cluster::{self, Kind};

@@ -1,20 +1,15 @@
 //! Enforces Gatekeeper's Constraints with the Rego of their ConstraintTemplates. `docs/reference/gatekeeper.md` says what it
 //! does as Gatekeeper, and what not.
 mod budget;
-mod builtins;
 mod cache;
 mod config;
 mod constraint;
 mod enforce;
 mod inventory;
 mod matching;
-mod patterns;
 mod program;
-mod references;
-mod syntax;
+mod rego;
 mod template;
-mod undefined;
-mod walk;
 
 use budget::{DEFAULT_MILLIS, MAX_MILLIS};
 use config::Config;

@@ -106,10 +106,10 @@ impl Template {
             .program
             .get_or_insert_with(|| Program::compile(self.spec.source()?));
         let program = program.as_mut().map_err(|why| why.clone())?;
-        let kinds = inventory::kinds(&program.reads, self.metadata.annotations.sync_data.as_deref(), config)?;
+        let kinds = inventory::kinds(program.reads(), self.metadata.annotations.sync_data.as_deref(), config)?;
         let version = inventory.refresh(&kinds, config)?;
         if version != program.data_version {
-            program.set_data(inventory.data(&kinds, config)?, version)?;
+            program.set_data(inventory.data(&kinds, config)?, version);
         }
         program.violations(input)
     }
@@ -140,12 +140,13 @@ pub fn check(json: &str) -> Result<Vec<String>, String> {
         }
     }
     let program = Program::compile(source)?;
+    program.problem().map_or(Ok(()), Err)?;
     budget::check().map_err(|_| "the Rego is too large to be compiled within a request: split the template")?;
     // A Config, a grant or a definition may be applied after the template, so these are no errors.
     let mut config = Config::default();
     config.refresh()?;
     let kinds = inventory::kinds(
-        &program.reads,
+        program.reads(),
         template.metadata.annotations.sync_data.as_deref(),
         &config,
     );

@@ -21,8 +21,6 @@ pub enum AdaptError {
     Import(String),
     #[error("the policy does not export {0} as its ABI requires: build it with a current SDK")]
     Export(String),
-    #[error("the policy reads neither input.request nor input.review: the object is input.request.object")]
-    Input,
 }
 
 impl From<wasmparser::BinaryReaderError> for AdaptError {

@@ -1,7 +1,7 @@
 //! Recognises policies, and completes Kubewarden's metadata for the adapter. A policy without metadata gets defaults.
 use crate::adapters::{AdaptError, bundle::DATA_SECTION, module::Module};
 use serde_json::{Map, Value, json};
-use wasmparser::{Parser, Payload};
+use wasmparser::{Operator, Parser, Payload};
 
 /// The custom section that `kwctl annotate` writes.
 const SECTION: &str = "io.kubewarden.metadata";
@@ -9,6 +9,9 @@ const SECTION: &str = "io.kubewarden.metadata";
 /// An export that each ABI requires.
 const WAPC: &str = "__guest_call";
 const REGO: &str = "opa_value_add_path";
+
+/// The keys of Rego's `input` that hold the AdmissionRequest.
+const REVIEW_KEYS: [&str; 2] = ["request", "review"];
 
 /// The host capabilities that need a grant or a refusal, by namespace and operation.
 const CAPABILITIES: [(&str, &str); 7] = [
@@ -66,9 +69,12 @@ pub(crate) fn of(policy: &Module<'_>) -> Result<String, AdaptError> {
     if export == REGO {
         // OPA stores each key and string of the rules once, with a NUL after it.
         let uses = |key: &&str| mentions(policy, &format!("\0{key}\0"));
-        if !["request", "review"].iter().any(uses) && ["kind", "metadata", "spec"].iter().any(uses) {
-            return Err(AdaptError::Input);
-        }
+        let keys = keys_of_input(policy);
+        let reads = |key: &&str| keys.contains(&key.as_bytes());
+        // The strings also give away a policy that reads `input` through a variable.
+        let expects_object = (!REVIEW_KEYS.iter().any(reads) && ["metadata", "spec"].iter().any(reads))
+            || (!REVIEW_KEYS.iter().any(uses) && ["kind", "metadata", "spec"].iter().any(uses));
+        metadata.insert("expectsObject".to_owned(), expects_object.into());
         metadata.insert(
             "clusterKeys".to_owned(),
             ["inventory", "kubernetes"].into_iter().filter(uses).collect(),
@@ -102,6 +108,30 @@ fn choice(
 fn mentions(policy: &Module<'_>, text: &str) -> bool {
     let finder = memchr::memmem::Finder::new(text);
     policy.data.iter().any(|segment| finder.find(segment.data).is_some())
+}
+
+/// Returns the constant keys that a policy in Rego looks up in `input` itself.
+///
+/// `input` is the first argument of each rule's function. OPA compiles `input.key` to a call with that argument and the address
+/// of an interned string. Such a string is three words: its type, its length and the address of its bytes.
+fn keys_of_input<'a>(policy: &Module<'a>) -> Vec<&'a [u8]> {
+    const INTERNED_STRING: u32 = 8;
+    let string_at = |address: i32| {
+        let (words, _) = policy.bytes_at(address.cast_unsigned(), 12)?.as_chunks::<4>();
+        let [kind, length, start] = <[_; 3]>::try_from(words).ok()?.map(u32::from_le_bytes);
+        policy.bytes_at(start, length).filter(|_| kind == INTERNED_STRING)
+    };
+    let mut keys = Vec::new();
+    for code in policy.bodies.iter().filter_map(|body| body.get_operators_reader().ok()) {
+        let mut follows_input = false;
+        for operator in code.into_iter().map_while(Result::ok) {
+            if follows_input && let Operator::I32Const { value } = operator {
+                keys.extend(string_at(value));
+            }
+            follows_input = matches!(operator, Operator::LocalGet { local_index: 0 });
+        }
+    }
+    keys
 }
 
 /// Older policies do not list their capabilities, but the name of an operation is in a module only if its code uses it.

@@ -121,6 +121,15 @@ impl<'a> Module<'a> {
         )
     }
 
+    /// Returns the bytes that the memory starts with at an address, if one segment has them all.
+    pub fn bytes_at(&self, start: u32, length: u32) -> Option<&'a [u8]> {
+        // OPA's modules have a few segments, and the last ones hold the policy's own data.
+        self.data.iter().rev().take(8).find_map(|segment| {
+            let offset = start.checked_sub(address(segment).cast_unsigned())?;
+            segment.data.get(offset as usize..)?.get(..length as usize)
+        })
+    }
+
     /// Returns the address below which there is only the stack, or 0. With `--stack-first`, as for Rust, lld starts the stack
     /// pointer, which is the first global, where the data begins.
     pub fn data_start(&self) -> i32 {

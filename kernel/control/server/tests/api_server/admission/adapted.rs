@@ -189,6 +189,23 @@ async fn a_result_without_a_convention_differs_in_a_shadow_and_is_rolled_back() 
     server.stop().await;
 }
 
+#[tokio::test]
+async fn a_policy_for_conftest_is_refused_unless_its_input_is_the_object() {
+    if !test_support::programs::have(&["opa"]) {
+        return;
+    }
+    let (server, policy) = (TestServer::start().await, bundle(&["conftest/deny"]));
+    assert_refused(load(&server, "pods", &policy, json!({})).await, "neither input.request");
+    load(&server, "pods", &policy, json!({"input": "object"}))
+        .await
+        .unwrap();
+    activate(&server, "pods").await;
+    let mut client = server.objects();
+    assert_refused(client.create(pod_on("a", "")).await, "no pods");
+    client.create(pod_on("review", "")).await.unwrap();
+    server.stop().await;
+}
+
 #[test]
 fn what_cannot_be_linked_is_refused_by_its_cause() {
     let refused = |bytes: &[u8], words: &str| {
@@ -206,7 +223,6 @@ fn what_cannot_be_linked_is_refused_by_its_cause() {
     module[import + 2] = b'l';
     refused(&module, "imports wapc.__lost_call");
     if test_support::programs::have(&["opa"]) {
-        refused(&bundle(&["conftest/deny"]), "neither input.request");
         refused(&opa("build -o /dev/stdout ."), "no policy.wasm");
         refused(&bundle(&["allow"])[..1000], "is no bundle");
     }

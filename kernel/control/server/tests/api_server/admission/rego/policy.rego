@@ -33,4 +33,9 @@ builtins := sprintf("%v", [[
 	[regex.find_n(`\d+`, "1h20m5s", limit) | some limit in [-1, 2]],
 	regex.replace("a-b", `(\w)-(\w)`, "$2-$1"),
 	[strings.any_prefix_match(data.reserved, "ro"), strings.any_suffix_match("root", {"ro"}), strings.count("root", "o")],
+	[sprintf("%s %v", [units.parse("10Ei"), 2e308]), [text | text := regex.replace("a", data.invalid, "")]],
+	json.patch({"a": {"b"}, "c": [1]}, [{"op": "add", "path": "/a/d", "value": "d"}, {"op": "move", "from": "/c/0", "path": "/e"}]),
+	yaml.unmarshal("a: &a [yes, 010, \"\\a\"]\nb: *a"),
+	[time.parse_rfc3339_ns("2024-02-29T12:00:00.5+01:00"), time.parse_duration_ns("1h30m"), time.date(0)],
+	[net.cidr_merge(["10.0.0.0/25", "10.0.0.128/25"]), net.cidr_merge([]), regex.find_n(`\b\w[\W-]{`, "a-{ bc-{", -1)],
 ]])

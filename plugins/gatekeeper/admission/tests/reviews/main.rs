@@ -1,4 +1,7 @@
 //! Reviews of requests, with templates and constraints in a fake cluster.
+mod cases;
+mod values;
+
 use gatekeeper::Gatekeeper;
 use sampan_sdk::{
     admission::{Admission, Request, Verdict},

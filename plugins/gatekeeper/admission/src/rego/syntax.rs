@@ -1,21 +1,53 @@
-//! Rewrites the forms of Rego that the interpreter reads otherwise than OPA:
+//! Parses a module, after it has rewritten the forms of Rego that the parser reads otherwise than OPA:
 //!
 //! | form | becomes |
 //! |---|---|
 //! | a statement that starts with `(`, which it takes as a call of the line before | `;(` |
 //! | several bodies, `head { a } { b }` | `head { a } head { b }` |
 //! | a set or a function without a body, `names[list[_]]` or `is_ours("a")` | the same with the body `{ true }` |
-//! | `walk(x)`, which yields nothing without a second argument | `[w \| walk(x, w)][_]` |
+//! | a keyword at the start of a reference, `default.a` | the keyword with [`KEYWORD_MARK`] |
+use super::interpolation;
 use regorus::{
-    Source,
-    unstable::{Lexer, Token, TokenKind},
+    Engine, PolicyLengthConfig, Source,
+    unstable::{Lexer, Module, Ref, Token, TokenKind},
 };
-use std::num::NonZeroU32;
+use std::{fmt::Display, num::NonZeroU32};
+
+/// The end of a name that is a keyword without it.
+pub const KEYWORD_MARK: &str = "__keyword";
+
+const KEYWORDS: &str = "as contains default else every false if import in not null package some true with";
 
 /// A position in the source, and the text to insert there.
-pub type Insertion<'a> = (u32, &'a str);
+type Insertion<'a> = (u32, &'a str);
 
-pub fn normalize(rego: &str, is_v0: bool) -> Result<String, String> {
+/// `name` stands for the module in messages.
+pub fn parse(name: &str, rego: &str, is_v0: bool) -> Result<Ref<Module>, String> {
+    // The parser reports a string that does not end.
+    let expanded = rego.contains('$').then(|| interpolation::expand(rego)).flatten();
+    let rego = normalize(expanded.as_deref().unwrap_or(rego), is_v0)?;
+    let mut engine = Engine::new();
+    engine.set_rego_v0(is_v0);
+    // As in OPA, lines have any length.
+    engine.set_policy_length_config(PolicyLengthConfig {
+        max_col: NonZeroU32::MAX,
+        ..PolicyLengthConfig::default()
+    });
+    engine.add_policy(name.to_owned(), rego).map_err(one_line)?;
+    Ok(engine.get_modules().last().ok_or("the Rego is empty")?.clone())
+}
+
+/// Keeps the place and the cause of an error, without the excerpt of the source: a warning has one line.
+fn one_line(error: impl Display) -> String {
+    let text = format!("{error:#}");
+    let part = |prefix| text.lines().rev().find_map(|line| line.trim().strip_prefix(prefix));
+    match part("--> ").zip(part("error: ")) {
+        Some((place, cause)) => format!("{place}: {cause}"),
+        None => text.trim().replace('\n', " "),
+    }
+}
+
+fn normalize(rego: &str, is_v0: bool) -> Result<String, String> {
     // The parser reports what the lexer refuses.
     let tokens = tokens(rego).unwrap_or_default();
     let (mut insertions, mut rules, mut depth) = (Vec::new(), vec![Vec::new()], 0_usize);
@@ -43,7 +75,7 @@ pub fn normalize(rego: &str, is_v0: bool) -> Result<String, String> {
             .skip(1)
             .filter_map(|rule| Some((end_without_body(rule, is_v0)?, body))),
     );
-    insertions.extend(of_walks(&tokens));
+    insertions.extend(of_keywords(&tokens));
     insert(rego, insertions)
 }
 
@@ -53,46 +85,23 @@ fn end_without_body(rule: &[&Token], is_v0: bool) -> Option<u32> {
     (is_any(close, &[")"]) || (is_v0 && is_any(close, &["]"]))).then_some(close.1.end)
 }
 
-fn of_walks(tokens: &[Token]) -> Vec<Insertion<'static>> {
-    // Each open bracket has the start of its call of `walk`, as long as that has one argument.
-    let (mut insertions, mut open) = (Vec::new(), Vec::<Option<u32>>::new());
-    for (at, token) in tokens.iter().enumerate() {
-        if is_any(token, &["(", "[", "{"]) {
-            // The head of a function follows the end of another rule.
-            let is_head = |before: &Token| open.is_empty() && ends_term(before);
-            let is_call = |before: &Token| !is_any(before, &["."]) && !is_head(before);
-            open.push(match &tokens[..at] {
-                [.., before, name] if is_any(token, &["("]) && is_any(name, &["walk"]) && is_call(before) => {
-                    Some(name.1.start)
-                }
-                _ => None,
-            });
-        } else if is_any(token, &[","])
-            && let Some(call) = open.last_mut()
-        {
-            *call = None;
-        } else if is_any(token, &[")", "]", "}"])
-            && let Some(Some(start)) = open.pop()
-        {
-            insertions.extend([
-                (start, "[walked__ | "),
-                (token.1.start, ", walked__"),
-                (token.1.end, "][_]"),
-            ]);
-        }
-    }
-    insertions
+fn of_keywords(tokens: &[Token]) -> impl Iterator<Item = Insertion<'static>> {
+    tokens.windows(3).filter_map(|window| {
+        let [before, word, after] = window else { return None };
+        let is_root = !is_any(before, &["."]) && is_any(after, &["."]) && after.1.start == word.1.end;
+        (is_root && KEYWORDS.split(' ').any(|keyword| is_any(word, &[keyword]))).then_some((word.1.end, KEYWORD_MARK))
+    })
 }
 
 /// Insertions at one position keep their order.
-pub fn insert(rego: &str, mut insertions: Vec<Insertion<'_>>) -> Result<String, String> {
+fn insert(rego: &str, mut insertions: Vec<Insertion<'_>>) -> Result<String, String> {
     insertions.sort_by_key(|(at, _)| *at);
     let (mut text, mut copied) = (String::new(), 0);
     for (at, inserted) in insertions {
         text.extend([&rego[copied..at as usize], inserted]);
         copied = at as usize;
         if text.len() > 4 * rego.len() {
-            return Err("the Rego has too many bodies in a rule, or too deeply nested negations".to_owned());
+            return Err("the Rego has too many bodies in a rule".to_owned());
         }
     }
     Ok(text + &rego[copied..])

@@ -15,6 +15,63 @@ pub enum Term {
 }
 
 impl Term {
+    pub(crate) fn number(number: impl ToString) -> Self {
+        Term::Number(number.to_string())
+    }
+
+    /// Makes a set of items that may repeat.
+    pub(crate) fn set(mut items: Vec<Term>) -> Self {
+        items.sort_by(Term::compare);
+        items.dedup_by(|one, other| one.equals(other));
+        Term::Set(items)
+    }
+
+    pub fn text(&self) -> Option<&str> {
+        match self {
+            Term::String(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn integer(&self) -> Option<i64> {
+        let Term::Number(text) = self else { return None };
+        let is_whole = |number: &f64| number.fract() == 0.0 && number.abs() < i64::MAX as f64;
+        let written_as_float = || Some(text.parse().ok().filter(is_whole)? as i64);
+        text.parse().ok().or_else(written_as_float)
+    }
+
+    /// Returns the items of an array or a set.
+    pub(crate) fn items(&self) -> Option<&[Term]> {
+        match self {
+            Term::Array(items) | Term::Set(items) => Some(items),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn pairs(&self) -> Option<&[(Term, Term)]> {
+        match self {
+            Term::Object(pairs) => Some(pairs),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn field(&self, name: &str) -> Option<&Term> {
+        Some(&self.pairs()?.iter().find(|pair| pair.0.text() == Some(name))?.1)
+    }
+
+    /// Returns about how many bytes the value holds, and its depth.
+    pub(crate) fn measure(&self) -> (usize, usize) {
+        let pairs = self.pairs().into_iter().flatten().flat_map(|(key, value)| [key, value]);
+        let members = self.items().into_iter().flatten().chain(pairs).map(Term::measure);
+        let own = size_of::<Term>() + self.text().map_or(0, str::len);
+        members.fold((own, 0), |all, one| (all.0 + one.0, all.1.max(one.1 + 1)))
+    }
+
+    /// Unlike `==`, this ignores the order within sets and objects, and the spelling of numbers.
+    pub(crate) fn equals(&self, other: &Term) -> bool {
+        self.compare(other).is_eq()
+    }
+
     /// Returns the position of the type in OPA's order, and the members in theirs. Keys and values alternate.
     fn ranked(&self) -> (u8, Vec<&Term>) {
         match self {
@@ -36,10 +93,17 @@ impl Term {
         }
     }
 
-    fn compare(&self, other: &Term) -> Ordering {
-        let number = |text: &str| text.parse::<f64>().unwrap_or_default();
+    pub(crate) fn compare(&self, other: &Term) -> Ordering {
+        // Large integers that are equal as floats differ in the second part.
+        let number = |text: &str| {
+            let float = text.parse::<f64>().unwrap_or_default() + 0.0;
+            (float, text.parse().unwrap_or(float as i128))
+        };
         match (self, other) {
-            (Term::Number(one), Term::Number(other)) => number(one).total_cmp(&number(other)),
+            (Term::Number(one), Term::Number(other)) => {
+                let (one, other) = (number(one), number(other));
+                one.0.total_cmp(&other.0).then(one.1.cmp(&other.1))
+            }
             (Term::String(one), Term::String(other)) => one.cmp(other),
             _ => {
                 let ((rank, members), (its_rank, others)) = (self.ranked(), other.ranked());
@@ -49,6 +113,24 @@ impl Term {
                     .then(first.unwrap_or(members.len().cmp(&others.len())))
             }
         }
+    }
+}
+
+impl From<bool> for Term {
+    fn from(value: bool) -> Self {
+        Term::Bool(value)
+    }
+}
+
+impl From<&str> for Term {
+    fn from(text: &str) -> Self {
+        Term::String(text.to_owned())
+    }
+}
+
+impl From<String> for Term {
+    fn from(text: String) -> Self {
+        Term::String(text)
     }
 }
 

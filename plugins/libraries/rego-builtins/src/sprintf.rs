@@ -1,8 +1,10 @@
-//! Go's `fmt.Sprintf` for the three types that OPA passes to it. It lacks the width `*`, `%q` for integers and `%x` for floats.
+//! Go's `fmt.Sprintf` for the types that OPA passes to it. It lacks the width `*`, `%q` for integers and `%x` for floats.
 use crate::term::{Term, quote};
 
 enum Argument {
     Int(i128),
+    /// The digits of an integer beyond 128 bits.
+    Big(String),
     Float(f64),
     /// Also the text of each value that is no number.
     String(String),
@@ -13,7 +15,11 @@ impl Argument {
         match term {
             Term::Number(text) => match text.parse() {
                 Ok(number) => Argument::Int(number),
-                Err(_) => Argument::Float(text.parse().unwrap_or_default()),
+                Err(_) if !text.contains(['.', 'e', 'E']) => Argument::Big(text.clone()),
+                Err(_) => match text.parse::<f64>() {
+                    Ok(number) if number.is_finite() => Argument::Float(number),
+                    _ => Argument::String(text.clone()),
+                },
             },
             Term::String(text) => Argument::String(text.clone()),
             other => Argument::String(other.to_string()),
@@ -22,7 +28,8 @@ impl Argument {
 
     fn type_name(&self) -> &'static str {
         match self {
-            Argument::Int(_) => "int",
+            Argument::Int(number) if i64::try_from(*number).is_ok() => "int",
+            Argument::Int(_) | Argument::Big(_) => "*big.Int",
             Argument::Float(_) => "float64",
             Argument::String(_) => "string",
         }
@@ -114,6 +121,8 @@ impl<'a> Directive<'a> {
         };
         let (sign, mut text) = match argument {
             _ if verb == 'T' => ("", argument.type_name().to_owned()),
+            Argument::Int(number) if verb == 's' && i64::try_from(*number).is_err() => ("", number.to_string()),
+            Argument::Big(digits) => ("", "vds".contains(verb).then(|| digits.clone())?),
             Argument::Int(number) => (sign(*number < 0), self.int(verb, number.unsigned_abs())?),
             Argument::Float(number) => (sign(*number < 0.0), self.float(verb, number.abs())?),
             Argument::String(text) => ("", self.string(verb, text)?),

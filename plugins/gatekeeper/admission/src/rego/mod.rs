@@ -1,0 +1,28 @@
+//! Compiles and evaluates Rego. The crate `regorus` provides the parser, the values and most built-in functions. Its interpreter is
+//! not used, because it leaves many valid forms undefined, and a violation would be lost with them.
+//!
+//! A module passes through these stages, as it does in OPA's compiler:
+//!
+//! | stage | does |
+//! |---|---|
+//! | `syntax` | rewrites the text where the parser differs from OPA's, and parses it |
+//! | `names` | gives each name its variable, rule or function |
+//! | `order` | orders the statements so that each variable is bound before it is read, and makes iterations explicit |
+//! | `compile` | puts the rules into the tree of `data` |
+//! | `evaluate`, `documents` | run the statements, and compute the values of rules when they are needed |
+mod builtins;
+mod code;
+mod compile;
+mod documents;
+mod evaluate;
+mod interpolation;
+mod names;
+mod negation;
+mod order;
+mod paths;
+mod syntax;
+
+pub use compile::{Compiled, compile};
+pub use documents::value_at;
+pub use paths::{Read, package};
+pub use syntax::parse;
