@@ -6,6 +6,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 use std::fmt;
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 /// Longest accepted certificate chain.
 const MAX_CHAIN_LENGTH: usize = 16;
@@ -37,7 +38,11 @@ pub enum KeyPairError {
     NoKey(pem::Error),
     #[error("the certificate is invalid: {0}")]
     Certificate(CertificateError),
-    #[error("the private key cannot be used: {0}")]
+    #[error(
+        "the certificate is of X.509 version 1: issue it again with a subjectAltName (`openssl x509 -req -extfile`)"
+    )]
+    OldVersion,
+    #[error("the private key cannot be used: {0}: use a key of RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519")]
     Key(rustls::Error),
     #[error(
         "the certificate and the private key do not belong together: use the key that the first certificate was issued \
@@ -82,7 +87,12 @@ pub(crate) fn certified_key(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, KeyPairError> {
+    let version = |der: &CertificateDer<'_>| Some(X509Certificate::from_der(der).ok()?.1.version());
+    let own = chain.first().cloned();
     CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
+        rustls::Error::InvalidCertificate(_) if own.as_ref().and_then(version) == Some(X509Version::V1) => {
+            KeyPairError::OldVersion
+        }
         rustls::Error::InconsistentKeys(_) => KeyPairError::Mismatch,
         rustls::Error::InvalidCertificate(why) => KeyPairError::Certificate(why),
         error => KeyPairError::Key(error),
@@ -149,6 +159,29 @@ mod tests {
             key_pem: own.key_pem,
         };
         assert_eq!(pair.certified().unwrap().cert.len(), 2);
+    }
+
+    #[test]
+    fn what_openssl_accepts_is_refused_with_a_remedy() {
+        const VERSION_1: &str = "-----BEGIN CERTIFICATE-----
+MIHSMIGFAhQFsgX5Z4ViEQGxFdJ3yyMca5n7FDAFBgMrZXAwDDEKMAgGA1UEAwwB
+YTAeFw0yNzAxMDQwODUxNTVaFw0yNzAyMDMwODUxNTVaMAwxCjAIBgNVBAMMAWEw
+KjAFBgMrZXADIQBHRo31YY0208mi4M3aM8DFNNAvcstYWfytnm0CYhatfjAFBgMr
+ZXADQQDz0Nq5YluJf9qRALLcpmemXCsw8A9NawCxFScEPo3lzd8JTufWjc4cmYxN
+LEYjixnX8MDo2p3isOA4CoRBcFAB
+-----END CERTIFICATE-----";
+        let old = KeyPair {
+            cert_pem: VERSION_1.to_owned(),
+            ..made()
+        };
+        assert!(old.certified().unwrap_err().to_string().contains("-extfile"));
+        let key = rustls_pki_types::PrivatePkcs8KeyDer::from(vec![0; 8]);
+        assert!(
+            certified_key(Vec::new(), key.into())
+                .unwrap_err()
+                .to_string()
+                .contains("P-384")
+        );
     }
 
     #[test]

@@ -120,6 +120,11 @@ pub struct Settings {
     /// Proxies in front of the ingress, which may name the client of a request.
     #[serde(with = "ranges_as_text")]
     pub trusted_proxies: Vec<IpNet>,
+    /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
+    #[serde(with = "ranges_as_text")]
+    pub proxy_protocol_senders: Vec<IpNet>,
+    /// Requests for Ingresses get the defaults of ingress-nginx.
+    pub has_nginx_defaults: bool,
 }
 
 /// All that a data plane was started with.

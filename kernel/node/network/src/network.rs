@@ -209,6 +209,8 @@ pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
         dns_addresses: dns_addresses(range),
         https_port: config.ingress.https.first().map(SocketAddr::port),
         trusted_proxies: config.trusted_proxies.clone(),
+        proxy_protocol_senders: config.proxy_protocol_senders.clone(),
+        has_nginx_defaults: config.has_nginx_defaults,
     }
 }
 

@@ -5,7 +5,8 @@ use crate::{
     route, triggers,
 };
 use gateway_model::{
-    CONTROLLER, Cluster, GROUP, Problem, TCP_ROUTES, TLS_POLICIES, UDP_ROUTES, backends, items, parents::Parent, tls,
+    CONTROLLER, Cluster, GROUP, HTTP_ROUTES, Problem, TCP_ROUTES, TLS_POLICIES, UDP_ROUTES, backends, items,
+    parents::Parent, tls,
 };
 use sampan_sdk::{
     Value,
@@ -34,9 +35,10 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         });
         replace_entries(plan, policy, "ancestors", entries.collect(), MAX_ANCESTORS);
     }
-    // Another policy may have won or lost a conflict.
+    // Another policy may have won or lost a conflict, and a route may have a backend that needs this one.
     if policy.is_none() || !plan.writes.is_empty() {
         triggers::all(plan, TLS_POLICIES);
+        triggers::all(plan, HTTP_ROUTES);
     }
 }
 

@@ -290,6 +290,24 @@ fn the_status_of_a_route_follows_everything_that_it_refers_to() {
 }
 
 #[test]
+fn a_backend_for_websockets_over_tls_needs_a_policy() {
+    let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
+    let problems = |cluster: &Cluster| cluster.problems("HTTPRoute a/r", "/parents/0");
+    cluster.spec("HTTPRoute a/r", route());
+    let port = json!({"name": "http", "port": 80, "protocol": "TCP", "appProtocol": "kubernetes.io/wss"});
+    cluster.spec("Service a/web", json!({"ports": [port]}));
+    assert_eq!(problems(&cluster), "!ResolvedRefs:UnsupportedProtocol");
+    cluster.spec(
+        "BackendTLSPolicy a/p",
+        json!({"targetRefs": [{"group": "", "kind": "Service", "name": "web"}],
+            "validation": {"hostname": "web.test", "wellKnownCACertificates": "System"}}),
+    );
+    assert_eq!(problems(&cluster), "");
+    cluster.delete("BackendTLSPolicy a/p");
+    assert_eq!(problems(&cluster), "!ResolvedRefs:UnsupportedProtocol");
+}
+
+#[test]
 fn rules_that_cannot_be_served_are_reported() {
     let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
     let filter =

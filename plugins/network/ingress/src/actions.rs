@@ -52,13 +52,16 @@ fn forward(ingress: &Parsed, rule: &Rule) -> Forward {
         Path::Exact(path) | Path::Prefix(path) => path,
         Path::Regex(_) => "/",
     };
+    let prefix = settings.forwarded_prefix.iter();
+    let buffering = settings
+        .buffers_bodies
+        .map(|is_on| HeaderChange::Remove(if is_on { nginx::BUFFER_BODY } else { nginx::STREAM_BODY }.to_owned()));
     Forward {
         path,
         host: settings.upstream_host.clone(),
-        request_headers: settings
-            .forwarded_prefix
-            .iter()
+        request_headers: prefix
             .map(|prefix| set("x-forwarded-prefix", prefix))
+            .chain(buffering)
             .collect(),
         timeouts: Timeouts {
             idle_ms: settings.timeout_seconds.map(|seconds| seconds.saturating_mul(1000)),

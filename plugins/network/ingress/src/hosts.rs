@@ -1,5 +1,10 @@
 //! Computes how TLS connections to a host are handled. Of several Ingresses the oldest decides, unless its certificate is unusable.
-use crate::{access, parsed::Parsed, routes, served::Served};
+use crate::{
+    access,
+    parsed::{Parsed, wildcard_of},
+    routes,
+    served::Served,
+};
 use network_annotations::nginx::{Upstream, Verification};
 use sampan_sdk::ingress_02::{
     Action, Authority, ClientValidation, ClientValidationMode, Entry, Forward, HostKey, HostName, Path, Reference,
@@ -8,6 +13,9 @@ use sampan_sdk::ingress_02::{
 
 /// Limit of the certificates of a host. Each handshake compares them all.
 const MAX_SECRETS: usize = 4;
+
+/// Limit of the Secrets that a host tries because their Ingress has a rule for it.
+const MAX_UNLISTED_SECRETS: usize = 8;
 
 pub fn of(host: &HostName, served: &Served, view: &View) -> Vec<Entry> {
     let entry = |tls| {
@@ -20,44 +28,82 @@ pub fn of(host: &HostName, served: &Served, view: &View) -> Vec<Entry> {
             tls: Some(tls),
         })
     };
-    let affecting = || {
-        served
-            .affecting
-            .of(host)
-            .filter(|ingress| ingress.settings.canary.is_none())
-    };
-    let clients = affecting().find_map(client_validation);
+    let clients = clients_of(host, served);
     let mut certificates = secrets(host, served);
+    let is_listed = !certificates.is_empty();
+    if !is_listed {
+        certificates = of_unlisted(host, served);
+    }
     if clients.is_some() {
         // The entry hides those of wider hosts.
         let mut all = std::iter::once(certificates).chain(wider(host).map(|host| secrets(&host, served)));
         certificates = all.find(|secrets| !secrets.is_empty()).unwrap_or_default();
-    } else if let Some([route, pool]) = affecting().find_map(|ingress| passthrough(host, ingress, view)) {
+    } else if let Some([route, pool]) = affecting(host, served).find_map(|ingress| passthrough(host, ingress, view)) {
         return vec![entry(TlsMode::Passthrough), route, pool];
     } else if certificates.is_empty() {
         return Vec::new();
     }
+    // A host without settings of its own validates clients as the next wider host with an entry does.
+    let of_wider = || {
+        let mut all = wider(host).map(|host| (clients_of(&host, served), secrets(&host, served)));
+        let (clients, _) = all.find(|(clients, secrets)| clients.is_some() || !secrets.is_empty())?;
+        clients
+    };
+    let clients = if is_listed { clients } else { clients.or_else(of_wider) };
     vec![entry(TlsMode::Https(Termination { certificates, clients }))]
 }
 
+fn affecting<'a>(host: &HostName, served: &'a Served) -> impl Iterator<Item = &'a Parsed> + use<'a> {
+    let all = served.affecting.of(host);
+    all.filter(|ingress| ingress.settings.canary.is_none())
+}
+
+fn clients_of(host: &HostName, served: &Served) -> Option<ClientValidation> {
+    affecting(host, served).find_map(client_validation)
+}
+
 fn wider(host: &HostName) -> impl Iterator<Item = HostName> {
-    let parent = match host {
-        HostName::Exact(name) => name.split_once('.').map(|(_, parent)| parent.to_owned()),
-        _ => None,
-    };
-    parent.map(HostName::Wildcard).into_iter().chain([HostName::Any])
+    wildcard_of(host).into_iter().chain([HostName::Any])
+}
+
+/// Returns the Secrets for a host that only the rules of Ingresses name: those for its wildcard, those of these Ingresses, and
+/// the defaults. The plugin cannot read certificates, so it leaves the choice to the proxy.
+fn of_unlisted(host: &HostName, served: &Served) -> Vec<Reference> {
+    let own = served.by_unlisted_host.of(host).flat_map(|ingress| {
+        let (general, specific): (Vec<_>, Vec<_>) = ingress
+            .certificates
+            .iter()
+            .partition(|(host, _)| *host == HostName::Any);
+        general
+            .into_iter()
+            .chain(specific)
+            .map(move |(_, name)| ingress.secret(name))
+    });
+    let own = distinct(own, MAX_UNLISTED_SECRETS);
+    if own.is_empty() {
+        return own;
+    }
+    let of_wildcard = wildcard_of(host).map(|wildcard| secrets(&wildcard, served));
+    let all = [of_wildcard.unwrap_or_default(), own, secrets(&HostName::Any, served)];
+    distinct(all.into_iter().flatten(), usize::MAX)
 }
 
 /// Returns the Secrets for a host, the oldest Ingress's first. The proxy takes the first that is usable and names the host.
 fn secrets(host: &HostName, served: &Served) -> Vec<Reference> {
+    let all = served.by_certificate.of(host).filter_map(|ingress| {
+        let (_, name) = ingress.certificates.iter().find(|(own, _)| own == host)?;
+        Some(ingress.secret(name))
+    });
+    distinct(all, MAX_SECRETS)
+}
+
+fn distinct(all: impl Iterator<Item = Reference>, max: usize) -> Vec<Reference> {
     let mut secrets = Vec::new();
-    for ingress in served.by_certificate.of(host) {
-        let own = ingress.certificates.iter().find(|(own, _)| own == host);
-        let secret = own
-            .map(|(_, name)| ingress.secret(name))
-            .filter(|secret| !secrets.contains(secret));
-        secrets.extend(secret);
-        if secrets.len() == MAX_SECRETS {
+    for secret in all {
+        if !secrets.contains(&secret) {
+            secrets.push(secret);
+        }
+        if secrets.len() == max {
             break;
         }
     }

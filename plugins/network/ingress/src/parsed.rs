@@ -31,6 +31,8 @@ pub struct Parsed {
     pub hosts: BTreeSet<HostName>,
     /// Hosts with the names of their Secrets.
     pub certificates: Vec<(HostName, String)>,
+    /// The hosts of its rules that no entry of `spec.tls` names, if it has Secrets. One of these may be valid for them.
+    pub unlisted_hosts: Vec<HostName>,
     pub rules: Vec<Rule>,
 }
 
@@ -55,6 +57,13 @@ pub enum Kind {
     Pattern,
     Challenge,
     Default,
+}
+
+impl Rule {
+    /// Returns whether it is only for the HTTP-01 challenges of an ACME client, which need not be cert-manager.
+    pub fn is_for_challenges(&self) -> bool {
+        format!("{}/", literal_prefix(&self.text)).starts_with(CHALLENGE_PATH)
+    }
 }
 
 impl Parsed {
@@ -95,13 +104,24 @@ impl Parsed {
                 .tls()
                 .filter_map(|(host, secret)| Some((host_name(host)?, secret.to_owned())))
                 .collect(),
+            unlisted_hosts: Vec::new(),
             rules: Vec::new(),
         };
+        let unlisted = parsed.hosts.iter().filter(|host| parsed.is_unlisted(host));
+        parsed.unlisted_hosts = unlisted.cloned().collect();
         if spec.rules.is_empty() && spec.default_backend.is_some() {
             parsed.hosts.insert(HostName::Any);
         }
         parsed.rules = parsed.rules_of(ingress);
         parsed
+    }
+
+    fn is_unlisted(&self, host: &HostName) -> bool {
+        let wildcard = wildcard_of(host);
+        let mut listed = self.certificates.iter().map(|(listed, _)| listed);
+        *host != HostName::Any
+            && !self.certificates.is_empty()
+            && !listed.any(|one| one == host || Some(one) == wildcard.as_ref())
     }
 
     fn rules_of(&self, ingress: &Ingress) -> Vec<Rule> {
@@ -201,6 +221,12 @@ pub fn host_name(text: &str) -> Option<HostName> {
         Some(domain) => name(domain).map(HostName::Wildcard),
         None => name(text).map(HostName::Exact),
     }
+}
+
+/// Returns the wildcard that covers an exact name.
+pub fn wildcard_of(host: &HostName) -> Option<HostName> {
+    let HostName::Exact(name) = host else { return None };
+    Some(HostName::Wildcard(name.split_once('.')?.1.to_owned()))
 }
 
 pub fn all_paths() -> Path {

@@ -205,6 +205,10 @@ impl Builder<'_> {
             return self.add(route);
         }
         route.key.id += " open";
+        // A challenge comes before the host has a certificate. A password or a backend of TLS still needs HTTPS.
+        if rule.is_for_challenges() && !self.ingress.is_restricted() && route.access.client_certificate.is_none() {
+            route.access.https_only &= route.access.filter.is_some();
+        }
         route.limits = access::limits(&self.ingress.settings.limits);
         actions::apply(&mut route, self.ingress, rule);
         let Some((canary, pool)) = canaries::find(self.ingress, rule, &self.affecting, self.view) else {

@@ -1,5 +1,10 @@
 //! The Ingresses of Sampan's classes, with the indexes by which a change touches only what depends on it.
-use crate::{Key, access, classes::is_ours, parsed::Parsed, pools::PoolKey};
+use crate::{
+    Key, access,
+    classes::is_ours,
+    parsed::{Parsed, wildcard_of},
+    pools::PoolKey,
+};
 use sampan_sdk::{
     ingress_02::{Change, HostName, NamespacedName, View},
     network::Service,
@@ -44,6 +49,7 @@ impl<K: Ord + Clone> Index<K> {
 pub struct Served {
     pub ingresses: BTreeMap<NamespacedName, Rc<Parsed>>,
     pub by_certificate: Index<HostName>,
+    pub by_unlisted_host: Index<HostName>,
     /// Those that [affect](Parsed::affects) each host.
     pub affecting: Index<HostName>,
     /// Those that are not [open](access::is_open), and the [anonymous](access::is_anonymous) ones with regular expressions. Each
@@ -116,6 +122,9 @@ impl Served {
         for (host, _) in &ingress.certificates {
             self.by_certificate.set(host, ingress, is_present);
         }
+        for host in &ingress.unlisted_hosts {
+            self.by_unlisted_host.set(host, ingress, is_present);
+        }
         for host in ingress.hosts.iter().filter(|host| ingress.affects(host)) {
             self.affecting.set(host, ingress, is_present);
         }
@@ -147,17 +156,22 @@ impl Served {
         keys.insert(Key::Ingress(ingress.name.clone()));
         keys.extend(ingress.rules.iter().map(|rule| Key::Service(rule.pool.service.clone())));
         for host in ingress.hosts.iter().filter(|host| ingress.affects(host)) {
-            keys.insert(Key::Host(host.clone()));
+            self.touch_host(host, keys);
             keys.extend(self.by_host.of(host).map(|other| Key::Ingress(other.name.clone())));
         }
-        keys.extend(ingress.certificates.iter().map(|(host, _)| Key::Host(host.clone())));
-        // A host that validates clients may have the certificate of a wider one.
-        if ingress
-            .certificates
-            .iter()
-            .any(|(host, _)| !matches!(host, HostName::Exact(_)))
-        {
-            keys.extend(self.affecting.0.keys().cloned().map(Key::Host));
+        let listed = ingress.certificates.iter().map(|(host, _)| host);
+        for host in listed.chain(&ingress.unlisted_hosts) {
+            self.touch_host(host, keys);
+        }
+    }
+
+    /// A host that is unlisted, or validates clients, also has the certificates of wider hosts. Such hosts are added only with
+    /// the first touch of a wider one, since each that comes later adds itself.
+    fn touch_host(&self, host: &HostName, keys: &mut BTreeSet<Key>) {
+        if keys.insert(Key::Host(host.clone())) && !matches!(host, HostName::Exact(_)) {
+            let others = self.affecting.0.keys().chain(self.by_unlisted_host.0.keys());
+            let narrower = others.filter(|other| *host == HostName::Any || wildcard_of(other).as_ref() == Some(host));
+            keys.extend(narrower.cloned().map(Key::Host));
         }
     }
 

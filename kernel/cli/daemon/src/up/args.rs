@@ -27,6 +27,9 @@ pub const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 
 /// Minimum quota: the built-in plugins alone need almost this much. Bytes.
 const MIN_QUOTA: u64 = 64 << 20;
 
+/// The value of `--ingress-defaults` for the defaults of that controller.
+const NGINX: &str = "ingress-nginx";
+
 const EXAMPLES: &str = "Examples:
   sudo sampan up
   sampan up                                   # without root: Wasm workloads only
@@ -139,6 +142,13 @@ pub struct UpArgs {
     /// Ranges of proxies in front of the Ingresses, whose X-Forwarded-* headers are passed on
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     ingress_trusted_proxies: Vec<IpNet>,
+    /// Addresses or ranges of load balancers whose connections to Ingresses begin with a header of the PROXY protocol
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = ingress_addresses::parse)]
+    ingress_proxy_protocol: Vec<IpNet>,
+    /// Whose defaults Ingresses get; those of ingress-nginx include buffered request bodies, HSTS and normalised paths
+    /// [default: sampan]
+    #[arg(long, value_name = "NAME", value_parser = ["sampan", NGINX])]
+    ingress_defaults: Option<String>,
     /// Append a line of JSON to this file for each request to an Ingress or a Gateway
     #[arg(long, value_name = "FILE")]
     ingress_access_log: Option<PathBuf>,
@@ -249,6 +259,8 @@ impl UpArgs {
                 "--image-pull-credentials-verification-policy",
                 self.registry_auth.verifies_preloaded(),
             ),
+            ("--ingress-proxy-protocol", !self.ingress_proxy_protocol.is_empty()),
+            ("--ingress-defaults", self.ingress_defaults.as_deref() == Some(NGINX)),
             ("--plugin-key", !self.plugin_key.is_empty()),
             ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
             ("--snapshot-recipient", !self.snapshots.snapshot_recipient.is_empty()),
@@ -345,6 +357,8 @@ impl UpArgs {
             registration: self.registration.into(),
             resources: self.resources.config()?,
             trusted_proxies: self.ingress_trusted_proxies,
+            proxy_protocol_senders: self.ingress_proxy_protocol,
+            has_nginx_defaults: self.ingress_defaults.as_deref() == Some(NGINX),
             access_log: self.ingress_access_log,
             metrics: self.metrics,
             pressure,
@@ -397,7 +411,8 @@ mod tests {
     fn flags_that_the_next_start_may_lack_are_recorded() {
         let flags = "--ids-per-pod=131072 --system-reserved=cpu=500m --kube-reserved=memory=1Gi --reserved-cpus=0 \
             --reserved-memory=0:memory=1Gi --cpu-cfs-quota-period=1s --swap-behavior=LimitedSwap \
-            --shutdown-grace-period-by-pod-priority=0=1s --tracing-config-file=a";
+            --shutdown-grace-period-by-pod-priority=0=1s --tracing-config-file=a \
+            --ingress-proxy-protocol=192.0.2.1 --ingress-defaults=ingress-nginx";
         for flag in flags.split_whitespace() {
             assert_eq!(parse(flag).unwrap().protections(), [flag.split_once('=').unwrap().0]);
         }

@@ -4,7 +4,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     task::{Context, Poll},
     time::Duration,
@@ -21,6 +21,8 @@ pub struct ActivityTimer {
     start: Instant,
     /// Milliseconds since `start`.
     last: AtomicU64,
+    /// The number of reads from a connection, which may wrap around.
+    reads: AtomicU32,
     /// The lowest limit, in seconds.
     min_idle_seconds: AtomicU64,
     /// The source of the transfer has ended with an error.
@@ -32,6 +34,7 @@ impl ActivityTimer {
         Arc::new(ActivityTimer {
             start: Instant::now(),
             last: AtomicU64::new(0),
+            reads: AtomicU32::new(0),
             min_idle_seconds: AtomicU64::new(0),
             has_failed: AtomicBool::new(false),
         })
@@ -40,6 +43,10 @@ impl ActivityTimer {
     pub fn moved(&self) {
         let since = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.last.store(since, Ordering::Relaxed);
+    }
+
+    pub fn reads(&self) -> u32 {
+        self.reads.load(Ordering::Relaxed)
     }
 
     pub fn fail(&self) {
@@ -97,6 +104,9 @@ impl AsyncRead for TrackedStream {
         let before = buffer.filled().len();
         let result = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if buffer.filled().len() > before {
+            // Only one task reads, so this needs no atomic addition.
+            let reads = self.activity.reads().wrapping_add(1);
+            self.activity.reads.store(reads, Ordering::Relaxed);
             self.activity.moved();
         }
         result

@@ -38,9 +38,16 @@ pub fn backend(route: &CompiledRoute, routing: &RoutingState, request: &HeaderMa
     })
 }
 
-pub fn set_cookie(affinity: &Affinity, backend: SocketAddr, response: &mut HeaderMap) {
+/// With `is_secure` the cookie is only for HTTPS, whatever its attributes say.
+pub fn set_cookie(affinity: &Affinity, backend: SocketAddr, is_secure: bool, response: &mut HeaderMap) {
     let cookie = format!("{}={:016x}; {}", affinity.cookie, hash(backend), affinity.attributes);
-    if let Ok(cookie) = HeaderValue::try_from(cookie.trim_end_matches("; ")) {
+    let lacks_secure = is_secure && !affinity.attributes.split("; ").any(|one| one == "Secure");
+    let cookie = [
+        cookie.trim_end_matches("; "),
+        if lacks_secure { "; Secure" } else { "" },
+    ]
+    .concat();
+    if let Ok(cookie) = HeaderValue::try_from(cookie) {
         response.append(header::SET_COOKIE, cookie);
     }
 }

@@ -1,11 +1,14 @@
 //! TLS to backends, with the current authorities and client certificate of their pool.
 use super::certificates::{CertificateStore, Certificates, Version};
-use rustls::{ClientConfig, client::Resumption, pki_types::ServerName, sign::SingleCertAndKey};
+use rustls::{
+    AlertDescription, CertificateError, ClientConfig, Error, client::Resumption, pki_types::ServerName,
+    sign::SingleCertAndKey,
+};
 use sampan_http::Connection;
 use sampan_node_plugins::ingress::{Authority, BackendTls, ServerValidation, SubjectName};
 use sampan_tls::AlternativeName;
 use sampan_wasm::BoxError;
-use std::sync::Arc;
+use std::{io, sync::Arc};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -39,9 +42,25 @@ pub async fn connect(
         Some(name) => ServerName::try_from(name.clone())?,
         None => stream.peer_addr()?.ip().into(),
     };
-    Ok(Box::new(
-        TlsConnector::from(Arc::new(config)).connect(name, stream).await?,
-    ))
+    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+    Ok(Box::new(stream.map_err(with_remedy)?))
+}
+
+/// Explains the failures with backends that clients built on OpenSSL accept.
+fn with_remedy(error: io::Error) -> BoxError {
+    let remedy = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(Error::AlertReceived(AlertDescription::HandshakeFailure) | Error::PeerIncompatible(_)) => {
+            "unless the backend wants a client certificate, give it TLS 1.3, or ECDHE with AES-GCM or ChaCha20, and a key of \
+             RSA, P-256, P-384 or Ed25519"
+        }
+        Some(Error::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        )) => {
+            "the backend's certificate needs the name among its subject alternative names, since the common name is not read"
+        }
+        _ => return error.into(),
+    };
+    format!("{error}: {remedy}").into()
 }
 
 fn config(tls: &BackendTls, store: &CertificateStore) -> Result<ClientConfig, BoxError> {
@@ -66,4 +85,17 @@ fn config(tls: &BackendTls, store: &CertificateStore) -> Result<ClientConfig, Bo
         }
     }
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_handshake_names_its_remedy() {
+        let text = |error: Error| with_remedy(io::Error::new(io::ErrorKind::InvalidData, error)).to_string();
+        assert!(text(Error::AlertReceived(AlertDescription::HandshakeFailure)).contains("P-256"));
+        assert!(text(CertificateError::NotValidForName.into()).contains("common name"));
+        assert_eq!(text(Error::DecryptError), Error::DecryptError.to_string());
+    }
 }

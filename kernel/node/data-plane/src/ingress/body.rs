@@ -1,4 +1,4 @@
-//! Bodies of requests and responses: short texts of the proxy, or streams that are passed on without buffering.
+//! Bodies of requests and responses: short texts of the proxy, or streams that are passed on.
 use super::{activity::ActivityTimer, http1_connection::ResponseBody};
 use crate::failures::Outcomes;
 use bytes::Bytes;

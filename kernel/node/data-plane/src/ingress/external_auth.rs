@@ -6,6 +6,7 @@ use super::{
     error_response::{redirect, text_response},
     forward::Forwarding,
     forward_error::ForwardError,
+    headers::ProxyAuthorization,
     state::Proxy,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, uri::PathAndQuery};
@@ -90,6 +91,7 @@ fn cause(error: ForwardError) -> &'static str {
         ForwardError::Unreached => "accepts no connections",
         ForwardError::Handshake => "failed the TLS handshake",
         ForwardError::Broken | ForwardError::Incomplete => "closed the connection without a valid answer",
+        ForwardError::Invalid(_) => "sent an invalid answer",
         ForwardError::Late => "did not answer in time",
         ForwardError::Loop => "leads back to the proxy",
     }
@@ -107,6 +109,9 @@ fn question(auth: &ExternalAuth, request: &Request<Body>, context: &RequestConte
         .ok()?
         .into();
     let mut headers = request.headers().clone();
+    if let Some(ProxyAuthorization(value)) = request.extensions().get() {
+        headers.try_insert(header::PROXY_AUTHORIZATION, value.clone()).ok()?;
+    }
     // Servers take the first address for the client's, and the client may have given that to a trusted proxy.
     headers.insert(
         "x-forwarded-for",

@@ -115,7 +115,10 @@ impl Proxy {
                     self.metrics.count(IngressCounter::Broken);
                     self.count_failure(pool, backend, &error.to_string());
                     tracing::debug!(pool, backend = %backend.address, %error, "a backend did not answer");
-                    if !may_repeat || matches!(error, UpstreamError::Invalid(_)) {
+                    if let UpstreamError::Invalid(why) = error {
+                        return Err(ForwardError::Invalid(why));
+                    }
+                    if !may_repeat {
                         return Err(ForwardError::Broken);
                     }
                     backends.push_back(backend);

@@ -20,6 +20,8 @@ pub enum ForwardError {
     Handshake,
     #[error("the backend closed the connection before it responded")]
     Broken,
+    #[error("the response of the backend is invalid: {0}")]
+    Invalid(&'static str),
     #[error("the backend did not answer in time")]
     Late,
     #[error("the backend of this path leads back to the proxy")]

@@ -3,7 +3,10 @@
 //! Keeps the invariant I4 of `docs/internals/networking.md`.
 use http::{HeaderMap, HeaderName, HeaderValue, Version, header, request::Parts};
 use ipnet::IpNet;
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    cell::Cell,
+    net::{IpAddr, SocketAddr},
+};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
@@ -67,11 +70,21 @@ fn end_hop(headers: &mut HeaderMap, is_other: impl Fn(&str) -> bool) {
     }
 }
 
-fn end_hop_of_request(headers: &mut HeaderMap, is_trusted: bool) {
+/// The client's `Proxy-Authorization`, as an extension of its request. Only an authentication server gets it.
+#[derive(Clone)]
+pub struct ProxyAuthorization(pub HeaderValue);
+
+fn end_hop_of_request(headers: &mut HeaderMap, is_trusted: bool) -> Option<ProxyAuthorization> {
     let takes_trailers = has_token(headers, header::TE, b"trailers");
+    // Noting the header on the way spares all other requests a lookup.
+    let has_authorization = Cell::new(false);
     end_hop(headers, |name| match name {
+        "proxy-authorization" => {
+            has_authorization.set(true);
+            false
+        }
         // Our listener has handled these, or a backend would misunderstand them.
-        "proxy-authorization" | "expect" | "te" | "http2-settings" => true,
+        "expect" | "te" | "http2-settings" => true,
         // CGI makes it the variable `HTTP_PROXY`.
         "proxy" => true,
         // A proxy does not set the spellings with `_`, and may pass on those of its client.
@@ -80,6 +93,10 @@ fn end_hop_of_request(headers: &mut HeaderMap, is_trusted: bool) {
     if takes_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
+    let authorization = has_authorization
+        .get()
+        .then(|| headers.remove(header::PROXY_AUTHORIZATION));
+    authorization.flatten().map(ProxyAuthorization)
 }
 
 fn set_upgrade(headers: &mut HeaderMap, upgrade: Option<HeaderValue>) {
@@ -93,7 +110,9 @@ fn set_upgrade(headers: &mut HeaderMap, upgrade: Option<HeaderValue>) {
 pub fn request(head: &mut Parts, sender: &HeaderValue, https: bool, is_trusted: bool) {
     let headers = &mut head.headers;
     let upgrade = upgrade(headers, head.version);
-    end_hop_of_request(headers, is_trusted);
+    if let Some(authorization) = end_hop_of_request(headers, is_trusted) {
+        head.extensions.insert(authorization);
+    }
     let hops = is_trusted.then(|| {
         let hops = headers.get_all(FORWARDED_FOR).iter().chain([sender]);
         HeaderValue::from_bytes(&Vec::from_iter(hops.map(HeaderValue::as_bytes)).join(&b", "[..])).ok()

@@ -7,6 +7,7 @@ use super::{
     client::ClientInfo,
     handshake::{self, Handshaker},
     metrics::IngressCounter,
+    proxy_protocol,
     routing::RoutingState,
     server::HttpConnection,
     slots::Holder,
@@ -95,8 +96,17 @@ impl Listener {
     }
 
     async fn open(&self, stream: io::Result<net::TcpStream>, client: &mut ClientInfo) -> Result<Opened, BoxError> {
-        let stream = TcpStream::from_std(stream?)?;
+        let mut stream = TcpStream::from_std(stream?)?;
         stream.set_nodelay(true)?;
+        let senders = &self.proxy.proxy_protocol_senders;
+        if self.socket.listener.is_empty()
+            && senders.iter().any(|range| range.contains(&client.address))
+            && let Some(address) = proxy_protocol::read_client(&mut stream).await?
+        {
+            client.address = address.to_canonical();
+            client.address_text = text_of(client.address);
+            client.slot.move_to(address);
+        }
         let is_http = self.socket.protocol == ListenerProtocol::Http;
         let is_h2 = is_http && has_http2_preface(&stream).await;
         let stream = TrackedStream::new(stream, client.activity.clone());
@@ -168,13 +178,17 @@ impl Listener {
     }
 }
 
+fn text_of(address: IpAddr) -> HeaderValue {
+    HeaderValue::try_from(address.to_string()).unwrap_or(HeaderValue::from_static("unknown"))
+}
+
 impl ClientInfo {
     /// Admits a new connection, which may evict another.
     pub fn new(proxy: &Proxy, address: IpAddr, socket: Arc<ListenerSocket>, closing: CancellationToken) -> Self {
         let (address, holder) = (address.to_canonical(), Holder::new(address, &proxy.stopping));
         ClientInfo {
             address,
-            address_text: HeaderValue::try_from(address.to_string()).unwrap_or(HeaderValue::from_static("unknown")),
+            address_text: text_of(address),
             socket,
             https: false,
             server_name: None,

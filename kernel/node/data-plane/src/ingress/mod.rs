@@ -14,8 +14,10 @@ mod activity;
 mod affinity;
 mod backend_tls;
 mod body;
+mod body_buffers;
 mod certificates;
 mod client;
+mod config;
 mod error_response;
 mod exchange;
 mod expressions;
@@ -26,6 +28,7 @@ pub mod filter_runtime;
 mod forward;
 mod forward_error;
 mod handshake;
+mod head_timer;
 mod headers;
 mod http1;
 mod http1_connection;
@@ -35,9 +38,11 @@ mod listener;
 mod metrics;
 mod mirror;
 mod mirror_limit;
+mod nginx_defaults;
 mod observed_body;
 mod pool;
 mod proxy;
+mod proxy_protocol;
 mod request_target;
 mod retry;
 mod route;
@@ -55,6 +60,7 @@ mod upstream;
 mod weights;
 
 pub use body::Body;
+pub use config::{IngressConfig, IngressLimits, IngressTimeouts};
 pub use error_response::failed_filter;
 pub use filter_interface::{Filters, NoFilters, Onward};
 #[cfg(fuzzing)]
@@ -62,18 +68,13 @@ pub use http1::fuzz::http1_response;
 pub use table::{Lookup, Table, TableChange};
 
 use crate::{
-    AvoidedAddresses,
-    dns::Resolver,
-    held::HeldServices,
-    sockets,
+    AvoidedAddresses, sockets,
     tables::{ListenerSocket, Users},
 };
-use ipnet::IpNet;
 use listener::Listener;
 use routing::RoutingState;
-use rustix::process::{Resource, getrlimit};
 use sampan_metrics::Exposition;
-use sampan_node_plugins::ingress::{Authority, ListenerProtocol, Reference, may_be_backend};
+use sampan_node_plugins::ingress::{Authority, ListenerProtocol, Reference};
 use sampan_tasks::supervision::{spawn_loop, supervised};
 use sampan_tls::KeyPair;
 use state::Proxy;
@@ -84,101 +85,6 @@ use udp::UdpListener;
 
 /// Interval at which unused connections to backends are closed.
 const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Timeouts of the ingress.
-#[derive(Clone, Copy, Debug)]
-pub struct IngressTimeouts {
-    /// The TLS handshake and the head of a request, including the time between two requests of HTTP/1.1.
-    pub header: Duration,
-    /// Time without progress on a connection, upgraded or not.
-    pub idle: Duration,
-    /// The same for the connections of TCP and TLS routes, and for the sessions of UDP routes.
-    pub tcp_idle: Duration,
-    pub udp_idle: Duration,
-    /// Connecting to a backend, with its handshake.
-    pub connect: Duration,
-    /// A backend's response, counted from the last piece of the request.
-    pub answer: Duration,
-    /// Completing current requests when the node stops.
-    pub drain: Duration,
-}
-
-impl Default for IngressTimeouts {
-    fn default() -> Self {
-        IngressTimeouts {
-            header: Duration::from_secs(20),
-            idle: Duration::from_secs(180),
-            tcp_idle: Duration::from_secs(60 * 60),
-            udp_idle: Duration::from_secs(60),
-            connect: Duration::from_secs(3),
-            answer: Duration::from_secs(60),
-            drain: Duration::from_secs(10),
-        }
-    }
-}
-
-/// Limits of the ingress.
-#[derive(Clone, Copy, Debug)]
-pub struct IngressLimits {
-    /// Size of a request's head, in bytes.
-    pub head: usize,
-    /// Number of headers, in HTTP/1.1.
-    pub headers: usize,
-    /// Number of connections.
-    pub connections: usize,
-    /// Number of UDP sessions.
-    pub sessions: usize,
-}
-
-impl Default for IngressLimits {
-    fn default() -> Self {
-        // Connections to backends need descriptors, too. Without a free one no connection would be accepted.
-        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        IngressLimits {
-            head: 16 << 10,
-            headers: 100,
-            connections: (descriptors / 5).min(10_000) as usize,
-            sessions: (descriptors / 10).min(4096) as usize,
-        }
-    }
-}
-
-/// Configuration of the ingress.
-#[derive(Clone)]
-pub struct IngressConfig {
-    /// The port that redirects to HTTPS lead to.
-    pub https_port: Option<u16>,
-    pub timeouts: IngressTimeouts,
-    pub limits: IngressLimits,
-    /// The filters that routes may name.
-    pub filters: Arc<dyn Filters>,
-    /// The Services whose requests wait for a first pod.
-    pub held: Option<Arc<HeldServices>>,
-    /// Resolves the names of backends.
-    pub resolver: Resolver,
-    /// Checks each resolved address. The agent checks those in the tables.
-    pub may_be_backend: fn(IpAddr) -> bool,
-    /// The ranges of pods and Services. A backend elsewhere may lead back to the proxy.
-    pub cluster_ranges: Vec<IpNet>,
-    /// Proxies in front of the ingress, which may name the client of a request.
-    pub trusted_proxies: Vec<IpNet>,
-}
-
-impl Default for IngressConfig {
-    fn default() -> Self {
-        IngressConfig {
-            https_port: None,
-            timeouts: IngressTimeouts::default(),
-            limits: IngressLimits::default(),
-            filters: Arc::new(NoFilters),
-            held: None,
-            resolver: Arc::new(|_| Box::pin(async { None })),
-            may_be_backend,
-            cluster_ranges: Vec::new(),
-            trusted_proxies: Vec::new(),
-        }
-    }
-}
 
 /// The running ingress. Dropping it closes all connections.
 pub struct Ingress {

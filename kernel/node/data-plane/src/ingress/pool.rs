@@ -19,7 +19,7 @@ const MAX_ATTEMPTS: usize = 4;
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct BackendPool {
-    protocol: Protocol,
+    pub protocol: Protocol,
     pub tls: Option<Arc<BackendTls>>,
     pub dns: Option<DnsBackend>,
     /// The backends of the entry, with their weights.

@@ -10,7 +10,7 @@ use super::{
     forward_error::ForwardError,
     headers,
     metrics::IngressCounter,
-    request_target,
+    nginx_defaults, request_target,
     route::{CompiledRoute, Outcome, rewrite},
     route_outcomes::Pending,
     routing::RoutingState,
@@ -19,8 +19,11 @@ use super::{
     tunnel,
 };
 use http::{Request, Response, StatusCode, Uri, header, request::Parts};
-use hyper::{body::Incoming, upgrade::OnUpgrade};
-use sampan_node_plugins::ingress::{Redirect, Timeouts};
+use hyper::{
+    body::{Body as _, Incoming},
+    upgrade::OnUpgrade,
+};
+use sampan_node_plugins::ingress::{Protocol, Redirect, Timeouts};
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -70,6 +73,10 @@ impl Proxy {
                 } else {
                     routed.serve(&mut request, &mut context).await
                 };
+                if self.has_nginx_defaults_for(client) && client.https {
+                    let host = context.request_target.host();
+                    nginx_defaults::add_strict_transport_security(&routing.table, host, response.headers_mut());
+                }
                 let is_own = response.extensions().get::<OwnResponse>().is_some();
                 pending.answered(&mut response);
                 if let Some(line) = &mut line {
@@ -87,6 +94,10 @@ impl Proxy {
             error_response::convert_for_grpc(&mut response);
         }
         response
+    }
+
+    fn has_nginx_defaults_for(&self, client: &ClientInfo) -> bool {
+        self.has_nginx_defaults && client.socket.listener.is_empty()
     }
 
     /// Converts the head of a request to one for a backend, and finds its route. `named`: the client that a trusted proxy names.
@@ -118,7 +129,11 @@ impl Proxy {
                 "this host needs a connection with its own server name",
             ));
         }
-        let Some(found) = group.and_then(|group| table.lookup(group, host, head)) else {
+        let found = match group {
+            Some(group) if self.has_nginx_defaults_for(client) => nginx_defaults::lookup(table, group, host, head)?,
+            group => group.and_then(|group| table.lookup(group, host, head)),
+        };
+        let Some(found) = found else {
             self.metrics.count(IngressCounter::NoRoute);
             return Err((
                 StatusCode::NOT_FOUND,
@@ -220,6 +235,14 @@ impl Routed<'_> {
         };
         let upgrade = std::mem::take(request.extensions_mut()).remove::<OnUpgrade>();
         let upgrade = upgrade.filter(|_| request.headers().contains_key(header::UPGRADE));
+        if !request.body().is_end_stream() && self.buffers_bodies(pool, context) {
+            let gathering = proxy
+                .body_buffers
+                .gather(request, context.address, proxy.timeouts.answer);
+            if let Err(refusal) = Box::pin(gathering).await {
+                return refusal;
+            }
+        }
         for mirror in route.forward().into_iter().flat_map(|forward| &forward.mirrors) {
             proxy.mirror(routing, mirror, request);
         }
@@ -242,6 +265,17 @@ impl Routed<'_> {
             Ok((response, backend)) => self.finish(response, backend, upgrade, context),
             Err(response) => response,
         }
+    }
+
+    /// A backend of HTTP/2 needs no length, and a stream of gRPC would wait for its response without end.
+    fn buffers_bodies(self, pool: &str, context: &RequestContext) -> bool {
+        let by_default = || self.proxy.has_nginx_defaults_for(&context.client);
+        self.route.buffers_bodies.unwrap_or_else(by_default)
+            && self
+                .routing
+                .pools
+                .get(pool)
+                .is_some_and(|pool| pool.protocol == Protocol::Http1)
     }
 
     /// Converts a backend's response to one for the client.
@@ -267,7 +301,8 @@ impl Routed<'_> {
         if context.backend.replace(backend) != Some(backend)
             && let Some(cookie) = self.route.forward().and_then(|forward| forward.affinity.as_ref())
         {
-            affinity::set_cookie(cookie, backend, response.headers_mut());
+            let is_secure = context.is_https && self.proxy.has_nginx_defaults_for(&context.client);
+            affinity::set_cookie(cookie, backend, is_secure, response.headers_mut());
         }
         response
     }

@@ -87,7 +87,7 @@ impl Proxy {
             .await
             .map_err(|error| match error {
                 // The Gateway API's conformance tests accept no 502 here.
-                ForwardError::Broken | ForwardError::Unreached => {
+                ForwardError::Broken | ForwardError::Invalid(_) | ForwardError::Unreached => {
                     error_response::text_response(StatusCode::SERVICE_UNAVAILABLE, "the backend failed in each attempt")
                 }
                 error => error_response::unanswered(error),

@@ -48,15 +48,18 @@ pub struct Slot {
     pub holder: Holder,
 }
 
+/// Returns the address under which a client is counted. One machine can use all addresses of a /64.
+pub fn client_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
+        address => address,
+    }
+}
+
 impl Holder {
     pub fn new(address: IpAddr, stopping: &CancellationToken) -> Self {
-        let client = match address.to_canonical() {
-            // One machine can use all addresses of a /64.
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
-            address => address,
-        };
         Holder {
-            client,
+            client: client_of(address),
             since: Instant::now(),
             activity: ActivityTimer::now(),
             aborted: stopping.child_token(),
@@ -86,8 +89,7 @@ impl Slots {
         {
             taken.evict(victim, metrics);
         }
-        *taken.counts.entry(holder.client).or_default() += 1;
-        taken.holders.insert(key, holder.clone());
+        taken.insert(key, holder.clone());
         Slot { slots, key, holder }
     }
 
@@ -128,6 +130,11 @@ impl Taken {
         }
     }
 
+    fn insert(&mut self, key: u64, holder: Holder) {
+        *self.counts.entry(holder.client).or_default() += 1;
+        self.holders.insert(key, holder);
+    }
+
     fn remove(&mut self, key: u64) -> Option<Holder> {
         let holder = self.holders.remove(&key)?;
         match self.counts.get_mut(&holder.client) {
@@ -135,6 +142,17 @@ impl Taken {
             _ => drop(self.counts.remove(&holder.client)),
         }
         Some(holder)
+    }
+}
+
+impl Slot {
+    /// Counts the slot for another client, unless it was evicted.
+    pub fn move_to(&mut self, address: IpAddr) {
+        self.holder.client = client_of(address);
+        let mut taken = self.slots.taken.lock();
+        if taken.remove(self.key).is_some() {
+            taken.insert(self.key, self.holder.clone());
+        }
     }
 }
 
@@ -164,6 +182,17 @@ mod tests {
             open.map(|slot| slot.holder.aborted.is_cancelled()),
             [false, false, true, false]
         );
+        assert!(slots.taken.lock().counts.is_empty());
+    }
+
+    #[test]
+    fn a_slot_counts_for_the_client_that_it_was_moved_to() {
+        let (slots, client) = (Slots::new(4), IpAddr::from([192, 0, 2, 2]));
+        let holder = Holder::new([192, 0, 2, 1].into(), &CancellationToken::new());
+        let mut slot = slots.take(holder, &IngressMetrics::default());
+        slot.move_to(client);
+        assert_eq!(slots.taken.lock().counts, HashMap::from([(client, 1)]));
+        drop(slot);
         assert!(slots.taken.lock().counts.is_empty());
     }
 

@@ -1,8 +1,8 @@
 //! The state that all connections of the ingress share.
 use super::{
     IngressConfig, IngressLimits, IngressTimeouts, access::AccessState, access_log::AccessLog,
-    certificates::Certificates, filter_interface::Filters, metrics::IngressMetrics, mirror_limit::MirrorLimit,
-    routing::RoutingState, slots::Slots, threads::Threads,
+    body_buffers::BodyBuffers, certificates::Certificates, filter_interface::Filters, metrics::IngressMetrics,
+    mirror_limit::MirrorLimit, routing::RoutingState, slots::Slots, threads::Threads,
 };
 use crate::{dns::Resolver, failures::Failures, held::HeldServices};
 use ipnet::IpNet;
@@ -19,6 +19,7 @@ pub struct Proxy {
     pub failures: Failures,
     pub access_log: AccessLog,
     pub mirrors: MirrorLimit,
+    pub body_buffers: Arc<BodyBuffers>,
     pub timeouts: IngressTimeouts,
     pub limits: IngressLimits,
     pub connections: Arc<Slots>,
@@ -36,6 +37,8 @@ pub struct Proxy {
     /// The time of the last warning about a backend.
     pub warned: Mutex<Option<Instant>>,
     pub trusted_proxies: Vec<IpNet>,
+    pub proxy_protocol_senders: Vec<IpNet>,
+    pub has_nginx_defaults: bool,
     pub https_port: Option<u16>,
     /// Tasks of listeners, of HTTP's connections and of UDP's sessions.
     pub tasks: TaskTracker,
@@ -63,6 +66,7 @@ impl Proxy {
             failures: Failures::default(),
             access_log: AccessLog::default(),
             mirrors: MirrorLimit::default(),
+            body_buffers: BodyBuffers::new(config.limits.body_buffers),
             timeouts: config.timeouts,
             limits: config.limits,
             connections: Slots::new(config.limits.connections),
@@ -76,6 +80,8 @@ impl Proxy {
             cluster_ranges: config.cluster_ranges,
             warned: Mutex::default(),
             trusted_proxies: config.trusted_proxies,
+            proxy_protocol_senders: config.proxy_protocol_senders,
+            has_nginx_defaults: config.has_nginx_defaults,
             https_port: config.https_port,
             tasks,
             tunnels,

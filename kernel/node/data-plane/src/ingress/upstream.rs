@@ -7,7 +7,7 @@ use super::{
     headers, http1_connection, http2,
 };
 use crate::failures::Outcomes;
-use http::{Request, Response};
+use http::{Request, Response, header};
 use parking_lot::Mutex;
 use rustix::net::sockopt;
 use sampan_http::Connection;
@@ -93,6 +93,12 @@ impl Upstream {
                 };
                 headers::join_cookies(request.headers_mut());
                 connection.send(request, self.address, idle).await
+            }
+            // HTTP/2 has no upgrades. A server that offers gRPC and WebSockets on one port speaks both versions.
+            Connections::Http2(_) if headers::has_token(request.headers(), header::UPGRADE, b"websocket") => {
+                let stream = connect(&["http/1.1"]).await.map_err(UpstreamError::Unsent)?;
+                let (connection, idle) = (http1_connection::Connection::new(stream, version), Arc::default());
+                Box::pin(connection.send(request, self.address, &idle)).await
             }
             Connections::Http2(open) => {
                 let stream = Box::pin(open.stream(version, || connect(&["h2"])))

@@ -41,6 +41,8 @@ impl IngressService {
             resolver,
             cluster_ranges: [&settings.own_ranges[..], &settings.cluster_ranges].concat(),
             trusted_proxies: settings.trusted_proxies.clone(),
+            proxy_protocol_senders: settings.proxy_protocol_senders.clone(),
+            has_nginx_defaults: settings.has_nginx_defaults,
             https_port: settings.https_port,
             ..IngressConfig::default()
         });

@@ -3,7 +3,7 @@ use super::{
     DatapathError, PodLink, Settings,
     changes::Changes,
     connections::Connections,
-    forwarding,
+    forwarding, half_closed,
     listeners::{Listener, keys},
     nft::{Batch, SendError, Socket},
     replacement,
@@ -280,6 +280,7 @@ impl KernelDatapath {
         changes.left.any &= replaces;
         match self.submit_whole(&changes, replaces) {
             Ok(bytes) => {
+                half_closed::raise_timeout();
                 self.take(next, changes);
                 Ok(ChangeResult { bytes, repaired: false })
             }

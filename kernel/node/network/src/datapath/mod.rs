@@ -26,6 +26,7 @@ mod error;
 mod forwarding;
 mod further;
 mod guard;
+mod half_closed;
 mod holding;
 mod intervals;
 mod kernel;

@@ -41,3 +41,11 @@ fn packets_are_passed_on_whatever_the_machine_says() {
     assert!(lab.act(|datapath| datapath.repair()).unwrap().repaired);
     assert_eq!(ask(&lab.pods[0].namespace, OUTSIDE, 8080).1, NODE);
 }
+
+#[test]
+fn half_closed_connections_are_tracked_for_an_hour() {
+    or_skip!();
+    let path = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait";
+    let lab = Lab::of(1);
+    assert_eq!(lab.node.within(|| std::fs::read_to_string(path).unwrap()), "3600\n");
+}

@@ -144,6 +144,20 @@ async fn a_password_is_valid_while_its_secret_has_it() {
 }
 
 #[tokio::test]
+async fn only_the_authentication_server_gets_proxy_authorization() {
+    let login = Backend::answering(false, |request: Request<Incoming>| async move {
+        let status = request.headers().get("proxy-authorization").map_or(401, |_| 200);
+        Response::builder().status(status).body(full("")).unwrap()
+    })
+    .await;
+    let backend = Backend::named("web").await;
+    let mut ingress = guarded(&backend, |route| route.access.external = Some(external()));
+    set_login(&mut ingress, login.address);
+    let answer = expect(&ingress, &["proxy-authorization: sesame"], 200).await;
+    assert!(!answer.contains("sesame"), "{answer}");
+}
+
+#[tokio::test]
 async fn only_the_authentication_server_names_the_user() {
     let login = Backend::answering(false, |request: Request<Incoming>| async move {
         let headers = request.headers();

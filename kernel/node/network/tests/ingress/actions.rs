@@ -152,6 +152,7 @@ async fn paths_are_rewritten() {
         (Full("/a b".into()), "/app/a?b", "GET /a%20b?b"),
         (Captures("$2x/$3$".into()), "/APP/a", "GET /ax/$"),
         (Captures("/?page=$2".into()), "/app/a&b?c", "GET /?page=a%26b&c"),
+        (Captures("/$2?".into()), "/app/a?x=1", "GET /a"),
         (Captures("/static/$2".into()), "/app../x", "cannot be rewritten"),
     ] {
         let mut route = route("/app/", |to| to.path = Some(rewrite.clone()));

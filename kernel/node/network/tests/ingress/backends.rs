@@ -1,5 +1,5 @@
 //! Several backends, slow ones, and unreachable ones.
-use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, all_to, config, figure, full, get, start};
+use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, all_to, config, figure, full, get, read_all, start};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use std::{sync::atomic::Ordering, time::Duration};
@@ -166,4 +166,16 @@ async fn a_connection_that_a_backend_closed_is_not_used_again() {
     }
     assert_eq!(closes.connections.load(Ordering::Relaxed), 20);
     ingress.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_client_learns_why_a_response_is_invalid() {
+    let backend = Backend::raw(|mut stream| async move {
+        let response = b"HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n";
+        stream.write_all(response).await.unwrap();
+        read_all(stream).await;
+    })
+    .await;
+    let (status, text) = get(&start(config(), all_to(&[&backend])), "a", "/").await;
+    assert!(status == 502 && text.contains("a header has an invalid name"), "{text}");
 }

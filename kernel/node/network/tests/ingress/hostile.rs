@@ -16,10 +16,10 @@ async fn heads_have_their_limits() {
     let to = ingress.http_addresses()[0];
     let with = |headers: &str| format!("GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n{headers}\r\n");
     assert_eq!(
-        status(to, &with(&format!("X: {}\r\n", "x".repeat(15 << 10)))).await,
+        status(to, &with(&format!("X: {}\r\n", "x".repeat(31 << 10)))).await,
         "HTTP/1.1 200 OK"
     );
-    let long = status(to, &with(&format!("X: {}\r\n", "x".repeat(17 << 10)))).await;
+    let long = status(to, &with(&format!("X: {}\r\n", "x".repeat(33 << 10)))).await;
     assert!(long.starts_with("HTTP/1.1 431"), "{long}");
     let many = status(to, &with(&"X: 1\r\n".repeat(101))).await;
     assert!(many.starts_with("HTTP/1.1 431"), "{many}");

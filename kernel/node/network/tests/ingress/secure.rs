@@ -230,7 +230,7 @@ async fn http2_is_negotiated_with_clients_that_offer_it() {
         assert_eq!(task.await.unwrap(), 200);
     }
     // A head above the maximum size ends the request, not the connection.
-    let request = Request::get("https://shop.example/").header("x", "x".repeat(17 << 10));
+    let request = Request::get("https://shop.example/").header("x", "x".repeat(33 << 10));
     let answer = client.send(request.body(full("")).unwrap()).await;
     assert!(answer.is_err() || answer.is_ok_and(|answer| answer.status() == 431));
     assert_eq!(client.get("shop.example", "/").await.unwrap().0, 200);

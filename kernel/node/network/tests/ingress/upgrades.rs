@@ -1,6 +1,6 @@
 //! WebSockets and other upgrades.
 use crate::ingress::fixtures::{
-    Backend, TEST_TIMEOUT, Table, TestClient, all_to, config, figure, full, raw, read_all, start,
+    Backend, TEST_TIMEOUT, Table, TableBuilder, TestClient, all_to, config, figure, full, raw, read_all, start,
 };
 use http::{Request, Response, StatusCode, Version};
 use http_body_util::BodyExt;
@@ -91,6 +91,16 @@ async fn websockets_go_through() {
     assert_eq!(figure(&ingress, "sampan_ingress_upgrades_total"), 2);
     assert_eq!(figure(&ingress, "sampan_ingress_requests_total{class=\"1xx\"}"), 2);
     ingress.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_websocket_reaches_a_backend_of_http2_by_http1() {
+    let backend = echo().await;
+    let table = TableBuilder::default().h2c("web", &[(backend.address, 1)]);
+    let ingress = start(config(), table.host("", &[("/", "web")]).done());
+    let (mut stream, head) = upgraded(ingress.http_addresses()[0], "websocket").await;
+    assert!(head.starts_with("http/1.1 101"), "{head}");
+    echoes(&mut stream, &HELLO).await;
 }
 
 #[tokio::test]

@@ -17,6 +17,10 @@ use reader::Reader;
 
 pub const PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
+/// A route that removes a request header of one of these names has the proxy gather the bodies of its requests, or stream them.
+pub const BUFFER_BODY: &str = "x-sampan-buffer-body";
+pub const STREAM_BODY: &str = "x-sampan-stream-body";
+
 /// Limit of the annotations' bytes times the number of paths: each route has a copy of its settings.
 const MAX_BYTES: usize = 1 << 20;
 
@@ -43,6 +47,8 @@ pub struct Settings {
     /// The header `Host` for the backend.
     pub upstream_host: Option<String>,
     pub timeout_seconds: Option<u32>,
+    /// Whether the proxy gathers the bodies of requests. None: the node's default decides.
+    pub buffers_bodies: Option<bool>,
     pub redirect: Option<Redirect>,
     /// The path that `/` is redirected to.
     pub app_root: Option<String>,
@@ -94,6 +100,7 @@ impl Settings {
             forwarded_prefix: reader.option("x-forwarded-prefix", values::path),
             upstream_host: reader.option("upstream-vhost", values::authority),
             timeout_seconds: traffic::timeout(reader),
+            buffers_bodies: reader.option("proxy-request-buffering", values::boolean),
             redirect: Redirect::read(reader),
             app_root: reader.option("app-root", values::path).filter(|path| path != "/"),
             redirects_www: reader.flag("from-to-www-redirect"),

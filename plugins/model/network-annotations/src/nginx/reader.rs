@@ -29,7 +29,8 @@ const CAUSES: &[(&[&str], &str)] = &[
     (&["session-cookie-"], "it is not supported, or needs affinity: cookie"),
     (&["proxy-ssl-"], "it is not supported, or needs backend-protocol: HTTPS"),
     (&["proxy-connect-timeout"], "the proxy tries the next backend after 3 seconds"),
-    (&["proxy-buffer", "proxy-request-buffering", "client-body-buffer-size"], "the proxy streams all bodies"),
+    (&["proxy-buffer"], "the proxy streams the bodies of all responses"),
+    (&["client-body-buffer-size"], "the buffers of proxy-request-buffering have fixed limits"),
 ];
 
 pub struct Reader<'a> {

@@ -78,6 +78,16 @@ fn other_invalid_annotations_have_no_effect() {
 }
 
 #[test]
+fn an_invalid_origin_leaves_the_others_allowed() {
+    let settings = read(
+        "a.test",
+        "enable-cors=true cors-allow-origin=https://a.test/,localhost:3000",
+    );
+    assert_eq!(settings.cors.unwrap().origins, ["https://a.test"]);
+    assert!(matches!(&settings.problems[..], [one] if one.message.contains("localhost:3000")));
+}
+
+#[test]
 fn the_sign_in_page_learns_the_url_of_the_request() {
     let back = "${scheme}://${http_host}${escaped_request_uri}";
     for (written, expected) in [

@@ -151,26 +151,41 @@ impl Redirect {
     }
 }
 
+/// Takes a list of CORS. An invalid one allows nothing, since the default is wider than what was meant.
+fn allowed(
+    reader: &mut Reader<'_>,
+    name: &str,
+    usual: &str,
+    parse: impl FnOnce(&str) -> Parsed<Vec<String>>,
+) -> Vec<String> {
+    if reader.has(name) {
+        reader.option(name, parse).unwrap_or_default()
+    } else if reader.take_misspelt(name) {
+        Vec::new()
+    } else {
+        list(usual).map(str::to_owned).collect()
+    }
+}
+
 impl Cors {
     pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
         if !reader.flag("enable-cors") {
             return None;
         }
-        // An invalid list allows nothing, since the default is wider than what was meant.
-        let mut items = |name, parse: fn(&str) -> Parsed<Vec<String>>, usual| {
-            if reader.has(name) {
-                reader.option(name, parse).unwrap_or_default()
-            } else if reader.take_misspelt(name) {
-                Vec::new()
-            } else {
-                list(usual).map(str::to_owned).collect()
-            }
-        };
+        let mut invalid_origin = None;
+        let origins = allowed(reader, "cors-allow-origin", "*", |text| {
+            let valid;
+            (valid, invalid_origin) = values::origins(text);
+            Ok(valid)
+        });
+        if let Some(why) = invalid_origin {
+            reader.ignore("cors-allow-origin", &why);
+        }
         Some(Cors {
-            origins: items("cors-allow-origin", values::origins, "*"),
-            methods: items("cors-allow-methods", values::tokens, CORS_METHODS),
-            headers: items("cors-allow-headers", values::tokens, CORS_HEADERS),
-            exposed_headers: items("cors-expose-headers", values::tokens, ""),
+            origins,
+            methods: allowed(reader, "cors-allow-methods", CORS_METHODS, values::tokens),
+            headers: allowed(reader, "cors-allow-headers", CORS_HEADERS, values::tokens),
+            exposed_headers: allowed(reader, "cors-expose-headers", "", values::tokens),
             credentials: !reader.has("cors-allow-credentials") || reader.flag("cors-allow-credentials"),
             max_age_seconds: reader
                 .option("cors-max-age", values::number)

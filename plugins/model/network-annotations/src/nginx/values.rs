@@ -109,16 +109,19 @@ pub fn authority(text: &str) -> Parsed<String> {
     checked(text, consists_of(text, "-_.:[]"), "a host, without variables")
 }
 
-pub fn origins(text: &str) -> Parsed<Vec<String>> {
-    let origin = |one: &str| {
-        let has_host = one.split_once("://").is_some_and(|(_, host)| consists_of(host, "-.:*"));
-        checked(
-            one,
-            has_host || one == "*" || one == "null",
-            "* or origins such as https://*.example.com",
+/// Returns the valid origins of a list, and what is wrong with the first invalid one.
+pub fn origins(text: &str) -> (Vec<String>, Option<String>) {
+    let is_valid = |one: &String| {
+        one == "*" || one == "null" || one.split_once("://").is_some_and(|(_, host)| consists_of(host, "-.:*"))
+    };
+    let all = list(text).map(|one| one.trim_end_matches('/').to_owned());
+    let (valid, invalid): (Vec<_>, Vec<_>) = all.partition(is_valid);
+    let problem = |one: &String| {
+        format!(
+            "only its invalid entries are skipped, such as \"{one:.60}\": expected * or origins such as https://*.example.com"
         )
     };
-    list(text).map(|one| origin(one.trim_end_matches('/'))).collect()
+    (valid, invalid.first().map(problem))
 }
 
 pub fn secret(text: &str, namespace: &str) -> Parsed<String> {

@@ -156,6 +156,30 @@ fn a_challenge_is_answered_beside_redirects_and_logins() {
 }
 
 #[test]
+fn a_rule_for_the_challenges_of_any_client_is_not_redirected_unless_it_has_a_login() {
+    let (redirect, path) = ("force-ssl-redirect=true", "/.well-known/acme-challenge");
+    for (annotations, rule, is_redirected) in [
+        (redirect, path, false),
+        (redirect, "/.well-known", true),
+        (format!("{redirect} {LOGIN}").as_str(), path, true),
+    ] {
+        let routing = routing(&[shop("web", "Prefix", rule, annotations)]);
+        let access = route_at(&routing, &format!("{path}/token")).access;
+        assert_eq!(access.https_only, is_redirected, "{annotations} {rule}");
+    }
+}
+
+#[test]
+fn a_route_says_whether_bodies_are_buffered() {
+    use network_annotations::nginx::{BUFFER_BODY, STREAM_BODY};
+    for (value, name) in [("on", Some(BUFFER_BODY)), ("off", Some(STREAM_BODY)), ("", None)] {
+        let routing = routing(&[shop("web", "Prefix", "/", &format!("proxy-request-buffering={value}"))]);
+        let expected = name.map(|name| sampan_sdk::ingress_02::HeaderChange::Remove(name.to_owned()));
+        assert_eq!(forward(&route_at(&routing, "/")).request_headers, expected.as_slice());
+    }
+}
+
+#[test]
 fn client_certificates_are_for_the_whole_host() {
     let mut wide = ingress("wide", 2020, &[]);
     wide["spec"]["tls"] = json!([{"hosts": ["*.test"], "secretName": "wide"}]);
@@ -165,6 +189,23 @@ fn client_certificates_are_for_the_whole_host() {
     routing.apply(&[wide]);
     assert!(route_at(&routing, "/").access.client_certificate.unwrap().required);
     assert_eq!(certificates(&routing)[0], "HostName::Exact(\"shop.test\") wide");
+}
+
+#[test]
+fn an_unlisted_host_validates_clients_as_its_wildcard_does() {
+    let mut own = shop("web", "Prefix", "/web", "");
+    own["spec"]["tls"] = json!([{"secretName": "web"}]);
+    let mut routing = routing(&[own]);
+    let wide = ingress("wide", 2020, &[rule("*.test", &[("Prefix", "/", "wide")])]);
+    routing.apply(&[annotated(wide, "auth-tls-secret=ca")]);
+    let Some(Entry::Host(host)) = routing
+        .entries()
+        .into_iter()
+        .find(|entry| matches!(entry, Entry::Host(host) if matches!(host.key.name, HostName::Exact(_))))
+    else {
+        panic!()
+    };
+    assert!(matches!(host.tls, Some(TlsMode::Https(tls)) if tls.clients.is_some()));
 }
 
 #[test]

@@ -127,6 +127,39 @@ fn certificates_are_those_of_hosts() {
 }
 
 #[test]
+fn a_host_that_no_entry_of_tls_names_tries_the_secrets_of_its_ingress() {
+    let with = |name: &str, year, host: &str, tls: Value| {
+        let mut one = ingress(name, year, &[rule(host, &[])]);
+        one["spec"]["tls"] = json!([{"hosts": tls, "secretName": name}]);
+        one
+    };
+    let mut routing = routing(&[
+        with("one", 2020, "one.test", json!([])),
+        with("two", 2021, "two.test", json!([])),
+        with("san", 2022, "www.san.test", json!(["san.test"])),
+    ]);
+    let secrets = |routing: &Routing<Ingress>, name: &str| {
+        routing.assert_matches_fresh_instance();
+        let found = routing.entries().into_iter().find_map(|entry| match entry {
+            Entry::Host(host) if host.key.name == HostName::Exact(name.to_owned()) => host.tls,
+            _ => None,
+        });
+        let Some(TlsMode::Https(tls)) = found else {
+            panic!("{name}")
+        };
+        Vec::from_iter(tls.certificates.into_iter().map(|secret| secret.name)).join(" ")
+    };
+    assert_eq!(secrets(&routing, "two.test"), "two one");
+    assert_eq!(secrets(&routing, "www.san.test"), "san one two");
+    routing.apply(&[with("wild", 2023, "x.san.test", json!(["*.san.test"]))]);
+    assert_eq!(secrets(&routing, "www.san.test"), "wild san one two");
+    routing.delete("Ingress", "default", "one");
+    assert_eq!(secrets(&routing, "www.san.test"), "wild san two");
+    routing.apply(&[with("named", 2024, "two.test", json!(["two.test"]))]);
+    assert_eq!(secrets(&routing, "two.test"), "named");
+}
+
+#[test]
 fn annotations_rewrite_and_filter() {
     let with = |annotations: Value| {
         let mut web = ingress("web", 2020, &[rule("", &[("Prefix", "/api", "web")])]);

@@ -194,6 +194,8 @@ fn random_ingress(rng: &mut Rng, name: &str) -> Value {
     }
     if rng.chance(30) {
         object["spec"]["tls"] = json!([{"hosts": [rng.one(&["a.x", "*.x"])], "secretName": name}]);
+    } else if rng.chance(15) {
+        object["spec"]["tls"] = json!([{"secretName": name}]);
     }
     if rng.chance(30) {
         object["spec"]["ingressClassName"] = json!(rng.one(&["sampan", "edge"]));

@@ -5,8 +5,8 @@ use crate::ingress::{
     http1_decoder::{Decoder, MAX_HEADERS, Result, header_map, take_lines},
 };
 use bytes::BytesMut;
-use http::{HeaderMap, Method, Response, StatusCode, header};
-use httparse::{ParserConfig, Status};
+use http::{HeaderMap, HeaderName, Method, Response, StatusCode, header};
+use httparse::{Error, ParserConfig, Status};
 use std::mem::MaybeUninit;
 
 pub struct Head {
@@ -25,6 +25,14 @@ pub fn take_head(input: &mut BytesMut, method: &Method) -> Result<Option<Head>> 
             (Ok(Status::Complete(_)), Some(Ok(status))) => status,
             // An empty line before the head.
             (Ok(Status::Partial), None) if lines.trim_ascii().is_empty() => continue,
+            (Err(Error::HeaderName), _) => {
+                let mut rest = without_unusual_names(&lines).ok_or("a header has an invalid name")?;
+                rest.extend_from_slice(input);
+                *input = rest;
+                continue;
+            }
+            (Err(Error::HeaderValue), _) => return Err("a header has an invalid value"),
+            (Err(Error::TooManyHeaders), _) => return Err("it has too many headers"),
             _ => return Err("it is not HTTP/1.1"),
         };
         if status.is_informational() && status != StatusCode::SWITCHING_PROTOCOLS {
@@ -51,14 +59,29 @@ pub fn take_head(input: &mut BytesMut, method: &Method) -> Result<Option<Head>> 
     Ok(None)
 }
 
+/// Returns a head without the headers whose names are visible text but no tokens, such as `X-Item[0]`. None: it has none. A name
+/// with a space stays invalid, because the backend may have meant a header that frames the body.
+fn without_unusual_names(head: &[u8]) -> Option<BytesMut> {
+    let is_unusual = |line: &[u8]| {
+        let name = memchr::memchr(b':', line).map_or(&[][..], |colon| &line[..colon]);
+        !name.is_empty() && name.iter().all(u8::is_ascii_graphic) && HeaderName::from_bytes(name).is_err()
+    };
+    let lines = head.split_inclusive(|byte| *byte == b'\n');
+    let kept = BytesMut::from_iter(lines.filter(|line| !is_unusual(line)).flatten());
+    (kept.len() < head.len()).then_some(kept)
+}
+
 /// Returns how a body ends (RFC 9112, 6.3), and whether the headers agree about it. Leaves at most one `Content-Length`.
 fn framing(headers: &mut HeaderMap) -> Result<(Decoder, bool)> {
     if headers.contains_key(header::TRANSFER_ENCODING) {
-        let codings = items(headers, header::TRANSFER_ENCODING, b',');
-        if !codings.map(|coding| coding.eq_ignore_ascii_case(b"chunked")).eq([true]) {
+        let codings = || items(headers, header::TRANSFER_ENCODING, b',');
+        if !codings().all(|coding| coding.eq_ignore_ascii_case(b"chunked")) {
             return Err("its Transfer-Encoding is not `chunked`");
         }
-        return Ok((Decoder::ChunkSize, headers.remove(header::CONTENT_LENGTH).is_none()));
+        // An application that copies the headers of another response repeats the one that its server adds.
+        let is_single = codings().count() == 1;
+        let has_length = headers.remove(header::CONTENT_LENGTH).is_some();
+        return Ok((Decoder::ChunkSize, is_single && !has_length));
     }
     let (mut length, mut is_repeated) = (None, false);
     for text in items(headers, header::CONTENT_LENGTH, b',') {

@@ -10,7 +10,7 @@ use super::{access::Guard, route_metrics::RouteMetrics, weights::Turn};
 use crate::failures::{Outcomes, Subject};
 use cors::CorsPolicy;
 use matcher::Matcher;
-use sampan_node_plugins::ingress::{Access, Action, Forward, Limits, Path, Route};
+use sampan_node_plugins::ingress::{Access, Action, Forward, HeaderChange, Limits, Path, Route};
 use std::sync::Arc;
 
 pub struct CompiledRoute {
@@ -22,6 +22,8 @@ pub struct CompiledRoute {
     pub(super) outcomes: Arc<Outcomes>,
     /// At least one, each after the sum of the weights up to it.
     pub(super) targets: Vec<(u64, CompiledTarget)>,
+    /// Whether the bodies of requests are gathered. None: the node's default decides.
+    pub(super) buffers_bodies: Option<bool>,
     turn: Turn,
 }
 
@@ -38,6 +40,19 @@ pub enum InvalidRoute {
     Status(u16),
     #[error("has no valid backend")]
     NoBackend,
+}
+
+/// The contract has no field for buffering, so a route asks for it by removing a header with one of these names. A proxy of an
+/// earlier version finds no such header, and streams the body.
+fn buffers_bodies(route: &Route) -> Option<bool> {
+    let Action::Forward(forward) = &route.action else {
+        return None;
+    };
+    forward.request_headers.iter().find_map(|change| match change {
+        HeaderChange::Remove(name) if name == "x-sampan-buffer-body" => Some(true),
+        HeaderChange::Remove(name) if name == "x-sampan-stream-body" => Some(false),
+        _ => None,
+    })
 }
 
 impl CompiledRoute {
@@ -57,6 +72,7 @@ impl CompiledRoute {
             metrics,
             outcomes: Arc::default(),
             targets,
+            buffers_bodies: buffers_bodies(&entry),
             turn: Turn::default(),
             entry,
         }

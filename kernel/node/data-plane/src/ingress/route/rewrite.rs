@@ -55,7 +55,10 @@ fn path_and_query(matcher: &Matcher, rewrite: Option<&PathRewrite>, uri: &Uri) -
     if !text.starts_with('/') {
         text.insert(0, '/');
     }
-    if let Some(query) = uri.query() {
+    // As in nginx, a template that ends with `?` drops the query of the request.
+    if matches!(rewrite, Some(PathRewrite::Captures(template)) if template.ends_with('?')) {
+        text.pop();
+    } else if let Some(query) = uri.query() {
         text.push(if text.contains('?') { '&' } else { '?' });
         text.push_str(query);
     }

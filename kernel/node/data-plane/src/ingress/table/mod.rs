@@ -80,6 +80,11 @@ impl Table {
         own.or(listener.is_empty().then_some(""))
     }
 
+    /// Returns whether a name has other routes than those for all hosts.
+    pub(super) fn has_own_routes(&self, group: &str, name: &str) -> bool {
+        self.paths.matching(group, name).count() > self.paths.matching(group, "").count()
+    }
+
     /// Returns the route of a request.
     pub fn lookup(&self, group: &str, host: &str, head: &Parts) -> Option<Lookup<'_>> {
         let find = |path: &str| self.first(group, host, |paths| paths.find(path, head));

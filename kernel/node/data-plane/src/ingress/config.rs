@@ -1,0 +1,111 @@
+//! The settings, timeouts and limits with which the ingress starts.
+use super::filter_interface::{Filters, NoFilters};
+use crate::{dns::Resolver, held::HeldServices};
+use ipnet::IpNet;
+use rustix::process::{Resource, getrlimit};
+use sampan_node_plugins::ingress::may_be_backend;
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+/// Timeouts of the ingress.
+#[derive(Clone, Copy, Debug)]
+pub struct IngressTimeouts {
+    /// The TLS handshake and the head of a request, from its first byte.
+    pub header: Duration,
+    /// Time without progress on a connection, upgraded or not.
+    pub idle: Duration,
+    /// The same for the connections of TCP and TLS routes, and for the sessions of UDP routes.
+    pub tcp_idle: Duration,
+    pub udp_idle: Duration,
+    /// Connecting to a backend, with its handshake.
+    pub connect: Duration,
+    /// A backend's response, counted from the last piece of the request.
+    pub answer: Duration,
+    /// Completing current requests when the node stops.
+    pub drain: Duration,
+}
+
+impl Default for IngressTimeouts {
+    fn default() -> Self {
+        IngressTimeouts {
+            header: Duration::from_secs(20),
+            idle: Duration::from_secs(180),
+            tcp_idle: Duration::from_secs(60 * 60),
+            udp_idle: Duration::from_secs(60),
+            connect: Duration::from_secs(3),
+            answer: Duration::from_secs(60),
+            drain: Duration::from_secs(10),
+        }
+    }
+}
+
+/// Limits of the ingress.
+#[derive(Clone, Copy, Debug)]
+pub struct IngressLimits {
+    /// Size of a request's head, in bytes.
+    pub head: usize,
+    /// Number of headers, in HTTP/1.1.
+    pub headers: usize,
+    /// Number of connections.
+    pub connections: usize,
+    /// Number of UDP sessions.
+    pub sessions: usize,
+    /// Memory of all bodies of requests that are gathered, in bytes.
+    pub body_buffers: usize,
+}
+
+impl Default for IngressLimits {
+    fn default() -> Self {
+        // Connections to backends need descriptors, too. Without a free one no connection would be accepted.
+        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        IngressLimits {
+            head: 32 << 10,
+            headers: 100,
+            connections: (descriptors / 5).min(10_000) as usize,
+            sessions: (descriptors / 10).min(4096) as usize,
+            body_buffers: 128 << 20,
+        }
+    }
+}
+
+/// Configuration of the ingress.
+#[derive(Clone)]
+pub struct IngressConfig {
+    /// The port that redirects to HTTPS lead to.
+    pub https_port: Option<u16>,
+    pub timeouts: IngressTimeouts,
+    pub limits: IngressLimits,
+    /// The filters that routes may name.
+    pub filters: Arc<dyn Filters>,
+    /// The Services whose requests wait for a first pod.
+    pub held: Option<Arc<HeldServices>>,
+    /// Resolves the names of backends.
+    pub resolver: Resolver,
+    /// Checks each resolved address. The agent checks those in the tables.
+    pub may_be_backend: fn(IpAddr) -> bool,
+    /// The ranges of pods and Services. A backend elsewhere may lead back to the proxy.
+    pub cluster_ranges: Vec<IpNet>,
+    /// Proxies in front of the ingress, which may name the client of a request.
+    pub trusted_proxies: Vec<IpNet>,
+    /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
+    pub proxy_protocol_senders: Vec<IpNet>,
+    /// Requests for Ingresses get the defaults of ingress-nginx.
+    pub has_nginx_defaults: bool,
+}
+
+impl Default for IngressConfig {
+    fn default() -> Self {
+        IngressConfig {
+            https_port: None,
+            timeouts: IngressTimeouts::default(),
+            limits: IngressLimits::default(),
+            filters: Arc::new(NoFilters),
+            held: None,
+            resolver: Arc::new(|_| Box::pin(async { None })),
+            may_be_backend,
+            cluster_ranges: Vec::new(),
+            trusted_proxies: Vec::new(),
+            proxy_protocol_senders: Vec::new(),
+            has_nginx_defaults: false,
+        }
+    }
+}
