@@ -3,11 +3,11 @@
 use crate::{
     Document, FieldValue,
     document::invalid,
+    formats::Format,
     names::{
         MAX_LABEL_BYTES, bad_data_key, bad_dns_label, bad_label_key, bad_label_value, bad_name, is_data_key,
         is_dns_label, is_label_key, is_label_text,
     },
-    type_table::{Constraint, Field, FieldType, Schema},
 };
 use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity, service_account::LIFETIMES};
 use serde_json::Value;
@@ -20,6 +20,19 @@ impl Causes {
     pub fn add(&mut self, field: impl Display, message: impl Display) {
         let (field, message) = (field.to_string(), message.to_string());
         self.0.push(Cause { field, message });
+    }
+
+    pub fn add_if(&mut self, is_wrong: bool, field: impl Display, message: impl Display) {
+        if is_wrong {
+            self.add(field, message);
+        }
+    }
+
+    /// Reports the first of the texts that does not have a format.
+    pub fn formats<'a>(&mut self, field: impl Display, format: &Format, texts: impl IntoIterator<Item = &'a str>) {
+        if let Some(message) = texts.into_iter().find_map(|text| format.violation(text)) {
+            self.add(field, message);
+        }
     }
 
     /// Ends a validation: `Invalid`, if there are causes.
@@ -77,12 +90,6 @@ impl Causes {
         }
     }
 
-    pub fn not_negative(&mut self, field: impl Display, value: &Value) {
-        if value.as_i64().is_some_and(|n| n < 0) {
-            self.add(field, format!("{value} is negative: expected 0 or more"));
-        }
-    }
-
     /// Checks that a value is a quantity of 0 or more, if it is not null.
     pub fn amount(&mut self, field: impl Display, value: &Value) {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -91,17 +98,6 @@ impl Causes {
             Err(error) => self.add(field, error),
             Ok(_) if text.starts_with('-') => self.add(field, format!("{text} is negative: expected 0 or more")),
             Ok(_) => {}
-        }
-    }
-
-    /// Checks that the items of a list differ in a field.
-    pub fn unique(&mut self, path: &str, items: &Value, field: &str) {
-        let mut seen = std::collections::BTreeSet::new();
-        for (at, item) in items.indexed() {
-            let text = item[field].text();
-            if !seen.insert(text) {
-                self.add(format!("{path}[{at}].{field}"), format!("\"{text}\" is a duplicate"));
-            }
         }
     }
 
@@ -119,53 +115,6 @@ impl Causes {
             self.add(field, format!("required: one of {}", fields.join(", ")));
         } else {
             self.at_most_one(field, value, fields);
-        }
-    }
-
-    /// Checks a value by its constraint in the schema. `rule` is the type of `parent` and the path from there, as in
-    /// `PodSpec.os.name`; `at` is the position of `parent` in the object.
-    pub fn by_schema(&mut self, at: impl Display, parent: &Value, rule: &str) {
-        let (of, path) = rule.split_once('.').unwrap_or_default();
-        let value = path.split('.').fold(parent, |value, name| &value[name]);
-        self.declared(&format_args!("{at}.{path}"), value, of, path);
-    }
-
-    /// As [`Causes::by_schema`], for a field at the top of an object.
-    pub fn by_schema_of_kind(&mut self, object: &Document, name: &str) {
-        self.declared(&name, &object[name], &object.kind, name);
-    }
-
-    /// As [`Causes::by_schema`], for a field of `parent` that must have one of its values.
-    pub fn required_by_schema(&mut self, at: impl Display, parent: &Value, rule: &str) {
-        let (_, name) = rule.split_once('.').unwrap_or_default();
-        self.required_one_of(format_args!("{at}.{name}"), &parent[name], Schema::get().values(rule));
-    }
-
-    fn declared(&mut self, at: &dyn Display, value: &Value, of: &str, path: &str) {
-        let field = || Schema::get().field_at(of, path);
-        debug_assert!(field().is_some_and(|field| field.constraint.is_some()), "{of}.{path}");
-        // Most of these fields are absent, and cost no search in the schema.
-        if value.is_null() {
-            return;
-        }
-        match field() {
-            Some(field) if matches!(field.value, FieldType::List(_)) => {
-                for (number, item) in value.indexed() {
-                    self.constraint(&format_args!("{at}[{number}]"), item, field);
-                }
-            }
-            Some(field) => self.constraint(at, value, field),
-            None => {}
-        }
-    }
-
-    fn constraint(&mut self, at: &dyn Display, value: &Value, field: &Field) {
-        match (&field.constraint, value.as_i64()) {
-            (Some(Constraint::OneOf(values)), _) => self.one_of(at, value, values),
-            (Some(Constraint::EmptyOrOneOf(values)), _) if value != "" => self.one_of(at, value, values),
-            (Some(Constraint::Range(min, _)), Some(n)) if n < *min => self.add(at, format!("{n} is less than {min}")),
-            (Some(Constraint::Range(_, max)), Some(n)) if n > *max => self.add(at, format!("{n} is more than {max}")),
-            _ => {}
         }
     }
 

@@ -89,7 +89,14 @@ impl Document {
                 .map_or(Some(String::new()), |name| String::deserialize(name).ok())
         };
         let (api_version, kind) = (name("apiVersion")?, name("kind")?);
-        let given = fields.remove("metadata").unwrap_or_default();
+        let mut given = fields.remove("metadata").unwrap_or_default();
+        // Go reads the null of a key without a value in YAML as an empty text.
+        for name in ["labels", "annotations"] {
+            let values = given.get_mut(name).and_then(Value::as_object_mut).into_iter().flatten();
+            values
+                .filter(|(_, value)| value.is_null())
+                .for_each(|(_, value)| *value = "".into());
+        }
         let metadata = Option::<Meta>::deserialize(&given).ok()?.unwrap_or_default();
         let fields = fields
             .into_iter()

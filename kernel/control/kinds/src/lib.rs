@@ -7,13 +7,16 @@ pub mod admission;
 pub mod agent_level;
 pub mod annotations;
 mod causes;
+mod constraints;
 mod default_class;
 mod document;
+mod formats;
 pub mod go_types;
 mod names;
 pub mod owners;
 pub mod schema;
 mod strategy;
+pub mod strict;
 mod table;
 #[cfg(test)]
 mod testing;

@@ -1,5 +1,5 @@
 //! The rules that a kind can have, in the order in which a write meets them.
-use crate::{Causes, Document};
+use crate::{Causes, Document, type_table::Scope};
 use sampan_api::{ApiError, Key, Object, Write, time::Timestamp};
 use sampan_printers::columns::{AGE, Column, Fields, NAME, WHOLE};
 use sampan_state::Snapshot;
@@ -10,6 +10,9 @@ pub type Defaults = Vec<(&'static str, Value)>;
 
 /// Removes the fields of a value that do not fit the others, and returns the defaults of those that may be missing.
 pub type Defaulter = fn(&mut Map<String, Value>) -> Defaults;
+
+/// Checks a rule between the fields of one type, wherever an object has a value of it. Its causes name fields from that value on.
+pub type TypeRule = fn(&Value, &mut Causes);
 
 /// Completes an object that is about to be written, or refuses it.
 pub type Step = fn(&Request<'_>, &mut Document) -> Result<(), ApiError>;
@@ -48,6 +51,10 @@ pub struct Strategy {
     pub validate: fn(&Document, &mut Causes),
     /// Checks the rules that the new objects of plans need not keep, since their templates may be older than these rules.
     pub validate_manifest: fn(&Document, &mut Causes),
+    /// Checks the rules that only Kubernetes has, for [`strict`](crate::strict). It also gets the stored object of an update.
+    pub validate_strictly: fn(Option<&Document>, &Document, &mut Causes),
+    /// Rules between fields, by the name of their type. The schema has the constraints of single fields.
+    pub type_rules: &'static [(&'static str, Scope, TypeRule)],
     /// Adds warnings about a valid manifest.
     pub warn: fn(&Document, &mut Vec<String>),
     /// Gives a manifest the one form in which it is stored.
@@ -72,6 +79,8 @@ pub struct Strategy {
     pub history: Option<&'static str>,
     /// Compares the stored object with the next one. Both have their defaults.
     pub check_immutable: fn(&Document, &Document, &mut Causes),
+    /// As `check_immutable`, for the changes that only Kubernetes refuses.
+    pub check_change_strictly: Option<fn(&Document, &Document, &mut Causes)>,
     /// Paths of the fields that only a new object can change.
     pub immutable: &'static [&'static str],
     /// Checks a write against the stored object with its defaults.
@@ -104,6 +113,8 @@ impl Strategy {
         is_registered_by_agent: false,
         validate: |_, _| {},
         validate_manifest: |_, _| {},
+        validate_strictly: |_, _, _| {},
+        type_rules: &[],
         warn: |_, _| {},
         normalize: |_| {},
         prepare_creation: |_| {},
@@ -116,6 +127,7 @@ impl Strategy {
         rolls_out_template: false,
         history: None,
         check_immutable: |_, _, _| {},
+        check_change_strictly: None,
         immutable: &[],
         check_change: |_, _| Ok(()),
         admit: |_, _| Ok(()),

@@ -1,5 +1,9 @@
 //! The strategies of all built-in kinds.
-use crate::{Strategy, strategy::Defaulter};
+use crate::{
+    Strategy,
+    strategy::{Defaulter, TypeRule},
+    type_table::Scope,
+};
 use sampan_api::{KindInfo, kinds};
 use sampan_printers::columns::{Column, Fields};
 
@@ -82,6 +86,11 @@ pub fn of_resource(resource: &str) -> &'static Strategy {
 
 pub fn defaulters() -> impl Iterator<Item = &'static (&'static str, Defaulter)> {
     STRATEGIES.iter().flat_map(|strategy| strategy.defaults)
+}
+
+/// Returns the rules between fields that all kinds have, by the name of their type.
+pub fn type_rules() -> impl Iterator<Item = &'static (&'static str, Scope, TypeRule)> {
+    STRATEGIES.iter().flat_map(|strategy| strategy.type_rules)
 }
 
 /// Returns the columns of a kind, with or without those of `-o wide`.

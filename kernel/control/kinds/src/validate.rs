@@ -1,8 +1,9 @@
 //! Validates an object of any kind: its types by the schema, its metadata, and the rules of its strategy.
 use crate::{
-    Causes, Document, document, go_types,
+    Causes, Document, constraints, document, go_types,
     names::{bad_name, bad_path_name, is_qualified_name},
     owners, schema, table,
+    type_table::Scope,
 };
 use sampan_api::{ApiError, Cause, KindInfo, Meta, Object, Reason, is_name, rbac, rpc::FieldValidation};
 use serde_json::Value;
@@ -33,6 +34,7 @@ pub fn request(document: &Document, metadata: &Value, unknown: FieldValidation) 
         }
         rules(document, &mut causes);
         (strategy.validate_manifest)(document, &mut causes);
+        constraints::check(document, Scope::Manifest, &mut causes);
     }
     // The rules of a kind have the more precise messages.
     if causes.0.is_empty() {
@@ -93,6 +95,7 @@ pub fn planned(document: &Document) -> Result<(), ApiError> {
     let mut causes = Causes(schema::check_document(document.kind_info()?, document, &Value::Null).wrong_types);
     if causes.0.is_empty() {
         rules(document, &mut causes);
+        constraints::check(document, Scope::Always, &mut causes);
     }
     if causes.0.is_empty() && document.metadata.controller().is_none() {
         go_types::check(document, &mut causes);
@@ -228,7 +231,7 @@ pub fn unknown_fields(
 
 /// Returns the error of an update, unless the stored object has all of its causes: an object admitted before a rule existed
 /// must still be changeable, or its finalizers could never be removed.
-fn unless_known(error: ApiError, of_stored: Result<(), ApiError>) -> Result<(), ApiError> {
+pub(crate) fn unless_known(error: ApiError, of_stored: Result<(), ApiError>) -> Result<(), ApiError> {
     if error.causes.is_empty() {
         return Err(error);
     }

@@ -73,14 +73,12 @@ fn data_sources(at: &str, spec: &Value, causes: &mut Causes) {
 
 pub(crate) fn modes(at: &str, spec: &Value, causes: &mut Causes) {
     let (field, modes) = (format!("{at}.accessModes"), storage::access_modes(spec));
-    causes.by_schema(at, spec, "PersistentVolumeSpec.accessModes");
     if modes.is_empty() {
-        let known = Schema::get().values("PersistentVolumeSpec.accessModes");
+        let known = Schema::get().values("PersistentVolumeSpec", "accessModes");
         causes.add(field, format!("required: at least one of {}", known.join(", ")));
     } else if modes.len() > 1 && modes.contains(&"ReadWriteOncePod") {
         causes.add(field, "may not use ReadWriteOncePod with other access modes");
     }
-    causes.by_schema(at, spec, "PersistentVolumeSpec.volumeMode");
 }
 
 /// Checks that no server would bind a new block volume or claim to a file system.

@@ -32,6 +32,16 @@ pub fn validate_template(at: &str, template: &Value, causes: &mut Causes) {
     causes.template_labels(at, template);
 }
 
+/// Checks the template of a kind whose pods run until they are replaced.
+pub fn validate_without_deadline(_: Option<&Document>, object: &Document, causes: &mut Causes) {
+    let field = "spec.template.spec.activeDeadlineSeconds";
+    causes.add_if(
+        !object.at(field).is_null(),
+        field,
+        "makes each pod of this workload fail after that time",
+    );
+}
+
 /// Checks that a name leaves room for what a controller appends to it, within the 63 characters of a label.
 pub fn short_name(object: &Document, appended: &str, causes: &mut Causes) {
     const MAX_NAME_BYTES: usize = 52;
@@ -48,15 +58,6 @@ pub fn short_name(object: &Document, appended: &str, causes: &mut Causes) {
 
 /// Checks the spec of a kind that keeps pods of a template running.
 pub fn replicated(spec: &Value, causes: &mut Causes) {
-    for field in [
-        "replicas",
-        "minReadySeconds",
-        "revisionHistoryLimit",
-        "progressDeadlineSeconds",
-    ] {
-        causes.not_negative(format_args!("spec.{field}"), &spec[field]);
-    }
-    causes.by_schema("spec", spec, "DeploymentSpec.strategy.type");
     pod::validation::spec("spec.template.spec", &spec["template"]["spec"], &["Always"], causes);
     selector_matches_template(spec, causes);
     rolling_update(spec, causes);
@@ -112,7 +113,6 @@ fn rolling_update(spec: &Value, causes: &mut Causes) {
 /// Checks the fields that StatefulSets and DaemonSets share, and returns the settings of the rolling update.
 pub fn update_strategy<'a>(spec: &'a Value, causes: &mut Causes) -> &'a Value {
     set_of_pods(spec, causes);
-    causes.by_schema("spec", spec, "StatefulSetSpec.updateStrategy.type");
     &spec["updateStrategy"]["rollingUpdate"]
 }
 

@@ -99,6 +99,10 @@ pub fn check(
             );
             return Err(ApiError::bad_request(message));
         }
+        if !next.metadata.name.is_empty() && next.metadata.name != before.metadata.name {
+            let message = format!("the name of {key} is immutable: create an object with the new name");
+            return Err(ApiError::bad_request(message));
+        }
         next.check_bounds()?;
         validate::update(before, next)?;
         if is_changed {

@@ -19,7 +19,6 @@ pub(crate) const CONTROLLER_REVISION: Strategy = Strategy {
 };
 
 fn validate(revision: &Document, causes: &mut Causes) {
-    causes.not_negative("revision", &revision["revision"]);
     if !revision["data"].is_object() {
         causes.add("data", "required: an object with fields");
     }

@@ -8,6 +8,7 @@ pub(crate) const CRON_JOB: Strategy = Strategy {
     kinds: &["CronJob"],
     validate,
     validate_manifest,
+    validate_strictly,
     columns: &[
         NAME,
         standard("SCHEDULE", |o, _| o["spec"]["schedule"].text().to_owned()),
@@ -41,14 +42,6 @@ fn validate(object: &Document, causes: &mut Causes) {
         };
         causes.add("spec.timeZone", format!("unknown time zone \"{zone}\": {hint}"));
     }
-    causes.by_schema("spec", spec, "CronJobSpec.concurrencyPolicy");
-    for field in [
-        "startingDeadlineSeconds",
-        "successfulJobsHistoryLimit",
-        "failedJobsHistoryLimit",
-    ] {
-        causes.not_negative(format_args!("spec.{field}"), &spec[field]);
-    }
     causes.template_labels("spec.jobTemplate", &spec["jobTemplate"]);
     // The name of a Job ends with its time in minutes, or for an interval in seconds.
     let digits = if matches!(schedule, Ok(Schedule::Interval(_))) {
@@ -70,6 +63,16 @@ fn validate(object: &Document, causes: &mut Causes) {
 fn validate_manifest(object: &Document, causes: &mut Causes) {
     let template = &object["spec"]["jobTemplate"]["spec"]["template"];
     workload::validate_template("spec.jobTemplate.spec.template", template, causes);
+}
+
+fn validate_strictly(_: Option<&Document>, object: &Document, causes: &mut Causes) {
+    if let Some(zone) = object["spec"]["timeZone"].as_str()
+        && let Some(known) = TimeZone::names().find(|known| known.eq_ignore_ascii_case(zone))
+    {
+        causes.add_if(known != zone, "spec.timeZone", format_args!("is spelt \"{known}\""));
+    }
+    let field = "spec.jobTemplate.spec.selector";
+    causes.add_if(!object.at(field).is_null(), field, "is generated: leave it out");
 }
 
 #[cfg(test)]

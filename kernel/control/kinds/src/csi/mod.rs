@@ -3,9 +3,6 @@ use crate::{Causes, Document, FieldValue, Strategy};
 use sampan_printers::columns::{AGE, NAME, or_else, or_none, standard};
 use serde_json::Value;
 
-/// The shortest time between updates of a node's limit of volumes, in seconds.
-const MIN_UPDATE_SECONDS: i64 = 10;
-
 /// Limit of a driver's name for a node, in bytes.
 const MAX_NODE_ID_BYTES: usize = 256;
 
@@ -74,14 +71,6 @@ pub(crate) const ATTACHMENT: Strategy = Strategy {
 
 fn validate_driver(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
-    causes.by_schema("spec", spec, "CSIDriverSpec.fsGroupPolicy");
-    causes.by_schema("spec", spec, "CSIDriverSpec.volumeLifecycleModes");
-    let period = spec["nodeAllocatableUpdatePeriodSeconds"].as_i64();
-    if let Some(seconds) = period.filter(|seconds| *seconds < MIN_UPDATE_SECONDS) {
-        let message = format!("{seconds} is less than {MIN_UPDATE_SECONDS}");
-        causes.add("spec.nodeAllocatableUpdatePeriodSeconds", message);
-    }
-    causes.unique("spec.tokenRequests", &spec["tokenRequests"], "audience");
     for (at, request) in spec["tokenRequests"].indexed() {
         causes.token_lifetime(format_args!("spec.tokenRequests[{at}]"), request);
     }
@@ -89,7 +78,6 @@ fn validate_driver(object: &Document, causes: &mut Causes) {
 
 fn validate_node(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
-    causes.unique("spec.drivers", &spec["drivers"], "name");
     for (at, driver) in spec["drivers"].indexed() {
         let at = format!("spec.drivers[{at}]");
         causes.driver_name(format_args!("{at}.name"), &driver["name"]);
@@ -99,7 +87,6 @@ fn validate_node(object: &Document, causes: &mut Causes) {
                 format!("required: 1 to {MAX_NODE_ID_BYTES} bytes"),
             );
         }
-        causes.not_negative(format_args!("{at}.allocatable.count"), &driver["allocatable"]["count"]);
     }
 }
 

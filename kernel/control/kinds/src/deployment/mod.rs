@@ -8,6 +8,7 @@ const PROGRESS_DEADLINE_SECONDS: i64 = 600;
 pub(crate) const DEPLOYMENT: Strategy = Strategy {
     kinds: &["Deployment"],
     validate,
+    validate_strictly: workload::validate_without_deadline,
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
     history: Some("replicasets.apps"),

@@ -104,7 +104,6 @@ fn configurations(path: &str, parent: &Value, causes: &mut Causes) {
 
 fn claim(path: &str, devices: &Value, causes: &mut Causes) {
     let requests = format!("{path}.requests");
-    causes.unique(&requests, &devices["requests"], "name");
     for (at, request) in bounded(&requests, &devices["requests"], MAX_ENTRIES, causes) {
         causes.required_dns_label(format_args!("{at}.name"), &request["name"]);
         causes.exactly_one(&at, request, &["exactly", "firstAvailable"]);
@@ -112,7 +111,6 @@ fn claim(path: &str, devices: &Value, causes: &mut Causes) {
             wanted(&format!("{at}.exactly"), &request["exactly"], causes);
         }
         let alternatives = format!("{at}.firstAvailable");
-        causes.unique(&alternatives, &request["firstAvailable"], "name");
         for (at, alternative) in bounded(&alternatives, &request["firstAvailable"], MAX_ALTERNATIVES, causes) {
             causes.required_dns_label(format_args!("{at}.name"), &alternative["name"]);
             wanted(&at, alternative, causes);
@@ -134,7 +132,6 @@ fn wanted(at: &str, request: &Value, causes: &mut Causes) {
     causes.required_name(format_args!("{at}.deviceClassName"), &request["deviceClassName"]);
     selectors(at, request, causes);
     let mode = &request["allocationMode"];
-    causes.by_schema(at, request, "ExactDeviceRequest.allocationMode");
     match request["count"].as_i64() {
         Some(count) if count < 0 => causes.add(format!("{at}.count"), format!("{count} is less than 1")),
         Some(1..) if *mode == "All" => causes.add(format!("{at}.count"), "is only for allocationMode ExactCount"),
@@ -154,7 +151,6 @@ fn validate_slice(object: &Document, causes: &mut Causes) {
     }
     let places = ["nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection"];
     causes.exactly_one("spec", spec, &places);
-    causes.unique("spec.devices", &spec["devices"], "name");
     for (at, device) in bounded("spec.devices", &spec["devices"], MAX_DEVICES, causes) {
         causes.required_dns_label(format_args!("{at}.name"), &device["name"]);
         causes.at_most_one(at, device, &["nodeName", "nodeSelector", "allNodes"]);

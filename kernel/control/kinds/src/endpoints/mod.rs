@@ -1,18 +1,30 @@
 //! Endpoints and EndpointSlices. Loopback addresses are accepted, since pods of a node without root have them.
 use crate::{
-    Causes, Document, FieldValue, Strategy,
+    Causes, Document, FieldValue, Strategy, formats,
     names::{bad_dns_label, is_dns_label},
+    type_table::Scope,
 };
+use sampan_api::is_name;
 use sampan_printers::{
     columns::{AGE, NAME, first, or_else, standard},
     json::plain,
 };
 use serde_json::Value;
-use std::{fmt::Display, net::IpAddr};
+use std::{collections::HashSet, fmt::Display, net::IpAddr};
 
 pub(crate) const ENDPOINTS: Strategy = Strategy {
     kinds: &["Endpoints"],
     validate,
+    type_rules: &[
+        ("EndpointAddress", Scope::Strict, |address, causes| {
+            not_loopback("ip", address["ip"].text(), causes)
+        }),
+        ("Endpoint", Scope::Strict, hints),
+        ("EndpointPort", Scope::Strict, |port, causes| {
+            let name = Some(port["name"].text()).filter(|name| !name.is_empty());
+            causes.formats("name", &formats::DNS_LABEL, name);
+        }),
+    ],
     columns: &[
         NAME,
         standard("ENDPOINTS", |o, _| {
@@ -26,6 +38,12 @@ pub(crate) const ENDPOINTS: Strategy = Strategy {
 pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
     kinds: &["EndpointSlice"],
     validate_manifest: validate_slice,
+    validate_strictly: validate_addresses,
+    check_change_strictly: Some(|stored, next, causes| {
+        if stored["addressType"] != next["addressType"] {
+            causes.immutable("addressType", "");
+        }
+    }),
     warn: warn_of_family,
     columns: &[
         NAME,
@@ -67,9 +85,7 @@ fn validate(object: &Document, causes: &mut Causes) {
 
 /// Refuses the ports and addresses that nodes could not serve.
 fn validate_slice(slice: &Document, causes: &mut Causes) {
-    causes.by_schema_of_kind(slice, "addressType");
     for (at, port) in slice["ports"].indexed() {
-        causes.by_schema(format_args!("ports[{at}]"), port, "EndpointPort.protocol");
         if port["port"].number() != 0 {
             causes.port_number(format_args!("ports[{at}].port"), port["port"].number());
         }
@@ -116,7 +132,6 @@ fn address(field: impl Display, text: &str, endpoint: &Value, causes: &mut Cause
 }
 
 fn port(path: &str, port: &Value, needs_name: bool, causes: &mut Causes) {
-    causes.by_schema(path, port, "EndpointSubsetPort.protocol");
     causes.port_number(format_args!("{path}.port"), port["port"].number());
     match port["name"].text() {
         "" if needs_name => causes.add(format!("{path}.name"), "required where there are several ports"),
@@ -153,6 +168,39 @@ fn endpoint_port(port: &Value) -> String {
     match port["port"].number() {
         0 => or_else(port["name"].text(), "*"),
         number => number.to_string(),
+    }
+}
+
+fn not_loopback(field: impl Display, text: &str, causes: &mut Causes) {
+    let is_wrong = text.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    causes.add_if(is_wrong, field, format_args!("{text} is an address of the loopback"));
+}
+
+fn validate_addresses(_: Option<&Document>, slice: &Document, causes: &mut Causes) {
+    let family = slice["addressType"].text();
+    for (at, endpoint) in slice["endpoints"].indexed() {
+        let field = format_args!("endpoints[{at}].addresses");
+        for text in endpoint["addresses"].strings() {
+            not_loopback(field, text, causes);
+            let is_right = match family {
+                "FQDN" => text.trim_end_matches('.').contains('.') && is_name(text.trim_end_matches('.')),
+                _ => text.contains(':') == (family == "IPv6"),
+            };
+            causes.add_if(
+                !is_right,
+                field,
+                format_args!("\"{text:.128}\" is not of the type {family}"),
+            );
+        }
+    }
+}
+
+fn hints(endpoint: &Value, causes: &mut Causes) {
+    for (list, format) in [("forZones", &formats::LABEL_VALUE), ("forNodes", &formats::NAME)] {
+        let (field, mut seen) = (format_args!("hints.{list}"), HashSet::new());
+        let names = || endpoint["hints"][list].items().iter().map(|hint| hint["name"].text());
+        causes.formats(field, format, names());
+        causes.add_if(!names().all(|name| seen.insert(name)), field, "has a name twice");
     }
 }
 

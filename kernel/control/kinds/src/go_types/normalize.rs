@@ -4,7 +4,11 @@ use super::{
     table::{Field, Type},
 };
 use crate::Document;
-use serde_json::Value;
+use base64::{
+    Engine, alphabet,
+    engine::{GeneralPurpose, GeneralPurposeConfig, general_purpose::STANDARD},
+};
+use serde_json::{Map, Value};
 
 /// Normalizes the fields that differ from the stored ones. A status keeps its zeros, as those of Sampan's controllers do.
 pub fn normalize(stored: Option<&Document>, next: &mut Document) {
@@ -39,15 +43,17 @@ fn normalize_value(field: Field, value: &mut Value, drops_zeros: bool) -> bool {
                 (*text, changed) = (normal, true);
             }
         }
-        // Go reads a null in a map as a zero, and other readers fail on it.
+        // Go reads a null in a list or map as a zero, and other readers fail on it.
         Value::Null if field.name.is_none() => {
-            let zero = match field.value {
-                Type::String | Type::Bytes => "",
-                Type::Quantity => "0",
-                Type::Time => ZERO_TIME,
+            *value = match field.value {
+                Type::String | Type::Bytes => "".into(),
+                Type::Quantity => "0".into(),
+                Type::Time => ZERO_TIME.into(),
+                Type::Int32 | Type::Int64 => 0.into(),
+                _ if field.has_members() => Value::Object(Map::new()),
                 _ => return false,
             };
-            (*value, changed) = (zero.into(), true);
+            changed = true;
         }
         _ => {}
     }
@@ -64,6 +70,18 @@ pub(super) fn normal_text(of: Type, text: &str) -> Option<String> {
         Type::Time => Some(format!("{:.0}", time()?)),
         Type::MicroTime => Some(format!("{:.6}", time()?)),
         Type::Bytes if text.contains('\n') || text.contains('\r') => Some(text.replace(['\r', '\n'], "")),
+        Type::Bytes => without_spare_bits(text),
         _ => None,
     }
+}
+
+/// Go ignores the bits of the last character that belong to no byte, and other decoders refuse them.
+fn without_spare_bits(text: &str) -> Option<String> {
+    const AS_IN_GO: GeneralPurpose = GeneralPurpose::new(
+        &alphabet::STANDARD,
+        GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
+    );
+    let (start, end) = text.split_at_checked(text.len().checked_sub(4)?)?;
+    let normal = STANDARD.encode(AS_IN_GO.decode(end).ok()?);
+    (normal != end).then(|| format!("{start}{normal}"))
 }

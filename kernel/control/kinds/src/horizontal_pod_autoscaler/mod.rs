@@ -12,6 +12,9 @@ use serde_json::{Map, Value, json};
 pub(crate) const AUTOSCALER: Strategy = Strategy {
     kinds: &["HorizontalPodAutoscaler"],
     validate: validation::validate,
+    validate_strictly: validation::validate_strictly,
+    warn: validation::warn,
+    normalize: validation::normalize,
     defaults: &[("HorizontalPodAutoscalerBehavior", scaling_rules)],
     admit,
     columns: columns::COLUMNS,

@@ -74,10 +74,6 @@ pub fn validate(object: &Document, causes: &mut Causes) {
     }
     causes.required("spec", spec, &["maxReplicas"]);
     let min = spec["minReplicas"].as_i64().unwrap_or(1);
-    causes.by_schema("spec", spec, "HorizontalPodAutoscalerSpec.minReplicas");
-    if min == 0 {
-        causes.by_schema("spec", spec, "HorizontalPodAutoscalerSpec.maxReplicas");
-    }
     if let Some(max) = spec["maxReplicas"].as_i64().filter(|max| *max < min) {
         causes.add(
             "spec.maxReplicas",
@@ -130,7 +126,6 @@ fn metric(path: &str, metric: &Value, causes: &mut Causes) {
     target(&format!("{path}.target"), &source["target"], targets, causes);
     if matches!(kind, "Resource" | "ContainerResource") {
         causes.required(&path, source, &["name"]);
-        causes.by_schema(&path, source, "ResourceMetricSource.name");
     } else {
         causes.required(format_args!("{path}.metric"), &source["metric"], &["name"]);
         causes.selector(format_args!("{path}.metric.selector"), &source["metric"]["selector"]);
@@ -148,13 +143,16 @@ fn metric(path: &str, metric: &Value, causes: &mut Causes) {
 
 fn target(path: &str, target: &Value, known: &[&str], causes: &mut Causes) {
     causes.required(path, target, &["type"]);
-    causes.one_of(format_args!("{path}.type"), &target["type"], known);
-    causes.at_most_one(path, target, &["averageUtilization", "averageValue", "value"]);
-    let field = match target["type"].as_str() {
-        Some("Utilization") => "averageUtilization",
-        Some("AverageValue") => "averageValue",
-        Some("Value") => "value",
-        _ => return,
+    let fitting = if meant_type(target, known).is_some() {
+        &TARGETS.map(|(kind, _)| kind)[..]
+    } else {
+        known
+    };
+    causes.one_of(format_args!("{path}.type"), &target["type"], fitting);
+    causes.at_most_one(path, target, &TARGETS.map(|(_, field)| field));
+    let meant = meant_type(target, known).unwrap_or(target["type"].text());
+    let Some((_, field)) = TARGETS.into_iter().find(|(kind, _)| *kind == meant) else {
+        return;
     };
     causes.required(path, target, &[field]);
     if thousandths(path, target, field, causes).is_some_and(|amount| amount <= 0) {
@@ -163,17 +161,12 @@ fn target(path: &str, target: &Value, known: &[&str], causes: &mut Causes) {
 }
 
 fn rules(path: &str, rules: &Value, causes: &mut Causes) {
-    causes.by_schema(path, rules, "HPAScalingRules.stabilizationWindowSeconds");
-    causes.by_schema(path, rules, "HPAScalingRules.selectPolicy");
     if thousandths(path, rules, "tolerance", causes).is_some_and(|amount| amount < 0) {
         causes.add(format!("{path}.tolerance"), "is negative: expected 0 or more");
     }
     for (at, policy) in rules["policies"].indexed() {
         let path = format!("{path}.policies[{at}]");
         causes.required(&path, policy, &["type", "value", "periodSeconds"]);
-        causes.by_schema(&path, policy, "HPAScalingPolicy.type");
-        causes.by_schema(&path, policy, "HPAScalingPolicy.value");
-        causes.by_schema(&path, policy, "HPAScalingPolicy.periodSeconds");
     }
 }
 
@@ -187,4 +180,69 @@ fn thousandths(path: &str, parent: &Value, field: &str, causes: &mut Causes) -> 
     parsed
         .map_err(|error| causes.add(format!("{path}.{field}"), error))
         .ok()
+}
+
+/// The types of targets, with the fields of their amounts.
+const TARGETS: [(&str, &str); 3] = [
+    ("Utilization", "averageUtilization"),
+    ("AverageValue", "averageValue"),
+    ("Value", "value"),
+];
+
+/// Returns the type among `known` whose amount a target has, if it names another. Kubernetes goes by the amount.
+fn meant_type(target: &Value, known: &[&str]) -> Option<&'static str> {
+    let (kind, _) = TARGETS.into_iter().find(|(_, field)| !target[field].is_null())?;
+    (known.contains(&kind) && target["type"] != kind).then_some(kind)
+}
+
+/// Returns the number and field of each metric whose target has the amount of another type, and that type.
+fn mixed_targets(spec: &Value) -> impl Iterator<Item = (usize, &'static str, &'static str)> {
+    spec["metrics"].indexed().filter_map(|(at, metric)| {
+        let (_, field, known) = METRICS.into_iter().find(|(kind, ..)| metric["type"] == *kind)?;
+        Some((at, field, meant_type(&metric[field]["target"], known)?))
+    })
+}
+
+pub fn warn(object: &Document, warnings: &mut Vec<String>) {
+    warnings.extend(mixed_targets(&object["spec"]).map(|(at, field, kind)| {
+        format!("spec.metrics[{at}].{field}.target.type: becomes {kind}, which is the type of its amount")
+    }));
+}
+
+pub fn normalize(object: &mut Document) {
+    object.update("spec", |spec| {
+        let mixed = Vec::from_iter(mixed_targets(spec));
+        for (at, field, kind) in &mixed {
+            spec["metrics"][at][field]["target"]["type"] = (*kind).into();
+        }
+        !mixed.is_empty()
+    });
+}
+
+pub fn validate_strictly(_: Option<&Document>, object: &Document, causes: &mut Causes) {
+    let spec = &object["spec"];
+    let scaled = &spec["scaleTargetRef"];
+    let lacks_group = !scaled["apiVersion"].text().contains('/') && scaled["kind"] != "ReplicationController";
+    causes.add_if(
+        lacks_group,
+        "spec.scaleTargetRef.apiVersion",
+        "required, with its group, as in apps/v1",
+    );
+    let mut kinds = spec["metrics"].items().iter().map(|metric| metric["type"].text());
+    let cannot_wake = spec["minReplicas"] == 0 && !kinds.any(|kind| matches!(kind, "Object" | "External"));
+    causes.add_if(
+        cannot_wake,
+        "spec.minReplicas",
+        "0 needs a metric of the type Object or External",
+    );
+    for direction in ["scaleUp", "scaleDown"] {
+        let is_empty = spec["behavior"][direction]["policies"]
+            .as_array()
+            .is_some_and(Vec::is_empty);
+        causes.add_if(
+            is_empty,
+            format_args!("spec.behavior.{direction}.policies"),
+            "is empty: leave it out",
+        );
+    }
 }

@@ -3,7 +3,7 @@
 mod tests;
 mod validation;
 
-use crate::{Document, FieldValue, Request, Strategy, default_class};
+use crate::{Document, FieldValue, Request, Strategy, default_class, type_table::Scope};
 use network_annotations::ingress::CLASS as CLASS_ANNOTATION;
 use sampan_api::{ApiError, pod_model::well_known::DEFAULT_INGRESS_CLASS as DEFAULT_CLASS};
 use sampan_printers::columns::{AGE, NAME, SHOWN, or_else, or_none, standard};
@@ -15,6 +15,14 @@ const CLASSES: &str = "ingressclasses.networking.k8s.io";
 pub(crate) const INGRESS: Strategy = Strategy {
     kinds: &["Ingress"],
     validate: validation::ingress,
+    type_rules: &[
+        ("IngressBackend", Scope::Strict, |backend, causes| {
+            validation::reference("resource", backend, causes)
+        }),
+        ("IngressClassSpec", Scope::Strict, |spec, causes| {
+            validation::reference("parameters", spec, causes)
+        }),
+    ],
     prepare_creation: |object| object.set("status", json!({"loadBalancer": {}})),
     admit,
     columns: &[

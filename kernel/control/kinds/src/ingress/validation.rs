@@ -1,6 +1,6 @@
 //! Kubernetes' rules of Ingresses and IngressClasses.
 use crate::{
-    Causes, Document, FieldValue,
+    Causes, Document, FieldValue, formats,
     names::{is_dns_label, is_domain_with_path, is_port_name},
 };
 use network_annotations::ingress::CLASS as CLASS_ANNOTATION;
@@ -106,7 +106,7 @@ fn path(at: &str, path: &Value, causes: &mut Causes) {
                 causes.add(field(), format!("\"{text}\" must not end with \"{end}\""));
             }
         }
-        _ => causes.by_schema(at, path, "HTTPIngressPath.pathType"),
+        _ => {}
     }
     backend(&format!("{at}.backend"), &path["backend"], causes);
 }
@@ -177,5 +177,17 @@ pub fn class(object: &Document, causes: &mut Causes) {
             causes.add("spec.parameters.namespace", "required with scope: Namespace")
         }
         other => causes.one_of("spec.parameters.scope", &other.into(), &["Cluster", "Namespace"]),
+    }
+}
+
+/// Checks the formats in the reference to an object that `parent` has in a field.
+pub fn reference(field: &str, parent: &Value, causes: &mut Causes) {
+    for (name, format) in [
+        ("apiGroup", &formats::NAME),
+        ("kind", &formats::PATH_SEGMENT),
+        ("name", &formats::PATH_SEGMENT),
+        ("namespace", &formats::DNS_LABEL),
+    ] {
+        causes.formats(format_args!("{field}.{name}"), format, parent[field][name].as_str());
     }
 }

@@ -104,7 +104,6 @@ pub fn failure(spec: &Value, causes: &mut Causes) {
 }
 
 fn failure_rule(path: &str, rule: &Value, spec: &Value, causes: &mut Causes) {
-    causes.required_by_schema(path, rule, "PodFailurePolicyRule.action");
     if rule["action"] == "FailIndex" && spec["backoffLimitPerIndex"].is_null() {
         let message = "FailIndex requires backoffLimitPerIndex";
         causes.add(format!("{path}.action"), message);
@@ -126,13 +125,10 @@ fn failure_rule(path: &str, rule: &Value, spec: &Value, causes: &mut Causes) {
             let message = format!("\"{kind}\" is not a valid type of a condition");
             causes.add(format!("{path}[{at}].type"), message);
         }
-        let rule = "PodFailurePolicyOnPodConditionsPattern.status";
-        causes.by_schema(format_args!("{path}[{at}]"), condition, rule);
     }
 }
 
 fn exit_codes(path: &str, codes: &Value, template: &Value, causes: &mut Causes) {
-    causes.required_by_schema(path, codes, "PodFailurePolicyOnExitCodesRequirement.operator");
     let mut containers = template["containers"]
         .indexed()
         .chain(template["initContainers"].indexed());

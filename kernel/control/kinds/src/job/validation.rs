@@ -19,18 +19,6 @@ const MAX_MANAGED_BY_BYTES: usize = 63;
 
 /// Checks the spec of a Job with this name.
 pub fn spec(name: &str, spec: &Value, causes: &mut Causes) {
-    for field in [
-        "parallelism",
-        "completions",
-        "backoffLimit",
-        "activeDeadlineSeconds",
-        "ttlSecondsAfterFinished",
-        "backoffLimitPerIndex",
-        "maxFailedIndexes",
-    ] {
-        causes.not_negative(format_args!("spec.{field}"), &spec[field]);
-    }
-    causes.by_schema("spec", spec, "JobSpec.completionMode");
     if spec["completionMode"] == "Indexed" {
         indexed(name, spec, causes);
     } else {

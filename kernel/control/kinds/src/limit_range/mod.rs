@@ -1,7 +1,9 @@
 //! LimitRanges. A name that nothing would enforce is refused. The state applies them to new objects.
 use crate::{
     Causes, Document, FieldValue, Strategy,
+    pod::rules::millis,
     strategy::{Defaults, text},
+    type_table::Scope,
 };
 use sampan_api::{quantity, quota};
 use serde_json::{Map, Value};
@@ -13,6 +15,7 @@ const MAX_AMOUNTS: usize = 256;
 pub(crate) const LIMIT_RANGE: Strategy = Strategy {
     kinds: &["LimitRange"],
     validate,
+    type_rules: &[("LimitRangeItem", Scope::Strict, bounds)],
     defaults: &[("LimitRangeItem", container_limits)],
     ..Strategy::DEFAULT
 };
@@ -43,7 +46,6 @@ fn validate(object: &Document, causes: &mut Causes) {
     let mut types = BTreeSet::new();
     for (number, item) in spec["limits"].indexed() {
         let (at, of) = (format!("spec.limits[{number}]"), item["type"].text());
-        causes.required_by_schema(&at, item, "LimitRangeItem.type");
         if !types.insert(of) {
             causes.add(format!("{at}.type"), format!("\"{of}\" is a duplicate"));
         }
@@ -92,6 +94,22 @@ fn container_limits(item: &mut Map<String, Value>) -> Defaults {
         }
     }
     defaults
+}
+
+fn bounds(item: &Value, causes: &mut Causes) {
+    let is_unbounded = item["min"]["storage"].is_null() && item["max"]["storage"].is_null();
+    let message = "required: the least or the most storage";
+    causes.add_if(item["type"] == "PersistentVolumeClaim" && is_unbounded, "max", message);
+    for (name, ratio) in item["maxLimitRequestRatio"].entries() {
+        if let [Some(ratio), Some(min @ 1..), Some(max)] = [ratio, &item["min"][name], &item["max"][name]].map(millis) {
+            let is_wrong = i128::from(ratio) * i128::from(min) > i128::from(max) * 1000;
+            causes.add_if(
+                is_wrong,
+                format_args!("maxLimitRequestRatio[{name}]"),
+                "is more than max divided by min",
+            );
+        }
+    }
 }
 
 #[cfg(test)]

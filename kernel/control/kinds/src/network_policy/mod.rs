@@ -20,7 +20,6 @@ pub(crate) const NETWORK_POLICY: Strategy = Strategy {
 fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     causes.selector("spec.podSelector", &spec["podSelector"]);
-    causes.by_schema("spec", spec, "NetworkPolicySpec.policyTypes");
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         for (at, rule) in spec[direction].indexed() {
             for (number, one) in rule["ports"].indexed() {
@@ -34,7 +33,6 @@ fn validate(object: &Document, causes: &mut Causes) {
 }
 
 fn port(path: &str, port: &Value, causes: &mut Causes) {
-    causes.by_schema(path, port, "NetworkPolicyPort.protocol");
     let number = port["port"].as_i64();
     if let Some(number) = number {
         causes.port_number(format!("{path}.port"), number);

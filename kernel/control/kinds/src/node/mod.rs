@@ -15,7 +15,8 @@ use serde_json::Value;
 pub(crate) const NODE: Strategy = Strategy {
     kinds: &["Node"],
     is_registered_by_agent: true,
-    validate,
+    validate: |node, causes| validate_ranges(&node["spec"], causes),
+    check_change_strictly: Some(check_identity),
     admit,
     columns: &[
         NAME,
@@ -37,13 +38,6 @@ pub(crate) const NODE: Strategy = Strategy {
     ],
     ..Strategy::DEFAULT
 };
-
-fn validate(node: &Document, causes: &mut Causes) {
-    validate_ranges(&node["spec"], causes);
-    for (at, taint) in node["spec"]["taints"].indexed() {
-        causes.required_by_schema(format_args!("spec.taints[{at}]"), taint, "Taint.effect");
-    }
-}
 
 /// Checks the ranges of a node's pods.
 fn validate_ranges(spec: &Value, causes: &mut Causes) {
@@ -186,6 +180,15 @@ fn address(node: &Value, which: &str) -> String {
 
 fn or_unknown(text: &str) -> String {
     or_else(text, "<unknown>")
+}
+
+fn check_identity(stored: &Document, next: &Document, causes: &mut Causes) {
+    for path in ["spec.externalID", "spec.podCIDR", "spec.providerID"] {
+        let may_be_set = stored.at(path).text().is_empty() && path != "spec.externalID";
+        if !may_be_set && stored.at(path).text() != next.at(path).text() {
+            causes.immutable(path, "");
+        }
+    }
 }
 
 #[cfg(test)]

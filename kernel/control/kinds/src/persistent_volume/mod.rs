@@ -24,6 +24,10 @@ const SECRETS: [&str; 5] = [
 pub(crate) const VOLUME: Strategy = Strategy {
     kinds: &["PersistentVolume"],
     validate,
+    validate_strictly: |_, volume, causes| {
+        let has_others = volume["spec"]["capacity"].entries().count() > 1;
+        causes.add_if(has_others, "spec.capacity", "can have only storage");
+    },
     prepare_creation,
     prepare: volume::take_annotated_class,
     admit,
@@ -52,8 +56,6 @@ fn validate(volume: &Document, causes: &mut Causes) {
     volume::size("spec.capacity", &spec["capacity"], causes);
     causes.exactly_one("spec", spec, &["csi", "hostPath", "local", "nfs"]);
     export("spec", &spec["nfs"], causes);
-    causes.by_schema("spec", spec, "PersistentVolumeSpec.persistentVolumeReclaimPolicy");
-    causes.by_schema("spec", spec, "PersistentVolumeSpec.hostPath.type");
     for source in ["hostPath", "local"]
         .into_iter()
         .filter(|source| !spec[source].is_null())

@@ -1,6 +1,6 @@
 //! PersistentVolumeClaims. The rules of their spec are in `volume.rs`, since templates have them, too.
 use crate::{Document, FieldValue, Request, Strategy, default_class, volume};
-use sampan_api::{ApiError, Key, storage};
+use sampan_api::{ApiError, Key, Reason, storage};
 use sampan_printers::columns::{AGE, NAME, standard};
 use sampan_state::{
     Snapshot,
@@ -13,6 +13,16 @@ pub(crate) const CLAIM: Strategy = Strategy {
     prepare_creation: |claim| volume::prepare_creation(claim, "kubernetes.io/pvc-protection"),
     warn,
     prepare,
+    check_change_strictly: Some(|stored, next, causes| {
+        let [had, has] = [stored, next].map(|claim| {
+            let resources = &claim["spec"]["resources"];
+            let others = resources["requests"].entries().filter(|(name, _)| *name != "storage");
+            (&resources["limits"], Vec::from_iter(others))
+        });
+        if had != has {
+            causes.immutable("spec.resources", ", apart from the requested storage");
+        }
+    }),
     admit,
     columns: &[
         NAME,
@@ -85,10 +95,11 @@ fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     }
     volume::keep_node(stored, next, &mut causes);
     let [old, new] = [stored, &*next].map(|claim| storage::bytes(&claim["spec"]["resources"]["requests"]));
-    if old != new
-        && let Some(message) = why_not_resize(stored, new, state)
-    {
-        causes.add("spec.resources.requests.storage", message);
+    if old != new {
+        match why_not_resize(stored, new, state) {
+            Some(message) => causes.add("spec.resources.requests.storage", message),
+            None => require_expansion(request.key, stored, state)?,
+        }
     }
     volume::conclude(stored, next, state, causes)
 }
@@ -135,20 +146,34 @@ fn why_not_resize(claim: &Document, bytes: Option<u64>, state: &Snapshot) -> Opt
             "is less than the capacity {capacity}: volumes cannot shrink; copy the data to a smaller claim"
         ));
     }
-    let named = |resource, field: &str| state.get(&Key::new(resource, "", spec[field].as_str()?));
-    if named(storage::VOLUMES, "volumeName").is_none_or(|volume| volume.field_value("spec")["csi"].is_null()) {
+    let volume = state.get(&Key::new(storage::VOLUMES, "", spec["volumeName"].text()));
+    if volume.is_none_or(|volume| volume.field_value("spec")["csi"].is_null()) {
         return Some("only the volume of a driver can be expanded".to_owned());
-    }
-    if named(storage::CLASSES, "storageClassName").is_none_or(|class| class.field_value("allowVolumeExpansion") != true)
-    {
-        return Some("the claim's StorageClass does not allow expansion: set its allowVolumeExpansion".to_owned());
     }
     None
 }
 
+/// Clients tell a class that cannot expand by the status 403.
+fn require_expansion(key: &Key, claim: &Document, state: &Snapshot) -> Result<(), ApiError> {
+    let class = state.get(&Key::new(
+        storage::CLASSES,
+        "",
+        claim["spec"]["storageClassName"].text(),
+    ));
+    if class.is_some_and(|class| class.field_value("allowVolumeExpansion") == true) {
+        return Ok(());
+    }
+    let why = "the claim's StorageClass does not allow expansion: set its allowVolumeExpansion";
+    Err(ApiError::new(Reason::Forbidden, format!("{key} is forbidden: {why}")))
+}
+
 #[cfg(test)]
 mod tests {
-    use crate::persistent_volume::tests::wrong;
+    use super::*;
+    use crate::{
+        persistent_volume::tests::wrong,
+        testing::{cluster, with},
+    };
     use serde_json::json;
 
     #[test]
@@ -160,6 +185,21 @@ mod tests {
             let (_, warnings) = crate::validate::manifest(claim.to_string().as_bytes()).unwrap();
             assert_eq!(warnings.len(), count, "{warnings:?}");
         }
+    }
+
+    #[test]
+    fn a_class_that_cannot_expand_forbids_it() {
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": {"storageClassName": "a"}});
+        let (key, claim) = (
+            Key::new("persistentvolumeclaims", "b", "c"),
+            Document::from_value(claim).unwrap(),
+        );
+        let reason = |allows: bool| {
+            let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "a"},
+                "allowVolumeExpansion": allows});
+            require_expansion(&key, &claim, &with(&cluster(), &class)).map_err(|error| error.reason)
+        };
+        assert_eq!([true, false].map(reason), [Ok(()), Err(Reason::Forbidden)]);
     }
 
     #[test]

@@ -3,7 +3,6 @@ use super::{downward_api::field_ref, volumes::within_volume};
 use crate::{Causes, FieldValue};
 use sampan_api::pod_model::containers::is_json_sidecar;
 use serde_json::Value;
-use std::fmt::Display;
 
 const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
 const PROBE_HANDLERS: [&str; 4] = ["exec", "grpc", "httpGet", "tcpSocket"];
@@ -60,7 +59,6 @@ pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
 }
 
 fn restart_policy(at: &str, container: &Value, causes: &mut Causes) {
-    causes.by_schema(at, container, "Container.restartPolicy");
     let rules = &container["restartPolicyRules"];
     if !rules.items().is_empty() && container["restartPolicy"].is_null() {
         causes.add(
@@ -68,32 +66,12 @@ fn restart_policy(at: &str, container: &Value, causes: &mut Causes) {
             "required: must specify restartPolicy when restart rules are used",
         );
     }
-    at_most(format_args!("{at}.restartPolicyRules"), rules, 20, causes);
-    for (number, rule) in rules.indexed() {
-        let (at, codes) = (format!("{at}.restartPolicyRules[{number}]"), &rule["exitCodes"]);
-        causes.required_by_schema(&at, rule, "ContainerRestartRule.action");
-        causes.required_by_schema(
-            format!("{at}.exitCodes"),
-            codes,
-            "ContainerRestartRuleOnExitCodes.operator",
-        );
-        at_most(format_args!("{at}.exitCodes.values"), &codes["values"], 255, causes);
-    }
-}
-
-fn at_most(field: impl Display, list: &Value, most: usize, causes: &mut Causes) {
-    let count = list.items().len();
-    if count > most {
-        causes.add(field, format!("Too many: {count}: must have at most {most} items"));
-    }
 }
 
 fn resize_policy(at: &str, container: &Value, may_restart: bool, causes: &mut Causes) {
     let policies = &container["resizePolicy"];
     for (number, policy) in policies.indexed() {
         let at = format_args!("{at}.resizePolicy[{number}]");
-        causes.by_schema(at, policy, "ContainerResizePolicy.resourceName");
-        causes.by_schema(at, policy, "ContainerResizePolicy.restartPolicy");
         if policies
             .indexed()
             .take(number.min(2))

@@ -4,7 +4,7 @@ use sampan_api::{ApiError, quantity};
 use serde_json::Value;
 use std::fmt::Arguments;
 
-fn amount(value: &Value) -> Option<i64> {
+pub(super) fn amount(value: &Value) -> Option<i64> {
     value.as_i64().or_else(|| quantity::units(value.as_str()?).ok())
 }
 

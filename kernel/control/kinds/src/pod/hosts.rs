@@ -50,7 +50,6 @@ pub(super) fn hostname_override(path: &str, spec: &Value, causes: &mut Causes) {
 }
 
 fn dns(path: &str, spec: &Value, causes: &mut Causes) {
-    causes.by_schema(path, spec, "PodSpec.dnsPolicy");
     let config = &spec["dnsConfig"];
     let at = |field: &str| format!("{path}.dnsConfig.{field}");
     let servers = config["nameservers"].items().len();

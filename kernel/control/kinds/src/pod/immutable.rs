@@ -38,9 +38,51 @@ fn pod(stored: &Value, next: &Value, causes: &mut Causes) {
     if next["schedulingGates"].items().iter().any(|gate| !were.contains(gate)) {
         causes.immutable("spec.schedulingGates", ": only deletion is allowed");
     }
-    if !is_bound(stored) {
+    if is_bound(stored) {
+        fixed_fields(stored, next, causes);
+    }
+}
+
+/// Kubernetes fixes the spec when a pod is created. Only a pod with scheduling gates may narrow its choice of nodes.
+pub fn check_strictly(stored: &Document, next: &Document, causes: &mut Causes) {
+    let (before, mut after) = (&stored["spec"], next["spec"].clone());
+    let deadline = |spec: &Value| spec["activeDeadlineSeconds"].as_i64().unwrap_or(i64::MAX);
+    let is_later = deadline(&after) > deadline(before);
+    causes.add_if(is_later, "spec.activeDeadlineSeconds", "can only become less");
+    if is_bound(before) || !after.is_object() {
         return;
     }
+    if !before["schedulingGates"].items().is_empty() {
+        let mut selected = before["nodeSelector"].entries();
+        if selected.all(|(key, value)| after["nodeSelector"][key] == *value) {
+            after["nodeSelector"] = before["nodeSelector"].clone();
+        }
+        let [had, has] = [before, &after].map(|spec| &spec["affinity"]);
+        if is_narrower(had, has)
+            && ["podAffinity", "podAntiAffinity"]
+                .iter()
+                .all(|name| had[name] == has[name])
+        {
+            after["affinity"] = had.clone();
+        }
+    }
+    fixed_fields(before, &after, causes);
+}
+
+/// Returns true if the terms of a required node affinity only get further requirements.
+fn is_narrower(stored: &Value, next: &Value) -> bool {
+    let [had, has] = [stored, next].map(|affinity| {
+        affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"].items()
+    });
+    let is_kept = |(old, new): (&Value, &Value)| {
+        let keeps = |list: &&str| new[list].items().starts_with(old[list].items());
+        let has_any = |term: &Value| term.entries().next().is_some();
+        ["matchExpressions", "matchFields"].iter().all(keeps) && has_any(old) == has_any(new)
+    };
+    had.is_empty() || (had.len() == has.len() && had.iter().zip(has).all(is_kept))
+}
+
+fn fixed_fields(stored: &Value, next: &Value, causes: &mut Causes) {
     let tolerations = |spec: &Value| {
         let mut list = spec["tolerations"].items().to_vec();
         for toleration in list.iter_mut().filter_map(Value::as_object_mut) {
@@ -58,10 +100,10 @@ fn pod(stored: &Value, next: &Value, causes: &mut Causes) {
     let (stored, next) = (comparable(stored), comparable(next));
     let names = stored.keys().chain(next.keys()).collect::<BTreeSet<_>>();
     for name in names {
-        if stored.get(name) != next.get(name) {
+        if stored.get(name).unwrap_or(&Value::Null) != next.get(name).unwrap_or(&Value::Null) {
             causes.immutable(
                 format_args!("spec.{name}"),
-                ": only images, activeDeadlineSeconds and additional tolerations of a bound pod can change, and \
+                ": only images, activeDeadlineSeconds and additional tolerations of a pod can change, and \
                  resources through the subresource resize",
             );
         }

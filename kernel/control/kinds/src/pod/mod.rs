@@ -12,6 +12,7 @@ mod immutable;
 mod label_keys;
 pub(crate) mod resize;
 mod resources;
+pub(crate) mod rules;
 mod runtime_class;
 pub(crate) mod scheduling;
 mod seccomp;
@@ -50,12 +51,15 @@ pub(crate) const POD: Strategy = Strategy {
     is_labelled_by_template: true,
     validate: |pod, causes| validation::spec("spec", &pod["spec"], RESTART_POLICIES, causes),
     validate_manifest,
+    validate_strictly,
+    type_rules: rules::BY_TYPE,
     keep_omitted: scheduling::keep_priority,
     guards_metadata: changes_fixed_annotations,
     prepare,
     defaults: defaults::BY_TYPE,
     spec_defaults: defaults::complete_pod,
     check_immutable: immutable::check,
+    check_change_strictly: Some(immutable::check_strictly),
     check_change: ephemeral::check,
     admit,
     initialize_status: Some(initialize_status),
@@ -103,8 +107,30 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     hosts::hostname_override(path, spec, causes);
     sysctls::sysctls(path, spec, causes);
     scheduling::tolerations(path, spec, causes);
-    causes.by_schema(path, spec, "PodSpec.os.name");
     causes.optional_name(format_args!("{path}.runtimeClassName"), &spec["runtimeClassName"]);
+}
+
+fn validate_strictly(_: Option<&Document>, pod: &Document, causes: &mut Causes) {
+    let spec = &pod["spec"];
+    rules::annotations(
+        "metadata",
+        pod.metadata.annotations.iter().map(|(key, text)| (&**key, &**text)),
+        spec,
+        causes,
+    );
+    let lacks_class = spec["overhead"].entries().next().is_some() && spec["runtimeClassName"].is_null();
+    causes.add_if(
+        lacks_class,
+        "spec.overhead",
+        "comes from the RuntimeClass, and the pod has none",
+    );
+    // A template may have such an image.
+    for list in ["containers", "initContainers"] {
+        for (at, container) in spec[list].indexed() {
+            let (field, image) = (format_args!("spec.{list}[{at}].image"), container["image"].text());
+            causes.add_if(image.trim() != image, field, "must not begin or end with a space");
+        }
+    }
 }
 
 fn prepare(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {

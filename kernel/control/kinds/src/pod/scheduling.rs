@@ -26,7 +26,6 @@ pub fn gates(spec: &Value, causes: &mut Causes) {
 pub fn tolerations(path: &str, spec: &Value, causes: &mut Causes) {
     for (at, toleration) in spec["tolerations"].indexed() {
         let at = format_args!("{path}.tolerations[{at}]");
-        causes.by_schema(at, toleration, "Toleration.effect");
         let text = |name: &str| toleration[name].text();
         let mut add = |name: &str, message: &str| causes.add(format_args!("{at}.{name}"), message);
         let exists = text("operator") == "Exists";

@@ -6,7 +6,6 @@ const FORBIDDEN: &str = "Forbidden: when `hostUsers` is false";
 
 /// Checks a pod's spec; `path` is its position in the object.
 pub(super) fn validate(path: &str, spec: &Value, causes: &mut Causes) {
-    causes.by_schema(path, spec, "PodSpec.securityContext.supplementalGroupsPolicy");
     let has_own_users = spec["hostUsers"] == false;
     for field in ["hostNetwork", "hostPID", "hostIPC"] {
         if has_own_users && spec[field] == true {
@@ -16,7 +15,6 @@ pub(super) fn validate(path: &str, spec: &Value, causes: &mut Causes) {
     for list in ["containers", "initContainers", "ephemeralContainers"] {
         for (number, container) in spec[list].indexed() {
             let at = format_args!("{path}.{list}[{number}]");
-            causes.by_schema(at, container, "Container.securityContext.procMount");
             if has_own_users {
                 volumes(&at.to_string(), container, causes);
             } else if container["securityContext"]["procMount"] == "Unmasked" {

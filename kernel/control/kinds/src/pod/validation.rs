@@ -39,7 +39,6 @@ fn container<'a>(at: Arguments<'_>, container: &'a Value, names: &mut BTreeSet<&
         causes.add(format!("{at}.name"), format!("\"{name}\" is a duplicate"));
     }
     causes.required(at, container, &["image"]);
-    causes.by_schema(at, container, "Container.imagePullPolicy");
     quantities(at, &container["resources"], causes);
     let mut ports = BTreeSet::new();
     for (number, one) in container["ports"].indexed() {
@@ -53,7 +52,6 @@ fn port<'a>(at: Arguments<'_>, port: &'a Value, names: &mut BTreeSet<&'a str>, c
     if let Some(number) = host_port(port) {
         causes.port_number(format_args!("{at}.hostPort"), number);
     }
-    causes.by_schema(at, port, "ContainerPort.protocol");
     let Some(name) = port["name"].as_str().filter(|name| !name.is_empty()) else {
         return;
     };

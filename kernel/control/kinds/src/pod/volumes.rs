@@ -66,7 +66,6 @@ pub(super) fn volumes(path: &str, spec: &Value, causes: &mut Causes) {
 
 fn volume(at: &str, volume: &Value, causes: &mut Causes) {
     causes.at_most_one(at, volume, &SOURCES);
-    causes.by_schema(at, volume, "Volume.hostPath.type");
     if volume["csi"].is_object() {
         causes.driver_name(format_args!("{at}.csi.driver"), &volume["csi"]["driver"]);
     }
@@ -76,7 +75,6 @@ fn volume(at: &str, volume: &Value, causes: &mut Causes) {
     if image.is_object() && image["reference"].text().is_empty() {
         causes.add(format!("{at}.image.reference"), "required: the name of an image");
     }
-    causes.by_schema(at, volume, "Volume.image.pullPolicy");
     for source in FILE_SOURCES {
         files(&format!("{at}.{source}"), &volume[source], causes);
     }
@@ -148,7 +146,6 @@ fn mounts(at: &str, container: &Value, volumes: &BTreeSet<&str>, causes: &mut Ca
         if !paths.insert(path) {
             causes.add(field("mountPath"), format!("\"{path}\" is a duplicate"));
         }
-        causes.by_schema(at, mount, "VolumeMount.mountPropagation");
         if text("mountPropagation") == "Bidirectional" && container["securityContext"]["privileged"] != true {
             let message = "Bidirectional mount propagation is available only to privileged containers";
             causes.add(field("mountPropagation"), message);
@@ -162,7 +159,7 @@ fn mounts(at: &str, container: &Value, volumes: &BTreeSet<&str>, causes: &mut Ca
                 );
             }
             _ if mount["readOnly"] != true => causes.add(field("recursiveReadOnly"), "needs readOnly: set that, too"),
-            _ => causes.by_schema(at, mount, "VolumeMount.recursiveReadOnly"),
+            _ => {}
         }
         for name in ["subPath", "subPathExpr"] {
             within_volume(field(name), text(name), causes);
@@ -179,8 +176,6 @@ fn mounts(at: &str, container: &Value, volumes: &BTreeSet<&str>, causes: &mut Ca
 /// Checks the block devices of a container in the pod with this spec.
 fn devices(at: &str, container: &Value, spec: &Value, causes: &mut Causes) {
     let (devices, mounts) = (&container["volumeDevices"], container["volumeMounts"].items());
-    causes.unique(at, devices, "name");
-    causes.unique(at, devices, "devicePath");
     for (number, device) in devices.indexed() {
         let field = |name: &str| format!("{at}[{number}].{name}");
         let (name, path) = (device["name"].text(), device["devicePath"].text());
@@ -206,7 +201,6 @@ fn devices(at: &str, container: &Value, spec: &Value, causes: &mut Causes) {
 
 /// Checks the claims in a pod's spec; `path` is its position in the object.
 pub fn claims(path: &str, spec: &Value, causes: &mut Causes) {
-    causes.by_schema(path, spec, "PodSpec.securityContext.fsGroupChangePolicy");
     for (number, volume) in spec["volumes"].indexed() {
         let (named, ephemeral) = (&volume["persistentVolumeClaim"], &volume["ephemeral"]);
         if !named.is_null() {

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 pub(crate) const DISRUPTION_BUDGET: Strategy = Strategy {
     kinds: &["PodDisruptionBudget"],
+    is_freely_named: true,
     validate,
     columns: &[
         NAME,
@@ -36,7 +37,6 @@ fn validate(object: &Document, causes: &mut Causes) {
         }
     }
     causes.selector("spec.selector", &spec["selector"]);
-    causes.by_schema("spec", spec, "PodDisruptionBudgetSpec.unhealthyPodEvictionPolicy");
 }
 
 /// Returns true for a number of pods, or a percentage up to 100%.

@@ -1,10 +1,9 @@
 //! PodGroups.
-use crate::{Causes, Document, FieldValue, Strategy};
+use crate::{FieldValue, Strategy};
 use sampan_printers::columns::{AGE, NAME, or_else, standard};
 
 pub(crate) const POD_GROUP: Strategy = Strategy {
     kinds: &["PodGroup"],
-    validate,
     columns: &[
         NAME,
         standard("PHASE", |o, _| or_else(o["status"]["phase"].text(), "Pending")),
@@ -13,12 +12,6 @@ pub(crate) const POD_GROUP: Strategy = Strategy {
     ],
     ..Strategy::DEFAULT
 };
-
-fn validate(object: &Document, causes: &mut Causes) {
-    let spec = &object["spec"];
-    causes.by_schema("spec", spec, "PodGroupSpec.minMember");
-    causes.not_negative("spec.scheduleTimeoutSeconds", &spec["scheduleTimeoutSeconds"]);
-}
 
 #[cfg(test)]
 mod tests {

@@ -43,7 +43,6 @@ fn validate(object: &Document, causes: &mut Causes) {
         causes.add("metadata.name", "must be \"default\": a cluster has one configuration");
     }
     for mode in ["enforce", "warn", "audit"] {
-        causes.by_schema("defaults", &object["defaults"], &format!("PodSecurityDefaults.{mode}"));
         let version = object["defaults"][format!("{mode}-version")].text();
         if !version.is_empty() && !is_version(version) {
             causes.add(

@@ -30,17 +30,16 @@ pub(crate) const PRIORITY_CLASS: Strategy = Strategy {
 
 fn validate(class: &Document, causes: &mut Causes) {
     let name = class.metadata.name.as_str();
-    let value = class["value"].as_i64();
+    let value = class["value"].number();
     let system = SYSTEM_CLASSES.iter().find(|(known, ..)| *known == name);
-    match (system, value) {
-        (_, None) => causes.add("value", "required: a whole number"),
-        (Some((_, system_value, _)), Some(value)) if i64::from(*system_value) != value => {
+    match system {
+        Some((_, system_value, _)) if i64::from(*system_value) != value => {
             causes.add(
                 "value",
                 format!("{value} is not {system_value}, which this class of the system is worth"),
             );
         }
-        (None, Some(value)) if value > MAX_USER_PRIORITY => {
+        None if value > MAX_USER_PRIORITY => {
             causes.add(
                 "value",
                 format!("maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}"),
@@ -52,12 +51,14 @@ fn validate(class: &Document, causes: &mut Causes) {
         let message = format!("priority class names with '{SYSTEM_PREFIX}' prefix are reserved for system use only");
         causes.add("metadata.name", message);
     }
-    causes.by_schema_of_kind(class, "preemptionPolicy");
 }
 
 fn normalize(class: &mut Document) {
     if class["preemptionPolicy"].is_null() {
         class.set("preemptionPolicy", PREEMPTS);
+    }
+    if class["value"].is_null() {
+        class.set("value", 0);
     }
 }
 

@@ -1,5 +1,5 @@
 //! ResourceQuotas. A name that nothing would count is refused. The state enforces them within a commit.
-use crate::{Causes, Document, FieldValue, Request, Strategy, limit_range::amounts, type_table::Schema};
+use crate::{Causes, Document, FieldValue, Request, Strategy, limit_range::amounts, pod::rules::millis};
 use sampan_api::{ApiError, quota::Measure};
 use sampan_printers::{
     columns::{AGE, NAME, standard},
@@ -15,6 +15,13 @@ const OF_CLAIMS: &str = "VolumeAttributesClass";
 pub(crate) const RESOURCE_QUOTA: Strategy = Strategy {
     kinds: &["ResourceQuota"],
     validate,
+    validate_strictly,
+    check_change_strictly: Some(|stored, next, causes| {
+        let [had, has] = [stored, next].map(|quota| BTreeSet::from_iter(quota["spec"]["scopes"].strings()));
+        if had != has {
+            causes.immutable("spec.scopes", "");
+        }
+    }),
     admit,
     columns: &[
         NAME,
@@ -27,16 +34,10 @@ pub(crate) const RESOURCE_QUOTA: Strategy = Strategy {
 
 fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
-    let mut scopes = BTreeSet::new();
-    let known = Schema::get().values("ResourceQuotaSpec.scopes");
-    for (number, scope) in spec["scopes"].indexed() {
-        causes.required_one_of(format_args!("spec.scopes[{number}]"), scope, known);
-        scopes.extend(scope.as_str());
-    }
+    let mut scopes = BTreeSet::from_iter(spec["scopes"].strings());
     for (number, requirement) in spec["scopeSelector"]["matchExpressions"].indexed() {
         let at = format!("spec.scopeSelector.matchExpressions[{number}]");
         let (scope, operator) = (&requirement["scopeName"], &requirement["operator"]);
-        causes.required_by_schema(&at, requirement, "ScopedResourceSelectorRequirement.scopeName");
         scopes.extend(scope.as_str());
         let operators: &[&str] = if scope == "PriorityClass" || scope == OF_CLAIMS {
             &["In", "NotIn", "Exists", "DoesNotExist"]
@@ -89,6 +90,30 @@ fn usage(quota: &Value, of_limits: bool) -> String {
     let amounts =
         amounts.map(|(name, hard)| format!("{name}: {}/{}", plain(&quota["status"]["used"][name]), plain(hard)));
     Vec::from_iter(amounts).join(", ")
+}
+
+fn validate_strictly(_: Option<&Document>, quota: &Document, causes: &mut Causes) {
+    let spec = &quota["spec"];
+    let selected = spec["scopeSelector"]["matchExpressions"]
+        .items()
+        .iter()
+        .map(|one| &one["scopeName"]);
+    let is_best_effort = selected
+        .chain(spec["scopes"].items())
+        .any(|scope| scope == "BestEffort");
+    for (name, amount) in spec["hard"].entries() {
+        let field = format_args!("spec.hard[{name}]");
+        let is_count = !["cpu", "memory", "storage", "hugepages-"]
+            .iter()
+            .any(|part| name.contains(part));
+        let is_fraction = millis(amount).is_some_and(|amount| amount % 1000 != 0);
+        causes.add_if(is_count && is_fraction, field, "must be a whole number");
+        causes.add_if(
+            is_best_effort && !is_count,
+            field,
+            "is not for the scope BestEffort, whose pods request nothing",
+        );
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ mod selectors;
 #[cfg(test)]
 mod tests;
 
-pub use crate::type_table::{Constraint, Field, FieldType, ListMerge, Schema, Support, Type};
+pub use crate::type_table::{Constraint, Field, FieldType, ListMerge, Schema, Scope, Support, Type};
 pub use defaults::{complete, set_defaults};
 pub use path::Path;
 pub(crate) use read::{MAX_REPORTED, shown, wrong_scalar};

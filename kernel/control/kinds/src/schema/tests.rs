@@ -1,5 +1,4 @@
 //! Tests of the table: that it has exactly Kubernetes' fields, and what becomes of manifests.
-mod constraints;
 mod upstream;
 
 use super::{Schema, check, complete};

@@ -3,11 +3,13 @@ use crate::{Causes, Document, FieldValue, Strategy, config_map};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::service_account;
 use sampan_printers::columns::{AGE, NAME, or_else, standard};
+use serde_json::{Map, Value};
 
 pub(crate) const SECRET: Strategy = Strategy {
     kinds: &["Secret"],
     is_confidential: true,
     validate,
+    validate_strictly: validate_keys,
     normalize,
     check_immutable,
     columns: &[
@@ -45,6 +47,31 @@ fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
     config_map::check_immutable(stored, next, causes);
     if stored["type"] != next["type"] {
         causes.immutable("type", "");
+    }
+}
+
+/// Checks that a Secret has the keys of its type.
+fn validate_keys(_: Option<&Document>, secret: &Document, causes: &mut Causes) {
+    let data = &secret["data"];
+    let keys: &[&str] = match secret["type"].text() {
+        "kubernetes.io/tls" => &["tls.crt", "tls.key"],
+        "kubernetes.io/ssh-auth" => &["ssh-privatekey"],
+        "kubernetes.io/dockercfg" => &[".dockercfg"],
+        "kubernetes.io/dockerconfigjson" => &[".dockerconfigjson"],
+        "kubernetes.io/basic-auth" if data.get("password").is_none() => &["username"],
+        _ => &[],
+    };
+    for key in keys {
+        let is_json = |text: &str| {
+            let bytes = STANDARD.decode(text).unwrap_or_default();
+            serde_json::from_slice::<Map<String, Value>>(&bytes).is_ok()
+        };
+        let message = match data.get(key) {
+            None => "required for this type of Secret",
+            Some(value) if key.starts_with(".docker") && !is_json(value.text()) => "is not an object in JSON",
+            Some(_) => continue,
+        };
+        causes.add(format_args!("data[{key}]"), message);
     }
 }
 

@@ -21,6 +21,8 @@ use serde_json::{Map, Value, json};
 pub(crate) const SERVICE: Strategy = Strategy {
     kinds: &["Service"],
     validate: validation::validate,
+    validate_manifest: |service, causes| causes.add_if(service["spec"].is_null(), "spec.ports", "required"),
+    validate_strictly: validation::validate_strictly,
     warn: validation::warn,
     // Clients read this field without checking that it exists.
     prepare_creation: |object| object.set("status", json!({"loadBalancer": {}})),

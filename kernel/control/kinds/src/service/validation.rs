@@ -14,11 +14,6 @@ const MAX_AFFINITY_SECONDS: i64 = 86_400;
 pub fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     name(object, causes);
-    causes.by_schema("spec", spec, "ServiceSpec.type");
-    causes.by_schema("spec", spec, "ServiceSpec.sessionAffinity");
-    causes.by_schema("spec", spec, "ServiceSpec.externalTrafficPolicy");
-    causes.by_schema("spec", spec, "ServiceSpec.internalTrafficPolicy");
-    causes.by_schema("spec", spec, "ServiceSpec.trafficDistribution");
     for (at, one) in spec["ports"].indexed() {
         port(&format!("spec.ports[{at}]"), one, causes);
     }
@@ -62,7 +57,6 @@ fn name(object: &Document, causes: &mut Causes) {
 }
 
 fn port(at: &str, port: &Value, causes: &mut Causes) {
-    causes.by_schema(at, port, "ServicePort.protocol");
     let name = port["name"].text();
     if !name.is_empty() && !is_dns_label(name) {
         causes.add(format!("{at}.name"), bad_dns_label(name, "name of a port"));
@@ -142,6 +136,34 @@ fn source_ranges<'a>(field: &str, found: impl Iterator<Item = &'a str>, causes: 
             let message = format!("\"{range}\" is not a range of addresses: expected one such as 192.0.2.0/24");
             causes.add(format!("{field}[{at}]"), message);
         }
+    }
+}
+
+/// Checks the fields that only some types have. A change of the type may keep those of the former one, which admission removes.
+pub fn validate_strictly(stored: Option<&Document>, service: &Document, causes: &mut Causes) {
+    let (before, spec) = (stored.map_or(&Value::Null, |stored| &stored["spec"]), &service["spec"]);
+    let is_set =
+        |name: &&str| !spec[name].is_null() && spec[name] != serde_json::json!([]) && spec[name] != before[name];
+    let mut refuse = |names: &[&str], why: &str| {
+        for name in names.iter().copied().filter(is_set) {
+            causes.add_if(
+                spec[name] != "" || name != "clusterIP",
+                format_args!("spec.{name}"),
+                why,
+            );
+        }
+    };
+    if spec["type"] != "LoadBalancer" {
+        refuse(
+            &["allocateLoadBalancerNodePorts", "loadBalancerClass"],
+            "is only for the type LoadBalancer",
+        );
+    }
+    if spec["type"] == "ExternalName" {
+        refuse(
+            &["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"],
+            "is not for the type ExternalName",
+        );
     }
 }
 

@@ -15,11 +15,21 @@ const MAX_CLAIM_TEMPLATES: usize = 100;
 pub(crate) const STATEFUL_SET: Strategy = Strategy {
     kinds: &["StatefulSet"],
     validate,
+    validate_strictly: workload::validate_without_deadline,
     validate_manifest,
     defaults: &[("StatefulSetUpdateStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
     history: Some("controllerrevisions.apps"),
     check_immutable,
+    check_change_strictly: Some(|stored, next, causes| {
+        let [had, has] = [stored, next].map(|set| {
+            let templates = set["spec"]["volumeClaimTemplates"].items().iter();
+            Vec::from_iter(templates.map(|template| [&template["metadata"], &template["spec"]]))
+        });
+        if had != has {
+            causes.immutable("spec.volumeClaimTemplates", "");
+        }
+    }),
     columns: &[
         NAME,
         standard("READY", |o, _| {
@@ -48,9 +58,6 @@ fn validate(object: &Document, causes: &mut Causes) {
     {
         causes.add("spec.serviceName", bad_dns_label(name, "name of a Service"));
     }
-    causes.by_schema("spec", spec, "StatefulSetSpec.podManagementPolicy");
-    causes.not_negative("spec.ordinals.start", &spec["ordinals"]["start"]);
-    causes.not_negative(format_args!("{ROLLING}.partition"), &rolling["partition"]);
     if rolling_amount(rolling, "maxUnavailable", 1, causes) == Some(0) {
         causes.add(
             format!("{ROLLING}.maxUnavailable"),
@@ -67,10 +74,6 @@ fn validate(object: &Document, causes: &mut Causes) {
 }
 
 fn claims(spec: &Value, causes: &mut Causes) {
-    for when in ["whenDeleted", "whenScaled"] {
-        let rule = format!("StatefulSetSpec.persistentVolumeClaimRetentionPolicy.{when}");
-        causes.by_schema("spec", spec, &rule);
-    }
     let mut names = BTreeSet::new();
     for (number, template) in spec["volumeClaimTemplates"].indexed() {
         let at = format!("spec.volumeClaimTemplates[{number}]");

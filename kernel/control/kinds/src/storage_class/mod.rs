@@ -41,8 +41,6 @@ fn validate(class: &Document, causes: &mut Causes) {
     if class["provisioner"].text().is_empty() {
         causes.add("provisioner", "required: a driver such as local, image or memory");
     }
-    causes.by_schema_of_kind(class, "reclaimPolicy");
-    causes.by_schema_of_kind(class, "volumeBindingMode");
 }
 
 fn validate_attributes(class: &Document, causes: &mut Causes) {

@@ -4,6 +4,7 @@ mod files;
 mod ownership;
 mod parse;
 
+use crate::formats::Format;
 use sampan_api::KindInfo;
 use serde_json::Value;
 use std::{collections::HashMap, sync::LazyLock};
@@ -37,10 +38,19 @@ pub struct Field {
     pub description: &'static str,
     pub default: Option<Value>,
     pub support: Support,
-    pub constraint: Option<Constraint>,
+    pub constraints: Vec<(Scope, Constraint)>,
 }
 
 impl Field {
+    /// Returns the texts that the field or its items may have; none if the table does not list them.
+    pub(crate) fn values(&self) -> &[&'static str] {
+        let listed = self.constraints.iter().find_map(|(_, constraint)| match constraint {
+            Constraint::OneOf(values) => Some(&values[..]),
+            _ => None,
+        });
+        listed.unwrap_or_default()
+    }
+
     /// Returns the field's default, and why Sampan refuses it or gives it no effect.
     pub fn notes(&self) -> Vec<String> {
         let default = self.default.as_ref().map(|default| format!("Default: {default}"));
@@ -92,13 +102,32 @@ pub enum ListMerge {
     Key(&'static str),
 }
 
-/// The values that a field, or each item of its list, may have.
-#[derive(Debug, PartialEq)]
+/// The writes that must keep a constraint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Those of calls and of plans.
+    Always,
+    /// Only those of calls, since controllers create objects from templates that may be older than the constraint.
+    Manifest,
+    /// Those of calls to a server with `--strict-validation`. Other servers warn.
+    Strict,
+}
+
+/// A rule about the value of a field. README.md describes each.
+#[derive(Debug)]
 pub enum Constraint {
+    Required,
+    NotEmpty,
     OneOf(Vec<&'static str>),
     EmptyOrOneOf(Vec<&'static str>),
     /// The least and the greatest number.
     Range(i64, i64),
+    Format(&'static Format),
+    Keys(&'static Format),
+    /// The fields in which the items of a list differ.
+    Unique(Vec<&'static str>),
+    AtMost(usize),
+    Unchecked,
 }
 
 /// Sampan's support of a field.
@@ -145,20 +174,10 @@ impl Schema {
         }
     }
 
-    /// Returns the field at a path, such as `os.name`, from a type.
-    pub(crate) fn field_at(&self, of: &str, path: &str) -> Option<&Field> {
-        let mut names = path.split('.');
-        let first = self.types[*self.by_name.get(of)?].field(names.next()?)?;
-        names.try_fold(first, |field, name| self.fields_of(&field.value)?.field(name))
-    }
-
-    /// Returns the texts that a field such as `Taint.effect` may have; none if the table does not list them.
-    pub(crate) fn values(&self, rule: &str) -> &[&'static str] {
-        let field = rule.split_once('.').and_then(|(of, path)| self.field_at(of, path));
-        match field.and_then(|field| field.constraint.as_ref()) {
-            Some(Constraint::OneOf(values)) => values,
-            _ => &[],
-        }
+    /// As [`Field::values`], for the field of a type.
+    pub(crate) fn values(&self, of: &str, name: &str) -> &[&'static str] {
+        let field = self.by_name.get(of).and_then(|at| self.types[*at].field(name));
+        field.map_or(&[], Field::values)
     }
 
     /// Returns a type's name as in the table, such as `[Container]`.

@@ -1,5 +1,6 @@
 //! Parses the table's text files.
-use super::{Constraint, Field, FieldType, ListMerge, Schema, Support, Type};
+use super::{Constraint, Field, FieldType, ListMerge, Schema, Scope, Support, Type};
+use crate::formats::Format;
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -41,7 +42,7 @@ pub fn parse(files: &[&'static str]) -> (Schema, Vec<String>) {
     (Schema { types, by_name }, wrong)
 }
 
-/// Parses `name! TYPE key=name | description | one of: A, B | default: JSON | refused: reason`.
+/// Parses `name! TYPE key=name | description | always: required; one of A, B | default: JSON | refused: reason`.
 fn parse_field(line: &'static str, types: &HashMap<&str, usize>) -> Option<Field> {
     let mut parts = line.split(" | ");
     let mut words = parts.next()?.split_whitespace();
@@ -61,19 +62,15 @@ fn parse_field(line: &'static str, types: &HashMap<&str, usize>) -> Option<Field
         description: parts.next()?,
         default: None,
         support: Support::Honoured,
-        constraint: None,
+        constraints: Vec::new(),
     };
     for part in parts {
         if let Some(json) = part.strip_prefix("default: ") {
             field.default = Some(serde_json::from_str(json).ok()?);
-        } else if let Some(values) = part.strip_prefix("one of: ") {
-            field.constraint = Some(Constraint::OneOf(values.split(", ").collect()));
-        } else if let Some(values) = part.strip_prefix("empty or one of: ") {
-            field.constraint = Some(Constraint::EmptyOrOneOf(values.split(", ").collect()));
-        } else if let Some(range) = part.strip_prefix("range: ") {
-            let (min, max) = range.split_once("..")?;
-            let max = if max.is_empty() { i64::MAX } else { max.parse().ok()? };
-            field.constraint = Some(Constraint::Range(min.parse().ok()?, max));
+        } else if let Some((scope, constraints)) = parse_scope(part) {
+            for text in constraints.split("; ") {
+                field.constraints.push((scope, parse_constraint(text)?));
+            }
         } else if let Some(reason) = part.strip_prefix("no effect: ") {
             field.support = Support::NoEffect { reason };
         } else if let Some(rest) = part.strip_prefix("ignored") {
@@ -85,6 +82,37 @@ fn parse_field(line: &'static str, types: &HashMap<&str, usize>) -> Option<Field
         }
     }
     Some(field)
+}
+
+fn parse_scope(part: &'static str) -> Option<(Scope, &'static str)> {
+    let (name, constraints) = part.split_once(": ")?;
+    let scope = match name {
+        "always" => Scope::Always,
+        "manifest" => Scope::Manifest,
+        "strict" => Scope::Strict,
+        _ => return None,
+    };
+    Some((scope, constraints))
+}
+
+fn parse_constraint(text: &'static str) -> Option<Constraint> {
+    let list = |prefix| Some(text.strip_prefix(prefix)?.split(", ").collect());
+    Some(match text.split_once(' ').unwrap_or((text, "")) {
+        ("required", "") => Constraint::Required,
+        ("not", "empty") => Constraint::NotEmpty,
+        ("unchecked", "") => Constraint::Unchecked,
+        ("one", _) => Constraint::OneOf(list("one of ")?),
+        ("empty", _) => Constraint::EmptyOrOneOf(list("empty or one of ")?),
+        ("unique", _) => Constraint::Unique(list("unique ").unwrap_or_default()),
+        ("at", _) => Constraint::AtMost(text.strip_prefix("at most ")?.parse().ok()?),
+        ("keys", format) => Constraint::Keys(Format::named(format)?),
+        ("range", range) => {
+            let (min, max) = range.split_once("..")?;
+            let max = if max.is_empty() { i64::MAX } else { max.parse().ok()? };
+            Constraint::Range(min.parse().ok()?, max)
+        }
+        _ => Constraint::Format(Format::named(text)?),
+    })
 }
 
 /// Parses `: reason`, or ` except JSON, JSON: reason`.

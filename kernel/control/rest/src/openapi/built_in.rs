@@ -5,7 +5,7 @@ use crate::{autoscalers, events};
 use sampan_api::{kinds, rpc};
 use sampan_kinds::{
     go_types::table::{self, Message, Table},
-    schema::{Constraint, Field, FieldType, ListMerge, Schema, Type},
+    schema::{Constraint, Field, FieldType, ListMerge, Schema, Scope, Type},
 };
 use serde_json::{Map, Value, json};
 use std::collections::HashSet;
@@ -191,10 +191,13 @@ impl Definitions {
             schema["default"] = default.clone();
         }
         if self.version == Version::V3 && matches!(field.value, FieldType::String) {
-            match &field.constraint {
-                Some(Constraint::OneOf(values)) => schema["enum"] = json!(values),
-                Some(Constraint::EmptyOrOneOf(values)) => schema["enum"] = values.iter().copied().chain([""]).collect(),
-                Some(Constraint::Range(..)) | None => {}
+            // A client that checks the values itself must not refuse more than the server does.
+            for (_, constraint) in field.constraints.iter().filter(|(scope, _)| *scope != Scope::Strict) {
+                match constraint {
+                    Constraint::OneOf(values) => schema["enum"] = json!(values),
+                    Constraint::EmptyOrOneOf(values) => schema["enum"] = values.iter().copied().chain([""]).collect(),
+                    _ => {}
+                }
             }
         }
         match (&field.value, field.merge) {

@@ -1,0 +1,262 @@
+//! Checks an object in one pass against the constraints in the table of types, and against the rules between the fields of a type.
+#[cfg(test)]
+mod tests;
+
+use crate::{
+    Causes, Document, FieldValue,
+    go_types::table::{Message, Table},
+    schema::{MAX_REPORTED, Path},
+    strategy::TypeRule,
+    table,
+    type_table::{Constraint, Field, FieldType, Schema, Scope, Support},
+};
+use sampan_api::{KindInfo, kinds};
+use serde_json::Value;
+use std::{collections::HashSet, sync::OnceLock};
+
+/// Adds the violations of an object whose fields have their types. A field that has an error already gets no other. The check for
+/// [`Scope::Manifest`] includes [`Scope::Always`].
+pub fn check(document: &Document, scope: Scope, causes: &mut Causes) {
+    let Some(&of) = Schema::get().by_name.get(document.kind.as_str()) else {
+        return;
+    };
+    static PASSES: [OnceLock<Pass>; 3] = [const { OnceLock::new() }; 3];
+    let pass = PASSES[scope as usize].get_or_init(|| Pass::new(scope));
+    let mut found = Causes::default();
+    for checked in &pass.types[of].fields {
+        pass.field(checked, Path::Root, &document[checked.field.name], &mut found);
+    }
+    for cause in found.0.into_iter().take(MAX_REPORTED) {
+        if causes.0.iter().all(|known| known.field != cause.field) {
+            causes.0.push(cause);
+        }
+    }
+}
+
+/// What one scope checks, for each type in the order of the schema.
+struct Pass {
+    scope: Scope,
+    types: Vec<CheckedType>,
+}
+
+#[derive(Default)]
+struct CheckedType {
+    /// Only the fields that have a constraint, or something to check below them.
+    fields: Vec<CheckedField>,
+    rules: Vec<TypeRule>,
+}
+
+struct CheckedField {
+    field: &'static Field,
+    constraints: Vec<&'static Constraint>,
+    /// True if Kubernetes tells a zero of this field from no value.
+    is_pointer: bool,
+    /// True if its own fields are checked.
+    is_entered: bool,
+}
+
+impl Pass {
+    fn new(scope: Scope) -> Self {
+        let schema = Schema::get();
+        let applies = |of: Scope| of == scope || (of, scope) == (Scope::Always, Scope::Manifest);
+        let pointers = pointers();
+        let mut types = Vec::from_iter(schema.types().iter().map(|of| {
+            CheckedType {
+                fields: Vec::new(),
+                rules: Vec::from_iter(
+                    table::type_rules()
+                        .filter(|(name, of_rule, _)| *name == of.name && applies(*of_rule))
+                        .map(|(.., rule)| *rule),
+                ),
+            }
+        }));
+        // A type may precede the types of its fields, so one round is not enough.
+        let mut has_changed = true;
+        while has_changed {
+            has_changed = false;
+            for (at, of) in schema.types().iter().enumerate() {
+                let checked = |field: &'static Field| {
+                    let own = field.constraints.iter().filter(|(of, _)| applies(*of));
+                    let constraints = Vec::from_iter(own.map(|(_, constraint)| constraint));
+                    let is_entered = struct_in(&field.value).is_some_and(|at| types[at].has_checks())
+                        && !constraints.iter().any(|one| matches!(one, Constraint::Unchecked));
+                    let is_refused = scope == Scope::Strict && matches!(field.support, Support::Refused { .. });
+                    let is_pointer = pointers.contains(&(of.name, field.name));
+                    // Kubernetes drops the status of a manifest.
+                    let is_status = field.name == "status" && field.value != FieldType::String;
+                    (!is_status && (is_entered || is_refused || !constraints.is_empty())).then_some(CheckedField {
+                        field,
+                        constraints,
+                        is_pointer,
+                        is_entered,
+                    })
+                };
+                let fields = Vec::from_iter(of.fields.iter().filter_map(checked));
+                has_changed |= fields.len() != types[at].fields.len();
+                types[at].fields = fields;
+            }
+        }
+        Pass { scope, types }
+    }
+
+    fn field(&self, checked: &CheckedField, parent: Path<'_>, value: &Value, causes: &mut Causes) {
+        let (field, path) = (checked.field, parent.field(checked.field.name));
+        // Go reads an absent struct as one with zeros, unless its field is a pointer.
+        let is_zero_struct = !checked.is_pointer && matches!(field.value, FieldType::Struct(_));
+        let is_absent = value.is_null() || (!checked.is_pointer && is_zero(value));
+        for constraint in &checked.constraints {
+            match constraint {
+                Constraint::Required if is_absent || value == "" => match field.values() {
+                    [] => causes.add(path, "required"),
+                    values => causes.add(path, format_args!("required: one of {}", values.join(", "))),
+                },
+                // A range is also about a 0 that the manifest spells out.
+                Constraint::Range(..) if value.is_number() => check_value(constraint, path, value, causes),
+                _ if is_absent => {}
+                _ => check_field(constraint, path, value, causes),
+            }
+        }
+        if self.scope == Scope::Strict && checked.is_pointer && matches!(field.support, Support::Refused { .. }) {
+            let is_empty = value.as_object().is_some_and(|fields| fields.is_empty());
+            causes.add_if(is_empty, path, "is empty: leave it out");
+        }
+        if checked.is_entered && (!value.is_null() || is_zero_struct) {
+            self.value(&field.value, path, value, causes);
+        }
+    }
+
+    fn value(&self, of: &FieldType, path: Path<'_>, value: &Value, causes: &mut Causes) {
+        match of {
+            _ if causes.0.len() >= MAX_REPORTED => {}
+            FieldType::List(item) => {
+                for (at, one) in value.indexed() {
+                    self.value(item, path.item(at), one, causes);
+                }
+            }
+            FieldType::Struct(at) => {
+                let CheckedType { fields, rules } = &self.types[*at];
+                for checked in fields {
+                    self.field(checked, path, &value[checked.field.name], causes);
+                }
+                let first = causes.0.len();
+                rules.iter().for_each(|rule| rule(value, causes));
+                for cause in &mut causes.0[first..] {
+                    let dot = if cause.field.is_empty() { "" } else { "." };
+                    cause.field = format!("{path}{dot}{}", cause.field);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl CheckedType {
+    fn has_checks(&self) -> bool {
+        !self.fields.is_empty() || !self.rules.is_empty()
+    }
+}
+
+/// Returns the index of the type of a struct, or of the structs in a list.
+fn struct_in(value: &FieldType) -> Option<usize> {
+    match value {
+        FieldType::Struct(at) => Some(*at),
+        FieldType::List(item) => struct_in(item),
+        _ => None,
+    }
+}
+
+fn is_zero(value: &Value) -> bool {
+    *value == "" || *value == 0 || value.as_array().is_some_and(Vec::is_empty)
+}
+
+/// Checks a field that has a value. Most constraints of a list or map are about its items.
+fn check_field(constraint: &Constraint, path: Path<'_>, value: &Value, causes: &mut Causes) {
+    match (constraint, value) {
+        (Constraint::Keys(format), _) => {
+            let keys = value.entries().map(|(key, _)| key.as_str());
+            causes.formats(path, format, keys);
+        }
+        (Constraint::Format(format), Value::Object(entries)) => {
+            causes.formats(path, format, entries.values().map(FieldValue::text));
+        }
+        (Constraint::AtMost(most), Value::Array(items)) if items.len() > *most => {
+            let count = items.len();
+            causes.add(path, format_args!("Too many: {count}: must have at most {most} items"));
+        }
+        (Constraint::Unique(names), Value::Array(items)) => check_unique(names, path, items, causes),
+        (_, Value::Array(items)) => {
+            for (at, item) in items.iter().enumerate() {
+                if causes.0.len() < MAX_REPORTED {
+                    check_value(constraint, path.item(at), item, causes);
+                }
+            }
+        }
+        _ => check_value(constraint, path, value, causes),
+    }
+}
+
+/// Checks a scalar. A null in a list stands for an empty text.
+fn check_value(constraint: &Constraint, path: Path<'_>, value: &Value, causes: &mut Causes) {
+    match (constraint, value.as_i64()) {
+        (Constraint::Range(0, _), Some(n @ ..0)) => {
+            causes.add(path, format_args!("{n} is negative: expected 0 or more"))
+        }
+        (Constraint::Range(min, _), Some(n)) if n < *min => causes.add(path, format_args!("{n} is less than {min}")),
+        (Constraint::Range(_, max), Some(n)) if n > *max => causes.add(path, format_args!("{n} is more than {max}")),
+        (Constraint::OneOf(values), None) if value.is_null() => causes.required_one_of(path, value, values),
+        (Constraint::OneOf(values), None) => causes.one_of(path, value, values),
+        (Constraint::EmptyOrOneOf(values), None) if value != "" => causes.one_of(path, value, values),
+        (Constraint::NotEmpty, None) if value.text().is_empty() => causes.add(path, "is empty: leave it out"),
+        (Constraint::Format(format), None) => causes.formats(path, format, [value.text()]),
+        _ => {}
+    }
+}
+
+/// Checks that the items of a list differ in one of the named fields, or as a whole if none is named.
+fn check_unique(names: &[&str], path: Path<'_>, items: &[Value], causes: &mut Causes) {
+    if items.len() < 2 {
+        return;
+    }
+    let shown = |value: &Value| {
+        if value.is_null() {
+            "\"\"".to_owned()
+        } else {
+            value.to_string()
+        }
+    };
+    let mut seen = HashSet::new();
+    let repeated = items.iter().enumerate().filter_map(|(at, item)| {
+        let key = match names {
+            [] => shown(item),
+            _ => Vec::from_iter(names.iter().map(|name| shown(&item[name]))).join(" with "),
+        };
+        seen.replace(key).map(|key| (at, key))
+    });
+    for (at, key) in repeated.take(MAX_REPORTED) {
+        let (item, message) = (path.item(at), format!("{key:.128} is a duplicate"));
+        causes.add(names.first().map_or(item, |name| item.field(name)), message);
+    }
+}
+
+/// Returns the types and names of the fields that are pointers in Go.
+fn pointers() -> HashSet<(&'static str, &'static str)> {
+    let (schema, table) = (Schema::get(), Table::get());
+    let of_kind = |kind: &KindInfo| Some((schema.of_kind(kind)?, table.find(kind.api_version, kind.kind)?));
+    let mut pending: Vec<(_, &Message)> = kinds::all().iter().filter_map(of_kind).collect();
+    let (mut seen, mut pointers) = (HashSet::new(), HashSet::new());
+    while let Some((of, message)) = pending.pop() {
+        if !seen.insert(of.name) {
+            continue;
+        }
+        for field in &of.fields {
+            let Some(in_go) = table.field(message, field.name) else {
+                continue;
+            };
+            if in_go.is_pointer {
+                pointers.insert((of.name, field.name));
+            }
+            pending.extend(schema.fields_of(&field.value).zip(table.message(in_go.value)));
+        }
+    }
+    pointers
+}
