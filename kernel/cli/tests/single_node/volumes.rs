@@ -206,6 +206,8 @@ fn sizes(cluster: &Cluster) {
     apply(cluster, claim("full-memory", "memory", "1Pi"));
     until(cluster, "describe pvc full-memory", "NodeResizeError");
     expand(cluster, "full-memory", "memory", "64Mi");
+    let allocated = "get pvc full-memory -o jsonpath={.status.allocatedResources.storage}";
+    until(cluster, allocated, "64Mi");
 }
 
 /// Expands and copies a volume while a pod writes to it.

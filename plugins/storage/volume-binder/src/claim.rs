@@ -59,17 +59,17 @@ impl Reconciliation<'_> {
         let mut conditions = items(&claim.status()["conditions"]).to_vec();
         conditions.retain(|condition| !["Resizing", "NodeResizeError"].contains(&text(&condition["type"])));
         if bytes >= request(claim) {
+            let conditions = (!conditions.is_empty()).then_some(conditions);
+            let mut status = json!({"capacity": {"storage": size}, "conditions": conditions});
             if claim.status.capacity.bytes() < request(claim) {
+                status["allocatedResources"] = json!({"storage": size});
                 self.plan.normal(
                     claim,
                     "FileSystemResizeSuccessful",
                     format!("the volume has {}", text(&size)),
                 );
             }
-            let conditions = (!conditions.is_empty()).then_some(conditions);
-            return self
-                .plan
-                .patch_status(claim, json!({"capacity": {"storage": size}, "conditions": conditions}));
+            return self.plan.patch_status(claim, status);
         }
         let error = volume.status.data.error.as_deref();
         let (kind, message) = error.map_or(("Resizing", ""), |error| ("NodeResizeError", error));
