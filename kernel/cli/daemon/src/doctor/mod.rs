@@ -98,6 +98,7 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode> {
         network::namespaces(root),
         network::veth(root),
         network::nft(root),
+        network::tracking(),
         network::firewall(root, args.listen.port()),
         network::tun(root),
         network::dns(root),

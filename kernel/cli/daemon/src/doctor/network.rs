@@ -1,5 +1,5 @@
 //! Checks of the kernel features for the pod network, and of the server's port.
-use super::Finding;
+use super::{Finding, kernel_text};
 use sampan_api::ranges::OVERLAY_PORT;
 use sampan_network::firewall::Firewall;
 use std::{
@@ -70,6 +70,38 @@ pub fn nft(root: bool) -> Finding {
             "modprobe nf_tables; needed for Services and network policies",
         ),
     }
+}
+
+/// Checks Linux's table of tracked connections. It belongs to the whole machine, so a node does not change its size.
+pub fn tracking() -> Finding {
+    let read = |name: &str| {
+        kernel_text(&format!("/proc/sys/net/netfilter/nf_conntrack_{name}"))?
+            .parse()
+            .ok()
+    };
+    of_tracking(read("count").zip(read("max")))
+}
+
+fn of_tracking(table: Option<(u64, u64)>) -> Finding {
+    /// The least size that kube-proxy sets.
+    const LEAST: u64 = 131_072;
+    let check = "tracked connections";
+    let Some((used, size)) = table else {
+        return Finding::ok(check, "not checked: the table exists only once a node has started");
+    };
+    let found = format!("{used} of {size}");
+    // Linux reads the size 0 as no limit.
+    if size == 0 || (size >= LEAST && used < size / 10 * 9) {
+        return Finding::ok(check, found);
+    }
+    let wanted = LEAST.max(2 * used);
+    Finding::warn(
+        check,
+        format!("{found}; a full table drops new connections"),
+        format!(
+            "sysctl -w net.netfilter.nf_conntrack_max={wanted} net.netfilter.nf_conntrack_tcp_timeout_established=86400"
+        ),
+    )
 }
 
 /// Looks for firewalls that drop the packets of pods, or those of other machines. `port` is that of the server.
@@ -160,6 +192,14 @@ pub fn port(listen: SocketAddr) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_or_nearly_full_table_of_connections_gets_a_larger_size() {
+        let remedy = |used, size| of_tracking(Some((used, size))).remedy;
+        assert!(remedy(10, 32_768).contains("max=131072 "));
+        assert!(remedy(250_000, 262_144).contains("max=500000 "));
+        assert_eq!([remedy(10, 262_144), remedy(10, 0)], ["", ""]);
+    }
 
     #[test]
     fn every_port_is_named_for_any_firewall_of_incoming_packets() {
