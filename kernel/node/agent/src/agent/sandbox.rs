@@ -83,7 +83,7 @@ async fn try_create(node: &Arc<Node>, desired: &Desired) -> Result<Vec<String>, 
         move || {
             prepare_dir(&node, &desired, addresses).map_err(|error| SandboxError::Directory(dir, error))?;
             if !node.config.rootless {
-                volumes::set_up_memory(&desired.pod, &node.volumes_dir(&desired.uid))?;
+                volumes::set_up_memory(&desired.pod, &node.facts(Vec::new()), &node.volumes_dir(&desired.uid))?;
             }
             Ok::<_, SandboxError>(())
         }

@@ -8,6 +8,7 @@ pub use mounts::{mounts, sub_path};
 
 use super::{
     ConfigError, DownwardApiContext, Sources, huge_pages,
+    limits::pod_limits,
     sources::{projections, volumes_of},
 };
 use k8s_openapi::api::core::v1::{self as core, Pod};
@@ -115,9 +116,9 @@ fn cannot_lock(dir: &Path, error: &io::Error) -> ConfigError {
 ///
 /// # Errors
 /// Those of [`set_up`].
-pub fn set_up_memory(pod: &Pod, dir: &Path) -> Result<(), ConfigError> {
+pub fn set_up_memory(pod: &Pod, facts: &DownwardApiContext, dir: &Path) -> Result<(), ConfigError> {
     for volume in volumes_of(pod).filter(|volume| in_memory(volume)) {
-        set_up_one(pod, &DownwardApiContext::default(), &Sources::default(), dir, volume)?;
+        set_up_one(pod, facts, &Sources::default(), dir, volume)?;
     }
     for volume in volumes_of(pod).filter(|volume| has_secret(volume)) {
         if let Some(name) = relative(&volume.name) {
@@ -170,14 +171,14 @@ fn set_up_one(
     dir: &Path,
     volume: &core::Volume,
 ) -> Result<PathBuf, ConfigError> {
-    let (name, group) = (&volume.name, group(pod));
+    let name = &volume.name;
     if let Some(source) = &volume.host_path {
         return Ok(host_path(name, source)?);
     }
     let place = place_of(dir, name)?;
     if let Some(source) = &volume.empty_dir {
         if !place.exists() || (in_memory(volume) && !is_mounted(&place)) {
-            empty_dir(pod, name, source, &place, group)?;
+            empty_dir(pod, name, source, &place, facts.node_memory)?;
         }
         return Ok(place);
     }
@@ -246,8 +247,9 @@ fn empty_dir(
     name: &str,
     source: &core::EmptyDirVolumeSource,
     place: &Path,
-    group: Option<u32>,
+    node_memory: u64,
 ) -> Result<(), ConfigError> {
+    let group = group(pod);
     let failed = |error: io::Error| ConfigError::mount(name, error);
     let medium = source.medium.as_deref().unwrap_or_default();
     let in_memory = match medium {
@@ -275,6 +277,9 @@ fn empty_dir(
     if in_memory {
         let limit = source.size_limit.as_ref();
         let size = limit.and_then(|limit| sampan_api::quantity::units(&limit.0).ok());
+        let machine = rustix::system::sysinfo();
+        let by_default = || larger_size(pod, node_memory, machine.totalram * u64::from(machine.mem_unit));
+        let size = size.or_else(|| by_default().filter(|_| medium == "Memory"));
         // The kubelet leaves the sticky bit that a tmpfs has by default.
         let options = memory_options(size, mode | libc::S_ISVTX, group);
         match medium {
@@ -284,6 +289,14 @@ fn empty_dir(
         .map_err(failed)?;
     }
     Ok(())
+}
+
+/// Returns the kubelet's size for a tmpfs without `sizeLimit`, if it exceeds Linux's default of half the machine's memory. A smaller
+/// size would keep a pod from using the memory that a resize gives it.
+fn larger_size(pod: &Pod, node_memory: u64, machine_memory: u64) -> Option<i64> {
+    let limit = pod.spec.as_ref().and_then(pod_limits).and_then(|limits| limits.memory);
+    let size = limit.map_or(node_memory, |limit| limit.min(node_memory));
+    i64::try_from(size).ok().filter(|_| size > machine_memory / 2)
 }
 
 fn in_memory(volume: &core::Volume) -> bool {

@@ -274,3 +274,15 @@ fn a_missing_host_path_without_a_type_becomes_a_directory() {
     }
     assert!(missing.is_dir() && file.is_file());
 }
+
+#[test]
+fn a_volume_in_memory_has_the_kubelets_size_if_that_is_larger() {
+    let size = |limits: Value| {
+        let pod = json!({"spec": {"containers": [{"name": "c", "resources": {"limits": limits}}]}});
+        larger_size(&serde_json::from_value(pod).unwrap(), 900, 1000)
+    };
+    assert_eq!(size(json!({"cpu": "1"})), Some(900));
+    assert_eq!(size(json!({"memory": "700"})), Some(700));
+    assert_eq!(size(json!({"memory": "2000"})), Some(900));
+    assert_eq!(size(json!({"memory": "100"})), None);
+}
