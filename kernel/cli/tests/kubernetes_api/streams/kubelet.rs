@@ -53,6 +53,16 @@ fn series(clients: &Clients) {
     for (path, name, labels) in [
         ("", "kubelet_running_pods", none),
         ("", "kubelet_runtime_operations_total", none),
+        (
+            "",
+            "kubelet_started_containers_total",
+            &[r#"container_type="container""#][..],
+        ),
+        (
+            "",
+            "kubelet_terminated_containers_total",
+            &["init_container", r#"exit_code="0""#, "Completed"][..],
+        ),
         ("", "kubelet_pod_start_duration_seconds_count", none),
         ("", "kubelet_certificate_manager_server_ttl_seconds", none),
         ("", "process_resident_memory_bytes", none),

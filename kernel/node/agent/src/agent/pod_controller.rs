@@ -393,6 +393,18 @@ impl PodController {
                 }
                 report => report,
             };
+            // A shim repeats its reports when the agent connects again.
+            if let Report::Exited { index, attempt, exit } = &report
+                && let Some((spec, actual)) = entry
+                    .desired
+                    .containers
+                    .get(*index)
+                    .zip(entry.actual.containers.get(*index))
+                && actual.attempt == *attempt
+                && actual.state.is_alive()
+            {
+                self.node.counters.container_end(spec.role, exit);
+            }
             entry.trace.end(&report);
             let actions = reconcile::apply_report(&entry.desired, &mut entry.actual, report, now);
             self.perform(uid, actions);

@@ -35,6 +35,7 @@ pub async fn start(
 ) {
     let (uid, begun) = (desired.uid.clone(), Instant::now());
     let own_users = security::has_own_users(&desired.pod);
+    node.counters.container_start(desired.containers[index].role);
     let started = try_start(&node, desired, link.clone(), ips, index, attempt).await;
     node.counters.operation("start_container", begun, started.is_ok());
     if let Err(failure) = started {

@@ -32,6 +32,7 @@ pub fn text(node: &Node, pods: &Pods) -> String {
     page.add(&labels(&[("node", &node.config.name)]), 1.0);
     inventory(&mut page, pods);
     operations(&mut page, node);
+    containers(&mut page, node);
     certificate(&mut page, node);
     wasm_servers(&mut page, node, pods);
     dormant_pods(&mut page, node, pods);
@@ -141,6 +142,29 @@ fn operations(page: &mut Page, node: &Node) {
     );
     for (signal, count) in counters.evictions.lock().clone() {
         page.add(&labels(&[("eviction_signal", signal)]), count as f64);
+    }
+}
+
+fn containers(page: &mut Page, node: &Node) {
+    page.metric(
+        COUNTER,
+        "kubelet_started_containers_total",
+        "Attempts to start a container.",
+    );
+    for (kind, count) in node.counters.container_starts.lock().clone() {
+        page.add(&labels(&[("container_type", kind)]), count as f64);
+    }
+    page.metric(
+        COUNTER,
+        "kubelet_terminated_containers_total",
+        "Containers that have ended.",
+    );
+    for ((kind, code, reason), count) in node.counters.container_ends.lock().clone() {
+        let code = code.to_string();
+        page.add(
+            &labels(&[("container_type", kind), ("exit_code", &code), ("reason", reason)]),
+            count as f64,
+        );
     }
 }
 

@@ -1,5 +1,5 @@
 //! Counters of the agent's metrics, which change with each event. All other series are read at a scrape.
-use crate::reconcile::{Index, ProbeKind, ProbeResult};
+use crate::reconcile::{Exit, Index, ProbeKind, ProbeResult, Role};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -50,6 +50,10 @@ pub struct Counters {
     pub operations: Mutex<BTreeMap<&'static str, Runs>>,
     /// By the pod's uid.
     pub probes: Mutex<HashMap<String, Probes>>,
+    /// By the kubelet's name of the container's type.
+    pub container_starts: Mutex<BTreeMap<&'static str, u64>>,
+    /// By that name, the exit code and the reason.
+    pub container_ends: Mutex<BTreeMap<(&'static str, i32, &'static str), u64>>,
     pub pod_starts: Mutex<Durations>,
     pub user_namespace_starts: Mutex<Starts>,
     pub pod_syncs: Mutex<Durations>,
@@ -58,7 +62,24 @@ pub struct Counters {
     pub failed_renewals: Arc<AtomicU64>,
 }
 
+fn container_type(role: Role) -> &'static str {
+    match role {
+        Role::Init | Role::Sidecar => "init_container",
+        Role::Main => "container",
+        Role::Ephemeral => "ephemeral_container",
+    }
+}
+
 impl Counters {
+    pub fn container_start(&self, role: Role) {
+        *self.container_starts.lock().entry(container_type(role)).or_default() += 1;
+    }
+
+    pub fn container_end(&self, role: Role, exit: &Exit) {
+        let key = (container_type(role), exit.code, exit.reason());
+        *self.container_ends.lock().entry(key).or_default() += 1;
+    }
+
     pub fn operation(&self, name: &'static str, begun: Instant, has_succeeded: bool) {
         let mut operations = self.operations.lock();
         let runs = operations.entry(name).or_default();

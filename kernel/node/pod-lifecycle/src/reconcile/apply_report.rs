@@ -335,11 +335,10 @@ pub(super) fn exited(actual: &mut Actual, index: Index, attempt: u32, exit: Exit
     if container.attempt != attempt || !container.state.is_alive() {
         return;
     }
-    let reason = match (exit.oom, exit.code) {
-        (true, _) => "OOMKilled",
-        _ if interrupted => Terminated::INTERRUPTED,
-        (false, 0) => "Completed",
-        (false, _) => "Error",
+    let reason = if interrupted && !exit.oom {
+        Terminated::INTERRUPTED
+    } else {
+        exit.reason()
     };
     // The wall clock, by which the shim has noted the start, may have been set since.
     let started_at = match container.state {

@@ -237,6 +237,17 @@ pub struct Exit {
     pub message: String,
 }
 
+impl Exit {
+    /// Returns the kubelet's reason for it.
+    pub fn reason(&self) -> &'static str {
+        match (self.oom, self.code) {
+            (true, _) => "OOMKilled",
+            (false, 0) => "Completed",
+            (false, _) => "Error",
+        }
+    }
+}
+
 /// The actions to take now, and the time of the next call if nothing happens before.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReconcileOutcome {
