@@ -64,7 +64,7 @@ fn write(term: &Term, layout: Option<(&str, &str)>, depth: usize, out: &mut Stri
         out.extend((index > 0).then_some(','));
         new_line(depth + 1, out)?;
         if let Some(name) = name {
-            out.extend([&quote(name), if layout.is_some() { ": " } else { ":" }]);
+            out.extend([quote(name).as_str(), if layout.is_some() { ": " } else { ":" }]);
         }
         write(value, layout, depth + 1, out)?;
     }
