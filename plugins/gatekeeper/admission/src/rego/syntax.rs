@@ -85,7 +85,7 @@ fn end_without_body(rule: &[&Token], is_v0: bool) -> Option<u32> {
     (is_any(close, &[")"]) || (is_v0 && is_any(close, &["]"]))).then_some(close.1.end)
 }
 
-fn of_keywords(tokens: &[Token]) -> impl Iterator<Item = Insertion<'static>> {
+fn of_keywords<'a>(tokens: &[Token]) -> impl Iterator<Item = Insertion<'a>> {
     tokens.windows(3).filter_map(|window| {
         let [before, word, after] = window else { return None };
         let is_root = !is_any(before, &["."]) && is_any(after, &["."]) && after.1.start == word.1.end;
