@@ -252,7 +252,7 @@ mod tests {
                 description: "A text.",
                 default,
                 support,
-                constraint: None,
+                constraints: Vec::new(),
             }
             .notes()
         };
