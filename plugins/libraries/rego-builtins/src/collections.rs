@@ -6,7 +6,11 @@ use crate::{
 
 pub fn range_step(args: &[Term]) -> Option<Term> {
     let (from, to) = (args[0].integer()?, args[1].integer()?);
-    let step = args[2].integer().filter(|step| *step > 0)?;
+    let is_huge = matches!(&args[2], Term::Number(text) if text.bytes().all(|digit| digit.is_ascii_digit()));
+    let step = args[2]
+        .integer()
+        .or(is_huge.then_some(i64::MAX))
+        .filter(|step| *step > 0)?;
     let steps = from.abs_diff(to) / step.unsigned_abs();
     within(steps.try_into().unwrap_or(usize::MAX), MAX_ITEMS)?;
     let step = i128::from(if to < from { -step } else { step });

@@ -40,10 +40,11 @@ pub fn intersects(args: &[Term]) -> Option<Term> {
 
 /// Returns the pairs of keys at which a range of the first argument contains an address or a range of the second.
 pub fn contains_matches(args: &[Term]) -> Option<Term> {
-    let (outers, inners, mut pairs) = (keyed(&args[0])?, keyed(&args[1])?, Vec::new());
+    let (outers, inners, mut pairs) = (keyed(&args[0]), keyed(&args[1]), Vec::new());
     for (outer_key, outer) in &outers {
+        let outer = (*outer)?;
         for (inner_key, inner) in &inners {
-            if has(outer, inner)? {
+            if has(outer, (*inner)?)? {
                 within(pairs.len(), MAX_ITEMS)?;
                 pairs.push(Term::Array(vec![outer_key.clone(), inner_key.clone()]));
             }
@@ -52,17 +53,18 @@ pub fn contains_matches(args: &[Term]) -> Option<Term> {
     Some(Term::Set(pairs))
 }
 
-/// A member is a text, or an array that starts with one.
-fn keyed(collection: &Term) -> Option<Vec<(Term, &str)>> {
+/// A member is a text, or an array that starts with one. OPA minds another member only when it comes to it.
+fn keyed(collection: &Term) -> Vec<(Term, Option<&str>)> {
     let members: Vec<(Term, &Term)> = match collection {
         Term::Array(items) => (0..).map(|index: usize| Term::number(index)).zip(items).collect(),
         Term::Set(items) => items.iter().cloned().zip(items).collect(),
         Term::Object(pairs) => pairs.iter().map(|(key, value)| (key.clone(), value)).collect(),
-        _ => vec![(collection.clone(), collection)],
+        Term::String(_) => vec![(collection.clone(), collection)],
+        _ => Vec::new(),
     };
     let texts = members.into_iter().map(|(key, member)| match member {
-        Term::Array(tuple) => Some((key, tuple.first()?.text()?)),
-        _ => Some((key, member.text()?)),
+        Term::Array(tuple) => (key, tuple.first().and_then(Term::text)),
+        _ => (key, member.text()),
     });
     texts.collect()
 }
@@ -88,6 +90,15 @@ pub fn merge(args: &[Term]) -> Option<Term> {
         _ => range(item.text()?),
     };
     let ranges = args[0].items()?.iter().map(read).collect::<Option<Vec<_>>>()?;
-    let merged = IpNet::aggregate(&ranges).into_iter();
+    // OPA keeps the host's bits of an address that it has not merged.
+    let given = |merged: IpNet| {
+        let mut parts = ranges.iter().filter(|range| merged.contains(*range));
+        parts
+            .next()
+            .filter(|_| parts.next().is_none())
+            .copied()
+            .unwrap_or(merged)
+    };
+    let merged = IpNet::aggregate(&ranges).into_iter().map(given);
     Some(Term::Set(merged.map(|range| range.to_string().into()).collect()))
 }

@@ -161,10 +161,14 @@ pub fn is_version(args: &[Term]) -> Option<Term> {
     Some(version(&args[0]).is_some().into())
 }
 
-/// Returns what orders a version. OPA also takes a leading `v`, and numbers with leading zeros.
+/// Returns what orders a version. OPA also takes a leading `v`, numbers with leading zeros, and a `-` before nothing.
 fn version(term: &Term) -> Option<([u64; 3], Prerelease)> {
     let text = term.text()?;
     let text = text.strip_prefix('v').unwrap_or(text);
+    let text = text
+        .strip_suffix('-')
+        .filter(|rest| !rest.contains(['-', '+']))
+        .unwrap_or(text);
     let (numbers, suffix) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
     let numbers: Option<Vec<u64>> = numbers.split('.').map(|number| number.parse().ok()).collect();
     Some((

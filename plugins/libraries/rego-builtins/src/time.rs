@@ -46,7 +46,8 @@ pub fn add_date(args: &[Term]) -> Option<Term> {
 
 /// Returns the years, months, days, hours, minutes and seconds between two instants, in the time zone of the first.
 pub fn diff(args: &[Term]) -> Option<Term> {
-    let ((one, zone), (other, _)) = (instant(&args[0])?, instant(&args[1])?);
+    let ((one, zone), (other, its_zone)) = (instant(&args[0])?, instant(&args[1])?);
+    offset_in(its_zone, 0)?;
     let (from, to) = (Moment::at(one.min(other), zone)?, Moment::at(one.max(other), zone)?);
     let fields = |at: &Moment| [at.year, at.month, at.day, at.hour, at.minute, at.second];
     let mut difference = fields(&to);

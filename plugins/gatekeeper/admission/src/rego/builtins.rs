@@ -1,4 +1,5 @@
-//! Finds a built-in function: among those here, those shared with the adapter for OPA's policies, or those of `regorus`.
+//! Finds a built-in function: among those in `functions`, those shared with the adapter for OPA's policies, or those of `regorus`.
+use super::functions::{FUNCTIONS, Function, is_json};
 use crate::budget;
 use rego_builtins::Term;
 use regorus::{
@@ -6,41 +7,6 @@ use regorus::{
     unstable::{BUILTINS, BuiltinFcn, Expr, Ref, Span},
 };
 use std::collections::{BTreeMap, BTreeSet};
-
-/// `None` is Rego's undefined. The compiler checks the number of arguments.
-type Function = fn(&[Value]) -> Option<Value>;
-
-/// The operators, and the functions that OPA compiles into a policy but `regorus` lacks or has otherwise.
-const FUNCTIONS: &[(&str, usize, Function)] = &[
-    ("equal", 2, |args| Some((args[0] == args[1]).into())),
-    ("neq", 2, |args| Some((args[0] != args[1]).into())),
-    ("lt", 2, |args| Some((args[0] < args[1]).into())),
-    ("lte", 2, |args| Some((args[0] <= args[1]).into())),
-    ("gt", 2, |args| Some((args[0] > args[1]).into())),
-    ("gte", 2, |args| Some((args[0] >= args[1]).into())),
-    ("plus", 2, |args| arithmetic('+', args)),
-    ("minus", 2, |args| arithmetic('-', args).or_else(|| of_sets('-', args))),
-    ("mul", 2, |args| arithmetic('*', args)),
-    ("div", 2, |args| arithmetic('/', args)),
-    ("rem", 2, |args| arithmetic('%', args)),
-    ("and", 2, |args| of_sets('&', args)),
-    ("or", 2, |args| of_sets('|', args)),
-    ("set_diff", 2, |args| of_sets('-', args)),
-    ("internal.member_2", 2, is_member),
-    ("internal.member_3", 3, |args| {
-        Some((args[2][&args[0]] == args[1]).into())
-    }),
-    ("all", 1, |args| Some(items(&args[0])?.into_iter().all(is_true).into())),
-    ("any", 1, |args| Some(items(&args[0])?.into_iter().any(is_true).into())),
-    ("array.flatten", 1, flatten),
-    ("json.is_valid", 1, is_json),
-    ("numbers.range", 2, range),
-    ("to_number", 1, to_number),
-    ("trace", 1, |args| {
-        matches!(args[0], Value::String(_)).then(|| true.into())
-    }),
-    ("walk", 1, walk),
-];
 
 /// The deepest value that a shared function gets. Objects of the API are flatter.
 const MAX_DEPTH: usize = 200;
@@ -112,6 +78,9 @@ impl Builtin {
                     Err(error) if error.is::<regorus::LimitError>() || is_about_depth(&error.to_string()) => {
                         return Err(too_deep());
                     }
+                    Err(_) if self.name == "json.unmarshal" && is_json(&args[0]) => {
+                        return Err(format!("{}, or has a number or character out of range", too_deep()));
+                    }
                     other => other.ok(),
                 }
             }
@@ -180,109 +149,4 @@ fn value(term: Term) -> Option<Value> {
             pairs.collect::<Option<BTreeMap<_, _>>>()?.into()
         }
     })
-}
-
-fn arithmetic(operator: char, args: &[Value]) -> Option<Value> {
-    let [Value::Number(one), Value::Number(other)] = args else {
-        return None;
-    };
-    let result = match operator {
-        '+' => one.add(other),
-        '-' => one.sub(other),
-        '*' => one.mul(other),
-        '/' => one.clone().divide(other),
-        _ if args[1] == Value::from(0_i64) || !one.is_integer() || !other.is_integer() => return None,
-        _ => one.clone().modulo(other),
-    };
-    result.ok().map(Value::from)
-}
-
-fn of_sets(operator: char, args: &[Value]) -> Option<Value> {
-    let [Value::Set(one), Value::Set(other)] = args else {
-        return None;
-    };
-    Some(Value::from(match operator {
-        '&' => one.intersection(other),
-        '|' => one.union(other),
-        _ => one.difference(other),
-    }))
-}
-
-fn is_member(args: &[Value]) -> Option<Value> {
-    Some(Value::from(match &args[1] {
-        Value::Array(items) => items.contains(&args[0]),
-        Value::Set(items) => items.contains(&args[0]),
-        Value::Object(fields) => fields.values().any(|value| *value == args[0]),
-        _ => false,
-    }))
-}
-
-fn is_true(value: &Value) -> bool {
-    matches!(value, Value::Bool(true))
-}
-
-fn items(collection: &Value) -> Option<Vec<&Value>> {
-    match collection {
-        Value::Array(items) => Some(items.iter().collect()),
-        Value::Set(items) => Some(items.iter().collect()),
-        _ => None,
-    }
-}
-
-fn flatten(args: &[Value]) -> Option<Value> {
-    let items = args[0].as_array().ok()?.iter().take_while(|_| !budget::is_spent());
-    let flat = items.flat_map(|item| match item {
-        Value::Array(inner) => inner.to_vec(),
-        _ => vec![item.clone()],
-    });
-    Some(Vec::from_iter(flat).into())
-}
-
-fn is_json(args: &[Value]) -> Option<Value> {
-    let is_valid = |text: &str| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
-    Some(matches!(&args[0], Value::String(text) if is_valid(text)).into())
-}
-
-fn range(args: &[Value]) -> Option<Value> {
-    let (from, to) = (args[0].as_i64().ok()?, args[1].as_i64().ok()?);
-    let numbers = (from..=to).chain((to..=from).rev().filter(|_| to < from));
-    let numbers = numbers.take_while(|_| !budget::is_spent());
-    Some(numbers.map(Value::from).collect::<Vec<_>>().into())
-}
-
-/// Go also reads numbers that JSON does not have, such as `.5` and `010`.
-fn to_number(args: &[Value]) -> Option<Value> {
-    match &args[0] {
-        Value::Null => Some(0_i64.into()),
-        Value::Bool(value) => Some(i64::from(*value).into()),
-        Value::Number(_) => Some(args[0].clone()),
-        Value::String(text) => {
-            let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?;
-            Value::from_json_str(text)
-                .or_else(|_| Value::from_json_str(&number.to_string()))
-                .ok()
-        }
-        _ => None,
-    }
-}
-
-/// Returns each pair of a path and the value there, parents before their members.
-fn walk(args: &[Value]) -> Option<Value> {
-    let (mut pairs, mut pending) = (Vec::<Value>::new(), vec![(Vec::new(), &args[0])]);
-    while let Some((path, value)) = pending.pop().filter(|_| !budget::is_spent()) {
-        let members: Vec<(Value, &Value)> = match value {
-            Value::Array(items) => (0_usize..).map(Value::from).zip(items.iter()).collect(),
-            Value::Set(items) => items.iter_sorted().map(|item| (item.clone(), item)).collect(),
-            Value::Object(fields) => fields.iter_sorted().map(|(key, value)| (key.clone(), value)).collect(),
-            _ => Vec::new(),
-        };
-        pending.extend(
-            members
-                .into_iter()
-                .rev()
-                .map(|(key, member)| ([&path[..], &[key]].concat(), member)),
-        );
-        pairs.push(vec![Value::from(path), value.clone()].into());
-    }
-    Some(pairs.into())
 }

@@ -86,7 +86,7 @@ impl Machine<'_> {
         }
         for clause in &node.clauses {
             let width = clause.branches.first().map_or(1, |branch| branch.query.heads.len());
-            if clause.is_set && width == 1 {
+            if clause.is_set && width == 1 && !is_shared {
                 part.members().ok_or_else(conflict)?;
             }
             let values = self.branches(&clause.branches, &[])?;
@@ -109,6 +109,7 @@ impl Machine<'_> {
             let part = part.at(std::slice::from_ref(key)).ok_or_else(conflict)?;
             if is_shared || node.has_computed_keys {
                 self.nested(|this| this.fill(*child, part, true))?;
+                part.drop_if_hollow();
             } else if let Some(value) = self.document(*child)? {
                 *part = Part::Value(value);
             }
@@ -186,6 +187,13 @@ impl Part {
         }
         let Part::Set(members) = self else { return None };
         Some(members)
+    }
+
+    /// Below a rule that computes keys, an object exists only if a rule has put something into it.
+    fn drop_if_hollow(&mut self) {
+        if matches!(self, Part::Object(fields) if fields.values().all(|part| matches!(part, Part::Empty))) {
+            *self = Part::Empty;
+        }
     }
 
     fn finish(self) -> Option<Value> {

@@ -1,5 +1,8 @@
 //! Runs ordered statements. Only an iteration calls itself for the statements after it, so long bodies need little stack.
-use super::code::{Branch, Callee, Collection, NodeId, Query, Step, Target, Term, Tree};
+use super::{
+    code::{Branch, Callee, Collection, NodeId, Query, Step, Target, Term, Tree},
+    sorting::{is_in_order, members},
+};
 use crate::budget;
 use regorus::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -282,6 +285,10 @@ impl Machine<'_> {
 fn each_member(collection: &Value, visit: &mut dyn FnMut(&Value, &Value) -> Result<bool, Stop>) -> Result<bool, Stop> {
     let is_last = |result: &Result<bool, Stop>| !matches!(result, Ok(true));
     let last = match collection {
+        _ if !is_in_order(collection) => members(collection)
+            .into_iter()
+            .map(|(key, value)| visit(key, value))
+            .find(is_last),
         Value::Array(items) => items
             .iter()
             .enumerate()

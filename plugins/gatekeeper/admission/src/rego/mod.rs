@@ -15,11 +15,14 @@ mod code;
 mod compile;
 mod documents;
 mod evaluate;
+mod functions;
 mod interpolation;
 mod names;
 mod negation;
+mod numbers;
 mod order;
 mod paths;
+mod sorting;
 mod syntax;
 
 pub use compile::{Compiled, compile};

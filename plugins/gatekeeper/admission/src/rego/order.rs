@@ -211,8 +211,22 @@ impl Orderer<'_> {
         })
     }
 
+    /// A later term may bind a variable of an earlier one, as in `i == list[i]`.
     fn values(&mut self, terms: &[Term]) -> Result<Vec<Term>, Stuck> {
-        terms.iter().map(|term| self.value(term)).collect()
+        let mut ordered: Vec<Option<Term>> = vec![None; terms.len()];
+        loop {
+            let (bindings, mut first_stuck) = (self.trail.len(), None);
+            for (term, done) in terms.iter().zip(&mut ordered).filter(|(_, done)| done.is_none()) {
+                if let Err(stuck) = self.attempt(|this| this.value(term).map(|term| *done = Some(term))) {
+                    first_stuck.get_or_insert(stuck);
+                }
+            }
+            match first_stuck {
+                None => return Ok(ordered.into_iter().flatten().collect()),
+                Some(stuck) if self.trail.len() == bindings => return Err(stuck),
+                Some(_) => {}
+            }
+        }
     }
 
     fn value(&mut self, term: &Term) -> Result<Term, Stuck> {

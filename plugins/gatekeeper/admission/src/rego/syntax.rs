@@ -8,8 +8,8 @@
 //! | a keyword at the start of a reference, `default.a` | the keyword with [`KEYWORD_MARK`] |
 use super::interpolation;
 use regorus::{
-    Engine, PolicyLengthConfig, Source,
-    unstable::{Lexer, Module, Ref, Token, TokenKind},
+    Source,
+    unstable::{Lexer, Module, Parser, Ref, Token, TokenKind},
 };
 use std::{fmt::Display, num::NonZeroU32};
 
@@ -25,25 +25,26 @@ type Insertion<'a> = (u32, &'a str);
 pub fn parse(name: &str, rego: &str, is_v0: bool) -> Result<Ref<Module>, String> {
     // The parser reports a string that does not end.
     let expanded = rego.contains('$').then(|| interpolation::expand(rego)).flatten();
-    let rego = normalize(expanded.as_deref().unwrap_or(rego), is_v0)?;
-    let mut engine = Engine::new();
-    engine.set_rego_v0(is_v0);
+    let rego = expanded.as_deref().unwrap_or(rego);
+    let rego = insert(rego, of_keywords(&tokens(rego).unwrap_or_default()).collect())?;
+    let placed = |error| one_line(name, error);
+    let source = Source::from_contents(name.to_owned(), normalize(&rego, is_v0)?).map_err(placed)?;
+    let mut parser = Parser::new(&source).map_err(placed)?;
     // As in OPA, lines have any length.
-    engine.set_policy_length_config(PolicyLengthConfig {
-        max_col: NonZeroU32::MAX,
-        ..PolicyLengthConfig::default()
-    });
-    engine.add_policy(name.to_owned(), rego).map_err(one_line)?;
-    Ok(engine.get_modules().last().ok_or("the Rego is empty")?.clone())
+    parser.set_max_col(NonZeroU32::MAX);
+    if !is_v0 {
+        parser.enable_rego_v1().map_err(placed)?;
+    }
+    parser.parse().map(Ref::new).map_err(placed)
 }
 
 /// Keeps the place and the cause of an error, without the excerpt of the source: a warning has one line.
-fn one_line(error: impl Display) -> String {
+fn one_line(name: &str, error: impl Display) -> String {
     let text = format!("{error:#}");
     let part = |prefix| text.lines().rev().find_map(|line| line.trim().strip_prefix(prefix));
     match part("--> ").zip(part("error: ")) {
         Some((place, cause)) => format!("{place}: {cause}"),
-        None => text.trim().replace('\n', " "),
+        None => format!("{name}: {}", text.trim().replace('\n', " ")),
     }
 }
 
@@ -64,7 +65,8 @@ fn normalize(rego: &str, is_v0: bool) -> Result<String, String> {
         {
             rule.push(token);
         }
-        depth += usize::from(is_any(token, &["(", "[", "{"]));
+        // The lexer makes one token of `set(`.
+        depth += usize::from(is_any(token, &["(", "[", "{", "set("]));
     }
     insertions.extend(rules.iter().flat_map(|rule| of_rule(rego, rule)));
     let body = if is_v0 { " { true }" } else { " if { true }" };
@@ -75,7 +77,6 @@ fn normalize(rego: &str, is_v0: bool) -> Result<String, String> {
             .skip(1)
             .filter_map(|rule| Some((end_without_body(rule, is_v0)?, body))),
     );
-    insertions.extend(of_keywords(&tokens));
     insert(rego, insertions)
 }
 
@@ -125,6 +126,10 @@ fn tokens(rego: &str) -> Option<Vec<Token>> {
     loop {
         match lexer.next_token().ok()? {
             Token(TokenKind::Eof, _) => return Some(tokens),
+            // After a dot, a keyword is the name of a field.
+            Token(TokenKind::Ident, span) if tokens.last().is_some_and(|before| is_any(before, &["."])) => {
+                tokens.push(Token(TokenKind::String, span));
+            }
             token => tokens.push(token),
         }
     }

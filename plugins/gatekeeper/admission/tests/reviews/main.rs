@@ -300,7 +300,7 @@ fn a_failing_template_counts_as_a_violation_of_its_own_constraints() {
     for (body, expected) in [
         ("n := numbers.range(1, 1000); n[_] + n[_] + n[_] < 0", "budget"),
         ("count(numbers.range(1, 10000000000)) < 0", "budget"),
-        ("regex.match(`(`, x)", "regular expression `(`"),
+        (r"regex.match(`\p{Greek}`, x)", "not supported"),
         ("f(x)", "nesting"),
     ] {
         let target = json!({"rego": format!("package p\nviolation[{{`msg`: `x`}}] {{ f(`x`) }}\nf(x) {{ {body} }}")});

@@ -1,0 +1,92 @@
+//! Computes with fractions as OPA does, which rounds each operand and result to 64 binary digits. With the 53 of an `f64`,
+//! `2.01 * 1000` would be below 2010, and a limit would compare otherwise than in OPA.
+use num_bigint::BigInt;
+use regorus::Value;
+use std::cmp::Ordering;
+
+const DIGITS: u64 = 64;
+
+/// A decimal number with at most this many digits is the shortest form of its `f64`.
+const DECIMAL_DIGITS: usize = 15;
+
+/// Joins the operands from the left with `+`, `-`, `*` or `/`. The result is undefined unless all are numbers.
+pub fn fold<'a>(operator: char, first: &Value, rest: impl Iterator<Item = &'a Value> + Clone) -> Option<Value> {
+    let (mut result, mut is_whole) = (first.as_number().ok()?.clone(), true);
+    for operand in rest.clone() {
+        let number = operand.as_number().ok()?;
+        is_whole &= result.is_integer() && number.is_integer();
+        let next = match operator {
+            '+' => result.add(number),
+            '-' => result.sub(number),
+            '*' => result.mul(number),
+            _ => result.divide(number),
+        };
+        result = next.ok()?;
+    }
+    if is_whole && result.is_integer() {
+        return Some(result.into());
+    }
+    let precise = || {
+        let mut rest = rest.map(Fraction::of);
+        rest.try_fold(Fraction::of(first)?, |left, right| left.join(operator, &right?))?
+            .value()
+    };
+    Some(precise().unwrap_or_else(|| result.into()))
+}
+
+/// The number `mantissa` × 2^`exponent`.
+struct Fraction {
+    mantissa: BigInt,
+    exponent: i64,
+}
+
+impl Fraction {
+    /// Rounds `above` / `below` × 2^`exponent` to the nearest number with [`DIGITS`] digits, and a tie to the even one.
+    fn rounded(above: BigInt, below: &BigInt, exponent: i64) -> Option<Self> {
+        let sign = above.sign() * below.sign();
+        let (above, below) = (above.magnitude() << (DIGITS + 1 + below.bits()), below.magnitude());
+        let quotient = (below.bits() > 0).then(|| &above / below)?;
+        let dropped = quotient.bits().saturating_sub(DIGITS).max(1);
+        let is_tie = quotient.trailing_zeros() == Some(dropped - 1) && (&above % below).bits() == 0;
+        let goes_up = quotient.bit(dropped - 1) && (!is_tie || quotient.bit(dropped));
+        Some(Fraction {
+            mantissa: BigInt::from_biguint(sign, (quotient >> dropped) + u8::from(goes_up)),
+            exponent: exponent + dropped as i64 - (DIGITS + 1 + below.bits()) as i64,
+        })
+    }
+
+    fn of(value: &Value) -> Option<Self> {
+        Self::parse(&value.as_number().ok()?.format_decimal())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
+        let below = BigInt::from(10).pow(decimals.len().try_into().ok()?);
+        Self::rounded([whole, decimals].concat().parse().ok()?, &below, 0)
+    }
+
+    fn join(&self, operator: char, other: &Self) -> Option<Self> {
+        let (one, low) = (BigInt::from(1), self.exponent.min(other.exponent));
+        let aligned = |number: &Self| &number.mantissa << (number.exponent - low);
+        match operator {
+            '+' => Self::rounded(aligned(self) + aligned(other), &one, low),
+            '-' => Self::rounded(aligned(self) - aligned(other), &one, low),
+            '*' => Self::rounded(&self.mantissa * &other.mantissa, &one, self.exponent + other.exponent),
+            _ => Self::rounded(self.mantissa.clone(), &other.mantissa, self.exponent - other.exponent),
+        }
+    }
+
+    /// Returns an `f64` beside the number that compares with any short decimal number as the number itself does.
+    fn value(&self) -> Option<Value> {
+        let scale = 2_f64.powi(self.exponent.try_into().ok()?);
+        let near = i128::try_from(&self.mantissa).ok()? as f64 * scale;
+        let short: f64 = format!("{near:.*e}", DECIMAL_DIGITS - 1).parse().ok()?;
+        let difference = self.join('-', &Self::parse(&short.to_string())?)?;
+        let float = match difference.mantissa.cmp(&BigInt::ZERO) {
+            Ordering::Less => near.min(short.next_down()),
+            Ordering::Equal => short,
+            Ordering::Greater => near.max(short.next_up()),
+        };
+        Value::from_numeric_string(&float.to_string()).ok()
+    }
+}
