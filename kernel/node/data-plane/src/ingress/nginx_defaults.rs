@@ -2,6 +2,7 @@
 //!
 //! Keeps the invariant I4 of `docs/internals/networking.md`.
 use super::{
+    headers::names_https,
     route::Outcome,
     table::{Lookup, Table},
 };
@@ -11,7 +12,7 @@ use sampan_node_plugins::ingress::TlsMode;
 /// One year, also for the names below the host.
 const STRICT_TRANSPORT_SECURITY: &str = "max-age=31536000; includeSubDomains";
 
-/// Returns the route of a request for Ingresses, whose headers it has cleaned.
+/// Returns the route of a request for Ingresses, whose headers it has cleaned and completed.
 ///
 /// # Errors
 /// The status and the text of the proxy's own answer.
@@ -25,6 +26,7 @@ pub fn lookup<'a>(
         return Err((StatusCode::METHOD_NOT_ALLOWED, "TRACE is not served"));
     }
     remove_unusual_headers(&mut head.headers);
+    add_headers(&mut head.headers);
     let found = lookup_normalised(table, group, host, head);
     // A rule without a host takes the path only if it names more than `/`.
     let is_unclaimed = || found.as_ref().is_none_or(|one| one.route.matcher.start().len() <= 1);
@@ -32,6 +34,40 @@ pub fn lookup<'a>(
         return Err((StatusCode::OK, ""));
     }
     Ok(found)
+}
+
+/// Copies two headers of the sender to other names, before the proxy replaces them.
+pub fn copy_original_headers(headers: &mut HeaderMap) {
+    for (name, copy) in [
+        ("x-forwarded-for", "x-original-forwarded-for"),
+        ("x-forwarded-host", "x-original-forwarded-host"),
+    ] {
+        let lines = Vec::from_iter(headers.get_all(name).iter().map(HeaderValue::as_bytes));
+        let joined = lines.join(&b", "[..]);
+        match HeaderValue::from_bytes(&joined) {
+            Ok(value) if !value.is_empty() => _ = headers.insert(copy, value),
+            _ => _ = headers.remove(copy),
+        }
+    }
+}
+
+/// The port is the scheme's and not the listener's, since ingress-nginx names its pod's port, whichever port leads there.
+fn add_headers(headers: &mut HeaderMap) {
+    let (scheme, port) = if names_https(headers) {
+        ("https", "443")
+    } else {
+        ("http", "80")
+    };
+    headers.insert("x-scheme", HeaderValue::from_static(scheme));
+    headers.insert("x-forwarded-scheme", HeaderValue::from_static(scheme));
+    headers
+        .entry("x-forwarded-port")
+        .or_insert(HeaderValue::from_static(port));
+    if headers.get("x-request-id").is_none_or(HeaderValue::is_empty)
+        && let Ok(id) = HeaderValue::try_from(format!("{:032x}", rand::random::<u128>()))
+    {
+        headers.insert("x-request-id", id);
+    }
 }
 
 /// CGI and its relatives read `_` and `.` in a name as `-`, so such a header could pass for another.
@@ -92,8 +128,13 @@ fn normalised(uri: &Uri) -> Option<Uri> {
     Uri::try_from(path).ok()
 }
 
-/// Tells browsers to use only HTTPS for a host that has a certificate. A backend's own header stays.
-pub fn add_strict_transport_security(table: &Table, host: &str, response: &mut HeaderMap) {
+/// Hides the backend's software, and tells browsers to use only HTTPS for a host that has a certificate. A backend's own
+/// `Strict-Transport-Security` stays.
+pub fn finish_response(table: &Table, host: &str, is_https: bool, response: &mut HeaderMap) {
+    response.remove(header::SERVER);
+    if !is_https {
+        return;
+    }
     let tls = table.host("", host).and_then(|host| host.tls.as_ref());
     if matches!(tls, Some(TlsMode::Https(termination)) if !termination.certificates.is_empty()) {
         let value = HeaderValue::from_static(STRICT_TRANSPORT_SECURITY);

@@ -73,9 +73,9 @@ impl Proxy {
                 } else {
                     routed.serve(&mut request, &mut context).await
                 };
-                if self.has_nginx_defaults_for(client) && client.https {
+                if self.has_nginx_defaults_for(client) {
                     let host = context.request_target.host();
-                    nginx_defaults::add_strict_transport_security(&routing.table, host, response.headers_mut());
+                    nginx_defaults::finish_response(&routing.table, host, client.https, response.headers_mut());
                 }
                 let is_own = response.extensions().get::<OwnResponse>().is_some();
                 pending.answered(&mut response);
@@ -115,6 +115,9 @@ impl Proxy {
         let request_target =
             request_target::read(head, client.https).map_err(|why| refuse(StatusCode::BAD_REQUEST, why))?;
         request_target::to_origin_form(head);
+        if self.has_nginx_defaults_for(client) {
+            nginx_defaults::copy_original_headers(&mut head.headers);
+        }
         // Routes match the headers that the backend gets.
         headers::request(head, &client.address_text, client.https, named.is_some());
         if client.socket.listener.is_empty() {

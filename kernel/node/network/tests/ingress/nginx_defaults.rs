@@ -86,6 +86,46 @@ async fn unusual_headers_and_trace_end_at_the_ports_for_ingresses() {
 }
 
 #[tokio::test]
+async fn a_backend_gets_the_headers_that_ingress_nginx_sets() {
+    let web = Backend::named("web").await;
+    let sent = [
+        "x-forwarded-for: 192.0.2.1",
+        "x-forwarded-for: 192.0.2.2",
+        "x-forwarded-port: 1",
+        "x-original-forwarded-host: other",
+    ];
+    for is_nginx in [false, true] {
+        let ingress = proxy(is_nginx, &[route("/", |_| ())], &[pool("web", &[&web])]);
+        let answer = send(&ingress, "GET /", &sent, "").await;
+        for line in [
+            "x-original-forwarded-for: 192.0.2.1, 192.0.2.2\n",
+            "x-forwarded-port: 80\n",
+            "x-forwarded-scheme: http\n",
+            "x-scheme: http\n",
+            "x-request-id: ",
+        ] {
+            assert_eq!(answer.contains(line), is_nginx, "{answer}");
+        }
+        assert_eq!(answer.contains("x-original-forwarded-host"), !is_nginx, "{answer}");
+        let answer = send(&ingress, "GET /", &["x-request-id: own"], "").await;
+        assert!(answer.contains("x-request-id: own\n"), "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn a_response_does_not_name_the_software_of_its_backend() {
+    let web = Backend::answering(false, |_| async {
+        Response::builder().header("server", "gunicorn").body(full("")).unwrap()
+    })
+    .await;
+    for is_nginx in [false, true] {
+        let ingress = proxy(is_nginx, &[route("/", |_| ())], &[pool("web", &[&web])]);
+        let answer = send(&ingress, "GET /", &[], "").await;
+        assert_eq!(answer.contains("gunicorn"), !is_nginx, "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn a_normalised_path_chooses_the_route_and_bypasses_no_restriction() {
     let (web, api) = (Backend::named("web").await, Backend::named("api").await);
     let ordered = |order: u64, mut route: Route| {
