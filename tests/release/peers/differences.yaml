@@ -48,3 +48,5 @@ kube-apiserver:
 
   - reason: Strict validation checks a new generateName in the updates of all kinds, and Kubernetes only in those of some.
     refuses: 'update \w+ [\w.]+: metadata\.generateName .*strict-validation'
+
+nginx: []

@@ -6,11 +6,12 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from peers import apiserver
+from peers import apiserver, nginx
 from peers.trial import ROOT, Options, Processes, TrialError
 
 PEERS = {
     "kube-apiserver": apiserver.compare,
+    "nginx": nginx.compare,
 }
 
 # The generators find new inputs quickly up to this count.
