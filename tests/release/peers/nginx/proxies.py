@@ -11,8 +11,8 @@ from pathlib import Path
 from chaos.system import CLONE_NEWNET, check_errno, libc
 from peers.trial import Options, Processes
 
-# Sampan connects to no backend at a loopback address.
-BACKEND = "192.0.2.1"
+# Sampan connects to no loopback address, and adds `CDN-Loop` for a backend outside the range of pods.
+BACKEND = "10.42.9.1"
 SERVICES = {"web": 8001, "api": 8002, "exact": 8003, "files": 8004}
 
 # The ports for HTTP and HTTPS.
