@@ -114,6 +114,19 @@ impl Tree {
     }
 }
 
+impl Node {
+    /// Returns whether all clauses have one constant value. As in OPA, the first that holds then ends the evaluation.
+    pub fn is_constant(&self) -> bool {
+        let branches = self.clauses.iter().flat_map(|clause| &clause.branches);
+        let mut values = branches.map(|branch| match &branch.query.heads[..] {
+            [Term::Value(value)] => Some(value),
+            _ => None,
+        });
+        let first = values.next().flatten();
+        first.is_some() && values.all(|value| value == first) && self.clauses.iter().all(|clause| !clause.is_set)
+    }
+}
+
 impl Term {
     /// Adds the variables to `found`. Those within comprehensions count only if `is_deep`.
     pub fn variables(&self, is_deep: bool, found: &mut Vec<Slot>) {

@@ -1,6 +1,6 @@
 //! Computes the values of rules and functions. A rule is evaluated when it is first read, and once for each `with` around it.
 use super::{
-    code::{Callee, NodeId, Target, Tree},
+    code::{Callee, Node, NodeId, Target, Tree},
     evaluate::{Context, Machine, Stop, defined, put},
 };
 use regorus::Value;
@@ -31,6 +31,10 @@ fn member<'a>(value: &'a Value, path: &[Value]) -> &'a Value {
     path.iter().fold(value, |above, key| &above[key])
 }
 
+fn several_values(node: &Node) -> String {
+    format!("the rule {} has several values", node.name)
+}
+
 impl Machine<'_> {
     pub fn document_at(&mut self, path: &[Value]) -> Result<Value, Stop> {
         let replaced = &self.context.replaced;
@@ -58,9 +62,17 @@ impl Machine<'_> {
                 None => break,
             }
         }
-        Ok(self
-            .document(id)?
-            .map_or(Value::Undefined, |value| member(&value, rest).clone()))
+        let node = &self.tree.0[id];
+        let value = match self.document(id) {
+            // OPA computes only the member that is asked for, so several values at another key are no error.
+            Err(Stop::Failed(why)) if node.has_computed_keys && !rest.is_empty() && why == several_values(node) => {
+                let mut part = Part::Empty;
+                self.nested(|this| this.fill(id, &mut part, false, rest))?;
+                part.finish()
+            }
+            whole => whole?,
+        };
+        Ok(value.map_or(Value::Undefined, |value| member(&value, rest).clone()))
     }
 
     fn document(&mut self, id: NodeId) -> Result<Option<Value>, Stop> {
@@ -68,16 +80,17 @@ impl Machine<'_> {
             return Ok(known.clone());
         }
         let mut part = Part::Empty;
-        self.nested(|this| this.fill(id, &mut part, false))?;
+        self.nested(|this| this.fill(id, &mut part, false, &[]))?;
         let value = part.finish();
         self.known.insert(id, value.clone());
         Ok(value)
     }
 
     /// Adds the values of a node's rules and children. With `is_shared`, a rule above the node adds to the same part.
-    fn fill(&mut self, id: NodeId, part: &mut Part, is_shared: bool) -> Result<(), Stop> {
+    /// Computed keys that lead away from the path `wanted` are left out.
+    fn fill(&mut self, id: NodeId, part: &mut Part, is_shared: bool, wanted: &[Value]) -> Result<(), Stop> {
         let node = &self.tree.0[id];
-        let conflict = || Stop::from(format!("the rule {} has several values", node.name));
+        let conflict = || Stop::from(several_values(node));
         if node.arity.is_some_and(|arity| arity > 0) {
             return Ok(());
         }
@@ -91,12 +104,18 @@ impl Machine<'_> {
             }
             let values = self.branches(&clause.branches, &[])?;
             for (value, keys) in values.chunks(width).filter_map(<[_]>::split_last) {
+                if keys.iter().zip(wanted).any(|(key, wanted)| key != wanted) {
+                    continue;
+                }
                 let part = part.at(keys).ok_or_else(conflict)?;
                 if clause.is_set {
                     part.members().ok_or_else(conflict)?.insert(value.clone());
                 } else {
                     part.set(value).ok_or_else(conflict)?;
                 }
+            }
+            if !values.is_empty() && node.is_constant() {
+                break;
             }
         }
         if matches!(part, Part::Empty) {
@@ -108,7 +127,7 @@ impl Machine<'_> {
         for (key, child) in &node.children {
             let part = part.at(std::slice::from_ref(key)).ok_or_else(conflict)?;
             if is_shared || node.has_computed_keys {
-                self.nested(|this| this.fill(*child, part, true))?;
+                self.nested(|this| this.fill(*child, part, true, &[]))?;
                 part.drop_if_hollow();
             } else if let Some(value) = self.document(*child)? {
                 *part = Part::Value(value);
@@ -142,6 +161,9 @@ impl Machine<'_> {
             for value in self.branches(&clause.branches, arguments)? {
                 let conflict = || format!("the function {} has several values for the same arguments", node.name);
                 result.set(&value).ok_or_else(conflict)?;
+            }
+            if !matches!(result, Part::Empty) && node.is_constant() {
+                break;
             }
         }
         match result.finish() {

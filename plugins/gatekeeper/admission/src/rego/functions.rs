@@ -44,6 +44,7 @@ pub const FUNCTIONS: &[(&str, usize, Function)] = &[
         )
     }),
     ("base64url.decode", 1, from_base64url),
+    ("indexof", 2, index_of),
     ("json.filter", 2, |args| select_paths(args, true)),
     ("json.is_valid", 1, |args| Some(is_json(&args[0]).into())),
     ("json.remove", 2, |args| select_paths(args, false)),
@@ -200,6 +201,12 @@ fn change_case<T: Iterator<Item = char>>(value: &Value, change: fn(char) -> T) -
         }
     });
     Some(String::from_iter(changed).into())
+}
+
+/// The index counts characters. OPA does not search for an empty text.
+fn index_of(args: &[Value]) -> Option<Value> {
+    let (whole, part) = (text(&args[0])?, text(&args[1]).filter(|part| !part.is_empty())?);
+    Some(whole.find(part).map_or((-1_i64).into(), |at| whole[..at].chars().count().into()))
 }
 
 /// The arguments are the text, the start and the length in characters. A negative length stands for the rest.
