@@ -1,0 +1,34 @@
+"""Compares the results of OPA and of Sampan's Gatekeeper plugin on generated modules of Rego."""
+
+from random import Random
+
+from peers.opa import judge
+from peers.opa.grammar import module
+from peers.opa.plugin import Plugin
+from peers.opa.values import KEYS, document
+from peers.trial import Differences, Options, Processes
+
+COUNT = 6000
+
+
+def compare(processes: Processes, options: Options) -> int:
+    """Returns the number of differences without a reason."""
+    if not judge.PROGRAM.is_file():
+        print(f"SKIPPED peers: needs opa in {judge.PROGRAM.parent}; .ci/packages installs it with micromamba")
+        return 0
+    random, builtins, count = Random(options.seed), judge.builtins(), options.count or COUNT
+    parameters = {key: document(random, depth) for depth, key in enumerate(KEYS, start=1)}
+    plugin = Plugin(processes, options.binary, parameters)
+    modules = {f"m{index}": module(random, f"lib.m{index}", builtins) for index in range(count)}
+    expected = judge.results(processes, modules, parameters)
+    failing = {name for name, result in expected.items() if result == judge.FAILS}
+    differences, equal = Differences("opa", options), 0
+    print(f"input.parameters: {parameters}")
+    for name, ours in plugin.results({name: modules[name] for name in expected}, failing):
+        if ours == expected[name] or (name in failing and ours.startswith(judge.FAILS)):
+            equal += 1
+        else:
+            differences.add("differs", f"OPA has {expected[name]:.150}\nSampan has {ours:.150}\n{modules[name]}\n")
+    return differences.finish(
+        f"OPA accepts {len(expected)} of {count} modules, and fails on {len(failing)} of these. Equal results: {equal}."
+    )
