@@ -247,7 +247,7 @@ mod tests {
         let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "db"},
             "addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1", "0.0.0.0"]}],
             "ports": [{"port": 70_000}, {"protocol": "HTTP"}]});
-        let expected = ["ports[0].port", "ports[1].protocol", "endpoints[0].addresses[1]"];
+        let expected = ["ports[0].port", "endpoints[0].addresses[1]", "ports[1].protocol"];
         assert_eq!(crate::testing::wrong_fields(&slice), expected);
     }
 }

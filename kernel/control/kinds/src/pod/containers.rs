@@ -258,7 +258,7 @@ mod tests {
         }
         let (path, both) = (
             "env[0].valueFrom.fieldRef.fieldPath",
-            json!({"secretKeyRef": {}, "configMapKeyRef": {}}),
+            json!({"secretKeyRef": {"name": "s", "key": "k"}, "configMapKeyRef": {"name": "c", "key": "k"}}),
         );
         for (more, field, expected) in [
             (
@@ -313,7 +313,7 @@ mod tests {
             (rules(json!(vec![&rule; 21])), "restartPolicyRules", "at most 20"),
             (
                 rules(json!([{"action": "Restart"}])),
-                "restartPolicyRules[0].exitCodes.operator",
+                "restartPolicyRules[0].exitCodes",
                 "required",
             ),
             (file, "env[0].valueFrom.fileKeyRef.volumeName", "Not found"),

@@ -39,6 +39,10 @@ pub const BY_TYPE: &[(&str, Scope, TypeRule)] = &[
             causes.optional_name("serviceAccount", &spec["serviceAccount"]);
         }
     }),
+    ("PodSpec", Strict, |spec, causes| {
+        let is_set = !spec["resources"]["claims"].is_null();
+        causes.add_if(is_set, "resources.claims", "can be set only in a container");
+    }),
     ("Container", Strict, probes),
     ("ResourceRequirements", Strict, amounts),
     ("SecurityContext", Strict, administration),

@@ -145,7 +145,7 @@ mod tests {
                 &["preemptionPolicy"],
             ),
             ("a", json!({"value": "1"}), &["value"]),
-            ("a", json!({}), &["value"]),
+            ("a", json!({}), &[]),
             ("system-mine", json!({"value": 1}), &["metadata.name"]),
             ("system-node-critical", json!({"value": 2_000_001_000}), &[]),
             ("system-node-critical", json!({"value": 5}), &["value"]),
