@@ -46,7 +46,7 @@ kube-apiserver:
   - reason: RFC 3339 allows a time with small letters, and Sampan stores it with capitals.
     accepts: 'parsing time "[^"]*\dt\d'
 
-  - reason: Strict validation checks a new generateName in the updates of all kinds, and Kubernetes only in those of some.
-    refuses: 'update \w+ [\w.]+: metadata\.generateName .*strict-validation'
+  - reason: Bytes are a text in base64. Go also reads them from a list of numbers.
+    refuses: '\[\] is not a string in base64'
 
 nginx: []

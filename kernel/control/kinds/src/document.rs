@@ -90,13 +90,7 @@ impl Document {
         };
         let (api_version, kind) = (name("apiVersion")?, name("kind")?);
         let mut given = fields.remove("metadata").unwrap_or_default();
-        // Go reads the null of a key without a value in YAML as an empty text.
-        for name in ["labels", "annotations"] {
-            let values = given.get_mut(name).and_then(Value::as_object_mut).into_iter().flatten();
-            values
-                .filter(|(_, value)| value.is_null())
-                .for_each(|(_, value)| *value = "".into());
-        }
+        fill_blanks(&mut given);
         let metadata = Option::<Meta>::deserialize(&given).ok()?.unwrap_or_default();
         let fields = fields
             .into_iter()
@@ -117,6 +111,9 @@ impl Document {
     /// # Errors
     /// As [`Object::from_value`].
     pub fn from_value(mut value: Value) -> Result<Self, ApiError> {
+        if let Some(metadata) = value.get_mut("metadata") {
+            fill_blanks(metadata);
+        }
         let mut document = Document::from(Object::from_value(&value)?);
         for (name, field) in &mut document.fields {
             field.value = value[name].take().into();
@@ -405,4 +402,18 @@ pub fn check_depth(json: &[u8]) -> Result<(), ApiError> {
         }
     }
     Ok(())
+}
+
+/// Go reads the null of a label or annotation without a value in YAML as an empty text.
+fn fill_blanks(metadata: &mut Value) {
+    for name in ["labels", "annotations"] {
+        let values = metadata
+            .get_mut(name)
+            .and_then(Value::as_object_mut)
+            .into_iter()
+            .flatten();
+        values
+            .filter(|(_, value)| value.is_null())
+            .for_each(|(_, value)| *value = "".into());
+    }
 }

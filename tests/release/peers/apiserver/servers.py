@@ -19,8 +19,9 @@ NO_ANSWER = 599
 
 # Sampan has the fields of a later Kubernetes. Without their gates, kube-apiserver would drop these fields unchecked.
 FEATURES = (
-    "ContainerRestartRules ContainerStopSignals EnvFiles HostnameOverride HPAConfigurableTolerance HPAScaleToZero "
-    "ImageVolume MaxUnavailableStatefulSet MutableCSINodeAllocatableCount"
+    "ClusterTrustBundle ClusterTrustBundleProjection ContainerRestartRules ContainerStopSignals EnvFiles "
+    "HostnameOverride HPAConfigurableTolerance HPAScaleToZero ImageVolume MaxUnavailableStatefulSet "
+    "MutableCSINodeAllocatableCount PodCertificateRequest"
 )
 
 

@@ -77,11 +77,16 @@ impl Pass {
             for (at, of) in schema.types().iter().enumerate() {
                 let checked = |field: &'static Field| {
                     let own = field.constraints.iter().filter(|(of, _)| applies(*of));
-                    let constraints = Vec::from_iter(own.map(|(_, constraint)| constraint));
+                    let mut constraints = Vec::from_iter(own.map(|(_, constraint)| constraint));
+                    let is_pointer = pointers.contains(&(of.name, field.name));
+                    // An empty text gets the default here, but Kubernetes compares it with the values.
+                    let has_values = |(of, one): &(_, _)| *of != Scope::Strict && matches!(one, Constraint::OneOf(_));
+                    if scope == Scope::Strict && is_pointer && field.constraints.iter().any(has_values) {
+                        constraints.push(&Constraint::NotEmpty);
+                    }
                     let is_entered = struct_in(&field.value).is_some_and(|at| types[at].has_checks())
                         && !constraints.iter().any(|one| matches!(one, Constraint::Unchecked));
                     let is_refused = scope == Scope::Strict && matches!(field.support, Support::Refused { .. });
-                    let is_pointer = pointers.contains(&(of.name, field.name));
                     // Kubernetes drops the status of a manifest.
                     let is_status = field.name == "status" && field.value != FieldType::String;
                     (!is_status && (is_entered || is_refused || !constraints.is_empty())).then_some(CheckedField {

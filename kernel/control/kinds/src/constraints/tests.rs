@@ -119,6 +119,9 @@ fn a_scope_checks_only_its_own_constraints() {
 fn an_empty_text_is_a_value_only_where_go_has_a_pointer() {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"nodeName": "", "runtimeClassName": ""}});
     assert_eq!(wrong_fields(&pod, Scope::Strict), ["spec.runtimeClassName"]);
+    let spec = json!({"internalTrafficPolicy": "", "externalTrafficPolicy": ""});
+    let service = json!({"apiVersion": "v1", "kind": "Service", "spec": spec});
+    assert_eq!(wrong_fields(&service, Scope::Strict), ["spec.internalTrafficPolicy"]);
 }
 
 #[test]

@@ -149,14 +149,17 @@ fn target(path: &str, target: &Value, known: &[&str], causes: &mut Causes) {
         known
     };
     causes.one_of(format_args!("{path}.type"), &target["type"], fitting);
-    causes.at_most_one(path, target, &TARGETS.map(|(_, field)| field));
+    let used = TARGETS.into_iter().filter(|(kind, _)| known.contains(kind));
+    causes.at_most_one(path, target, &Vec::from_iter(used.map(|(_, field)| field)));
     let meant = meant_type(target, known).unwrap_or(target["type"].text());
     let Some((_, field)) = TARGETS.into_iter().find(|(kind, _)| *kind == meant) else {
         return;
     };
     causes.required(path, target, &[field]);
-    if thousandths(path, target, field, causes).is_some_and(|amount| amount <= 0) {
-        causes.add(format!("{path}.{field}"), "must be more than 0");
+    for (_, field) in TARGETS {
+        if thousandths(path, target, field, causes).is_some_and(|amount| amount <= 0) {
+            causes.add(format!("{path}.{field}"), "must be more than 0");
+        }
     }
 }
 
@@ -191,8 +194,10 @@ const TARGETS: [(&str, &str); 3] = [
 
 /// Returns the type among `known` whose amount a target has, if it names another. Kubernetes goes by the amount.
 fn meant_type(target: &Value, known: &[&str]) -> Option<&'static str> {
-    let (kind, _) = TARGETS.into_iter().find(|(_, field)| !target[field].is_null())?;
-    (known.contains(&kind) && target["type"] != kind).then_some(kind)
+    let is_given = |(kind, field): &(&str, &str)| known.contains(kind) && !target[field].is_null();
+    let (kind, _) = TARGETS.into_iter().find(is_given)?;
+    let names_another = |(other, _): &(&str, &str)| *other != kind && target["type"] == *other;
+    TARGETS.iter().any(names_another).then_some(kind)
 }
 
 /// Returns the number and field of each metric whose target has the amount of another type, and that type.
@@ -207,6 +212,15 @@ pub fn warn(object: &Document, warnings: &mut Vec<String>) {
     warnings.extend(mixed_targets(&object["spec"]).map(|(at, field, kind)| {
         format!("spec.metrics[{at}].{field}.target.type: becomes {kind}, which is the type of its amount")
     }));
+    for (at, metric) in object["spec"]["metrics"].indexed() {
+        for (kind, source, known) in METRICS {
+            let unused = TARGETS.into_iter().filter(|(kind, _)| !known.contains(kind));
+            for (_, field) in unused.filter(|(_, field)| !metric[source]["target"][field].is_null()) {
+                let place = format!("spec.metrics[{at}].{source}.target.{field}");
+                warnings.push(format!("{place}: has no effect in a metric of the type {kind}"));
+            }
+        }
+    }
 }
 
 pub fn normalize(object: &mut Document) {

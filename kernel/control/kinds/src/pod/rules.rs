@@ -206,7 +206,8 @@ fn amounts(resources: &Value, causes: &mut Causes) {
     let is_device = |name: &str| name.contains('/') && !name.contains("kubernetes.io/");
     for list in ["requests", "limits"] {
         for (name, value) in resources[list].entries() {
-            let is_fraction = is_device(name) && millis(value).is_some_and(|amount| amount % 1000 != 0);
+            let is_counted = is_device(name) || name.starts_with("hugepages-");
+            let is_fraction = is_counted && millis(value).is_some_and(|amount| amount % 1000 != 0);
             causes.add_if(is_fraction, format_args!("{list}[{name}]"), "must be a whole number");
         }
     }

@@ -90,7 +90,7 @@ fn in_object(stored: Option<&Document>, object: &Document) -> Causes {
     let mut causes = Causes::default();
     metadata(&object.metadata, &mut causes);
     finalizers(object, &mut causes);
-    names(object, &mut causes);
+    names(stored.is_some(), object, &mut causes);
     if !object.is_custom() {
         (table::of(&object.kind).validate_strictly)(stored, object, &mut causes);
         constraints::check(object, Scope::Strict, &mut causes);
@@ -151,10 +151,12 @@ fn finalizers(object: &Document, causes: &mut Causes) {
     }
 }
 
-fn names(object: &Document, causes: &mut Causes) {
+fn names(is_update: bool, object: &Document, causes: &mut Causes) {
     let (strategy, meta) = (table::of(&object.kind), &object.metadata);
     let format: &Format = match object.kind.as_str() {
         _ if object.is_custom() => &formats::NAME,
+        // Kubernetes checks the names of these kinds only at their creation.
+        "CSIDriver" | "ReplicaSet" | "Service" | "StatefulSet" if is_update => &formats::PATH_SEGMENT,
         _ if object.api_version.starts_with(rbac::GROUP) || strategy.is_freely_named => &formats::PATH_SEGMENT,
         "Namespace" | "StatefulSet" => &formats::DNS_LABEL,
         "Service" => &formats::IDENTIFIER,

@@ -115,6 +115,30 @@ fn what_go_reads_as_a_zero_is_accepted() {
         document
     });
     assert_eq!(blank.metadata.annotations["note"], "");
+    let patched = Document::from_value(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": {"a": null}}}));
+    assert_eq!(patched.unwrap().metadata.labels["a"], "");
     assert_eq!(blank["binaryData"]["a"], "yg==");
     assert_eq!(account["imagePullSecrets"], json!([{}]));
+}
+
+#[test]
+fn a_target_may_have_an_amount_without_effect_but_no_unknown_type() {
+    let scaler = |target: Value| {
+        let metric = json!({"type": "Resource", "resource": {"name": "cpu", "target": target}});
+        let scaled = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"});
+        let spec = json!({"scaleTargetRef": scaled, "maxReplicas": 2, "metrics": [metric]});
+        object(
+            "autoscaling/v2",
+            "HorizontalPodAutoscaler",
+            "a",
+            json!({ "spec": spec }),
+        )
+    };
+    let both = scaler(json!({"type": "Utilization", "averageUtilization": 50, "value": 1}));
+    let expected = "spec.metrics[0].resource.target.value: has no effect in a metric of the type Resource";
+    assert_eq!(write(None, &both, true), Ok(vec![expected.to_owned()]));
+    let misspelt = scaler(json!({"type": "utilization", "averageUtilization": 50}));
+    let patched = crate::admission::document_of(misspelt).unwrap().to_value();
+    let field = "spec.metrics[0].resource.target.type".to_owned();
+    assert_eq!(write(Some(&both), &patched, false), Err(vec![field]));
 }
