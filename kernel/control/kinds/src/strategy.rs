@@ -77,12 +77,10 @@ pub struct Strategy {
     pub rolls_out_template: bool,
     /// The resource in which the controller keeps the earlier templates.
     pub history: Option<&'static str>,
-    /// Compares the stored object with the next one. Both have their defaults.
+    /// Compares the stored object with the next one. Both have their defaults. The schema marks the fields that never change.
     pub check_immutable: fn(&Document, &Document, &mut Causes),
     /// As `check_immutable`, for the changes that only Kubernetes refuses.
     pub check_change_strictly: Option<fn(&Document, &Document, &mut Causes)>,
-    /// Paths of the fields that only a new object can change.
-    pub immutable: &'static [&'static str],
     /// Checks a write against the stored object with its defaults.
     pub check_change: fn(&Request<'_>, &Document) -> Result<(), ApiError>,
     /// Completes and checks a valid object against the state, and against the stored object as it is.
@@ -128,7 +126,6 @@ impl Strategy {
         history: None,
         check_immutable: |_, _, _| {},
         check_change_strictly: None,
-        immutable: &[],
         check_change: |_, _| Ok(()),
         admit: |_, _| Ok(()),
         allocates: false,

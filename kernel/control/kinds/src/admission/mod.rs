@@ -7,7 +7,9 @@ mod tests;
 pub use planned_pods::admit_planned_pod;
 pub use stored_form::{keep_stored_form, normalize_values};
 
-use crate::{Causes, Document, Request, Strategy, go_types, pod, schema, table, validate};
+use crate::{
+    Causes, Document, Request, Strategy, constraints, go_types, pod, schema, table, type_table::Scope, validate,
+};
 use sampan_api::{ApiError, DEFAULT_NAMESPACE, Key, KindInfo, Object, kinds, plan::Propagation};
 use sampan_state::{
     Snapshot,
@@ -146,10 +148,7 @@ fn with_defaults(document: &Document) -> Document {
 fn check_immutable(stored: &Document, next: &Document) -> Result<(), ApiError> {
     let (strategy, mut causes) = (table::of(&stored.kind), Causes::default());
     (strategy.check_immutable)(stored, next, &mut causes);
-    let paths = strategy.immutable.iter();
-    for path in paths.filter(|path| stored.at(path) != next.at(path)) {
-        causes.immutable(path, ": delete the object and create it again");
-    }
+    constraints::check_change(stored, next, Scope::Always, &mut causes);
     causes.conclude(stored)
 }
 

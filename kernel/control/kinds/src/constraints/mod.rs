@@ -1,6 +1,9 @@
 //! Checks an object in one pass against the constraints in the table of types, and against the rules between the fields of a type.
+mod changes;
 #[cfg(test)]
 mod tests;
+
+pub use changes::{check_change, immutable_fields};
 
 use crate::{
     Causes, Document, FieldValue,
@@ -8,7 +11,7 @@ use crate::{
     schema::{MAX_REPORTED, Path},
     strategy::TypeRule,
     table,
-    type_table::{Constraint, Field, FieldType, Schema, Scope, Support},
+    type_table::{Constraint, Field, FieldType, Schema, Scope, Support, Type},
 };
 use sampan_api::{KindInfo, kinds};
 use serde_json::Value;
@@ -43,7 +46,32 @@ struct Pass {
 struct CheckedType {
     /// Only the fields that have a constraint, or something to check below them.
     fields: Vec<CheckedField>,
+    union: Option<Union>,
     rules: Vec<TypeRule>,
+}
+
+/// The fields of a type that exclude each other.
+struct Union {
+    members: Vec<&'static str>,
+    is_optional: bool,
+}
+
+impl Union {
+    fn of(of: &Type, applies: &dyn Fn(Scope) -> bool) -> Option<Self> {
+        let mut union = None;
+        for field in &of.fields {
+            for (_, constraint) in field.constraints.iter().filter(|(scope, _)| applies(*scope)) {
+                if let Constraint::Union { is_optional } = *constraint {
+                    let members = Vec::new();
+                    union
+                        .get_or_insert(Union { members, is_optional })
+                        .members
+                        .push(field.name);
+                }
+            }
+        }
+        union
+    }
 }
 
 struct CheckedField {
@@ -63,6 +91,7 @@ impl Pass {
         let mut types = Vec::from_iter(schema.types().iter().map(|of| {
             CheckedType {
                 fields: Vec::new(),
+                union: Union::of(of, &applies),
                 rules: Vec::from_iter(
                     table::type_rules()
                         .filter(|(name, of_rule, _)| *name == of.name && applies(*of_rule))
@@ -76,7 +105,8 @@ impl Pass {
             has_changed = false;
             for (at, of) in schema.types().iter().enumerate() {
                 let checked = |field: &'static Field| {
-                    let own = field.constraints.iter().filter(|(of, _)| applies(*of));
+                    let is_own = |one: &Constraint| !matches!(one, Constraint::Union { .. } | Constraint::Immutable);
+                    let own = field.constraints.iter().filter(|(of, one)| applies(*of) && is_own(one));
                     let mut constraints = Vec::from_iter(own.map(|(_, constraint)| constraint));
                     let is_pointer = pointers.contains(&(of.name, field.name));
                     // An empty text gets the default here, but Kubernetes compares it with the values.
@@ -139,7 +169,12 @@ impl Pass {
                 }
             }
             FieldType::Struct(at) => {
-                let CheckedType { fields, rules } = &self.types[*at];
+                let CheckedType { fields, union, rules } = &self.types[*at];
+                match union {
+                    Some(union) if union.is_optional => causes.at_most_one(path, value, &union.members),
+                    Some(union) => causes.exactly_one(path, value, &union.members),
+                    None => {}
+                }
                 for checked in fields {
                     self.field(checked, path, &value[checked.field.name], causes);
                 }
@@ -157,7 +192,7 @@ impl Pass {
 
 impl CheckedType {
     fn has_checks(&self) -> bool {
-        !self.fields.is_empty() || !self.rules.is_empty()
+        !self.fields.is_empty() || self.union.is_some() || !self.rules.is_empty()
     }
 }
 

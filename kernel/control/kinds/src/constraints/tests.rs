@@ -25,7 +25,8 @@ fn violations(field: &Field, constraint: &Constraint) -> Vec<Value> {
         _ => json!({}),
     };
     let scalars = match constraint {
-        Constraint::Unchecked => return Vec::new(),
+        // The tests of the kinds break their unions.
+        Constraint::Unchecked | Constraint::Immutable | Constraint::Union { .. } => return Vec::new(),
         Constraint::Required => return vec![Value::Null],
         Constraint::Keys(_) => return vec![json!({"": "1"})],
         Constraint::Unique(_) => return vec![json!([item, item])],
@@ -128,4 +129,36 @@ fn an_empty_text_is_a_value_only_where_go_has_a_pointer() {
 fn a_long_list_of_wrong_items_gets_a_short_report() {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"readinessGates": vec![json!({}); 100_000]}});
     assert_eq!(wrong_fields(&pod, Scope::Strict).len(), crate::schema::MAX_REPORTED);
+}
+
+#[test]
+fn a_change_of_a_marked_field_is_found_in_its_scope() {
+    let changed = |version: &str, kind: &str, path: &str, scope| {
+        let [stored, next] = ["a", "b"].map(|text| {
+            let mut object = json!({"apiVersion": version, "kind": kind});
+            *path.split('.').fold(&mut object, |above, name| &mut above[name]) = text.into();
+            Document::from_value(object).unwrap()
+        });
+        let mut causes = Causes::default();
+        super::check_change(&stored, &next, scope, &mut causes);
+        causes.0.iter().any(|cause| cause.field == path)
+    };
+    assert!(changed(
+        "resource.k8s.io/v1",
+        "ResourceSlice",
+        "spec.pool.name",
+        Scope::Always
+    ));
+    assert!(changed(
+        "discovery.k8s.io/v1",
+        "EndpointSlice",
+        "addressType",
+        Scope::Strict
+    ));
+    assert!(!changed(
+        "discovery.k8s.io/v1",
+        "EndpointSlice",
+        "addressType",
+        Scope::Always
+    ));
 }

@@ -8,7 +8,6 @@ pub(crate) const CONTROLLER_REVISION: Strategy = Strategy {
     kinds: &["ControllerRevision"],
     validate,
     prepare,
-    check_immutable,
     columns: &[
         NAME,
         standard("CONTROLLER", |o, _| or_none(&controller(o).unwrap_or_default())),
@@ -44,12 +43,6 @@ fn as_patched(value: &Value) -> Value {
         }
         Value::Array(items) => items.iter().map(as_patched).collect(),
         other => other.clone(),
-    }
-}
-
-fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
-    if stored["data"] != next["data"] {
-        causes.immutable("data", "");
     }
 }
 

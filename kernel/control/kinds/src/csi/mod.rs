@@ -9,7 +9,6 @@ const MAX_NODE_ID_BYTES: usize = 256;
 pub(crate) const DRIVER: Strategy = Strategy {
     kinds: &["CSIDriver"],
     validate: validate_driver,
-    immutable: &["spec.attachRequired", "spec.volumeLifecycleModes"],
     columns: &[
         NAME,
         standard("ATTACHREQUIRED", |o, _| flag(&o["spec"]["attachRequired"])),
@@ -43,7 +42,6 @@ pub(crate) const NODE: Strategy = Strategy {
 pub(crate) const CAPACITY: Strategy = Strategy {
     kinds: &["CSIStorageCapacity"],
     validate: validate_capacity,
-    immutable: &["nodeTopology", "storageClassName"],
     columns: &[
         NAME,
         standard("STORAGECLASSNAME", |o, _| o["storageClassName"].text().to_owned()),
@@ -55,7 +53,6 @@ pub(crate) const CAPACITY: Strategy = Strategy {
 pub(crate) const ATTACHMENT: Strategy = Strategy {
     kinds: &["VolumeAttachment"],
     validate: validate_attachment,
-    immutable: &["spec"],
     columns: &[
         NAME,
         standard("ATTACHER", |o, _| o["spec"]["attacher"].text().to_owned()),
@@ -102,11 +99,6 @@ fn validate_attachment(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     causes.driver_name("spec.attacher", &spec["attacher"]);
     causes.required_name("spec.nodeName", &spec["nodeName"]);
-    let (field, sources) = ("spec.source", ["persistentVolumeName", "inlineVolumeSpec"]);
-    match &spec["source"] {
-        Value::Null => causes.add(field, "required"),
-        source => causes.exactly_one(field, source, &sources),
-    }
 }
 
 fn flag(value: &Value) -> String {

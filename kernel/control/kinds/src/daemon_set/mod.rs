@@ -12,7 +12,6 @@ pub(crate) const DAEMON_SET: Strategy = Strategy {
     defaults: &[("DaemonSetUpdateStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
     history: Some("controllerrevisions.apps"),
-    immutable: &["spec.selector"],
     columns: &[
         NAME,
         standard("DESIRED", |o, _| {

@@ -12,7 +12,6 @@ pub(crate) const DEPLOYMENT: Strategy = Strategy {
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
     history: Some("replicasets.apps"),
-    immutable: &["spec.selector"],
     columns: &[
         NAME,
         standard("READY", |o, _| {

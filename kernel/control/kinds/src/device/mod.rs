@@ -36,7 +36,6 @@ pub(crate) const CLAIM: Strategy = Strategy {
     kinds: &["ResourceClaim"],
     validate: |object, causes| claim("spec.devices", &object["spec"]["devices"], causes),
     defaults: &[("DeviceSubRequest", device_count), ("ExactDeviceRequest", device_count)],
-    immutable: &["spec"],
     columns: &[NAME, standard("STATE", |o, _| claim_state(o)), AGE],
     ..STORED
 };
@@ -44,14 +43,12 @@ pub(crate) const CLAIM: Strategy = Strategy {
 pub(crate) const CLAIM_TEMPLATE: Strategy = Strategy {
     kinds: &["ResourceClaimTemplate"],
     validate: |object, causes| claim("spec.spec.devices", &object["spec"]["spec"]["devices"], causes),
-    immutable: &["spec"],
     ..STORED
 };
 
 pub(crate) const SLICE: Strategy = Strategy {
     kinds: &["ResourceSlice"],
     validate: validate_slice,
-    immutable: &["spec.driver", "spec.nodeName", "spec.pool.name"],
     columns: &[
         NAME,
         standard("NODE", |o, _| o["spec"]["nodeName"].text().to_owned()),
@@ -106,7 +103,6 @@ fn claim(path: &str, devices: &Value, causes: &mut Causes) {
     let requests = format!("{path}.requests");
     for (at, request) in bounded(&requests, &devices["requests"], MAX_ENTRIES, causes) {
         causes.required_dns_label(format_args!("{at}.name"), &request["name"]);
-        causes.exactly_one(&at, request, &["exactly", "firstAvailable"]);
         if request["exactly"].is_object() {
             wanted(&format!("{at}.exactly"), &request["exactly"], causes);
         }
@@ -115,14 +111,6 @@ fn claim(path: &str, devices: &Value, causes: &mut Causes) {
             causes.required_dns_label(format_args!("{at}.name"), &alternative["name"]);
             wanted(&at, alternative, causes);
         }
-    }
-    for (at, constraint) in bounded(
-        &format!("{path}.constraints"),
-        &devices["constraints"],
-        MAX_ENTRIES,
-        causes,
-    ) {
-        causes.exactly_one(at, constraint, &["matchAttribute", "distinctAttribute"]);
     }
     configurations(path, devices, causes);
 }
@@ -149,11 +137,8 @@ fn validate_slice(object: &Document, causes: &mut Causes) {
     if pool["resourceSliceCount"].as_i64() < Some(1) {
         causes.add("spec.pool.resourceSliceCount", "required: 1 or more");
     }
-    let places = ["nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection"];
-    causes.exactly_one("spec", spec, &places);
     for (at, device) in bounded("spec.devices", &spec["devices"], MAX_DEVICES, causes) {
         causes.required_dns_label(format_args!("{at}.name"), &device["name"]);
-        causes.at_most_one(at, device, &["nodeName", "nodeSelector", "allNodes"]);
     }
 }
 

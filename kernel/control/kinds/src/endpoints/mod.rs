@@ -39,11 +39,6 @@ pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
     kinds: &["EndpointSlice"],
     validate_manifest: validate_slice,
     validate_strictly: validate_addresses,
-    check_change_strictly: Some(|stored, next, causes| {
-        if stored["addressType"] != next["addressType"] {
-            causes.immutable("addressType", "");
-        }
-    }),
     warn: warn_of_family,
     columns: &[
         NAME,

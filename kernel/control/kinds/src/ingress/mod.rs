@@ -39,7 +39,6 @@ pub(crate) const INGRESS: Strategy = Strategy {
 pub(crate) const INGRESS_CLASS: Strategy = Strategy {
     kinds: &["IngressClass"],
     validate: validation::class,
-    immutable: &["spec.controller"],
     columns: &[
         NAME,
         standard("CONTROLLER", |o, _| o["spec"]["controller"].text().to_owned()),

@@ -54,7 +54,6 @@ fn validate(volume: &Document, causes: &mut Causes) {
     let spec = &volume["spec"];
     volume::modes("spec", spec, causes);
     volume::size("spec.capacity", &spec["capacity"], causes);
-    causes.exactly_one("spec", spec, &["csi", "hostPath", "local", "nfs"]);
     export("spec", &spec["nfs"], causes);
     for source in ["hostPath", "local"]
         .into_iter()

@@ -5,17 +5,6 @@ use sampan_api::pod_model::containers::is_json_sidecar;
 use serde_json::Value;
 
 const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
-const PROBE_HANDLERS: [&str; 4] = ["exec", "grpc", "httpGet", "tcpSocket"];
-const HOOK_HANDLERS: [&str; 4] = ["exec", "httpGet", "sleep", "tcpSocket"];
-
-/// The sources of an environment variable.
-const SOURCES: [&str; 5] = [
-    "configMapKeyRef",
-    "fieldRef",
-    "fileKeyRef",
-    "resourceFieldRef",
-    "secretKeyRef",
-];
 
 /// The fields of a pod that an environment variable can have, besides single labels and annotations.
 const FIELDS_OF_VARIABLES: [&str; 9] = [
@@ -34,16 +23,13 @@ const FIELDS_OF_VARIABLES: [&str; 9] = [
 pub(super) fn containers(path: &str, spec: &Value, causes: &mut Causes) {
     for (number, container) in spec["containers"].indexed() {
         let at = format!("{path}.containers[{number}]");
-        handlers(&at, container, causes);
         restart_policy(&at, container, causes);
         resize_policy(&at, container, spec["restartPolicy"] != "Never", causes);
         variables(&at, container, spec, causes);
     }
     for (number, container) in spec["initContainers"].indexed() {
         let at = format!("{path}.initContainers[{number}]");
-        if is_json_sidecar(container) {
-            handlers(&at, container, causes);
-        } else {
+        if !is_json_sidecar(container) {
             for field in PROBES.iter().chain(&["lifecycle"]) {
                 if !container[*field].is_null() {
                     let message = "is only for sidecars: set restartPolicy: Always, or leave it out";
@@ -87,20 +73,6 @@ fn resize_policy(at: &str, container: &Value, may_restart: bool, causes: &mut Ca
     }
 }
 
-/// Checks that each probe and hook does one thing.
-fn handlers(at: &str, container: &Value, causes: &mut Causes) {
-    for probe in PROBES {
-        causes.exactly_one(format_args!("{at}.{probe}"), &container[probe], &PROBE_HANDLERS);
-    }
-    for hook in ["postStart", "preStop"] {
-        causes.exactly_one(
-            format_args!("{at}.lifecycle.{hook}"),
-            &container["lifecycle"][hook],
-            &HOOK_HANDLERS,
-        );
-    }
-}
-
 pub(super) fn variables(at: &str, container: &Value, spec: &Value, causes: &mut Causes) {
     for (number, variable) in container["env"].indexed() {
         let at = format!("{at}.env[{number}].valueFrom");
@@ -118,7 +90,6 @@ pub(super) fn variables(at: &str, container: &Value, spec: &Value, causes: &mut 
         if !source["fileKeyRef"].is_null() {
             file_key_ref(&format!("{at}.fileKeyRef"), &source["fileKeyRef"], spec, causes);
         }
-        causes.exactly_one(at, source, &SOURCES);
     }
 }
 

@@ -8,26 +8,8 @@ use crate::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The sources that volumes can have here. The table of types refuses all others.
-const SOURCES: [&str; 11] = [
-    "configMap",
-    "csi",
-    "downwardAPI",
-    "emptyDir",
-    "ephemeral",
-    "hostPath",
-    "image",
-    "nfs",
-    "persistentVolumeClaim",
-    "projected",
-    "secret",
-];
-
 /// The sources that consist of files, which can also be parts of a projected volume.
 const FILE_SOURCES: [&str; 3] = ["configMap", "downwardAPI", "secret"];
-
-/// The parts that a projected volume can have.
-const PROJECTIONS: [&str; 4] = ["configMap", "downwardAPI", "secret", "serviceAccountToken"];
 
 /// The fields of a pod that a file can have, besides single labels and annotations.
 const FIELDS_OF_FILES: [&str; 5] = [
@@ -65,7 +47,6 @@ pub(super) fn volumes(path: &str, spec: &Value, causes: &mut Causes) {
 }
 
 fn volume(at: &str, volume: &Value, causes: &mut Causes) {
-    causes.at_most_one(at, volume, &SOURCES);
     if volume["csi"].is_object() {
         causes.driver_name(format_args!("{at}.csi.driver"), &volume["csi"]["driver"]);
     }
@@ -82,7 +63,6 @@ fn volume(at: &str, volume: &Value, causes: &mut Causes) {
     mode(format!("{at}.projected.defaultMode"), &projected["defaultMode"], causes);
     for (number, part) in projected["sources"].indexed() {
         let at = format!("{at}.projected.sources[{number}]");
-        causes.at_most_one(&at, part, &PROJECTIONS);
         causes.token_lifetime(format_args!("{at}.serviceAccountToken"), &part["serviceAccountToken"]);
         for source in FILE_SOURCES {
             files(&format!("{at}.{source}"), &part[source], causes);

@@ -9,7 +9,6 @@ pub(crate) const REPLICA_SET: Strategy = Strategy {
     validate_strictly: workload::validate_without_deadline,
     validate_manifest,
     rolls_out_template: true,
-    immutable: &["spec.selector"],
     columns: &[
         NAME,
         standard("DESIRED", |o, _| workload::wanted(o).to_string()),

@@ -6,7 +6,6 @@ use sampan_printers::columns::{AGE, NAME, standard};
 pub(crate) const RUNTIME_CLASS: Strategy = Strategy {
     kinds: &["RuntimeClass"],
     validate,
-    immutable: &["handler"],
     lacks_effect,
     columns: &[NAME, standard("HANDLER", |o, _| o["handler"].text().to_owned()), AGE],
     ..Strategy::DEFAULT

@@ -33,15 +33,6 @@ fn strategies_agree_with_the_kinds_and_the_types() {
     for (name, _) in crate::table::defaulters() {
         assert!(schema.by_name.contains_key(name), "defaults of the unknown type {name}");
     }
-    for strategy in crate::table::STRATEGIES {
-        for path in strategy.immutable {
-            let root = schema.types().get(schema.by_name[strategy.kinds[0]]);
-            let found = path
-                .split('.')
-                .try_fold(root, |of, name| Some(schema.fields_of(&of?.field(name)?.value)));
-            assert!(found.is_some(), "{:?} have no field {path}", strategy.kinds);
-        }
-    }
 }
 
 fn completed(object: &Value) -> Value {

@@ -11,7 +11,7 @@ pub(crate) const SECRET: Strategy = Strategy {
     validate,
     validate_strictly: validate_keys,
     normalize,
-    check_immutable,
+    check_immutable: config_map::check_immutable,
     columns: &[
         NAME,
         standard("TYPE", |o, _| or_else(o["type"].text(), "Opaque")),
@@ -40,13 +40,6 @@ fn normalize(secret: &mut Document) {
         }
         secret.remove("stringData");
         secret.set("data", data);
-    }
-}
-
-fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
-    config_map::check_immutable(stored, next, causes);
-    if stored["type"] != next["type"] {
-        causes.immutable("type", "");
     }
 }
 

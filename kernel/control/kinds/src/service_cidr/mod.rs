@@ -24,7 +24,6 @@ pub(crate) const IP_ADDRESS: Strategy = Strategy {
     kinds: &["IPAddress"],
     is_freely_named: true,
     validate: validate_address,
-    immutable: &["spec.parentRef"],
     admit: admission::admit_address,
     columns: &[
         NAME,

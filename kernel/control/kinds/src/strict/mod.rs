@@ -45,16 +45,18 @@ impl Findings<'_> {
     /// `Invalid` if findings are refused.
     pub fn of_change(&mut self, stored: &Document, next: &Document) -> Result<(), ApiError> {
         let check = table::of(&next.kind).check_change_strictly;
-        let Some(check) = check.filter(|_| !next.is_custom() && stored.differs_from(next)) else {
+        let has_rules = check.is_some() || !constraints::immutable_fields(&next.kind, Scope::Strict).is_empty();
+        if !has_rules || next.is_custom() || !stored.differs_from(next) {
             return Ok(());
-        };
+        }
         // An object of an older server or of a plan may have zeros, and lack its defaults.
         let ([mut before, mut after], mut causes) = ([stored.clone(), next.clone()], Causes::default());
         for object in [&mut before, &mut after] {
             go_types::normalize(None, object);
             schema::set_defaults(object);
         }
-        check(&before, &after, &mut causes);
+        check.inspect(|check| check(&before, &after, &mut causes));
+        constraints::check_change(&before, &after, Scope::Strict, &mut causes);
         if self.is_refused {
             return refusal(next, causes.0);
         }

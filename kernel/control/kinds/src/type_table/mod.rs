@@ -127,6 +127,11 @@ pub enum Constraint {
     /// The fields in which the items of a list differ.
     Unique(Vec<&'static str>),
     AtMost(usize),
+    /// Of the fields of a type with this mark, a value has one. With `is_optional` it may have none.
+    Union {
+        is_optional: bool,
+    },
+    Immutable,
     Unchecked,
 }
 

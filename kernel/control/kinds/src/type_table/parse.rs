@@ -100,6 +100,9 @@ fn parse_constraint(text: &'static str) -> Option<Constraint> {
     Some(match text.split_once(' ').unwrap_or((text, "")) {
         ("required", "") => Constraint::Required,
         ("not", "empty") => Constraint::NotEmpty,
+        ("union", "") => Constraint::Union { is_optional: false },
+        ("optional", "union") => Constraint::Union { is_optional: true },
+        ("immutable", "") => Constraint::Immutable,
         ("unchecked", "") => Constraint::Unchecked,
         ("one", _) => Constraint::OneOf(list("one of ")?),
         ("empty", _) => Constraint::EmptyOrOneOf(list("empty or one of ")?),

@@ -34,7 +34,6 @@ fn validate(object: &Document, causes: &mut Causes) {
     if source.is_null() {
         causes.add("spec.source", "required");
     }
-    causes.exactly_one("spec.source", source, &fields);
     for field in fields.into_iter().filter(|field| !source[field].is_null()) {
         causes.name(format_args!("spec.source.{field}"), source[field].text());
     }
