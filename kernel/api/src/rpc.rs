@@ -208,9 +208,16 @@ impl From<&Failure> for ApiError {
 
 #[cfg(feature = "rpc")]
 impl From<ApiError> for tonic::Status {
-    fn from(error: ApiError) -> Self {
+    fn from(mut error: ApiError) -> Self {
         use prost::Message;
         use tonic::Code;
+        // Most checks stop at this count, so the total is not known.
+        const MAX_CAUSES: usize = 100;
+        const NOTE: &str = " (only the first 100 mistakes are listed)";
+        if error.causes.len() >= MAX_CAUSES && !error.message.ends_with(NOTE) {
+            error.causes.truncate(MAX_CAUSES);
+            error.message.push_str(NOTE);
+        }
         let code = match error.reason {
             Reason::NotFound => Code::NotFound,
             Reason::AlreadyExists => Code::AlreadyExists,

@@ -221,3 +221,19 @@ fn stale_revisions_and_other_namespaces_are_refused() {
     assert!(stage.refused("get pods -l a!!b").contains("label selector"));
     assert!(stage.refused("apply -f /nonexistent").contains("does not exist"));
 }
+
+#[test]
+fn a_thousand_mistakes_get_a_list_of_the_first_hundred() {
+    let stage = TestServer::new();
+    let container = |number| {
+        format!(
+            "  - {{name: c{number}, image: i, imagePullPolicy: {}}}\n",
+            "x".repeat(200)
+        )
+    };
+    let containers = String::from_iter((0..1000).map(container));
+    let pod = format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: p}}\nspec:\n  containers:\n{containers}");
+    let done = stage.run(&format!("apply -f {}", stage.file("many.yaml", &pod)));
+    assert!(done.err.contains("only the first 100 mistakes"), "{done:?}");
+    assert_eq!(done.err.matches("imagePullPolicy").count(), 100, "{done:?}");
+}

@@ -8,7 +8,7 @@ use std::{
 };
 
 /// YAML that is left out: its file, and a part of the text.
-const LEFT_OUT: [(&str, &str); 10] = [
+const LEFT_OUT: [(&str, &str); 12] = [
     // A client's file of contexts looks like an object, but no server stores it.
     ("docs/reference/cli.md", "kind: Config\n"),
     // The configuration file of the service.
@@ -19,6 +19,9 @@ const LEFT_OUT: [(&str, &str); 10] = [
     ("kernel/cli/tests/fixtures/described.yaml", "kind: LimitRange"),
     // `tests/chaos` applies it in a cluster of its own, with its placeholders replaced.
     ("tests/release/chaos/workloads.yaml", "kind: Service"),
+    // `tests/peers` applies these objects to a server of its own, and the second file has none.
+    ("tests/release/peers/apiserver/objects.yaml", "kind: "),
+    ("tests/release/peers/differences.yaml", "reason: "),
     // Its level would apply to the other manifests.
     ("docs/reference/admission.md", "kind: PodSecurityConfiguration"),
     // Its kind needs a controller. `gatekeeper.rs` applies it.

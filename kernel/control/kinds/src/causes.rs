@@ -8,6 +8,7 @@ use crate::{
         MAX_LABEL_BYTES, bad_data_key, bad_dns_label, bad_label_key, bad_label_value, bad_name, is_data_key,
         is_dns_label, is_label_key, is_label_text,
     },
+    schema::MAX_REPORTED,
 };
 use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity, service_account::LIFETIMES};
 use serde_json::Value;
@@ -28,10 +29,11 @@ impl Causes {
         }
     }
 
-    /// Reports the first of the texts that does not have a format.
+    /// Reports each of the texts that does not have a format, so that a stored mistake hides no new one.
     pub fn formats<'a>(&mut self, field: impl Display, format: &Format, texts: impl IntoIterator<Item = &'a str>) {
-        if let Some(message) = texts.into_iter().find_map(|text| format.violation(text)) {
-            self.add(field, message);
+        let messages = texts.into_iter().filter_map(|text| format.violation(text));
+        for message in messages.take(MAX_REPORTED) {
+            self.add(&field, message);
         }
     }
 

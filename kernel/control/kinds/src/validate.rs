@@ -229,9 +229,9 @@ pub fn unknown_fields(
     }
 }
 
-/// Returns the error of an update, unless the stored object has all of its causes: an object admitted before a rule existed
-/// must still be changeable, or its finalizers could never be removed.
-pub(crate) fn unless_known(error: ApiError, of_stored: Result<(), ApiError>) -> Result<(), ApiError> {
+/// Returns the error of an update with the causes that the stored object lacks, if there are any: an object admitted before a rule
+/// existed must still be changeable, or its finalizers could never be removed.
+pub(crate) fn unless_known(mut error: ApiError, of_stored: Result<(), ApiError>) -> Result<(), ApiError> {
     if error.causes.is_empty() {
         return Err(error);
     }
@@ -240,15 +240,11 @@ pub(crate) fn unless_known(error: ApiError, of_stored: Result<(), ApiError>) -> 
     for cause in of_stored.err().into_iter().flat_map(|known| known.causes) {
         *counts.entry(without_number(cause)).or_default() += 1;
     }
-    let is_known = |cause: &Cause| {
+    error.causes.retain(|cause| {
         let left = counts.get_mut(&without_number(cause.clone())).filter(|left| **left > 0);
-        left.map(|left| *left -= 1).is_some()
-    };
-    if error.causes.iter().all(is_known) {
-        Ok(())
-    } else {
-        Err(error)
-    }
+        left.map(|left| *left -= 1).is_none()
+    });
+    if error.causes.is_empty() { Ok(()) } else { Err(error) }
 }
 
 /// Returns the field of a cause without the numbers of list items, as in `spec.taints[].effect`, and the message.

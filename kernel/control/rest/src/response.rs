@@ -19,6 +19,9 @@ pub const JSON: &str = "application/json";
 const MAX_WARNINGS: usize = 16;
 const MAX_WARNING_CHARS: usize = 256;
 
+/// A longer warning loses the characters after these.
+const WARNING_START_CHARS: usize = 192;
+
 /// Size from which a body is worth its compression, as in Kubernetes.
 const LARGE_BYTES: usize = 128 << 10;
 
@@ -104,9 +107,15 @@ pub fn remove_body(response: &mut Response) {
 
 /// Adds `Warning` headers (RFC 7234), which kubectl prints.
 pub fn with_warnings(mut response: Response, warnings: &[String]) -> Response {
-    for warning in warnings.iter().take(MAX_WARNINGS) {
-        let printable = warning.chars().map(|c| if c.is_control() { ' ' } else { c });
-        let text: String = printable.take(MAX_WARNING_CHARS).collect();
+    let (shown, rest) = warnings.split_at(warnings.len().min(MAX_WARNINGS));
+    let note = (!rest.is_empty()).then(|| format!("further warnings are left out: {}", rest.len()));
+    for warning in shown.iter().chain(&note) {
+        let mut printable = Vec::from_iter(warning.chars().map(|c| if c.is_control() { ' ' } else { c }));
+        // The end of a warning has its consequence or the next step.
+        if let Some(excess @ 1..) = printable.len().checked_sub(MAX_WARNING_CHARS) {
+            printable.splice(WARNING_START_CHARS..=WARNING_START_CHARS + excess, ['…']);
+        }
+        let text = String::from_iter(printable);
         let quoted = format!("299 - \"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
         if let Ok(value) = HeaderValue::from_bytes(quoted.as_bytes()) {
             response.headers_mut().append(header::WARNING, value);
@@ -162,5 +171,15 @@ mod tests {
             response.headers()[header::WARNING],
             r#"299 - "unknown field \"a\\\"  Set-Cookie: b""#
         );
+    }
+
+    #[test]
+    fn long_warnings_keep_their_ends_and_further_ones_are_counted() {
+        let response = with_warnings(text(StatusCode::OK, ""), &vec![format!("{}end", "a".repeat(300)); 20]);
+        let values = response.headers().get_all(header::WARNING).iter();
+        let values = Vec::from_iter(values.map(|value| String::from_utf8_lossy(value.as_bytes())));
+        assert!(values[0].ends_with("aend\"") && values[0].contains('…'), "{values:?}");
+        assert_eq!(values[0].chars().count(), "299 - \"\"".len() + MAX_WARNING_CHARS);
+        assert_eq!(values[MAX_WARNINGS..], ["299 - \"further warnings are left out: 4\""]);
     }
 }

@@ -243,7 +243,7 @@ fn field_error(message: &str) -> (&'static str, String) {
         return (cause_type, message.to_owned());
     }
     match message.strip_prefix("required") {
-        Some(rest) if rest.is_empty() || rest.starts_with(':') => {
+        Some(rest) if rest.is_empty() || rest.starts_with(':') || rest.starts_with(" (") => {
             ("FieldValueRequired", format!("Required value{rest}"))
         }
         Some(_) => ("FieldValueRequired", format!("Required value: {message}")),

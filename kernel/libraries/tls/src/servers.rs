@@ -28,10 +28,14 @@ const CHANNEL_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// gRPC sends an error in headers, and that of a manifest may list many fields.
+const MAX_HEADER_BYTES: u32 = 4 << 20;
+
 /// Returns the settings of a channel to the servers. The connector chooses the server, so the address is not used.
 pub fn endpoint() -> Endpoint {
     Endpoint::from_static("http://servers.sampan")
         .connect_timeout(CHANNEL_TIMEOUT)
+        .http2_max_header_list_size(MAX_HEADER_BYTES)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true)

@@ -195,7 +195,7 @@ pub struct UpArgs {
     #[arg(long, value_name = "COUNT", default_value_t = sampan_server::PodGcConfig::default().threshold)]
     terminated_pod_gc_threshold: usize,
     /// Refuse the objects that Kubernetes refuses, where the server would otherwise warn
-    #[arg(long)]
+    #[arg(long, overrides_with = "strict_validation")]
     strict_validation: bool,
     /// Continue with this server alone, after the permanent loss of a majority of the servers (`up` only)
     #[arg(long)]

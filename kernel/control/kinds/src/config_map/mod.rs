@@ -6,9 +6,13 @@ use crate::{Causes, Document, FieldValue, Strategy};
 use sampan_printers::columns::{AGE, NAME, standard};
 use serde_json::Map;
 
+/// Kubernetes' limit of the values of a ConfigMap or Secret.
+const MAX_BYTES: usize = 1 << 20;
+
 pub(crate) const CONFIG_MAP: Strategy = Strategy {
     kinds: &["ConfigMap"],
     validate,
+    validate_strictly: |_, map, causes| check_size(map, "data", "binaryData", causes),
     normalize: |map| join_lines(map, "binaryData"),
     check_immutable,
     columns: &[
@@ -28,6 +32,14 @@ fn validate(map: &Document, causes: &mut Causes) {
             causes.add(format!("data.{key}"), "is in binaryData, too");
         }
     }
+}
+
+/// Checks the size of the values in a field with texts and in one with base64.
+pub(crate) fn check_size(object: &Document, texts: &str, encoded: &str, causes: &mut Causes) {
+    let values = |field| object[field].entries().map(|(_, value)| value.text());
+    let decoded = values(encoded).map(|text| text.trim_end_matches('=').len() * 3 / 4);
+    let bytes: usize = values(texts).map(str::len).chain(decoded).sum();
+    causes.add_if(bytes > MAX_BYTES, "data", "has more than 1 MiB");
 }
 
 /// Removes the line breaks from values in base64, which `base64` writes and Kubernetes ignores.

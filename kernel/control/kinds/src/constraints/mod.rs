@@ -29,11 +29,12 @@ pub fn check(document: &Document, scope: Scope, causes: &mut Causes) {
     for checked in &pass.types[of].fields {
         pass.field(checked, Path::Root, &document[checked.field.name], &mut found);
     }
-    for cause in found.0.into_iter().take(MAX_REPORTED) {
-        if causes.0.iter().all(|known| known.field != cause.field) {
-            causes.0.push(cause);
-        }
-    }
+    found.0.truncate(MAX_REPORTED);
+    found.0.dedup();
+    found
+        .0
+        .retain(|cause| causes.0.iter().all(|known| known.field != cause.field));
+    causes.0.append(&mut found.0);
 }
 
 /// What one scope checks, for each type in the order of the schema.
@@ -139,8 +140,10 @@ impl Pass {
         // Go reads an absent struct as one with zeros, unless its field is a pointer.
         let is_zero_struct = !checked.is_pointer && matches!(field.value, FieldType::Struct(_));
         let is_absent = value.is_null() || (!checked.is_pointer && is_zero(value));
+        let before = causes.0.len();
         for constraint in &checked.constraints {
             match constraint {
+                _ if causes.0.len() > before && !value.is_object() && !value.is_array() => {}
                 Constraint::Required if is_absent || value == "" => match field.values() {
                     [] => causes.add(path, "required"),
                     values => causes.add(path, format_args!("required: one of {}", values.join(", "))),

@@ -51,7 +51,7 @@ pub const BY_TYPE: &[(&str, Scope, TypeRule)] = &[
     ("ResourceFieldSelector", Strict, divisor),
     ("EnvFromSource", Strict, |source, causes| {
         let is_wrong = source["configMapRef"].is_null() == source["secretRef"].is_null();
-        causes.add_if(is_wrong, "", "required: either configMapRef or secretRef");
+        causes.add_if(is_wrong, "", "needs exactly one of configMapRef and secretRef");
     }),
     ("DownwardAPIVolumeFile", Strict, fact),
     ("EmptyDirVolumeSource", Strict, |source, causes| {

@@ -9,7 +9,7 @@ pub(crate) const SECRET: Strategy = Strategy {
     kinds: &["Secret"],
     is_confidential: true,
     validate,
-    validate_strictly: validate_keys,
+    validate_strictly,
     normalize,
     check_immutable: config_map::check_immutable,
     columns: &[
@@ -43,8 +43,9 @@ fn normalize(secret: &mut Document) {
     }
 }
 
-/// Checks that a Secret has the keys of its type.
-fn validate_keys(_: Option<&Document>, secret: &Document, causes: &mut Causes) {
+/// Checks the size of a Secret, and that it has the keys of its type.
+fn validate_strictly(_: Option<&Document>, secret: &Document, causes: &mut Causes) {
+    config_map::check_size(secret, "stringData", "data", causes);
     let data = &secret["data"];
     let keys: &[&str] = match secret["type"].text() {
         "kubernetes.io/tls" => &["tls.crt", "tls.key"],

@@ -145,7 +145,7 @@ fn finalizers(object: &Document, causes: &mut Causes) {
         group,
         "" | "apps" | "autoscaling" | "batch" | "networking.k8s.io" | "storage.k8s.io"
     ) || matches!(group, "discovery.k8s.io" | "scheduling.k8s.io" | rbac::GROUP);
-    if let Some(name) = all().find(|name| needs_domain && !name.contains('/') && !STANDARD_FINALIZERS.contains(name)) {
+    for name in all().filter(|name| needs_domain && !name.contains('/') && !STANDARD_FINALIZERS.contains(name)) {
         causes.add(
             field,
             format_args!("\"{name:.128}\" needs a domain, as in example.com/backup"),

@@ -82,6 +82,15 @@ fn what_works_gets_one_warning_and_is_refused_only_by_strict_validation() {
         (object("v1", "Secret", "s", tls), "data[tls.key]"),
         (pod(json!({"env": [{"name": "A=B"}]})), "spec.containers[0].env[0].name"),
         (selecting, "spec.nodeSelector"),
+        (
+            object(
+                "v1",
+                "ConfigMap",
+                "c",
+                json!({"data": {"a": "a".repeat(1 << 20), "b": "b"}}),
+            ),
+            "data",
+        ),
     ] {
         let warnings = write(None, &manifest, false).unwrap();
         let is_right = |warning: &str| warning.starts_with(field) && warning.ends_with("Kubernetes refuses this");
@@ -141,4 +150,25 @@ fn a_target_may_have_an_amount_without_effect_but_no_unknown_type() {
     let patched = crate::admission::document_of(misspelt).unwrap().to_value();
     let field = "spec.metrics[0].resource.target.type".to_owned();
     assert_eq!(write(Some(&both), &patched, false), Err(vec![field]));
+}
+
+#[test]
+fn a_stored_mistake_hides_no_new_one_and_is_not_listed_beside_it() {
+    let selecting = |selector: Value| {
+        let mut pod = pod(json!({"env": [{"name": "A=B"}]}));
+        pod["spec"]["nodeSelector"] = selector;
+        pod
+    };
+    let [stored, next] = [json!({"a/b/c": ""}), json!({"a/b/c": "", "z/z/z": ""})].map(selecting);
+    let mut findings = Findings {
+        is_refused: true,
+        warnings: &mut Vec::new(),
+    };
+    let [stored, next] = [stored, next].map(|pod| Document::from_value(pod).unwrap());
+    let causes = findings.of_object(Some(&stored), &next).unwrap_err().causes;
+    assert!(
+        matches!(&causes[..], [one] if one.message.contains("z/z/z")),
+        "{causes:?}"
+    );
+    findings.of_object(Some(&next), &stored).unwrap();
 }
