@@ -24,7 +24,7 @@ def compare(processes: Processes, options: Options) -> int:
         return 0
     proxies.isolate(processes.stack)
     proxies.make_certificate(processes.directory)
-    ends = Ends(processes.stack, proxies.BACKEND, proxies.SERVICES, proxies.SHOP)
+    ends = Ends(processes.stack, proxies.BACKEND, proxies.SERVICES, proxies.SHOP, processes.directory / "tls.crt")
     proxies.start_nginx(processes, Path(program))
     proxies.start_sampan(processes, options)
     for name, ports in (("nginx", proxies.NGINX), ("Sampan's proxy", proxies.SAMPAN)):
@@ -40,7 +40,7 @@ def compare(processes: Processes, options: Options) -> int:
         equal += not found
         for kind, difference in found:
             heads = f"\n    > {shown(case.request_head)}\n    < {shown(case.response_head)}"
-            differences.add(kind, f"{difference}{' (HTTPS)' * case.is_https}{heads}")
+            differences.add(kind, f"{difference}{' (HTTPS)' * case.is_https}{' (cut off)' * case.is_cut}{heads}")
     return differences.finish(
         f"nginx forwards {forwarded} of {count} requests. Equal exchanges: {100 * equal / count:.2f} %."
     )
@@ -69,6 +69,7 @@ def compared(ours: Outcome, theirs: Outcome) -> Iterator[tuple[str, str]]:
     if own != other:
         yield "answer", f"Sampan: {own}, nginx: {other}"
     elif ours.service:
+        # No backend answers 502, so that is a proxy's own page.
         views = [("request", request_parts)] + [("response", response_parts)] * (ours.status != "502")
         for kind, parts in views:
             our_parts, their_parts = parts(ours), parts(theirs)

@@ -23,10 +23,10 @@ HOSTS = [SHOP] * 12 + ["a.wild.test", "a.wild.test", "a.b.wild.test", "other.tes
 # The beginnings of the paths for each host.
 PATHS = {SHOP: "/ / /api /api /api/v1 /static /healthz", "rewrite.test": "/app", "other.test": "/ /healthz"}
 
-# The proxy has no business with these headers.
+# The proxy has no business with these headers. If-Match and If-None-Match are absent, since nginx applies them to its own pages.
 REQUEST_HEADERS = (
-    "Accept Accept-Encoding Accept-Language Authorization Cache-Control Content-Encoding Content-Type Cookie If-Match "
-    "If-None-Match If-Modified-Since If-Range Max-Forwards Origin Range Referer User-Agent Via"
+    "Accept Accept-Encoding Accept-Language Authorization Cache-Control Content-Encoding Content-Type Cookie "
+    "If-Modified-Since If-Range Max-Forwards Origin Range Referer User-Agent Via"
 )
 RESPONSE_HEADERS = (
     "Accept-Ranges Age Allow Cache-Control Content-Disposition Content-Encoding Content-Language Content-Range "
@@ -43,6 +43,13 @@ PROXY_RESPONSE_HEADERS = (
     "Keep-Alive Proxy-Authenticate Proxy-Connection Server Strict-Transport-Security Upgrade X-Accel-Buffering "
     "X-Accel-Expires X-Accel-Redirect"
 )
+
+# 502 is left to the proxies, so that their answer cannot be taken for the backend's.
+STATUSES = [status for status in range(200, 1000) if status != HTTPStatus.BAD_GATEWAY]
+KNOWN_STATUSES = [one.value for one in HTTPStatus if one in STATUSES]
+
+# The most bytes that TLS sends at once.
+TLS_RECORD = 16384
 
 PARTS = "method target path query version host"
 MESSAGE_PARTS = "name value line size proxy-header framing"
@@ -164,6 +171,9 @@ class Generator:
                 target = self.one(f"http://{hosts[0]}{target}", f"http://other.test{target}", "*", f"a{target}", long)
             case "version":
                 version = self.one("HTTP/1.0", "HTTP/1.2", "HTTP/2.0", "http/1.1", " HTTP/1.1", "HTTP/1.1 ")
+            case "end":
+                # A client of HTTP/1.0 cannot tell that a body without a length is cut off.
+                version = "HTTP/1.1"
             case "host":
                 hosts = self.random.choice([[], [""], [host, host], ["[::1]"], [host + self.one(*VISIBLE) + "a"]])
         lines = [f"Host: {one}" for one in hosts] + self.headers("request-", REQUEST_HEADERS, PROXY_REQUEST_HEADERS)
@@ -175,27 +185,28 @@ class Generator:
         self.random.shuffle(lines)
         return "\r\n".join([f"{method} {target} {version}", *lines, "", ""]), body
 
-    def response(self, method: str) -> tuple[str, bytes, bool]:
-        """The last result says whether the backend closes the connection.
+    def response(self, method: str) -> tuple[str, bytes, bool, bool]:
+        """The last results say whether the backend closes the connection, and whether the body is cut off.
 
         There are no interim responses, because nginx 1.22 takes them for final ones.
         """
-        status = self.random.choice([200, self.random.choice([one.value for one in HTTPStatus if one >= 200])])
+        status = self.random.choice([200, self.random.choice(KNOWN_STATUSES)])
         version, reason = self.one(*["HTTP/1.1"] * 9, "HTTP/1.0"), f" {self.text(ALPHANUMERIC + ' ', 0)}"
         if self.odd == "status":
-            status, reason = self.random.randrange(200, 1000), self.one("", reason, f" {self.text(HIGH)}")
+            status, reason = self.random.choice(STATUSES), self.one("", reason, f" {self.text(HIGH)}")
         lines = self.headers("response-", RESPONSE_HEADERS, PROXY_RESPONSE_HEADERS)
         framing, body = self.framed("response-", may_chunk=version == "HTTP/1.1")
         # A proxy that takes a body for longer than it is must not wait for the rest.
         closes = version == "HTTP/1.0" or self.odd in ("response-framing", "end") or self.chance(0.1)
-        if self.odd == "end":
-            body = body[: self.random.randint(0, len(body))]
+        is_cut = self.odd == "end" and has_body(method, status) and len(body) > 0
+        if is_cut:
+            body = body[: self.random.randrange(len(body))]
         elif closes and self.odd != "response-framing" and self.chance(0.5):
             framing, body = [], self.body()
         lines += framing + ["Connection: close"] * closes
         self.random.shuffle(lines)
         head = "\r\n".join([f"{version} {status}{reason}", *lines, "", ""])
-        return head, body if has_body(method, status) else b"", closes
+        return head, body if has_body(method, status) else b"", closes, is_cut
 
     def case(self) -> Case:
         parts = [f"{side}-{part}" for side in ("request", "response") for part in MESSAGE_PARTS.split()]
@@ -203,6 +214,8 @@ class Generator:
         method, host = self.one(*METHODS.split()), self.one(*HOSTS)
         if self.odd == "method":
             method = self.one("TRACE", "CONNECT", method.lower(), self.text(TOKEN), self.text(string.ascii_uppercase))
-        is_https = host == SHOP and self.odd not in ("host", "target") and self.chance(0.1)
         head, body = self.request(method, host)
+        # nginx resets the connection after some refusals, and TLS then loses the answer to a request that is still being sent.
+        may_be_lost = self.odd != "" and len(head) + len(body) > TLS_RECORD
+        is_https = host == SHOP and self.odd not in ("host", "target") and not may_be_lost and self.chance(0.1)
         return Case(head, body, *self.response(method), is_https=is_https)

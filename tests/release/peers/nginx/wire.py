@@ -6,6 +6,7 @@ import threading
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from io import BufferedReader
+from pathlib import Path
 
 # Only a proxy that hangs needs this long, in seconds.
 TIMEOUT = 30
@@ -32,6 +33,8 @@ class Case:
     response_head: str
     response_body: bytes
     backend_closes: bool
+    # The backend sends less of the body than its head announces.
+    is_cut: bool = False
     is_https: bool = False
 
 
@@ -99,13 +102,15 @@ def has_body(method: str, status: int) -> bool:
 class Ends:
     """Makes one exchange at a time, so that the backend knows which case a request belongs to."""
 
-    def __init__(self, stack: ExitStack, address: str, ports: dict[str, int], server_name: str) -> None:
+    def __init__(
+        self, stack: ExitStack, address: str, ports: dict[str, int], server_name: str, certificate: Path
+    ) -> None:
         self.case = Case("", b"", "", b"", backend_closes=True)
         self.seen = "", Message()
         self.server_name = server_name
-        # Both proxies have the certificate that this trial has made.
+        # A proxy that still has its fallback certificate fails the handshake, and so is not taken for ready.
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
+        self.tls.load_verify_locations(certificate)
         for service, port in ports.items():
             listener = stack.enter_context(socket.create_server((address, port)))
             stack.callback(listener.shutdown, socket.SHUT_RDWR)
@@ -134,11 +139,9 @@ class Ends:
         if case.is_https:
             connection = self.tls.wrap_socket(connection, server_hostname=self.server_name)
         with connection, connection.makefile("rb") as stream:
-            try:
+            # Whether an early answer interrupts the sending is a matter of timing.
+            with suppress(OSError):
                 connection.sendall(case.request_head.encode("latin-1") + case.request_body)
-            except OSError:
-                # Many clients give up here, and never read an early answer.
-                return Outcome(Message(), [], *self.seen)
             while (response := read_message(stream, method)).start[9:10] == "1":
                 interim.append(response.start[9:12])
         return Outcome(response, interim, *self.seen)
