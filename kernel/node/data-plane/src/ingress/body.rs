@@ -1,5 +1,5 @@
 //! Bodies of requests and responses: short texts of the proxy, or streams that are passed on.
-use super::{activity::ActivityTimer, http1_connection::ResponseBody};
+use super::{activity::ActivityTimer, exchange::UpstreamError, http1_connection::ResponseBody};
 use crate::failures::Outcomes;
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -27,6 +27,8 @@ enum Content {
     Passed(Incoming),
     /// From a backend of HTTP/1.1.
     Received(ResponseBody),
+    /// What is left of a received body that has failed.
+    Failed(Arc<UpstreamError>),
     /// From a filter, or to one.
     Filtered(FilterBody),
 }
@@ -97,7 +99,17 @@ impl HttpBody for Body {
         let frame = match &mut self.content {
             Content::Own(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
             Content::Passed(incoming) => Pin::new(incoming).poll_frame(cx).map_err(BoxError::from),
-            Content::Received(body) => body.poll_frame(cx).map_err(BoxError::from).map(Result::transpose),
+            Content::Received(body) => match body.poll_frame(cx) {
+                Poll::Ready(Ok(frame)) => Poll::Ready(frame.map(Ok)),
+                // At an error hyper drops what it has not sent yet, even the head. It sends that while a body is pending.
+                Poll::Ready(Err(error)) => {
+                    self.content = Content::Failed(Arc::new(error));
+                    cx.waker().wake_by_ref();
+                    Poll::Pending
+                }
+                Poll::Pending => Poll::Pending,
+            },
+            Content::Failed(error) => Poll::Ready(Some(Err(BoxError::from(Arc::clone(error))))),
             Content::Filtered(body) => Pin::new(body).poll_frame(cx),
         };
         if let (Poll::Ready(Some(Err(_))), Some(outcomes)) = (&frame, &self.outcomes) {
@@ -116,6 +128,7 @@ impl HttpBody for Body {
             Content::Own(bytes) => bytes.is_none(),
             Content::Passed(incoming) => incoming.is_end_stream(),
             Content::Received(body) => body.length() == Some(0),
+            Content::Failed(_) => false,
             Content::Filtered(body) => body.is_end_stream(),
         }
     }
@@ -125,6 +138,7 @@ impl HttpBody for Body {
             Content::Own(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
             Content::Passed(incoming) => incoming.size_hint(),
             Content::Received(body) => body.length().map(SizeHint::with_exact).unwrap_or_default(),
+            Content::Failed(_) => SizeHint::default(),
             Content::Filtered(body) => body.size_hint(),
         }
     }

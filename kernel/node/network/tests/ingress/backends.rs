@@ -1,5 +1,7 @@
 //! Several backends, slow ones, and unreachable ones.
-use crate::ingress::fixtures::{Backend, TableBuilder, TestClient, all_to, config, figure, full, get, read_all, start};
+use crate::ingress::fixtures::{
+    Backend, TableBuilder, TestClient, all_to, config, figure, full, get, raw, read_all, start,
+};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use std::{sync::atomic::Ordering, time::Duration};
@@ -178,4 +180,20 @@ async fn the_client_learns_why_a_response_is_invalid() {
     .await;
     let (status, text) = get(&start(config(), all_to(&[&backend])), "a", "/").await;
     assert!(status == 502 && text.contains("a header has an invalid name"), "{text}");
+}
+
+#[tokio::test]
+async fn the_client_gets_a_response_up_to_where_it_breaks() {
+    let backend = Backend::raw(|mut stream| async move {
+        let response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\nno size\r\n";
+        stream.write_all(response).await.unwrap();
+        read_all(stream).await;
+    })
+    .await;
+    let ingress = start(config(), all_to(&[&backend]));
+    let answer = raw(ingress.http_addresses()[0], "GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    assert!(
+        answer.starts_with("HTTP/1.1 200") && answer.ends_with("ab\r\n"),
+        "{answer}"
+    );
 }
