@@ -44,6 +44,15 @@ pub fn has_token(headers: &HeaderMap, name: HeaderName, token: &[u8]) -> bool {
     items(headers, name, b',').any(|item| item.eq_ignore_ascii_case(token))
 }
 
+/// Returns whether a body has a transfer coding that the proxy does not undo, such as `gzip`. The backend would get the coded
+/// bytes, and no header that says so.
+pub fn has_unknown_coding(headers: &HeaderMap) -> bool {
+    let is_known = |coding: &[u8]| {
+        coding.is_empty() || coding.eq_ignore_ascii_case(b"chunked") || coding.eq_ignore_ascii_case(b"identity")
+    };
+    !items(headers, header::TRANSFER_ENCODING, b',').all(is_known)
+}
+
 /// Returns the protocol that a request asks to upgrade to. HTTP/2 is not supported: requests on such a connection would
 /// bypass the routing table.
 fn upgrade(headers: &HeaderMap, version: Version) -> Option<HeaderValue> {

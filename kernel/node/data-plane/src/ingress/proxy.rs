@@ -114,6 +114,12 @@ impl Proxy {
         };
         let request_target =
             request_target::read(head, client.https).map_err(|why| refuse(StatusCode::BAD_REQUEST, why))?;
+        if headers::has_unknown_coding(&head.headers) {
+            return Err(refuse(
+                StatusCode::NOT_IMPLEMENTED,
+                "the only Transfer-Encoding is `chunked`: name a compression in Content-Encoding",
+            ));
+        }
         request_target::to_origin_form(head);
         if self.has_nginx_defaults_for(client) {
             nginx_defaults::copy_original_headers(&mut head.headers);

@@ -122,6 +122,18 @@ async fn ambiguous_requests_are_refused() {
     ingress.shutdown().await;
 }
 
+#[tokio::test]
+async fn a_body_with_an_unknown_transfer_coding_reaches_no_backend() {
+    let backend = Backend::named("web").await;
+    let ingress = start(config(), all_to(&[&backend]));
+    for (codings, expected) in [("gzip, chunked", "HTTP/1.1 501"), ("Chunked", "HTTP/1.1 200")] {
+        let head = format!("POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: {codings}\r\n");
+        let found = status(ingress.http_addresses()[0], &format!("{head}\r\n1\r\na\r\n0\r\n\r\n")).await;
+        assert!(found.starts_with(expected), "{codings}: {found}");
+    }
+    assert_eq!(backend.requests(), 1);
+}
+
 /// A second request in what one side could take for the body of the first: the backend receives it as a body, too.
 #[tokio::test]
 async fn no_request_is_smuggled() {
