@@ -103,17 +103,14 @@ nginx:
   - reason: An encoded slash is a part of its segment (RFC 3986, 2.2).
     answer: '(?i)^Sampan: (\d+ from (web|api)|404 from the proxy), nginx: \d+ from (api|exact|files|web).*\n +> \S+ [^ ?]*%2f'
 
-  - reason: Only `/healthz` itself is the health check. For nginx it is a prefix.
+  - reason: The health check is `/healthz` as written. For nginx it is a prefix of the normalised path.
     answer: '^Sampan: 404 from the proxy, nginx: 200 from the proxy.*\n +> \S+ (http://[^/]+)?/+(healthz[^? ]|(?!healthz)[^ ?]*%|/healthz)'
 
   - reason: nginx takes only 4 KiB as the head of a response.
     answer: '^Sampan: \d+ from \w+, nginx: 502 from .*\n +< .*<(7000|20000) bytes>'
 
-  - reason: A response has at most 100 headers.
-    answer: '^Sampan: 502 from \w+,.*\n +< .*X-Many-100:'
-
-  - reason: A response header without a colon, or with a control character, is invalid.
-    answer: '^Sampan: 502 from \w+,.*\n +< .* \| X-\w+( \||$|: a\\(x[01].|x7f|r)b)'
+  - reason: A response header without a colon, with a name outside of ASCII, or with a control character, is invalid.
+    answer: '^Sampan: 502 from \w+,.*\n +< .* \| X-\w+( \||$|\\x..a: |: a\\(x[01].|x7f|r)b)'
 
   - reason: Sampan does not guess where a response with an invalid length, two lengths or an unknown transfer coding ends.
     answer: '^Sampan: 502 from \w+,.*\n +< .* \| (Transfer-Encoding: (identity|gzip)|Content-Length: ([+-]|0x|\d+ .*Content-Length: ))'
@@ -143,10 +140,10 @@ nginx:
     request: '(?i)^line of .*\n +> \S+ \S*\?\S*[`\\][^\n]*Host: rewrite\.test'
 
   - reason: A rewrite keeps an empty query.
-    request: '(?i)^line of the request: Sampan: \S+ \S+\? HTTP.*Host: rewrite\.test'
+    request: '(?i)^(decoded )?line of the request: Sampan: \S+ \S+\? HTTP.*Host: rewrite\.test'
 
   - reason: A fragment is no part of a request's target, and is dropped.
-    request: '^line of .*\n +> \S+ \S*#'
+    request: '^(decoded )?line of .*\n +> \S+ \S*#'
 
   - reason: The header is only for one hop (RFC 9110, 7.6.1).
     request: '(?i)^header (proxy-connection|proxy-authorization|http2-settings|upgrade|connection|(x-\w+)(?=.*\n +> [^\n]*Connection: \2)) of the request: Sampan: none'
@@ -162,10 +159,10 @@ nginx:
     request: '^header trailer of the request: Sampan: none'
 
   - reason: HTTP/1.1 has one header for all cookies (RFC 6265, 5.4).
-    request: '^header cookie of the request: Sampan: \[\w+; \w+\]'
+    request: '^header cookie of the request: Sampan: \[\S+(; \S+)+\], nginx: \S+\]\['
 
   - reason: The HTTP library cannot carry a header with an invalid name.
-    response: '^header x-\w+([]["(),/;<=>?@{}]|\\\\|\\x..)a of the response: Sampan: none'
+    response: '^header x-\w+([]["(),/;<=>?@{}]|\\\\)a of the response: Sampan: none'
 
   - reason: The HTTP library states no length in a response that never has a body.
     response: '^header content-length of the response: Sampan: none.*\n +< \S+ (204|304)'

@@ -7,6 +7,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from urllib.parse import unquote
 
 from peers.nginx import proxies
 from peers.nginx.grammar import Generator
@@ -89,6 +90,8 @@ def message_parts(message: Message) -> dict[str, str]:
 
 def request_parts(outcome: Outcome) -> dict[str, str]:
     parts = message_parts(outcome.request) | {"line": outcome.request.start}
+    # The proxies spell a rewritten path differently, which must not hide that they mean different paths.
+    parts["decoded line"] = re.sub("/+", "/", unquote(outcome.request.start, "latin-1"))
     if re.fullmatch(r"\[[0-9a-f]{32}\]", parts.get("header x-request-id", "")):
         parts["header x-request-id"] = "random"
     return parts
