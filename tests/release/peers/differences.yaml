@@ -91,9 +91,6 @@ nginx:
   - reason: Sampan leaves a repeated header of credentials or of a condition to the backend.
     answer: '(?i)^Sampan: (?!400 from the).*nginx: 400 from the proxy.*\n +> [^\n]* \| (Authorization|If-Range|If-Modified-Since): [^\n]*\| \1: '
 
-  - reason: Sampan drops a transfer coding before `chunked`.
-    answer: 'nginx: 501 from the proxy.*\n +> [^\n]*Transfer-Encoding: gzip, chunked'
-
   - reason: The limit on bodies belongs to an Ingress, so a request without a rule gets no 413.
     answer: '^Sampan: (404|200) from the proxy, nginx: 413 from the proxy'
 
@@ -118,9 +115,6 @@ nginx:
   - reason: Sampan frames each response anew, so it takes a repeated length, repeated chunking, or chunks beside a length.
     answer: '^Sampan: \d+ from \w+, nginx: 502 from .*\n +< .*( \| (Content-Length|Transfer-Encoding): .*){2}'
     response: '^header content-length .*\n +< .*Content-Length: (\d+, |00)'
-
-  - reason: If a backend's body breaks off at once, the connection closes before the head is sent.
-    answer: '^Sampan: none from \w+, [^\n]*\(cut off\)'
 
   - reason: An internal redirect would let a backend reach paths past their restrictions.
     answer: '^Sampan: \d+ from \w+,.*\n +< .*X-Accel-Redirect: '
