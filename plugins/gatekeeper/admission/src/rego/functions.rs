@@ -206,7 +206,11 @@ fn change_case<T: Iterator<Item = char>>(value: &Value, change: fn(char) -> T) -
 /// The index counts characters. OPA does not search for an empty text.
 fn index_of(args: &[Value]) -> Option<Value> {
     let (whole, part) = (text(&args[0])?, text(&args[1]).filter(|part| !part.is_empty())?);
-    Some(whole.find(part).map_or((-1_i64).into(), |at| whole[..at].chars().count().into()))
+    Some(
+        whole
+            .find(part)
+            .map_or((-1_i64).into(), |at| whole[..at].chars().count().into()),
+    )
 }
 
 /// The arguments are the text, the start and the length in characters. A negative length stands for the rest.
