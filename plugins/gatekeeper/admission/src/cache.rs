@@ -1,5 +1,5 @@
 //! The parsed objects of a kind, which an instance keeps between requests.
-use crate::budget;
+use gatekeeper_rego::budget;
 use sampan_sdk::admission::cluster::{self, Kind, Query, ReadError};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

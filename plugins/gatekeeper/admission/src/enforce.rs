@@ -1,6 +1,5 @@
 //! Reviews a request with the constraints that match it.
 use crate::{
-    budget,
     cache::{Cache, parse},
     config::Config,
     constraint::{Action, Constraint},
@@ -8,6 +7,7 @@ use crate::{
     matching::Header,
     template::Template,
 };
+use gatekeeper_rego::budget;
 use regorus::Value;
 use sampan_sdk::admission::{Verdict, cluster, review};
 use serde::Deserialize;

@@ -1,10 +1,9 @@
 //! `data.inventory`: the objects of the kinds that a template reads, at the request's revision.
 use crate::{
-    budget,
     cache::{Cache, parse},
     config::{Config, kind_in},
-    rego::Read,
 };
+use gatekeeper_rego::{Read, budget};
 use regorus::Value;
 use sampan_sdk::admission::cluster::{self, Kind};
 use serde::Deserialize;

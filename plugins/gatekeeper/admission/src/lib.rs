@@ -1,21 +1,21 @@
 //! Enforces Gatekeeper's Constraints with the Rego of their ConstraintTemplates. `docs/reference/gatekeeper.md` says what it
 //! does as Gatekeeper, and what not.
-mod budget;
 mod cache;
 mod config;
 mod constraint;
 mod enforce;
 mod inventory;
 mod matching;
-mod program;
-mod rego;
 mod template;
 
-use budget::{DEFAULT_MILLIS, MAX_MILLIS};
 use config::Config;
 use enforce::Enforcer;
+use gatekeeper_rego::budget::{self, DEFAULT_MILLIS, MAX_MILLIS, Meter};
 use sampan_sdk::admission::{Admission, Description, Operation, Request, Rule, Verdict, description};
 use std::cell::RefCell;
+
+#[global_allocator]
+static ALLOCATOR: Meter = Meter;
 
 /// What Gatekeeper's webhook is registered for, without the subresources that only read.
 const RESOURCES: [&str; 13] = [

@@ -1,15 +1,12 @@
 //! A ConstraintTemplate: its Rego, which is compiled at its first use, and the checks when it is written.
 use crate::{
-    budget,
     cache::parse,
     config::Config,
-    inventory::{self, Inventory},
-    program::{Program, Source},
+    inventory::{self, Inventory, Version},
 };
+use gatekeeper_rego::{Program, Spec, budget};
 use serde::Deserialize;
 use serde_json::Value;
-
-const TARGET: &str = "admission.k8s.gatekeeper.sh";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -18,6 +15,8 @@ pub struct Template {
     spec: Spec,
     #[serde(skip)]
     program: Option<Result<Program, String>>,
+    #[serde(skip)]
+    data_version: Version,
 }
 
 #[derive(Default, Deserialize)]
@@ -33,66 +32,13 @@ struct Annotations {
     sync_data: Option<String>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Spec {
-    targets: Vec<Target>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Target {
-    target: String,
-    rego: String,
-    libs: Vec<String>,
-    code: Vec<Code>,
-    operations: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct Code {
-    engine: String,
-    source: Value,
-}
-
-impl Spec {
-    fn source(&self) -> Result<Source, String> {
-        let target = match &self.targets[..] {
-            [target] if target.target == TARGET => target,
-            _ => return Err(format!("spec.targets must have one item, with the target {TARGET}")),
-        };
-        if !target.rego.is_empty() {
-            return Ok(Source {
-                rego: target.rego.clone(),
-                libs: target.libs.clone(),
-                ..Source::default()
-            });
-        }
-        match (
-            target.code.iter().find(|code| code.engine == "Rego"),
-            target.code.first(),
-        ) {
-            (Some(code), _) => {
-                Source::deserialize(&code.source).map_err(|error| format!("the source of the engine Rego: {error}"))
-            }
-            (None, Some(Code { engine, .. })) => Err(format!(
-                "the engine {engine} is not supported: add code for the engine Rego, or write a ValidatingAdmissionPolicy"
-            )),
-            (None, None) => Err("spec.targets[0] has neither rego nor code".to_owned()),
-        }
-    }
-}
-
 impl Template {
     pub fn defines(&self, kind: &str) -> bool {
         self.metadata.name.eq_ignore_ascii_case(kind)
     }
 
     pub fn reviews(&self, operation: &str) -> bool {
-        match self.spec.targets.first().map(|target| &target.operations[..]) {
-            None | Some([]) => matches!(operation, "CREATE" | "UPDATE"),
-            Some(named) => named.iter().any(|name| name == operation || name == "*"),
-        }
+        self.spec.reviews(operation)
     }
 
     /// Returns the messages of the violations.
@@ -108,8 +54,9 @@ impl Template {
         let program = program.as_mut().map_err(|why| why.clone())?;
         let kinds = inventory::kinds(program.reads(), self.metadata.annotations.sync_data.as_deref(), config)?;
         let version = inventory.refresh(&kinds, config)?;
-        if version != program.data_version {
-            program.set_data(inventory.data(&kinds, config)?, version);
+        if version != self.data_version {
+            program.set_data(inventory.data(&kinds, config)?);
+            self.data_version = version;
         }
         program.violations(input)
     }

@@ -1,11 +1,13 @@
 //! Gives each of Gatekeeper's ConstraintTemplates the CustomResourceDefinition of its Constraints. The template owns it, so its
-//! deletion removes the definition and the constraints.
+//! deletion removes the definition and the constraints. A stored template whose Rego would be refused now gets a condition.
 mod schema;
 
+use gatekeeper_rego::{Program, Spec};
 use sampan_sdk::{
     controller::{Access, Controller, Description, Key, Object, Plan, Snapshot, Watch, description},
     time,
 };
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 const TEMPLATES: &str = "constrainttemplates.templates.gatekeeper.sh";
@@ -70,7 +72,7 @@ impl Controller for Templates {
                     &stored,
                     json!({"metadata": wanted["metadata"].take(), "spec": wanted["spec"].take()}),
                 );
-                plan.patch_status(&template, status(&template, &stored));
+                plan.patch_status(&template, status(&template, &stored, now_ms));
             }
         }
         Ok(plan)
@@ -112,7 +114,7 @@ fn definition(name: &str, template: &Object) -> Value {
 }
 
 /// Gatekeeper has an entry in `byPod` for each of its pods, and tools read them.
-fn status(template: &Object, definition: &Object) -> Value {
+fn status(template: &Object, definition: &Object, now_ms: u64) -> Value {
     let mut entry = json!({"id": "sampan", "observedGeneration": template.generation(), "templateUID": template.uid()});
     if let Some(refusal) = definition
         .condition("NamesAccepted")
@@ -120,7 +122,29 @@ fn status(template: &Object, definition: &Object) -> Value {
     {
         entry["errors"] = json!([{"code": "create_error", "message": refusal["message"]}]);
     }
-    json!({"created": definition.has_condition("Established", "True"), "recreateAt": null, "byPod": [entry]})
+    json!({
+        "created": definition.has_condition("Established", "True"), "recreateAt": null, "byPod": [entry],
+        "conditions": problem(template).map(|why| [degraded(template, &why, now_ms)]),
+    })
+}
+
+/// Returns why the admission plugin would refuse the template's Rego. An older version of that plugin may have accepted it.
+fn problem(template: &Object) -> Option<String> {
+    let spec = Spec::deserialize(template.spec()).map_err(|error| error.to_string());
+    let program = spec.and_then(|spec| Program::compile(spec.source()?));
+    program.map_or_else(Some, |program| program.problem())
+}
+
+/// `sampan status` reports this condition of any custom object.
+fn degraded(template: &Object, why: &str, now_ms: u64) -> Value {
+    let since = template
+        .condition("Degraded")
+        .and_then(|old| old.get("lastTransitionTime"));
+    json!({
+        "type": "Degraded", "status": "True", "reason": "InvalidRego",
+        "message": format!("{why}. A review that needs this Rego fails: correct the template"),
+        "lastTransitionTime": since.cloned().unwrap_or_else(|| time::format(now_ms).into()),
+    })
 }
 
 #[cfg(test)]
@@ -143,6 +167,33 @@ mod tests {
                     .is_some()
             });
             assert_eq!(exists, expected);
+        }
+    }
+
+    #[test]
+    fn a_template_is_degraded_while_its_rego_would_be_refused() {
+        let old = json!([{"type": "Degraded", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"}]);
+        for (rules, expected) in [
+            ("", None),
+            ("unused { x = y }", Some("rego:3:14: the variable y is not defined")),
+            ("unused {", Some("rego:3:")),
+        ] {
+            let rego = format!("package a\nviolation[1] {{ false }}\n{rules}");
+            let template = json!({"apiVersion": "templates.gatekeeper.sh/v1", "kind": "ConstraintTemplate",
+                "metadata": {"name": "a", "uid": "a"}, "status": {"conditions": old},
+                "spec": {"targets": [{"target": "admission.k8s.gatekeeper.sh", "rego": rego}]}});
+            let key = Key::new(TEMPLATES, "", "a");
+            let mut state = FakeSnapshot::new(vec![Object::new(key.clone(), 1, template)]);
+            for now_ms in [0, 1000] {
+                state.apply(&Templates.reconcile(&key, &state, now_ms).unwrap());
+            }
+            let template = state.get(&key).unwrap();
+            let found = template.condition("Degraded");
+            assert_eq!(found.is_some(), expected.is_some(), "{rules}");
+            if let Some((found, words)) = found.zip(expected) {
+                assert!(found["message"].as_str().unwrap().starts_with(words), "{found}");
+                assert_eq!(found["lastTransitionTime"], old[0]["lastTransitionTime"]);
+            }
         }
     }
 }

@@ -6,7 +6,7 @@
 //! | several bodies, `head { a } { b }` | `head { a } head { b }` |
 //! | a set or a function without a body, `names[list[_]]` or `is_ours("a")` | the same with the body `{ true }` |
 //! | a keyword at the start of a reference, `default.a` | the keyword with [`KEYWORD_MARK`] |
-use super::interpolation;
+use crate::interpolation;
 use regorus::{
     Source,
     unstable::{Lexer, Module, Parser, Ref, Token, TokenKind},

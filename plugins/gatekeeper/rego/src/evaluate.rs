@@ -1,9 +1,9 @@
 //! Runs ordered statements. Only an iteration calls itself for the statements after it, so long bodies need little stack.
-use super::{
+use crate::{
+    budget,
     code::{Branch, Callee, Collection, NodeId, Query, Step, Target, Term, Tree},
     sorting::{is_in_order, members},
 };
-use crate::budget;
 use regorus::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

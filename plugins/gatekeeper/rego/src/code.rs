@@ -1,5 +1,5 @@
 //! The compiled form of Rego: a tree of rules, whose statements refer to variables by number.
-use super::builtins::Builtin;
+use crate::builtins::Builtin;
 use regorus::Value;
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Moves operands out of a negation, as OPA's compiler does. If `a.b` is undefined, `not f(a.b)` and `not c[a.b]` therefore fail,
 //! but `not a.b` and `not a.b == 1` hold.
-use super::{
+use crate::{
     builtins::Builtin,
     code::{Callee, Slot, Step, Term},
 };

@@ -1,5 +1,5 @@
 //! Reads the parts of the parser's syntax tree, above all references such as `a.b["c"][d]`, and checks those into `data`.
-use super::syntax::KEYWORD_MARK;
+use crate::syntax::KEYWORD_MARK;
 use regorus::{
     Value,
     unstable::{ArithOp, BinOp, BoolOp, Expr, Module, Span},

@@ -1,30 +1,23 @@
 //! The compiled Rego of a template. Each has its own tree of rules, since libraries of different templates share their names.
 use crate::{
     budget,
-    inventory::Version,
-    rego::{self, Compiled, Read},
+    compile::{Compiled, compile},
+    documents::value_at,
+    paths::{Read, package},
+    spec::Source,
+    syntax::parse,
 };
 use regorus::Value;
-use serde::Deserialize;
 use std::collections::BTreeSet;
 
 /// Bytes of Rego in a template. The budget cannot interrupt the compiler.
 const MAX_SOURCE: usize = 64 << 10;
-
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Source {
-    pub rego: String,
-    pub libs: Vec<String>,
-    pub version: String,
-}
 
 pub struct Program {
     compiled: Compiled,
     /// The path of the rule `violation`.
     rule: Vec<Value>,
     data: Value,
-    pub data_version: Version,
 }
 
 impl Program {
@@ -37,16 +30,16 @@ impl Program {
             "v1" => false,
             other => return Err(format!("the version {other:?} of Rego is unknown: expected v0 or v1")),
         };
-        let mut modules = vec![rego::parse("rego", &source.rego, is_v0)?];
+        let mut modules = vec![parse("rego", &source.rego, is_v0)?];
         for (index, lib) in source.libs.iter().enumerate() {
-            let module = rego::parse(&format!("libs[{index}]"), lib, is_v0)?;
-            if rego::package(&module).first() != Some(&"lib".into()) {
+            let module = parse(&format!("libs[{index}]"), lib, is_v0)?;
+            if package(&module).first() != Some(&"lib".into()) {
                 return Err(format!("the package of libs[{index}] must start with \"lib.\""));
             }
             modules.push(module);
         }
-        let rule = [rego::package(&modules[0]), vec!["violation".into()]].concat();
-        let compiled = rego::compile(&modules)?;
+        let rule = [package(&modules[0]), vec!["violation".into()]].concat();
+        let compiled = compile(&modules)?;
         let node = compiled.tree.find(&rule).map(|id| &compiled.tree.0[id]);
         if node.is_none_or(|node| node.arity.is_some_and(|arity| arity > 0)) {
             return Err("the Rego has no rule \"violation\"".to_owned());
@@ -55,7 +48,6 @@ impl Program {
             compiled,
             rule,
             data: Value::new_object(),
-            data_version: Version::new(),
         })
     }
 
@@ -68,12 +60,12 @@ impl Program {
         &self.compiled.reads
     }
 
-    pub fn set_data(&mut self, data: Value, version: Version) {
-        (self.data, self.data_version) = (data, version);
+    pub fn set_data(&mut self, data: Value) {
+        self.data = data;
     }
 
     pub fn violations(&self, input: Value) -> Result<Vec<String>, String> {
-        let result = rego::value_at(&self.compiled.tree, &self.rule, &self.data, input);
+        let result = value_at(&self.compiled.tree, &self.rule, &self.data, input);
         // A function that runs out of budget returns only a part of its result.
         budget::check()?;
         let message = |violation: &Value| match &violation["msg"] {

@@ -1,5 +1,5 @@
 //! Puts the rules of a template's modules into the tree of `data`, and compiles each of their bodies.
-use super::{
+use crate::{
     code::{Branch, Clause, Node, NodeId, Query, Step, Term, Tree},
     names::{Globals, Names},
     order::{MAX_ATTEMPTS, Stuck, order},

@@ -2,7 +2,7 @@
 //!
 //! As in OPA, the statements keep their order where they can. One that needs an unbound variable waits for the next pass. Afterwards
 //! it is known for each variable where it gets its value, so the evaluation never has to undo a binding.
-use super::code::{Collection, Query, Slot, Step, Term};
+use crate::code::{Collection, Query, Slot, Step, Term};
 use std::collections::BTreeSet;
 
 /// The most terms and statements that are tried for one template. Passes within nested comprehensions multiply.

@@ -1,10 +1,10 @@
 //! The operators, and the functions that OPA compiles into a policy but `regorus` lacks or has otherwise.
-use super::{
+use crate::{
+    budget,
     numbers::fold,
     paths::text,
     sorting::{compare, members},
 };
-use crate::budget;
 use regorus::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

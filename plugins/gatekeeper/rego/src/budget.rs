@@ -62,16 +62,14 @@ pub fn step() -> Result<(), String> {
     if is_spent() { check() } else { Ok(()) }
 }
 
-struct Meter;
+/// The allocator of a component that has a budget.
+pub struct Meter;
 
 /// Returns the bytes of a block with its header. A large one counts more: it misses the processor's caches, and leaves gaps as it grows.
 fn weight(layout: Layout) -> u64 {
     let bytes = layout.size() as u64;
     if bytes < 64 << 10 { bytes + 8 } else { 4 * bytes }
 }
-
-#[global_allocator]
-static ALLOCATOR: Meter = Meter;
 
 // SAFETY: each call goes to `System` unchanged, and the counting neither allocates nor panics.
 unsafe impl GlobalAlloc for Meter {

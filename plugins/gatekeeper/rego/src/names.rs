@@ -2,7 +2,7 @@
 //!
 //! A name is a declared variable from its declaration to the end of that body. Otherwise it is an import or a rule of the package.
 //! Any other name is a variable of the whole rule.
-use super::{
+use crate::{
     builtins::Builtin,
     code::{Callee, Collection, Query, Slot, Step, Target, Term, Tree},
     negation::negate,

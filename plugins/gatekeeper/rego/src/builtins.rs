@@ -1,6 +1,6 @@
 //! Finds a built-in function: among those in `functions`, those shared with the adapter for OPA's policies, or those of `regorus`.
-use super::functions::{FUNCTIONS, Function, is_json};
 use crate::budget;
+use crate::functions::{FUNCTIONS, Function, is_json};
 use rego_builtins::Term;
 use regorus::{
     Source, Value,

@@ -1,5 +1,5 @@
 //! Computes the values of rules and functions. A rule is evaluated when it is first read, and once for each `with` around it.
-use super::{
+use crate::{
     code::{Callee, Node, NodeId, Target, Tree},
     evaluate::{Context, Machine, Stop, defined, put},
 };
