@@ -1,5 +1,7 @@
 # The intended differences between Sampan and each peer. Beside its reason, an entry has a pattern for the report of a difference.
 
+opa: []
+
 # `refuses` and `accepts` say what Sampan does. A report has the edit and, on a second line, the message of the server that refuses it.
 kube-apiserver:
   - reason: Sampan does not support the field or the value, and refuses it instead of ignoring it.

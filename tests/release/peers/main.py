@@ -6,12 +6,13 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from peers import apiserver, nginx
+from peers import apiserver, nginx, opa
 from peers.trial import ROOT, Options, Processes, TrialError
 
 PEERS = {
     "kube-apiserver": apiserver.compare,
     "nginx": nginx.compare,
+    "opa": opa.compare,
 }
 
 # The generators find new inputs quickly up to this count.
