@@ -77,18 +77,29 @@ const FUNCTIONS: &[(&str, usize, Function)] = &[
     ("yaml.unmarshal", 1, yaml::unmarshal),
 ];
 
+/// The names and the numbers of arguments. A component that only compiles Rego reads these, and so links none of the functions.
+static SIGNATURES: [(&str, usize); FUNCTIONS.len()] = {
+    let (mut all, mut row) = ([("", 0); FUNCTIONS.len()], 0);
+    while row < all.len() {
+        all[row] = (FUNCTIONS[row].0, FUNCTIONS[row].1);
+        row += 1;
+    }
+    all
+};
+
 #[derive(Clone, Copy)]
 pub struct Builtin {
     pub name: &'static str,
     /// The number of arguments, without the result.
     pub arity: usize,
-    function: Function,
+    row: usize,
 }
 
 impl Builtin {
     pub fn named(name: &str) -> Option<Self> {
-        let &(name, arity, function) = FUNCTIONS.iter().find(|row| row.0 == name)?;
-        Some(Builtin { name, arity, function })
+        let row = SIGNATURES.iter().position(|row| row.0 == name)?;
+        let (name, arity) = SIGNATURES[row];
+        Some(Builtin { name, arity, row })
     }
 
     /// Returns `None` if the result is undefined. An error must fail the review.
@@ -96,7 +107,7 @@ impl Builtin {
         if arguments.len() != self.arity {
             return Err(format!("{} takes {} arguments", self.name, self.arity));
         }
-        let result = (self.function)(arguments);
+        let result = FUNCTIONS[self.row].2(arguments);
         failure::take().map_or(Ok(result), |why| Err(format!("{}: {why}", self.name)))
     }
 }
