@@ -3,7 +3,7 @@ use crate::{
     cache::parse,
     matching::{Match, Metadata},
 };
-use regorus::Value;
+use gatekeeper_rego::Json;
 use serde::Deserialize;
 
 #[derive(Default, Deserialize)]
@@ -18,7 +18,7 @@ pub struct Constraint {
 #[serde(default, rename_all = "camelCase")]
 pub struct Spec {
     pub r#match: Match,
-    pub parameters: Option<Value>,
+    pub parameters: Option<Json>,
     enforcement_action: Action,
     scoped_enforcement_actions: Vec<ScopedAction>,
 }

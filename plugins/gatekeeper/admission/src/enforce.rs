@@ -7,7 +7,7 @@ use crate::{
     matching::Header,
     template::Template,
 };
-use gatekeeper_rego::budget;
+use gatekeeper_rego::{Json, budget};
 use regorus::Value;
 use sampan_sdk::admission::{Verdict, cluster, review};
 use serde::Deserialize;
@@ -57,7 +57,7 @@ impl Enforcer {
             let Some(template) = template.filter(|template| template.reviews(&request.operation)) else {
                 continue;
             };
-            let parameters = constraint.spec.parameters.clone();
+            let parameters = constraint.spec.parameters.as_ref().map(|given| given.0.clone());
             insert(
                 &mut input,
                 &["parameters"],
@@ -122,7 +122,7 @@ impl Request {
 
     /// Returns Rego's `input` without the parameters. Its `review` is the AdmissionRequest with Gatekeeper's changes.
     fn input(&self, json: &str, mut namespace: Option<&str>) -> Result<Value, String> {
-        let mut review: Value = parse(json)?;
+        let Json(mut review) = parse(json)?;
         if self.operation == "DELETE" {
             let old = review["oldObject"].clone();
             insert(&mut review, &["object"], old);
@@ -133,7 +133,11 @@ impl Request {
             fields.remove(&Value::from("namespace"));
             namespace = None;
         }
-        insert(&mut review, &["namespaceObject"], parse(namespace.unwrap_or("null"))?);
+        insert(
+            &mut review,
+            &["namespaceObject"],
+            parse::<Json>(namespace.unwrap_or("null"))?.0,
+        );
         let mut input = Value::new_object();
         insert(&mut input, &["review"], review);
         Ok(input)

@@ -3,7 +3,7 @@ use crate::{
     cache::{Cache, parse},
     config::{Config, kind_in},
 };
-use gatekeeper_rego::{Read, budget};
+use gatekeeper_rego::{Json, Read, budget};
 use regorus::Value;
 use sampan_sdk::admission::cluster::{self, Kind};
 use serde::Deserialize;
@@ -16,7 +16,7 @@ type Name = (String, String);
 pub type Version = Vec<(Name, [Option<u64>; 2])>;
 
 #[derive(Default)]
-pub struct Inventory(BTreeMap<Name, Cache<Value>>);
+pub struct Inventory(BTreeMap<Name, Cache<Json>>);
 
 impl Inventory {
     pub fn refresh(&mut self, kinds: &BTreeSet<Name>, config: &Config) -> Result<Version, String> {
@@ -36,7 +36,7 @@ impl Inventory {
     pub fn data(&self, kinds: &BTreeSet<Name>, config: &Config) -> Result<Value, String> {
         let mut data = Value::new_object();
         for ((api_version, kind), objects) in self.0.iter().filter(|(name, _)| kinds.contains(name)) {
-            for object in objects.iter() {
+            for Json(object) in objects.iter() {
                 budget::check()?;
                 let field = |name: &str| object["metadata"][name].as_string().map_or("", |text| text);
                 let (namespace, name) = (field("namespace"), field("name"));

@@ -57,7 +57,12 @@ impl Builtin {
     pub fn call(&self, args: &[Value]) -> Result<Value, String> {
         let too_deep = || format!("{}: a value is nested too deeply", self.name);
         let result = match self.code {
-            Code::Own(function) => function(args),
+            Code::Own(function) => match function(args) {
+                None if self.name == "json.unmarshal" && is_json(&args[0]) => {
+                    return Err(format!("{}, or has a number or character out of range", too_deep()));
+                }
+                result => result,
+            },
             Code::Shared(shared) => {
                 // Matching allocates nothing.
                 if let Some(Value::String(text)) = searched(self.name).and_then(|index| args.get(index)) {
@@ -77,9 +82,6 @@ impl Builtin {
                     // OPA has a result beyond these limits, so an undefined one could hide a violation.
                     Err(error) if error.is::<regorus::LimitError>() || is_about_depth(&error.to_string()) => {
                         return Err(too_deep());
-                    }
-                    Err(_) if self.name == "json.unmarshal" && is_json(&args[0]) => {
-                        return Err(format!("{}, or has a number or character out of range", too_deep()));
                     }
                     other => other.ok(),
                 }

@@ -1,6 +1,7 @@
 //! The operators, and the functions that OPA compiles into a policy but `regorus` lacks or has otherwise.
 use crate::{
     budget,
+    json::Json,
     numbers::fold,
     paths::text,
     sorting::{compare, members},
@@ -48,6 +49,7 @@ pub const FUNCTIONS: &[(&str, usize, Function)] = &[
     ("json.filter", 2, |args| select_paths(args, true)),
     ("json.is_valid", 1, |args| Some(is_json(&args[0]).into())),
     ("json.remove", 2, |args| select_paths(args, false)),
+    ("json.unmarshal", 1, unmarshal),
     ("lower", 1, |args| change_case(&args[0], char::to_lowercase)),
     ("max", 1, max),
     ("min", 1, min),
@@ -121,6 +123,10 @@ fn flatten(args: &[Value]) -> Option<Value> {
 
 pub fn is_json(value: &Value) -> bool {
     text(value).is_some_and(|text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
+}
+
+fn unmarshal(args: &[Value]) -> Option<Value> {
+    Some(serde_json::from_str::<Json>(text(&args[0])?).ok()?.0)
 }
 
 fn range(args: &[Value]) -> Option<Value> {

@@ -21,6 +21,7 @@ mod documents;
 mod evaluate;
 mod functions;
 mod interpolation;
+mod json;
 mod names;
 mod negation;
 mod numbers;
@@ -31,6 +32,7 @@ mod sorting;
 mod spec;
 mod syntax;
 
+pub use json::Json;
 pub use paths::Read;
 pub use program::Program;
 pub use spec::Spec;

@@ -1,5 +1,5 @@
 //! Evaluates the expressions of `values.txt` in templates, and compares their values with those of `opa eval`.
-use super::{TEMPLATES, creation, denial, policy, review_of, template};
+use super::{TEMPLATES, creation, denial, object, policy, review, review_of, template};
 use serde_json::{Value, json};
 
 fn target(rules: &str, expression: &str) -> Value {
@@ -76,4 +76,16 @@ fn a_negation_that_iterates_holds_for_any_member() {
         "[list | some list in [[1], [1, 2]]; other(list)]",
     );
     assert_eq!(denial(policy("K", target, json!({}))), "[k] [[[1, 2]]]");
+}
+
+#[test]
+fn no_key_turns_an_object_into_a_number() {
+    let special = json!({"$serde_json::private::Number": "1"});
+    let stored = object("v1", "Pod", "shop", "web", special.clone());
+    let places = "[input.review.object.spec, input.parameters, data.inventory.namespace.shop.v1.Pod.web.spec]";
+    let target = target("", &format!("[type_name(one) | some one in {places}]"));
+    let mut objects = policy("K", target, json!({"parameters": special}));
+    objects.push(stored.clone());
+    let said = review(creation(&stored, objects)).denial;
+    assert_eq!(said.as_deref(), Some(r#"[k] [["object", "object", "object"]]"#));
 }
