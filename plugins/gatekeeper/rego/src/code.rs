@@ -71,7 +71,7 @@ pub enum Target {
     Data(Vec<Value>),
     /// The result of a function.
     Result(Callee),
-    /// The first function by the second.
+    /// The first function by the second, or by the value of a rule.
     Function(Callee, Callee),
 }
 

@@ -150,7 +150,9 @@ impl Machine<'_> {
             }
             (Some((_, result)), _) => Ok(result.clone()),
             (None, Callee::Builtin(builtin)) => defined(&builtin.call(arguments)?),
-            (None, Callee::Function(id)) if arguments.is_empty() => self.document(id)?.ok_or(Stop::Undefined),
+            (None, Callee::Function(id)) if self.tree.0[id].arity.unwrap_or_default() == 0 => {
+                self.document(id)?.ok_or(Stop::Undefined)
+            }
             (None, Callee::Function(id)) => self.function(id, arguments),
         }
     }

@@ -58,6 +58,7 @@ pub const FUNCTIONS: &[(&str, usize, Function)] = &[
         fold('*', &1_i64.into(), items(&args[0])?.iter().copied())
     }),
     ("sort", 1, sort),
+    ("strings.replace_n", 2, replace_each),
     ("substring", 3, substring),
     ("sum", 1, |args| {
         fold('+', &0_i64.into(), items(&args[0])?.iter().copied())
@@ -224,6 +225,27 @@ fn substring(args: &[Value]) -> Option<Value> {
     let start = usize::try_from(args[1].as_u64().ok()?).unwrap_or(usize::MAX);
     let length = usize::try_from(args[2].as_i64().ok()?).unwrap_or(usize::MAX);
     Some(String::from_iter(text(&args[0])?.chars().skip(start).take(length)).into())
+}
+
+/// The arguments are the replacements and the text. At each place the first key that fits counts, and an empty one fits once.
+fn replace_each(args: &[Value]) -> Option<Value> {
+    let pairs = args[0].as_object().ok()?.iter_sorted();
+    let pairs = pairs.map(|(old, new)| text(old).zip(text(new)));
+    let (pairs, mut rest) = (pairs.collect::<Option<Vec<_>>>()?, text(&args[1])?);
+    let (mut result, mut was_empty) = (String::new(), false);
+    while !budget::is_spent() {
+        budget::charge(10 * pairs.len() as u64);
+        let mut fitting = pairs.iter().filter(|(old, _)| rest.starts_with(old));
+        let found = fitting.find(|(old, _)| !(was_empty && old.is_empty()));
+        was_empty = found.is_some_and(|(old, _)| old.is_empty());
+        let next = || rest.chars().next().map(|next| &rest[..next.len_utf8()]);
+        let Some((old, new)) = found.copied().or_else(|| next().zip(next())) else {
+            break;
+        };
+        result += new;
+        rest = &rest[old.len()..];
+    }
+    Some(result.into())
 }
 
 /// `last` has the last two digits of the alphabet. As in Go, line breaks and the unused bits of the last digit are ignored.

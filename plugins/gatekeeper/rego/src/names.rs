@@ -4,9 +4,9 @@
 //! Any other name is a variable of the whole rule.
 use crate::{
     builtins::Builtin,
-    code::{Callee, Collection, Query, Slot, Step, Target, Term, Tree},
+    code::{Callee, Collection, NodeId, Query, Slot, Step, Target, Term, Tree},
     negation::negate,
-    paths::{Key, Read, Reference, dotted, error_at, operator, scalar, text, unexpected},
+    paths::{Key, Read, Reference, dotted, error_at, misread_comprehension, operator, scalar, text, unexpected},
 };
 use regorus::{
     Value,
@@ -179,6 +179,15 @@ impl<'a> Names<'a> {
     }
 
     pub fn term(&mut self, expr: &'a Expr) -> Result<Term, String> {
+        if let Some((kind, [heads, operands])) = misread_comprehension(expr) {
+            let or = Callee::Builtin(Builtin::named("or").ok_or_else(|| unexpected(expr))?);
+            let union = self
+                .terms(operands)?
+                .into_iter()
+                .reduce(|one, other| Term::Call(or, vec![one, other]));
+            let (body, heads) = (Vec::from_iter(union.map(Step::Test)), self.terms(heads)?);
+            return Ok(Term::Comprehension(kind, Query { body, heads }));
+        }
         let (name, operands) = match expr {
             Expr::Var { .. } | Expr::RefDot { .. } | Expr::RefBrack { .. } => {
                 return self.reference(Reference::of(expr));
@@ -283,11 +292,16 @@ impl<'a> Names<'a> {
         Some([self.globals.get(reference.name()?)?, &reference.constant()?[1..]].concat())
     }
 
+    fn node(&self, expr: &Expr) -> Option<NodeId> {
+        let path = self.global_path(expr).filter(|path| text(&path[0]) == Some("data"))?;
+        self.tree.find(&path[1..])
+    }
+
     /// Returns the function of this name, and the number of its arguments. A function of the policy hides a built-in one.
     fn callee(&self, name: &Expr) -> Option<(Callee, usize)> {
-        let path = self.global_path(name).filter(|path| text(&path[0]) == Some("data"));
-        let own = path.and_then(|path| self.tree.find(&path[1..]));
-        let own = own.and_then(|id| Some((Callee::Function(id), self.tree.0[id].arity?)));
+        let own = self
+            .node(name)
+            .and_then(|id| Some((Callee::Function(id), self.tree.0[id].arity?)));
         own.or_else(|| {
             let builtin = Builtin::named(&dotted(&Reference::of(name).constant()?))?;
             Some((Callee::Builtin(builtin), builtin.arity))
@@ -314,13 +328,19 @@ impl<'a> Names<'a> {
     }
 
     fn modifier(&mut self, with: &'a WithModifier) -> Result<(Target, Term), String> {
-        let function = |expr: &Expr| {
-            let is_variable = self.declared(Reference::of(expr).name()?, 0).is_some();
-            self.callee(expr).filter(|(_, arity)| *arity > 0 && !is_variable)
+        let is_global = |expr: &Expr| {
+            Reference::of(expr)
+                .name()
+                .is_some_and(|name| self.declared(name, 0).is_none())
         };
+        let function = |expr: &Expr| self.callee(expr).filter(|(_, arity)| *arity > 0 && is_global(expr));
+        let rule = |expr: &Expr| self.node(expr).filter(|_| is_global(expr));
         let target = match (function(&with.refr), function(&with.r#as), self.global_path(&with.refr)) {
             (Some((old, arity)), Some((new, its_arity)), _) if arity == its_arity => {
                 return Ok((Target::Function(old, new), Term::Value(Value::Null)));
+            }
+            (Some((old, _)), None, _) if let Some(id) = rule(&with.r#as) => {
+                return Ok((Target::Function(old, Callee::Function(id)), Term::Value(Value::Null)));
             }
             (Some((old, _)), ..) => Target::Result(old),
             (None, _, Some(path)) if text(&path[0]) == Some("data") => Target::Data(path[1..].to_vec()),

@@ -42,8 +42,9 @@ pub fn intersects(args: &[Term]) -> Option<Term> {
 pub fn contains_matches(args: &[Term]) -> Option<Term> {
     let (outers, inners, mut pairs) = (keyed(&args[0]), keyed(&args[1]), Vec::new());
     for (outer_key, outer) in &outers {
+        let outer = (*outer)?;
         for (inner_key, inner) in &inners {
-            if has((*outer)?, (*inner)?)? {
+            if has(outer, (*inner)?)? {
                 within(pairs.len(), MAX_ITEMS)?;
                 pairs.push(Term::Array(vec![outer_key.clone(), inner_key.clone()]));
             }
