@@ -1,6 +1,18 @@
 # The intended differences between Sampan and each peer. Beside its reason, an entry has a pattern for the report of a difference.
 
-opa: []
+# A report has OPA's result, Sampan's result, and the module. `spells` means that the results differ only in the text of numbers.
+opa:
+  - reason: Sampan prints a number in its shortest form with up to 17 digits. OPA keeps its text, or prints up to 20 digits.
+    spells: '.'
+
+  - reason: A rule has several values in a part that OPA skips. Sampan evaluates that part and fails, which refuses the write.
+    differs: '\nSampan has an error: .* has several values'
+
+  - reason: The parser refuses a template with a body that is only a union of sets.
+    differs: '\nSampan has a refusal: \S+ try parse as comprehension'
+
+  - reason: Sampan does not print a fraction in hexadecimal digits.
+    differs: '\nSampan has [^\n]*%!x\(float64='
 
 # `refuses` and `accepts` say what Sampan does. A report has the edit and, on a second line, the message of the server that refuses it.
 kube-apiserver:

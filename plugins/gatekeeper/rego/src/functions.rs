@@ -2,7 +2,7 @@
 use crate::{
     budget,
     json::Json,
-    numbers::fold,
+    numbers::{fold, to_number},
     paths::text,
     sorting::{compare, members},
 };
@@ -135,22 +135,6 @@ fn range(args: &[Value]) -> Option<Value> {
     let numbers = (from..=to).chain((to..=from).rev().filter(|_| to < from));
     let numbers = numbers.take_while(|_| !budget::is_spent());
     Some(numbers.map(Value::from).collect::<Vec<_>>().into())
-}
-
-/// Go also reads numbers that JSON does not have, such as `.5` and `010`.
-fn to_number(args: &[Value]) -> Option<Value> {
-    match &args[0] {
-        Value::Null => Some(0_i64.into()),
-        Value::Bool(value) => Some(i64::from(*value).into()),
-        Value::Number(_) => Some(args[0].clone()),
-        Value::String(text) => {
-            let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?;
-            Value::from_json_str(text)
-                .or_else(|_| Value::from_json_str(&number.to_string()))
-                .ok()
-        }
-        _ => None,
-    }
 }
 
 /// Returns each pair of a path and the value there, parents before their members.

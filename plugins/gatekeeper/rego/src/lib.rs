@@ -31,6 +31,7 @@ mod program;
 mod sorting;
 mod spec;
 mod syntax;
+mod unions;
 
 pub use json::Json;
 pub use paths::Read;

@@ -6,7 +6,8 @@ use crate::{
     builtins::Builtin,
     code::{Callee, Collection, NodeId, Query, Slot, Step, Target, Term, Tree},
     negation::negate,
-    paths::{Key, Read, Reference, dotted, error_at, misread_comprehension, operator, scalar, text, unexpected},
+    paths::{Key, Read, Reference, dotted, error_at, operator, scalar, text, unexpected},
+    unions::misread_comprehension,
 };
 use regorus::{
     Value,

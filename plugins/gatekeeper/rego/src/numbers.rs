@@ -1,5 +1,5 @@
 //! Computes with fractions as OPA does, which rounds each operand and result to 64 binary digits. With the 53 of an `f64`,
-//! `2.01 * 1000` would be below 2010, and a limit would compare otherwise than in OPA.
+//! `2.01 * 1000` would be below 2010, and a limit would compare otherwise than in OPA. It also reads numbers from text.
 use num_bigint::BigInt;
 use regorus::Value;
 use std::cmp::Ordering;
@@ -32,6 +32,43 @@ pub fn fold<'a>(operator: char, first: &Value, rest: impl Iterator<Item = &'a Va
             .value()
     };
     Some(precise().unwrap_or_else(|| result.into()))
+}
+
+pub fn to_number(args: &[Value]) -> Option<Value> {
+    match &args[0] {
+        Value::Null => Some(0_i64.into()),
+        Value::Bool(value) => Some(i64::from(*value).into()),
+        Value::Number(_) => Some(args[0].clone()),
+        Value::String(text) => read(&text.to_ascii_lowercase()),
+        _ => None,
+    }
+}
+
+/// Go also reads numbers that JSON does not have, such as `.5`, `010`, `1_000` and `0x1p4`.
+fn read(text: &str) -> Option<Value> {
+    let is_hex = text.contains('x');
+    let is_digit = |byte: u8| byte.is_ascii_digit() || (is_hex && (byte.is_ascii_hexdigit() || byte == b'x'));
+    let parts = Vec::from_iter(text.split('_'));
+    let joins_digits = |pair: &[&str]| {
+        pair[0].bytes().next_back().is_some_and(is_digit) && pair[1].bytes().next().is_some_and(is_digit)
+    };
+    let text = parts.windows(2).all(joins_digits).then(|| parts.concat())?;
+    let number = if is_hex { from_hex(&text) } else { text.parse().ok() };
+    let number = number.filter(|number| number.is_finite())?;
+    let exact = text.parse::<BigInt>().map(|whole| whole.to_string());
+    Value::from_numeric_string(&exact.unwrap_or_else(|_| number.to_string())).ok()
+}
+
+fn from_hex(text: &str) -> Option<f64> {
+    let (sign, rest) = text
+        .split_once("0x")
+        .filter(|(sign, _)| ["", "+", "-"].contains(sign))?;
+    let (digits, exponent) = rest.split_once('p').filter(|(digits, _)| !["", "."].contains(digits))?;
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let mut digits = whole.chars().chain(fraction.chars());
+    let mantissa = digits.try_fold(0.0, |high, digit| Some(16.0 * high + f64::from(digit.to_digit(16)?)))?;
+    let exponent = f64::from(exponent.parse::<i32>().ok()?) - 4.0 * fraction.len() as f64;
+    Some(if sign == "-" { -mantissa } else { mantissa } * exponent.exp2())
 }
 
 /// The number `mantissa` × 2^`exponent`.

@@ -1,8 +1,8 @@
 //! Reads the parts of the parser's syntax tree, above all references such as `a.b["c"][d]`, and checks those into `data`.
-use crate::{code::Collection, syntax::KEYWORD_MARK};
+use crate::syntax::KEYWORD_MARK;
 use regorus::{
     Value,
-    unstable::{ArithOp, BinOp, BoolOp, Expr, Module, Ref, Span},
+    unstable::{ArithOp, BinOp, BoolOp, Expr, Module, Span},
 };
 
 /// A reference into `data.inventory`. A part that is not a literal is `None`.
@@ -120,33 +120,6 @@ pub fn error_at(at: &Span, why: &str) -> String {
 
 pub fn unexpected(expr: &Expr) -> String {
     error_at(expr.span(), "this expression is not supported here")
-}
-
-/// OPA reads `[a | b | c]` as a comprehension whose body is `b | c`, and the parser as a collection with one union. Returns the kind,
-/// the heads and the operands in the body of such a comprehension.
-pub fn misread_comprehension(expr: &Expr) -> Option<(Collection, [Vec<&Ref<Expr>>; 2])> {
-    let (kind, key, mut head) = match expr {
-        Expr::Array { items, .. } if items.len() == 1 => (Collection::Array, None, &items[0]),
-        Expr::Set { items, .. } if items.len() == 1 => (Collection::Set, None, &items[0]),
-        Expr::Object { fields, .. } if fields.len() == 1 => (Collection::Object, Some(&fields[0].1), &fields[0].2),
-        _ => return None,
-    };
-    // A parenthesis or a comma after the union makes it a member.
-    let after = head.span().end as usize..expr.span().end as usize;
-    let is_bare = expr.span().source.contents().get(after)?.trim_start().len() == 1;
-    let mut operands = Vec::new();
-    while let Expr::BinExpr {
-        op: BinOp::Union,
-        lhs,
-        rhs,
-        ..
-    } = &**head
-    {
-        operands.insert(0, rhs);
-        head = lhs;
-    }
-    let is_term = !matches!(**head, Expr::ArithExpr { .. } | Expr::BinExpr { .. });
-    (is_bare && is_term && !operands.is_empty()).then(|| (kind, [key.into_iter().chain([head]).collect(), operands]))
 }
 
 /// Returns the built-in function of an infix operator.

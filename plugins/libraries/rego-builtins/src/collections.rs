@@ -21,7 +21,8 @@ pub fn range_step(args: &[Term]) -> Option<Term> {
 /// The arguments are the whole and the part.
 pub fn subset(args: &[Term]) -> Option<Term> {
     match args {
-        [Term::Array(whole), Term::Set(part)] => Some(has_all(whole, part).into()),
+        // In OPA, an empty array does not even have the empty set.
+        [Term::Array(whole), Term::Set(part)] => Some((!whole.is_empty() && has_all(whole, part)).into()),
         _ => has_part(&args[0], &args[1]).map(Term::Bool),
     }
 }

@@ -44,7 +44,7 @@ pub fn contains_matches(args: &[Term]) -> Option<Term> {
     for (outer_key, outer) in &outers {
         let outer = (*outer)?;
         for (inner_key, inner) in &inners {
-            if has(outer, (*inner)?)? {
+            if has(outer.text()?, (*inner)?.text()?)? {
                 within(pairs.len(), MAX_ITEMS)?;
                 pairs.push(Term::Array(vec![outer_key.clone(), inner_key.clone()]));
             }
@@ -54,7 +54,7 @@ pub fn contains_matches(args: &[Term]) -> Option<Term> {
 }
 
 /// A member is a text, or an array that starts with one. OPA minds another member only when it comes to it.
-fn keyed(collection: &Term) -> Vec<(Term, Option<&str>)> {
+fn keyed(collection: &Term) -> Vec<(Term, Option<&Term>)> {
     let members: Vec<(Term, &Term)> = match collection {
         Term::Array(items) => (0..).map(|index: usize| Term::number(index)).zip(items).collect(),
         Term::Set(items) => items.iter().cloned().zip(items).collect(),
@@ -63,8 +63,8 @@ fn keyed(collection: &Term) -> Vec<(Term, Option<&str>)> {
         _ => Vec::new(),
     };
     let texts = members.into_iter().map(|(key, member)| match member {
-        Term::Array(tuple) => (key, tuple.first().and_then(Term::text)),
-        _ => (key, member.text()),
+        Term::Array(tuple) => (key, tuple.first()),
+        _ => (key, member.text().and(Some(member))),
     });
     texts.collect()
 }

@@ -146,7 +146,8 @@ pub fn template_match(args: &[Term]) -> Option<Term> {
 pub fn glob_match(args: &[Term]) -> Option<Term> {
     let one = match &args[1] {
         Term::Null => ".".to_owned(),
-        Term::Array(delimiters) | Term::Set(delimiters) if delimiters.is_empty() => "[^.]".to_owned(),
+        Term::Set(_) => return None,
+        Term::Array(delimiters) if delimiters.is_empty() => "[^.]".to_owned(),
         delimiters => {
             let escaped = delimiters.items()?.iter().map(|item| item.text().map(quote));
             format!("[^{}]", escaped.collect::<Option<String>>()?)

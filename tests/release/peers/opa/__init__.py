@@ -1,5 +1,6 @@
 """Compares the results of OPA and of Sampan's Gatekeeper plugin on generated modules of Rego."""
 
+import re
 from random import Random
 
 from peers.opa import judge
@@ -9,6 +10,16 @@ from peers.opa.values import KEYS, document
 from peers.trial import Differences, Options, Processes
 
 COUNT = 6000
+
+# OPA keeps the text of a number, such as `.5`, `+1e3` or `-0`, and prints up to 20 digits of a fraction.
+SPELLED_NUMBER = r"[-+]?(\d*\.\d+|\d+e\d+)|\+\d+|-0+\b|\b0\d+"
+
+
+def respelled(result: str) -> str:
+    """Prints each number outside of strings in one way, with 14 digits."""
+    return re.sub(
+        rf'("(?:\\.|[^"])*")|{SPELLED_NUMBER}', lambda found: found[1] or f"{float(found[0]) + 0.0:.14g}", result
+    )
 
 
 def compare(processes: Processes, options: Options) -> int:
@@ -28,7 +39,8 @@ def compare(processes: Processes, options: Options) -> int:
         if ours == expected[name] or (name in failing and ours.startswith(judge.FAILS)):
             equal += 1
         else:
-            differences.add("differs", f"OPA has {expected[name]:.150}\nSampan has {ours:.150}\n{modules[name]}\n")
+            kind = "spells" if respelled(ours) == respelled(expected[name]) else "differs"
+            differences.add(kind, f"OPA has {expected[name]:.150}\nSampan has {ours:.150}\n{modules[name]}\n")
     return differences.finish(
         f"OPA accepts {len(expected)} of {count} modules, and fails on {len(failing)} of these. Equal results: {equal}."
     )

@@ -116,17 +116,18 @@ class Module:
         )
         return statement + modifier
 
-    def body(self, bound: list[str], depth: int) -> str:
+    def body(self, bound: list[str], depth: int, is_of_rule: bool = False) -> str:
         statements = [self.statement(bound, depth) for _ in range(self.random.randint(1, 3))]
-        # Only a declaration must stand before the uses of its variable.
-        if not any(":=" in statement or "some " in statement for statement in statements):
+        # Only a declaration must stand before the uses of its variable. In a comprehension, OPA's compiler can put such
+        # a use too early, and then it has no value.
+        if is_of_rule and not any(":=" in statement or "some " in statement for statement in statements):
             self.random.shuffle(statements)
         return "; ".join(statements)
 
     def clause(self, head: str, given: list[str]) -> str:
         """Each `@` in the head becomes a term."""
         bound = list(given)
-        body = self.body(bound, 1) if self.random.random() < 0.8 else ""
+        body = self.body(bound, 1, is_of_rule=True) if self.random.random() < 0.8 else ""
         first, *rest = head.split("@")
         return first + "".join(self.term(bound, 0) + part for part in rest) + (body and f" if {{ {body} }}")
 

@@ -57,13 +57,13 @@ def results(processes: Processes, modules: dict[str, str], parameters: object) -
         except OSError:
             processes.pause("OPA")
     found = {}
-    for name in modules:
+    for name, text in modules.items():
         if (folder / f"{name}.rego").exists():
             connection.request("POST", f"/v1/data/lib/{name}/text", json.dumps({"input": {"parameters": parameters}}))
             try:
                 found[name] = json.load(connection.getresponse()).get("result", FAILS)
             except http.client.RemoteDisconnected:
-                print(f"Not counted, since OPA closes the connection:\n{modules[name]}")
+                print(f"Not counted, since OPA closes the connection:\n{text}")
             except OSError as error:
-                raise TrialError(f"OPA does not answer ({error}) for\n{modules[name]}") from error
+                raise TrialError(f"OPA does not answer ({error}) for\n{text}") from error
     return found

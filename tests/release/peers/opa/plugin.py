@@ -22,10 +22,19 @@ violation contains {"msg": json.marshal(texts)} if {
 BATCH_BYTES = 40_000
 
 
+def package() -> Path:
+    """Returns the build of the tests if it is current. They have flags of their own, so cargo would compile it again."""
+    built = ROOT / "target/guests/gatekeeper"
+    sources = (file for folder in ("plugins", "wit") for file in (ROOT / folder).rglob("*.*"))
+    edited = max(file.stat().st_mtime for file in sources)
+    is_current = any(file.stat().st_mtime > edited for file in built.glob("gatekeeper-templates.wasm"))
+    return built if is_current else ROOT / "plugins/gatekeeper"
+
+
 class Plugin:
     def __init__(self, processes: Processes, binary: Path, parameters: object) -> None:
         self.server = start_sampan(processes, binary, is_strict=False)
-        install: list[str | Path] = [binary, "plugin", "install", ROOT / "plugins/gatekeeper"]
+        install: list[str | Path] = [binary, "plugin", "install", package(), "--timeout=5m"]
         done = subprocess.run(install, env=processes.environment, capture_output=True, text=True, check=False)
         if done.returncode:
             raise TrialError(f"the Gatekeeper plugin cannot be installed:\n{done.stderr[-2000:]}")
