@@ -11,6 +11,9 @@ opa:
   - reason: The parser refuses a template with a body that is only a union of sets.
     differs: '\nSampan has a refusal: \S+ try parse as comprehension'
 
+  - reason: A string of Sampan is UTF-8, so an empty text is found between characters, and not between bytes.
+    differs: '^OPA has [^\n]*\\x[89a-f].*:= (replace|strings\.replace_n)\('
+
   - reason: Sampan does not print a fraction in hexadecimal digits.
     differs: '\nSampan has [^\n]*%!x\(float64='
 

@@ -21,6 +21,9 @@ violation contains {"msg": json.marshal(texts)} if {
 # A template has at most 64 KiB of Rego.
 BATCH_BYTES = 40_000
 
+# The server cuts a long denial, and the results of this many modules usually fit.
+GROUP = 50
+
 
 def package() -> Path:
     """Returns the build of the tests if it is current. They have flags of their own, so cargo would compile it again."""
@@ -33,6 +36,11 @@ def package() -> Path:
 
 class Plugin:
     def __init__(self, processes: Processes, binary: Path, parameters: object) -> None:
+        # The tests have compiled the plugin into this cache.
+        cache = ROOT / "target/tmp/shared-cache"
+        cache.mkdir(parents=True, exist_ok=True)
+        (processes.directory / "sampan").mkdir()
+        (processes.directory / "sampan/cache").symlink_to(cache)
         self.server = start_sampan(processes, binary, is_strict=False)
         install: list[str | Path] = [binary, "plugin", "install", package(), "--timeout=5m"]
         done = subprocess.run(install, env=processes.environment, capture_output=True, text=True, check=False)
@@ -62,7 +70,9 @@ class Plugin:
                 if not place:
                     raise TrialError(f"Sampan refuses the template: {refusal}")
                 yield names.pop(int(place[1])), f"a refusal: {refusal[place.start() :]}"
-            for group in [[name for name in names if name not in failing], *([n] for n in names if n in failing)]:
+            others = [name for name in names if name not in failing]
+            groups = [others[start : start + GROUP] for start in range(0, len(others), GROUP)]
+            for group in groups + [[name] for name in names if name in failing]:
                 yield from self.evaluate(group)
 
     def store(self, libs: list[str]) -> str:
