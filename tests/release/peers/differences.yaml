@@ -14,8 +14,8 @@ opa:
   - reason: A string of Sampan is UTF-8, so an empty text is found between characters, and not between bytes.
     differs: '^OPA has [^\n]*\\x[89a-f].*:= (replace|strings\.replace_n)\('
 
-  - reason: Sampan does not print a fraction in hexadecimal digits.
-    differs: '\nSampan has [^\n]*%!x\(float64='
+  - reason: Sampan prints neither a fraction in hexadecimal digits nor an integer as a quoted character.
+    differs: '\nSampan has [^\n]*%!(x\(float64|q\(int)='
 
 # `refuses` and `accepts` say what Sampan does. A report has the edit and, on a second line, the message of the server that refuses it.
 kube-apiserver:

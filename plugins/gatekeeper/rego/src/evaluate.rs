@@ -267,13 +267,25 @@ impl Machine<'_> {
     }
 
     fn values(&mut self, terms: &[Term], frame: &mut [Value]) -> Result<Vec<Value>, Stop> {
-        terms.iter().map(|term| self.value(term, frame)).collect()
+        let mut rest = terms.iter();
+        std::iter::from_fn(|| Some(self.operand(rest.next()?, rest.as_slice(), frame))).collect()
+    }
+
+    /// OPA evaluates the calls among the `later` operands before a reference, so their errors count even if it is undefined.
+    fn operand(&mut self, term: &Term, later: &[Term], frame: &mut [Value]) -> Result<Value, Stop> {
+        let (value, is_call) = (self.value(term, frame), |term: &Term| matches!(term, Term::Call(..)));
+        if matches!(value, Err(Stop::Undefined)) && !is_call(term) {
+            for call in later.iter().filter(|term| is_call(term)) {
+                self.value(call, frame)?;
+            }
+        }
+        value
     }
 
     /// Operators have two arguments, and need no allocation for them.
     fn call_with(&mut self, callee: Callee, arguments: &[Term], frame: &mut [Value]) -> Result<Value, Stop> {
         if let [one, other] = arguments {
-            let arguments = [self.value(one, frame)?, self.value(other, frame)?];
+            let arguments = [self.operand(one, &arguments[1..], frame)?, self.value(other, frame)?];
             return self.call(callee, &arguments);
         }
         let arguments = self.values(arguments, frame)?;

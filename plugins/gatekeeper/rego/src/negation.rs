@@ -42,12 +42,12 @@ struct Mover<'a> {
 }
 
 impl Mover<'_> {
-    /// Moves the parts of a term that can be undefined.
+    /// Moves the parts of a term that can be undefined, or fail.
     fn whole(&mut self, term: &mut Term) {
         match term {
-            Term::Value(_) | Term::Var(_) | Term::Bind(_) | Term::Comprehension(..) => {}
+            Term::Value(_) | Term::Var(_) | Term::Bind(_) => {}
             Term::Literal(_, members) => members.iter_mut().for_each(|member| self.whole(member)),
-            Term::Input | Term::Data(_) | Term::Index(..) | Term::Call(..) => {
+            Term::Input | Term::Data(_) | Term::Index(..) | Term::Call(..) | Term::Comprehension(..) => {
                 let variable = Term::Var((self.new_variable)());
                 let operand = std::mem::replace(term, variable.clone());
                 self.steps.push(Step::Unify(variable, operand));
@@ -58,7 +58,7 @@ impl Mover<'_> {
     /// As [`Self::whole`], but a reference stays, without its keys.
     fn keys(&mut self, term: &mut Term) {
         match term {
-            Term::Input => {}
+            Term::Input | Term::Comprehension(..) => {}
             Term::Data(path) => path.iter_mut().for_each(|key| self.whole(key)),
             Term::Index(root, path) => {
                 self.keys(root);

@@ -14,6 +14,9 @@ PROGRAM = ROOT / "target/opa/bin/opa"
 # The result of a module whose evaluation fails.
 FAILS = "an error"
 
+# Only this many characters of a result are compared, so that it fits into a denial of Sampan.
+LENGTH = 1500
+
 # These are statements, or `docs/reference/gatekeeper.md` lists them as refused.
 LEFT_OUT = (
     r"(assign|eq|print|walk|json\.\w+_schema|regex.globs_match|strings.render_template|uuid.parse|yaml.marshal)$"
@@ -61,7 +64,7 @@ def results(processes: Processes, modules: dict[str, str], parameters: object) -
         if (folder / f"{name}.rego").exists():
             connection.request("POST", f"/v1/data/lib/{name}/text", json.dumps({"input": {"parameters": parameters}}))
             try:
-                found[name] = json.load(connection.getresponse()).get("result", FAILS)
+                found[name] = json.load(connection.getresponse()).get("result", FAILS)[:LENGTH]
             except http.client.RemoteDisconnected:
                 print(f"Not counted, since OPA closes the connection:\n{text}")
             except OSError as error:

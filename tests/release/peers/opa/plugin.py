@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from peers.apiserver.servers import NO_ANSWER, start_sampan
-from peers.opa.judge import FAILS
+from peers.opa.judge import FAILS, LENGTH
 from peers.trial import ROOT, Processes, TrialError
 
 TEMPLATES = "/apis/templates.gatekeeper.sh/v1/constrainttemplates"
@@ -15,8 +15,9 @@ CONSTRAINTS = "/apis/constraints.gatekeeper.sh/v1beta1/peer"
 
 REGO = """package peer
 violation contains {"msg": json.marshal(texts)} if {
-    texts := {name: sprintf("%v", [data.lib[name].result]) | input.review.object.data[name]}
-}"""
+    names := input.review.object.data
+    texts := {name: substring(sprintf("%v", [data.lib[name].result]), 0, LENGTH) | names[name]}
+}""".replace("LENGTH", str(LENGTH))
 
 # A template has at most 64 KiB of Rego.
 BATCH_BYTES = 40_000

@@ -65,8 +65,6 @@ def literal(random: Random, wanted: Type, place: str = "", depth: int = 2) -> st
         return json.dumps("".join(map(random.choice, parts)), ensure_ascii=False)
     if kind in ("null", "boolean", "number"):
         numbers = [*NUMBERS, 1_720_000_000_000_000_000] if place.startswith("time") else NUMBERS
-        # A long range would not fit into a denial.
-        numbers = [number for number in numbers if abs(number) < 100] if place.startswith("numbers") else numbers
         return json.dumps({"null": None, "boolean": random.random() < 0.5, "number": random.choice(numbers)}[kind])
 
     def member(of: Type) -> str:
