@@ -131,6 +131,7 @@ impl Machine<'_> {
         while let [step, rest @ ..] = steps {
             let holds = match step {
                 Step::Test(term) => !matches!(self.value(term, frame)?, Value::Bool(false)),
+                Step::Unify(call @ Term::Call(..), term) => self.value(call, frame)? == self.value(term, frame)?,
                 Step::Unify(pattern, term) => {
                     let value = self.value(term, frame)?;
                     self.fits(pattern, &value, frame)?
