@@ -12,7 +12,7 @@ from peers.trial import Differences, Options, Processes
 COUNT = 6000
 
 # OPA keeps the text of a number, such as `.5`, `+1e3` or `-0`, and prints up to 20 digits of a fraction.
-SPELLED_NUMBER = r"[-+]?(\d*\.\d+|\d+e\d+)|\+\d+|-0+\b|\b0\d+"
+SPELLED_NUMBER = r"[-+]?(\d*[._]\d+|\d+e\d+)|\+\d+|-0+\b|\b0\d+"
 
 
 def respelled(result: str) -> str:
