@@ -54,9 +54,15 @@ fn workload(cluster: &Cluster, kind: &str, name: &str) {
 
 fn autoscaler(kind: &str, name: &str, max: u32, metrics: &[Value]) -> Value {
     let policies = json!([{"type": "Pods", "value": 5, "periodSeconds": 1}]);
+    let version = if kind == "ReplicationController" {
+        "v1"
+    } else {
+        "apps/v1"
+    };
     json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
         "metadata": {"name": name, "annotations": {"sampan.dev/sample-seconds": "1"}},
-        "spec": {"scaleTargetRef": {"kind": kind, "name": name}, "maxReplicas": max, "metrics": metrics,
+        "spec": {"scaleTargetRef": {"apiVersion": version, "kind": kind, "name": name},
+            "maxReplicas": max, "metrics": metrics,
             "behavior": {"scaleUp": {"policies": policies}, "scaleDown": {"stabilizationWindowSeconds": 4}}}})
 }
 
@@ -195,8 +201,8 @@ fn bad_manifests_are_refused(cluster: &Cluster) {
         ("/spec/metrics/0/type", json!("Pods"), "required for type Pods"),
         ("/spec/metrics/0/resource/name", json!("gpu"), "not one of cpu, memory"),
         (
-            "/spec/metrics/0/resource/target/type",
-            json!("AverageValue"),
+            "/spec/metrics/0/resource/target",
+            json!({"type": "AverageValue"}),
             "averageValue: required",
         ),
         (

@@ -118,7 +118,7 @@ pub fn origins(text: &str) -> (Vec<String>, Option<String>) {
     let (valid, invalid): (Vec<_>, Vec<_>) = all.partition(is_valid);
     let problem = |one: &String| {
         format!(
-            "only its invalid entries are skipped, such as \"{one:.60}\": expected * or origins such as https://*.example.com"
+            "this holds only for its invalid entries, such as \"{one:.60}\": expected * or origins such as https://*.example.com"
         )
     };
     (valid, invalid.first().map(problem))
