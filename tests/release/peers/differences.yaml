@@ -34,7 +34,7 @@ kube-apiserver:
   - reason: The limit or quota would have no effect, since nothing counts this resource there.
     refuses: '(LimitRange|ResourceQuota) .*(does not apply to|is not counted|is negative|is not one of Container)'
 
-  - reason: Nodes measure only cpu and memory, and a target has one amount.
+  - reason: Nodes measure only cpu and memory, and a target has only one of the amounts that its metric can use.
     refuses: 'HorizontalPodAutoscaler .*(is not one of cpu, memory|expected one of them)'
 
   - reason: A term without requirements matches no node, so no pod could use the volume.

@@ -8,11 +8,13 @@ use crate::{
         MAX_LABEL_BYTES, bad_data_key, bad_dns_label, bad_label_key, bad_label_value, bad_name, is_data_key,
         is_dns_label, is_label_key, is_label_text,
     },
-    schema::MAX_REPORTED,
 };
 use sampan_api::{ApiError, Cause, LabelSelector, Meta, is_name, kinds, quantity, service_account::LIFETIMES};
 use serde_json::Value;
 use std::{fmt::Display, net::IpAddr};
+
+/// Limit of each list in a report: a small object can have millions of wrong values.
+pub const MAX_REPORTED: usize = 100;
 
 #[derive(Debug, Default)]
 pub struct Causes(pub Vec<Cause>);

@@ -1,5 +1,5 @@
 //! The rules that keep an object with its owners.
-use crate::{Causes, Document, schema::MAX_REPORTED};
+use crate::{Causes, Document, causes::MAX_REPORTED};
 use sampan_api::{ApiError, Key, LabelSelector, Meta, OwnerReference, Reason, kinds};
 use sampan_state::Snapshot;
 

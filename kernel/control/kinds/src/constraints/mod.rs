@@ -7,8 +7,9 @@ pub use changes::{check_change, immutable_fields};
 
 use crate::{
     Causes, Document, FieldValue,
+    causes::MAX_REPORTED,
     go_types::table::{Message, Table},
-    schema::{MAX_REPORTED, Path},
+    schema::Path,
     strategy::TypeRule,
     table,
     type_table::{Constraint, Field, FieldType, Schema, Scope, Support, Type},

@@ -128,7 +128,7 @@ fn an_empty_text_is_a_value_only_where_go_has_a_pointer() {
 #[test]
 fn a_long_list_of_wrong_items_gets_a_short_report() {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"readinessGates": vec![json!({}); 100_000]}});
-    assert_eq!(wrong_fields(&pod, Scope::Strict).len(), crate::schema::MAX_REPORTED);
+    assert_eq!(wrong_fields(&pod, Scope::Strict).len(), crate::causes::MAX_REPORTED);
 }
 
 #[test]

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{
     Causes, Document,
-    schema::{FieldType, MAX_REPORTED, Path, shown, wrong_scalar},
+    causes::MAX_REPORTED,
+    schema::{FieldType, Path, shown, wrong_scalar},
 };
 use sampan_api::{KindInfo, quantity};
 use serde_json::Value;

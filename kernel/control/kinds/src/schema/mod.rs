@@ -9,5 +9,5 @@ mod tests;
 pub use crate::type_table::{Constraint, Field, FieldType, ListMerge, Schema, Scope, Support, Type};
 pub use defaults::{complete, set_defaults};
 pub use path::Path;
-pub(crate) use read::{MAX_REPORTED, shown, wrong_scalar};
 pub use read::{SchemaReport, check, check_document};
+pub(crate) use read::{shown, wrong_scalar};

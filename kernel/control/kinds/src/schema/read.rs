@@ -3,13 +3,10 @@ use super::{
     Field, FieldType, Path, Schema, Support, Type,
     selectors::{self, Purpose},
 };
-use crate::{Document, FieldValue};
+use crate::{Document, FieldValue, causes::MAX_REPORTED};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{Cause, KindInfo, time::Timestamp};
 use serde_json::Value;
-
-/// Limit of each list in a report: a small object can have millions of wrong values.
-pub const MAX_REPORTED: usize = 100;
 
 /// The problems that a check of an object has found.
 #[derive(Debug, Default, PartialEq)]

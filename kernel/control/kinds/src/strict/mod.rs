@@ -4,7 +4,9 @@
 mod tests;
 
 use crate::{
-    Causes, Document, constraints,
+    Causes, Document,
+    causes::MAX_REPORTED,
+    constraints,
     formats::{self, Format},
     go_types, schema, table,
     type_table::Scope,
@@ -14,6 +16,21 @@ use sampan_api::{ApiError, Cause, Meta, rbac};
 
 /// The finalizers that need no domain.
 const STANDARD_FINALIZERS: [&str; 3] = ["kubernetes", "orphan", "foregroundDeletion"];
+
+/// The kinds whose names Kubernetes checks only at their creation.
+const NAMED_ONCE: [&str; 11] = [
+    "CSIDriver",
+    "CronJob",
+    "DaemonSet",
+    "Deployment",
+    "HorizontalPodAutoscaler",
+    "Lease",
+    "PriorityClass",
+    "ReplicaSet",
+    "ResourceQuota",
+    "Service",
+    "StatefulSet",
+];
 
 /// Limit of an object's annotations in bytes.
 const MAX_ANNOTATION_BYTES: usize = 256 << 10;
@@ -97,7 +114,7 @@ fn in_object(stored: Option<&Document>, object: &Document) -> Causes {
         (table::of(&object.kind).validate_strictly)(stored, object, &mut causes);
         constraints::check(object, Scope::Strict, &mut causes);
     }
-    causes.0.truncate(schema::MAX_REPORTED);
+    causes.0.truncate(MAX_REPORTED);
     causes
 }
 
@@ -157,8 +174,7 @@ fn names(is_update: bool, object: &Document, causes: &mut Causes) {
     let (strategy, meta) = (table::of(&object.kind), &object.metadata);
     let format: &Format = match object.kind.as_str() {
         _ if object.is_custom() => &formats::NAME,
-        // Kubernetes checks the names of these kinds only at their creation.
-        "CSIDriver" | "ReplicaSet" | "Service" | "StatefulSet" if is_update => &formats::PATH_SEGMENT,
+        kind if is_update && NAMED_ONCE.contains(&kind) => &formats::PATH_SEGMENT,
         _ if object.api_version.starts_with(rbac::GROUP) || strategy.is_freely_named => &formats::PATH_SEGMENT,
         "Namespace" | "StatefulSet" => &formats::DNS_LABEL,
         "Service" => &formats::IDENTIFIER,

@@ -1,6 +1,6 @@
 //! Tests of which defects of selectors are refused, and which get a warning.
 use super::REQUIRED;
-use crate::{Document, schema::MAX_REPORTED, testing::workload_spec, validate};
+use crate::{Document, causes::MAX_REPORTED, testing::workload_spec, validate};
 use sampan_api::{kinds, rpc::FieldValidation};
 use serde_json::{Value, json};
 
