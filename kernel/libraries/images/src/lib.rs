@@ -18,12 +18,12 @@ mod files;
 mod load;
 mod merged;
 mod pull;
+mod resolve;
 #[cfg(target_os = "linux")]
 mod rootfs;
 mod signal;
 mod spin;
 mod store;
-mod stored_manifest;
 mod unpack;
 mod user;
 mod verification;

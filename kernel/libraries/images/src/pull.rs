@@ -9,9 +9,9 @@ use crate::{
     pull_options::PullOptions,
     reference::Reference,
     registry::{Backoff, Registry, RequestFailure, transfer_time},
+    resolve,
     selection::Selected,
     store::{BlobWriter, Image, Store},
-    stored_manifest,
 };
 use bytes::Bytes;
 use futures::{
@@ -49,7 +49,8 @@ type Report<'a> = &'a (dyn Fn(Progress) + Send + Sync);
 
 impl Store {
     /// Pulls an image and stores its name. Blobs that are present are not fetched again, and one that another pull is
-    /// fetching is waited for. The registry always resolves the name; for an image that is present a HEAD request does.
+    /// fetching is waited for. The registry always resolves the name; for an image that is present or being
+    /// pulled, a HEAD request does.
     /// Dropping the future cancels the pull. The next pull continues the blobs that a failed or cancelled one has begun.
     ///
     /// # Errors
@@ -63,18 +64,11 @@ impl Store {
     ) -> Result<Image> {
         let report: Report<'_> = &progress;
         report(Progress::Resolving);
-        let wanted = reference.digest().map(|digest| digest.to_string());
-        let wanted = wanted.as_deref().or(reference.tag()).unwrap_or("latest");
         let mut failures = String::new();
         for mirror in options.mirrors.iter().filter(|mirror| mirror.serves(reference)) {
             let pull = async {
                 let registry = Registry::connect_mirror(mirror, reference, options).await?;
-                if let Some(stored) = stored_manifest::find(self, &registry, reference, wanted).await {
-                    return self.pull_from(&registry, stored, reference, options, report).await;
-                }
-                let top = registry.first_document(wanted).await?;
-                let selected = select(&registry, top, reference).await?;
-                self.pull_from(&registry, selected, reference, options, report).await
+                self.resolve_and_pull(&registry, reference, options, report, "").await
             };
             match pull.await {
                 done @ (Ok(_) | Err(ImageError::NoSpace { .. })) => return done,
@@ -85,15 +79,22 @@ impl Store {
             }
         }
         let registry = Registry::connect(reference, options).await?;
-        if let Some(stored) = stored_manifest::find(self, &registry, reference, wanted).await {
-            return self.pull_from(&registry, stored, reference, options, report).await;
-        }
-        let top = registry
-            .first_document(wanted)
+        self.resolve_and_pull(&registry, reference, options, report, &failures)
             .await
-            .map_err(|error| error.followed_by(&failures))?;
-        let selected = select(&registry, top, reference).await?;
-        self.pull_from(&registry, selected, reference, options, report).await
+    }
+
+    async fn resolve_and_pull(
+        &self,
+        registry: &Registry,
+        reference: &Reference,
+        options: &PullOptions,
+        report: Report<'_>,
+        failures: &str,
+    ) -> Result<Image> {
+        let mut share = self.inner.resolutions.join(registry.name(), reference).await;
+        let selected = resolve::manifest(self, registry, reference, share.received(), failures).await?;
+        share.offer(&selected);
+        self.pull_from(registry, selected, reference, options, report).await
     }
 
     /// Fetches what a manifest refers to, and stores it under the name `reference`.
@@ -199,11 +200,6 @@ impl Store {
         done(blob.size);
         Ok(())
     }
-}
-
-async fn select(registry: &Registry, top: (Vec<u8>, Digest), reference: &Reference) -> Result<Selected> {
-    let fetch = |digest: Digest| async move { registry.document_with_retries(&digest.to_string()).await };
-    Selected::below(top, reference, fetch).await
 }
 
 /// The download of a blob.

@@ -16,6 +16,7 @@ mod gc;
 pub(crate) mod inspect;
 mod lease;
 mod names;
+mod resolutions;
 mod single_flight;
 
 use crate::{
@@ -30,6 +31,7 @@ use crate::{
 use inspect::{Content, Inspected};
 use names::Names;
 use parking_lot::Mutex;
+use resolutions::Resolutions;
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use single_flight::SingleFlight;
@@ -120,6 +122,7 @@ pub(crate) struct Inner {
     pub(crate) root: PathBuf,
     pub(crate) blobs: Blobs,
     pub(crate) single_flight: SingleFlight,
+    pub(crate) resolutions: Resolutions,
     names: Mutex<Names>,
     /// Reference counts of leased digests. Lock `names` first.
     pins: Mutex<HashMap<Digest, usize>>,
@@ -147,6 +150,7 @@ impl Store {
         let inner = Inner {
             blobs,
             single_flight: SingleFlight::default(),
+            resolutions: Resolutions::default(),
             names: Mutex::new(names),
             pins: Mutex::default(),
             _lock: lock,

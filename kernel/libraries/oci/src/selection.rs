@@ -12,6 +12,7 @@ use crate::{
 const MAX_INDEXES: usize = 8;
 
 /// The manifest for this node.
+#[derive(Clone)]
 pub struct Selected {
     /// Digest of the manifest or index that the name refers to.
     pub top: Digest,

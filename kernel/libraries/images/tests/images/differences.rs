@@ -117,6 +117,20 @@ async fn indexes_may_be_nested() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pulls_at_the_same_time_count_as_one_and_each_asks_the_registry() {
+    let (registry, scratch) = (Documents::start(), TempStore::new());
+    registry.index("latest", &[registry.image("first", &Platform::here().architecture)]);
+    let six = || futures::future::join_all((0..6).map(|_| registry.pull(&scratch, "latest")));
+    let content = std::mem::take(&mut *registry.content.lock().unwrap());
+    assert!(six().await.iter().all(Result::is_err));
+    assert_eq!(registry.requests(), "GET GET GET GET GET GET");
+
+    *registry.content.lock().unwrap() = content;
+    assert!(six().await.iter().all(Result::is_ok));
+    assert_eq!(registry.requests(), "GET GET HEAD HEAD HEAD HEAD HEAD");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_image_that_is_present_takes_no_counted_pull() {
     let (registry, scratch) = (Documents::start(), TempStore::new());
     let here = Platform::here().architecture;
