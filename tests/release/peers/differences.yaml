@@ -63,6 +63,9 @@ kube-apiserver:
   - reason: RFC 3339 allows a time with small letters, and Sampan stores it with capitals.
     accepts: 'parsing time "[^"]*\dt\d'
 
+  - reason: An empty reclaim policy gets the default, which the stored class has, too.
+    accepts: 'update StorageClass \w+: reclaimPolicy = ""'
+
   - reason: Bytes are a text in base64. Go also reads them from a list of numbers.
     refuses: '\[\] is not a string in base64'
 

@@ -162,3 +162,13 @@ fn a_change_of_a_marked_field_is_found_in_its_scope() {
         Scope::Always
     ));
 }
+
+#[test]
+fn strict_rules_see_an_object_before_its_defaults() {
+    let strategy = json!({"type": "Recreate", "rollingUpdate": {"maxSurge": "25%"}});
+    let patched = json!({"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"strategy": strategy}});
+    assert!(wrong_fields(&patched, Scope::Strict).contains(&"spec.strategy.rollingUpdate".to_owned()));
+    let limits = json!([{"type": "PersistentVolumeClaim", "max": {"storage": null}}]);
+    let range = json!({"apiVersion": "v1", "kind": "LimitRange", "spec": {"limits": limits}});
+    assert_eq!(wrong_fields(&range, Scope::Strict), [""; 0]);
+}

@@ -1,6 +1,7 @@
 //! Deployments.
-use crate::{Causes, Document, FieldValue, Strategy, workload};
+use crate::{Causes, Document, FieldValue, Strategy, type_table::Scope, workload};
 use sampan_printers::columns::{AGE, NAME, standard};
+use serde_json::Value;
 
 /// Kubernetes' default of `progressDeadlineSeconds`.
 const PROGRESS_DEADLINE_SECONDS: i64 = 600;
@@ -9,6 +10,10 @@ pub(crate) const DEPLOYMENT: Strategy = Strategy {
     kinds: &["Deployment"],
     validate,
     validate_strictly: workload::validate_without_deadline,
+    // An update that changes only the type keeps the stored `rollingUpdate`, which the defaults then remove.
+    type_rules: &[("DeploymentStrategy", Scope::Strict, |strategy, causes| {
+        only_for_rolling_update("rollingUpdate", strategy, causes);
+    })],
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
     history: Some("replicasets.apps"),
@@ -29,14 +34,19 @@ pub(crate) const DEPLOYMENT: Strategy = Strategy {
     ..workload::WORKLOAD
 };
 
+fn only_for_rolling_update(field: &str, strategy: &Value, causes: &mut Causes) {
+    let is_wrong = strategy["type"] == "Recreate" && !strategy["rollingUpdate"].is_null();
+    causes.add_if(
+        is_wrong,
+        field,
+        "is only for type RollingUpdate: leave it out, or change the type",
+    );
+}
+
 fn validate(object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     workload::replicated(spec, causes);
-    let strategy = &spec["strategy"];
-    if strategy["type"] == "Recreate" && !strategy["rollingUpdate"].is_null() {
-        let message = "is only for type RollingUpdate: leave it out, or change the type";
-        causes.add("spec.strategy.rollingUpdate", message);
-    }
+    only_for_rolling_update("spec.strategy.rollingUpdate", &spec["strategy"], causes);
     let ready = spec["minReadySeconds"].number();
     let deadline = spec["progressDeadlineSeconds"].as_i64();
     let seconds = deadline.unwrap_or(PROGRESS_DEADLINE_SECONDS);

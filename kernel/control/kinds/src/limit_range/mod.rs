@@ -97,7 +97,7 @@ fn container_limits(item: &mut Map<String, Value>) -> Defaults {
 }
 
 fn bounds(item: &Value, causes: &mut Causes) {
-    let is_unbounded = item["min"]["storage"].is_null() && item["max"]["storage"].is_null();
+    let is_unbounded = item["min"].get("storage").is_none() && item["max"].get("storage").is_none();
     let message = "required: the least or the most storage";
     causes.add_if(item["type"] == "PersistentVolumeClaim" && is_unbounded, "max", message);
     for (name, ratio) in item["maxLimitRequestRatio"].entries() {
