@@ -75,7 +75,7 @@ pub struct Metadata {
     pub data: Map<String, Value>,
     /// The keys of `data` for objects of the cluster that are among the strings of a policy in Rego.
     pub cluster_keys: Vec<String>,
-    /// Whether a policy in Rego seems to take its `input` for the object.
+    /// The Rego policy seems to expect the object itself as its `input`.
     pub expects_object: bool,
 }
 

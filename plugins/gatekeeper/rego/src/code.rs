@@ -85,7 +85,7 @@ pub struct Branch {
 /// One definition of a rule. Each further branch is an `else`.
 pub struct Clause {
     pub branches: Vec<Branch>,
-    /// Whether the value is a member of a set.
+    /// The clause adds its value to a set.
     pub is_set: bool,
 }
 
@@ -99,9 +99,9 @@ pub struct Node {
     pub default: Option<Branch>,
     /// The number of arguments, if it is a function.
     pub arity: Option<usize>,
-    /// Whether it is an object even without members, as a package is.
+    /// The node is an object even without members, as a package is.
     pub is_object: bool,
-    /// Whether a clause computes keys. Its members can then lie within the children.
+    /// A clause of the node computes its keys, so it can add members to the node's children.
     pub has_computed_keys: bool,
 }
 

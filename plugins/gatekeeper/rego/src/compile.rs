@@ -94,7 +94,7 @@ fn value_or_true(value: Option<&Ref<Expr>>) -> Key<'_> {
 
 struct Compiler {
     compiled: Compiled,
-    /// What is left of [`MAX_ATTEMPTS`].
+    /// The number of attempts that remain of [`MAX_ATTEMPTS`].
     attempts: usize,
 }
 

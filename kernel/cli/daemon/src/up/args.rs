@@ -145,7 +145,7 @@ pub struct UpArgs {
     /// Addresses or ranges of load balancers whose connections to Ingresses begin with a header of the PROXY protocol
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = ingress_addresses::parse)]
     ingress_proxy_protocol: Vec<IpNet>,
-    /// Whose defaults Ingresses get; those of ingress-nginx include buffered request bodies, HSTS and normalised paths
+    /// Give Ingresses the defaults of this proxy; ingress-nginx buffers request bodies, sends HSTS and normalises paths
     /// [default: sampan]
     #[arg(long, value_name = "NAME", value_parser = ["sampan", NGINX])]
     ingress_defaults: Option<String>,

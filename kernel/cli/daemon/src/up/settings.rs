@@ -99,7 +99,7 @@ pub struct Settings {
     pub node_grace: Duration,
     /// Number of terminated pods that are kept; 0 keeps all.
     pub terminated_pods: usize,
-    /// Whether the server refuses the objects that only Kubernetes refuses.
+    /// The server refuses each object that Kubernetes refuses. Without this, it accepts those that work, with a warning.
     pub strict_validation: bool,
     /// Longest grace period of pods that are stopped with the node or with the host. It is short by default, for the
     /// temporary clusters of the demo and the benchmarks.

@@ -96,7 +96,7 @@ pub struct Writer {
     /// Answers TokenRequests and TokenReviews.
     pub authenticator: Arc<Authenticator>,
     pub generation: Generation,
-    /// Whether an object that only Kubernetes refuses is an error, and not a warning.
+    /// The server refuses each object that Kubernetes refuses. Without this, it accepts those that work, with a warning.
     pub strict_validation: bool,
 }
 

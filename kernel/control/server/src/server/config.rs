@@ -69,7 +69,7 @@ pub struct ServerConfig {
     /// Time for which events are kept.
     pub event_ttl: Duration,
     pub pod_gc: crate::PodGcConfig,
-    /// Whether the server refuses the objects that only Kubernetes refuses.
+    /// The server refuses each object that Kubernetes refuses. Without this, it accepts those that work, with a warning.
     pub strict_validation: bool,
     /// Schedule of snapshots; none: only on request.
     pub snapshots: Option<SnapshotSchedule>,

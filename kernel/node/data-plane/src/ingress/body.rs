@@ -27,7 +27,7 @@ enum Content {
     Passed(Incoming),
     /// From a backend of HTTP/1.1.
     Received(ResponseBody),
-    /// What is left of a received body that has failed.
+    /// The backend's body has failed, and the next poll returns this error.
     Failed(Arc<UpstreamError>),
     /// From a filter, or to one.
     Filtered(FilterBody),

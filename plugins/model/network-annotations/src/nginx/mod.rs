@@ -47,7 +47,7 @@ pub struct Settings {
     /// The header `Host` for the backend.
     pub upstream_host: Option<String>,
     pub timeout_seconds: Option<u32>,
-    /// Whether the proxy gathers the bodies of requests. None: the node's default decides.
+    /// If true, the proxy buffers the body of each request. Without a value, the node's default applies.
     pub buffers_bodies: Option<bool>,
     pub redirect: Option<Redirect>,
     /// The path that `/` is redirected to.

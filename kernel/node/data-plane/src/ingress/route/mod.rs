@@ -22,7 +22,7 @@ pub struct CompiledRoute {
     pub(super) outcomes: Arc<Outcomes>,
     /// At least one, each after the sum of the weights up to it.
     pub(super) targets: Vec<(u64, CompiledTarget)>,
-    /// Whether the bodies of requests are gathered. None: the node's default decides.
+    /// If true, the proxy buffers the body of each request. Without a value, the node's default applies.
     pub(super) buffers_bodies: Option<bool>,
     turn: Turn,
 }
