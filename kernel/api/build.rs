@@ -13,6 +13,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "sampan/v1/certificates.proto",
         "sampan/v1/keys.proto",
         "sampan/v1/tunnels.proto",
+        "sampan/v1/images.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);

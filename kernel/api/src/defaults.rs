@@ -58,6 +58,9 @@ changes! {
     AuditCommands "audit-exec-commands" "0.4"
         "The audit log omits the commands of exec."
         "The audit log has the commands of exec, with any passwords among their arguments.";
+    ImageSharing "image-sharing" "0.4"
+        "A node gets images only from registries, and from loads while it is ready."
+        "A node fetches the layers of its pods' images from other nodes, and gets the images that were loaded before it joined.";
     NodeRevocation "node-revocation" "0.3"
         "A deleted node keeps a valid certificate, and returns when its agent restarts."
         "Deleting a Node revokes its certificate, so the machine must join again. Nodes that were deleted earlier stay valid.";
@@ -161,7 +164,10 @@ mod tests {
         assert_eq!(Defaults::of_cluster(None).names().len(), CHANGES.len());
         assert_eq!(kept(&json!({"level": 11})).len(), CHANGES.len());
         assert_eq!(kept(&json!({"level": 12, VERSION_FIELD: "0.3"})).len(), CHANGES.len());
-        assert_eq!(kept(&json!({"level": 12})), ["audit-exec-commands", "deleted-files"]);
+        assert_eq!(
+            kept(&json!({"level": 12})),
+            ["audit-exec-commands", "image-sharing", "deleted-files"]
+        );
         for version in [CURRENT, "0.10"] {
             assert_eq!(kept(&json!({"level": 12, VERSION_FIELD: version})), [""; 0]);
         }
@@ -171,7 +177,7 @@ mod tests {
     fn the_choices_of_an_operator_win() {
         let choices = json!({"swap": true, "audit-exec-commands": false, "of-a-later-version": true});
         let names = kept(&json!({"level": 12, KEPT_FIELD: choices}));
-        assert_eq!(names, ["swap", "deleted-files"]);
+        assert_eq!(names, ["image-sharing", "swap", "deleted-files"]);
         assert!(Defaults::of_names(&names).keeps(Setting::Swap));
     }
 }

@@ -73,7 +73,7 @@ fn a_snapshot_of_format_3_is_restored_whole() {
 #[test]
 fn a_snapshot_of_format_4_is_restored_whole() {
     let kept = is_restored_whole("format-4").ok("defaults -o jsonpath={.items[*].name}");
-    assert_eq!(kept.trim(), "audit-exec-commands deleted-files");
+    assert_eq!(kept.trim(), "audit-exec-commands image-sharing deleted-files");
 }
 
 fn is_restored_whole(format: &str) -> TestServer {

@@ -14,9 +14,13 @@
 mod build;
 mod builtin;
 mod config;
+mod download;
 mod files;
+#[cfg(target_os = "linux")]
+mod layers;
 mod load;
 mod merged;
+mod peers;
 mod pull;
 mod resolve;
 #[cfg(target_os = "linux")]
@@ -35,7 +39,8 @@ use sampan_oci::{archive, digest, error, manifest, platform, pull_options, refer
 pub use build::{BaseImage, BaseLayers, BuildSource, build_archive, resolve_owner};
 pub use config::ImageConfig;
 pub use files::{FileContent, FileEntry, FileKind, Files, LocalFile, files_below};
-pub use pull::Progress;
+pub use peers::{Chunks, FindPeers, Peer};
+pub use pull::{NodeOptions, Progress};
 #[cfg(target_os = "linux")]
 pub use rootfs::{Prepared, PreparedComponent};
 pub use sampan_oci::{
@@ -46,7 +51,7 @@ pub use sampan_oci::{
 };
 pub use signal::signal_number;
 pub use spin::SpinComponent;
-pub use store::{Image, Kind, Lease, Removed, Store};
+pub use store::{BlobReader, Image, Kind, Lease, Removed, Store};
 #[cfg(target_os = "linux")]
 pub use unpack::unpack_layer;
 pub use unpack::{UnpackLimits, list_archive};

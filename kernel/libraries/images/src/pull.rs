@@ -3,27 +3,24 @@
 use crate::{
     config::ConfigFile,
     digest::Digest,
+    download::Download,
     error::{ImageError, Result, blocking},
-    manifest::{Descriptor, Manifest, WASM_CONFIG, is_wasm_layer},
+    manifest::{Descriptor, Manifest, OCI_MANIFEST, WASM_CONFIG, is_wasm_layer},
+    peers::{FindPeers, Peer, Peers},
     platform,
     pull_options::PullOptions,
     reference::Reference,
-    registry::{Backoff, Registry, RequestFailure, transfer_time},
+    registry::{Registry, transfer_time},
     resolve,
     selection::Selected,
-    store::{BlobWriter, Image, Store},
+    store::{ActivePull, Arrival, Image, Lease, Store},
 };
-use bytes::Bytes;
 use futures::{
     FutureExt,
     stream::{self, StreamExt, TryStreamExt},
 };
-use std::time::Duration;
-use tokio::{
-    sync::mpsc,
-    task::JoinHandle,
-    time::{Instant, timeout_at},
-};
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// Progress of a pull.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +42,28 @@ pub enum Progress {
     },
 }
 
-type Report<'a> = &'a (dyn Fn(Progress) + Send + Sync);
+/// What a node does in a pull besides fetching from the registry.
+#[derive(Clone, Copy, Default)]
+pub struct NodeOptions<'a> {
+    /// Unpack the layers of a container while they arrive, which needs root. [`Store::prepare`] reports what fails in that.
+    pub unpacks: bool,
+    pub peers: Option<FindPeers<'a>>,
+}
+
+/// The arguments of a pull.
+struct Pull<'a> {
+    store: &'a Store,
+    reference: &'a Reference,
+    options: &'a PullOptions,
+    node: NodeOptions<'a>,
+    report: &'a (dyn Fn(Progress) + Send + Sync),
+}
+
+/// Where the blobs of a manifest come from.
+struct Sources<'a> {
+    peers: Peers<'a>,
+    registry: Option<&'a Registry>,
+}
 
 impl Store {
     /// Pulls an image and stores its name. Blobs that are present are not fetched again, and one that another pull is
@@ -62,15 +80,36 @@ impl Store {
         options: &PullOptions,
         progress: impl Fn(Progress) + Send + Sync,
     ) -> Result<Image> {
-        let report: Report<'_> = &progress;
+        self.pull_on_node(reference, options, NodeOptions::default(), &progress)
+            .await
+    }
+
+    /// Like [`Store::pull`], with what only a node can do.
+    ///
+    /// # Errors
+    /// As [`Store::pull`].
+    pub async fn pull_on_node(
+        &self,
+        reference: &Reference,
+        options: &PullOptions,
+        node: NodeOptions<'_>,
+        report: &(dyn Fn(Progress) + Send + Sync),
+    ) -> Result<Image> {
+        let pull = Pull {
+            store: self,
+            reference,
+            options,
+            node,
+            report,
+        };
         report(Progress::Resolving);
         let mut failures = String::new();
         for mirror in options.mirrors.iter().filter(|mirror| mirror.serves(reference)) {
-            let pull = async {
+            let from_mirror = async {
                 let registry = Registry::connect_mirror(mirror, reference, options).await?;
-                self.resolve_and_pull(&registry, reference, options, report, "").await
+                pull.run(&registry, "").await
             };
-            match pull.await {
+            match from_mirror.await {
                 done @ (Ok(_) | Err(ImageError::NoSpace { .. })) => return done,
                 Err(error) => {
                     tracing::info!(%mirror, %error, "cannot pull from a mirror");
@@ -79,83 +118,127 @@ impl Store {
             }
         }
         let registry = Registry::connect(reference, options).await?;
-        self.resolve_and_pull(&registry, reference, options, report, &failures)
-            .await
+        pull.run(&registry, &failures).await
     }
 
-    async fn resolve_and_pull(
+    /// Copies an image that was built or loaded on other nodes, and stores it as loaded. The caller vouches that the name
+    /// refers to `top`, whose manifest for this node is `manifest`.
+    ///
+    /// # Errors
+    /// [`ImageError::NotFound`] with the failure of each peer, [`ImageError::WrongPlatform`], [`ImageError::NoSpace`].
+    pub async fn copy_from_peers(
         &self,
-        registry: &Registry,
         reference: &Reference,
-        options: &PullOptions,
-        report: Report<'_>,
-        failures: &str,
+        [top, manifest]: [Digest; 2],
+        peers: Vec<Peer>,
+        unpacks: bool,
     ) -> Result<Image> {
-        let mut share = self.inner.resolutions.join(registry.name(), reference).await;
-        let selected = resolve::manifest(self, registry, reference, share.received(), failures).await?;
+        let peers = Peers::only_source(peers, manifest);
+        let bytes = peers.manifest().await.ok_or_else(|| peers.not_found(reference))?;
+        let selected = Selected {
+            top,
+            descriptor: Descriptor::new(OCI_MANIFEST, manifest, bytes.len() as u64),
+            manifest: Manifest::parse(&bytes, &format!("manifest {manifest}"))?,
+            bytes,
+        };
+        let pull = Pull {
+            store: self,
+            reference,
+            options: &PullOptions::default(),
+            node: NodeOptions { unpacks, peers: None },
+            report: &|_| {},
+        };
+        pull.fetch_image(&Sources { peers, registry: None }, selected).await
+    }
+}
+
+impl Pull<'_> {
+    /// `failures` of the mirrors are added to an error.
+    async fn run(&self, registry: &Registry, failures: &str) -> Result<Image> {
+        let (store, reference) = (self.store, self.reference);
+        let mut share = store.inner.resolutions.join(registry.name(), reference).await;
+        let selected = resolve::manifest(store, registry, reference, share.received(), failures).await?;
         share.offer(&selected);
-        self.pull_from(registry, selected, reference, options, report).await
+        let sources = Sources {
+            peers: Peers::before_registry(self.node.peers, selected.descriptor.digest),
+            registry: Some(registry),
+        };
+        self.fetch_image(&sources, selected).await
     }
 
-    /// Fetches what a manifest refers to, and stores it under the name `reference`.
-    async fn pull_from(
-        &self,
-        registry: &Registry,
-        selected: Selected,
-        reference: &Reference,
-        options: &PullOptions,
-        report: Report<'_>,
-    ) -> Result<Image> {
+    /// Fetches what a manifest refers to, and stores it under the pull's name.
+    async fn fetch_image(&self, sources: &Sources<'_>, selected: Selected) -> Result<Image> {
         let Selected {
             top,
             descriptor,
             bytes,
             manifest,
         } = selected;
-        let mut lease = self.lease();
+        let mut lease = self.store.lease();
         lease.add(descriptor.digest);
         for blob in manifest.blobs() {
-            if blob.size > options.max_blob {
-                let limit = format!("{} bytes", options.max_blob);
-                return Err(ImageError::too_large(
-                    format!("blob {} of {}", blob.digest, reference.familiar()),
-                    limit,
-                ));
+            if blob.size > self.options.max_blob {
+                let what = format!("blob {} of {}", blob.digest, self.reference.familiar());
+                return Err(ImageError::too_large(what, format!("{} bytes", self.options.max_blob)));
             }
             lease.add(blob.digest);
         }
-        self.fetch(registry, &manifest.config, report).await?;
+        let active = self.store.begin_pull(self.reference, &manifest);
+        self.fetch(sources, &manifest.config, &active).await?;
         if platform::declared(&descriptor).is_none() {
-            self.check_platform(reference, &manifest).await?;
+            self.check_platform(&manifest).await?;
         }
         // Boxed, because otherwise the compiler cannot prove that the future is `Send`.
-        let fetches: Vec<_> = manifest
-            .layers
-            .iter()
-            .map(|layer| self.fetch(registry, layer, report).boxed())
-            .collect();
-        stream::iter(fetches)
-            .buffer_unordered(options.parallel.max(1))
-            .try_collect::<()>()
-            .await?;
-        let (store, name, login) = (self.clone(), reference.clone(), registry.login);
+        let fetches = Vec::from_iter(
+            manifest
+                .layers
+                .iter()
+                .map(|layer| self.fetch(sources, layer, &active).boxed()),
+        );
+        let fetches = stream::iter(fetches).buffer_unordered(self.options.parallel.max(1));
+        let unpacking = self.unpack(&manifest, descriptor.digest, &active, &mut lease);
+        futures::future::try_join(fetches.try_collect::<()>(), unpacking.map(Ok)).await?;
+        let (store, name) = (self.store.clone(), self.reference.clone());
+        let login = sources.registry.map(|registry| registry.login);
         let image = blocking(move || {
             store.inner.blobs.put(&bytes)?;
-            store.adopt_pulled(&name, top, &descriptor, login)
+            match login {
+                Some(login) => store.adopt_pulled(&name, top, &descriptor, login),
+                None => store.adopt(&name, top, &descriptor),
+            }
         });
         let image = image.await?;
-        drop(lease);
-        report(Progress::Done { digest: top });
+        drop((lease, active));
+        (self.report)(Progress::Done { digest: top });
         Ok(image)
     }
 
+    /// A failure may come from bytes that the download then replaces, so it does not fail the pull.
+    #[cfg(target_os = "linux")]
+    async fn unpack(&self, manifest: &Manifest, digest: Digest, active: &Arc<ActivePull>, lease: &mut Lease) {
+        if !self.node.unpacks {
+            return;
+        }
+        let (blobs, manifest) = (self.store.inner.blobs.clone(), manifest.clone());
+        let layers = blocking(move || crate::store::inspect::Inspected::container_layers(&blobs, &manifest, &digest));
+        let layers = layers.await.unwrap_or_default();
+        layers.iter().for_each(|layer| lease.add(layer.chain_id));
+        if let Err(error) = self.store.unpack_layers(&layers, Some(active)).await {
+            tracing::debug!(%error, "cannot unpack a layer during its download");
+        }
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    async fn unpack(&self, _: &Manifest, _: Digest, _: &Arc<ActivePull>, _: &mut Lease) {}
+
     /// Checks the platform before gigabytes of layers are fetched.
-    async fn check_platform(&self, reference: &Reference, manifest: &Manifest) -> Result<()> {
+    async fn check_platform(&self, manifest: &Manifest) -> Result<()> {
+        let reference = self.reference;
         let is_wasm = manifest.layers.iter().any(|layer| is_wasm_layer(&layer.media_type));
         if is_wasm || manifest.config.media_type == WASM_CONFIG {
             return Ok(());
         }
-        let (blobs, digest) = (self.inner.blobs.clone(), manifest.config.digest);
+        let (blobs, digest) = (self.store.inner.blobs.clone(), manifest.config.digest);
         let what = format!("config of {}", reference.familiar());
         let platform = blocking(move || Ok(ConfigFile::parse(&blobs.document(&digest)?, &what)?.platform())).await?;
         if platform.runs_here() {
@@ -166,25 +249,30 @@ impl Store {
     }
 
     /// Fetches a blob unless it is present.
-    async fn fetch(&self, registry: &Registry, blob: &Descriptor, report: Report<'_>) -> Result<()> {
-        let done = |done| {
-            report(Progress::Blob {
-                digest: blob.digest,
-                done,
-                total: blob.size,
-            })
-        };
-        let mut may_start_over = true;
+    async fn fetch(&self, sources: &Sources<'_>, blob: &Descriptor, active: &ActivePull) -> Result<()> {
+        let (inner, digest, total) = (&self.store.inner, blob.digest, blob.size);
+        let done = |done| (self.report)(Progress::Blob { digest, done, total });
+        let (mut may_start_over, mut peers_tried) = (true, 0);
         loop {
-            let flight = self.inner.single_flight.enter(blob.digest).await;
-            if self.inner.blobs.has(blob) {
+            let flight = inner.single_flight.enter(digest).await;
+            if inner.blobs.has(blob) {
                 break;
             }
             done(0);
-            let (blobs, wanted) = (self.inner.blobs.clone(), blob.clone());
+            let (blobs, wanted) = (inner.blobs.clone(), blob.clone());
             let writer = blocking(move || blobs.resume(&wanted, flight)).await?;
+            if let Some(peer) = sources.peers.next(&mut peers_tried).await {
+                sources.peers.download(peer, blob, writer).await?;
+                continue;
+            }
+            let registry = sources
+                .registry
+                .ok_or_else(|| sources.peers.not_found(self.reference))?;
             let is_resumed = writer.written() > 0;
-            let deadline = Instant::now() + Duration::from_secs(60) + transfer_time(blob.size);
+            if !is_resumed {
+                active.advance(digest, Arrival::Streaming);
+            }
+            let deadline = Instant::now() + Duration::from_secs(60) + transfer_time(total);
             let download = Download {
                 registry,
                 blob,
@@ -192,131 +280,13 @@ impl Store {
                 deadline,
             };
             match download.run(writer).await {
-                // A power cut or another registry may have left wrong bytes, which are gone now.
+                // A power cut, another registry or a peer may have left wrong bytes, which are gone now.
                 Err(ImageError::DigestMismatch { .. }) if is_resumed && may_start_over => may_start_over = false,
                 result => break result?,
             }
         }
-        done(blob.size);
+        active.advance(digest, Arrival::Verified);
+        done(total);
         Ok(())
-    }
-}
-
-/// The download of a blob.
-struct Download<'a, F> {
-    registry: &'a Registry,
-    blob: &'a Descriptor,
-    done: &'a F,
-    deadline: Instant,
-}
-
-impl<F: Fn(u64)> Download<'_, F> {
-    /// Completes and stores the blob. Each attempt resumes where the last one stopped, if the registry supports it.
-    async fn run(&self, writer: BlobWriter) -> Result<()> {
-        let (mut writer, mut backoff) = (Some(writer), Backoff::default());
-        let writer = loop {
-            let before = writer.as_ref().map_or(0, BlobWriter::written);
-            match self.attempt(&mut writer).await {
-                Ok(writer) => break writer,
-                Err(failure) => {
-                    if writer.as_ref().is_some_and(|writer| writer.written() > before) {
-                        backoff.reset();
-                    }
-                    backoff.pause(failure).await?;
-                }
-            }
-        };
-        let blob = self.blob.clone();
-        let what = format!("blob {} in registry {}", blob.digest, self.registry.name());
-        blocking(move || writer.commit_as(&blob, &what)).await
-    }
-
-    /// Returns the writer if the blob is complete. Otherwise puts it back with the bytes received so far.
-    async fn attempt(&self, writer: &mut Option<BlobWriter>) -> Result<BlobWriter, RequestFailure> {
-        if let Some(complete) = writer.take_if(|writer| writer.written() == self.blob.size) {
-            return Ok(complete);
-        }
-        let offset = writer.as_ref().map_or(0, BlobWriter::written);
-        let late = || self.registry.unreachable("it sends too slowly");
-        let answer = timeout_at(self.deadline, self.registry.blob(self.blob, offset)).await;
-        let (mut response, begins) = answer.map_err(|_| late())??;
-        let Some(mut taken) = writer.take() else {
-            return Err(ImageError::malformed("download", "an earlier write failed").into());
-        };
-        if begins != offset {
-            taken.restart()?;
-        }
-        let mut seen = begins;
-        let (chunks, pump) = BlobSink::start(taken);
-        let broken = loop {
-            let chunk = match timeout_at(self.deadline, self.registry.chunk(&mut response)).await {
-                Ok(Ok(Some(chunk))) => chunk,
-                Ok(Ok(None)) => break None,
-                Ok(Err(failure)) => break Some(failure),
-                Err(_) => break Some(late().into()),
-            };
-            seen += chunk.len() as u64;
-            if seen > self.blob.size {
-                break Some(self.longer().into());
-            }
-            if chunks.send(chunk).await.is_err() {
-                // The writer failed; `finish` returns its error.
-                break None;
-            }
-            // Completion is reported only after the digest was verified.
-            if seen < self.blob.size {
-                (self.done)(seen);
-            }
-        };
-        drop(chunks);
-        let mut written = pump.finish().await?;
-        if seen > self.blob.size {
-            written.restart()?;
-        }
-        match broken {
-            None if seen < self.blob.size => {
-                *writer = Some(written);
-                Err(self
-                    .registry
-                    .unreachable("the connection ended in the middle of a blob")
-                    .transient())
-            }
-            None => Ok(written),
-            Some(_) if seen == self.blob.size => Ok(written),
-            Some(failure) => {
-                *writer = Some(written);
-                Err(failure)
-            }
-        }
-    }
-
-    fn longer(&self) -> ImageError {
-        ImageError::DigestMismatch {
-            what: format!("blob {} in registry {}", self.blob.digest, self.registry.name()),
-            expected: format!("{} bytes", self.blob.size),
-            actual: "more".to_owned(),
-        }
-    }
-}
-
-/// Writes and hashes on a blocking thread.
-struct BlobSink(JoinHandle<Result<BlobWriter>>);
-
-impl BlobSink {
-    fn start(mut writer: BlobWriter) -> (mpsc::Sender<Bytes>, Self) {
-        let (sender, mut chunks) = mpsc::channel::<Bytes>(32);
-        let pump = tokio::task::spawn_blocking(move || {
-            while let Some(chunk) = chunks.blocking_recv() {
-                writer.append(&chunk)?;
-            }
-            Ok(writer)
-        });
-        (sender, Self(pump))
-    }
-
-    async fn finish(self) -> Result<BlobWriter> {
-        self.0
-            .await
-            .unwrap_or_else(|failure| Err(ImageError::malformed("download did not finish", failure)))
     }
 }

@@ -14,12 +14,11 @@ use crate::{
         Inner, Lease, Store,
         inspect::{Content, Inspected, Layer, Module, each_item},
     },
-    unpack::{Item, UnpackLimits, is_opaque_layer, unpack_layer},
+    unpack::{Item, is_opaque_layer},
 };
 use std::{
     collections::BTreeMap,
     ffi::OsStr,
-    fs,
     io::Read,
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
@@ -218,51 +217,13 @@ impl Store {
 
     /// Returns the overlay lowers, topmost first.
     async fn unpack_all(&self, layers: &[Layer]) -> Result<Vec<PathBuf>> {
-        let mut lowers: Vec<PathBuf> = Vec::with_capacity(layers.len());
-        for layer in layers {
-            let path = self.inner.layer_path(&layer.chain_id);
-            if !path.is_dir() {
-                let _flight = self.inner.single_flight.enter(layer.chain_id).await;
-                let (inner, layer, below) = (self.inner.clone(), layer.clone(), lowers.clone());
-                blocking(move || unpack_once(&inner, &layer, &below)).await?;
-            }
-            lowers.insert(0, path);
-        }
+        let mut lowers = self.unpack_layers(layers, None).await?;
         // Overlayfs ignores an opaque root directory, so the layers below it are left out instead.
         if let Some(opaque) = lowers.iter().position(|lower| is_opaque_layer(lower)) {
             lowers.truncate(opaque + 1);
         }
         Ok(lowers)
     }
-}
-
-fn unpack_once(inner: &Arc<Inner>, layer: &Layer, below: &[PathBuf]) -> Result<()> {
-    let path = inner.layer_path(&layer.chain_id);
-    if path.is_dir() {
-        return Ok(());
-    }
-    let aside = tempfile::Builder::new().prefix("layer-").tempdir_in(inner.layers_tmp());
-    let aside = aside.map_err(|error| ImageError::io("creating a directory in", inner.layers_tmp(), error))?;
-    let target = aside.path().join("it");
-    fs::create_dir(&target).map_err(|error| ImageError::io("creating", &target, error))?;
-    let what = format!("layer {}", layer.blob.digest);
-    let source = inner.blobs.open_blob(&layer.blob.digest)?;
-    let diff_id = unpack_layer(source, &target, below, &UnpackLimits::default(), &what)?;
-    check_diff_id(layer, diff_id)?;
-    fs::rename(&target, &path).map_err(|error| ImageError::io("placing", &path, error))?;
-    let parent = path.parent().unwrap_or(&path);
-    sampan_atomic_file::sync_dir(parent).map_err(|error| ImageError::io("syncing", parent, error))
-}
-
-fn check_diff_id(layer: &Layer, diff_id: Digest) -> Result<()> {
-    if diff_id == layer.diff_id {
-        return Ok(());
-    }
-    Err(ImageError::DigestMismatch {
-        what: format!("the content of layer {}", layer.blob.digest),
-        expected: layer.diff_id.to_string(),
-        actual: diff_id.to_string(),
-    })
 }
 
 fn extract_module(inner: &Arc<Inner>, layer: &Layer, path: &[u8], module_path: &Path) -> Result<()> {
@@ -283,7 +244,7 @@ fn extract_module(inner: &Arc<Inner>, layer: &Layer, path: &[u8], module_path: &
         Ok(true)
     })?;
     if let Some(diff_id) = diff_id {
-        check_diff_id(layer, diff_id)?;
+        layer.check_diff_id(diff_id)?;
     }
     sampan_atomic_file::commit(file, module_path, sampan_atomic_file::Fsync::FileAndDirectory).map_err(failed)?;
     Ok(())

@@ -11,6 +11,7 @@
 //! <dir>/tmp/                     unfinished files; removed when the store is opened
 //! ```
 
+mod arriving;
 mod blobs;
 mod gc;
 pub(crate) mod inspect;
@@ -41,9 +42,11 @@ use std::{
     fs::{self, File, OpenOptions, Permissions},
     os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
 };
 
+pub use arriving::BlobReader;
+pub(crate) use arriving::{ActivePull, Arrival};
 pub(crate) use blobs::{BlobWriter, Blobs};
 pub use gc::Removed;
 pub use lease::Lease;
@@ -122,7 +125,10 @@ pub(crate) struct Inner {
     pub(crate) root: PathBuf,
     pub(crate) blobs: Blobs,
     pub(crate) single_flight: SingleFlight,
+    /// By chain id, which is also the digest of a first layer that is not compressed.
+    pub(crate) unpacking: SingleFlight,
     pub(crate) resolutions: Resolutions,
+    pulls: Mutex<Vec<Weak<ActivePull>>>,
     names: Mutex<Names>,
     /// Reference counts of leased digests. Lock `names` first.
     pins: Mutex<HashMap<Digest, usize>>,
@@ -150,7 +156,9 @@ impl Store {
         let inner = Inner {
             blobs,
             single_flight: SingleFlight::default(),
+            unpacking: SingleFlight::default(),
             resolutions: Resolutions::default(),
+            pulls: Mutex::default(),
             names: Mutex::new(names),
             pins: Mutex::default(),
             _lock: lock,

@@ -9,6 +9,8 @@ mod listing;
 mod normalize;
 mod path;
 #[cfg(target_os = "linux")]
+mod read_ahead;
+#[cfg(target_os = "linux")]
 mod tree;
 
 use std::{
@@ -17,7 +19,7 @@ use std::{
     io::{BufReader, Read},
 };
 
-use flate2::read::MultiGzDecoder;
+use flate2::bufread::MultiGzDecoder;
 use tar::{Archive, EntryType};
 
 use crate::{
@@ -31,14 +33,14 @@ use path::EntryPath;
 #[cfg(target_os = "linux")]
 use {
     path::Whiteout,
+    read_ahead::ReadAhead,
     std::path::{Path, PathBuf},
-    tree::Tree,
 };
 
 pub use listing::list_archive;
 pub(crate) use listing::{extract, merge};
 #[cfg(target_os = "linux")]
-pub(crate) use tree::is_opaque as is_opaque_layer;
+pub(crate) use tree::{Tree, is_opaque as is_opaque_layer};
 
 /// Limits of a layer.
 #[derive(Clone, Copy, Debug)]
@@ -78,14 +80,28 @@ pub fn unpack_layer(
     limits: &UnpackLimits,
     what: &str,
 ) -> Result<Digest> {
-    let (mut archive, budget) = archive(source, limits, what)?;
-    let mut tree = Tree::open(target, lowers, limits.depth)?;
+    let (tree, diff_id) = write_layer(Box::new(source), target, limits, what)?;
+    tree.finish(lowers)?;
+    Ok(diff_id)
+}
+
+/// Does the part of [`unpack_layer`] that needs no layer below. [`Tree::finish`] does the rest.
+#[cfg(target_os = "linux")]
+pub(crate) fn write_layer(
+    source: Box<dyn Read + Send>,
+    target: &Path,
+    limits: &UnpackLimits,
+    what: &str,
+) -> Result<(Tree, Digest)> {
+    let tar = ReadAhead::start(decoder(source, what)?);
+    let tar = tar.map_err(|error| ImageError::io("starting a thread for", target, error))?;
+    let (mut archive, budget) = archive_of_tar(Box::new(tar), limits);
+    let mut tree = Tree::open(target, limits.depth)?;
     let walk = walk(&mut archive, &budget, limits, what, &mut |path, entry, attributes| {
         place(&mut tree, path, entry, attributes, &budget)
     });
     budget.explain(walk, what)?;
-    tree.finish()?;
-    finish(archive, &budget, what)
+    Ok((tree, finish(archive, &budget, what)?))
 }
 
 /// The content of a path in an archive.
@@ -132,15 +148,15 @@ pub(crate) fn each_item(source: File, what: &str, visit: ItemVisitor<'_>) -> Res
 }
 
 /// Returns a decoder for the stream's compression.
-pub(crate) fn decoder(source: File, what: &str) -> Result<Box<dyn Read>> {
+fn decoder(mut source: Box<dyn Read + Send>, what: &str) -> Result<Box<dyn Read + Send>> {
     let mut magic = [0; 4];
-    let mut source = BufReader::with_capacity(1 << 16, source);
     let count = read_some(&mut source, &mut magic).map_err(|error| ImageError::malformed(what, error))?;
     let whole = std::io::Cursor::new(magic[..count].to_vec()).chain(source);
+    let whole = BufReader::with_capacity(1 << 17, whole);
     Ok(match magic {
-        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(BufReader::new(whole))),
+        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(whole)),
         [0x28, 0xb5, 0x2f, 0xfd] => {
-            let decoder = zstd::stream::read::Decoder::new(whole);
+            let decoder = zstd::stream::read::Decoder::with_buffer(whole);
             Box::new(decoder.map_err(|error| ImageError::malformed(what, error))?)
         }
         _ => Box::new(whole),
@@ -159,9 +175,13 @@ fn read_some(source: &mut impl Read, buffer: &mut [u8]) -> std::io::Result<usize
 }
 
 fn archive(source: File, limits: &UnpackLimits, what: &str) -> Result<(Archive<Source>, Budget)> {
+    Ok(archive_of_tar(decoder(Box::new(source), what)?, limits))
+}
+
+fn archive_of_tar(tar: Box<dyn Read>, limits: &UnpackLimits) -> (Archive<Source>, Budget) {
     let budget = Budget::new(limits.bytes);
-    let reader = Budgeted::new(HashingReader::new(decoder(source, what)?), budget.clone());
-    Ok((Archive::new(Normalized::new(reader)), budget))
+    let reader = Budgeted::new(HashingReader::new(tar), budget.clone());
+    (Archive::new(Normalized::new(reader)), budget)
 }
 
 /// Reads the bytes after the end of the tar, which are part of the digest.

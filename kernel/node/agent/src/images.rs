@@ -2,13 +2,17 @@
 use crate::{
     compiled_images::{CannotRun, Compilation, CompiledImages},
     config::AgentConfig,
+    image_peers::ImagePeers,
     pinned_code::PinnedCode,
     reconcile,
 };
+use futures::FutureExt;
 use parking_lot::Mutex;
+use sampan_client::ControlPlane;
 use sampan_images::{
-    Auth, Digest, Image, ImageError, Kind, Prepared, Progress, PullOptions, Reference, Store, Verification,
+    Auth, Digest, Image, ImageError, Kind, NodeOptions, Prepared, Progress, PullOptions, Reference, Store, Verification,
 };
+use sampan_tls::Credentials;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -26,6 +30,7 @@ pub struct Images {
     /// Manifests whose images are already unpacked.
     ready: Arc<Mutex<HashSet<Digest>>>,
     rootless: bool,
+    peers: Option<ImagePeers>,
     builtin: &'static [(&'static str, &'static [u8])],
     /// Manifests in use, by pod uid.
     used: Arc<Mutex<HashMap<String, HashSet<Digest>>>>,
@@ -92,9 +97,20 @@ impl Images {
             pinned: Arc::new(PinnedCode::new(&config.cache)),
             ready: Arc::default(),
             rootless: config.rootless,
+            peers: None,
             builtin: config.builtin_images,
             used: Arc::default(),
         }
+    }
+
+    /// Lets the pulls for pods fetch from other nodes.
+    pub fn with_peers(self, config: &AgentConfig, plane: &ControlPlane, credentials: &Arc<Credentials>) -> Self {
+        let peers = Some(ImagePeers {
+            plane: plane.clone(),
+            credentials: credentials.clone(),
+            defaults: config.defaults.subscribe(),
+        });
+        Images { peers, ..self }
     }
 
     /// Ensures that an image is present. With the policy `Always` the registry is contacted. If it cannot be reached
@@ -116,11 +132,33 @@ impl Images {
             .map_err(|error: ImageError| ImagePullError::new("InvalidImageName", &error))?;
         let provided = self.store.provide_builtin(&reference, self.builtin).await;
         let warning = provided.map_err(|error| ImagePullError::new("ErrImagePull", &error))?;
-        let mut ensured = self.ensure_present(name, &reference, policy, rights, pulling).await?;
-        ensured.warning = warning.or(ensured.warning);
+        let copied = Box::pin(self.copy_loaded(name, &reference)).await;
+        let copy = copied.as_ref().ok().copied().flatten();
+        let ensured = self.ensure_present(name, &reference, policy, rights, pulling).await;
+        let mut ensured = ensured.map_err(|mut error| {
+            error.message.extend(copied.err().map(|failure| format!("; {failure}")));
+            error
+        })?;
+        (ensured.warning, ensured.pulled) = (warning.or(ensured.warning), ensured.pulled.or(copy));
         let ready = self.unpack(&reference).await;
         ready.map_err(|error| ImagePullError::new("ErrImagePull", &error))?;
         Ok(ensured)
+    }
+
+    /// Fetches an absent image from other nodes if it was loaded into the cluster. Returns the milliseconds and bytes of that.
+    async fn copy_loaded(&self, name: &str, reference: &Reference) -> Result<Option<(u64, u64)>, ImageError> {
+        let begun = Instant::now();
+        if let Some(peers) = &self.peers
+            && self.store.resolve(reference).is_none()
+            && let Some((digests, peers)) = peers.of_loaded(name, reference).await
+        {
+            let image = self
+                .store
+                .copy_from_peers(reference, digests, peers, !self.rootless)
+                .await?;
+            return Ok(Some((millis_since(begun), image.size)));
+        }
+        Ok(None)
     }
 
     async fn ensure_present(
@@ -148,11 +186,8 @@ impl Images {
             _ => pulling(),
         }
         let begun = Instant::now();
-        match (self.pull(reference, rights.auths).await, &present) {
-            (Ok(image), _) => {
-                let millis = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-                Ok(ensured(reference, &image, Some((millis, image.size))))
-            }
+        match (self.pull(name, reference, rights.auths).await, &present) {
+            (Ok(image), _) => Ok(ensured(reference, &image, Some((millis_since(begun), image.size)))),
             (Err(error @ ImageError::Unreachable { .. }), Some(image)) => {
                 let warning =
                     format!("{error}; using the image that is already present, although its pull policy is Always");
@@ -166,7 +201,15 @@ impl Images {
     }
 
     /// Pulls with each of the credentials in turn, and then with the node's own.
-    async fn pull(&self, reference: &Reference, auths: Vec<Auth>) -> Result<Image, ImageError> {
+    async fn pull(&self, name: &str, reference: &Reference, auths: Vec<Auth>) -> Result<Image, ImageError> {
+        let find = |manifest| match self.peers.clone() {
+            Some(peers) => peers.of_manifest(name.to_owned(), manifest).boxed(),
+            None => std::future::ready(Vec::new()).boxed(),
+        };
+        let node = NodeOptions {
+            unpacks: !self.rootless,
+            peers: Some(&find),
+        };
         let mut refused = None;
         let auths: Vec<Auth> = auths
             .into_iter()
@@ -177,12 +220,12 @@ impl Images {
                 auth,
                 ..(*self.options).clone()
             };
-            match self.store.pull(reference, &options, |_| {}).await {
+            match self.store.pull_on_node(reference, &options, node, &|_| {}).await {
                 Err(error @ (ImageError::Unauthorized { .. } | ImageError::NotFound { .. })) => refused = Some(error),
                 result => return result,
             }
         }
-        match self.store.pull(reference, &self.options, |_| {}).await {
+        match self.store.pull_on_node(reference, &self.options, node, &|_| {}).await {
             Err(error @ ImageError::Unauthorized { .. }) => Err(refused.unwrap_or(error)),
             result => result,
         }
@@ -199,7 +242,11 @@ impl Images {
         if let Some(auth) = auth {
             options.auth = auth;
         }
-        self.store.pull(reference, &options, progress).await
+        let node = NodeOptions {
+            unpacks: !self.rootless,
+            peers: None,
+        };
+        self.store.pull_on_node(reference, &options, node, &progress).await
     }
 
     /// Returns the `imageID` of a present image.
@@ -292,6 +339,10 @@ impl Images {
     pub fn used(&self) -> HashSet<Digest> {
         self.used.lock().values().flatten().copied().collect()
     }
+}
+
+fn millis_since(begun: Instant) -> u64 {
+    u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
 fn ensured(reference: &Reference, image: &Image, pulled: Option<(u64, u64)>) -> PresentImage {

@@ -19,6 +19,7 @@ mod compiled_images;
 mod config;
 mod control;
 mod eviction;
+mod image_peers;
 mod images;
 mod logs;
 mod metrics;

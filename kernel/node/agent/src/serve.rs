@@ -1,5 +1,6 @@
 //! Serves logs, images, sessions, port forwarding and certificate renewal over gRPC, for the control plane and
-//! administrators only, and at the same port the kubelet's metrics over HTTP.
+//! administrators only. The same port has the blobs of images for other nodes, and the kubelet's metrics over HTTP.
+mod blobs;
 mod certificate;
 mod checkpoint;
 mod compare;
@@ -20,8 +21,9 @@ use crate::node::Node;
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use http::header::CONTENT_TYPE;
 use sampan_api::rpc::{
-    self, node_plugins_server::NodePluginsServer, own_certificate_server::OwnCertificateServer,
-    runtime_server::RuntimeServer, volume_moves_server::VolumeMovesServer, volumes_server::VolumesServer,
+    self, blobs_server::BlobsServer, node_plugins_server::NodePluginsServer,
+    own_certificate_server::OwnCertificateServer, runtime_server::RuntimeServer,
+    volume_moves_server::VolumeMovesServer, volumes_server::VolumesServer,
 };
 use sampan_kubelet_api::{KubeletApi, authorization};
 use sampan_tls::{AnonymousConnections, Clients, TlsIncoming, grpc};
@@ -132,6 +134,7 @@ fn on(
         node: node.clone(),
     }))
     .add_service(NodePluginsServer::new(compare::NodePlugins { node: node.clone() }))
+    .add_service(BlobsServer::new(blobs::Service::new(node.clone())))
     .add_service(VolumesServer::new(volumes::Service(node.storage.clone())))
     .add_service(VolumeMovesServer::new(volumes::Service(node.storage.clone())))
     .add_service(RuntimeServer::new(Service {

@@ -4,8 +4,9 @@ use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Plan, Reason, Revision, SERVERS_HOST,
     rpc::{
-        self, certificates_client::CertificatesClient, nodes_client::NodesClient, objects_client::ObjectsClient,
-        plugins_client::PluginsClient, trust_client::TrustClient, tunnels_client::TunnelsClient,
+        self, certificates_client::CertificatesClient, image_sources_client::ImageSourcesClient,
+        nodes_client::NodesClient, objects_client::ObjectsClient, plugins_client::PluginsClient,
+        trust_client::TrustClient, tunnels_client::TunnelsClient,
     },
     service_account,
 };
@@ -187,6 +188,10 @@ impl ControlPlane {
 
     pub fn certificates(&self) -> CertificatesClient<Channel> {
         CertificatesClient::new(self.channel())
+    }
+
+    pub fn image_sources(&self) -> ImageSourcesClient<Channel> {
+        ImageSourcesClient::new(self.channel())
     }
 
     pub fn plugins(&self) -> PluginsClient<Channel> {

@@ -4,6 +4,7 @@ use super::{
     certificates::Certificates,
     cluster::Cluster,
     connections::{self, Connection},
+    image_sources::ImageSources,
     keys::Keys,
     membership::Membership,
     nodes::Nodes,
@@ -16,10 +17,10 @@ use crate::transport_threads::TransportThreads;
 use futures::{FutureExt, future::join_all};
 use sampan_api::rpc::{
     self, certificates_server::CertificatesServer, cluster_server::ClusterServer, extensions_server::ExtensionsServer,
-    keys_server::KeysServer, membership_server::MembershipServer, nodes_server::NodesServer,
-    objects_server::ObjectsServer, own_certificate_server::OwnCertificateServer, plugins_server::PluginsServer,
-    runtime_server::RuntimeServer, trust_server::TrustServer, tunnels_server::TunnelsServer,
-    volumes_server::VolumesServer,
+    image_sources_server::ImageSourcesServer, keys_server::KeysServer, membership_server::MembershipServer,
+    nodes_server::NodesServer, objects_server::ObjectsServer, own_certificate_server::OwnCertificateServer,
+    plugins_server::PluginsServer, runtime_server::RuntimeServer, trust_server::TrustServer,
+    tunnels_server::TunnelsServer, volumes_server::VolumesServer,
 };
 use sampan_auth::revocation::TrustService;
 use sampan_objects::{
@@ -54,6 +55,7 @@ pub struct Services {
     pub extensions: Extensions,
     pub membership: Membership,
     pub certificates: Certificates,
+    pub image_sources: ImageSources,
     pub keys: Keys,
     pub peers: PeersService,
     pub nodes: Nodes,
@@ -147,6 +149,7 @@ fn routes(services: Services) -> (Routes, Routes) {
         .add_service(OwnCertificateServer::new(own_certificate).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(NodesServer::new(services.nodes).max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(TunnelsServer::new(services.tunnels).max_decoding_message_size(sampan_tunnel::MAX_MESSAGE_BYTES))
+        .add_service(ImageSourcesServer::new(services.image_sources))
         .add_service(KeysServer::new(services.keys))
         .add_service(TrustServer::new(services.trust))
         .add_service(VolumesServer::new(services.volumes))

@@ -5,6 +5,7 @@ pub(crate) mod certificates;
 pub(crate) mod cluster;
 mod connections;
 mod disk_usage;
+pub(crate) mod image_sources;
 pub(crate) mod join;
 pub(crate) mod keys;
 mod listener;

@@ -176,7 +176,7 @@ impl NodeClients {
 }
 
 /// Returns the address of a node's agent.
-fn address(status: &serde_json::Value) -> Option<String> {
+pub fn address(status: &serde_json::Value) -> Option<String> {
     let port = u16::try_from(status.pointer("/daemonEndpoints/kubeletEndpoint/Port")?.as_u64()?).ok()?;
     let addresses = status["addresses"].as_array()?.iter();
     let internal = addresses.filter(|address| address["type"] == "InternalIP");

@@ -17,6 +17,7 @@ mod dual_stack;
 mod evicting;
 mod external_programs;
 mod failover;
+mod image_sources;
 mod images;
 mod ingresses;
 mod keys;

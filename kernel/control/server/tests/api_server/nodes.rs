@@ -186,6 +186,7 @@ impl rpc::runtime_server::Runtime for Echo {
             bytes += chunk.data.len();
         }
         Ok(Response::new(rpc::LoadImageResponse {
+            loaded: Vec::new(),
             images: vec![format!("{}-{bytes}", self.0)],
         }))
     }

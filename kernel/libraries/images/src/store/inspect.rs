@@ -4,7 +4,7 @@ use crate::{
     config::{ConfigFile, ImageConfig},
     digest::Digest,
     error::{ImageError, Result},
-    manifest::{Descriptor, Manifest, WASM_CONFIG, is_wasm_layer},
+    manifest::{Descriptor, Manifest, WASM_CONFIG, is_tar_layer, is_wasm_layer},
     platform::Platform,
     spin::{self, Application},
     store::Blobs,
@@ -53,6 +53,19 @@ pub(crate) struct Layer {
     pub(crate) chain_id: Digest,
 }
 
+impl Layer {
+    pub(crate) fn check_diff_id(&self, actual: Digest) -> Result<()> {
+        if actual == self.diff_id {
+            return Ok(());
+        }
+        Err(ImageError::DigestMismatch {
+            what: format!("the content of layer {}", self.blob.digest),
+            expected: self.diff_id.to_string(),
+            actual: actual.to_string(),
+        })
+    }
+}
+
 impl Inspected {
     pub(crate) fn manifest_of(bytes: &[u8]) -> Result<Manifest> {
         Manifest::parse(bytes, "manifest")
@@ -77,6 +90,21 @@ impl Inspected {
             platform,
             created,
             content,
+        })
+    }
+
+    /// Returns the layers of an image if its manifest and config show that it is a container, and else none.
+    pub(crate) fn container_layers(blobs: &Blobs, manifest: &Manifest, digest: &Digest) -> Result<Vec<Layer>> {
+        let has_only_tars = manifest.layers.iter().all(|layer| is_tar_layer(&layer.media_type));
+        if !has_only_tars || manifest.spin_lock().is_some() || manifest.config.media_type == WASM_CONFIG {
+            return Ok(Vec::new());
+        }
+        let config = ConfigFile::parse(&blobs.document(&manifest.config.digest)?, "config")?;
+        let layers = layers(manifest, &config, digest)?;
+        Ok(if may_hold_module(&config, &layers) {
+            Vec::new()
+        } else {
+            layers
         })
     }
 
@@ -158,16 +186,26 @@ fn layers(manifest: &Manifest, config: &ConfigFile, digest: &Digest) -> Result<V
         .collect())
 }
 
+fn command(config: &ConfigFile) -> Option<&String> {
+    config.config.entrypoint.first().or(config.config.cmd.first())
+}
+
+fn is_lone(layers: &[Layer]) -> bool {
+    matches!(layers, [layer] if layer.blob.size <= MAX_PACKED_MODULE)
+}
+
+fn may_hold_module(config: &ConfigFile, layers: &[Layer]) -> bool {
+    config.platform().is_wasm() || command(config).map_or(is_lone(layers), |command| command.ends_with(".wasm"))
+}
+
 /// Finds the module of an image with tar layers: the `.wasm` file that its command names. Otherwise it is the only one
 /// of a layer, if the image's platform is Wasm or the image has no other file.
 fn packed_module(blobs: &Blobs, config: &ConfigFile, layers: &[Layer]) -> Result<Option<Module>> {
-    let (platform, runtime) = (config.platform(), &config.config);
-    let command = runtime.entrypoint.first().or(runtime.cmd.first());
-    let named = command.filter(|command| command.ends_with(".wasm"));
-    let is_lone = matches!(layers, [layer] if layer.blob.size <= MAX_PACKED_MODULE);
-    if !(platform.is_wasm() || named.is_some() || (is_lone && command.is_none())) {
+    if !may_hold_module(config, layers) {
         return Ok(None);
     }
+    let (platform, runtime, is_lone) = (config.platform(), &config.config, is_lone(layers));
+    let named = command(config).filter(|command| command.ends_with(".wasm"));
     let wanted = named.map(|command| Path::new("/").join(&runtime.working_dir).join(command));
     let mut unnamed = None;
     for layer in layers.iter().rev() {

@@ -13,8 +13,8 @@ use std::{
 
 use rustix::{
     fs::{
-        AtFlags, FileType, Mode, OFlags, XattrFlags, chmodat, chownat, fchmod, fchown, fgetxattr, fsetxattr, futimens,
-        linkat, makedev, mknodat, open, openat, symlinkat, syncfs, utimensat,
+        AtFlags, FileType, Mode, OFlags, XattrFlags, chmodat, chownat, fchmod, fchown, fgetxattr, fsetxattr, fstat,
+        futimens, linkat, makedev, mknodat, open, openat, symlinkat, syncfs, utimensat,
     },
     io::Errno,
 };
@@ -30,11 +30,11 @@ const OPAQUE: &str = "trusted.overlay.opaque";
 const CHUNK: usize = 128 << 10;
 
 /// The directory into which a layer is unpacked.
-pub(super) struct Tree {
+pub(crate) struct Tree {
     root: OwnedFd,
     path: PathBuf,
-    /// Directories of the layers below, topmost first.
-    lowers: Vec<OwnedFd>,
+    /// The directories without an entry of their own, by inode. They get their attributes once the layers below are complete.
+    implied: HashMap<u64, EntryPath>,
     /// Limit of the components of a path, also after its links were resolved.
     max_depth: usize,
     /// The directory of the last entry, since the next is often in the same one.
@@ -45,23 +45,17 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    pub(super) fn open(target: &Path, lowers: &[PathBuf], max_depth: usize) -> Result<Self> {
-        let directory = |path: &Path| {
-            open(path, DIRECTORY | OFlags::RDONLY, Mode::empty())
-                .map_err(|error| ImageError::io("opening", path, error))
-        };
-        let lowers: Vec<_> = lowers.iter().map(|path| directory(path)).collect::<Result<_>>()?;
-        let root = directory(target)?;
+    pub(super) fn open(target: &Path, max_depth: usize) -> Result<Self> {
         let mut tree = Self {
-            root,
+            root: open_layer(target)?,
             path: target.to_owned(),
-            lowers,
+            implied: HashMap::new(),
             max_depth,
             last: None,
             times: HashMap::new(),
             buffer: vec![0; CHUNK],
         };
-        tree.copy_attributes_from_below(&EntryPath::parse(b"", 0)?)?;
+        tree.note_implied(&EntryPath::parse(b"", 0)?)?;
         Ok(tree)
     }
 
@@ -77,9 +71,11 @@ impl Tree {
             let (uid, gid) = attributes.owner();
             fchown(&dir, uid, gid)?;
             fchmod(&dir, Mode::from_raw_mode(attributes.mode))?;
-            set_extended(&dir, attributes)
+            set_extended(&dir, attributes)?;
+            fstat(&dir)
         };
-        set().map_err(|errno| self.failed("making directory", path, errno))?;
+        let found = set().map_err(|errno| self.failed("making directory", path, errno))?;
+        self.implied.remove(&found.st_ino);
         self.times.insert(path.join(), attributes.clone());
         Ok(())
     }
@@ -92,9 +88,14 @@ impl Tree {
         content: &mut dyn Read,
         spend: &mut dyn FnMut(u64) -> Result<()>,
     ) -> Result<()> {
-        let name = self.clear(path)?;
+        let name = self.enter_parent(path)?;
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let made = openat(self.parent(), &name, flags, Mode::from_raw_mode(0o600));
+        let create = |tree: &Self| openat(tree.parent(), &name, flags, Mode::from_raw_mode(0o600));
+        let mut made = create(self);
+        if matches!(made, Err(Errno::EXIST)) {
+            self.clear(path)?;
+            made = create(self);
+        }
         let file = made.map_err(|errno| self.failed("creating", path, errno))?;
         let mut buffer = std::mem::take(&mut self.buffer);
         loop {
@@ -228,8 +229,12 @@ impl Tree {
         set.map_err(|errno| self.failed("hiding what is below", path, errno))
     }
 
-    /// Sets the times of the directories and syncs the filesystem.
-    pub(super) fn finish(self) -> Result<()> {
+    /// Sets the remaining attributes of the directories and syncs the filesystem. `lowers` are the layers below, topmost first.
+    pub(crate) fn finish(self, lowers: &[PathBuf]) -> Result<()> {
+        let lowers: Vec<_> = lowers.iter().map(|path| open_layer(path)).collect::<Result<_>>()?;
+        for (inode, path) in &self.implied {
+            self.copy_attributes_from_below(*inode, path, &lowers)?;
+        }
         for (path, attributes) in &self.times {
             let path = EntryPath::parse(path, usize::MAX)?;
             // A later entry may have replaced the directory.
@@ -240,6 +245,10 @@ impl Tree {
         }
         syncfs(&self.root).map_err(|errno| ImageError::io("syncing", &self.path, errno))
     }
+}
+
+fn open_layer(path: &Path) -> Result<OwnedFd> {
+    open(path, DIRECTORY | OFlags::RDONLY, Mode::empty()).map_err(|error| ImageError::io("opening", path, error))
 }
 
 fn set_extended(file: &OwnedFd, attributes: &Attributes) -> Result<(), Errno> {

@@ -211,7 +211,7 @@ async fn assemble(
     let node = Node {
         is_simulated: false,
         keepers: Keepers::find(config.keepers_dir()).await,
-        images: Images::new(store, &config),
+        images: Images::new(store, &config).with_peers(&config, &plane, &credentials),
         token_key: Default::default(),
         devices: devices::of_node(&config, &identity),
         pinning,

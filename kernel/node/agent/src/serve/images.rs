@@ -129,7 +129,13 @@ pub async fn load(
             .await
             .map_err(|error| not_ready(&error))?;
     }
+    let loaded = images.iter().map(|image| rpc::LoadedImage {
+        name: familiar(&image.name),
+        digest: image.digest.to_string(),
+        manifest: image.manifest.to_string(),
+    });
     Ok(rpc::LoadImageResponse {
+        loaded: loaded.collect(),
         images: images.iter().map(|image| familiar(&image.name)).collect(),
     })
 }

@@ -143,7 +143,7 @@ async fn pull_with(args: PullArgs, auth: String, session: &Session) -> Result<()
     let mut stream = response.into_inner();
     let bars = MultiProgress::new();
     let mut nodes: BTreeMap<String, ProgressBar> = BTreeMap::new();
-    let mut digests = BTreeMap::new();
+    let (mut digests, mut had_it) = (BTreeMap::new(), Vec::new());
     // An error comes last: the nodes before it have the image.
     let ended = loop {
         let step = match stream.message().await {
@@ -151,6 +151,8 @@ async fn pull_with(args: PullArgs, auth: String, session: &Session) -> Result<()
             Ok(None) => break Ok(()),
             Err(status) => break Err(session.error(status)),
         };
+        // A node that asks no registry reports only the result.
+        had_it.extend((!step.digest.is_empty() && !nodes.contains_key(&step.node)).then(|| step.node.clone()));
         let bar = nodes
             .entry(step.node.clone())
             .or_insert_with(|| bars.add(progress::bytes(&step.node, 0)));
@@ -162,6 +164,16 @@ async fn pull_with(args: PullArgs, auth: String, session: &Session) -> Result<()
     };
     for (node, digest) in &digests {
         println!("{} pulled on {node}: {digest}", args.image);
+    }
+    if let Some(node) = had_it.first() {
+        let others = if had_it.len() > 1 {
+            format!(" and {} more", had_it.len() - 1)
+        } else {
+            String::new()
+        };
+        sampan_output::terminal::note(&format!(
+            "node {node}{others} had the image already: --always asks the registry for a newer one"
+        ));
     }
     if ended.is_ok() && digests.is_empty() {
         bail!("the server ended the pull of {} without a result", args.image);
@@ -241,6 +253,8 @@ fn rows(images: &[rpc::Image], wide: bool, now: Moment) -> String {
 
 async fn remove(args: RemoveArgs, session: &Session) -> Result<()> {
     let mut errors = sampan_session::failure::ErrorTracker::default();
+    // A node answers after it has deleted the files, which takes a busy disk long.
+    let session = session.with_min_timeout(std::time::Duration::from_secs(600));
     for image in args.images {
         let request = rpc::RemoveImageRequest {
             image: image.clone(),

@@ -3,6 +3,7 @@
 //! A node that is not ready is left out, with a warning in the response's metadata. One that fails does not stop the others.
 use crate::{
     ResponseStream,
+    api_server::image_sources::loaded,
     node_clients::{Node, NodeClients, no_node},
 };
 use futures::{
@@ -67,12 +68,7 @@ impl Targets {
         let named = named.map(|(name, error)| format!("node \"{name}\" was left out: {}", error.message));
         let more = self.left_out.len().saturating_sub(MAX_NAMED);
         let more = (more > 0).then(|| format!("{more} more nodes were left out"));
-        for warning in named.chain(more) {
-            // Only ASCII can be metadata.
-            if let Ok(warning) = warning.parse() {
-                response.metadata_mut().append(WARNING, warning);
-            }
-        }
+        named.chain(more).for_each(|warning| warn(&mut response, &warning));
         response
     }
 
@@ -101,6 +97,13 @@ impl Targets {
             message += &format!(". It succeeded on {succeeded} of {} nodes", self.nodes.len());
         }
         ApiError::new(first.reason, message)
+    }
+}
+
+fn warn<T>(response: &mut Response<T>, warning: &str) {
+    // Only ASCII can be metadata.
+    if let Ok(warning) = warning.parse() {
+        response.metadata_mut().append(WARNING, warning);
     }
 }
 
@@ -166,7 +169,7 @@ pub async fn load(
     let Some(first) = chunks.message().await? else {
         return Err(ApiError::bad_request("no image was sent").into());
     };
-    let targets = Targets::of(clients, &first.node)?;
+    let (targets, is_for_all) = (Targets::of(clients, &first.node)?, first.node.is_empty());
     let mut ways = Vec::with_capacity(targets.nodes.len());
     let calls = targets.nodes.iter().cloned().map(|mut node| {
         let (way, receiver) = mpsc::channel(CHANNEL_CAPACITY);
@@ -174,7 +177,7 @@ pub async fn load(
         async move {
             let answer = node.client.load_image(ReceiverStream::new(receiver)).await;
             answer
-                .map(Response::into_inner)
+                .map(|answer| (node.name.clone(), answer.into_inner()))
                 .map_err(|status| (node.name.clone(), node.explain(status)))
         }
     });
@@ -200,18 +203,34 @@ pub async fn load(
     };
     // If the client aborts, the calls are dropped, so that no node takes the partial data for the whole image.
     let ((), answers) = tokio::try_join!(passing, async { Ok::<_, Status>(loading.await) })?;
-    let (mut images, mut failed) = (BTreeSet::new(), Vec::new());
+    let (mut images, mut vouched, mut failed) = (BTreeSet::new(), Vec::new(), Vec::new());
     for answer in answers {
         match answer {
-            Ok(answer) => images.extend(answer.images),
+            Ok((node, answer)) => {
+                images.extend(answer.images);
+                // An older agent names no digests.
+                vouched.extend((is_for_all && !answer.loaded.is_empty()).then_some((node, answer.loaded)));
+            }
             Err(failure) => failed.push(failure),
         }
     }
+    let unrecorded = match loaded::record(&clients.replica, &vouched).await {
+        Ok(names) if names.is_empty() || vouched.len() == 1 => None,
+        Ok(names) => Some(format!("the nodes have loaded different variants of {}", names[0])),
+        Err(error) => Some(error.message),
+    };
     if !failed.is_empty() {
         return Err(targets.error(&failed).into());
     }
-    let images = images.into_iter().collect();
-    Ok(targets.respond(rpc::LoadImageResponse { images }))
+    let (images, loaded) = (images.into_iter().collect(), Vec::new());
+    let mut response = targets.respond(rpc::LoadImageResponse { images, loaded });
+    if let Some(reason) = unrecorded {
+        warn(
+            &mut response,
+            &format!("a node that joins later needs a load of its own: {reason}"),
+        );
+    }
+    Ok(response)
 }
 
 /// Removes an image. It need not be on every node.
@@ -242,6 +261,12 @@ pub async fn remove(
             }
             Err(error) if error.reason == Reason::NotFound => missing = Some(error),
             Err(error) => failed.push((name, error)),
+        }
+    }
+    if request.node.is_empty() && failed.is_empty() {
+        for image in BTreeSet::from_iter(total.removed.iter().chain([&request.image])) {
+            // Without a node that has the image, a record that stays leads to the registry.
+            let _ = loaded::forget(&clients.replica, image).await;
         }
     }
     match missing {

@@ -97,7 +97,7 @@ impl Tree {
             self.last = Some((parent, dir));
             let name = OsStr::from_bytes(&path.components()[depth - 1]).to_owned();
             self.make_directory(&name, &prefix, false)?;
-            self.copy_attributes_from_below(&prefix)?;
+            self.note_implied(&prefix)?;
         }
         self.open_directory(path).map_err(|errno| self.refused(path, errno))
     }
@@ -133,13 +133,18 @@ impl Tree {
         replace().map_err(|errno| self.failed("making directory", path, errno))
     }
 
-    /// Enters the entry's directory and removes the file that it replaces.
-    pub(super) fn clear(&mut self, path: &EntryPath) -> Result<OsString> {
+    /// Enters the entry's directory, and returns its name there.
+    pub(super) fn enter_parent(&mut self, path: &EntryPath) -> Result<OsString> {
         let Some((parent, name)) = path.split() else {
             return Err(ImageError::unsafe_entry(b"./", "it would replace the root directory"));
         };
         self.enter(&parent)?;
-        let name = OsStr::from_bytes(name).to_owned();
+        Ok(OsStr::from_bytes(name).to_owned())
+    }
+
+    /// Enters the entry's directory and removes the file that it replaces.
+    pub(super) fn clear(&mut self, path: &EntryPath) -> Result<OsString> {
+        let name = self.enter_parent(path)?;
         let cleared = match self.stat(&name) {
             Err(Errno::NOENT) => return Ok(name),
             Err(errno) => Err(errno),
@@ -156,13 +161,26 @@ impl Tree {
         }
     }
 
+    pub(super) fn note_implied(&mut self, path: &EntryPath) -> Result<()> {
+        let found = self.open_directory(path).and_then(fstat);
+        let found = found.map_err(|errno| self.refused(path, errno))?;
+        self.implied.insert(found.st_ino, path.clone());
+        Ok(())
+    }
+
     /// Copies owner and mode from the layers below to a directory without an entry of its own, since it hides theirs.
-    pub(super) fn copy_attributes_from_below(&mut self, path: &EntryPath) -> Result<()> {
-        let below = self.lowers.iter().find_map(|lower| {
+    pub(super) fn copy_attributes_from_below(&self, inode: u64, path: &EntryPath, lowers: &[OwnedFd]) -> Result<()> {
+        // A later entry may have replaced the directory.
+        let is_same = |dir: &OwnedFd| fstat(dir).is_ok_and(|found| found.st_ino == inode);
+        let dir = match self.open_directory(path) {
+            Ok(dir) if is_same(&dir) => dir,
+            Ok(_) | Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(()),
+            Err(errno) => return Err(self.refused(path, errno)),
+        };
+        let below = lowers.iter().find_map(|lower| {
             let dir = open_beneath(lower, path, DIRECTORY | OFlags::NOFOLLOW).ok()?;
             fstat(&dir).ok()
         });
-        let dir = self.open_directory(path).map_err(|errno| self.refused(path, errno))?;
         let (mode, uid, gid) = below.map_or((0o755, 0, 0), |found| {
             (found.st_mode & 0o7777, found.st_uid, found.st_gid)
         });
