@@ -44,6 +44,7 @@ pub mod time;
 pub mod uid_digest;
 pub mod version;
 pub mod wasm_annotations;
+pub mod watch_patch;
 
 pub use error::{ApiError, Cause, Reason};
 pub use fields::Fields;

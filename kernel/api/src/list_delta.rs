@@ -1,5 +1,5 @@
 //! A list of maps as its difference to an earlier one, for `WatchRequest.delta_field`. Among the maps, `[start, end]` stands
-//! for that range of the earlier items.
+//! for that range of the earlier items. Agents of 0.4 ask for it, and later ones for a [`crate::watch_patch`].
 use crate::{Object, fields::Fields};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -20,11 +20,6 @@ fn items<'a>(fields: &'a Fields, field: &str) -> Vec<&'a RawValue> {
     list.unwrap_or_default()
 }
 
-/// Returns whether the next state of an object may come as a difference.
-pub fn is_base(object: &Object, field: &str) -> bool {
-    items(&object.fields, field).len() >= MIN_ITEMS
-}
-
 /// Returns `after` with the difference in place of its list; None if it must be sent as it is.
 pub fn encode(before: &Object, after: &Object, field: &str) -> Option<Object> {
     let (old, new) = (items(&before.fields, field), items(&after.fields, field));
@@ -41,25 +36,4 @@ pub fn encode(before: &Object, after: &Object, field: &str) -> Option<Object> {
         }
     }
     Some(after.clone().with_field(field, &parts))
-}
-
-/// Replaces a difference by the list. Returns None if it does not fit the earlier fields.
-pub fn decode(before: &Fields, object: &mut Object, field: &str) -> Option<()> {
-    let (old, parts) = (items(before, field), items(&object.fields, field));
-    let is_range = |part: &RawValue| part.get().starts_with('[');
-    if !parts.iter().copied().any(is_range) {
-        return Some(());
-    }
-    let mut list = Vec::new();
-    for part in parts {
-        if is_range(part) {
-            let (start, end): (usize, usize) = serde_json::from_str(part.get()).ok()?;
-            list.extend_from_slice(old.get(start..end)?);
-        } else {
-            list.push(part);
-        }
-    }
-    let list = serde_json::value::to_raw_value(&list).ok()?;
-    object.fields.set(field, list);
-    Some(())
 }

@@ -16,7 +16,7 @@ impl UidDigest {
 }
 
 /// FNV-1a with 64 bits.
-fn hash(uid: &str) -> u64 {
+pub fn hash(uid: &str) -> u64 {
     let mut hasher = fnv::FnvHasher::default();
     hasher.write(uid.as_bytes());
     hasher.finish()

@@ -5,6 +5,7 @@ mod control_plane;
 mod events;
 mod failover;
 mod failures;
+mod patch_bases;
 mod pending_writes;
 mod pod_status;
 mod switches;

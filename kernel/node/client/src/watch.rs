@@ -1,5 +1,5 @@
 //! Watches objects of the control plane, and resumes after interruptions.
-use crate::{Backoff, ControlPlane, is_unanswered};
+use crate::{Backoff, ControlPlane, is_unanswered, patch_bases::PatchBases};
 use sampan_api::{ApiError, FEATURE_LEVEL, Object, Reason, pod_needs::LEVEL_HEADER, rpc, uid_digest::UidDigest};
 use std::collections::HashSet;
 use tokio::sync::mpsc;
@@ -37,25 +37,26 @@ pub async fn list_and_watch(plane: ControlPlane, selection: rpc::Selection, chan
 /// Like [`list_and_watch`], but each message is a whole list or a whole revision, so the receiver sees only states that
 /// the cluster has had. For example, one revision deactivates a plugin and activates its successor.
 pub async fn watch_revisions(plane: ControlPlane, selection: rpc::Selection, revisions: mpsc::Sender<Vec<WatchEvent>>) {
-    watch_projected(plane, selection, Vec::new(), "", revisions).await;
+    watch_projected(plane, selection, Vec::new(), false, revisions).await;
 }
 
 /// Like [`watch_revisions`], for only these fields, such as `spec.containers.ports`. Changes of others cause no event, so
-/// the revision of an object may be outdated. An older server sends all fields. With a `delta_field` the receiver must
-/// apply [`sampan_api::list_delta`].
+/// the revision of an object may be outdated. An older server sends all fields. With `patches` the server sends
+/// only what differs, and the watch keeps a copy of each object for that.
 pub async fn watch_projected(
     plane: ControlPlane,
     selection: rpc::Selection,
     fields: Vec<String>,
-    delta_field: &str,
+    patches: bool,
     revisions: mpsc::Sender<Vec<WatchEvent>>,
 ) {
     let request = rpc::WatchRequest {
         selection: Some(selection),
         revision: 0,
         fields,
-        delta_field: delta_field.to_owned(),
+        patches,
         digest: Some(0),
+        ..Default::default()
     };
     tokio::select! {
         () = keep_watching(&plane, request, &revisions) => {}
@@ -70,14 +71,17 @@ async fn keep_watching(
     mut request: rpc::WatchRequest,
     revisions: &mpsc::Sender<Vec<WatchEvent>>,
 ) {
-    let mut backoff = Backoff::default();
-    while let Err(error) = watch_once(plane, &mut request, &mut backoff, revisions).await {
+    let (mut backoff, mut bases) = (Backoff::default(), PatchBases::new(request.patches));
+    while let Err(error) = watch_once(plane, &mut request, &mut bases, &mut backoff, revisions).await {
         tracing::debug!(resource = resource_of(&request), %error, "the watch was interrupted");
         if error.reason == Reason::Expired {
             plane
                 .watch_counts()
                 .update(resource_of(&request), |count| count.repeated_lists += 1);
             (request.revision, request.digest) = (0, Some(0));
+        }
+        if request.revision == 0 {
+            bases.clear();
         }
         backoff.wait().await;
     }
@@ -116,6 +120,7 @@ async fn open(
 async fn watch_once(
     plane: &ControlPlane,
     request: &mut rpc::WatchRequest,
+    bases: &mut PatchBases,
     backoff: &mut Backoff,
     revisions: &mpsc::Sender<Vec<WatchEvent>>,
 ) -> Result<(), ApiError> {
@@ -126,8 +131,13 @@ async fn watch_once(
         let mut bytes = 0_u64;
         while let Some(event) = stream.message().await? {
             backoff.reset();
-            bytes += event.object.as_ref().map_or(0, |object| object.json.len() as u64);
-            let Some(events) = pending.push(&event)? else { continue };
+            bytes += event
+                .object
+                .as_ref()
+                .map_or(event.patch.len(), |object| object.json.len()) as u64;
+            let Some(events) = pending.push(&event, bases.object(&event)?) else {
+                continue;
+            };
             if !events.is_empty() && revisions.send(events).await.is_err() {
                 return Ok(());
             }
@@ -163,10 +173,9 @@ impl PendingEvents {
     }
 
     /// Adds an event. Returns all events if it completes the list or its revision.
-    fn push(&mut self, event: &rpc::WatchEvent) -> Result<Option<Vec<WatchEvent>>, ApiError> {
-        match (event.r#type(), &event.object) {
+    fn push(&mut self, event: &rpc::WatchEvent, object: Option<Object>) -> Option<Vec<WatchEvent>> {
+        match (event.r#type(), object) {
             (rpc::EventType::Added | rpc::EventType::Modified, Some(object)) => {
-                let object = object.object()?;
                 if event.r#type() == rpc::EventType::Added {
                     self.digest.add(&object.metadata.uid);
                 }
@@ -176,7 +185,6 @@ impl PendingEvents {
                 self.events.push(WatchEvent::Applied(Box::new(object)));
             }
             (rpc::EventType::Deleted, Some(object)) => {
-                let object = object.object()?;
                 self.digest.remove(&object.metadata.uid);
                 self.events.push(WatchEvent::Deleted(Box::new(object)));
             }
@@ -184,7 +192,7 @@ impl PendingEvents {
             _ => {}
         }
         let is_complete = self.listed.is_none() && !event.continues;
-        Ok(is_complete.then(|| std::mem::take(&mut self.events)))
+        is_complete.then(|| std::mem::take(&mut self.events))
     }
 }
 
@@ -205,11 +213,12 @@ mod tests {
         let push = |&(kind, continues): &(rpc::EventType, bool)| {
             let event = rpc::WatchEvent {
                 r#type: kind.into(),
-                object: (kind != rpc::EventType::Bookmark).then(|| rpc::Object::new(&node.key().unwrap(), &node)),
                 revision: 7,
                 continues,
+                ..Default::default()
             };
-            pending.push(&event).unwrap().map(|events| events.len())
+            let object = (kind != rpc::EventType::Bookmark).then(|| node.clone());
+            pending.push(&event, object).map(|events| events.len())
         };
         events.iter().map(push).collect()
     }

@@ -195,6 +195,7 @@ mod tests {
 
     fn event(kind: EventType, revision: u64) -> rpc::WatchEvent {
         rpc::WatchEvent {
+            patch: Default::default(),
             r#type: kind.into(),
             object: Some(rpc::Object {
                 json: r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}}"#.into(),

@@ -3,6 +3,7 @@ use super::{
     item::{Item, Items},
     projection::Projection,
 };
+use bytes::Bytes;
 use sampan_api::{Object, Selection, list_delta, rpc::EventType};
 use sampan_state::{Event, EventKind};
 use std::sync::Arc;
@@ -14,6 +15,8 @@ pub struct Filter {
     pub projection: Projection,
     /// The list that is sent as a difference; empty if there is none.
     pub delta_field: String,
+    /// True if the client takes a change as a patch. The projection then omits the revision.
+    pub patches: bool,
     /// True if the objects of other nodes are reduced.
     pub is_reduced: bool,
     /// True if the client resumes by a digest, and so needs few bookmarks.
@@ -34,6 +37,8 @@ pub struct Change {
     pub event: Arc<Event>,
     pub kind: EventType,
     pub item: Arc<Item>,
+    /// It is sent instead of the item.
+    pub patch: Option<Bytes>,
     pub audience: Audience,
 }
 
@@ -64,10 +69,17 @@ impl Filter {
         };
         let is_partial = self.is_reduced || !self.projection.is_whole();
         let compared = before.filter(|_| is_partial && kind == EventType::Modified);
-        let both = before.zip(after).filter(|_| !self.delta_field.is_empty());
+        let both = before
+            .zip(after)
+            .filter(|_| !self.delta_field.is_empty() && !self.patches);
         let delta = both.and_then(|(before, after)| list_delta::encode(before, after, &self.delta_field));
+        let audience = compared.map_or(Audience::All, |before| self.audience(&stored(before), &item));
+        let is_patched = self.patches && !self.is_reduced && kind == EventType::Modified && audience == Audience::All;
         Some(Change {
-            audience: compared.map_or(Audience::All, |before| self.audience(&stored(before), &item)),
+            audience,
+            patch: before
+                .filter(|_| is_patched)
+                .and_then(|before| item.patch_of(&stored(before))),
             event: event.clone(),
             kind,
             item: delta.map_or(item, |delta| {

@@ -2,7 +2,7 @@
 use super::{hash::hash, metrics, projection::Projection};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sampan_api::{Key, Object, Revision, rpc};
+use sampan_api::{Key, Object, Revision, rpc, watch_patch};
 use sampan_auth::authorization::reduced;
 use std::{
     collections::HashMap,
@@ -51,22 +51,47 @@ impl Item {
 
     /// Returns a hash of all that a client sees but the revision.
     pub fn content(&self, is_reduced: bool) -> u64 {
-        *self.content[usize::from(is_reduced)].get_or_init(|| hash(self.json_at(0, is_reduced)))
+        *self.content[usize::from(is_reduced)].get_or_init(|| {
+            if self.projection.omits_revision {
+                hash(&self.json(is_reduced)[..])
+            } else {
+                hash(self.json_at(0, is_reduced))
+            }
+        })
     }
 
     pub fn message(&self, is_reduced: bool) -> rpc::Object {
-        let resource = [&*self.key.resource];
-        let json = self.json[usize::from(is_reduced)].get_or_init(|| {
-            metrics::ENCODINGS.add(resource, 1);
-            self.json_at(self.revision, is_reduced).into()
-        });
-        metrics::EVENTS.add(resource, 1);
-        metrics::BYTES.add(resource, json.len() as u64);
+        let json = self.json(is_reduced).clone();
+        self.count_sent(json.len());
         rpc::Object {
             key: Some((&self.key).into()),
             revision: self.revision,
-            json: json.clone(),
+            json,
         }
+    }
+
+    /// Returns the difference to the same object's earlier item, unless that saves nothing.
+    pub fn patch_of(&self, before: &Item) -> Option<Bytes> {
+        let (uid, json) = (&self.object.metadata.uid, self.json(false));
+        let patch = watch_patch::encode(uid, before.json(false), json);
+        (patch.len() < json.len() && *uid == before.object.metadata.uid).then(|| patch.into())
+    }
+
+    pub fn count_sent(&self, bytes: usize) {
+        metrics::EVENTS.add([&self.key.resource], 1);
+        metrics::BYTES.add([&self.key.resource], bytes as u64);
+    }
+
+    fn json(&self, is_reduced: bool) -> &Bytes {
+        self.json[usize::from(is_reduced)].get_or_init(|| {
+            metrics::ENCODINGS.add([&self.key.resource], 1);
+            let revision = if self.projection.omits_revision {
+                0
+            } else {
+                self.revision
+            };
+            self.json_at(revision, is_reduced).into()
+        })
     }
 
     fn json_at(&self, revision: Revision, is_reduced: bool) -> Vec<u8> {

@@ -80,7 +80,8 @@ impl Watches {
         let filter = Arc::new(Filter {
             is_reduced: authorize(who, selection, &self.replica.snapshot())? != View::Whole,
             selection: selection.clone(),
-            projection: Projection::parse(&request.fields)?,
+            projection: Projection::parse(&request.fields)?.omitting_revision(request.patches),
+            patches: request.patches && conversion.is_none(),
             delta_field: request.delta_field.clone(),
             has_digest: request.digest.is_some() && conversion.is_none(),
         });

@@ -23,6 +23,8 @@ pub struct Projection {
     /// The same for equal paths.
     pub id: u64,
     paths: Option<Arc<[String]>>,
+    /// The JSON lacks the revision, so that it stays the base of a patch over changes that are not sent.
+    pub omits_revision: bool,
 }
 
 impl Projection {
@@ -38,7 +40,16 @@ impl Projection {
         Ok(Projection {
             id: hash(paths),
             paths: (!paths.is_empty()).then(|| paths.into()),
+            omits_revision: false,
         })
+    }
+
+    pub fn omitting_revision(self, omits_revision: bool) -> Self {
+        Projection {
+            id: hash((self.id, omits_revision)),
+            omits_revision,
+            ..self
+        }
     }
 
     pub fn is_whole(&self) -> bool {

@@ -1,5 +1,6 @@
 //! The queue of a watch, bounded in events and bytes. Its events are encoded when the client reads them.
 use super::item::Item;
+use bytes::Bytes;
 use futures::{Stream, StreamExt, channel::mpsc};
 use sampan_api::{ApiError, Revision, rpc};
 use std::sync::Arc;
@@ -14,6 +15,8 @@ pub struct Queued {
     pub kind: rpc::EventType,
     /// None for a bookmark.
     pub item: Option<Arc<Item>>,
+    /// It is sent instead of the item.
+    pub patch: Option<Bytes>,
     pub revision: Revision,
     /// True if the client gets only the parts that the network needs.
     pub is_reduced: bool,
@@ -26,6 +29,7 @@ impl Queued {
         Queued {
             kind: rpc::EventType::Bookmark,
             item: None,
+            patch: None,
             revision,
             is_reduced: false,
             continues: false,
@@ -33,9 +37,17 @@ impl Queued {
     }
 
     pub fn encode(self) -> rpc::WatchEvent {
+        let object = self.item.and_then(|item| match &self.patch {
+            Some(patch) => {
+                item.count_sent(patch.len());
+                None
+            }
+            None => Some(item.message(self.is_reduced)),
+        });
         rpc::WatchEvent {
             r#type: self.kind.into(),
-            object: self.item.map(|item| item.message(self.is_reduced)),
+            object,
+            patch: self.patch.unwrap_or_default(),
             revision: self.revision,
             continues: self.continues,
         }

@@ -31,8 +31,9 @@ pub fn changes(
     digest: UidDigest,
     items: &Items,
 ) -> Result<Arc<[Arc<Change>]>, ApiError> {
-    // The client may lack the list on which a delta builds.
+    // The client may lack the state on which a delta or a patch builds.
     let filter = Filter {
+        patches: false,
         delta_field: String::new(),
         ..filter.clone()
     };

@@ -188,6 +188,7 @@ impl Watcher {
         while let Some(change) = changes.next() {
             let revision = change.event.revision;
             let mut event = self.queued(change.kind, change.item.clone(), revision);
+            event.patch.clone_from(&change.patch);
             event.continues = changes.peek().is_some_and(|next| next.event.revision == revision);
             self.send(event, revision).await?;
         }
@@ -211,6 +212,7 @@ impl Watcher {
             kind,
             is_reduced: self.filter.is_reduced && self.who.node() != Some(item.node()),
             item: Some(item),
+            patch: None,
             revision,
             continues: false,
         }

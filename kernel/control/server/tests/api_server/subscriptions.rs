@@ -149,7 +149,12 @@ async fn only_the_changed_endpoints_of_a_slice_are_sent() {
         delta_field: "endpoints".to_owned(),
         ..Default::default()
     };
+    let with_patches = rpc::WatchRequest {
+        patches: true,
+        ..request.clone()
+    };
     let mut sent = server.objects().0.watch(request).await.unwrap().into_inner();
+    let mut patched = server.objects().0.watch(with_patches).await.unwrap().into_inner();
     for number in [100, 101] {
         endpoints.remove(40);
         endpoints.push(endpoint(number));
@@ -162,6 +167,8 @@ async fn only_the_changed_endpoints_of_a_slice_are_sent() {
         }
     };
     assert_eq!(first["endpoints"], json!([[0, 40], [41, 100], endpoint(100)]));
-    drop((node, sent));
+    let patch = patched.message().await.unwrap().unwrap().patch;
+    assert!((12..150).contains(&patch.len()), "{}", patch.len());
+    drop((node, sent, patched));
     server.stop().await;
 }

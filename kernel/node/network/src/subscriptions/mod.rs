@@ -6,7 +6,6 @@
 mod peers;
 mod pods;
 mod resources;
-mod slices;
 mod update;
 mod watches;
 

@@ -3,7 +3,6 @@ use crate::subscriptions::{
     peers::PeerSelection,
     pods::{JoinedPods, SOURCES},
     resources::{PODS, SLICES, fields, partial_resources},
-    slices::{DELTA_FIELD, LargeSlices},
     update::{Subscriber, Update},
 };
 use futures::{StreamExt, future::OptionFuture};
@@ -104,13 +103,8 @@ impl Follower {
         if task == PODS {
             return Box::pin(self.follow_pods()).await;
         }
-        let (mut revisions, mut slices) = (self.watch_resource(task), LargeSlices::default());
-        while let Some(mut events) = revisions.next().await {
-            if task == SLICES && !events.iter_mut().all(|event| slices.restore(event).is_some()) {
-                tracing::warn!("a change of an EndpointSlice does not fit its earlier state: listing again");
-                (revisions, slices) = (self.watch_resource(task), LargeSlices::default());
-                continue;
-            }
+        let mut revisions = self.watch_resource(task);
+        while let Some(events) = revisions.next().await {
             self.send(Update::of(task, events));
         }
     }
@@ -156,14 +150,9 @@ impl Follower {
     /// Starts a watch, which ends when its stream is dropped.
     fn watch(&self, selection: Selection, fields: Vec<String>) -> Revisions {
         let (sender, receiver) = mpsc::channel(16);
-        let delta_field = if selection.resource == SLICES { DELTA_FIELD } else { "" };
-        spawn_loop(watch_projected(
-            self.plane.clone(),
-            selection,
-            fields,
-            delta_field,
-            sender,
-        ));
+        // Slices are large and change often, so they are worth a second copy.
+        let patches = selection.resource == SLICES;
+        spawn_loop(watch_projected(self.plane.clone(), selection, fields, patches, sender));
         receiver.into()
     }
 
