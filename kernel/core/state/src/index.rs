@@ -10,8 +10,13 @@ use crate::{
     resource_list::ResourceList,
     view::{NodeView, PodView, is_finished, node_of},
 };
-use imbl::{HashMap, OrdSet};
-use sampan_api::{Key, Object, definition, quota::Measure, storage};
+use imbl::{HashMap, OrdMap, OrdSet};
+use sampan_api::{
+    Key, Object, definition,
+    dual_stack::{self, DualStackRange},
+    quota::Measure,
+    storage,
+};
 use std::{borrow::Cow, sync::Arc};
 
 /// The group of webhook configurations, admission policies and their bindings.
@@ -27,6 +32,8 @@ pub struct Index {
     namespaces: HashMap<Arc<str>, bool>,
     dependents: HashMap<Arc<str>, OrdSet<Key>>,
     nodes: HashMap<Arc<str>, Arc<NodeView>>,
+    /// The ranges of the nodes' pods, so that a join parses no Node.
+    pub(crate) pod_ranges: OrdMap<Arc<str>, DualStackRange>,
     /// For each node the sum of what [`counts`] returns for its pods, at `level`.
     usage: HashMap<Arc<str>, ResourceList>,
     /// Bound pods by their nodes, also finished ones.
@@ -87,11 +94,22 @@ impl Index {
                 }
                 None => drop(self.namespaces.remove(&key.name)),
             },
-            "nodes" => match after {
-                Some(node) => drop(self.nodes.insert(key.name.clone(), Arc::new(NodeView::of(node)))),
-                None => drop(self.nodes.remove(&key.name)),
-            },
+            "nodes" => self.index_node(&key.name, before, after),
             _ => {}
+        }
+    }
+
+    fn index_node(&mut self, name: &Arc<str>, before: Option<&Object>, after: Option<&Object>) {
+        match after {
+            Some(node) => drop(self.nodes.insert(name.clone(), Arc::new(NodeView::of(node)))),
+            None => drop(self.nodes.remove(name)),
+        }
+        let [old, new] = [before, after].map(|node| Some(node?.fields.get("spec")?.get()));
+        if old != new {
+            match after.and_then(dual_stack::of_machine) {
+                Some(range) => self.pod_ranges.insert(name.clone(), range),
+                None => self.pod_ranges.remove(name),
+            };
         }
     }
 

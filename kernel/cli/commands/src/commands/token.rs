@@ -140,12 +140,15 @@ async fn list(session: &Session) -> Result<()> {
             _ => "expired".to_owned(),
         };
         let used: Vec<&str> = token.value["status"]["usedBy"].strings().collect();
+        let earlier = token.value["status"]["earlierJoins"]
+            .as_u64()
+            .map(|count| format!(",+{count}"));
         table.row([
             token.text("/metadata/name").to_owned(),
             spec["role"].text().to_owned(),
             left,
             (spec["singleUse"] == true).to_string(),
-            used.join(","),
+            used.join(",") + &earlier.unwrap_or_default(),
             spec["description"].text().to_owned(),
             now.age(&token.value),
         ]);

@@ -1,10 +1,6 @@
 //! Nodes. If the pod ranges of two overlap, a packet has two destinations.
 use crate::{Causes, Document, FieldValue, Request, Strategy};
-use sampan_api::{
-    ApiError, Object, Selection,
-    dual_stack::{self, DualStackRange},
-    time::Timestamp,
-};
+use sampan_api::{ApiError, dual_stack, time::Timestamp};
 use sampan_printers::{
     columns::{AGE, NAME, or_else, or_none, standard, wide},
     json::{condition, plain},
@@ -75,14 +71,10 @@ fn admit(request: &Request<'_>, node: &mut Document) -> Result<(), ApiError> {
     ranges::of(state)
         .admits(range)
         .map_err(|error| node.invalid("spec.podCIDR", error))?;
-    let all = Selection::of("nodes");
-    let mut others = state
-        .list(&all)
-        .filter(|(_, other)| other.metadata.name != node.metadata.name);
-    match others.find_map(|(_, other)| Some((clash(range, &other)?, other))) {
+    let mut others = state.pod_ranges().filter(|(name, _)| *name != node.metadata.name);
+    match others.find_map(|(name, other)| Some((range.clash(other)?, name))) {
         None => Ok(()),
-        Some(((own, its), other)) => {
-            let name = &other.metadata.name;
+        Some(((own, its), name)) => {
             Err(node.invalid("spec.podCIDR", format!(
                 "the pod CIDR \"{own}\" overlaps with {its}, which node \"{name}\" has: choose another --pod-cidr, or remove that \
                  node first (`sampan delete node {name}`)"
@@ -137,12 +129,6 @@ fn date_taints(node: &mut Document, stored: Option<&Document>, now: Timestamp) {
 
 fn lacks_time(taint: &Value) -> bool {
     taint["effect"] == "NoExecute" && taint["timeAdded"].is_null()
-}
-
-/// Returns the first overlap between a range and one of a machine's, as text.
-fn clash(range: DualStackRange, machine: &Object) -> Option<(String, String)> {
-    let (one, other) = range.clash(dual_stack::of_machine(machine)?)?;
-    Some((one.to_string(), other.to_string()))
 }
 
 fn node_status(node: &Value) -> String {

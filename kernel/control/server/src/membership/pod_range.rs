@@ -11,9 +11,9 @@ use sampan_state::Snapshot;
 /// # Errors
 /// If there is none.
 pub fn free(state: &Snapshot, cluster: &ClusterRanges, pods: u32) -> Result<DualStackRange, ApiError> {
-    let (nodes, servers) = (Selection::of("nodes"), Selection::of(peers::RESOURCE));
-    let machines = state.list(&nodes).chain(state.list(&servers));
-    let taken: Vec<DualStackRange> = machines.filter_map(|(_, machine)| of_machine(&machine)).collect();
+    let servers = Selection::of(peers::RESOURCE);
+    let of_servers = state.list(&servers).filter_map(|(_, server)| of_machine(&server));
+    let taken = Vec::from_iter(state.pod_ranges().map(|(_, range)| range).chain(of_servers));
     cluster.free(pods, &taken).ok_or_else(|| {
         let all = cluster.pods;
         let message = if cluster.free(0, &taken).is_some() {
@@ -38,9 +38,8 @@ fn is_free(range: DualStackRange, taken: &[DualStackRange]) -> bool {
 ///
 /// If all are in use it is the first one: the node is then refused with the name of the node that has it.
 pub fn beside_server(state: &Snapshot, node: &str, server: u64, cluster: &ClusterRanges, pods: u32) -> DualStackRange {
-    let nodes = Selection::of("nodes");
-    let others = state.list(&nodes).filter(|(key, _)| *key.name != *node);
-    let others: Vec<DualStackRange> = others.filter_map(|(_, other)| of_machine(&other)).collect();
+    let others = state.pod_ranges().filter(|(name, _)| *name != node);
+    let others = Vec::from_iter(others.map(|(_, range)| range));
     let own = state.get(&Key::new("nodes", "", node));
     let member = member(state, server).map(|(_, member)| member);
     let mut known = [own, member]

@@ -11,6 +11,9 @@ const ID: usize = 8;
 const SECRET: usize = 32;
 const FINGERPRINT: usize = 64;
 
+/// The machines that a token names in its status. Each join writes them all.
+const MAX_USERS: usize = 100;
+
 /// The role of a joining machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -157,7 +160,10 @@ impl Token {
             )));
         }
         used.push(name.into());
-        let write = Write::new(self.key(), Operation::MergeStatus(json!({"status": {"usedBy": used}})));
+        let dropped = used.drain(..used.len().saturating_sub(MAX_USERS)).count() as u64;
+        let earlier = Some(status["earlierJoins"].as_u64().unwrap_or(0) + dropped).filter(|count| *count > 0);
+        let status = json!({"usedBy": used, "earlierJoins": earlier});
+        let write = Write::new(self.key(), Operation::MergeStatus(json!({"status": status})));
         Ok(write.expecting(object.metadata.resource_version))
     }
 }
@@ -201,6 +207,26 @@ mod tests {
         assert!(token.admit(Some(&object), Role::Node, "n1", 1).is_ok());
         object.set_field("status", &json!({"usedBy": ["n1"]}));
         assert!(refusal(Role::Node, 1, Some(&object)).contains("is used"));
+    }
+
+    #[test]
+    fn a_token_names_the_latest_machines_and_counts_the_others() {
+        let token = Token::new("ab".repeat(32));
+        let mut object = token.object(Role::Node, 1000, false, "").unwrap();
+        for number in 0..MAX_USERS + 7 {
+            let write = token
+                .admit(Some(&object), Role::Node, &format!("n{number}"), 1)
+                .unwrap();
+            let Operation::MergeStatus(patch) = write.operation else {
+                unreachable!()
+            };
+            object.set_field("status", &patch["status"]);
+        }
+        let status = object.field_value("status");
+        assert_eq!(
+            (&status["usedBy"][0], &status["earlierJoins"]),
+            (&json!("n7"), &json!(7))
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The reads of a snapshot that its indexes answer: custom kinds, the roles of subjects, and the volumes of nodes.
+//! The reads of a snapshot that its indexes answer: custom kinds, the roles of subjects, and the ranges and volumes of nodes.
 use super::{EventKind, Snapshot};
 use crate::{
     custom_kinds::{CustomKind, group_of},
@@ -6,11 +6,17 @@ use crate::{
 };
 use sampan_api::{
     Key, definition,
+    dual_stack::DualStackRange,
     rbac::{Rule, Subject},
 };
 use std::sync::Arc;
 
 impl Snapshot {
+    /// Returns the nodes that have a range for their pods, sorted by name.
+    pub fn pod_ranges(&self) -> impl Iterator<Item = (&str, DualStackRange)> {
+        self.index.pod_ranges.iter().map(|(node, range)| (&**node, *range))
+    }
+
     /// Returns the established kind with this resource.
     pub fn custom_kind(&self, resource: &str) -> Option<&Arc<CustomKind>> {
         let groups = &self.index.custom_kinds.groups;
