@@ -78,6 +78,15 @@ impl NodeLiveness {
         }
     }
 
+    /// Records the heartbeats that another server has received.
+    pub fn record_report(&self, report: &HeardRequest) {
+        report.nodes.iter().for_each(|node| self.record_heartbeat(node));
+        if report.member != 0 {
+            let mut contacts = self.contacts.lock();
+            contacts.reported(report.member, &report.nodes, self.interval(), self.now());
+        }
+    }
+
     /// Forwards heartbeats to the leader, which detects missing nodes, until the server closes.
     pub async fn forward_heartbeats(
         self: Arc<Self>,
@@ -89,8 +98,9 @@ impl NodeLiveness {
         let mut leadership = replica.leadership();
         // The leader knows all heartbeats before this time.
         let mut forwarded = self.now();
-        let mut delay = interval;
+        let (mut delay, mut has_gap) = (interval, false);
         loop {
+            let led = *leadership.borrow();
             let following = async {
                 // The leader forwards nothing.
                 let _ = leadership.wait_for(Option::is_none).await;
@@ -104,19 +114,26 @@ impl NodeLiveness {
             }
             delay = interval;
             let now = self.now();
-            // Nodes may have stopped while this server led, or could not reach the leader.
-            let latest = now.checked_sub(interval * 2).unwrap_or(forwarded);
-            let nodes = self.contacts.lock().heard_since(forwarded.max(latest));
-            let leader = replica.status().leader;
-            if nodes.is_empty() || leader == peers.own().member {
+            // Nodes may have stopped while this server led, or could not reach the leader. A server that is only slow drops none.
+            let latest = now.checked_sub(interval * 2).filter(|_| has_gap || led.is_some());
+            let nodes = self
+                .contacts
+                .lock()
+                .heard_since(latest.map_or(forwarded, |latest| forwarded.max(latest)));
+            let (leader, member) = (replica.status().leader, peers.own().member);
+            has_gap = true;
+            if leader == member {
                 continue;
             }
             let forward_call = async {
                 let mut client = PeersClient::new(peers.channel(leader).await?);
-                client.heard(HeardRequest { nodes }).await.map_err(ApiError::from)
+                client
+                    .heard(HeardRequest { nodes, member })
+                    .await
+                    .map_err(ApiError::from)
             };
             match forward_call.await {
-                Ok(_) => forwarded = now,
+                Ok(_) => (forwarded, has_gap) = (now, false),
                 Err(error) => {
                     tracing::debug!(%error, "cannot forward heartbeats to the leader");
                     delay = RETRY_DELAY.min(interval);
@@ -208,7 +225,7 @@ impl NodeLiveness {
     fn lost<'a>(&self, nodes: &'a [(Key, Arc<Object>)], peers: &Peers, begins: bool) -> Vec<&'a (Key, Arc<Object>)> {
         let own = peers.own().member;
         let others = peers.book().all().into_iter().filter(|peer| peer.id != own);
-        let silences: Vec<Duration> = others.map(|peer| peers.silence(peer.id)).collect();
+        let silences: HashMap<u64, Duration> = others.map(|peer| (peer.id, peers.silence(peer.id))).collect();
         let period = if begins && !silences.is_empty() {
             self.grace.max(FAILOVER_TIMEOUT)
         } else {
@@ -220,7 +237,10 @@ impl NodeLiveness {
         contacts.follow(&names, now + period, begins);
         self.renewals.lock().retain(|node, _| names.contains(node.as_str()));
         // Servers send messages more often than nodes send heartbeats.
-        for silence in silences.into_iter().filter(|silence| *silence >= self.interval()) {
+        contacts.retain_servers(&|member| {
+            !begins && silences.get(&member).is_some_and(|silence| *silence < self.interval())
+        });
+        for silence in silences.into_values().filter(|silence| *silence >= self.interval()) {
             if let Some(lost) = now.checked_sub(silence) {
                 contacts.server_lost(lost);
             }

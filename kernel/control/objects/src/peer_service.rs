@@ -166,9 +166,7 @@ impl peers_server::Peers for PeersService {
 
     async fn heard(&self, request: Request<HeardRequest>) -> RpcResult<HeardResponse> {
         server(&caller(&request)?)?;
-        for node in &request.into_inner().nodes {
-            self.liveness.record_heartbeat(node);
-        }
+        self.liveness.record_report(request.get_ref());
         Ok(Response::new(HeardResponse {}))
     }
 }

@@ -29,9 +29,15 @@ struct Contact {
     is_awaited: bool,
     /// True if it has got the [`EXCUSED_PERIODS`] since its last heartbeat.
     is_excused: bool,
+    /// The server that has forwarded its last heartbeat.
+    via: Option<u64>,
 }
 
 impl Contact {
+    fn postpone(&mut self, delay: Duration, latest: Instant) {
+        self.deadline = (self.deadline + delay).min(latest).max(self.deadline);
+    }
+
     fn await_until(&mut self, deadline: Instant) {
         self.deadline = self.deadline.max(deadline);
         self.is_awaited = true;
@@ -45,6 +51,8 @@ pub struct Contacts {
     grace: Duration,
     /// The number of awaited nodes that have returned, and the time of the last.
     returns: Option<(u32, Instant)>,
+    /// When the next report of each other server is due. Its nodes do not count as silent while it is late.
+    reports_due: HashMap<u64, Instant>,
 }
 
 impl Contacts {
@@ -53,6 +61,7 @@ impl Contacts {
             nodes: HashMap::new(),
             grace,
             returns: None,
+            reports_due: HashMap::new(),
         }
     }
 
@@ -63,12 +72,38 @@ impl Contacts {
             deadline: now + self.grace,
             is_awaited: false,
             is_excused: false,
+            via: None,
         };
         let before = self.nodes.insert(node.to_owned(), contact);
         if before.as_ref().is_some_and(|before| before.is_awaited) {
             self.returns = Some((self.recent_returns(now) + 1, now));
         }
         before.and_then(|before| before.heard)
+    }
+
+    /// Notes that a server has forwarded the heartbeats of these nodes, and will report again after `interval`.
+    pub fn reported(&mut self, member: u64, nodes: &[String], interval: Duration, now: Instant) {
+        let lateness = self.lateness_of(Some(member), now);
+        self.reports_due.insert(member, now + interval);
+        for node in nodes {
+            self.nodes
+                .entry(node.clone())
+                .and_modify(|contact| contact.via = Some(member));
+        }
+        // A late server may not have read the heartbeats that wait in its sockets.
+        let its_nodes = self.nodes.values_mut().filter(|contact| contact.via == Some(member));
+        its_nodes.for_each(|contact| contact.postpone(lateness, now + self.grace));
+    }
+
+    fn lateness_of(&self, member: Option<u64>, now: Instant) -> Duration {
+        let due = member.and_then(|member| self.reports_due.get(&member));
+        let lateness = due.map_or(Duration::ZERO, |due| now.saturating_duration_since(*due));
+        lateness.min(self.grace * EXCUSED_PERIODS)
+    }
+
+    /// Stops waiting for the reports of servers that are gone.
+    pub fn retain_servers(&mut self, is_alive: &dyn Fn(u64) -> bool) {
+        self.reports_due.retain(|member, _| is_alive(*member));
     }
 
     /// Returns the number of awaited nodes that have returned; 0 once they have ceased to come.
@@ -94,7 +129,7 @@ impl Contacts {
             } else {
                 0
             };
-            contact.deadline + TIME_PER_RETURN * returns < now
+            contact.deadline + TIME_PER_RETURN * returns + self.lateness_of(contact.via, now) < now
         })
     }
 
@@ -112,6 +147,7 @@ impl Contacts {
                         deadline,
                         is_awaited: all,
                         is_excused: false,
+                        via: None,
                     };
                     self.nodes.insert((*node).to_owned(), contact);
                 }
@@ -122,7 +158,7 @@ impl Contacts {
     /// Moves the deadlines by a delay of this server, to at most a grace period from now.
     pub fn postpone(&mut self, delay: Duration, now: Instant) {
         for contact in self.nodes.values_mut() {
-            contact.deadline = (contact.deadline + delay).min(now + self.grace).max(contact.deadline);
+            contact.postpone(delay, now + self.grace);
         }
     }
 
@@ -228,6 +264,30 @@ mod tests {
         contacts.postpone(GRACE, now);
         assert!(!contacts.is_lost("n", now) && contacts.is_lost("n", now + GRACE / 8));
         assert!(contacts.is_lost("recent", now + GRACE * 9 / 8));
+    }
+
+    #[test]
+    fn the_delay_of_a_follower_is_no_silence_of_its_nodes() {
+        let ((mut contacts, start), interval) = (heard(), GRACE / 4);
+        contacts.record("direct", start);
+        contacts.reported(7, &["n".to_owned()], interval, start);
+        let late = start + GRACE * 2;
+        assert!(!contacts.is_lost("n", late) && contacts.is_lost("direct", late));
+        // The late report lacks the node, whose heartbeat may still be unread.
+        for step in 0..5 {
+            let now = late + interval * step;
+            contacts.reported(7, &[], interval, now);
+            assert_eq!(contacts.is_lost("n", now), step > 3, "{step}");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_is_gone_or_never_reports_keeps_no_node_alive() {
+        let (mut contacts, start) = heard();
+        contacts.reported(7, &["n".to_owned()], GRACE / 4, start);
+        assert!(contacts.is_lost("n", start + GRACE * (2 + EXCUSED_PERIODS)));
+        contacts.retain_servers(&|_| false);
+        assert!(contacts.is_lost("n", start + GRACE * 2));
     }
 
     /// Returns the whole grace periods until the first of the `silent` among `all` nodes is lost.

@@ -85,7 +85,8 @@ async fn listen(
                 .collect(),
             clock_ms: Some(sampan_replica::clock::now_millis()),
         };
-        if answers.send(Ok(answer)).await.is_err() {
+        // The node's next heartbeats must be read although answers still wait behind the events of its watches.
+        if matches!(answers.try_send(Ok(answer)), Err(mpsc::error::TrySendError::Closed(_))) {
             return;
         }
     }

@@ -75,35 +75,49 @@ impl<'a> Heartbeats<'a> {
         self.retry.wait().await;
     }
 
-    /// Sends a heartbeat after each answer, at the interval that the server requests, until that ends the stream.
+    /// Sends heartbeats at the interval that the server requests, until that ends the stream.
     async fn send(&mut self) -> Result<(), ApiError> {
         let (beats, outbound) = mpsc::channel(1);
-        let request = rpc::HeartbeatRequest {
-            node: self.node.to_owned(),
-        };
-        let _ = beats.send(request.clone()).await;
-        let (mut nodes, mut sent) = (self.plane.nodes(), Instant::now());
-        let mut answers = self
-            .answer(nodes.heartbeat(ReceiverStream::new(outbound)))
-            .await?
-            .into_inner();
-        while let Some(answer) = self.answer(answers.message()).await? {
+        let node = self.node.to_owned();
+        let beat = || drop(beats.try_send(rpc::HeartbeatRequest { node: node.clone() }));
+        beat();
+        let (mut nodes, mut sent, mut is_backlogged) = (self.plane.nodes(), Instant::now(), false);
+        let call = self.answer(nodes.heartbeat(ReceiverStream::new(outbound)));
+        let mut answers = call.await?.into_inner();
+        loop {
+            // An answer may wait behind the events of watches, and the node must not fall silent meanwhile.
+            let interval = self.interval;
+            let keep_beating = async {
+                loop {
+                    tokio::time::sleep(interval).await;
+                    beat();
+                }
+            };
+            let answer = tokio::select! {
+                answer = self.answer(answers.message()) => answer?,
+                () = keep_beating => None,
+            };
+            let Some(answer) = answer else { return Ok(()) };
             // The time in a late answer would look like a skew of the clocks.
-            if let Some(server_ms) = answer.clock_ms.filter(|_| sent.elapsed() <= ANSWER_TIME) {
+            if let Some(server_ms) = answer
+                .clock_ms
+                .filter(|_| !is_backlogged && sent.elapsed() <= ANSWER_TIME)
+            {
                 self.clock.set_server_time(server_ms);
             }
             self.accept(answer).await;
-            // A message without a heartbeat is the end of the stream, with the server's reason.
-            if let Ok(ended) = tokio::time::timeout(self.interval, answers.message()).await {
-                ended?;
-                break;
+            // Until the next heartbeat only late answers arrive, or the end of the stream with the server's reason.
+            let next = sent + self.interval;
+            is_backlogged = next <= Instant::now();
+            while let Ok(message) = tokio::time::timeout_at(next.into(), answers.message()).await {
+                if message?.is_none() {
+                    return Ok(());
+                }
+                is_backlogged = true;
             }
             sent = Instant::now();
-            if beats.send(request.clone()).await.is_err() {
-                break;
-            }
+            beat();
         }
-        Ok(())
     }
 
     async fn answer<T>(&mut self, call: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, ApiError> {

@@ -98,6 +98,8 @@ pub struct FakeControlPlane {
     pub commits: Arc<RwLock<()>>,
     /// The number of heartbeats received.
     pub heartbeats: Arc<AtomicU64>,
+    /// Heartbeats get no answer.
+    pub withholds_answers: Arc<std::sync::atomic::AtomicBool>,
     /// A runtime of its own, so that connections end with the server.
     server: Option<Runtime>,
     identity: (String, String),
@@ -116,6 +118,7 @@ impl FakeControlPlane {
             address,
             commits: Arc::default(),
             heartbeats: Arc::default(),
+            withholds_answers: Arc::default(),
             server: None,
             identity,
         };
@@ -133,6 +136,7 @@ impl FakeControlPlane {
             changed: self.changed.clone(),
             commits: self.commits.clone(),
             heartbeats: self.heartbeats.clone(),
+            withholds_answers: self.withholds_answers.clone(),
         };
         let router = Server::builder()
             .tls_config(tls)
@@ -388,6 +392,7 @@ struct Service {
     changed: watch::Sender<u64>,
     commits: Arc<RwLock<()>>,
     heartbeats: Arc<AtomicU64>,
+    withholds_answers: Arc<std::sync::atomic::AtomicBool>,
 }
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -419,6 +424,7 @@ impl rpc::objects_server::Objects for Service {
         let (events, stream) = tokio::sync::mpsc::channel(64);
         let (state, mut changed) = (self.state.clone(), self.changed.subscribe());
         let event = |kind: rpc::EventType, key: &Key, object: &Object, revision| rpc::WatchEvent {
+            patch: Default::default(),
             r#type: kind.into(),
             object: Some(rpc::Object::new(key, object)),
             revision,
@@ -437,6 +443,7 @@ impl rpc::objects_server::Objects for Service {
                     initial.extend(all.map(|(key, object)| event(rpc::EventType::Added, key, object, after)));
                     let bookmark = rpc::EventType::Bookmark.into();
                     initial.push(rpc::WatchEvent {
+                        patch: Default::default(),
                         r#type: bookmark,
                         object: None,
                         revision: after,
@@ -563,6 +570,9 @@ impl rpc::nodes_server::Nodes for Service {
                 clock_ms: None,
             })
         });
+        let withholds = self.withholds_answers.clone();
+        let answers =
+            futures::StreamExt::filter(answers, move |_| std::future::ready(!withholds.load(Ordering::Relaxed)));
         Ok(Response::new(Box::pin(answers)))
     }
 }

@@ -38,3 +38,15 @@ async fn a_new_connection_does_not_write_the_node() {
     }
     panic!("each new connection has written the node");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heartbeats_do_not_wait_for_their_answers() {
+    let mut bench = TestNode::prepare(true).await;
+    bench.start_agent().await;
+    let count = || bench.plane.heartbeats.load(Ordering::Relaxed);
+    test_support::until_async!(count() >= 2, within TIMEOUT, every 20 ms, "the node sends no heartbeats");
+    bench.plane.withholds_answers.store(true, Ordering::Relaxed);
+    // The hedged heartbeats of a node that waits would take minutes for these.
+    let expected = count() + 12;
+    test_support::until_async!(count() >= expected, within TIMEOUT, every 20 ms, "the node has fallen silent");
+}
