@@ -143,10 +143,7 @@ impl Netlink {
 
     /// Returns the hardware address of an interface, if that is Ethernet and uses ARP.
     pub fn mac_of(&mut self, index: u32) -> io::Result<Option<[u8; 6]>> {
-        let mut link = LinkMessage::default();
-        link.header.index = index;
-        let mut answers = self.exchange(RouteNetlinkMessage::GetLink(link), NLM_F_ACK)?;
-        let Some(RouteNetlinkMessage::NewLink(link)) = answers.pop() else {
+        let Some(link) = self.link_at(index)? else {
             return Ok(None);
         };
         let has_arp =
@@ -155,6 +152,27 @@ impl Netlink {
             LinkAttribute::Address(mac) if has_arp => mac.try_into().ok(),
             _ => None,
         }))
+    }
+
+    /// Returns the name of an interface.
+    pub fn name_of(&mut self, index: u32) -> io::Result<String> {
+        let attributes = self.link_at(index)?.into_iter().flat_map(|link| link.attributes);
+        let mut names = attributes.filter_map(|attribute| match attribute {
+            LinkAttribute::IfName(name) => Some(name),
+            _ => None,
+        });
+        names.next().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn link_at(&mut self, index: u32) -> io::Result<Option<LinkMessage>> {
+        let mut link = LinkMessage::default();
+        link.header.index = index;
+        Ok(
+            match self.exchange(RouteNetlinkMessage::GetLink(link), NLM_F_ACK)?.pop() {
+                Some(RouteNetlinkMessage::NewLink(link)) => Some(link),
+                _ => None,
+            },
+        )
     }
 
     /// Returns the MTU of an interface, if it has one.

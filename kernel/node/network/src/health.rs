@@ -1,5 +1,8 @@
 //! The parts of the node's network that do not work now, for the conditions of the `Node` object.
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 use tokio::sync::watch;
 
 /// Limit of the problems in one message.
@@ -26,6 +29,7 @@ pub enum Part {
     /// The ingress at the addresses of the second IP family.
     IngressFamily,
     Gateways,
+    DirectRoutes,
     Port(SocketAddr),
 }
 
@@ -34,6 +38,8 @@ pub enum Part {
 pub struct NetworkHealth {
     /// True once there are plans of plugins, now or from before the last start.
     pub is_established: bool,
+    /// The nodes to which the packets of pods go without encryption.
+    pub direct_peers: BTreeSet<String>,
     problems: BTreeMap<Part, String>,
 }
 
@@ -60,6 +66,7 @@ impl NetworkHealth {
             Part::Guard => "GuardUnavailable",
             Part::Waking => "WakingUnavailable",
             Part::Peers => "PeerUnreachable",
+            Part::DirectRoutes => "DirectRoutesUnavailable",
             Part::Upgrade => "DataPlaneOutdated",
             Part::Plugins => "PluginFailed",
             _ => "PortUnavailable",
@@ -89,6 +96,15 @@ impl HealthReporter {
     pub fn establish(&self) {
         self.0
             .send_if_modified(|health| !std::mem::replace(&mut health.is_established, true));
+    }
+
+    pub fn direct_peers(&self) -> BTreeSet<String> {
+        self.0.borrow().direct_peers.clone()
+    }
+
+    pub fn set_direct_peers(&self, peers: BTreeSet<String>) {
+        self.0
+            .send_if_modified(|health| std::mem::replace(&mut health.direct_peers, peers) != health.direct_peers);
     }
 
     /// Sets or clears the problem of a part, and logs a change.

@@ -4,7 +4,7 @@
 use crate::{
     NetworkConfig,
     datapath::{ChangeResult, DatapathError, KernelDatapath, Listener, Settings, create_guard},
-    dns,
+    direct, dns,
     firewall::{Firewall, HostFirewall},
     health::{HealthReporter, Part},
     interfaces::{self, Gateway, PodCidr},
@@ -15,6 +15,7 @@ use crate::{
     pod_routes::PodRoutes,
     tampering::Suspect,
 };
+use ipnet::Ipv4Net;
 use sampan_api::{dual_stack::ClusterRanges, failures::Failure};
 use sampan_data_plane::DataPlane;
 use sampan_node_plugins::network::{Datapath, Entry, FrontendKey, Op, PodKey, PodRules, ranges_of};
@@ -48,6 +49,8 @@ pub struct HostNetwork {
     /// Something that another program had changed was restored. The caller resets this.
     pub has_repaired: bool,
     firewall: HostFirewall,
+    direct_firewall: HostFirewall,
+    cluster: Ipv4Net,
     pods: PodIndex,
     pub pod_routes: PodRoutes,
     /// The node's directory.
@@ -76,6 +79,8 @@ impl HostNetwork {
         let mut network = HostNetwork {
             is_rootless: config.is_rootless,
             firewall: firewall(&owner, range),
+            direct_firewall: direct_firewall(&owner, &[], config.ranges.pods.v4),
+            cluster: config.ranges.pods.v4,
             overlay: OverlaySetup::new(config, range, data_plane),
             data_plane: data_plane.clone(),
             kernel: None,
@@ -94,6 +99,10 @@ impl HostNetwork {
         };
         if network.start_missing() {
             network.firewall.allow();
+            if let Err(error) = direct::clear(range.gateway().v4) {
+                tracing::warn!(%error, "cannot remove the direct routes of the previous agent");
+            }
+            network.direct_firewall.clear();
         }
         network
     }
@@ -126,6 +135,27 @@ impl HostNetwork {
         let is_incomplete = self.kernel.is_none() || !self.overlay.is_up() || dns.is_err();
         self.retry = is_incomplete.then(|| Instant::now() + START_RETRY_DELAY);
         true
+    }
+
+    /// Prepares the datapath and the host's firewall for direct routes over these interfaces.
+    pub fn set_direct_interfaces(&mut self, interfaces: Vec<String>) {
+        if interfaces == self.settings.direct_interfaces {
+            return;
+        }
+        self.direct_firewall.clear();
+        self.direct_firewall = direct_firewall(&self.owner, &interfaces, self.cluster);
+        if let Some(kernel) = &mut self.kernel {
+            kernel.set_direct_interfaces(interfaces.clone());
+        }
+        (self.settings.direct_interfaces, self.stale) = (interfaces, true);
+        self.open_firewall();
+    }
+
+    fn open_firewall(&mut self) {
+        self.firewall.allow();
+        if !self.settings.direct_interfaces.is_empty() {
+            self.direct_firewall.allow();
+        }
     }
 
     pub fn has_datapath(&self) -> bool {
@@ -298,7 +328,7 @@ impl HostNetwork {
         if self.is_rootless {
             return;
         }
-        self.firewall.allow();
+        self.open_firewall();
         self.repair(Suspect::Everything);
         if !self.stale {
             self.guard();
@@ -319,7 +349,7 @@ impl HostNetwork {
         match self.kernel.as_mut().map(repair) {
             Some(Ok(done)) if done.repaired => {
                 self.has_repaired = true;
-                self.firewall.allow();
+                self.open_firewall();
             }
             Some(Err(error)) => {
                 tracing::error!(%error, "cannot check the datapath");
@@ -353,6 +383,7 @@ impl HostNetwork {
     /// Removes everything but the data plane from this machine.
     pub fn clear(&mut self) {
         self.firewall.clear();
+        self.direct_firewall.clear();
         if let Some(kernel) = self.kernel.take()
             && let Err(error) = kernel.clear()
         {
@@ -380,6 +411,10 @@ fn firewall(owner: &str, range: PodCidr) -> HostFirewall {
     )
 }
 
+fn direct_firewall(owner: &str, interfaces: &[String], cluster: Ipv4Net) -> HostFirewall {
+    HostFirewall::of_direct_routes(&interface_name(owner), interfaces, cluster, direct::PORT)
+}
+
 /// Returns the datapath's settings. The names in them are derived from the node's directory, `owner`.
 fn settings(owner: &str, range: PodCidr, cluster: ClusterRanges) -> Settings {
     Settings {
@@ -402,6 +437,8 @@ pub fn sweep(config: &NetworkConfig, range: PodCidr) {
         let _ = kernel.clear();
     }
     firewall(&owner, range).clear();
+    direct_firewall(&owner, &[], config.ranges.pods.v4).clear();
+    let _ = direct::clear(range.gateway().v4);
     Gateway::clear(range);
 }
 

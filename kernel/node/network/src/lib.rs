@@ -11,6 +11,7 @@ mod compare;
 mod config;
 mod controller;
 pub mod datapath;
+mod direct;
 pub mod dns;
 mod error;
 mod failures;

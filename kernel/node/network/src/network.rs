@@ -387,6 +387,11 @@ impl Network {
         self.ask_data_plane(overlay::peers).await
     }
 
+    /// Returns the nodes to which the packets of pods go without encryption.
+    pub fn direct_peers(&self) -> std::collections::BTreeSet<String> {
+        self.health.direct_peers()
+    }
+
     /// Returns whether the overlay trusts these authorities, or has no peers.
     pub async fn overlay_trusts(&self, ca_pem: &str) -> bool {
         let overlay = self.ask_data_plane(|data_plane, _| data_plane.overlay()).await;

@@ -53,6 +53,11 @@ fn row(peer: &Peer, wide: bool) -> Vec<String> {
     } else {
         "Away".to_owned()
     };
+    let status = if peer.direct {
+        format!("{status}, unencrypted")
+    } else {
+        status
+    };
     let dropped: u64 = peer.drops.iter().map(|drops| drops.packets).sum();
     let mut row = vec![
         peer.node.clone(),
@@ -99,6 +104,7 @@ fn item(peer: &Peer) -> Value {
         .map(|drops| (drops.reason.clone(), drops.packets.into()));
     json!({
         "node": peer.node, "name": peer.name, "address": peer.address, "connected": peer.connected,
+        "direct": peer.direct,
         "connectedSeconds": peer.connected_seconds, "rttMicros": peer.rtt_micros, "quicSent": peer.quic_sent,
         "quicLost": peer.quic_lost, "pathMtu": peer.path_mtu, "receivedPackets": peer.received_packets,
         "receivedBytes": peer.received_bytes, "sentPackets": peer.sent_packets, "sentBytes": peer.sent_bytes,

@@ -1,7 +1,10 @@
 //! `status`: shows the state of the cluster and of each server, and the problems that the dashboard shows.
+mod direct_routes;
+
 use crate::commands::version::print;
 use anyhow::Result;
 use clap::Args;
+use direct_routes::DirectRoutes;
 use sampan_api::{plugin, rpc, time::Timestamp};
 use sampan_dashboard::problems::{self, Report};
 use sampan_manifests::doc::{Doc, is_true};
@@ -37,8 +40,9 @@ pub struct StatusArgs {
 pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
     let found = session.status().await?;
     let (time, clocks) = time(&found, jiff::Timestamp::now().as_millisecond()).unzip();
-    let (ready, nodes) = count_nodes(session).await?;
-    let widening = widening_plugins(session).await?;
+    let mut direct = DirectRoutes::default();
+    let widening = widening_plugins(session, &mut direct).await?;
+    let (ready, nodes) = count_nodes(session, &mut direct).await?;
     let namespace = session.namespace_given.then_some(session.namespace.as_str());
     let health = if args.servers_only {
         None
@@ -54,7 +58,8 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         "keptDefaults": found.kept_defaults.as_ref().map(|kept| &kept.names),
         "members": found.members.iter().map(to_json).collect::<Vec<_>>(),
         "time": time, "clockWarnings": clocks,
-        "nodes": {"ready": ready, "all": nodes}, "nodeReadsWidenedBy": widening, "health": health});
+        "nodes": {"ready": ready, "all": nodes}, "unencryptedPeers": direct.unencrypted,
+        "nodeReadsWidenedBy": widening, "health": health});
     if merged::is_active() {
         match &args.output {
             Some(format) if matches!(format, Format::Json | Format::Yaml | Format::Template(_)) => {
@@ -93,11 +98,9 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
                 .iter()
                 .map(|line| format!("Backup:\t{line}\n")),
         );
-        text.extend(
-            widening
-                .iter()
-                .map(|name| format!("Access:\tplugin {name}: {}\n", plugin::WIDER_NODE_READS)),
-        );
+        let access = |name: &String| format!("Access:\tplugin {name}: {}\n", plugin::WIDER_NODE_READS);
+        text.extend(widening.iter().map(access));
+        text.push_str(&direct.lines());
         text.extend(health.iter().map(health_lines));
         format!("{}\n{}", tabwriter::align(&text, 2), table(&found.members, true))
     })
@@ -118,24 +121,27 @@ fn stale_list(resource: &str) -> rpc::ListRequest {
     }
 }
 
-/// Returns the names of the plugins that widen what nodes may read.
-async fn widening_plugins(session: &Session) -> Result<Vec<String>> {
+/// Returns the names of the plugins that widen what nodes may read, and gives `direct` the trusted networks.
+async fn widening_plugins(session: &Session, direct: &mut DirectRoutes) -> Result<Vec<String>> {
     let (mut pages, mut names) = (session.pages(stale_list(plugin::RESOURCE)).await?, Vec::new());
     while let Some(page) = pages.next().await? {
         for listed in &page.objects {
             let object = listed.object()?;
+            direct.add_plugin(&object.field_value("spec"));
             names.extend(plugin::widens_node_reads(&object).then_some(object.metadata.name));
         }
     }
     Ok(names)
 }
 
-/// Returns the number of ready nodes, and of all.
-async fn count_nodes(session: &Session) -> Result<(usize, usize)> {
+/// Returns the number of ready nodes and of all, and passes each node to `direct`.
+async fn count_nodes(session: &Session, direct: &mut DirectRoutes) -> Result<(usize, usize)> {
     let (mut pages, mut ready, mut all) = (session.pages(stale_list("nodes")).await?, 0, 0);
     while let Some(page) = pages.next().await? {
         for node in &page.objects {
-            ready += usize::from(is_true(&Doc::from_message(node)?.value, "Ready"));
+            let node = Doc::from_message(node)?;
+            ready += usize::from(is_true(&node.value, "Ready"));
+            direct.add_node(&node.value);
         }
         all += page.objects.len();
     }

@@ -202,6 +202,9 @@ impl NodeInfo {
         if !failures.is_empty() {
             status["failures"] = json!(failures);
         }
+        if let Some(health) = health.as_ref().filter(|health| !health.direct_peers.is_empty()) {
+            status["unencryptedPeers"] = json!(health.direct_peers);
+        }
         if let Some(credentials) = &self.credentials {
             status["certificateExpiry"] = credentials.certificate().not_after.to_string().into();
         }
@@ -400,8 +403,10 @@ async fn write_object(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> 
         }
         let stored = found.field_value("status");
         let mut status = with_other_addresses(with_other_conditions(status.clone(), &stored), &stored);
-        if status["failures"].is_null() && !stored["failures"].is_null() {
-            status["failures"] = Value::Null;
+        for list in ["failures", "unencryptedPeers"] {
+            if status[list].is_null() && !stored[list].is_null() {
+                status[list] = Value::Null;
+            }
         }
         let merge = Operation::Merge(json!({"metadata": metadata, "spec": identity.spec(&found)}));
         let writes = [merge, Operation::MergeStatus(json!({"status": status}))];

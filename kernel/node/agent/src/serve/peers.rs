@@ -5,21 +5,25 @@ use sampan_network::PeerStatus;
 
 /// Returns all peers of this node.
 pub async fn list(node: &Node) -> rpc::ListPeersResponse {
-    let peers = match &node.network {
-        Some(network) => network.peers().await,
-        None => Vec::new(),
+    let (peers, direct) = match &node.network {
+        Some(network) => (network.peers().await, network.direct_peers()),
+        None => Default::default(),
     };
     let name = &node.config.name;
     rpc::ListPeersResponse {
-        peers: peers.into_iter().map(|peer| message(name, peer)).collect(),
+        peers: peers
+            .into_iter()
+            .map(|peer| message(name, direct.contains(&peer.name), peer))
+            .collect(),
         ..rpc::ListPeersResponse::default()
     }
 }
 
-fn message(node: &str, peer: PeerStatus) -> rpc::Peer {
+fn message(node: &str, direct: bool, peer: PeerStatus) -> rpc::Peer {
     let mut message = rpc::Peer {
         node: node.to_owned(),
         name: peer.name,
+        direct,
         address: peer.address.to_string(),
         received_packets: peer.received.packets,
         received_bytes: peer.received.bytes,

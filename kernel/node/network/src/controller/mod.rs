@@ -1,6 +1,7 @@
 //! The network controller: a single thread that receives the control plane's objects and the node's pods, runs the
 //! plugins, and applies their plans.
 mod away_peers;
+mod direct_routes;
 mod host_port_conflicts;
 mod limits;
 mod older_defaults;
@@ -14,6 +15,7 @@ use crate::{
     NodeAddress,
     addresses::{announced::AnnouncedAddresses, derived::DerivedObjects, machine::MachineAddresses},
     avoidance::Avoidance,
+    direct::DirectRoutes,
     dns::DnsNames,
     health::{HealthReporter, Part},
     host_network::HostNetwork,
@@ -167,6 +169,7 @@ pub struct NetworkController {
     pub host_network: HostNetwork,
     pub tampering: Tampering,
     pub peers: Peers,
+    pub direct_routes: DirectRoutes,
     pub away_peers: AwayPeers,
     pub persister: NetworkPersister,
     /// Pods that wait for their rules.
@@ -247,6 +250,7 @@ impl NetworkController {
             }
             if self.host_network.start_missing() {
                 self.listeners.repeat();
+                self.direct_routes.routes_changed();
             }
             let entries = || self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
             self.waking.hold(&ops, entries());
@@ -309,6 +313,7 @@ impl NetworkController {
             ControllerEvent::Plugin(PluginEvent::Assigned(assignments)) => {
                 self.assignments = assignments;
                 self.filter_plugins.stale = true;
+                self.follow_trust();
             }
             ControllerEvent::Plugin(PluginEvent::Whole(resource)) => self.objects.set_partial(&resource, false),
             ControllerEvent::Plugin(PluginEvent::AwaitsPeers(awaits)) => self.isolation.set_awaits_peers(awaits),
@@ -334,6 +339,7 @@ impl NetworkController {
             }
             ControllerEvent::MachineAddresses => {
                 self.machine.read();
+                self.find_trusted_links();
                 self.follow_addresses();
             }
             ControllerEvent::Defaults(defaults) => self.set_defaults(defaults),
@@ -406,7 +412,7 @@ impl NetworkController {
             cluster: self.cluster.clone(),
             services: self.cluster_bounds.bounds().service_ranges.clone(),
         };
-        here.trace(packet, at)
+        self.mark_direct_steps(here.trace(packet, at))
     }
 
     /// Starts the plugins that the Plugin objects assign to slots, and lets all plugins handle their changes.
@@ -474,7 +480,9 @@ impl NetworkController {
         self.host_network.settle(&self.avoidance.of_ops(ops), whole);
         if let Some(peers) = peers {
             self.host_network.overlay.set_peers(&peers);
+            self.direct_routes.routes_changed();
         }
+        self.probe_direct_routes();
         if let Some(waits) = self.adopted.take() {
             let _ = waits.send(());
         }

@@ -138,6 +138,11 @@ impl KernelDatapath {
         counted.map_err(DatapathError::step("list what frontends have counted"))
     }
 
+    /// Sets [`Settings::direct_interfaces`] for the next [`KernelDatapath::replace`].
+    pub fn set_direct_interfaces(&mut self, interfaces: Vec<String>) {
+        self.settings.direct_interfaces = interfaces;
+    }
+
     /// Returns whether a table of our name exists, whichever process has created it.
     pub fn has_table(&mut self) -> bool {
         matches!(self.socket.table_handle(&self.settings.table), Ok(Some(_)))

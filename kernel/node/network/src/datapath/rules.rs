@@ -232,6 +232,24 @@ pub(super) fn leaving(settings: &Settings) -> Result<Vec<Vec<Expression>>, Inval
         let overlay = interface(overlay)?;
         rules.extend(settings.pod_ranges.iter().map(|pods| entering_overlay(&overlay, pods)));
     }
+    for name in &settings.direct_interfaces {
+        for pods in settings
+            .pod_ranges
+            .iter()
+            .filter(|pods| pods.address.family() == Family::V4)
+        {
+            let registers = PacketRegisters(Family::V4);
+            let to_pod = vec![
+                registers.load_destination(),
+                Expression::In(named("cluster", Family::V4), registers.destination()),
+            ];
+            rules.push(rule([
+                registers.is_family(),
+                to_pod,
+                entering_overlay(&interface(name)?, pods),
+            ]));
+        }
+    }
     rules.push(rule([marked, unmark, masquerade()]));
     let not_through = |name: Vec<u8>| {
         vec![

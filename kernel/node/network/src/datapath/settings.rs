@@ -13,6 +13,8 @@ pub struct Settings {
     pub table: String,
     /// Interface that leads to other nodes' pods. None: no routes are set.
     pub overlay_interface: Option<String>,
+    /// Interfaces over which direct routes lead to other nodes' pods.
+    pub direct_interfaces: Vec<String>,
     /// Prefix of the names of pods' interfaces on the node. No other interface may have it.
     pub pod_interface_prefix: String,
     /// The ranges of this node's pods.
@@ -35,6 +37,7 @@ impl Default for Settings {
         Settings {
             table: "sampan".to_owned(),
             overlay_interface: None,
+            direct_interfaces: Vec::new(),
             pod_interface_prefix: "sp".to_owned(),
             pod_ranges: Vec::new(),
             cluster_ranges: Vec::new(),

@@ -115,8 +115,11 @@ impl Chain {
         Ok(missing.len())
     }
 
-    pub fn remove(&self, rules: &[&str]) -> io::Result<()> {
-        let mut present = self.rules.iter().filter(|rule| rules.contains(&rule.as_str()));
+    /// Removes these rules, and all that have the comment.
+    pub fn remove(&self, rules: &[&str], comment: Option<&str>) -> io::Result<()> {
+        let is_ours =
+            |rule: &&String| rules.contains(&rule.as_str()) || comment.is_some_and(|text| rule.contains(text));
+        let mut present = self.rules.iter().filter(is_ours);
         present.try_for_each(|rule| self.name.run("-D", rule).map(drop))
     }
 }

@@ -6,6 +6,7 @@
 mod iptables;
 
 use crate::datapath::{DroppingChain, dropping_chains};
+use ipnet::Ipv4Net;
 use iptables::Chain;
 use std::collections::BTreeSet;
 
@@ -81,6 +82,8 @@ fn forwarding(interface: &str) -> Vec<(&'static str, String)> {
 pub struct HostFirewall {
     /// The rules with their chains, as `iptables -S` prints them.
     rules: Vec<(&'static str, String)>,
+    /// The comment of the rules, if they vary between starts. It is how those of an earlier start are found.
+    comment: Option<String>,
     with_v6: bool,
     /// The chains that have the rules.
     opened: BTreeSet<iptables::ChainName>,
@@ -111,9 +114,32 @@ impl HostFirewall {
         Self::with_rules(forwarding(interface), false)
     }
 
+    /// Returns the rules for the packets of `pods` on interfaces with direct routes, and for the probes at a UDP port. They
+    /// are named after the interface `overlay`, whose packets they admit.
+    pub fn of_direct_routes(overlay: &str, interfaces: &[String], pods: Ipv4Net, port: u16) -> Self {
+        let comment = format!("-m comment --comment {overlay}");
+        let known = "-m conntrack --ctstate RELATED,ESTABLISHED,DNAT";
+        let rules = interfaces.iter().flat_map(|name| {
+            [
+                ("FORWARD", format!("-s {pods} -d {pods} -i {name} {comment} -j ACCEPT")),
+                ("FORWARD", format!("-d {pods} -o {name} {known} {comment} -j ACCEPT")),
+                (
+                    "INPUT",
+                    format!("-s {pods} -i {name} -p udp -m udp --dport {port} {comment} -j ACCEPT"),
+                ),
+            ]
+        });
+        let rules = rules.collect();
+        HostFirewall {
+            comment: Some(comment),
+            ..Self::with_rules(rules, false)
+        }
+    }
+
     fn with_rules(rules: Vec<(&'static str, String)>, with_v6: bool) -> Self {
         HostFirewall {
             rules,
+            comment: None,
             with_v6,
             opened: BTreeSet::new(),
             found: Vec::new(),
@@ -154,7 +180,7 @@ impl HostFirewall {
         let mut names = std::mem::take(&mut self.opened);
         names.extend(detect(self.with_v6).0.iter().map(|chain| chain.name));
         for chain in names.into_iter().filter_map(Chain::read) {
-            if let Err(error) = chain.remove(&self.rules_of(&chain)) {
+            if let Err(error) = chain.remove(&self.rules_of(&chain), self.comment.as_deref()) {
                 tracing::warn!(%chain, %error, "cannot remove the node's rules from the host's firewall");
             }
         }

@@ -1,0 +1,100 @@
+//! Tests that nodes fetch images from each other: one that was built before they joined, and the layers of a pulled one.
+use crate::multi_node::{
+    group::{Group, HUB, NODES, with_group},
+    nodes::{Wipe, ended_on, join_all, pods, until},
+    pod_connectivity::apply,
+};
+use harness::{
+    registry::{Registry, TOOLS},
+    tools::have,
+};
+use serde_json::json;
+use std::{
+    io::{self, BufRead, BufReader, Write},
+    net::TcpStream,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    thread,
+};
+
+/// Starts a pod of an image on each node, and waits until all run.
+async fn run_everywhere(group: &Group, name: &str, image: &str, nodes: usize) {
+    let labels = json!({"app": name});
+    let container = json!({"name": "main", "image": image, "command": ["sleep", "600"]});
+    let template = json!({"metadata": {"labels": labels}, "spec": {"terminationGracePeriodSeconds": 0, "containers": [container]}});
+    let set = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": name},
+        "spec": {"selector": {"matchLabels": labels}, "template": template}});
+    apply(group, &set.to_string());
+    let running = || {
+        pods(group, 0, None)
+            .iter()
+            .filter(|pod| pod["metadata"]["labels"]["app"] == name)
+            .count()
+    };
+    until(group, "each node runs the image", || running() == nodes).await;
+}
+
+/// Offers a registry on the loopback of a host, and counts the requests for blobs.
+fn forward(group: &Group, host: usize, registry: &str, requests: &Arc<AtomicUsize>) {
+    let listen = || std::net::TcpListener::bind("127.0.0.1:5000").unwrap();
+    let listener = crate::multi_node::steady_clients::on(&group.network.of(host), listen)
+        .join()
+        .unwrap();
+    let (registry, requests) = (registry.to_owned(), requests.clone());
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let (mut server, requests) = (TcpStream::connect(&registry).unwrap(), requests.clone());
+            let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            thread::spawn(move || io::copy(&mut from, &mut to).and_then(|_| to.shutdown(std::net::Shutdown::Both)));
+            thread::spawn(move || -> io::Result<()> {
+                let (mut client, mut line) = (BufReader::new(client), Vec::new());
+                // The node first tries TLS, whose greeting need not end a line.
+                if client.fill_buf()?.first() == Some(&0x16) {
+                    return client.get_mut().write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
+                }
+                while client.read_until(b'\n', &mut line)? > 0 {
+                    requests.fetch_add(line.starts_with(b"GET /v2/busybox/blobs/").into(), SeqCst);
+                    server.write_all(&std::mem::take(&mut line))?;
+                }
+                Ok(())
+            });
+        }
+    });
+}
+
+#[test]
+fn nodes_get_built_and_pulled_images_from_each_other() {
+    if !have(&TOOLS) {
+        return;
+    }
+    with_group(None, async |group| {
+        let (_first, _late) = (join_all(group, &NODES).await, Wipe(vec![group.data(HUB)]));
+        let token = group.ok(0, "token create --role node");
+        group.join_as_node(HUB, &token, 0).await;
+        let hosts = [NODES[0], NODES[1], HUB];
+        run_everywhere(group, "built", "busybox:1", hosts.len()).await;
+
+        let (registry, requests) = (Registry::start(), Arc::new(AtomicUsize::new(0)));
+        registry.push("busybox:2", &["--config.cmd=sh"], |root| {
+            harness::tools::busybox(root);
+            std::fs::write(root.join("only-in-the-registry"), "2").unwrap();
+        });
+        hosts
+            .iter()
+            .for_each(|host| forward(group, *host, &registry.host, &requests));
+        run_everywhere(group, "pulled", "127.0.0.1:5000/busybox:2", hosts.len()).await;
+        assert_eq!(requests.load(SeqCst), 2, "one node asks for the config and the layer");
+
+        group.ok(0, "delete daemonset built pulled");
+        ended_on(group, &hosts).await;
+        let records = || group.ok(0, "get configmaps -n kube-system -l sampan.dev/loaded-image -o name");
+        assert_eq!(records().lines().count(), 1);
+        until(group, "the image is removed", || {
+            group.run(0, "image rm busybox:1").err.is_empty()
+        })
+        .await;
+        assert_eq!(records(), "");
+    });
+}
