@@ -22,6 +22,7 @@ mod placement;
 mod probes;
 mod process;
 mod proxy;
+mod pull;
 mod restart;
 mod scheduler;
 mod service;
@@ -66,6 +67,8 @@ enum Bench {
     Up,
     /// Time from `sampan up` on an empty directory to a Deployment's first answer, with its image present (needs root)
     FirstStart,
+    /// Time from an image in a registry to a running pod, compared with containerd (needs root)
+    Pull,
     /// Time of a call to a storage driver
     Drivers,
     /// Instantiation and throughput of a Wasm command
@@ -185,6 +188,7 @@ async fn run() -> anyhow::Result<()> {
         Bench::Storage => storage::run(&args.case).await?,
         Bench::Up => up::run().await?,
         Bench::FirstStart => tokio::task::spawn_blocking(first_start::run).await??,
+        Bench::Pull => tokio::task::spawn_blocking(move || pull::run(&args.case)).await??,
         Bench::Drivers => tokio::task::spawn_blocking(drivers::run).await??,
         Bench::Wasm => tokio::task::spawn_blocking(wasm::run).await??,
         Bench::WasmDensity => {

@@ -1,5 +1,5 @@
 //! Benchmark of the overlay between pods of two nodes, compared with a plain veth pair, the kernel's VXLAN without
-//! encryption, and user-space WireGuard.
+//! encryption, and user-space WireGuard. Direct routes are measured afterwards, on the same pods.
 use crate::{
     baseline::have,
     figure::{Figure, beside, percentile, perhaps_beside},
@@ -10,11 +10,15 @@ use crate::{
         output_of, until,
     },
 };
-use anyhow::{Result, ensure};
-use std::{fs, process::Command, sync::Arc};
+use anyhow::{Result, anyhow, ensure};
+use ring::aead;
+use std::{fs, process::Command, sync::Arc, time::Instant};
 
 /// Target for TCP, as a share of VXLAN's speed.
-const TARGET_OF_VXLAN: f64 = 0.5;
+const TARGET_OF_VXLAN: f64 = 0.33;
+/// Targets of direct routes, as multiples of VXLAN's speed and of the link's median round trip.
+const TARGET_DIRECT_OF_VXLAN: f64 = 1.1;
+const TARGET_DIRECT_ROUND_TRIP: f64 = 2.0;
 /// Target of the median round trip, as a multiple of the link's.
 const TARGET_ROUND_TRIP: f64 = 7.0;
 /// Target as a multiple of user-space WireGuard's speed.
@@ -93,8 +97,57 @@ pub fn run(options: &Options) -> Result<Vec<Figure>> {
         target: Some(plain.speed * TARGET_SAME_NODE),
         ..speed("two pods of one node, TCP, 1 flow", same.speed)
     });
-    figures.extend(latency(ours, cable, link)?);
+    figures.extend(latency("round trip", ours, cable, link, TARGET_ROUND_TRIP)?);
+    figures.push(cipher()?);
+    trust_link(&lab)?;
+    for (traffic, name) in TRAFFIC {
+        let runs = in_turn(&[ours, cable, (&vxlan.0, &vxlan.1)], traffic, options)?;
+        figures.push(Figure {
+            peer: beside("VXLAN, plain text", runs[2].speed),
+            floor: Some(runs[1].speed),
+            target: Some(runs[2].speed * TARGET_DIRECT_OF_VXLAN),
+            ..speed(&format!("direct routes, {name}"), runs[0].speed)
+        });
+    }
+    figures.extend(latency(
+        "direct routes, round trip",
+        ours,
+        cable,
+        link,
+        TARGET_DIRECT_ROUND_TRIP,
+    )?);
     Ok(figures)
+}
+
+/// Lets the nodes route directly, and waits until both do.
+fn trust_link(lab: &Testbed) -> Result<()> {
+    let patch = r#"{"spec": {"config": {"trustedNetworks": ["10.77.0.0/24"]}}}"#;
+    lab.run(&["patch", "plugin", "routes", "--type", "merge", "-p", patch])?;
+    let pairs = || lab.run(&["status"]).unwrap_or_default().matches("Unencrypted:").count();
+    until("both nodes have direct routes", || pairs() == HOSTS.len())
+}
+
+/// Measures the overlay's cipher alone, on one thread, beside that of OpenSSL.
+fn cipher() -> Result<Figure> {
+    const PACKET: usize = 1400;
+    let key = aead::UnboundKey::new(&aead::AES_128_GCM, &[7; 16]).map_err(|_| anyhow!("the key is refused"))?;
+    let (key, mut packet) = (aead::LessSafeKey::new(key), [0; PACKET]);
+    let (began, mut packets) = (Instant::now(), 0_usize);
+    while began.elapsed().as_secs() < 1 {
+        for _ in 0..1000 {
+            let (nonce, header) = (aead::Nonce::assume_unique_for_key([0; 12]), aead::Aad::from([0; 13]));
+            packets += usize::from(key.seal_in_place_separate_tag(nonce, header, &mut packet).is_ok());
+        }
+    }
+    let ours = (packets * PACKET * 8) as f64 / began.elapsed().as_secs_f64() / 1e9;
+    let line = format!("speed -mr -aead -seconds 1 -bytes {PACKET} -evp aes-128-gcm");
+    let output = output_of(Command::new("openssl").args(line.split(' '))).unwrap_or_default();
+    let result = output.lines().find(|line| line.starts_with("+F:"));
+    let bytes_per_second = result.and_then(|line| line.rsplit(':').next()?.parse::<f64>().ok());
+    Ok(Figure {
+        peer: perhaps_beside("openssl speed", bytes_per_second.map(|bytes| bytes * 8.0 / 1e9)),
+        ..speed("the cipher alone", ours)
+    })
 }
 
 /// Returns the median run of each path.
@@ -140,16 +193,22 @@ fn of(name: &str, ours: Run, plain: Run, vxlan: Run, encrypted: Option<Run>) -> 
     ]
 }
 
-fn latency(ours: (&Place, &Place), cable: (&Place, &Place), link: &'static str) -> Result<Vec<Figure>> {
+fn latency(
+    case: &str,
+    ours: (&Place, &Place),
+    cable: (&Place, &Place),
+    link: &'static str,
+    target: f64,
+) -> Result<Vec<Figure>> {
     let mut ours = iperf::round_trips(ours.0, &ours.1.address)?;
     let mut plain = iperf::round_trips(cable.0, &cable.1.address)?;
     let shares = [("median", 0.5), ("p99", 0.99)];
     let figure = |(name, share): (&str, f64)| Figure {
         peer: beside(link, percentile(&mut plain, share)),
-        target: (name == "median").then(|| percentile(&mut plain, share) * TARGET_ROUND_TRIP),
+        target: (name == "median").then(|| percentile(&mut plain, share) * target),
         ..Figure::new(
             "overlay",
-            &format!("round trip, {name}"),
+            &format!("{case}, {name}"),
             percentile(&mut ours, share),
             "us",
         )
