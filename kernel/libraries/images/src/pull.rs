@@ -204,7 +204,10 @@ impl Pull<'_> {
             store.inner.blobs.put(&bytes)?;
             match login {
                 Some(login) => store.adopt_pulled(&name, top, &descriptor, login),
-                None => store.adopt(&name, top, &descriptor),
+                // A load during the copy has brought a newer image.
+                None => store
+                    .resolve(&name)
+                    .map_or_else(|| store.adopt(&name, top, &descriptor), Ok),
             }
         });
         let image = image.await?;

@@ -112,7 +112,11 @@ async fn a_user_without_groups_is_forbidden_everything() {
     );
     let channel = bench.channel(Some(&pair));
     // Methods that only nodes serve do not exist here.
-    let is_of_nodes = |path: &String| path.contains(".NodePlugins/") || path.contains(".VolumeMoves/");
+    let is_of_nodes = |path: &String| {
+        [".NodePlugins/", ".VolumeMoves/", ".Blobs/"]
+            .iter()
+            .any(|service| path.contains(service))
+    };
     let served = methods().into_iter().filter(|path| !is_of_nodes(path));
     // Every user may discover the kinds and the version.
     let served = served.filter(|path| !path.ends_with("/Discover") && !path.ends_with("/Version"));

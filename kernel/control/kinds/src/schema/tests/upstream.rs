@@ -11,7 +11,7 @@ use serde::{
 use std::{cell::RefCell, collections::BTreeSet};
 
 /// Fields that Kubernetes does not have.
-const OURS: [&str; 10] = [
+const OURS: [&str; 11] = [
     "PersistentVolumeStatus.attachments",
     "PersistentVolumeStatus.data",
     "PersistentVolumeStatus.modification",
@@ -22,6 +22,7 @@ const OURS: [&str; 10] = [
     "NodeDaemonEndpoints.ports",
     "NodeStatus.certificateExpiry",
     "NodeStatus.failures",
+    "NodeStatus.unencryptedPeers",
 ];
 
 /// Returns the fields that only Kubernetes or only the table has.
