@@ -14,6 +14,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "sampan/v1/keys.proto",
         "sampan/v1/tunnels.proto",
         "sampan/v1/images.proto",
+        "sampan/v1/planning.proto",
+        "sampan/v1/history.proto",
     ];
     let descriptors = protox::compile(files, ["proto"])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);

@@ -21,6 +21,7 @@ pub mod json;
 pub mod key;
 pub mod kinds;
 pub mod list_delta;
+pub mod local_call;
 #[cfg(feature = "rpc")]
 pub mod local_watch;
 pub mod log_filter;

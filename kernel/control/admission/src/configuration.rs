@@ -101,9 +101,35 @@ pub struct ConfigurationCache {
     validating_bindings: Compiled<Binding>,
     last: Mutex<Option<Marked>>,
     pub(super) new_pods: NewPods,
+    /// The real state, if the cache is that of a fork.
+    forked_from: Option<Snapshot>,
 }
 
 impl ConfigurationCache {
+    /// Returns the cache for a fork of this state. Its webhooks get only dry runs. Those that the fork adds or changes are left
+    /// out, since their programs may not run yet.
+    pub fn for_fork(state: Snapshot) -> Self {
+        ConfigurationCache {
+            forked_from: Some(state),
+            ..ConfigurationCache::default()
+        }
+    }
+
+    fn webhooks(&self, compiled: &Compiled<Vec<Webhook>>, state: &Snapshot, resource: &str) -> Vec<Arc<Vec<Webhook>>> {
+        let Some(real) = &self.forked_from else {
+            return compiled.current(state, resource, webhooks::compile);
+        };
+        let selection = Selection::of(resource);
+        let is_unchanged = |(key, object): &(Key, Arc<Object>)| {
+            state
+                .get(key)
+                .is_some_and(|now| now.fields.same(&object.fields, |_| true))
+        };
+        let kept = real.list(&selection).filter(is_unchanged);
+        kept.map(|(_, object)| Arc::new(webhooks::compile_for_fork(&object, &mut Causes::default())))
+            .collect()
+    }
+
     pub(super) fn current(&self, state: &Snapshot) -> Arc<Configuration> {
         let marker = state.admission_marker();
         if let Some((known, configuration)) = &*self.last.lock()
@@ -118,12 +144,8 @@ impl ConfigurationCache {
 
     fn read(&self, state: &Snapshot) -> Configuration {
         let mut read = Configuration {
-            mutating_webhooks: self
-                .mutating_webhooks
-                .current(state, MUTATING_WEBHOOKS, webhooks::compile),
-            validating_webhooks: self
-                .validating_webhooks
-                .current(state, VALIDATING_WEBHOOKS, webhooks::compile),
+            mutating_webhooks: self.webhooks(&self.mutating_webhooks, state, MUTATING_WEBHOOKS),
+            validating_webhooks: self.webhooks(&self.validating_webhooks, state, VALIDATING_WEBHOOKS),
             mutating_policies: BoundPolicy::all(
                 &self
                     .mutating_policies

@@ -57,6 +57,8 @@ pub struct Webhook {
     timeout: Duration,
     /// The apiVersion of its AdmissionReviews.
     review_version: String,
+    /// True in a fork of the state, whose writes must have no effect outside of it.
+    sees_dry_runs: bool,
 }
 
 /// Compiles the webhooks of a configuration.
@@ -67,6 +69,13 @@ pub fn compile(configuration: &Object, causes: &mut Causes) -> Vec<Webhook> {
     specs
         .map(|(at, spec)| Webhook::compile(spec, &format!("webhooks[{at}]"), causes))
         .collect()
+}
+
+/// As [`compile`], for a fork of the state.
+pub fn compile_for_fork(configuration: &Object, causes: &mut Causes) -> Vec<Webhook> {
+    let mut webhooks = compile(configuration, causes);
+    webhooks.iter_mut().for_each(|webhook| webhook.sees_dry_runs = true);
+    webhooks
 }
 
 /// Returns the webhooks of some configurations, in their order.
@@ -115,6 +124,7 @@ impl Webhook {
             timeout: Duration::from_secs(seconds.unsigned_abs()),
             client: spec.client_config,
             name: spec.name,
+            sees_dry_runs: false,
         }
     }
 
@@ -214,6 +224,10 @@ async fn call(
     body["request"]["uid"] = uid.as_str().into();
     body["request"]["object"] = view.object.clone();
     body["request"]["oldObject"] = view.old.clone();
+    if webhook.sees_dry_runs {
+        body["request"]["dryRun"] = true.into();
+        body["request"]["options"]["dryRun"] = json!(["All"]);
+    }
     let started = Instant::now();
     let answer = client.call(&webhook.client, &body, webhook.timeout).await;
     let failed = |error| StepError::Call(webhook.client.address(), webhook.timeout.as_secs(), error);

@@ -1,11 +1,13 @@
 //! Authenticates calls before anything of them is read, by a client certificate or a bearer token. Only health checks and
 //! joins need neither, and the keys of tokens and configured paths if a role opens them.
 use crate::{
+    Objects,
     flow_control::FlowControl,
     request_span::{self, Outcome},
 };
+use futures::future::Either;
 use http::{header, request::Parts};
-use sampan_api::{ApiError, Reason, rest::RestRequest};
+use sampan_api::{ApiError, Reason, local_call::LocalCall, rest::RestRequest, rpc::Origin};
 use sampan_auth::{
     audit::{self, AuditLog, Recording},
     authentication::{self, Authenticator, impersonation},
@@ -15,7 +17,7 @@ use sampan_auth::{
     revocation, traces,
 };
 use sampan_metrics::{Counter, Distribution, OTHER, SECONDS};
-use sampan_replica::ReplicaHandle;
+use sampan_replica::{ReplicaHandle, origin};
 use sampan_tls::{ClientCertificate, Credentials};
 use sampan_traces::{Span, Tracer};
 use std::{
@@ -93,6 +95,8 @@ pub struct Authentication {
     pub awake: revocation::Awake,
     /// Has the revocations.
     pub credentials: Arc<Credentials>,
+    /// Answers the calls from within the process that are not encoded.
+    pub objects: Arc<Objects>,
 }
 
 /// Adds authentication to all services.
@@ -176,9 +180,9 @@ async fn answer(
         .as_ref()
         .filter(|_| !is_open || path.starts_with("/sampan."));
     let mut recording = log.map(|log| Box::new(Recording::new(log, audited(&head))));
-    let mut span = Span::default();
+    let (mut span, mut author) = (Span::default(), Origin::default());
     if !is_open {
-        match admit(&steps, &head, recording.as_deref_mut(), &mut span).await {
+        match admit(&steps, &head, recording.as_deref_mut(), &mut span, &mut author).await {
             Ok(identity) => drop(head.extensions.insert(identity)),
             Err(error) => {
                 let status = Status::from(error);
@@ -190,7 +194,11 @@ async fn answer(
             }
         }
     }
-    let call = span.scope(service.call(http::Request::from_parts(head, body)));
+    let call = match head.extensions.remove::<LocalCall>() {
+        Some(call) => Either::Left(answer_local(&steps.objects, head, call)),
+        None => Either::Right(service.call(http::Request::from_parts(head, body))),
+    };
+    let call = span.scope(origin::scope(author, call));
     let call = tokio::time::timeout(timeout_of(&path), call);
     let answered = match &mut recording {
         Some(recording) => recording.gather(call).await,
@@ -211,12 +219,28 @@ async fn answer(
     Ok(response)
 }
 
-/// Returns the user that a call acts as, and begins its span. A call of the gateway also waits for flow control.
+async fn answer_local(objects: &Objects, head: Parts, call: LocalCall) -> Result<http::Response<Body>, Infallible> {
+    let written = match head.extensions.get::<Identity>() {
+        Some(who) => objects.answer_local(who, call).await,
+        None => Err(ApiError::new(Reason::Unauthorized, "no credentials")),
+    };
+    Ok(match written {
+        Ok(written) => {
+            let mut response = http::Response::default();
+            response.extensions_mut().insert(written);
+            response
+        }
+        Err(error) => Status::from(error).into_http(),
+    })
+}
+
+/// Returns the user that a call acts as, names them in `author`, and begins its span. A call of the gateway also waits for flow control.
 async fn admit(
     steps: &Authentication,
     head: &Parts,
     recording: Option<&mut Recording<'_>>,
     span: &mut Span,
+    author: &mut Origin,
 ) -> Result<Identity, ApiError> {
     // The server catches up through the calls of its peers.
     if steps.awake.is_behind() && !head.uri.path().starts_with(HEARTBEAT_PATHS) {
@@ -251,7 +275,11 @@ async fn admit(
             format!("{path} needs the user's own client certificate: a token or impersonation does not suffice");
         return Err(ApiError::new(Reason::Forbidden, message));
     }
+    if other.is_some() {
+        author.impersonator.clone_from(&caller.user);
+    }
     let mut who = other.unwrap_or(caller);
+    author.user.clone_from(&who.user);
     // Calls about objects are frequent and do not read `is_admin`, so they skip the look-up of roles.
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
     who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &steps.replica.snapshot()));

@@ -15,7 +15,7 @@ mod service;
 pub mod shared_address;
 pub mod watches;
 
-pub use liveness::NodeLiveness;
+pub use liveness::{NodeLiveness, unknown as status_of_silent_node};
 pub use peer_service::PeersService;
 pub use service::{
     Discovery, Kinds, NodeCounters, Objects, Reader, Writer, admit_controller_plan, check_write, plugin_deletions,

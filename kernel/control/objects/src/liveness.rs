@@ -11,7 +11,7 @@ use sampan_api::{
     time::Timestamp,
 };
 use sampan_metrics::Gauge;
-use sampan_replica::{ReplicaHandle, leads, peers::Peers};
+use sampan_replica::{ReplicaHandle, leads, origin, peers::Peers};
 use serde_json::{Value, json};
 use std::{
     collections::{HashMap, HashSet},
@@ -189,7 +189,8 @@ impl NodeLiveness {
                 continue;
             }
             // If a node has changed meanwhile, its plan fails and is decided again in the next round.
-            if let Err(error) = replica.commit_in(term, plans).await {
+            let commit = replica.commit_in(term, plans);
+            if let Err(error) = origin::scope(origin::of_component("node liveness"), commit).await {
                 tracing::warn!(%error, "cannot write the status or the Leases of nodes");
             }
         }
@@ -259,7 +260,7 @@ impl NodeLiveness {
 }
 
 /// Returns the node's conditions as unknown; none if they are already.
-fn unknown(node: &Object, now: Timestamp) -> Option<Value> {
+pub fn unknown(node: &Object, now: Timestamp) -> Option<Value> {
     let mut conditions = match node.field_value("status")["conditions"].take() {
         Value::Array(conditions) => conditions,
         _ => Vec::new(),

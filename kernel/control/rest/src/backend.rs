@@ -3,10 +3,11 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, header};
 use sampan_api::{
     ApiError, Reason,
+    local_call::LocalCall,
     rest::RestRequest,
     rpc::{
         self, cluster_client::ClusterClient, extensions_client::ExtensionsClient, objects_client::ObjectsClient,
-        runtime_client::RuntimeClient,
+        runtime_client::RuntimeClient, write_request,
     },
 };
 use sampan_tls::ClientCertificate;
@@ -17,7 +18,7 @@ use std::{
     sync::Arc,
     task::{Context, Poll},
 };
-use tonic::body::Body;
+use tonic::{Status, body::Body};
 use tower::Service;
 
 type Call = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
@@ -87,6 +88,47 @@ impl Backend {
 
     pub fn objects(&self) -> ObjectsClient<Backend> {
         ObjectsClient::new(self.clone()).max_decoding_message_size(usize::MAX)
+    }
+
+    /// Makes a call that writes one object. Neither it nor its response is encoded.
+    pub async fn write(&self, call: write_request::Call) -> Result<rpc::WriteResponse, Status> {
+        self.call_local(LocalCall::Write(call)).await
+    }
+
+    /// Checks the right to a write.
+    pub async fn authorize(&self, write: rpc::AuthorizeRequest) -> Result<(), Status> {
+        self.call_local(LocalCall::Authorize(write)).await.map(drop)
+    }
+
+    async fn call_local(&self, call: LocalCall) -> Result<rpc::WriteResponse, Status> {
+        let mut request = http::Request::new(Body::empty());
+        *request.uri_mut() = http::Uri::from_static(call.path());
+        request.extensions_mut().insert(call);
+        let Ok(mut response) = self.send(request).await;
+        let written = response.extensions_mut().remove();
+        written.ok_or_else(|| {
+            Status::from_header_map(response.headers()).unwrap_or_else(|| Status::internal("the call has no response"))
+        })
+    }
+
+    /// Sends a request with the credentials of the client.
+    fn send(&self, mut request: http::Request<Body>) -> Call {
+        for (name, value) in self.metadata.iter() {
+            request.headers_mut().append(name, value.clone());
+        }
+        if let Some(certificate) = &self.certificate {
+            request.extensions_mut().insert(certificate.clone());
+        }
+        if let Some(peer) = self.peer {
+            request.extensions_mut().insert(peer);
+        }
+        if let Some(rest) = &self.request {
+            request.extensions_mut().insert(rest.clone());
+        }
+        if let Some(span) = &self.span {
+            request.extensions_mut().insert(span.clone());
+        }
+        (self.services.0)(request)
     }
 
     pub fn runtime(&self) -> RuntimeClient<Backend> {
@@ -161,22 +203,7 @@ impl Service<http::Request<Body>> for Backend {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: http::Request<Body>) -> Call {
-        for (name, value) in self.metadata.iter() {
-            request.headers_mut().append(name, value.clone());
-        }
-        if let Some(certificate) = &self.certificate {
-            request.extensions_mut().insert(certificate.clone());
-        }
-        if let Some(peer) = self.peer {
-            request.extensions_mut().insert(peer);
-        }
-        if let Some(rest) = &self.request {
-            request.extensions_mut().insert(rest.clone());
-        }
-        if let Some(span) = &self.span {
-            request.extensions_mut().insert(span.clone());
-        }
-        (self.services.0)(request)
+    fn call(&mut self, request: http::Request<Body>) -> Call {
+        self.send(request)
     }
 }

@@ -65,7 +65,7 @@ pub async fn read_authorized(
     write: rpc::AuthorizeRequest,
     mut body: RequestBody,
 ) -> Result<Bytes, Failure> {
-    let Err(refusal) = api.objects().authorize(write).await else {
+    let Err(refusal) = api.authorize(write).await else {
         return collect(body).await;
     };
     if refusal.code() == tonic::Code::PermissionDenied {
@@ -74,6 +74,12 @@ pub async fn read_authorized(
         let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard).await;
     }
     Err(refusal.into())
+}
+
+/// Returns whether a body is JSON that costs less to read than a call that checks the client's right first.
+pub fn is_small_json(content_type: &str, body: &RequestBody) -> bool {
+    let bytes = body.size_hint().exact();
+    content_type == "application/json" && bytes.is_some_and(|bytes| bytes <= MAX_UNAUTHENTICATED_BYTES)
 }
 
 /// Reads a body that is passed on unparsed. A large one is only read from a client that the server knows.
@@ -93,7 +99,7 @@ pub async fn read_authenticated(api: &Backend, body: RequestBody) -> Result<Byte
     collect(body).await
 }
 
-async fn collect(body: RequestBody) -> Result<Bytes, Failure> {
+pub async fn collect(body: RequestBody) -> Result<Bytes, Failure> {
     match tokio::time::timeout(READ_TIMEOUT, sampan_http::body::read(body, MAX_BYTES)).await {
         Ok(Ok(body)) => Ok(body),
         Ok(Err(BodyError::TooLarge)) => Err(too_large().into()),

@@ -9,6 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::StatusCode;
+use sampan_api::rpc::write_request::Call as Write;
 use sampan_api::rpc::{self, Propagation, write_response::Outcome};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
@@ -112,7 +113,7 @@ fn request(call: &Call, options: DeleteOptions) -> Result<rpc::DeleteRequest, Fa
 
 pub async fn delete(call: &Call, body: Bytes) -> Result<Response, Failure> {
     let request = request(call, read(call, body).await?)?;
-    let deleted = call.api.objects().delete(request).await?.into_inner();
+    let deleted = call.api.write(Write::Delete(request)).await?;
     let kind = &call.target.kind;
     let (group, _) = kind.group_version();
     let is_returned = RETURNED.contains(&&*kind.resource) || group == "storage.k8s.io";
@@ -147,7 +148,7 @@ pub async fn evict(call: &Call, body: Bytes) -> Result<Response, Failure> {
         evict: true,
         ..request(call, eviction.delete_options.unwrap_or_default())?
     };
-    let evicted = call.api.objects().delete(request).await?.into_inner();
+    let evicted = call.api.write(Write::Delete(request)).await?;
     Ok(response::with_warnings(
         write::success(StatusCode::CREATED),
         &evicted.warnings,

@@ -231,6 +231,9 @@ async fn resource(
         key: Some(call.target.key()),
         subresource: call.target.subresource.clone(),
     };
+    if verb == "create" && call.target.subresource.is_empty() && body::is_small_json(&call.content_type, &incoming) {
+        return write::create_in_one_call(&call, body::collect(incoming).await?, wanted).await;
+    }
     let body = body::read_authorized(&call.api, wanted, incoming).await?;
     match verb {
         "create" if call.target.subresource == "eviction" => delete::evict(&call, body).await,

@@ -10,6 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::StatusCode;
+use sampan_api::rpc::write_request::Call as Write;
 use sampan_api::{
     kinds,
     rpc::{self, FieldValidation, PatchType, write_response::Outcome},
@@ -162,12 +163,29 @@ pub async fn create(call: &Call, body: Bytes) -> Result<Response, Failure> {
     respond(call, written, warnings).await
 }
 
+/// Creates an object with one call, which checks the client's right itself. Only a request that fails before that call needs the
+/// check of `wanted`: a client without the right must not learn what else is wrong.
+pub async fn create_in_one_call(call: &Call, body: Bytes, wanted: rpc::AuthorizeRequest) -> Result<Response, Failure> {
+    let read = read_object(call, "CreateOptions", body, false).await;
+    match read.and_then(|(json, warnings)| Ok((creation(call, json)?, warnings))) {
+        Ok((request, warnings)) => respond(call, call.api.write(Write::Create(request)).await?, warnings).await,
+        Err(failure) => {
+            call.api.authorize(wanted).await?;
+            Err(failure)
+        }
+    }
+}
+
 async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, Failure> {
+    Ok(call.api.write(Write::Create(creation(call, json)?)).await?)
+}
+
+fn creation(call: &Call, json: Bytes) -> Result<rpc::CreateRequest, Failure> {
     let mut key = call.target.key();
     if call.target.subresource == "binding" && key.name.is_empty() {
         key.name = bindings::pod_name(&json)?;
     }
-    let request = rpc::CreateRequest {
+    Ok(rpc::CreateRequest {
         json,
         default_namespace: call.target.namespace.clone(),
         dry_run: call.query.dry_run("CreateOptions")?,
@@ -175,8 +193,7 @@ async fn create_object(call: &Call, json: Bytes) -> Result<rpc::WriteResponse, F
         subresource: call.target.subresource.clone(),
         key: Some(key),
         field_manager: call.query.field_manager("CreateOptions", &call.user_agent)?,
-    };
-    Ok(call.api.objects().create(request).await?.into_inner())
+    })
 }
 
 pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
@@ -193,9 +210,9 @@ pub async fn replace(call: &Call, body: Bytes) -> Result<Response, Failure> {
         field_manager: call.query.field_manager(options, &call.user_agent)?,
     };
     let creates = target.subresource.is_empty() && CREATED_BY_UPDATE.contains(&&*target.kind.resource);
-    let written = match call.api.objects().replace(request).await {
+    let written = match call.api.write(Write::Replace(request)).await {
         Err(status) if creates && status.code() == tonic::Code::NotFound => create_object(call, json).await?,
-        written => written?.into_inner(),
+        written => written?,
     };
     respond(call, written, warnings).await
 }
@@ -236,7 +253,7 @@ pub async fn patch(call: &Call, patch: Bytes) -> Result<Response, Failure> {
     let written = if autoscalers::is_translated(&target.kind) {
         Box::pin(autoscalers::patch(&call.api, request)).await?
     } else {
-        call.api.objects().patch(request).await?.into_inner()
+        call.api.write(Write::Patch(request)).await?
     };
     respond(call, written, warnings).await
 }
@@ -258,6 +275,6 @@ async fn apply(call: &Call, body: Bytes) -> Result<Response, Failure> {
         subresource: target.subresource.clone(),
         key: Some(target.key()),
     };
-    let written = call.api.objects().server_side_apply(request).await?.into_inner();
+    let written = call.api.write(Write::ServerSideApply(request)).await?;
     respond(call, written, warnings).await
 }

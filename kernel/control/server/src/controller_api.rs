@@ -8,6 +8,7 @@ mod tls_secrets;
 pub use settings::PodGcConfig;
 
 use crate::pod_metrics::{SampleStore, custom_target};
+use futures::future::BoxFuture;
 use sampan_admission::{Admission, Author};
 use sampan_api::{
     ApiError, Object, Operation, Write,
@@ -34,7 +35,11 @@ pub struct ControllerApi {
     /// The admission chain that reviews plans, and its runtime. Plans wait until it is set; with `None` they need
     /// no review.
     reviewer: OnceLock<Option<(Weak<Admission>, Handle)>>,
+    /// Set in a fork, whose thread makes each review itself, and gives it up when this future ends.
+    gives_up: Option<GiveUp>,
 }
+
+pub type GiveUp = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 impl ControllerApi {
     pub fn new(event_ttl: Duration, pod_gc: PodGcConfig, builtins: &[BuiltinPlugin]) -> Self {
@@ -44,6 +49,18 @@ impl ControllerApi {
             settings: Arc::new(settings::document(event_ttl, pod_gc)),
             slot_grants: controllers.map(|builtin| (builtin.slot, builtin.slot_grants)).collect(),
             reviewer: OnceLock::new(),
+            gives_up: None,
+        }
+    }
+
+    /// Returns the same for a fork of the state, without a reviewer.
+    pub fn fork(&self, gives_up: GiveUp) -> Self {
+        ControllerApi {
+            samples: self.samples.clone(),
+            settings: self.settings.clone(),
+            slot_grants: self.slot_grants.clone(),
+            reviewer: OnceLock::new(),
+            gives_up: Some(gives_up),
         }
     }
 
@@ -64,6 +81,7 @@ impl ControllerApi {
             settings: Arc::default(),
             slot_grants: BTreeMap::new(),
             reviewer: OnceLock::from(None),
+            gives_up: None,
         })
     }
 }
@@ -133,7 +151,7 @@ impl ControlPlane for ControllerApi {
         let (admission, runtime) = self.reviewer.wait().as_ref()?;
         let (admission, who) = (admission.upgrade()?, identity(slot));
         let skip_admission = self.grants(slot).skip_admission;
-        let task = runtime.spawn(async move {
+        let review = Box::pin(async move {
             let author = Author::controller(&who, skip_admission);
             let result = admission
                 .chain(&state)
@@ -141,7 +159,11 @@ impl ControlPlane for ControllerApi {
                 .await;
             done(result.map(|refusal| (writes, refusal)));
         });
-        Some(task.abort_handle())
+        let Some(gives_up) = &self.gives_up else {
+            return Some(runtime.spawn(review).abort_handle());
+        };
+        runtime.block_on(futures::future::select(review, gives_up()));
+        Some(runtime.spawn(async {}).abort_handle())
     }
 }
 

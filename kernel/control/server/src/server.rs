@@ -21,6 +21,7 @@ use crate::{
     backup::Target,
     builtins,
     controller_api::ControllerApi,
+    history::History,
     loops::{flow_control, identity_lease, kept_objects, kube_dns, quota_status, storage_migration, system_objects},
     membership::{self, pod_range, removal},
     node_clients::NodeClients,
@@ -166,6 +167,7 @@ impl Server {
             config: &config,
             admission: Arc::new(admission(&replica, &policies, &authority, &nodes, &closing)),
             policies: Arc::new(policies),
+            controllers,
             events,
             liveness: Arc::new(NodeLiveness::new(config.node_grace, config.node_clock.clone())),
             nodes,
@@ -184,11 +186,11 @@ impl Server {
             replica,
             engine,
         };
-        controllers.set_reviewer(&parts.admission);
+        parts.controllers.set_reviewer(&parts.admission);
         let mut server = Self::serve(&parts, audit, port).await?;
         server
             .tasks
-            .extend(tasks.into_iter().chain(spawn_background_tasks(&parts, &controllers)));
+            .extend(tasks.into_iter().chain(spawn_background_tasks(&parts)));
         tracing::info!(address = %server.address, cluster = config.cluster_name, "the control plane is ready");
         Ok(server)
     }
@@ -201,9 +203,12 @@ impl Server {
             threads,
         } = port;
         let again = duplicate(&listener).map_err(listen_error(address))?;
-        let (services, steps) = (parts.services(), parts.authentication(audit));
+        let history = History::new(parts.replica.clone(), &parts.config.name, &parts.config.data);
+        let services = parts.services(parts.inspection(history.clone()));
+        let steps = parts.authentication(audit, services.objects.clone());
         let (credentials, lifecycle) = (parts.certificate.credentials.clone(), parts.lifecycle.clone());
         let mut tasks = parts.spawn_service_loops(&services, &steps);
+        tasks.push(spawn_loop(history.keep(lifecycle.closing.clone())));
         let status = services.cluster.status.clone();
         let started = serve(services, steps, &credentials, &lifecycle.serving, listener, &threads).await;
         if started.is_err() {
@@ -399,7 +404,7 @@ fn connect_peers(
 }
 
 /// Starts the tasks that run until the server closes.
-fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec<JoinHandle<()>> {
+fn spawn_background_tasks(parts: &Parts<'_>) -> Vec<JoinHandle<()>> {
     let (config, engine, own) = (parts.config, &parts.engine, parts.peers.own().member);
     let (replica, closing) = (|| parts.replica.clone(), || parts.lifecycle.closing.clone());
     let (liveness, peers) = (|| parts.liveness.clone(), || parts.peers.clone());
@@ -435,7 +440,7 @@ fn spawn_background_tasks(parts: &Parts<'_>, controllers: &ControllerApi) -> Vec
         spawn_loop(crate::pod_metrics::run(
             parts.nodes.clone(),
             aggregation::AdapterClient(parts.admission.webhooks.clone()),
-            controllers.samples.clone(),
+            parts.controllers.samples.clone(),
             closing(),
         )),
     ];

@@ -39,18 +39,20 @@ pub struct EventRecorder {
     last_warnings: Arc<parking_lot::Mutex<HashMap<u64, u64>>>,
 }
 
-struct PendingEvent {
+/// An event that is recorded, and not written yet.
+pub struct PendingEvent {
     component: Arc<str>,
-    about: Key,
-    kind: &'static str,
-    reason: String,
-    message: String,
+    pub about: Key,
+    /// `Normal` or `Warning`.
+    pub kind: &'static str,
+    pub reason: String,
+    pub message: String,
 }
 
 impl EventRecorder {
     /// Starts the thread that writes events; it ends when the last recorder is dropped.
     pub fn start(replica: ReplicaHandle, component: &str) -> Self {
-        let (sender, receiver) = sync_channel(QUEUE_CAPACITY);
+        let (recorder, receiver) = Self::unwritten(component);
         let spawned = std::thread::Builder::new().name("events".to_owned()).spawn(move || {
             Writer {
                 replica,
@@ -61,11 +63,18 @@ impl EventRecorder {
         if let Err(error) = spawned {
             sampan_tasks::supervision::fail(format!("events cannot be written: {error}"));
         }
-        EventRecorder {
+        recorder
+    }
+
+    /// Returns a recorder whose events are not written, and the queue that has them.
+    pub fn unwritten(component: &str) -> (Self, Receiver<Box<PendingEvent>>) {
+        let (sender, receiver) = sync_channel(QUEUE_CAPACITY);
+        let recorder = EventRecorder {
             component: component.into(),
             sender,
             last_warnings: Arc::default(),
-        }
+        };
+        (recorder, receiver)
     }
 
     /// Returns a recorder for another component.

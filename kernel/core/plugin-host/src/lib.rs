@@ -17,7 +17,7 @@ mod tests;
 pub use computing::computing;
 pub use controllers::{ControlPlane, ControllerLoop, Documents, ReviewResult, restart_controller};
 pub use conversion::{ConversionError, ConversionPlugins};
-pub use events::EventRecorder;
+pub use events::{EventRecorder, PendingEvent};
 pub use on_request::{Instances, RequestPlugins, RequestWorld, Slot, Slots};
 pub use policy_loop::{PolicyHandler, PolicyLoop, reconcile_span};
 pub use registry::{

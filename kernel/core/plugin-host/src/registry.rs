@@ -22,9 +22,9 @@ use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection,
     plugin::{self, DEFAULT_SCHEDULER, Mode, PluginSpec, World},
-    rpc::PluginFigures,
+    rpc::{Origin, PluginFigures},
 };
-use sampan_replica::ReplicaHandle;
+use sampan_replica::{ReplicaHandle, origin};
 use sampan_sandbox::{CircuitBreaker, Loaded, PluginEngine};
 use sampan_state::Snapshot;
 use std::{
@@ -36,6 +36,10 @@ use tokio::sync::watch;
 
 /// About ten times the processor time that a pass takes for one Plugin object.
 const PAUSE_PER_PLUGIN: Duration = Duration::from_micros(100);
+
+/// The origin of a write is in the log, so it has only this much of the plugin's version and digest.
+const MAX_VERSION_BYTES: usize = 32;
+const DIGEST_DIGITS: usize = 12;
 
 /// Returns the time for which changes are gathered after a pass over all Plugin objects. With a pass for each change, a burst
 /// of changes would cost the square of its length.
@@ -54,6 +58,28 @@ pub struct LoadedPlugin {
     pub is_default: bool,
     /// How its decisions compare with the active plugin's while it is a shadow.
     pub comparison: Arc<Mutex<Comparison>>,
+}
+
+impl LoadedPlugin {
+    /// Returns the author of the writes that the plugin decides, with the object that it reconciles.
+    pub fn origin(&self, reconciled: Option<&Key>) -> Origin {
+        let cut = |text: &str, bytes| text[..text.floor_char_boundary(bytes)].to_owned();
+        Origin {
+            plugin: self.name.clone(),
+            version: cut(&self.loaded.description().version, MAX_VERSION_BYTES),
+            digest: cut(self.digest.trim_start_matches("sha256:"), DIGEST_DIGITS),
+            reconciled: reconciled.map(Into::into),
+            ..Origin::default()
+        }
+    }
+
+    fn fork(&self) -> Self {
+        LoadedPlugin {
+            loaded: Arc::new(self.loaded.fork()),
+            comparison: Arc::default(),
+            ..self.clone()
+        }
+    }
 }
 
 /// Compares name, component and configuration.
@@ -124,6 +150,19 @@ impl PluginRegistry {
             slots: Mutex::default(),
             loaded: Mutex::default(),
             breakers: Mutex::default(),
+        }
+    }
+
+    /// Returns a registry for a fork of the state. It shares only compiled code with this one, so the failures of its plugins
+    /// roll nothing back here. It must not be closed, which would close the shared engine.
+    #[must_use]
+    pub fn fork(&self, replica: ReplicaHandle, events: EventRecorder) -> Self {
+        let mut loaded = self.loaded.lock().clone();
+        loaded.values_mut().for_each(|(_, member)| *member = member.fork());
+        PluginRegistry {
+            defaults: self.defaults.iter().map(DefaultPlugin::fork).collect(),
+            loaded: Mutex::new(loaded),
+            ..PluginRegistry::new(replica, self.engine.clone(), events)
         }
     }
 
@@ -333,7 +372,8 @@ impl PluginRegistry {
     }
 
     fn commit(&self, term: u64, plan: Plan) -> Result<(), ApiError> {
-        let results = self.replica.commit_blocking_in(term, vec![plan])?;
+        let commit = || self.replica.commit_blocking_in(term, vec![plan]);
+        let results = origin::blocking_scope(origin::of_component("plugin registry"), commit)?;
         results.into_iter().try_for_each(|result| result.map(drop))
     }
 

@@ -1,9 +1,12 @@
 //! Callers' writes, and the barriers of their reads. With several members a request is repeated until it is answered.
-use crate::{MAX_KEY_BYTES, ReplicaHandle, Results, cannot_catch_up, closed, driver::request::Request};
+use crate::{MAX_KEY_BYTES, ReplicaHandle, Results, cannot_catch_up, closed, driver::request::Request, origin};
 use bytes::Bytes;
-use sampan_api::{ApiError, Plan, Reason};
-use sampan_state::Committed;
-use std::time::{Duration, Instant};
+use sampan_api::{ApiError, Plan, Reason, rpc::Origin};
+use sampan_state::{Authored, Committed};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::sync::oneshot;
 
 /// Timeouts of a commit with several members: in total, and for each attempt.
@@ -51,6 +54,7 @@ impl ReplicaHandle {
         }
         if self.is_alone() {
             let commit = |reply| Request::Commit {
+                origins: origin::current(plans.len()),
                 plans,
                 idempotency_key,
                 term: None,
@@ -64,6 +68,7 @@ impl ReplicaHandle {
         }
         self.retry_until_answered(|reply| Request::Commit {
             plans: plans.clone(),
+            origins: origin::current(plans.len()),
             idempotency_key: idempotency_key.clone(),
             term: None,
             reply,
@@ -155,7 +160,7 @@ impl ReplicaHandle {
     /// # Errors
     /// As [`ReplicaHandle::commit`].
     pub fn commit_blocking(&self, plans: Vec<Plan>) -> Result<Results, ApiError> {
-        self.send_and_block(plans, None)
+        self.send_and_block(origin::current(plans.len()), plans, None)
     }
 
     /// Commits plans as [`ReplicaHandle::commit_in`] does, for threads. Must not be called from an asynchronous task.
@@ -163,15 +168,34 @@ impl ReplicaHandle {
     /// # Errors
     /// As [`ReplicaHandle::commit_in`].
     pub fn commit_blocking_in(&self, term: u64, plans: Vec<Plan>) -> Result<Results, ApiError> {
-        self.send_and_block(plans, Some(term))
+        self.send_and_block(origin::current(plans.len()), plans, Some(term))
     }
 
-    fn send_and_block(&self, plans: Vec<Plan>, term: Option<u64>) -> Result<Results, ApiError> {
+    /// As [`ReplicaHandle::commit_blocking_in`], for plans that each have their own origin.
+    ///
+    /// # Errors
+    /// As [`ReplicaHandle::commit_in`].
+    pub fn commit_each_blocking_in(&self, term: u64, plans: Vec<(Origin, Plan)>) -> Result<Results, ApiError> {
+        let authored = |(origin, plan)| {
+            let origin = Some(Arc::new(origin));
+            (Authored { plans: 1, origin }, plan)
+        };
+        let (origins, plans) = plans.into_iter().map(authored).unzip();
+        self.send_and_block(origins, plans, Some(term))
+    }
+
+    fn send_and_block(&self, origins: Vec<Authored>, plans: Vec<Plan>, term: Option<u64>) -> Result<Results, ApiError> {
         if plans.is_empty() {
             return Ok(Vec::new());
         }
         let (reply, receiver) = oneshot::channel();
-        let request = Request::commit(plans, term, reply);
+        let request = Request::Commit {
+            plans,
+            origins,
+            idempotency_key: String::new(),
+            term,
+            reply,
+        };
         self.requests.send(request).map_err(|_| closed())?;
         receiver.blocking_recv().unwrap_or_else(|_| Err(closed()))
     }

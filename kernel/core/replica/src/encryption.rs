@@ -74,7 +74,10 @@ impl EncryptionKeys {
     }
 
     /// Returns the header and the cipher of a new file; `None` without a key.
-    pub(crate) fn create(&self, magic: &[u8; 8]) -> io::Result<Option<(Vec<u8>, Cipher)>> {
+    ///
+    /// # Errors
+    /// If the cipher refuses the key.
+    pub fn create(&self, magic: &[u8; 8]) -> io::Result<Option<(Vec<u8>, Cipher)>> {
         let Some(id) = self.current() else { return Ok(None) };
         let mut header = [&magic[..], &id.0, &rand::random::<[u8; 28]>()].concat();
         header.extend(crc32fast::hash(&header[8..]).to_le_bytes());
@@ -85,7 +88,7 @@ impl EncryptionKeys {
     ///
     /// # Errors
     /// If its key is missing. The error has no `errno`, so it never counts as damage.
-    pub(crate) fn open(&self, file: &[u8]) -> io::Result<Option<Cipher>> {
+    pub fn open(&self, file: &[u8]) -> io::Result<Option<Cipher>> {
         let Some((id, salt)) = parse(file) else { return Ok(None) };
         let missing = || io::Error::other(format!("it is encrypted with the key {id}, which is missing"));
         let keys = self.0.read();

@@ -1,5 +1,5 @@
 //! Runs a function of the state on the leader after each relevant change, and commits the plans that it returns.
-use crate::{IDLE_WAKE_UPS, ReplicaHandle, leads};
+use crate::{IDLE_WAKE_UPS, ReplicaHandle, leads, origin};
 use sampan_api::{ApiError, Key, Object, Plan, Reason, Revision, Selection};
 use sampan_state::{Event, Snapshot, features};
 use std::{
@@ -26,6 +26,10 @@ pub enum Changed {
 }
 
 impl Changed {
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Changed::Keys(keys) if keys.is_empty())
+    }
+
     /// Returns the existing objects of a resource that have changed.
     pub fn objects(&self, resource: &str, state: &Snapshot) -> Vec<(Key, Arc<Object>)> {
         let Changed::Keys(keys) = self else {
@@ -69,6 +73,7 @@ pub async fn while_leading<F: Future<Output = Result<Infallible, ApiError>>>(
             }
         }
     };
+    let terms = origin::scope(origin::of_component(name), terms);
     closing.run_until_cancelled(terms).await;
 }
 

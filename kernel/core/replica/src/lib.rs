@@ -10,11 +10,13 @@ mod damage;
 mod deliveries;
 mod dir_sync;
 mod driver;
-mod encryption;
+pub mod encryption;
+mod fork;
 mod leader;
 pub mod leader_loop;
 mod listeners;
 mod lock;
+pub mod origin;
 pub mod peers;
 mod published;
 mod repair;
@@ -32,6 +34,7 @@ pub use checkpoints::{save as write_encoded_checkpoint, write as write_checkpoin
 pub use damage::Damage;
 pub use driver::SendMessage;
 pub use encryption::{EncryptionKeys, KeyId};
+pub use fork::Fork;
 pub use lock::Lock;
 pub use published::Batch;
 pub use repair::{Salvage, replace_state};
@@ -370,6 +373,16 @@ impl ReplicaHandle {
     /// Returns the current time of the state, in milliseconds since the Unix epoch.
     pub fn now_millis(&self) -> u64 {
         self.clock.now()
+    }
+
+    /// Returns the time for the deadlines of loops. It is that of the monotonic clock, except in a fork, where it jumps.
+    pub fn now(&self) -> std::time::Instant {
+        self.clock.instant()
+    }
+
+    /// Returns the keys that encrypt this server's files.
+    pub fn encryption_keys(&self) -> &EncryptionKeys {
+        &self.keys
     }
 
     /// Watches the term in which this member leads, if it does. Once it is set, the latest snapshot includes everything

@@ -160,6 +160,7 @@ mod tests {
                 key: key(number),
                 object: Arc::default(),
                 previous: None,
+                cause: Default::default(),
             })]
         };
         let (mut listeners, kept) = (Listeners::default(), Listener::since(None));

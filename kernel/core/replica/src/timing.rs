@@ -7,7 +7,10 @@ use jiff::SignedDuration;
 use parking_lot::Mutex;
 use sampan_api::rpc;
 use sampan_state::{Replica, Role};
-use std::time::{Duration, Instant};
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
+};
 
 /// Synchronised clocks differ by less than this, in milliseconds.
 pub const MAX_CLOCK_SKEW_MS: u64 = 5_000;
@@ -99,13 +102,17 @@ impl Timeline {
 
 /// The state's time on this member, in milliseconds since the Unix epoch.
 #[derive(Default)]
-pub struct StateClock(Mutex<Timeline>);
+pub struct StateClock {
+    timeline: Mutex<Timeline>,
+    /// The time that a fork has skipped, in microseconds.
+    skipped: AtomicU64,
+}
 
 impl StateClock {
     /// Adopts the time of the last command: a new leader that of its log, a follower that of its state.
     pub(super) fn follow(&self, replica: &Replica) {
         let leads = (replica.role() == Role::Leader).then(|| replica.term());
-        let mut timeline = self.0.lock();
+        let mut timeline = self.timeline.lock();
         if leads.is_none() {
             timeline.continue_from(replica.store().newest_time(), Instant::now());
         } else if leads != timeline.leads {
@@ -118,7 +125,7 @@ impl StateClock {
     /// Returns the time for a command that this member proposes, or stamps as the leader.
     pub(super) fn stamp(&self, replica: &Replica) -> u64 {
         self.follow(replica);
-        let mut timeline = self.0.lock();
+        let mut timeline = self.timeline.lock();
         let now = timeline.now(Reading::of_wall_clock());
         if timeline.leads.is_some() {
             timeline.last_ms = now;
@@ -127,19 +134,36 @@ impl StateClock {
     }
 
     pub fn now(&self) -> u64 {
-        self.0.lock().now(Reading::of_wall_clock())
+        self.timeline.lock().now(Reading::of_wall_clock()) + self.skipped.load(Ordering::Relaxed) / 1000
+    }
+
+    pub(super) fn instant(&self) -> Instant {
+        Instant::now() + Duration::from_micros(self.skipped.load(Ordering::Relaxed))
+    }
+
+    /// Returns the clock of a fork.
+    pub(super) fn beginning_at(millis: u64) -> Self {
+        let clock = StateClock::default();
+        clock.timeline.lock().continue_from(millis, Instant::now());
+        clock
+    }
+
+    /// Skips time in a fork. It rounds up, so that a deadline is reached in whole milliseconds, too.
+    pub(super) fn advance(&self, by: Duration) {
+        let micros = u64::try_from(by.as_millis() + 1).unwrap_or(0) * 1000;
+        self.skipped.fetch_add(micros, Ordering::Relaxed);
     }
 
     /// Sets the time to `ahead_ms` after this machine's clock.
     pub fn set_back(&self, ahead_ms: u64) {
         let mut origin = Reading::of_wall_clock();
         origin.millis = origin.millis.saturating_add(ahead_ms);
-        self.0.lock().origin = Some(origin);
+        self.timeline.lock().origin = Some(origin);
     }
 
     /// Returns the last jump, if it is recent.
     pub fn jump(&self) -> Option<rpc::TimeJump> {
-        let (by_ms, at) = self.0.lock().jump.filter(|(_, at)| at.elapsed() < JUMP_SHOWN)?;
+        let (by_ms, at) = self.timeline.lock().jump.filter(|(_, at)| at.elapsed() < JUMP_SHOWN)?;
         let ago_ms = u64::try_from(at.elapsed().as_millis()).ok()?;
         Some(rpc::TimeJump { by_ms, ago_ms })
     }

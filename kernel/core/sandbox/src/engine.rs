@@ -146,7 +146,7 @@ impl PluginEngine {
             engine: self.engine.clone(),
             ticker: self.ticker.clone(),
             world: contract.world,
-            pre: (contract.link)(&self.engine, component)?,
+            pre: (contract.link)(&self.engine, component)?.into(),
             config,
             limits,
             counters: Arc::default(),
@@ -162,7 +162,7 @@ impl PluginEngine {
         Ok(Loaded {
             contract,
             linked,
-            declaration,
+            declaration: Arc::new(declaration),
             imports: names(self, component).0,
         })
     }
@@ -210,11 +210,26 @@ pub fn names(engine: &PluginEngine, component: &Component) -> (Vec<String>, Vec<
 pub struct Loaded {
     contract: Contract,
     linked: Linked,
-    declaration: Declaration,
+    declaration: Arc<Declaration>,
     imports: Vec<String>,
 }
 
 impl Loaded {
+    /// Returns the same plugin with figures and a log of its own. It shares the compiled code.
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        Loaded {
+            contract: self.contract,
+            linked: Linked {
+                counters: Arc::default(),
+                log: Arc::default(),
+                ..self.linked.clone()
+            },
+            declaration: self.declaration.clone(),
+            imports: self.imports.clone(),
+        }
+    }
+
     pub fn description(&self) -> &Description {
         &self.declaration.description
     }

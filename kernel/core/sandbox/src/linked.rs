@@ -9,11 +9,12 @@ use wasmtime::Engine;
 pub type AnyPre = Box<dyn Any + Send + Sync>;
 
 /// A linked component, with all that its instances share.
+#[derive(Clone)]
 pub(crate) struct Linked {
     pub engine: Engine,
     pub ticker: Arc<Ticker>,
     pub world: World,
-    pub pre: AnyPre,
+    pub pre: Arc<dyn Any + Send + Sync>,
     pub config: String,
     pub limits: Limits,
     pub counters: Arc<Mutex<Counters>>,

@@ -21,6 +21,41 @@ pub struct Command {
     pub compact_to: Revision,
     /// Plans that were committed under this key are not committed again; empty for no such check.
     pub idempotency_key: String,
+    /// The authors of the plans, in their order. The state does not depend on them, so an older server may skip them.
+    pub origins: Vec<Authored>,
+}
+
+/// The author of some consecutive plans of a command.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Authored {
+    pub plans: usize,
+    pub origin: Option<Arc<rpc::Origin>>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct EncodedAuthored {
+    #[prost(uint64, tag = "1")]
+    plans: u64,
+    #[prost(message, optional, tag = "2")]
+    origin: Option<rpc::Origin>,
+}
+
+impl From<&Authored> for EncodedAuthored {
+    fn from(authored: &Authored) -> Self {
+        EncodedAuthored {
+            plans: authored.plans as u64,
+            origin: authored.origin.as_deref().cloned(),
+        }
+    }
+}
+
+impl From<EncodedAuthored> for Authored {
+    fn from(encoded: EncodedAuthored) -> Self {
+        Authored {
+            plans: usize::try_from(encoded.plans).unwrap_or(usize::MAX),
+            origin: encoded.origin.map(Arc::new),
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -39,6 +74,8 @@ struct EncodedCommand {
     compact_to: u64,
     #[prost(string, tag = "7")]
     idempotency_key: String,
+    #[prost(message, repeated, tag = "8")]
+    origins: Vec<EncodedAuthored>,
 }
 
 /// The time field of [`EncodedCommand`], as a message of its own.
@@ -59,6 +96,7 @@ impl Command {
             forget_blobs: self.forget_blobs.clone(),
             compact_to: self.compact_to,
             idempotency_key: self.idempotency_key.clone(),
+            origins: self.origins.iter().map(EncodedAuthored::from).collect(),
         };
         wire.encode_to_vec().into()
     }
@@ -123,6 +161,7 @@ impl Command {
             forget_blobs: wire.forget_blobs,
             compact_to: wire.compact_to,
             idempotency_key: wire.idempotency_key,
+            origins: wire.origins.into_iter().map(Authored::from).collect(),
         };
         Ok((command, refused))
     }

@@ -36,7 +36,7 @@ pub use checkpoint::{
     Decoder, Header, Item as CheckpointItem, Loader, decode as decode_checkpoint, encode as encode_checkpoint,
     result_message,
 };
-pub use command::{Command, Committed};
+pub use command::{Authored, Command, Committed};
 pub use custom_kinds::CustomKind;
 pub use election::Settings;
 pub use grants::Grant;
@@ -50,7 +50,7 @@ pub use merge::merge_patch;
 pub use raft::eraftpb;
 pub use replica::{DecodedEntry, Heartbeats, Outcome, Output, Progress, Replica, ReplicaError, Role, announce_state};
 pub use sampan_api::framing::{CheckpointError, ChecksumVerifier};
-pub use snapshot::{Event, EventKind, Snapshot, digest_of};
+pub use snapshot::{Cause, Event, EventKind, Snapshot, digest_of};
 pub use static_blobs::set_static_blobs;
 pub use store::{Applied, Store};
 pub use view::node_of;

@@ -27,6 +27,15 @@ pub struct Event {
     /// The object after the change; for a deletion its last state, with the revision of the deletion.
     pub object: Arc<Object>,
     pub previous: Option<Arc<Object>>,
+    pub cause: Cause,
+}
+
+/// The time and the author of a change. No replicated decision reads them, and checkpoints do not keep them.
+#[derive(Clone, Debug, Default)]
+pub struct Cause {
+    /// Milliseconds of Unix time; 0 if it is not known.
+    pub time_ms: u64,
+    pub origin: Option<Arc<sampan_api::rpc::Origin>>,
 }
 
 /// The state at one revision.

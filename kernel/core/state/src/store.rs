@@ -7,7 +7,7 @@ use crate::{
     idempotency::IdempotencyCache,
     levels::RETENTION_LEVEL,
     names,
-    snapshot::{Event, EventKind, Snapshot},
+    snapshot::{Cause, Event, EventKind, Snapshot},
 };
 use sampan_api::{ApiError, Key, Plan, Revision};
 use sha2::{Digest, Sha256};
@@ -77,6 +77,11 @@ impl Store {
         self.state.bytes()
     }
 
+    /// Drops all events.
+    pub fn clear_history(&mut self) {
+        self.state.clear_history();
+    }
+
     /// Applies the command at a log index. An index that was applied already changes nothing.
     pub fn apply(&mut self, index: u64, command: Command) -> Applied {
         if index <= self.index {
@@ -108,8 +113,14 @@ impl Store {
         }
         let before = self.state.revision;
         let mut applied = Applied::default();
+        let authors = command.origins.into_iter();
+        let mut origins = authors.flat_map(|author| std::iter::repeat_n(author.origin, author.plans));
         for plan in command.plans {
-            let result = self.commit(plan, command.now_ms, &mut applied.events);
+            let cause = Cause {
+                time_ms: command.now_ms,
+                origin: origins.next().flatten(),
+            };
+            let result = self.commit(plan, &cause, &mut applied.events);
             applied.results.push(result);
         }
         if command.compact_to > 0 {
@@ -125,9 +136,9 @@ impl Store {
         applied
     }
 
-    fn commit(&mut self, plan: Plan, now_ms: u64, events: &mut Vec<Arc<Event>>) -> Result<Committed, ApiError> {
+    fn commit(&mut self, plan: Plan, cause: &Cause, events: &mut Vec<Arc<Event>>) -> Result<Committed, ApiError> {
         let revision = self.state.revision + 1;
-        let mut draft = Draft::new(&self.state, self.seed, revision, now_ms);
+        let mut draft = Draft::new(&self.state, self.seed, revision, cause.time_ms);
         let mut keys = Vec::with_capacity(plan.writes.len());
         for write in plan.writes {
             keys.push(draft.write(write)?);
@@ -138,7 +149,7 @@ impl Store {
         }
         let first = events.len();
         for changed in changes {
-            let event = self.change(changed, revision);
+            let event = self.change(changed, revision, cause);
             self.state.record(event.clone());
             events.push(event);
         }
@@ -157,7 +168,7 @@ impl Store {
     }
 
     /// Stores a change and returns its event.
-    fn change(&mut self, changed: Changed, revision: Revision) -> Arc<Event> {
+    fn change(&mut self, changed: Changed, revision: Revision, cause: &Cause) -> Arc<Event> {
         let Changed { key, before, after } = changed;
         let (kind, object) = match (after, &before) {
             (Some(mut object), None) => {
@@ -183,6 +194,7 @@ impl Store {
             key,
             object,
             previous: before,
+            cause: cause.clone(),
         })
     }
 
@@ -218,7 +230,11 @@ impl Snapshot {
             state: self.clone(),
             ..Store::new("")
         };
-        let committed = store.commit(plan.clone(), now_ms, &mut Vec::new())?;
+        let cause = Cause {
+            time_ms: now_ms,
+            origin: None,
+        };
+        let committed = store.commit(plan.clone(), &cause, &mut Vec::new())?;
         Ok((committed, store.state))
     }
 }

@@ -5,6 +5,7 @@
 use crate::{Exposition, Histogram, Value};
 use parking_lot::Mutex;
 use std::{
+    cell::Cell,
     sync::{
         Arc, Once,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -25,6 +26,18 @@ pub const SECONDS: &[f64] = &[
 ];
 
 static USED: Mutex<Vec<&'static dyn Source>> = Mutex::new(Vec::new());
+
+thread_local! {
+    static IS_MUTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs work that only simulates, so that nothing that it does on this thread is counted.
+pub fn muted<T>(work: impl FnOnce() -> T) -> T {
+    let before = IS_MUTED.replace(true);
+    let result = work();
+    IS_MUTED.set(before);
+    result
+}
 
 trait Source: Sync {
     fn add_to(&self, exposition: &mut Exposition);
@@ -53,6 +66,9 @@ impl<T: Send + 'static, const N: usize> Metric<T, N> {
     }
 
     fn with<R>(&'static self, values: [&str; N], new: impl FnOnce() -> T, change: impl FnOnce(&mut T) -> R) -> R {
+        if IS_MUTED.get() {
+            return change(&mut new());
+        }
         self.registered.call_once(|| USED.lock().push(self));
         let mut series = self.series.lock();
         let find =

@@ -6,7 +6,7 @@ pub mod page;
 #[cfg(unix)]
 pub mod process;
 
-pub use global::{Counter, Distribution, Gauge, OTHER, SECONDS, Share, text};
+pub use global::{Counter, Distribution, Gauge, OTHER, SECONDS, Share, muted, text};
 
 use page::{COUNTER, GAUGE, HISTOGRAM, Page};
 use std::collections::BTreeMap;

@@ -40,12 +40,17 @@ use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
 use plugins::PluginWrites;
 use sampan_admission::Admission;
-use sampan_api::{ApiError, local_watch::LocalWatch, rpc};
+use sampan_api::{
+    ApiError,
+    local_call::LocalCall,
+    local_watch::LocalWatch,
+    rpc::{self, write_request::Call},
+};
 use sampan_auth::{
     audit,
     authentication::{Authenticator, caller},
     open_calls,
-    pki::Generation,
+    pki::{Generation, Identity},
 };
 use sampan_replica::{ReplicaHandle, peers::Peers};
 use std::sync::Arc;
@@ -60,9 +65,17 @@ pub struct Objects {
 
 impl Objects {
     /// Returns the routes with this service added.
-    pub fn add_to(self, routes: Routes) -> Routes {
-        let server = rpc::objects_server::ObjectsServer::new(self);
+    pub fn add_to(self: Arc<Self>, routes: Routes) -> Routes {
+        let server = rpc::objects_server::ObjectsServer::from_arc(self);
         routes.add_service(server.max_decoding_message_size(MAX_REQUEST_BYTES))
+    }
+
+    /// Answers a call from within the process.
+    pub(crate) async fn answer_local(&self, who: &Identity, call: LocalCall) -> Written {
+        match call {
+            LocalCall::Authorize(request) => self.writer.authorize(who, &request).await.map(|()| Default::default()),
+            LocalCall::Write(call) => self.writer.write(who, &call).await,
+        }
     }
 }
 
@@ -114,10 +127,39 @@ fn note_written(response: &rpc::WriteResponse) {
     response.object.iter().for_each(audit::note_object);
 }
 
-/// Answers a write of an object or a patch.
-async fn answer_write(json: &Bytes, write: BoxFuture<'_, Written>) -> RpcResult<rpc::WriteResponse> {
-    audit::note_request(json);
-    answer(offload(json.len(), write).await.inspect(note_written))
+impl Writer {
+    /// Makes one of the calls that write a single object.
+    ///
+    /// # Errors
+    /// As that call.
+    pub fn write<'a>(&'a self, who: &'a Identity, call: &'a Call) -> BoxFuture<'a, Written> {
+        let write = match call {
+            Call::Create(request) => self.create(who, request).boxed(),
+            Call::Replace(request) => self.replace(who, request).boxed(),
+            Call::Apply(request) => self.apply(who, request).boxed(),
+            Call::ServerSideApply(request) => self.server_side_apply(who, request).boxed(),
+            Call::Patch(request) => self.patch(who, request).boxed(),
+            Call::Delete(request) => self.delete(who, request).boxed(),
+        };
+        let bytes = body_of(call)
+            .inspect(|json| audit::note_request(json))
+            .map_or(0, Bytes::len);
+        offload(bytes, write)
+            .map(|written| written.inspect(note_written))
+            .boxed()
+    }
+}
+
+/// Returns the object or the patch of a call.
+fn body_of(call: &Call) -> Option<&Bytes> {
+    match call {
+        Call::Create(rpc::CreateRequest { json, .. })
+        | Call::Replace(rpc::ReplaceRequest { json, .. })
+        | Call::Apply(rpc::ApplyRequest { json, .. })
+        | Call::ServerSideApply(rpc::ServerSideApplyRequest { json, .. })
+        | Call::Patch(rpc::PatchRequest { patch: json, .. }) => Some(json),
+        Call::Delete(_) => None,
+    }
 }
 
 impl rpc::objects_server::Objects for Objects {
@@ -165,42 +207,36 @@ impl rpc::objects_server::Objects for Objects {
 
     async fn create(&self, request: Request<rpc::CreateRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        let request = request.into_inner();
-        answer_write(&request.json, self.writer.create(&who, &request).boxed()).await
+        answer(self.writer.write(&who, &Call::Create(request.into_inner())).await)
     }
 
     async fn replace(&self, request: Request<rpc::ReplaceRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        let request = request.into_inner();
-        answer_write(&request.json, self.writer.replace(&who, &request).boxed()).await
+        answer(self.writer.write(&who, &Call::Replace(request.into_inner())).await)
     }
 
     async fn apply(&self, request: Request<rpc::ApplyRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        let request = request.into_inner();
-        answer_write(&request.json, self.writer.apply(&who, &request).boxed()).await
+        answer(self.writer.write(&who, &Call::Apply(request.into_inner())).await)
     }
 
     async fn server_side_apply(&self, request: Request<rpc::ServerSideApplyRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        let request = request.into_inner();
-        answer_write(&request.json, self.writer.server_side_apply(&who, &request).boxed()).await
+        answer(
+            self.writer
+                .write(&who, &Call::ServerSideApply(request.into_inner()))
+                .await,
+        )
     }
 
     async fn patch(&self, request: Request<rpc::PatchRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        let request = request.into_inner();
-        answer_write(&request.patch, self.writer.patch(&who, &request).boxed()).await
+        answer(self.writer.write(&who, &Call::Patch(request.into_inner())).await)
     }
 
     async fn delete(&self, request: Request<rpc::DeleteRequest>) -> RpcResult<rpc::WriteResponse> {
         let who = caller(&request)?;
-        answer(
-            self.writer
-                .delete(&who, &request.into_inner())
-                .await
-                .inspect(note_written),
-        )
+        answer(self.writer.write(&who, &Call::Delete(request.into_inner())).await)
     }
 
     async fn delete_collection(&self, request: Request<rpc::DeleteCollectionRequest>) -> RpcResult<rpc::ListResponse> {

@@ -2,13 +2,17 @@
 //! on the state that it is decided on.
 use super::{Writer, admission::Manifest};
 use crate::request_span;
-use sampan_api::{ApiError, Key, Object, rbac, rpc};
+use sampan_api::{
+    ApiError, Key, Object, rbac,
+    rpc::{self, write_request::Call},
+};
 use sampan_auth::{
     authorization::{self, Verb},
     pki::Identity,
 };
 use sampan_kinds::{Document, strategy_of};
 use sampan_replica::ReplicaHandle;
+use sampan_state::Snapshot;
 
 impl Writer {
     /// Answers the call `Authorize`, which the gateway makes before it reads a body.
@@ -42,6 +46,41 @@ impl Writer {
             key = key.sibling(node);
         }
         authorization::check_subresource(who, verb, &key, subresource, &self.replica.shared_snapshot())
+    }
+
+    /// Checks the right to a write of a fork against the real state, which lacks the roles that earlier writes have granted.
+    ///
+    /// # Errors
+    /// `Forbidden`, or why the call names no object.
+    pub async fn authorize_in(&self, real: &Snapshot, who: &Identity, call: &Call) -> Result<(), ApiError> {
+        let of_key = async |key: &Option<rpc::Key>| self.kinds.resolve_key(key.as_ref()).await.map(|(key, _)| key);
+        let (verb, key, subresource) = match call {
+            Call::Create(request) => {
+                let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+                (Verb::Create, key, request.subresource.as_str())
+            }
+            Call::Apply(rpc::ApplyRequest {
+                json,
+                default_namespace,
+                ..
+            })
+            | Call::ServerSideApply(rpc::ServerSideApplyRequest {
+                json,
+                default_namespace,
+                ..
+            }) => {
+                let key = self.key_of_manifest(json, default_namespace).await?;
+                (real.get(&key).map_or(Verb::Create, |_| Verb::Patch), key, "")
+            }
+            Call::Replace(request) => {
+                let key = self.key_of_manifest(&request.json, &request.default_namespace).await?;
+                (Verb::Update, key, "")
+            }
+            Call::Patch(request) => (Verb::Patch, of_key(&request.key).await?, request.subresource.as_str()),
+            Call::Delete(request) if request.evict => (Verb::Create, of_key(&request.key).await?, "eviction"),
+            Call::Delete(request) => (Verb::Delete, of_key(&request.key).await?, ""),
+        };
+        authorization::check_subresource(who, verb, &key, subresource, real)
     }
 
     /// Returns the key of a manifest without parsing its other fields.

@@ -189,6 +189,7 @@ mod tests {
             groups.add(&Member { filter, node, inbox }, 0);
         }
         let event = Event {
+            cause: Default::default(),
             kind: EventKind::Added,
             revision: 1,
             key: Key::new(resource, "", "a"),

@@ -48,6 +48,7 @@ pub fn changes(
                     key,
                     object,
                     previous,
+                    cause: Default::default(),
                 }),
                 items,
             )

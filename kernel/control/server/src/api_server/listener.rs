@@ -49,7 +49,9 @@ pub type LocalService = AuthService;
 
 /// The services of the protocol.
 pub struct Services {
-    pub objects: Objects,
+    /// The services that are above this module.
+    pub further: Routes,
+    pub objects: Arc<Objects>,
     pub cluster: Cluster,
     pub runtime: Runtime,
     pub extensions: Extensions,
@@ -138,7 +140,7 @@ fn routes(services: Services) -> (Routes, Routes) {
     let extensions = ExtensionsServer::new(services.extensions).max_decoding_message_size(MAX_REQUEST_BYTES);
     let local = services
         .objects
-        .add_to(Routes::default())
+        .add_to(services.further)
         .add_service(cluster)
         .add_service(runtime)
         .add_service(extensions);

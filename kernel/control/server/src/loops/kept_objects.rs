@@ -53,6 +53,20 @@ pub async fn keep(tokens: Arc<AccountTokens>, replica: ReplicaHandle, closing: C
     keeping.run(replica, closing).await;
 }
 
+/// The part of the loop that a fork of the state runs: it removes the Secrets of accounts that are gone, and issues no token.
+pub const TOKEN_REMOVAL: LeaderLoop = LeaderLoop {
+    name: "credentials",
+    resources: &["secrets", service_account::RESOURCE],
+    is_relevant,
+    debounce: Duration::ZERO,
+    plans: |state, changed| {
+        let secrets = token_secrets(state, changed).into_iter();
+        let removals = secrets
+            .filter_map(|(key, secret)| Some(Write::new(key, Operation::Delete(account_of(&secret, state).err()??))));
+        Ok(removals.map(Plan::from).collect())
+    },
+};
+
 fn is_relevant(event: &Event) -> bool {
     match &*event.key.resource {
         "configmaps" => [AUTHORITY_CONFIG_MAP, CLIENT_AUTHORITY].contains(&&*event.key.name),
@@ -143,17 +157,34 @@ fn config_map(key: Key, data: Value, state: &Snapshot) -> Result<Option<Write>, 
     Ok(Some(Write::new(key, operation)))
 }
 
-/// Fills a Secret whose account exists, and deletes one whose account is gone. A Secret that was never filled waits for it.
-fn token_secret(tokens: &AccountTokens, secret: &Arc<Object>, state: &Snapshot) -> Result<Option<Operation>, ApiError> {
+/// Returns the account of a Secret for a token. Without one, the error has the deletion of a Secret whose account is gone. A
+/// Secret that was never filled waits for its account.
+fn account_of(secret: &Object, state: &Snapshot) -> Result<Arc<Object>, Option<Deletion>> {
     let meta = &secret.metadata;
     if meta.deletion_timestamp.is_some() {
-        return Ok(None);
+        return Err(None);
     }
     let name = meta.annotations.get(NAME_ANNOTATION).map_or("", String::as_str);
-    let uid = meta.annotations.get(UID_ANNOTATION).filter(|uid| !uid.is_empty());
+    let uid = account_uid(secret);
     let account = state.get(&Key::new(service_account::RESOURCE, &meta.namespace, name));
-    let Some(account) = account.filter(|account| uid.is_none_or(|uid| *uid == account.metadata.uid)) else {
-        return Ok(uid.map(|_| Operation::Delete(Deletion::default())));
+    let account = account.filter(|account| uid.is_none_or(|uid| *uid == account.metadata.uid));
+    account.ok_or_else(|| uid.map(|_| Deletion::default()))
+}
+
+fn account_uid(secret: &Object) -> Option<&String> {
+    secret
+        .metadata
+        .annotations
+        .get(UID_ANNOTATION)
+        .filter(|uid| !uid.is_empty())
+}
+
+/// Fills a Secret whose account exists, and deletes one whose account is gone.
+fn token_secret(tokens: &AccountTokens, secret: &Arc<Object>, state: &Snapshot) -> Result<Option<Operation>, ApiError> {
+    let (meta, uid) = (&secret.metadata, account_uid(secret));
+    let account = match account_of(secret, state) {
+        Ok(account) => account,
+        Err(deletion) => return Ok(deletion.map(Operation::Delete)),
     };
     let (data, authority) = (secret.field_value("data"), STANDARD.encode(tokens.authority().ca_pem()));
     let token = STANDARD.decode(data["token"].text()).unwrap_or_default();

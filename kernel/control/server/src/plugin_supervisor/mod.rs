@@ -1,5 +1,6 @@
 //! Starts the plugins of this server: keeps the registry in line with the Plugin objects, and runs a loop for each slot of a
 //! scheduler or controller. Requests reach the running plugins through [`Policies`].
+pub mod stepped;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -38,6 +39,7 @@ pub struct Policies {
     pub(crate) default_admission: Arc<AdmissionPlugins>,
     pub(crate) conversion: Arc<ConversionPlugins>,
     registry: Arc<PluginRegistry>,
+    builtins: Vec<BuiltinPlugin>,
     queries: Arc<QueryRouter>,
     stop: CancellationToken,
     thread: parking_lot::Mutex<Option<JoinHandle<()>>>,
@@ -66,42 +68,18 @@ impl Policies {
         events: &EventRecorder,
         control_plane: Arc<dyn ControlPlane>,
     ) -> Self {
-        let (stop, defaults) = (CancellationToken::new(), crate::builtins::defaults(builtins));
-        let registry =
-            Arc::new(PluginRegistry::new(replica.clone(), engine, events.of("plugins")).with_defaults(defaults));
-        let queries = Arc::new(QueryRouter::default());
-        let admission = Arc::new(AdmissionPlugins::new(false, &replica, &registry, events));
-        let default_admission = Arc::new(AdmissionPlugins::new(true, &replica, &registry, events));
-        let conversion = Arc::new(ConversionPlugins::new(false, &replica, &registry, events));
-        let mut supervisor = PluginSupervisor {
-            admission: admission.clone(),
-            default_admission: default_admission.clone(),
-            conversion: conversion.clone(),
-            control_plane,
-            queries: queries.clone(),
-            replica,
-            leadership,
-            registry: registry.clone(),
-            events: events.clone(),
-            stop: stop.clone(),
-            builtins: builtins.to_vec(),
-            slots: HashSet::new(),
-            loops: Vec::new(),
-            term: None,
-            stale: true,
-            next_pass: Instant::now(),
-            load_failures: Vec::new(),
-            reload_at: None,
-        };
-        let thread = spawn("plugins", move || supervisor.run());
+        let registry = PluginRegistry::new(replica.clone(), engine, events.of("plugins"));
+        let registry = Arc::new(registry.with_defaults(crate::builtins::defaults(builtins)));
+        let mut supervisor = PluginSupervisor::new(replica, leadership, registry, builtins, events, control_plane);
         Policies {
-            admission,
-            default_admission,
-            conversion,
-            registry,
-            queries,
-            stop,
-            thread: parking_lot::Mutex::new(thread),
+            admission: supervisor.admission.clone(),
+            default_admission: supervisor.default_admission.clone(),
+            conversion: supervisor.conversion.clone(),
+            registry: supervisor.registry.clone(),
+            builtins: builtins.to_vec(),
+            queries: supervisor.queries.clone(),
+            stop: supervisor.stop.clone(),
+            thread: parking_lot::Mutex::new(spawn("plugins", move || supervisor.run())),
         }
     }
 
@@ -194,6 +172,8 @@ struct PluginSupervisor {
     /// The slots that have a loop, by world.
     slots: HashSet<(World, String)>,
     loops: Vec<JoinHandle<()>>,
+    /// In a fork new loops get no thread, and are put here.
+    stepped: Option<Vec<SlotLoop>>,
     /// The term for which the slot assignments were published.
     term: Option<u64>,
     /// True if the Plugin objects may have changed since the assignments were published.
@@ -206,7 +186,44 @@ struct PluginSupervisor {
     reload_at: Option<Instant>,
 }
 
+/// The loop of a slot.
+enum SlotLoop {
+    Scheduler(Box<SchedulingLoop>),
+    Controller(Box<ControllerLoop>),
+}
+
 impl PluginSupervisor {
+    fn new(
+        replica: ReplicaHandle,
+        leadership: watch::Receiver<Option<u64>>,
+        registry: Arc<PluginRegistry>,
+        builtins: &[BuiltinPlugin],
+        events: &EventRecorder,
+        control_plane: Arc<dyn ControlPlane>,
+    ) -> Self {
+        PluginSupervisor {
+            admission: Arc::new(AdmissionPlugins::new(false, &replica, &registry, events)),
+            default_admission: Arc::new(AdmissionPlugins::new(true, &replica, &registry, events)),
+            conversion: Arc::new(ConversionPlugins::new(false, &replica, &registry, events)),
+            control_plane,
+            queries: Arc::default(),
+            replica,
+            leadership,
+            registry,
+            events: events.clone(),
+            stop: CancellationToken::new(),
+            builtins: builtins.to_vec(),
+            slots: HashSet::new(),
+            loops: Vec::new(),
+            stepped: None,
+            term: None,
+            stale: true,
+            next_pass: Instant::now(),
+            load_failures: Vec::new(),
+            reload_at: None,
+        }
+    }
+
     fn run(&mut self) {
         self.policy_loop("plugins").run(self);
         self.loops.drain(..).for_each(join);
@@ -243,8 +260,7 @@ impl PluginSupervisor {
             slots.retain(|slot| !self.waits_for_definition(world, slot));
             for slot in slots {
                 if self.slots.insert((world, slot.clone())) {
-                    let thread = self.start_loop(world, &slot);
-                    self.loops.extend(thread);
+                    self.start_loop(world, &slot);
                 }
             }
         }
@@ -262,13 +278,13 @@ impl PluginSupervisor {
         self.next_pass = Instant::now() + pause_between_passes(&self.replica.snapshot());
     }
 
-    fn start_loop(&self, world: World, slot: &str) -> Option<JoinHandle<()>> {
+    fn start_loop(&mut self, world: World, slot: &str) {
         let (policy_loop, replica, registry) = (self.policy_loop(slot), self.replica.clone(), self.registry.clone());
-        match world {
+        let handler = match world {
             World::Scheduler => {
                 let (events, queries) = (self.events.of(slot), self.queries.open(slot));
-                let mut scheduler = SchedulingLoop::new(slot, replica, registry, events, queries, &VolumeRules);
-                spawn(slot, move || policy_loop.run(&mut scheduler))
+                let scheduler = SchedulingLoop::new(slot, replica, registry, events, queries, &VolumeRules);
+                SlotLoop::Scheduler(Box::new(scheduler))
             }
             World::Controller => {
                 let events = match slot {
@@ -276,14 +292,18 @@ impl PluginSupervisor {
                     "ingress-events" => self.events.of("ingress"),
                     _ => self.events.of(&format!("{slot}-controller")),
                 };
-                let mut controller = ControllerLoop::new(slot, replica, registry, events, self.control_plane.clone());
-                spawn(slot, move || policy_loop.run(&mut controller))
+                let controller = ControllerLoop::new(slot, replica, registry, events, self.control_plane.clone());
+                SlotLoop::Controller(Box::new(controller))
             }
-            _ => {
-                sampan_tasks::supervision::fail(format!("the world {world} has no loop"));
-                None
-            }
+            _ => return sampan_tasks::supervision::fail(format!("the world {world} has no loop")),
+        };
+        if let Some(stepped) = &mut self.stepped {
+            return stepped.push(handler);
         }
+        self.loops.extend(spawn(slot, move || match handler {
+            SlotLoop::Scheduler(mut scheduler) => policy_loop.run(&mut *scheduler),
+            SlotLoop::Controller(mut controller) => policy_loop.run(&mut *controller),
+        }));
     }
 }
 

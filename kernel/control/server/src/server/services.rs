@@ -18,11 +18,15 @@ use crate::{
         volumes::{Volumes, move_volumes},
     },
     backup::schedule::Snapshots,
+    controller_api::ControllerApi,
+    history::History,
     loops::{flow_control, retention},
     node_clients::NodeClients,
+    planning::{Blueprint, Planning},
     plugin_supervisor::Policies,
 };
 use sampan_admission::Admission;
+use sampan_api::rpc::{history_server::HistoryServer, planning_server::PlanningServer};
 use sampan_auth::{
     audit::AuditLog,
     authentication::Authenticator,
@@ -41,6 +45,7 @@ use sampan_sandbox::PluginEngine;
 use sampan_tasks::supervision::spawn_loop;
 use std::sync::Arc;
 use tokio::{sync::Semaphore, task::JoinHandle};
+use tonic::service::Routes;
 
 /// The parts that a server has started before its services. Only the start sees them together.
 pub struct Parts<'a> {
@@ -57,6 +62,7 @@ pub struct Parts<'a> {
     pub engine: Arc<PluginEngine>,
     pub policies: Arc<Policies>,
     pub admission: Arc<Admission>,
+    pub controllers: Arc<ControllerApi>,
     pub events: EventRecorder,
     pub lifecycle: Lifecycle,
     /// Address of this server's Kubernetes API, as `HOST:PORT`. Empty if it serves none.
@@ -64,7 +70,7 @@ pub struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    pub fn authentication(&self, audit: Option<AuditLog>) -> Authentication {
+    pub fn authentication(&self, audit: Option<AuditLog>, objects: Arc<Objects>) -> Authentication {
         Authentication {
             replica: self.replica.clone(),
             authenticator: self.authenticator.clone(),
@@ -75,13 +81,33 @@ impl Parts<'_> {
             open_calls: Default::default(),
             awake: Default::default(),
             credentials: self.certificate.credentials.clone(),
+            objects,
         }
     }
 
-    pub fn services(&self) -> Services {
+    /// Returns the routes of the services that only read the history, or work on forks.
+    pub fn inspection(&self, history: History) -> Routes {
+        let blueprint = Blueprint {
+            replica: self.replica.clone(),
+            policies: self.policies.clone(),
+            admission: self.admission.clone(),
+            controllers: self.controllers.clone(),
+            engine: self.engine.clone(),
+            plugin_source: self.config.plugin_source.clone(),
+            authenticator: self.authenticator.clone(),
+            generation: self.authority.generation.clone(),
+            strict_validation: self.config.strict_validation,
+        };
+        let planning = PlanningServer::new(Planning::new(blueprint, self.lifecycle.serving.clone()));
+        Routes::new(HistoryServer::new(history))
+            .add_service(planning.max_decoding_message_size(crate::planning::MAX_REQUEST_BYTES))
+    }
+
+    pub fn services(&self, further: Routes) -> Services {
         let resources = Arc::<ExtensionResources>::default();
         Services {
-            objects: self.objects(resources.clone()),
+            further,
+            objects: Arc::new(self.objects(resources.clone())),
             cluster: self.cluster(),
             runtime: Runtime {
                 replica: self.replica.clone(),

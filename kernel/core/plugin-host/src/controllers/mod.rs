@@ -31,6 +31,7 @@ use reviews::Reviews;
 use sampan_api::{
     Key, Plan, Reason,
     plugin::{self, World},
+    rpc::Origin,
 };
 use sampan_replica::{Batch, ReplicaHandle};
 use sampan_sandbox::{CallError, controller::ControllerPlan};
@@ -110,7 +111,7 @@ impl PolicyHandler for ControllerLoop {
         let (Some(running), true) = (&mut self.instances.active, self.is_complete) else {
             return;
         };
-        let (now, snapshot) = (Instant::now(), self.replica.snapshot());
+        let (now, snapshot) = (self.replica.now(), self.replica.snapshot());
         for event in &changes.events {
             if self.queue.release(&event.key) {
                 self.failures.forget(&event.key);
@@ -148,7 +149,7 @@ impl PolicyHandler for ControllerLoop {
         }
         if let (Some(running), Some(_), false) = (active, &self.adopted, self.is_complete) {
             let keys = running.instance.watch_mapper.all(&self.replica.snapshot());
-            self.queue.refill(keys, Instant::now());
+            self.queue.refill(keys, self.replica.now());
             self.retry_denied();
             self.is_complete = true;
         }
@@ -160,7 +161,7 @@ impl PolicyHandler for ControllerLoop {
             return None;
         }
         if self.failures.probe().is_some() || self.reviews.has_finished() {
-            return Some(Instant::now());
+            return Some(self.replica.now());
         }
         self.queue.next_due().into_iter().chain(self.conditions.due()).min()
     }
@@ -171,7 +172,7 @@ impl PolicyHandler for ControllerLoop {
         let keys = match self.failures.probe() {
             Some(probe) => vec![(probe.clone(), "probe")],
             None => {
-                let now = Instant::now();
+                let now = self.replica.now();
                 metrics::taken(&self.slot, self.queue.waits(now).take(MAX_BATCH));
                 self.queue.take(MAX_BATCH, now)
             }
@@ -197,7 +198,7 @@ impl PolicyHandler for ControllerLoop {
                 break;
             }
         }
-        let now = Instant::now();
+        let now = self.replica.now();
         keys.for_each(|(key, trigger)| self.queue.add(key, now, trigger));
         let has_writes = plans.iter().any(|(_, plan)| !plan.writes.is_empty());
         self.commit(term, plans);
@@ -244,6 +245,23 @@ impl ControllerLoop {
             conditions: PluginConditions::default(),
             shadow: (None, FailureLog::default()),
         }
+    }
+
+    /// Drops the keys that are due, so that the loop reconciles only what changes from now on. A fork begins in this way.
+    pub fn clear_queue(&mut self) {
+        self.queue = WorkQueue::default();
+    }
+
+    /// Returns whether the last attempt at a key has failed, or the key is held back.
+    pub fn fails_on(&self, key: &Key) -> bool {
+        self.queue.failures(key) > 0 || self.queue.is_held(key)
+    }
+
+    fn origin(&self, key: &Key) -> Origin {
+        let member = self.adopted.as_ref().map(|(_, member)| member);
+        // The plugin was rolled back after it had made this plan.
+        let unknown = || sampan_replica::origin::of_component(&format!("{}-controller", self.slot));
+        member.map_or_else(unknown, |member| member.origin(Some(key)))
     }
 
     /// Applies the settings of a changed Plugin object. If the active plugin was activated again, everything starts
@@ -318,12 +336,10 @@ impl ControllerLoop {
         }
         let writes = full
             .iter()
-            .map(|(_, plan)| Plan {
-                writes: plan.writes.clone(),
-            })
+            .map(|(key, plan)| (self.origin(key), Plan::from(plan.writes.clone())))
             .collect();
-        let committed = self.replica.commit_blocking_in(term, writes);
-        let now = Instant::now();
+        let committed = self.replica.commit_each_blocking_in(term, writes);
+        let now = self.replica.now();
         match committed {
             Ok(results) => {
                 for ((key, plan), result) in full.into_iter().zip(results) {
@@ -359,7 +375,7 @@ impl ControllerLoop {
                 self.events.normal(&event.about, &event.reason, &event.message);
             }
         }
-        let now = Instant::now();
+        let now = self.replica.now();
         for (key, after) in plan.wake_ups {
             self.queue.add(key, now + after, "requeue");
         }
@@ -371,6 +387,6 @@ impl ControllerLoop {
             self.events.warning(&key, "ReconcileFailed", message);
         }
         metrics::RETRIES.add([self.slot.as_str()], 1);
-        self.queue.failed(key, Instant::now());
+        self.queue.failed(key, self.replica.now());
     }
 }

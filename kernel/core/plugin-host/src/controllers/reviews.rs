@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use sampan_api::{ApiError, Key};
 use sampan_sandbox::controller::ControllerPlan;
 use sampan_state::Snapshot;
-use std::{collections::HashMap, sync::Arc, time::Instant};
+use std::{collections::HashMap, sync::Arc};
 use tokio::{sync::Notify, task::AbortHandle};
 
 /// A reviewed plan, and the refusal of the pods that were dropped from it, or of the whole plan.
@@ -109,13 +109,13 @@ impl ControllerLoop {
                 .remove(&key)
                 .is_some_and(|running| running.is_outdated)
             {
-                self.queue.add(key.clone(), Instant::now(), "changed in review");
+                self.queue.add(key.clone(), self.replica.now(), "changed in review");
             }
             match result {
                 Ok(None) => admitted.push((key, plan)),
                 Ok(Some(refusal)) => self.commit_without_refused_pods(term, key, plan, &refusal),
                 Err(error) => {
-                    self.throttle.settle(&plan.writes, false, Instant::now());
+                    self.throttle.settle(&plan.writes, false, self.replica.now());
                     self.failed(key, &error.to_string());
                 }
             }

@@ -91,8 +91,7 @@ impl PluginConditions {
 
     /// Returns the write that updates the conditions of the Plugin object, if they are outdated. The write fails if the object
     /// has changed. Returns `None` for a plugin that is no longer active: its loop is about to end.
-    pub fn write(&mut self, key: &Key, object: Option<&Object>, time: Timestamp) -> Option<Write> {
-        let now = Instant::now();
+    pub fn write(&mut self, key: &Key, object: Option<&Object>, time: Timestamp, now: Instant) -> Option<Write> {
         self.problems
             .retain(|_, note| note.until.is_none_or(|until| until > now));
         self.due = self.problems.values().filter_map(|note| note.until).min();
@@ -186,14 +185,14 @@ mod tests {
             .with_field("status", &json!({"conditions": [active]}));
         let mut conditions = PluginConditions::default();
         let time = Timestamp::from_millis(0);
-        assert_eq!(conditions.write(&key, Some(&object), time), None);
+        assert_eq!(conditions.write(&key, Some(&object), time, Instant::now()), None);
         for number in 0..7 {
             let name = format!("c{number}");
             let key = Key::new("configmaps", "default", &name);
             conditions.add(Problem::SetAside, key, name, None);
         }
         assert!(conditions.due().is_some());
-        let write = conditions.write(&key, Some(&object), time).unwrap();
+        let write = conditions.write(&key, Some(&object), time, Instant::now()).unwrap();
         apply(&mut object, write);
         let found = object.field_value("status")["conditions"].clone();
         assert_eq!(found[0], active);
@@ -202,7 +201,7 @@ mod tests {
             (&json!("ObjectsSetAside"), &json!("c0; c1; c2; c3; c4; and 2 more"))
         );
         assert_eq!(
-            conditions.write(&key, Some(&object), Timestamp::from_millis(9_000)),
+            conditions.write(&key, Some(&object), Timestamp::from_millis(9_000), Instant::now()),
             None
         );
         // The plugin is activated again.
@@ -211,6 +210,7 @@ mod tests {
         assert_eq!(cleared.field_value("status")["conditions"], json!([active]));
         assert_eq!(restart_controller(&key, &cleared), None);
         let event = |now: &Object, before: &Object| Event {
+            cause: Default::default(),
             kind: sampan_state::EventKind::Modified,
             revision: 1,
             key: key.clone(),
@@ -222,12 +222,12 @@ mod tests {
         // Another plugin is activated instead.
         cleared.set_field("spec", &json!({"mode": "LastGood"}));
         assert!(!conditions.are_cleared_by(&event(&cleared, &object)));
-        assert_eq!(conditions.write(&key, Some(&cleared), time), None);
+        assert_eq!(conditions.write(&key, Some(&cleared), time, Instant::now()), None);
         for number in 0..7 {
             let key = Key::new("configmaps", "default", &format!("c{number}"));
             conditions.remove(Problem::SetAside, &key);
         }
-        let write = conditions.write(&key, Some(&object), time).unwrap();
+        let write = conditions.write(&key, Some(&object), time, Instant::now()).unwrap();
         apply(&mut object, write);
         assert_eq!(object.field_value("status")["conditions"], json!([active]));
         assert_eq!(conditions.due(), None);

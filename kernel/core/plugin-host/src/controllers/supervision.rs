@@ -7,7 +7,7 @@ use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, plugin, time::Ti
 use sampan_sandbox::{CallError, controller::ControllerPlan};
 use sampan_state::features;
 use serde_json::json;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the Plugin object shows that a controller is slowed down after the last time that it was.
 const THROTTLED_SHOWN: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ impl ControllerLoop {
         self.instances
             .restart(Role::Active, member, instance_factory(&self.replica));
         if verdict == Verdict::Open {
-            return self.queue.failed(key.clone(), Instant::now());
+            return self.queue.failed(key.clone(), self.replica.now());
         }
         self.set_aside(key, &name, error);
     }
@@ -89,11 +89,10 @@ impl ControllerLoop {
         plan.writes.extend(self.replica_failure(&key, why));
         if !plan.writes.is_empty() {
             // The key is tried again in any case.
-            let _ = self
-                .replica
-                .commit_blocking_in(term, vec![Plan { writes: plan.writes }]);
+            let authored = (self.origin(&key), Plan { writes: plan.writes });
+            let _ = self.replica.commit_each_blocking_in(term, vec![authored]);
         }
-        let now = Instant::now();
+        let now = self.replica.now();
         for (key, after) in plan.wake_ups.into_iter().filter(|(_, after)| !after.is_zero()) {
             self.queue.add(key, now + after, "requeue");
         }
@@ -130,7 +129,7 @@ impl ControllerLoop {
         let plugin = Key::new(plugin::RESOURCE, "", name);
         self.events.warning(&plugin, "ObjectSetAside", &words);
         self.conditions.add(Problem::SetAside, key.clone(), words, None);
-        self.queue.set_aside(key.clone(), Instant::now());
+        self.queue.set_aside(key.clone(), self.replica.now());
     }
 
     /// Shows on the Plugin object that the plugin lacks a grant. Only an operator can mend that.
@@ -143,7 +142,7 @@ impl ControllerLoop {
     /// Reconciles the keys for which the plugin lacked a grant, without waiting for their retry delay.
     pub(super) fn retry_denied(&mut self) {
         for key in self.conditions.objects(Problem::Denied) {
-            self.queue.add(key.clone(), Instant::now(), "resync");
+            self.queue.add(key.clone(), self.replica.now(), "resync");
         }
     }
 
@@ -162,7 +161,7 @@ impl ControllerLoop {
             self.failed(key.clone(), &error.to_string());
             return false;
         }
-        match self.throttle.take(&plan.writes, Instant::now()) {
+        match self.throttle.take(&plan.writes, self.replica.now()) {
             Ok(()) => true,
             Err(excess) => {
                 self.throttled(key, &excess);
@@ -195,7 +194,7 @@ impl ControllerLoop {
             self.events
                 .warning(&about, reason, &format!("the plugin {name} {what}: {excess}"));
         }
-        let now = Instant::now();
+        let now = self.replica.now();
         let until = (!excess.must_stop).then(|| now + THROTTLED_SHOWN);
         self.conditions
             .add(Problem::Throttled, about, excess.to_string(), until);
@@ -209,14 +208,14 @@ impl ControllerLoop {
     /// Writes the conditions of the Plugin object if they are due and have changed.
     pub(super) fn publish_conditions(&mut self, term: u64) {
         let Some((_, member)) = &self.adopted else { return };
-        if self.conditions.due().is_none_or(|due| due > Instant::now()) {
+        if self.conditions.due().is_none_or(|due| due > self.replica.now()) {
             return;
         }
         let key = Key::new(plugin::RESOURCE, "", &member.name);
         // A default plugin has no object, so one with its name is another plugin's.
         let object = self.replica.snapshot().get(&key).filter(|_| !member.is_default);
         let time = Timestamp::from_millis(self.replica.now_millis());
-        let Some(write) = self.conditions.write(&key, object.as_deref(), time) else {
+        let Some(write) = self.conditions.write(&key, object.as_deref(), time, self.replica.now()) else {
             return;
         };
         let committed = self.replica.commit_blocking_in(term, vec![Plan::from(write)]);

@@ -271,6 +271,7 @@ mod tests {
         let mut watch_mapper = WatchMapper::new(watches, Vec::new()).with_predicates(vec![mirrored]);
         let mut wakes = |resource: &str, now: serde_json::Value, before: Option<serde_json::Value>| {
             let event = Event {
+                cause: Default::default(),
                 kind: EventKind::Modified,
                 revision: 1,
                 key: Key::new(resource, "default", "m"),

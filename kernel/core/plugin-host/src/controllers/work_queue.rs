@@ -153,6 +153,10 @@ impl WorkQueue {
         self.failures.get(key).copied().unwrap_or_default()
     }
 
+    pub fn is_held(&self, key: &Key) -> bool {
+        self.held.contains_key(key)
+    }
+
     pub fn next_due(&self) -> Option<Instant> {
         self.order.first().map(|(due, ..)| *due)
     }

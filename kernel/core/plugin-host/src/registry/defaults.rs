@@ -25,6 +25,14 @@ impl DefaultPlugin {
         }
     }
 
+    pub(super) fn fork(&self) -> Self {
+        let loaded = self.loaded.get().map(LoadedPlugin::fork);
+        DefaultPlugin {
+            loaded: loaded.map_or_else(OnceLock::new, OnceLock::from),
+            ..*self
+        }
+    }
+
     fn is_replaced_by(&self, spec: &PluginSpec) -> bool {
         spec.world == self.world && spec.slot == self.slot && spec.mode == Mode::Active
     }

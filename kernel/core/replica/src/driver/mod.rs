@@ -340,6 +340,7 @@ impl Driver {
             match request {
                 Request::Commit {
                     plans,
+                    origins,
                     idempotency_key,
                     term,
                     reply,
@@ -357,10 +358,12 @@ impl Driver {
                             heavy += more;
                             waiters.push(waiter);
                             gathered.plans.extend(plans);
+                            gathered.origins.extend(origins);
                         }
                         Ok(()) => {
                             let command = Command {
                                 plans,
+                                origins,
                                 idempotency_key,
                                 ..Command::default()
                             };

@@ -4,7 +4,7 @@ use crate::{Results, checkpoints::TempFile};
 use bytes::Bytes;
 use sampan_api::{ApiError, Plan, Revision};
 use sampan_state::{
-    Header, Store,
+    Authored, Header, Store,
     eraftpb::{ConfChangeV2, Message},
 };
 use tokio::sync::oneshot;
@@ -13,6 +13,8 @@ use tokio::sync::oneshot;
 pub enum Request {
     Commit {
         plans: Vec<Plan>,
+        /// They cover all plans.
+        origins: Vec<Authored>,
         idempotency_key: String,
         /// Refuse the plans in any other term.
         term: Option<u64>,
@@ -48,9 +50,10 @@ pub enum Request {
 }
 
 impl Request {
-    /// Creates a commit without an idempotency key.
+    /// Creates a commit of the current task without an idempotency key.
     pub fn commit(plans: Vec<Plan>, term: Option<u64>, reply: oneshot::Sender<Result<Results, ApiError>>) -> Self {
         Request::Commit {
+            origins: crate::origin::current(plans.len()),
             plans,
             idempotency_key: String::new(),
             term,

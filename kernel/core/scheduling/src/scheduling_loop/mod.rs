@@ -34,7 +34,7 @@ use sampan_api::{
     plugin::{DEFAULT_SCHEDULER, World},
 };
 use sampan_plugin_host::{EventRecorder, LoadedPlugin, PluginRegistry, PolicyHandler, Role, SlotInstances};
-use sampan_replica::{Batch, ReplicaHandle};
+use sampan_replica::{Batch, ReplicaHandle, origin};
 use sampan_sandbox::scheduler::{MAX_LABELS, PodId};
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{sync::Arc, time::Instant};
@@ -172,11 +172,19 @@ impl PolicyHandler for SchedulingLoop {
     }
 
     fn decide(&mut self, term: u64) -> bool {
-        self.time_out_groups(term);
-        self.check_starvation(term);
-        if let Some(call) = self.next_call() {
-            self.schedule(call, term);
-        }
+        let active = self
+            .instances
+            .active
+            .as_ref()
+            .map(|running| running.member.origin(None));
+        let author = active.unwrap_or_else(|| origin::of_component("built-in scheduler"));
+        origin::blocking_scope(author, || {
+            self.time_out_groups(term);
+            self.check_starvation(term);
+            if let Some(call) = self.next_call() {
+                self.schedule(call, term);
+            }
+        });
         true
     }
 

@@ -15,6 +15,7 @@ mod transitions;
 mod writes;
 
 pub use leader_tasks::run as follow_plugins;
+pub use modes::activation;
 pub use writes::PluginWriter;
 
 use super::{RpcResult, caller};

@@ -58,12 +58,37 @@ fn check_not_active(state: &Snapshot, key: &Key, spec: &PluginSpec) -> Result<()
 }
 
 /// A change of modes, and the event to record.
-struct Change {
-    writes: Vec<Write>,
+pub struct Change {
+    pub writes: Vec<Write>,
     /// The plugin to return.
     answer: Key,
     reason: &'static str,
     message: String,
+}
+
+/// Returns the change that activates a plugin.
+pub fn activation(state: &Snapshot, name: &str, now: Timestamp) -> Result<Change, ApiError> {
+    let (slot, this) = slot_of(state, name)?;
+    let this = &slot[this];
+    check_pulled(this)?;
+    let answer = this.key.clone();
+    if this.spec.mode == Mode::Active {
+        return Ok(Change {
+            writes: Vec::from_iter(restart_controller(&this.key, &this.object)),
+            answer,
+            reason: "PluginActivated",
+            message: "it tries all objects again".to_owned(),
+        });
+    }
+    let before = slot.iter().find(|plugin| plugin.spec.mode == Mode::Active);
+    let instead = before.map_or(String::new(), |before| format!(" instead of \"{}\"", before.key.name));
+    let message = format!("it is active in the slot \"{}\" now{instead}", this.spec.slot);
+    Ok(Change {
+        writes: modes::activation(&slot, this, now),
+        answer,
+        reason: "PluginActivated",
+        message,
+    })
 }
 
 impl Plugins {
@@ -93,30 +118,7 @@ impl Plugins {
 
     /// Activates a plugin. The one before becomes the last good one, and the previous last good one goes to standby.
     pub(super) async fn activate_named(&self, name: &str) -> Result<rpc::Object, ApiError> {
-        self.change(|state| {
-            let (slot, this) = slot_of(state, name)?;
-            let this = &slot[this];
-            check_pulled(this)?;
-            let answer = this.key.clone();
-            if this.spec.mode == Mode::Active {
-                return Ok(Change {
-                    writes: Vec::from_iter(restart_controller(&this.key, &this.object)),
-                    answer,
-                    reason: "PluginActivated",
-                    message: "it tries all objects again".to_owned(),
-                });
-            }
-            let before = slot.iter().find(|plugin| plugin.spec.mode == Mode::Active);
-            let instead = before.map_or(String::new(), |before| format!(" instead of \"{}\"", before.key.name));
-            let message = format!("it is active in the slot \"{}\" now{instead}", this.spec.slot);
-            Ok(Change {
-                writes: modes::activation(&slot, this, self.now()),
-                answer,
-                reason: "PluginActivated",
-                message,
-            })
-        })
-        .await
+        self.change(|state| activation(state, name, self.now())).await
     }
 
     /// Makes a plugin a shadow, which is called in addition to the active one; its results are only compared.

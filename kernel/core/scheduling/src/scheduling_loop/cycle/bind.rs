@@ -36,7 +36,7 @@ enum Step {
 impl SchedulingLoop {
     pub(super) fn commit_placement(&mut self, question: &PlacementRequest, answer: PlacementResponse, term: u64) {
         let (mut steps, mut plans, mut mistakes) = (Vec::new(), Vec::new(), Vec::new());
-        let (now, mut groups) = (Instant::now(), HashSet::new());
+        let (now, mut groups) = (self.replica.now(), HashSet::new());
         let (mut first, mut unplaced) = (0, answer.placement.unplaced.iter().peekable());
         for unit in &question.call.units {
             let nodes = answer.placement.nodes.get(first..first + unit.pods.len());
@@ -86,7 +86,7 @@ impl SchedulingLoop {
         }
         let committed = self.replica.commit_blocking_in(term, plans);
         let results = count_results(&steps, committed.as_deref().unwrap_or_default(), &answer);
-        metrics::attempted(&self.slot, results, answer.took, now.elapsed());
+        metrics::attempted(&self.slot, results, answer.took, self.replica.now() - now);
         match committed {
             Ok(results) => {
                 for (step, result) in steps.into_iter().zip(results) {
@@ -255,7 +255,9 @@ impl SchedulingLoop {
             }
             (Step::Preempt(id, node, _), Err(error)) => self.refused(id, &node, &error),
             // The pod has changed: its next attempt writes the reason.
-            (Step::Wait(id), Err(error)) if error.reason == Reason::Conflict => self.queue.back_off(id, Instant::now()),
+            (Step::Wait(id), Err(error)) if error.reason == Reason::Conflict => {
+                self.queue.back_off(id, self.replica.now())
+            }
             (Step::Wait(_) | Step::Report, _) => {}
         }
         None
@@ -275,7 +277,7 @@ impl SchedulingLoop {
 
     /// Retries a pod that did not get its node. A plugin that insists on a node without room starves the pod.
     fn retry_later(&mut self, id: PodId, node: &str) {
-        let (mirror, now) = (&self.mirror, Instant::now());
+        let (mirror, now) = (&self.mirror, self.replica.now());
         let node = mirror.nodes.number(node).and_then(|node| mirror.nodes.get(node));
         let chosen = mirror.waiting(id).zip(node);
         if chosen.is_some_and(|(pod, node)| !starvation::has_room(mirror, &pod, node)) {
@@ -291,10 +293,10 @@ impl SchedulingLoop {
             match step {
                 Step::Bind(places) => {
                     for (id, _) in places {
-                        self.queue.back_off(*id, Instant::now());
+                        self.queue.back_off(*id, self.replica.now());
                     }
                 }
-                Step::Preempt(id, ..) => self.queue.back_off(*id, Instant::now()),
+                Step::Preempt(id, ..) => self.queue.back_off(*id, self.replica.now()),
                 Step::Wait(_) | Step::Report => {}
             }
         }

@@ -245,7 +245,7 @@ impl SchedulingLoop {
             least: mirror.groups.least(group),
             timeout: mirror.groups.timeout(group),
         };
-        let taken = self.queue.take(super::BATCH, Instant::now(), needs);
+        let taken = self.queue.take(super::BATCH, self.replica.now(), needs);
         self.report_incomplete(&taken.incomplete);
         let mut call = Call::new(&taken.pods, &taken.groups);
         let mut reports = Vec::new();
@@ -261,7 +261,7 @@ impl SchedulingLoop {
             for (id, result) in ids.into_iter().zip(results) {
                 // The pod has changed: its next attempt writes the reason.
                 if result.is_err_and(|error| error.reason == Reason::Conflict) {
-                    self.queue.back_off(id, Instant::now());
+                    self.queue.back_off(id, self.replica.now());
                 }
             }
         }

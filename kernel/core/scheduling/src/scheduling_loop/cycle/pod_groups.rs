@@ -4,7 +4,6 @@ use crate::{mirror::POD_GROUPS, pod_spec::Group, scheduling_loop::SchedulingLoop
 use sampan_api::{Key, Operation, Plan, Write, pod_model::conditions, time::Timestamp};
 use sampan_sandbox::scheduler::PodId;
 use serde_json::{Value, json};
-use std::time::Instant;
 
 /// The phase of a group, as in Kubernetes' coscheduling plugin.
 enum PodGroupPhase {
@@ -41,7 +40,7 @@ impl SchedulingLoop {
     /// Reports groups that were not placed within their timeout, and puts them aside for a while. They hold no
     /// resources that would have to be released.
     pub(crate) fn time_out_groups(&mut self, term: u64) {
-        let now = Instant::now();
+        let now = self.replica.now();
         while let Some((group, members)) = self.queue.give_up(now) {
             let (bound, least) = (self.mirror.pods.bound_of(&group), self.mirror.groups.least(&group));
             let Some(timeout) = self.mirror.groups.timeout(&group).filter(|_| bound < least) else {

@@ -57,10 +57,10 @@ impl SchedulingLoop {
     pub(crate) fn check_starvation(&mut self, term: u64) {
         // The bisector relies on the order of its calls.
         let due = self.starvation_check_due().filter(|_| self.bisector.is_empty());
-        if due.is_none_or(|due| due > Instant::now()) {
+        if due.is_none_or(|due| due > self.replica.now()) {
             return;
         }
-        let started = Instant::now();
+        let (started, began) = (Instant::now(), self.replica.now());
         let before: Vec<PodId> = std::mem::take(&mut self.unplaced_pods.starved).into_keys().collect();
         if let Some(plugins) = self.plugins_to_compare() {
             let again = before
@@ -75,7 +75,7 @@ impl SchedulingLoop {
         for id in before {
             self.queue.skip_backoff(id);
         }
-        self.unplaced_pods.checked(started, Instant::now());
+        self.unplaced_pods.checked(began, self.replica.now());
     }
 
     /// Returns `None` if the active plugin is not checked.

@@ -1,0 +1,224 @@
+//! Turns a change of the state into a record of the journal, with the fields that differ and without confidential values.
+use sampan_api::{
+    Object,
+    json::FieldValue,
+    rpc::{FieldChange, HistoryRecord, history_record::Action},
+};
+use sampan_state::{Event, EventKind};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// These change all the time, and would leave the journal no room for anything else.
+const UNRECORDED: [&str; 2] = ["events", "leases.coordination.k8s.io"];
+
+/// This annotation repeats the whole manifest.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// The limits of a record: its changed fields, and the bytes of each path and value.
+const MAX_CHANGES: usize = 32;
+const MAX_TEXT_BYTES: usize = 200;
+
+/// Stands for a confidential value.
+const HIDDEN: &str = "(hidden)";
+
+/// Returns `None` for a change that is not recorded, such as one of only the status.
+pub fn of(event: &Event) -> Option<HistoryRecord> {
+    if UNRECORDED.contains(&&*event.key.resource) {
+        return None;
+    }
+    let object = &event.object;
+    let mut differences = Differences {
+        is_confidential: sampan_kinds::strategy_of(&event.key.resource).is_confidential,
+        changes: Vec::new(),
+        omitted: 0,
+    };
+    let action = match (event.kind, event.previous.as_deref()) {
+        (EventKind::Deleted, _) => Action::Deleted,
+        (_, None) => Action::Created,
+        // One plan has deleted an object, and created another under its name.
+        (_, Some(before)) if before.metadata.uid != object.metadata.uid => Action::Created,
+        (_, Some(before)) => {
+            differences.of_objects(before, object);
+            if before.metadata.deletion_timestamp.is_none() && object.metadata.deletion_timestamp.is_some() {
+                Action::Deleting
+            } else if differences.changes.is_empty() {
+                return None;
+            } else {
+                Action::Changed
+            }
+        }
+    };
+    Some(HistoryRecord {
+        key: Some((&event.key).into()),
+        uid: object.metadata.uid.clone(),
+        revision: event.revision,
+        time_ms: event.cause.time_ms,
+        action: action.into(),
+        origin: event.cause.origin.as_deref().cloned(),
+        changes: differences.changes,
+        omitted: differences.omitted,
+    })
+}
+
+struct Differences {
+    is_confidential: bool,
+    changes: Vec<FieldChange>,
+    omitted: u32,
+}
+
+impl Differences {
+    fn of_objects(&mut self, before: &Object, after: &Object) {
+        let (old, new) = (&before.metadata, &after.metadata);
+        if old.labels != new.labels {
+            self.compare("metadata.labels", &json!(old.labels), &json!(new.labels));
+        }
+        if old.annotations != new.annotations {
+            let [old, new] = [old, new].map(|meta| {
+                let annotations = meta.annotations.iter().filter(|(name, _)| *name != LAST_APPLIED);
+                annotations.map(|(name, text)| (name.clone(), text.as_str())).collect()
+            });
+            self.compare("metadata.annotations", &old, &new);
+        }
+        if old.finalizers != new.finalizers {
+            self.compare("metadata.finalizers", &json!(old.finalizers), &json!(new.finalizers));
+        }
+        if old.owner_references != new.owner_references {
+            let [old, new] = [old, new].map(|meta| {
+                let owners = meta.owner_references.iter();
+                owners.map(|owner| format!("{}/{}", owner.kind, owner.name)).collect()
+            });
+            self.compare("metadata.ownerReferences", &old, &new);
+        }
+        let names = before.fields.iter().chain(after.fields.iter()).map(|(name, _)| name);
+        for name in names.filter(|name| *name != "status").collect::<BTreeSet<_>>() {
+            let [old, new] = [before, after].map(|object| object.fields.get(name).map(|raw| raw.get()));
+            if old != new {
+                self.compare(name, &before.field_value(name), &after.field_value(name));
+            }
+        }
+    }
+
+    fn compare(&mut self, path: &str, before: &Value, after: &Value) {
+        let is_map = |value: &Value| value.is_object() || value.is_null();
+        if before == after {
+            return;
+        }
+        let known = self.changes.len() + self.omitted as usize;
+        if is_map(before) && is_map(after) {
+            let names: BTreeSet<&String> = before.entries().chain(after.entries()).map(|(name, _)| name).collect();
+            for name in names.into_iter().filter(|name| before[name] != after[name]) {
+                self.compare(&format!("{path}.{name}"), &before[name], &after[name]);
+            }
+        } else if let (Some(old), Some(new)) = (by_name(before), by_name(after)) {
+            for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+                let [old, new] = [&old, &new].map(|items| items.get(name).copied().unwrap_or(&Value::Null));
+                self.compare_item(&format!("{path}[{name}]"), old, new);
+            }
+        } else if before.items().len() == after.items().len() && before.items().iter().any(Value::is_object) {
+            for (at, (old, new)) in before.items().iter().zip(after.items()).enumerate() {
+                self.compare_item(&format!("{path}[{at}]"), old, new);
+            }
+        }
+        // The values have no parts, or differ only in their order or in being empty.
+        if known == self.changes.len() + self.omitted as usize {
+            self.add(path, before, after);
+        }
+    }
+
+    /// An item that is added or removed is one change.
+    fn compare_item(&mut self, path: &str, before: &Value, after: &Value) {
+        if before.is_null() != after.is_null() {
+            self.add(path, before, after);
+        } else {
+            self.compare(path, before, after);
+        }
+    }
+
+    fn add(&mut self, path: &str, before: &Value, after: &Value) {
+        if self.changes.len() == MAX_CHANGES {
+            self.omitted = self.omitted.saturating_add(1);
+            return;
+        }
+        // Annotations can repeat the content, and the rest of the metadata cannot.
+        let is_public = path.starts_with("metadata.") && !path.starts_with("metadata.annotations");
+        let text = |value: &Value| match value {
+            Value::Null => String::new(),
+            _ if self.is_confidential && !is_public => HIDDEN.to_owned(),
+            _ => cut(value.to_string()),
+        };
+        self.changes.push(FieldChange {
+            path: cut(path.to_owned()),
+            before: text(before),
+            after: text(after),
+        });
+    }
+}
+
+/// Returns the items of a list if each has a name of its own, as containers and variables do.
+fn by_name(list: &Value) -> Option<std::collections::BTreeMap<&str, &Value>> {
+    let items = list.as_array()?;
+    let named = items.iter().map(|item| Some((item["name"].as_str()?, item)));
+    let named: std::collections::BTreeMap<_, _> = named.collect::<Option<_>>()?;
+    (named.len() == items.len()).then_some(named)
+}
+
+fn cut(mut text: String) -> String {
+    if text.len() > MAX_TEXT_BYTES {
+        text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
+        text.push('…');
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_api::Key;
+    use std::sync::Arc;
+
+    fn changed(resource: &str, before: &Value, after: &Value) -> Option<Vec<String>> {
+        let event = Event {
+            kind: EventKind::Modified,
+            revision: 2,
+            key: Key::new(resource, "default", "web"),
+            object: Arc::new(Object::from_value(after).unwrap()),
+            previous: Some(Arc::new(Object::from_value(before).unwrap())),
+            cause: Default::default(),
+        };
+        let line = |change: FieldChange| format!("{}: {} > {}", change.path, change.before, change.after);
+        Some(of(&event)?.changes.into_iter().map(line).collect())
+    }
+
+    #[test]
+    fn a_change_names_its_fields_and_the_items_of_lists() {
+        let before =
+            json!({"spec": {"replicas": 1, "containers": [{"name": "a", "image": "x:1"}], "args": ["1", "2"]}});
+        let after = json!({"metadata": {"labels": {"team": "blue"}},
+            "spec": {"containers": [{"name": "b"}, {"name": "a", "image": "x:2"}], "args": ["2", "1"]}});
+        let expected = [
+            r#"metadata.labels.team:  > "blue""#,
+            r#"spec.args: ["1","2"] > ["2","1"]"#,
+            r#"spec.containers[a].image: "x:1" > "x:2""#,
+            r#"spec.containers[b]:  > {"name":"b"}"#,
+            "spec.replicas: 1 > ",
+        ];
+        assert_eq!(changed("deployments.apps", &before, &after).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_new_order_is_a_change_and_a_new_status_is_none() {
+        let [ab, ba] = [["a", "b"], ["b", "a"]].map(|[one, two]| json!({"spec": [{"name": one}, {"name": two}]}));
+        assert_eq!(changed("pods", &ab, &ba).unwrap().len(), 1);
+        assert_eq!(changed("pods", &json!({"status": 1}), &json!({"status": 2})), None);
+    }
+
+    #[test]
+    fn no_value_of_a_secret_is_recorded() {
+        let secret = |text: &str| json!({"metadata": {"annotations": {"copy": text, LAST_APPLIED: text}}, "data": {"password": text}});
+        let expected = [
+            "metadata.annotations.copy: (hidden) > (hidden)",
+            "data.password: (hidden) > (hidden)",
+        ];
+        assert_eq!(changed("secrets", &secret("b2xk"), &secret("bmV3")).unwrap(), expected);
+    }
+}

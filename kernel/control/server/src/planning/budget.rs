@@ -1,0 +1,45 @@
+//! The limits of a plan: its time, the memory of its fork, and how far it looks ahead.
+use std::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
+
+/// The real time of a plan.
+const MAX_DURATION: Duration = Duration::from_secs(30);
+
+/// The size of the objects that a fork has written.
+const MAX_BYTES: usize = 256 << 20;
+
+/// The simulated time. Timers such as those of CronJobs never rest.
+pub const HORIZON: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Clone)]
+pub struct Budget {
+    deadline: Instant,
+    cancelled: CancellationToken,
+}
+
+impl Budget {
+    pub fn new(cancelled: CancellationToken) -> Self {
+        Budget {
+            deadline: Instant::now() + MAX_DURATION,
+            cancelled,
+        }
+    }
+
+    /// Returns the limit that a plan with this many written bytes has reached.
+    pub fn check(&self, bytes: usize) -> Result<(), String> {
+        if self.cancelled.is_cancelled() {
+            Err("the server is stopping".to_owned())
+        } else if Instant::now() >= self.deadline {
+            Err(format!("it has used its time of {} s", MAX_DURATION.as_secs()))
+        } else if bytes > MAX_BYTES {
+            Err(format!("it has used its memory of {} MiB", MAX_BYTES >> 20))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Ends when the plan has no time left.
+    pub async fn spent(self) {
+        let _ = tokio::time::timeout_at(self.deadline.into(), self.cancelled.cancelled()).await;
+    }
+}

@@ -1,0 +1,211 @@
+//! The ideal nodes of a plan, and what else acts outside of the servers.
+//!
+//! On a node that is ready, a new pod becomes ready once it has its objects, a deleted one ends, and volumes are created and
+//! erased at once. A pod that is not ready when the plan begins stays so. Programs in pods remove their finalizers.
+use super::workloads;
+use sampan_api::{
+    Key, Object, Operation, Plan, Write, definition,
+    plan::Deletion,
+    pod_model::{conditions, references},
+    service_account::AUTHORITY_CONFIG_MAP,
+    storage::{self, PodClaim},
+    time::Timestamp,
+};
+use sampan_replica::{ReplicaHandle, origin};
+use sampan_state::{Event, EventKind, Snapshot, node_of};
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{Ipv4Addr, Ipv6Addr},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The finalizers that servers and built-in plugins remove, beside those with Sampan's domain.
+const SIMULATED_FINALIZERS: [&str; 7] = [
+    "foregroundDeletion",
+    "orphan",
+    "batch.kubernetes.io/job-tracking",
+    "kubernetes.io/pv-protection",
+    "kubernetes.io/pvc-protection",
+    "kubernetes.io/vac-protection",
+    definition::FINALIZER,
+];
+
+/// The time that plugins have to remove any other finalizer, before it counts as that of a program in a pod.
+const FINALIZER_DELAY: Duration = Duration::from_secs(60);
+
+/// The addresses of new pods come from ranges that no cluster uses.
+const FIRST_IPV4: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 1);
+const FIRST_IPV6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
+
+#[derive(Default)]
+pub struct IdealNodes {
+    /// The pods that have got their node in the fork and have not started, each with what it waits for.
+    pub starting: BTreeMap<Key, String>,
+    /// Terminating pods, volumes and snapshots that may need their node.
+    changed: BTreeSet<Key>,
+    /// The objects with foreign finalizers, and when these are removed.
+    finalizing: BTreeMap<Key, Instant>,
+    /// Each with an object that had it.
+    pub removed_finalizers: BTreeMap<String, Key>,
+    started: u32,
+    /// The revision that the nodes have last looked at.
+    seen: u64,
+}
+
+fn is_foreign(finalizer: &str) -> bool {
+    let domain = finalizer.split('/').next().unwrap_or_default();
+    !SIMULATED_FINALIZERS.contains(&finalizer) && !domain.ends_with("sampan.dev")
+}
+
+pub fn is_node_ready(name: &str, state: &Snapshot) -> bool {
+    let node = state.get(&Key::new("nodes", "", name));
+    node.is_some_and(|node| conditions::is_true(&node.field_value("status"), "Ready"))
+}
+
+impl IdealNodes {
+    pub fn note(&mut self, events: &[Arc<Event>], now: Instant) {
+        for event in events.iter().filter(|event| event.kind != EventKind::Deleted) {
+            let (key, meta, before) = (&event.key, &event.object.metadata, event.previous.as_deref());
+            let is_deleting = meta.deletion_timestamp.is_some();
+            // A finalizer that holds an object already is not about to go.
+            let begins_deletion =
+                is_deleting && before.is_none_or(|before| before.metadata.deletion_timestamp.is_none());
+            if begins_deletion && meta.finalizers.iter().any(|finalizer| is_foreign(finalizer)) {
+                self.finalizing.insert(key.clone(), now + FINALIZER_DELAY);
+            }
+            match &*key.resource {
+                "pods" if !is_deleting && before.and_then(node_of).is_none() && node_of(&event.object).is_some() => {
+                    self.starting.insert(key.clone(), String::new());
+                }
+                "pods" if !is_deleting => {}
+                "pods" | storage::VOLUMES | storage::SNAPSHOTS => drop(self.changed.insert(key.clone())),
+                _ => {}
+            }
+        }
+    }
+
+    pub fn due(&self) -> Option<Instant> {
+        self.finalizing.values().min().copied()
+    }
+
+    /// Does what is due, and returns whether the state has changed.
+    pub fn act(&mut self, replica: &ReplicaHandle) -> bool {
+        let (state, now) = (replica.snapshot(), Timestamp::from_millis(replica.now_millis()));
+        let mut writes = Vec::new();
+        let due: Vec<_> = self.finalizing.extract_if(.., |_, due| *due <= replica.now()).collect();
+        writes.extend(due.into_iter().filter_map(|(key, _)| self.finalize(key, &state)));
+        let mut readiness = BTreeMap::new();
+        let mut is_ready = |node: String| {
+            *readiness
+                .entry(node)
+                .or_insert_with_key(|node| is_node_ready(node, &state))
+        };
+        for key in std::mem::take(&mut self.changed) {
+            let Some(object) = state.get(&key) else { continue };
+            let node = node_of(&object).or_else(|| object.metadata.labels.get(storage::NODE_LABEL).cloned());
+            let operation = node.is_some_and(&mut is_ready).then(|| serve(&object)).flatten();
+            writes.extend(operation.map(|operation| Write::new(key, operation)));
+        }
+        if std::mem::replace(&mut self.seen, state.revision()) != state.revision() {
+            for (key, _) in std::mem::take(&mut self.starting) {
+                let Some(pod) = state.get(&key).filter(|pod| workloads::is_running(pod)) else {
+                    continue;
+                };
+                let node = node_of(&pod).unwrap_or_default();
+                let away = (!is_ready(node.clone())).then(|| format!("the node {node} is not ready"));
+                match away.or_else(|| missing_object(&pod, &state)) {
+                    Some(why) => drop(self.starting.insert(key, why)),
+                    None => writes.push(Write::new(key, self.start(&pod, now))),
+                }
+            }
+        }
+        let commit = || replica.commit_blocking(writes.into_iter().map(Plan::from).collect());
+        // The revision tells whether anything was written.
+        let _ = origin::blocking_scope(origin::of_component("node"), commit);
+        replica.shared_snapshot().revision() > state.revision()
+    }
+
+    fn finalize(&mut self, key: Key, state: &Snapshot) -> Option<Write> {
+        let finalizers = state.get(&key)?.metadata.finalizers.to_vec();
+        let (foreign, kept): (Vec<String>, Vec<String>) = finalizers.into_iter().partition(|name| is_foreign(name));
+        self.removed_finalizers
+            .extend(foreign.into_iter().map(|name| (name, key.clone())));
+        Some(Write::new(
+            key,
+            Operation::Merge(json!({"metadata": {"finalizers": kept}})),
+        ))
+    }
+
+    fn start(&mut self, pod: &Object, now: Timestamp) -> Operation {
+        let mut all = conditions::all(&pod.field_value("status")).to_vec();
+        for kind in ["PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready"] {
+            conditions::set(
+                &mut all,
+                json!({"type": kind, "status": "True", "lastTransitionTime": now}),
+            );
+        }
+        self.started += 1;
+        let ipv4 = Ipv4Addr::from_bits(FIRST_IPV4.to_bits() + self.started);
+        let ipv6 = Ipv6Addr::from_bits(FIRST_IPV6.to_bits() + u128::from(self.started));
+        Operation::MergeStatus(json!({"status": {
+            "phase": "Running", "conditions": all, "startTime": now, "podIP": ipv4, "podIPs": [{"ip": ipv4}, {"ip": ipv6}],
+        }}))
+    }
+}
+
+/// Returns what its node writes about a terminating pod, a volume or a snapshot.
+fn serve(object: &Object) -> Option<Operation> {
+    let meta = &object.metadata;
+    if object.kind == "Pod" {
+        let has_grace = meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0);
+        return has_grace.then(|| {
+            Operation::Delete(Deletion {
+                uid: meta.uid.clone(),
+                final_: true,
+                ..Deletion::default()
+            })
+        });
+    }
+    let data = if meta.deletion_timestamp.is_some() && meta.annotations.contains_key(storage::DELETE_DATA) {
+        json!({"deleted": true})
+    } else {
+        let known = object.field_value("status")["data"]["bytes"].as_u64();
+        let wanted = storage::bytes(&object.field_value("spec")["capacity"]).unwrap_or(1);
+        known
+            .is_none_or(|known| known < wanted)
+            .then(|| json!({ "bytes": wanted }))?
+    };
+    Some(Operation::MergeStatus(json!({"status": {"data": data}})))
+}
+
+/// Returns the first object without which a pod cannot start.
+fn missing_object(pod: &Object, state: &Snapshot) -> Option<String> {
+    let mut spec = pod.field_value("spec");
+    remove_optional(&mut spec);
+    let is_missing = |resource, name: &str| state.get(&Key::new(resource, &pod.metadata.namespace, name)).is_none();
+    // The servers would give a new namespace the ConfigMap with their certificate.
+    let mut config_maps = references::config_maps(&spec).filter(|name| *name != AUTHORITY_CONFIG_MAP);
+    if let Some(name) = config_maps.find(|name| is_missing("configmaps", name)) {
+        return Some(format!("the ConfigMap {name} does not exist"));
+    }
+    if let Some(name) = references::secrets(&spec).find(|name| is_missing("secrets", name)) {
+        return Some(format!("the Secret {name} does not exist"));
+    }
+    let is_bound = |claim: Arc<Object>| claim.field_value("status")["phase"] == "Bound";
+    let claim = PodClaim::of(pod)
+        .into_iter()
+        .find(|claim| !state.get(&claim.key).is_some_and(is_bound))?;
+    Some(format!("the claim {} is not bound", claim.key.name))
+}
+
+/// Removes the references with `optional: true`.
+fn remove_optional(value: &mut Value) {
+    match value {
+        Value::Object(fields) if fields.get("optional") == Some(&Value::Bool(true)) => *value = Value::Null,
+        Value::Object(fields) => fields.values_mut().for_each(remove_optional),
+        Value::Array(items) => items.iter_mut().for_each(remove_optional),
+        _ => {}
+    }
+}

@@ -1,0 +1,79 @@
+//! Names what reacts to a change in a real cluster, and not in its fork.
+use super::finding::named;
+use crate::planning::{budget::HORIZON, simulation::Simulation};
+use sampan_api::{
+    Key, Selection,
+    json::FieldValue,
+    kinds,
+    plugin::{self, PluginSpec},
+    rpc,
+};
+use sampan_state::{ADMISSION_GROUP, Snapshot};
+use std::collections::{BTreeMap, BTreeSet};
+
+const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
+
+/// Returns the blind spots, each with the object that it tells of. The last is that of every plan.
+pub fn all(
+    run: &Simulation<'_>,
+    workloads: &BTreeMap<Key, rpc::WorkloadCounts>,
+    state: &Snapshot,
+) -> Vec<(Option<Key>, String)> {
+    let mut found: BTreeMap<String, Key> = BTreeMap::new();
+    for key in run.trace.written.iter().chain(run.trace.deleted.keys()) {
+        found.extend(of_object(key, run, state).map(|text| (text, key.clone())));
+    }
+    for namespace in workloads.keys().map(|key| &*key.namespace).collect::<BTreeSet<&str>>() {
+        for (key, autoscaler) in state.list(&Selection::within(AUTOSCALERS, namespace)) {
+            let target = autoscaler.field_value("spec")["scaleTargetRef"].take();
+            let kind = kinds::of_manifest(target["apiVersion"].text(), target["kind"].text());
+            if kind.is_ok_and(|kind| workloads.contains_key(&Key::new(kind.resource, namespace, target["name"].text())))
+            {
+                found.insert(
+                    format!("the {}, which may set another number of replicas", named(&key)),
+                    key,
+                );
+            }
+        }
+    }
+    let mut all: Vec<_> = found.into_iter().map(|(text, key)| (Some(key), text)).collect();
+    for (finalizer, holder) in &run.nodes.removed_finalizers {
+        let text = format!("the program behind the finalizer {finalizer}, which is taken to remove it");
+        all.push((Some(holder.clone()), text));
+    }
+    if !run.was_settled && !run.trace.workloads.is_empty() {
+        let race = "races with the work that waits in the cluster already, for free quota or room on nodes";
+        all.push((None, race.to_owned()));
+    }
+    let always = format!(
+        "image pulls, probes, crashes and the ends of Jobs; operators and CSI drivers in pods; plugins on nodes; future \
+         metrics; timers beyond {} minutes",
+        HORIZON.as_secs() / 60
+    );
+    all.push((None, always));
+    all
+}
+
+fn of_object(key: &Key, run: &Simulation<'_>, state: &Snapshot) -> Option<String> {
+    let resource = &*key.resource;
+    if kinds::of_resource(resource).is_none() && !run.server.policies.watches(resource) {
+        return Some(format!("the operator of {resource}"));
+    }
+    let object = state.get(key)?;
+    if resource.ends_with(ADMISSION_GROUP) && resource.contains("webhook") {
+        return Some(format!("the new or changed webhooks of {}", key.name));
+    }
+    let spec: PluginSpec = object.field("spec").ok().filter(|_| resource == plugin::RESOURCE)?;
+    if spec.is_pending() {
+        return Some(format!("the {}, whose image a plan does not pull", named(key)));
+    }
+    if spec.world == plugin::World::Scheduler && spec.mode == plugin::Mode::Active {
+        return Some(format!(
+            "where {0} puts later pods, which `sampan plugin diff {0}` shows",
+            key.name
+        ));
+    }
+    spec.world
+        .runs_on_nodes()
+        .then(|| format!("the {}, which runs on nodes", named(key)))
+}

@@ -1,0 +1,91 @@
+//! One effect of a change, with the objects that a caller must be allowed to get to see it.
+use sampan_api::{Key, Object, kinds, rpc, storage};
+
+pub struct Finding {
+    pub key: Key,
+    kind: &'static str,
+    /// What happens, in words that are the same in two runs that do the same.
+    what: String,
+    /// The reason, which may have generated names.
+    why: String,
+    pub harmful: bool,
+    pods: Vec<String>,
+    /// The other objects that the words tell of. One without a name stands for all of its resource and namespace.
+    pub mentions: Vec<Key>,
+    /// The same effect in words about another object, for a caller who may not get this one.
+    pub substitute: Option<Box<Finding>>,
+}
+
+impl Finding {
+    pub fn note(key: &Key, kind: &'static str, what: impl Into<String>) -> Self {
+        Finding {
+            key: key.clone(),
+            kind,
+            what: what.into(),
+            why: String::new(),
+            harmful: false,
+            pods: Vec::new(),
+            mentions: Vec::new(),
+            substitute: None,
+        }
+    }
+
+    pub fn harm(key: &Key, kind: &'static str, what: impl Into<String>) -> Self {
+        Finding {
+            harmful: true,
+            ..Finding::note(key, kind, what)
+        }
+    }
+
+    pub fn because(self, why: &str) -> Self {
+        Finding {
+            why: format!(": {why}"),
+            ..self
+        }
+    }
+
+    /// Marks the effect as one about the pods of its namespace, and names those that exist.
+    pub fn of_pods(mut self, pods: Vec<String>) -> Self {
+        self.mentions.push(Key::new("pods", &self.key.namespace, ""));
+        Finding { pods, ..self }
+    }
+
+    pub fn identity(&self) -> (&Key, &str, &str) {
+        (&self.key, self.kind, &self.what)
+    }
+
+    /// Returns the effect for a caller who may get these objects.
+    pub fn shown(self, may_get: &dyn Fn(&Key) -> bool) -> Option<rpc::Effect> {
+        if !may_get(&self.key) || !self.mentions.iter().all(may_get) {
+            return self.substitute?.shown(may_get);
+        }
+        Some(rpc::Effect {
+            key: Some((&self.key).into()),
+            r#type: self.kind.to_owned(),
+            message: self.what + &self.why,
+            harmful: self.harmful,
+            pods: self.pods,
+        })
+    }
+}
+
+/// Returns the name of an object in a sentence, such as `namespace shop`.
+pub fn named(key: &Key) -> String {
+    let kind = kinds::of_resource(&key.resource).map_or(&*key.resource, |kind| kind.singular);
+    format!("{kind} {}", key.name)
+}
+
+/// Returns `1 pod` or `3 pods`.
+pub fn count_pods(count: usize) -> String {
+    format!("{count} pod{}", if count == 1 { "" } else { "s" })
+}
+
+/// Returns the claim that a volume is bound to.
+pub fn claim_of(volume: &Object) -> Option<Key> {
+    let claim = volume.field_value("spec")["claimRef"].take();
+    Some(Key::new(
+        storage::CLAIMS,
+        claim["namespace"].as_str()?,
+        claim["name"].as_str()?,
+    ))
+}

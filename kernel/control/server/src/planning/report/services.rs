@@ -1,0 +1,42 @@
+//! The Services that lose all endpoints, for good or for a while.
+use super::finding::Finding;
+use crate::planning::trace::{Level, SERVICE_LABEL, SLICES, Trace, ready_endpoints};
+use sampan_api::{Key, Selection, json::FieldValue};
+use sampan_state::Snapshot;
+use std::collections::{BTreeSet, HashMap};
+
+pub fn effects(trace: &Trace, state: &Snapshot) -> Vec<Finding> {
+    let written = trace.written.iter().filter(|key| key.resource == "services");
+    let services: BTreeSet<&Key> = trace.endpoints.keys().chain(written).collect();
+    let mut before: HashMap<Key, i64> = HashMap::new();
+    for namespace in services.iter().map(|key| &*key.namespace).collect::<BTreeSet<&str>>() {
+        for (_, slice) in trace.base.list(&Selection::within(SLICES, namespace)) {
+            let service = slice
+                .metadata
+                .labels
+                .get(SERVICE_LABEL)
+                .map(|name| Key::new("services", namespace, name));
+            if let Some(service) = service.filter(|service| services.contains(service)) {
+                *before.entry(service).or_default() += ready_endpoints(&slice);
+            }
+        }
+    }
+    let effect = |key: &Key| {
+        let service = state
+            .get(key)
+            .filter(|service| service.metadata.deletion_timestamp.is_none())?;
+        let Level { now, least } = trace.endpoints.get(key).copied().unwrap_or_default();
+        let before = before.get(key).copied().unwrap_or(0);
+        let selects = service.field_value("spec")["selector"].entries().next().is_some();
+        match (before, before + least, before + now) {
+            (1.., _, ..=0) => Some(Finding::harm(key, "NoEndpoints", "no endpoints")),
+            (1.., ..=0, _) => Some(Finding::harm(key, "NoEndpoints", "no endpoints for a while")),
+            // No client loses anything, and the pods may come from an operator.
+            (_, _, ..=0) if selects && trace.written.contains(key) => {
+                Some(Finding::note(key, "NoEndpoints", "its selector finds no ready pod"))
+            }
+            _ => None,
+        }
+    };
+    services.iter().filter_map(|key| effect(key)).collect()
+}

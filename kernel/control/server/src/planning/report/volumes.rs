@@ -1,0 +1,91 @@
+//! The data that a change erases, or that it leaves on a node that is gone.
+use super::{
+    deletions,
+    finding::{Finding, claim_of, named},
+};
+use crate::planning::simulation::Simulation;
+use sampan_api::{Key, Object, Selection, json::FieldValue, storage};
+use sampan_state::Snapshot;
+use std::collections::BTreeSet;
+
+pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) -> Vec<Finding> {
+    let (real, mut effects) = (&run.trace.base, Vec::new());
+    let is_lost = |node: &String| run.steps.lost_nodes.contains(node) || deleted.contains(&Key::new("nodes", "", node));
+    for resource in [storage::VOLUMES, storage::SNAPSHOTS] {
+        for (key, before) in real.list(&Selection::of(resource)) {
+            let last = run.trace.changed.get(&key).unwrap_or(&before);
+            let claim = claim_of(&before).filter(|claim| is_bound_to(&before, claim, real));
+            let node = before.metadata.labels.get(storage::NODE_LABEL);
+            let (kind, what, mentions) =
+                if let Some(what) = erasure(&key, [&before, last], claim.as_ref(), deleted, state) {
+                    let root = deletions::root(&key, deleted, real);
+                    let root = root.or_else(|| deletions::root(claim.as_ref()?, deleted, real));
+                    let root = root.or_else(|| claim.clone().filter(|claim| deleted.contains(claim)));
+                    let cause = root.as_ref().map(|root| format!(", with {}", named(root)));
+                    ("DataDeleted", format!("{what}{}", cause.unwrap_or_default()), root)
+                } else if let Some(node) = node.filter(|node| is_lost(node) && !storage::is_remote(&before)) {
+                    ("DataUnavailable", format!("its data is only on the node {node}"), None)
+                } else {
+                    continue;
+                };
+            let mut finding = Finding::harm(&key, kind, what);
+            // The user of a namespace knows the volume by its claim.
+            let words = if kind == "DataDeleted" {
+                "DATA DELETED"
+            } else {
+                "its data is on a node that is gone"
+            };
+            finding.substitute = claim.map(|claim| Box::new(Finding::harm(&claim, kind, words)));
+            finding.mentions.extend(mentions);
+            effects.push(finding);
+        }
+    }
+    effects
+}
+
+fn is_bound_to(volume: &Object, claim: &Key, state: &Snapshot) -> bool {
+    let uid = volume.field_value("spec")["claimRef"]["uid"].take();
+    state.get(claim).is_some_and(|claim| claim.metadata.uid == uid.text())
+}
+
+/// Returns the words for the end of the data of a volume or snapshot, given its versions before and after the change.
+fn erasure(
+    key: &Key,
+    [before, last]: [&Object; 2],
+    claim: Option<&Key>,
+    deleted: &BTreeSet<Key>,
+    state: &Snapshot,
+) -> Option<&'static str> {
+    let spec = last.field_value("spec");
+    let is_discarded = |object: &Object| object.metadata.annotations.contains_key(storage::DELETE_DATA);
+    let is_released = |object: &Object| object.field_value("status")["phase"] == "Released";
+    let is_reclaimed = |object: &Object| object.field_value("spec")["persistentVolumeReclaimPolicy"] == "Delete";
+    let is_own = last.metadata.labels.contains_key(storage::NODE_LABEL);
+    let has_provisioner = last
+        .metadata
+        .annotations
+        .contains_key("pv.kubernetes.io/provisioned-by")
+        || spec["csi"].is_object();
+    if is_discarded(last) && !is_discarded(before) {
+        let is_archived = spec["csi"]["volumeAttributes"]["onDelete"] == "archive";
+        Some(if is_archived {
+            "DATA ARCHIVED on its node"
+        } else {
+            "DATA DELETED"
+        })
+    } else if key.resource == storage::SNAPSHOTS && deleted.contains(key) {
+        Some(if is_own {
+            "DATA DELETED"
+        } else {
+            "DATA DELETED by its driver, unless its content is retained"
+        })
+    } else if !is_reclaimed(last) || !has_provisioner {
+        None
+    } else if !is_own && is_released(last) && !(is_released(before) && is_reclaimed(before)) {
+        Some("DATA DELETED by its driver")
+    } else {
+        // The deletion of the claim waits, for example for a pod, and cannot be taken back.
+        let is_doomed = claim.is_some_and(|claim| deleted.contains(claim)) && state.get(key).is_some();
+        is_doomed.then_some("DATA DELETED later")
+    }
+}

@@ -1,0 +1,187 @@
+//! Runs a fork until nothing is left to do: first the loops, then the nodes, then the steps that wait, and then time passes.
+use super::{
+    budget::{Budget, HORIZON},
+    fork::{Blueprint, ForkedServer},
+    nodes::IdealNodes,
+    steps::Steps,
+    trace::Trace,
+    workloads,
+};
+use crate::{
+    loops::{kept_objects, quota_status, system_objects},
+    plugin_supervisor::stepped::is_unbound,
+};
+use sampan_api::{ApiError, Key, Object, Revision, Selection, rpc, storage};
+use sampan_auth::pki::Identity;
+use sampan_replica::{Batch, Fork, leader_loop::LeaderLoop, origin};
+use sampan_state::{Event, EventKind, Snapshot, Store};
+use std::sync::Arc;
+
+/// The native loops of the leader that change what users have written. The others keep credentials, or call other machines.
+const NATIVE_LOOPS: [LeaderLoop; 4] = [
+    sampan_custom::cleanup::LOOP,
+    system_objects::LOOP,
+    quota_status::LOOP,
+    kept_objects::TOKEN_REMOVAL,
+];
+
+pub struct Simulation<'a> {
+    pub server: ForkedServer,
+    pub trace: Trace,
+    pub nodes: IdealNodes,
+    pub steps: Steps,
+    /// True if the cluster had no work under way, so that nothing would happen without the steps.
+    pub was_settled: bool,
+    /// The limit that has ended the run.
+    pub incomplete: Option<String>,
+    budget: &'a Budget,
+    /// The revision up to which the native loops have seen the changes.
+    native_revision: Revision,
+}
+
+impl<'a> Simulation<'a> {
+    pub fn start(blueprint: &Blueprint, store: &Store, budget: &'a Budget) -> Result<Self, ApiError> {
+        Ok(Simulation {
+            server: blueprint.fork(store, budget)?,
+            trace: Trace::new(store.snapshot()),
+            nodes: IdealNodes::default(),
+            steps: Steps::default(),
+            was_settled: true,
+            incomplete: None,
+            budget,
+            native_revision: store.revision(),
+        })
+    }
+
+    pub fn state(&self) -> Snapshot {
+        self.server.fork.replica.snapshot()
+    }
+
+    pub fn run(mut self, who: &Identity, steps: &[rpc::PlanStep]) -> Self {
+        self.steps = Steps::new(who, steps);
+        let unsettled = unsettled(&self.trace.base);
+        self.was_settled = unsettled.is_empty();
+        unsettled
+            .iter()
+            .for_each(|(key, object)| self.trace.note_waiting(key, object));
+        let (retried, waiting) = unsettled
+            .into_iter()
+            .partition(|(key, _)| workloads::RESOURCES.contains(&&*key.resource));
+        self.remind_of(waiting);
+        self.incomplete = self.until_rest(retried).err();
+        self
+    }
+
+    /// `retried` are the workloads that lack pods. Their real controllers wait for a retry, so the change comes before them.
+    fn until_rest(&mut self, mut retried: Vec<(Key, Arc<Object>)>) -> Result<(), String> {
+        let replica = self.server.fork.replica.clone();
+        let horizon = replica.now() + HORIZON;
+        let mut is_at_rest = false;
+        loop {
+            let mut has_acted = false;
+            while self.steps.next(&self.server, &self.trace.base, self.budget, is_at_rest) {
+                (has_acted, is_at_rest) = (true, false);
+                self.follow()?;
+            }
+            if is_at_rest && !has_acted && !retried.is_empty() {
+                let state = self.state();
+                let current = retried
+                    .drain(..)
+                    .filter_map(|(key, _)| Some((key.clone(), state.get(&key)?)));
+                self.remind_of(current.collect());
+            } else if is_at_rest && !has_acted {
+                let due = self.server.policies.due().into_iter().chain(self.nodes.due()).min();
+                let Some(due) = due.filter(|due| *due <= horizon) else {
+                    return Ok(());
+                };
+                self.server.fork.advance(due.saturating_duration_since(replica.now()));
+            }
+            is_at_rest = !self.step_loops()? && !self.nodes.act(&replica);
+            self.follow()?;
+        }
+    }
+
+    /// Gives each loop one turn, and returns whether any had something to do.
+    fn step_loops(&mut self) -> Result<bool, String> {
+        let mut has_acted = false;
+        for index in 0..self.server.policies.count() {
+            if self.server.policies.step(index) {
+                has_acted = true;
+                self.follow()?;
+            }
+        }
+        let (state, replica) = (self.state(), &self.server.fork.replica);
+        let since = std::mem::replace(&mut self.native_revision, state.revision());
+        for native in NATIVE_LOOPS {
+            let changed = native.changed(Some(since), &state);
+            let plans = (!changed.is_empty()).then(|| (native.plans)(&state, &changed));
+            let commit = || replica.commit_blocking_in(Fork::TERM, plans.and_then(Result::ok).unwrap_or_default());
+            // A refused plan changes nothing, as in the real loop.
+            let _ = origin::blocking_scope(origin::of_component(native.name), commit);
+        }
+        self.follow()?;
+        Ok(has_acted || self.state().revision() > state.revision())
+    }
+
+    /// Passes the latest changes and Events to all who follow them, and checks the budget.
+    fn follow(&mut self) -> Result<(), String> {
+        while let Some(changes) = self.server.fork.take_changes() {
+            let state = self.state();
+            self.trace.note_changes(&changes.events, &state);
+            self.nodes.note(&changes.events, self.server.fork.replica.now());
+            self.server.policies.handle_changes(&changes);
+            let removes_node = |event: &Arc<Event>| event.kind == EventKind::Deleted && event.key.resource == "nodes";
+            if changes.events.iter().any(removes_node) {
+                // This key starts the timer of the collector of pods, which deletes the ended pods of a missing node.
+                let key = Key::new("namespaces", "", sampan_api::DEFAULT_NAMESPACE);
+                self.remind_of(Vec::from_iter(state.get(&key).map(|object| (key, object))));
+            }
+        }
+        self.server
+            .events
+            .try_iter()
+            .for_each(|event| self.trace.note_event(*event));
+        self.budget.check(self.trace.written_bytes)
+    }
+
+    /// Queues objects as if they had changed. The real loops have them in their queues, for a retry or a timer.
+    fn remind_of(&mut self, objects: Vec<(Key, Arc<Object>)>) {
+        let revision = self.state().revision();
+        let unchanged = |(key, object): (Key, Arc<Object>)| {
+            Arc::new(Event {
+                kind: EventKind::Modified,
+                revision: object.metadata.resource_version,
+                key,
+                previous: Some(object.clone()),
+                object,
+                cause: Default::default(),
+            })
+        };
+        let events: Vec<Arc<Event>> = objects.into_iter().map(unchanged).collect();
+        self.nodes.note(&events, self.server.fork.replica.now());
+        self.server.policies.handle_changes(&Batch { events, revision });
+    }
+}
+
+/// Returns the objects that wait for something: a change may give it to them without touching them.
+fn unsettled(state: &Snapshot) -> Vec<(Key, Arc<Object>)> {
+    let waits = |key: &Key, object: &Object| match &*key.resource {
+        _ if object.metadata.deletion_timestamp.is_some() => true,
+        "pods" => is_unbound(key, object) && workloads::is_running(object),
+        storage::CLAIMS => object.field_value("status")["phase"] == "Pending",
+        "namespaces" => false,
+        _ => workloads::is_unfinished(object),
+    };
+    let mut found = Vec::new();
+    for resource in ["namespaces", "pods", storage::CLAIMS]
+        .into_iter()
+        .chain(workloads::RESOURCES)
+    {
+        found.extend(
+            state
+                .list(&Selection::of(resource))
+                .filter(|(key, object)| waits(key, object)),
+        );
+    }
+    found
+}

@@ -1,0 +1,92 @@
+//! Reads pods and their workloads for a plan: which workload a pod belongs to, and how many pods a workload wants.
+use sampan_api::{
+    Key, Object, OwnerReference, definition,
+    json::FieldValue,
+    kinds,
+    pod_model::{conditions, is_finished},
+};
+use sampan_state::Snapshot;
+use serde_json::Value;
+
+/// The built-in resources that keep a number of pods.
+pub const RESOURCES: [&str; 6] = [
+    "deployments.apps",
+    "replicasets.apps",
+    "replicationcontrollers",
+    "statefulsets.apps",
+    "daemonsets.apps",
+    "jobs.batch",
+];
+
+/// Returns whether a pod counts for its workload: it is not terminating, and has not ended.
+pub fn is_running(pod: &Object) -> bool {
+    pod.metadata.deletion_timestamp.is_none() && !is_finished(pod.field_value("status")["phase"].text())
+}
+
+pub fn is_ready(pod: &Object) -> bool {
+    pod.metadata.deletion_timestamp.is_none() && conditions::is_true(&pod.field_value("status"), "Ready")
+}
+
+/// Returns the number of pods that a workload wants; `None` for a kind that does not say so.
+pub fn desired(workload: &Object) -> Option<i64> {
+    match workload.kind.as_str() {
+        "DaemonSet" => workload.field_value("status")["desiredNumberScheduled"].as_i64(),
+        "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" => {
+            workload.field_value("spec")["replicas"].as_i64().or(Some(1))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the number of pods that have the workload's latest template, if its kind has rollouts.
+pub fn updated(workload: &Object) -> Option<i64> {
+    let field = match workload.kind.as_str() {
+        "DaemonSet" => "updatedNumberScheduled",
+        "Deployment" | "StatefulSet" => "updatedReplicas",
+        _ => return None,
+    };
+    Some(workload.field_value("status")[field].number())
+}
+
+/// Returns whether the controller of an object in [`RESOURCES`] has pods to create or to replace.
+pub fn is_unfinished(workload: &Object) -> bool {
+    let status = workload.field_value("status");
+    let Some(desired) = desired(workload) else {
+        let has_ended = ["Complete", "Failed"]
+            .iter()
+            .any(|kind| conditions::is_true(&status, kind));
+        return !has_ended && status["active"].number() == 0;
+    };
+    let count = [&status["replicas"], &status["currentNumberScheduled"]]
+        .into_iter()
+        .find_map(Value::as_i64);
+    count.unwrap_or(0) != desired || updated(workload).is_some_and(|updated| updated != desired)
+}
+
+/// Returns the key of an owner, if its kind is known.
+pub fn key_of(owner: &OwnerReference, namespace: &str, state: &Snapshot) -> Option<Key> {
+    let key =
+        |resource: &str, is_namespaced| Key::new(resource, if is_namespaced { namespace } else { "" }, &owner.name);
+    if let Ok(kind) = kinds::of_manifest(&owner.api_version, &owner.kind) {
+        return Some(key(kind.resource, kind.namespaced));
+    }
+    let mut custom = state.custom_kinds_in(definition::group_of(&owner.api_version));
+    let kind = custom.find(|kind| kind.definition.names.kind == owner.kind)?;
+    Some(key(&kind.resource, kind.definition.is_namespaced()))
+}
+
+/// Returns the workload that an object belongs to, which for a pod without a controller is that pod. Users know a ReplicaSet by
+/// its Deployment and a Job by its CronJob. Owners are looked up in each of `states` in turn, since they may be new or deleted.
+pub fn of(key: &Key, object: &Object, states: [&Snapshot; 2]) -> Key {
+    let is_part = matches!(&*key.resource, "pods" | "replicasets.apps" | "jobs.batch");
+    let owner = object.metadata.controller().filter(|_| is_part);
+    let owner = owner.filter(|owner| key.resource == "pods" || matches!(&*owner.kind, "Deployment" | "CronJob"));
+    let Some(owner) = owner.and_then(|owner| states.iter().find_map(|state| key_of(owner, &key.namespace, state)))
+    else {
+        return key.clone();
+    };
+    match states.iter().find_map(|state| state.get(&owner)) {
+        Some(object) if owner.resource != "pods" => of(&owner, &object, states),
+        _ => owner,
+    }
+}
