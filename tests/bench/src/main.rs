@@ -19,6 +19,7 @@ mod kubemark;
 mod observe;
 mod overlay;
 mod placement;
+mod plan;
 mod probes;
 mod process;
 mod proxy;
@@ -86,6 +87,8 @@ enum Bench {
     /// Objects per second of the controllers of workloads, compared with kube-controller-manager; the delay of 1,000
     /// CronJobs that are due together; the memory of idle controllers
     Controllers,
+    /// Time of plans with 500 and with 15,000 pods, and the latency of other writes meanwhile
+    Plan,
     /// Time until a CustomResourceDefinition is established, and memory for each, with a thousand of them
     CustomResources,
     /// Latency of a write with twenty admission plugins, and with twenty policies in CEL
@@ -210,6 +213,7 @@ async fn run() -> anyhow::Result<()> {
         Bench::Admission => admission::run().await?,
         Bench::Rego => admission::rego::run().await?,
         Bench::Controllers => controllers::run().await?,
+        Bench::Plan => plan::run(args.pods).await?,
         Bench::CustomResources => custom_resources::run().await?,
         Bench::ScaleFromZero => tokio::task::spawn_blocking(autoscaling::from_zero).await??,
         Bench::Autoscale => tokio::task::spawn_blocking(autoscaling::under_load).await??,

@@ -37,6 +37,10 @@ pub enum Command {
     Replace(commands::apply::ReplaceArgs),
     /// Show what `apply` would change
     Diff(commands::diff::DiffArgs),
+    /// Show what the cluster would do if it lost a node; other commands have the flag --plan
+    Plan(commands::plan::PlanArgs),
+    /// Show who has changed or deleted an object, or what a plugin has done
+    History(commands::history::HistoryArgs),
     /// Create a service for the pods of a deployment, replica set, pod or service
     Expose(commands::expose::ExposeArgs),
     /// Set images, variables and other fields of the pods that a resource creates
@@ -253,6 +257,9 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Auth(args) => commands::auth::run(args, &global.session()?).await,
         Command::ClusterInfo(args) => done(commands::cluster_info::run(args, &global.session()?).await),
         Command::Version(args) => done(commands::version::version(&args, global).await),
+        Command::Plan(args) => commands::plan::run(args, &global.session()?).await,
+        Command::History(args) => done(commands::history::run(args, &global.session()?).await),
+        Command::Apply(args) if args.plan => commands::apply::plan(&args, &global.session()?).await,
         Command::Apply(args) => done(commands::apply::run(&args, &global.session()?).await),
         Command::Replace(args) => done(commands::apply::replace(args, &global.session()?).await),
         Command::Diff(args) => Ok(commands::diff::run(&args, global).await),
@@ -262,6 +269,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Get(args) => done(commands::get::run(&args, &global.session()?).await),
         Command::Describe(args) => done(commands::describe::run(args, &global.session()?).await),
         Command::Explain(args) => done(commands::explain::run(args, global).await),
+        Command::Delete(args) if args.plan => commands::delete::plan(&args, &global.session()?).await,
         Command::Delete(args) => done(commands::delete::run(&args, &global.session()?).await),
         Command::Edit(args) => done(commands::edit::run(args, &global.session()?).await),
         Command::Logs(args) => done(commands::log_shipping::run(args, global).await),
@@ -273,7 +281,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Debug(args) => commands::debug::run(args, &global.session()?).await,
         Command::Net(args) => done(commands::net::run(args, &global.session()?).await),
         Command::PortForward(args) => done(commands::port_forward::run(args, &global.session()?).await),
-        Command::Scale(args) => done(commands::scale::run(args, &global.session()?).await),
+        Command::Scale(args) => commands::scale::run(args, &global.session()?).await,
         Command::Autoscale(args) => done(commands::autoscale::run(args, &global.session()?).await),
         Command::Rollout(args) => done(commands::rollout::run(args, &global.session()?).await),
         Command::Wait(args) => done(commands::wait::run(args, &global.session()?).await),
@@ -281,9 +289,9 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Top(args) => done(commands::top::run(&args, &global.session()?).await),
         Command::Dashboard(args) => done(commands::dashboard::run(&args, global).await),
         Command::Taint(args) => done(commands::taint::run(args, &global.session()?).await),
-        Command::Cordon(args) => done(commands::cordon::run(args, true, &global.session()?).await),
-        Command::Uncordon(args) => done(commands::cordon::run(args, false, &global.session()?).await),
-        Command::Drain(args) => done(commands::drain::run(args, &global.session()?).await),
+        Command::Cordon(args) => commands::cordon::run(args, true, &global.session()?).await,
+        Command::Uncordon(args) => commands::cordon::run(args, false, &global.session()?).await,
+        Command::Drain(args) => commands::drain::run(args, &global.session()?).await,
         Command::Label(args) => done(label::run(args, &label::LABELS, &global.session()?).await),
         Command::Annotate(args) => done(label::run(args, &label::ANNOTATIONS, &global.session()?).await),
         Command::Patch(args) => done(commands::patch::run(args, &global.session()?).await),

@@ -11,6 +11,7 @@ pub mod commands;
 #[cfg(unix)]
 mod dockerfile;
 mod federation;
+mod object_names;
 mod several_contexts;
 pub mod snapshot_args;
 mod time_limit;

@@ -1,10 +1,11 @@
-// The view of one object: its problems, charts, pods and events, its description, YAML and logs, and the changes that the user may make.
+// The view of one object: its problems, charts, pods and events, its description, YAML, history and logs, and the changes that the user may make.
 import { actions } from "./actions.js";
 import { words } from "./api.js";
 import { capacity } from "./capacity.js";
 import { charts } from "./charts.js";
 import { failure, h, update } from "./dom.js";
 import { containerTable, facts, statusBadge } from "./facts.js";
+import { historyList } from "./history.js";
 import { Logs } from "./logs.js";
 import { findingList } from "./problems.js";
 import { href, kindOf, tabs, targetOf } from "./route.js";
@@ -74,8 +75,9 @@ export async function object(view) {
   const target = targetOf(view);
   /** @type {Details} */
   let details = await client.read("object", target);
-  const [state, text, badge, cells] = [h("div"), h("pre", { tabindex: "0" }), h("span"), h("dl", { class: "facts" })];
+  const [state, text, badge, cells] = [h("div"), route.tab === "history" ? h("div") : h("pre", { tabindex: "0" }), h("span"), h("dl", { class: "facts" })];
   const first = route.tab ? null : summary(view, details);
+  const tools = h("div", { class: "tools" }, actions(view, () => details));
   let shown = 0;
   let isReading = false;
   client.watch(sources(view, details), async (lists) => {
@@ -95,8 +97,10 @@ export async function object(view) {
         const newer = await client.read("object", target);
         if (newer.uid === details.uid) details = newer;
         first?.show(lists, details);
+        update(tools, actions(view, () => details));
         if (route.tab === "yaml") update(text, details.yaml);
         if (route.tab === "details") update(text, /** @type {string} */ (await client.read("describe", target)));
+        if (route.tab === "history") update(text, historyList(await client.read("history", target)));
         shown = row.revision;
       }
       update(cells, facts(view, columns, row, details));
@@ -108,13 +112,13 @@ export async function object(view) {
   });
   if (route.tab === "yaml") update(text, details.yaml);
   const hasLogs = details.pods?.labels || ["pods", "cronjobs.batch"].includes(route.resource);
-  const names = ["Summary", ...(hasLogs ? ["Logs"] : []), "Details", "YAML"];
+  const names = ["Summary", ...(hasLogs ? ["Logs"] : []), "Details", "YAML", "History"];
   const tab = (/** @type {string} */ name) => (name === "Summary" ? "" : name.toLowerCase());
   const where = `${kindOf(view, route.resource)?.kind ?? route.resource}${route.namespace && ` in ${route.namespace}`}`;
   const title = h("h1", {}, route.name, h("span", { class: "quiet" }, ` ${where}`));
   return [
     h("div", { class: "title" }, title, badge),
-    h("div", { class: "head" }, cells, h("div", { class: "tools" }, actions(view, () => details))),
+    h("div", { class: "head" }, cells, tools),
     tabs("Object", names.map((name) => [name, href(view, { ...route, tab: tab(name) }), tab(name) === route.tab])),
     state,
     first?.element ?? (route.tab === "logs" ? new Logs(view, details.containers.map(({ name }) => name)).element : text),

@@ -1,6 +1,6 @@
 //! The calls of the page. `page/api.js` has the types of their results.
 use crate::{
-    Commands, capacity,
+    Commands, Maintenance, capacity,
     editing::{self, Edit},
     logs::{self, Logs},
     objects::{self, Target, may},
@@ -10,7 +10,7 @@ use crate::{
     search::{self, Search},
     streams::{self, Source},
 };
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use sampan_api::{KindInfo, kinds, rpc};
 use sampan_manifests::custom_kinds;
 use sampan_session::{Session, dormant};
@@ -56,6 +56,16 @@ pub enum Call {
         target: Target,
         uid: String,
     },
+    /// The effects of a change of a node, or else of a deletion.
+    Plan {
+        target: Target,
+        maintenance: Option<Maintenance>,
+    },
+    Maintain {
+        target: Target,
+        maintenance: Maintenance,
+    },
+    History(Target),
     Plugins,
     Diff {
         name: String,
@@ -101,6 +111,18 @@ pub async fn run<C: Commands>(call: Call, session: &Session) -> Result<Response>
         Call::EditorText(target) => Value::from(editing::text(&target.get(session).await?)?),
         Call::Edit(edit) => editing::run::<C>(&edit, session).await?,
         Call::Delete { target, uid } => objects::delete(&target.get_shown(&uid, session).await?, session).await?,
+        Call::Plan { target, maintenance } => C::plan(&target.get(session).await?, maintenance, session).await?,
+        Call::Maintain { target, maintenance } => {
+            let node = target.get(session).await?;
+            ensure!(node.built_in_kind() == "Node", "{} is not a node", node.full_name());
+            format!(
+                "{} {}",
+                node.full_name(),
+                C::maintain(&node, maintenance, session).await?
+            )
+            .into()
+        }
+        Call::History(target) => C::history(&target.get(session).await?, session).await?,
         Call::Plugins => plugins::figures(session).await?,
         Call::Diff { name } => C::plugin_diff(&plugins::diff(name, false, session).await?),
         Call::Simulate { name } => C::plugin_diff(&plugins::diff(name, true, session).await?),

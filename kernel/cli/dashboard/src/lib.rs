@@ -30,6 +30,18 @@ use sampan_manifests::doc::Doc;
 use sampan_session::{Session, WriteOptions, Written};
 use serde_json::Value;
 
+/// A change of a node.
+#[derive(Clone, Copy, PartialEq, Eq, serde::Deserialize)]
+#[serde(tag = "verb")]
+pub enum Maintenance {
+    Cordon,
+    Uncordon,
+    /// `force` also evicts pods without a controller or with `emptyDir` volumes.
+    Drain {
+        force: bool,
+    },
+}
+
 /// The parts of the command line's commands that the page shares.
 pub trait Commands: 'static {
     /// Returns the text of `describe`, without events.
@@ -48,6 +60,15 @@ pub trait Commands: 'static {
         options: WriteOptions,
         session: &Session,
     ) -> impl Future<Output = Result<Written>>;
+
+    /// Returns what `--plan -o json` prints for this change of a node, or else for the deletion of the object.
+    fn plan(doc: &Doc, maintenance: Option<Maintenance>, session: &Session) -> impl Future<Output = Result<Value>>;
+
+    /// Changes a node, and returns the word for the result.
+    fn maintain(node: &Doc, maintenance: Maintenance, session: &Session) -> impl Future<Output = Result<&'static str>>;
+
+    /// Returns what `history -o json` prints.
+    fn history(doc: &Doc, session: &Session) -> impl Future<Output = Result<Value>>;
 
     /// Returns the changes from one text to another, as `diff` prints them.
     fn diff(old: &str, new: &str) -> String;

@@ -84,6 +84,8 @@ async fn actions(doc: &Doc, session: &Session) -> Result<Vec<&'static str>> {
         "Deployment" | "StatefulSet" if may_patch => vec!["scale", "restart", "undo"],
         "DaemonSet" if may_patch => vec!["restart", "undo"],
         "ReplicaSet" | "ReplicationController" if may_patch => vec!["scale"],
+        "Node" if may_patch && doc.at("/spec/unschedulable") == true => vec!["uncordon", "drain"],
+        "Node" if may_patch => vec!["cordon", "drain"],
         _ => Vec::new(),
     };
     actions.extend((may_patch || may_update).then_some("edit"));

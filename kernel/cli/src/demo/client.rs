@@ -5,7 +5,7 @@ use sampan_api::{
     Key, Object,
     rpc::{
         self, EventType, PluginHeader, PluginRequest, Selection, objects_client::ObjectsClient,
-        plugins_client::PluginsClient, runtime_client::RuntimeClient,
+        planning_client::PlanningClient, plugins_client::PluginsClient, runtime_client::RuntimeClient,
     },
 };
 use sampan_session::plugin_upload::chunks;
@@ -68,6 +68,16 @@ impl Client {
         };
         self.objects().patch(request).await?;
         Ok(())
+    }
+
+    /// Returns the effects of the loss of a node.
+    pub async fn plan_loss(&self, node: &str) -> Result<Vec<rpc::Effect>> {
+        let action = Some(rpc::plan_step::Action::LoseNode(node.to_owned()));
+        let steps = vec![rpc::PlanStep { action, waits: false }];
+        let report = PlanningClient::new(self.channel.clone())
+            .run(rpc::PlanRequest { steps })
+            .await?;
+        Ok(report.into_inner().effects)
     }
 
     pub async fn get(&self, key: &Key) -> Result<Object> {

@@ -157,6 +157,7 @@ async fn run_steps(demo: &mut DemoSteps, home: &Path, rootless: bool) -> Result<
     demo.job().await?;
     demo.swaps().await?;
     demo.hostile().await?;
+    demo.plan().await?;
     demo.delete_all().await
 }
 

@@ -20,6 +20,7 @@ pub enum Point {
     NoPodIsBoundTwice,
     PolicyIsSwapped,
     EndlessLoopIsRolledBack,
+    PlanForeseesHarm,
     NothingIsLeft,
 }
 
@@ -38,7 +39,7 @@ pub struct Report {
 }
 
 impl Point {
-    const ALL: [Point; 12] = [
+    const ALL: [Point; 13] = [
         Point::ClusterStarts,
         Point::ContainerAnswers,
         Point::ComponentAnswers,
@@ -50,6 +51,7 @@ impl Point {
         Point::NoPodIsBoundTwice,
         Point::PolicyIsSwapped,
         Point::EndlessLoopIsRolledBack,
+        Point::PlanForeseesHarm,
         Point::NothingIsLeft,
     ];
 
@@ -66,6 +68,7 @@ impl Point {
             Point::NoPodIsBoundTwice => "no pod is bound twice",
             Point::PolicyIsSwapped => "the scheduler policy is swapped and swapped back",
             Point::EndlessLoopIsRolledBack => "a plugin with an endless loop is rolled back automatically",
+            Point::PlanForeseesHarm => "a plan shows what the loss of the node would do",
             Point::NothingIsLeft => "nothing is left on the host",
         }
     }

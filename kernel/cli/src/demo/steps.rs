@@ -235,6 +235,21 @@ impl DemoSteps {
         Ok(())
     }
 
+    /// Asks what the loss of the only node would do to the Deployment `hello`.
+    pub async fn plan(&mut self) -> Result<()> {
+        let step = self.report.step("plan --lose-node demo");
+        let key = Some((&deployment_key("hello")).into());
+        let effects = self.client.plan_loss("demo").await?;
+        let harm = effects.iter().find(|effect| effect.key == key && effect.harmful);
+        let seen = harm.map_or("no harm".to_owned(), |effect| {
+            format!("deploy/hello {}", effect.message)
+        });
+        step.done(&seen);
+        let summary = seen.split(": ").next().unwrap_or_default();
+        self.report.check(Point::PlanForeseesHarm, harm.is_some(), summary);
+        Ok(())
+    }
+
     /// Deletes all objects of the demo.
     pub async fn delete_all(&mut self) -> Result<()> {
         let step = self.report.step("delete everything");

@@ -4,7 +4,7 @@ use serde_json::json;
 use test_support::manifests::PodManifest;
 
 /// Creates a node that is ready, as its agent would.
-fn node(stage: &TestServer, name: &str) {
+pub fn node(stage: &TestServer, name: &str) {
     let manifest = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}});
     let done = stage.feed("create -f -", &manifest.to_string());
     assert_eq!(done.code, 0, "{done:?}");
@@ -23,7 +23,7 @@ fn node(stage: &TestServer, name: &str) {
 }
 
 /// Creates a running pod without a grace period.
-fn create_running_pod(stage: &TestServer, name: &str, node: &str) {
+pub fn create_running_pod(stage: &TestServer, name: &str, node: &str) {
     let manifest = PodManifest::named(name)
         .labels(json!({"app": "web"}))
         .spec(json!({"nodeName": node, "terminationGracePeriodSeconds": 0}))
@@ -46,7 +46,7 @@ fn create_running_pod(stage: &TestServer, name: &str, node: &str) {
 }
 
 /// Creates a PodDisruptionBudget that keeps one of the pods.
-fn budget(stage: &TestServer) {
+pub fn budget(stage: &TestServer) {
     let spec = json!({"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}});
     let budget =
         json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "web"}, "spec": spec});

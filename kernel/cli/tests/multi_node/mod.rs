@@ -27,6 +27,7 @@ mod network_recipes;
 mod network_restarts;
 mod network_tampering;
 mod nodes;
+mod plan_trial;
 mod plugin_cache;
 mod plugin_swap;
 mod pod_connectivity;

@@ -208,10 +208,24 @@ async function deletesOnlyTheObjectThatWasShown() {
   await press("Delete");
   await refuses("The name is trial");
   await dialog.getByLabel("Type its name").fill("trial");
+  await dialog.filter({ hasText: /No harm found.*default in trial deleted, with namespace trial.*Not simulated/ }).waitFor();
   await screenshots("delete");
   await press("Delete");
   await main.getByRole("heading", { name: "Namespace", exact: true }).waitFor();
   assert.match(JSON.stringify(await post("object", { resource: "namespaces", namespace: "", name: "trial" })), /Terminating|NotFound/);
+}
+
+async function plansADrainAndShowsTheHistoryOfACordon() {
+  await page.goto(`${new URL(url).origin}/#view=object&resource=nodes&name=n1`);
+  await press("Drain", main);
+  await dialog.filter({ hasText: /This would do harm.*Deployment web in default stuck at 0 of 2, no node for 2 pods/ }).waitFor();
+  await screenshots("drain");
+  await press("Cancel");
+  await change("Cordon", "node/n1 cordoned");
+  await change("Uncordon", "node/n1 uncordoned");
+  await open("History");
+  await shows(/changedadminspec.unschedulable true → none.*changedadminspec.unschedulable none → true.*reaches back to/);
+  await screenshots("history");
 }
 
 async function searchesAllKinds() {
@@ -295,6 +309,7 @@ try {
   await editsAfterADiffAndNoticesAnotherChange();
   await deletesOnlyTheObjectThatWasShown();
   await swapsAPlugin();
+  await plansADrainAndShowsTheHistoryOfACordon();
   await offersAReaderNoChange();
   await letsAPatcherEditButNotDeleteOrReadLogs();
   await showsAllContexts();

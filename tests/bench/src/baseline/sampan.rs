@@ -60,7 +60,7 @@ impl Sampan {
     }
 
     /// Waits until the servers are idle: after their first start child processes compile the built-in plugins.
-    async fn rests(&self) -> Result<()> {
+    pub async fn rests(&self) -> Result<()> {
         const POLL_INTERVAL: Duration = Duration::from_millis(200);
         let cpu = || self.processes.iter().map(Process::cpu).sum::<Result<f64>>();
         let alone = || {

@@ -251,7 +251,7 @@ pub fn name_of_node(number: usize) -> String {
     format!("node-{number:06}")
 }
 
-fn node(name: &str, zone: Option<&str>) -> rpc::Plan {
+pub fn node(name: &str, zone: Option<&str>) -> rpc::Plan {
     let status = Operation::MergeStatus(shapes::node_status().to_string().into());
     let mut plan = create("nodes", "", name, &shapes::node(name, zone));
     plan.writes.push(write(key("nodes", "", name), status));

@@ -5,12 +5,19 @@ mod server_side;
 
 pub use server_side::ServerSideArgs;
 
-use super::write_args::{Validate, WriteArgs, word};
+use super::{
+    delete::in_background,
+    plan::{self, Change},
+    write_args::{Validate, WriteArgs, word},
+};
 use crate::targets;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use prune::Pruning;
-use sampan_api::{Key, LabelSelector, Reason, rpc::write_response::Outcome};
+use sampan_api::{
+    Key, LabelSelector, Reason,
+    rpc::{write_request::Call, write_response::Outcome},
+};
 use sampan_manifests::{
     custom_kinds,
     doc::{Doc, text_map},
@@ -21,7 +28,7 @@ use sampan_session::{
     ContextSelection, Session, WriteOptions, Written,
     failure::{self, ErrorTracker},
 };
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
 
 const APPLY_EXAMPLES: &str = "Examples:
   sampan apply -f web.yaml
@@ -31,6 +38,7 @@ const APPLY_EXAMPLES: &str = "Examples:
   sampan apply -f web.yaml --server-side --field-manager=ci
   cat web.yaml | sampan apply -f -
   sampan apply -f web.yaml --dry-run=server -o yaml
+  sampan apply -f web.yaml --plan                  # what would happen to pods, Services and data
   sampan apply -f manifests/ --prune -l app=web    # and delete what is no longer in them";
 
 const REPLACE_EXAMPLES: &str = "Examples:
@@ -60,6 +68,8 @@ pub struct ApplyArgs {
     /// Delete an object and create it again if an immutable field differs
     #[arg(long)]
     force: bool,
+    #[arg(long, help = plan::HELP, conflicts_with_all = ["dry_run", "contexts", "all_contexts"])]
+    pub plan: bool,
     #[command(flatten)]
     mode: ServerSideArgs,
     #[command(flatten)]
@@ -185,21 +195,7 @@ fn untried(doc: &Doc, outcome: Outcome) -> Written {
 }
 
 pub async fn run(args: &ApplyArgs, session: &Session) -> Result<()> {
-    args.check()?;
-    let labels = targets::selector(args.selector.as_deref());
-    let pruning = if args.prune {
-        Some(Pruning::new(&args.prune_allowlist, labels)?)
-    } else {
-        None
-    };
-    let manifests = match &args.kustomize {
-        Some(directory) => sampan_manifests::kustomize::build(directory)?,
-        None => read_files(&args.files)?,
-    };
-    let sorted = sort(manifests, args.selector.as_deref(), session)?;
-    if args.prune && sorted.ready.is_empty() && sorted.unknown.is_empty() {
-        bail!("no objects passed to apply: no manifest has the labels \"{labels}\", so nothing is pruned");
-    }
+    let (sorted, pruning) = args.read(session)?;
     let mut errors = ErrorTracker::default();
     let mut applied = BTreeSet::new();
     for (index, ready) in sorted.ready.iter().enumerate() {
@@ -218,17 +214,58 @@ pub async fn run(args: &ApplyArgs, session: &Session) -> Result<()> {
         // An object whose apply failed could be missing from the applied ones, and would be pruned.
         Some(_) if errors.failed() => terminal::warn("nothing is pruned because of the errors above"),
         Some(pruning) => {
-            let unselected = &sorted.unselected;
-            pruning
-                .run(&applied, unselected, &args.write_flags, session, &mut errors)
-                .await;
+            for doc in pruning.find(&applied, &sorted.unselected, session, &mut errors).await {
+                errors.note(prune::delete(&doc, &args.write_flags, session).await);
+            }
         }
         None => {}
     }
     errors.finish()
 }
 
+pub async fn plan(args: &ApplyArgs, session: &Session) -> Result<ExitCode> {
+    let (sorted, pruning) = args.read(session)?;
+    let (mut change, mut errors) = (Change::default(), ErrorTracker::default());
+    let options = args.validate.asked(&args.write_flags);
+    for Ready { manifest, doc } in &sorted.ready {
+        if args.force
+            && let Some(deletion) = recreate::needed_deletion(doc, options, session).await?
+        {
+            change.write(&doc.key(), Call::Delete(deletion)).waits = true;
+        }
+        change.write(&doc.key(), args.mode.call(doc, options, session)).manifest = Some(manifest);
+    }
+    sorted.unknown.iter().for_each(|error| errors.fail(error));
+    if let Some(pruning) = pruning.filter(|_| !errors.failed()) {
+        let applied = sorted.ready.iter().map(|ready| ready.doc.identity()).collect();
+        for doc in pruning.find(&applied, &sorted.unselected, session, &mut errors).await {
+            change.write(&doc.key(), Call::Delete(in_background(&doc))).done = Some("pruned");
+        }
+    }
+    change.show(args.write_flags.output.as_ref(), session, errors).await
+}
+
 impl ApplyArgs {
+    /// Checks the flags, and reads the manifests.
+    fn read(&self, session: &Session) -> Result<(Sorted, Option<Pruning>)> {
+        self.check()?;
+        let labels = targets::selector(self.selector.as_deref());
+        let pruning = if self.prune {
+            Some(Pruning::new(&self.prune_allowlist, labels)?)
+        } else {
+            None
+        };
+        let manifests = match &self.kustomize {
+            Some(directory) => sampan_manifests::kustomize::build(directory)?,
+            None => read_files(&self.files)?,
+        };
+        let sorted = sort(manifests, self.selector.as_deref(), session)?;
+        if self.prune && sorted.ready.is_empty() && sorted.unknown.is_empty() {
+            bail!("no objects passed to apply: no manifest has the labels \"{labels}\", so nothing is pruned");
+        }
+        Ok((sorted, pruning))
+    }
+
     /// Refuses flags that contradict each other, by kubectl's rules, or that cannot be honoured.
     fn check(&self) -> Result<()> {
         self.mode.check(self.validate.asked(&self.write_flags).unknown)?;

@@ -1,11 +1,16 @@
 //! `cordon` and `uncordon`.
-use super::write_args::{DryRun, WriteArgs};
+use super::{
+    plan::{Change, PlanFlags},
+    write_args::{DryRun, WriteArgs},
+};
 use crate::targets::{self, Scope, kind};
 use anyhow::{Result, bail};
 use clap::Args;
+use sampan_api::rpc::{self, write_request::Call};
 use sampan_manifests::doc::Doc;
 use sampan_session::{Session, failure::ErrorTracker};
 use serde_json::{Value, json};
+use std::process::ExitCode;
 
 const EXAMPLES: &str = "Examples:
   sampan cordon n1
@@ -24,14 +29,45 @@ pub struct CordonArgs {
     /// Dry-run strategy
     #[arg(long, value_enum, default_value_t, num_args = 0..=1, default_missing_value = "client", require_equals = true)]
     dry_run: DryRun,
+    #[command(flatten)]
+    planning: PlanFlags,
 }
 
-pub async fn run(args: CordonArgs, cordoned: bool, session: &Session) -> Result<()> {
+pub async fn run(args: CordonArgs, cordoned: bool, session: &Session) -> Result<ExitCode> {
     let mut errors = ErrorTracker::default();
-    for node in nodes(&args.nodes, args.selector.as_deref(), session, &mut errors).await? {
-        errors.note(set(&node, cordoned, args.dry_run, session).await);
+    let nodes = nodes(&args.nodes, args.selector.as_deref(), session, &mut errors).await?;
+    if args.planning.plan {
+        return change(&nodes, cordoned)
+            .show(args.planning.output.as_ref(), session, errors)
+            .await;
     }
-    errors.finish()
+    for node in &nodes {
+        errors.note(set(node, cordoned, args.dry_run, session).await);
+    }
+    errors.finish().map(|()| ExitCode::SUCCESS)
+}
+
+/// Returns the steps that mark nodes as unschedulable or schedulable.
+pub fn change(nodes: &[Doc], cordoned: bool) -> Change<'static> {
+    let mut change = Change::default();
+    for node in nodes {
+        let request = rpc::PatchRequest {
+            key: Some((&node.key()).into()),
+            r#type: rpc::PatchType::Merge.into(),
+            patch: patch(cordoned).to_string().into(),
+            ..rpc::PatchRequest::default()
+        };
+        change.write(&node.key(), Call::Patch(request)).done = Some(word(cordoned));
+    }
+    change
+}
+
+pub fn patch(cordoned: bool) -> Value {
+    json!({"spec": {"unschedulable": cordoned.then_some(true)}})
+}
+
+pub fn word(cordoned: bool) -> &'static str {
+    if cordoned { "cordoned" } else { "uncordoned" }
 }
 
 /// Returns the nodes that are named or selected.
@@ -69,14 +105,12 @@ pub async fn nodes(
 
 /// Marks a node as unschedulable or schedulable, and prints the result.
 pub async fn set(node: &Doc, cordoned: bool, dry_run: DryRun, session: &Session) -> Result<()> {
-    let word = if cordoned { "cordoned" } else { "uncordoned" };
+    let word = word(cordoned);
     let is = node.at("/spec/unschedulable") == &Value::Bool(true);
     if is == cordoned {
         println!("{} already {word}", node.full_name());
         return Ok(());
     }
-    let value = if cordoned { Value::Bool(true) } else { Value::Null };
-    let patch = json!({"spec": {"unschedulable": value}});
     let write_flags = WriteArgs { dry_run, output: None };
-    write_flags.merge(node, &patch, 0, word, session).await
+    write_flags.merge(node, &patch(cordoned), 0, word, session).await
 }

@@ -1,9 +1,9 @@
 //! `dashboard`: serves a web page about the clusters of the contexts on loopback.
-use super::{describe, diff::unified, edit, plugin, rollout};
+use super::{cordon, delete, describe, diff::unified, drain::DrainArgs, edit, history, plan::Change, plugin, rollout};
 use anyhow::{Context, Result};
 use clap::Args;
-use sampan_api::rpc;
-use sampan_dashboard::{Commands, Server};
+use sampan_api::rpc::{self, history_request::About, write_request::Call};
+use sampan_dashboard::{Commands, Maintenance, Server};
 use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_printers::Moment;
@@ -75,6 +75,36 @@ impl Commands for CommandLine {
 
     async fn replace(original: &Doc, edited: &Doc, options: WriteOptions, session: &Session) -> Result<Written> {
         edit::write(original, edited, options, session).await
+    }
+
+    async fn plan(doc: &Doc, maintenance: Option<Maintenance>, session: &Session) -> Result<Value> {
+        let (nodes, mut change) = (std::slice::from_ref(doc), Change::default());
+        match maintenance {
+            None => change.write(&doc.key(), Call::Delete(delete::in_background(doc))).done = Some("deleted"),
+            Some(Maintenance::Cordon) => change = cordon::change(nodes, true),
+            Some(Maintenance::Uncordon) => change = cordon::change(nodes, false),
+            Some(Maintenance::Drain { force }) => {
+                change = DrainArgs::of_dashboard(force).change(nodes, session).await?
+            }
+        }
+        change.value(session).await
+    }
+
+    async fn maintain(node: &Doc, maintenance: Maintenance, session: &Session) -> Result<&'static str> {
+        if let Maintenance::Drain { force } = maintenance {
+            DrainArgs::of_dashboard(force).drain_quietly(node, session).await?;
+            return Ok("drained");
+        }
+        let cordoned = maintenance == Maintenance::Cordon;
+        session.merge(&node.key(), &cordon::patch(cordoned), 0).await?;
+        Ok(cordon::word(cordoned))
+    }
+
+    async fn history(doc: &Doc, session: &Session) -> Result<Value> {
+        let about = About::Key((&doc.key()).into());
+        Ok(history::value(
+            &history::read(about, history::DEFAULT_LIMIT, session).await?,
+        ))
     }
 
     fn diff(old: &str, new: &str) -> String {

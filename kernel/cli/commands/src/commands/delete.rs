@@ -1,25 +1,32 @@
 //! `delete`: deletes objects, and waits until they are gone.
-use super::write_args::DryRun;
+use super::{
+    plan::{self, Change},
+    write_args::DryRun,
+};
 use crate::{
     targets::{self, Scope, Target, TargetArgs},
     time_limit::within,
 };
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use sampan_api::rpc::{self, write_response::Outcome};
+use sampan_api::rpc::{self, write_request::Call, write_response::Outcome};
 use sampan_manifests::doc::{Doc, typed};
-use sampan_output::{formats::merged, progress, terminal};
+use sampan_output::{
+    formats::{Format, merged},
+    progress, terminal,
+};
 use sampan_printers::age;
 use sampan_session::{
     ContextSelection, Session, WatchEvent,
     failure::{self, ErrorTracker},
 };
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 const EXAMPLES: &str = "Examples:
   sampan delete -f web.yaml
   sampan delete deploy/web
   sampan delete pods -l app=web
+  sampan delete namespace shop --plan    # what would go with it
   sampan delete pod stuck --grace-period=0 --force
   sampan delete jobs --all --wait=false";
 
@@ -64,9 +71,11 @@ pub struct DeleteArgs {
     /// Dry-run strategy
     #[arg(long, value_enum, default_value_t, num_args = 0..=1, default_missing_value = "client", require_equals = true)]
     dry_run: DryRun,
-    /// Output format: name
-    #[arg(short = 'o', long, value_parser = ["name"])]
-    output: Option<String>,
+    #[arg(long, help = plan::HELP, conflicts_with_all = ["dry_run", "contexts", "all_contexts"])]
+    pub plan: bool,
+    /// Output format: name; with --plan yaml, json or jsonpath=…
+    #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
+    output: Option<Format>,
     #[command(flatten)]
     pub contexts: ContextSelection,
 }
@@ -83,22 +92,11 @@ enum Cascade {
 
 pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
     let grace = args.grace()?;
-    args.which.check_names(args.all_namespaces, false)?;
-    let scope = Scope {
-        fields: targets::selector(args.field_selector.as_deref()).to_owned(),
-        ..args.which.scope(args.all_namespaces)
-    };
-    if args.all && !scope.labels.is_empty() {
-        bail!("cannot set --all and a selector at the same time");
+    if args.output.as_ref().is_some_and(|format| *format != Format::Name) {
+        bail!("without --plan, the only output format is -o name");
     }
     let mut errors = ErrorTracker::default();
-    let (targets, unknown) = args.targets(session)?;
-    let mut docs = objects(args, targets, session, &scope, &mut errors).await?;
-    if docs.is_empty() && unknown.is_empty() && !errors.failed() && merged::is_active() {
-        terminal::note("nothing to delete");
-    }
-    // Definitions go last: deleting one deletes its objects, whose own deletion would then fail.
-    docs.sort_by_key(|doc| sampan_manifests::custom_kinds::is_definition(&doc.value));
+    let (docs, unknown) = select(args, session, &mut errors).await?;
     if args.force && args.dry_run == DryRun::None && docs.iter().any(|doc| doc.built_in_kind() == "Pod") {
         terminal::warn(
             "Immediate deletion does not wait for confirmation that the running resource has been terminated. \
@@ -137,6 +135,48 @@ pub async fn run(args: &DeleteArgs, session: &Session) -> Result<()> {
         waited?;
     }
     errors.finish()
+}
+
+pub async fn plan(args: &DeleteArgs, session: &Session) -> Result<ExitCode> {
+    let (grace, mut change, mut errors) = (args.grace()?, Change::default(), ErrorTracker::default());
+    let (docs, unknown) = select(args, session, &mut errors).await?;
+    for doc in &docs {
+        change.write(&doc.key(), Call::Delete(args.request(doc, grace)));
+    }
+    unknown.iter().for_each(|error| errors.fail(error));
+    change.show(args.output.as_ref(), session, errors).await
+}
+
+/// Returns the request that deletes this very object, and afterwards its dependents.
+pub fn in_background(doc: &Doc) -> rpc::DeleteRequest {
+    rpc::DeleteRequest {
+        propagation: rpc::Propagation::Background.into(),
+        ..rpc::DeleteRequest::of(&doc.key(), doc.uid())
+    }
+}
+
+/// Returns the objects in the order of their deletion, and an error for each manifest of an unknown kind.
+async fn select(
+    args: &DeleteArgs,
+    session: &Session,
+    errors: &mut ErrorTracker,
+) -> Result<(Vec<Doc>, Vec<anyhow::Error>)> {
+    args.which.check_names(args.all_namespaces, false)?;
+    let scope = Scope {
+        fields: targets::selector(args.field_selector.as_deref()).to_owned(),
+        ..args.which.scope(args.all_namespaces)
+    };
+    if args.all && !scope.labels.is_empty() {
+        bail!("cannot set --all and a selector at the same time");
+    }
+    let (targets, unknown) = args.targets(session)?;
+    let mut docs = objects(args, targets, session, &scope, errors).await?;
+    if docs.is_empty() && unknown.is_empty() && !errors.failed() && merged::is_active() {
+        terminal::note("nothing to delete");
+    }
+    // Definitions go last: deleting one deletes its objects, whose own deletion would then fail.
+    docs.sort_by_key(|doc| sampan_manifests::custom_kinds::is_definition(&doc.value));
+    Ok((docs, unknown))
 }
 
 async fn objects(
@@ -216,22 +256,25 @@ impl DeleteArgs {
         })
     }
 
-    async fn delete(&self, doc: &Doc, grace: Option<u32>, session: &Session) -> Result<Option<Outcome>> {
-        if self.dry_run == DryRun::Client {
-            return Ok(Some(Outcome::Deleted));
-        }
+    fn request(&self, doc: &Doc, grace: Option<u32>) -> rpc::DeleteRequest {
         let propagation = match self.cascade {
             Cascade::Background => rpc::Propagation::Background,
             Cascade::Foreground => rpc::Propagation::Foreground,
             Cascade::Orphan => rpc::Propagation::Orphan,
         };
-        let request = rpc::DeleteRequest {
+        rpc::DeleteRequest {
             propagation: propagation.into(),
             grace_period_seconds: grace,
             dry_run: self.dry_run == DryRun::Server,
             ..rpc::DeleteRequest::of(&doc.key(), doc.uid())
-        };
-        match session.delete(request).await {
+        }
+    }
+
+    async fn delete(&self, doc: &Doc, grace: Option<u32>, session: &Session) -> Result<Option<Outcome>> {
+        if self.dry_run == DryRun::Client {
+            return Ok(Some(Outcome::Deleted));
+        }
+        match session.delete(self.request(doc, grace)).await {
             Ok(written) => {
                 written.warn();
                 Ok(Some(written.outcome))

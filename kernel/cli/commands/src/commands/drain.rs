@@ -1,9 +1,18 @@
 //! `drain`: cordons a node, evicts its pods as their disruption budgets allow, and waits until they are gone.
-use super::{cordon, delete::until_gone, write_args::DryRun};
+use super::{
+    cordon,
+    delete::until_gone,
+    plan::{Change, PlanFlags},
+    write_args::DryRun,
+};
 use crate::time_limit::within;
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::Args;
-use sampan_api::{Reason, pod_model::is_finished, rpc};
+use sampan_api::{
+    Reason,
+    pod_model::is_finished,
+    rpc::{self, write_request::Call},
+};
 use sampan_manifests::doc::{Doc, list};
 use sampan_output::terminal;
 use sampan_printers::age;
@@ -11,15 +20,16 @@ use sampan_session::{
     Session,
     failure::{self, AlreadyReported, ErrorTracker},
 };
-use std::time::Duration;
+use std::{process::ExitCode, time::Duration};
 
 const EXAMPLES: &str = "Examples:
   sampan drain n1
+  sampan drain n1 --plan               # where its pods would go, and what would block
   sampan drain n1 --delete-emptydir-data --grace-period=10 --timeout=5m
   sampan drain n1 --disable-eviction   # ignores disruption budgets
   sampan drain n1 --force              # also pods without a controller";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DrainArgs {
     /// Names of the nodes
@@ -52,10 +62,18 @@ pub struct DrainArgs {
     /// Dry-run strategy
     #[arg(long, value_enum, default_value_t, num_args = 0..=1, default_missing_value = "client", require_equals = true)]
     dry_run: DryRun,
+    #[command(flatten)]
+    planning: PlanFlags,
+    /// True if nothing is printed about the pods.
+    #[arg(skip)]
+    is_quiet: bool,
 }
 
 /// Delay before a retry if the disruption budget does not allow the eviction.
 pub const EVICTION_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// The time after which a drain from the dashboard gives up.
+const DASHBOARD_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The pods of a node, by what happens to them.
 #[derive(Default)]
@@ -67,22 +85,26 @@ struct Sorted {
     with_data: Vec<String>,
 }
 
-pub async fn run(args: DrainArgs, session: &Session) -> Result<()> {
+pub async fn run(args: DrainArgs, session: &Session) -> Result<ExitCode> {
     let mut errors = ErrorTracker::default();
-    for node in cordon::nodes(&args.nodes, args.selector.as_deref(), session, &mut errors).await? {
-        if let Err(error) = drain(&args, &node, session).await {
-            errors.fail(&error.context(format!("unable to drain node \"{}\"", node.name())));
-        }
+    let nodes = cordon::nodes(&args.nodes, args.selector.as_deref(), session, &mut errors).await?;
+    if args.planning.plan {
+        let change = args.change(&nodes, session).await?;
+        return change.show(args.planning.output.as_ref(), session, errors).await;
     }
-    errors.finish()
+    for node in &nodes {
+        errors.note(drain(&args, node, session).await.with_context(|| unable(node)));
+    }
+    errors.finish().map(|()| ExitCode::SUCCESS)
+}
+
+fn unable(node: &Doc) -> String {
+    format!("unable to drain node \"{}\"", node.name())
 }
 
 async fn drain(args: &DrainArgs, node: &Doc, session: &Session) -> Result<()> {
     cordon::set(node, true, args.dry_run, session).await?;
-    let selection = rpc::Selection::of("pods")
-        .with_labels(args.pod_selector.clone().unwrap_or_default())
-        .with_fields(format!("spec.nodeName={}", node.name()));
-    let sorted = args.sort(session.list(&selection).await?.objects)?;
+    let sorted = args.pods(node, session).await?;
     if !sorted.ignored.is_empty() {
         terminal::warn(&format!(
             "ignoring DaemonSet-managed Pods: {}",
@@ -95,19 +117,69 @@ async fn drain(args: &DrainArgs, node: &Doc, session: &Session) -> Result<()> {
             sorted.unmanaged.join(", ")
         ));
     }
-    let evictions = sorted.evict.iter().map(|pod| evict(pod, args, session));
-    let Ok(results) = within(args.timeout, futures::future::join_all(evictions)).await else {
-        bail!(
-            "timed out waiting for pods to terminate after {:?}; the node stays cordoned",
-            args.timeout
-        );
-    };
-    results.into_iter().collect::<Result<Vec<()>>>()?;
+    args.evict_all(&sorted, session).await?;
     println!("{} drained{}", node.full_name(), args.dry_run.suffix());
     Ok(())
 }
 
 impl DrainArgs {
+    /// Returns the flags of a drain from the dashboard. `force` also takes pods without a controller or with local data.
+    pub fn of_dashboard(force: bool) -> Self {
+        DrainArgs {
+            ignore_daemonsets: true,
+            delete_emptydir_data: force,
+            force,
+            grace_period: -1,
+            timeout: DASHBOARD_TIMEOUT,
+            is_quiet: true,
+            ..DrainArgs::default()
+        }
+    }
+
+    /// Drains a node, and prints nothing.
+    pub async fn drain_quietly(&self, node: &Doc, session: &Session) -> Result<()> {
+        session.merge(&node.key(), &cordon::patch(true), 0).await?;
+        self.evict_all(&self.pods(node, session).await?, session).await
+    }
+
+    /// Returns the steps of a drain. All nodes are cordoned first, so the plan shows where their pods end up.
+    pub async fn change(&self, nodes: &[Doc], session: &Session) -> Result<Change<'static>> {
+        let mut change = cordon::change(nodes, true);
+        for node in nodes {
+            for pod in self.pods(node, session).await.with_context(|| unable(node))?.evict {
+                change.write(&pod.key(), Call::Delete(self.eviction(&pod))).done = Some("evicted");
+            }
+        }
+        Ok(change)
+    }
+
+    async fn pods(&self, node: &Doc, session: &Session) -> Result<Sorted> {
+        let selection = rpc::Selection::of("pods")
+            .with_labels(self.pod_selector.clone().unwrap_or_default())
+            .with_fields(format!("spec.nodeName={}", node.name()));
+        self.sort(session.list(&selection).await?.objects)
+    }
+
+    fn eviction(&self, pod: &Doc) -> rpc::DeleteRequest {
+        rpc::DeleteRequest {
+            grace_period_seconds: u32::try_from(self.grace_period).ok(),
+            evict: !self.disable_eviction,
+            dry_run: self.dry_run == DryRun::Server,
+            ..rpc::DeleteRequest::of(&pod.key(), pod.uid())
+        }
+    }
+
+    async fn evict_all(&self, sorted: &Sorted, session: &Session) -> Result<()> {
+        let evictions = sorted.evict.iter().map(|pod| evict(pod, self, session));
+        let Ok(results) = within(self.timeout, futures::future::join_all(evictions)).await else {
+            bail!(
+                "timed out waiting for pods to terminate after {:?}; the node stays cordoned",
+                self.timeout
+            );
+        };
+        results.into_iter().collect()
+    }
+
     /// # Errors
     /// If there are pods that need another flag to be deleted; names the pods and the flags.
     fn sort(&self, pods: Vec<Doc>) -> Result<Sorted> {
@@ -167,19 +239,15 @@ impl DrainArgs {
 /// Evicts a pod as soon as its disruption budgets allow it, and waits until it is gone. A dry run does not wait: it
 /// fails if a budget does not allow the eviction now.
 async fn evict(pod: &Doc, args: &DrainArgs, session: &Session) -> Result<()> {
-    println!("evicting pod {}{}", pod.key().path(), args.dry_run.suffix());
+    if !args.is_quiet {
+        println!("evicting pod {}{}", pod.key().path(), args.dry_run.suffix());
+    }
     if args.dry_run == DryRun::Client {
         return Ok(());
     }
     let is_dry_run = args.dry_run == DryRun::Server;
-    let request = rpc::DeleteRequest {
-        grace_period_seconds: u32::try_from(args.grace_period).ok(),
-        evict: !args.disable_eviction,
-        dry_run: is_dry_run,
-        ..rpc::DeleteRequest::of(&pod.key(), pod.uid())
-    };
     loop {
-        match session.delete(request.clone()).await {
+        match session.delete(args.eviction(pod)).await {
             Ok(_) if is_dry_run => {}
             Ok(_) => until_gone(pod, session).await?,
             Err(error) if failure::is_not_found(&error) => {}
@@ -197,7 +265,7 @@ async fn evict(pod: &Doc, args: &DrainArgs, session: &Session) -> Result<()> {
             }
             Err(error) => return Err(error),
         }
-        if !is_dry_run {
+        if !is_dry_run && !args.is_quiet {
             println!("{} evicted", pod.full_name());
         }
         return Ok(());

@@ -1,19 +1,24 @@
 //! `scale`: sets the number of replicas.
-use super::write_args::WriteArgs;
+use super::{
+    plan::{self, Change},
+    write_args::{DryRun, WriteArgs},
+};
 use crate::targets::TargetArgs;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use sampan_api::rpc;
+use sampan_api::rpc::{self, write_request::Call};
 use sampan_manifests::doc::Doc;
 use sampan_session::{
     Session,
     failure::{ErrorTracker, is_forbidden},
 };
 use serde_json::{Value, json};
+use std::process::ExitCode;
 
 const EXAMPLES: &str = "Examples:
   sampan scale deploy/web --replicas=3
   sampan scale rs/web-6d4cf56db6 --current-replicas=2 --replicas=0
+  sampan scale deploy/web --replicas=30 --plan    # whether the pods would fit
   sampan scale deploy --all --replicas=1";
 
 #[derive(Debug, Args)]
@@ -30,6 +35,8 @@ pub struct ScaleArgs {
     /// Select all resources of the specified types
     #[arg(long)]
     all: bool,
+    #[arg(long, help = plan::HELP, conflicts_with = "dry_run")]
+    plan: bool,
     #[command(flatten)]
     write_flags: WriteArgs,
 }
@@ -45,17 +52,36 @@ fn check_current(args: &ScaleArgs, doc: &Doc, now: i64) -> Result<()> {
     }
 }
 
+fn patch_of_subresource(args: &ScaleArgs, doc: &Doc) -> rpc::PatchRequest {
+    rpc::PatchRequest {
+        key: Some(rpc::Key::from(&doc.key())),
+        subresource: "scale".to_owned(),
+        r#type: rpc::PatchType::Merge.into(),
+        patch: json!({"spec": {"replicas": args.replicas}}).to_string().into(),
+        ..Default::default()
+    }
+}
+
+/// Returns the patch for a plan. A dry run checks `--current-replicas`, and tells whether the user may write the subresource.
+async fn planned_patch(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result<rpc::PatchRequest> {
+    let mut patch = patch_of_subresource(args, doc);
+    match write_subresource(args, doc, session).await {
+        Err(error) if !doc.built_in_kind().is_empty() && is_forbidden(&error) => {
+            check_current(args, doc, doc.at("/spec/replicas").as_i64().unwrap_or(1))?;
+            patch.subresource.clear();
+        }
+        tried => tried?,
+    }
+    Ok(patch)
+}
+
 /// Scales through the subresource, with the verbs of kubectl: a role may allow scaling and no other change.
 async fn write_subresource(args: &ScaleArgs, doc: &Doc, session: &Session) -> Result<()> {
     let (key, subresource) = (Some(rpc::Key::from(&doc.key())), "scale".to_owned());
     let (is_sent, dry_run) = (!args.write_flags.on_client(), args.write_flags.on_server());
     let mut patch = rpc::PatchRequest {
-        key: key.clone(),
-        subresource: subresource.clone(),
-        r#type: rpc::PatchType::Merge.into(),
-        patch: json!({"spec": {"replicas": args.replicas}}).to_string().into(),
         dry_run,
-        ..Default::default()
+        ..patch_of_subresource(args, doc)
     };
     if args.current_replicas.is_none() {
         if is_sent {
@@ -145,9 +171,12 @@ async fn objects(args: &ScaleArgs, session: &Session, errors: &mut ErrorTracker)
     }
 }
 
-pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
+pub async fn run(mut args: ScaleArgs, session: &Session) -> Result<ExitCode> {
     args.which.check_names(false, args.all)?;
-    let mut errors = ErrorTracker::default();
+    if args.plan {
+        args.write_flags.dry_run = DryRun::Server;
+    }
+    let (mut change, mut errors) = (Change::default(), ErrorTracker::default());
     for doc in objects(&args, session, &mut errors).await? {
         // The server knows whether a custom kind has the subresource.
         if !matches!(
@@ -158,9 +187,14 @@ pub async fn run(args: ScaleArgs, session: &Session) -> Result<()> {
                 "cannot scale {}: only deployments, replica sets, stateful sets and replication controllers can be scaled",
                 doc.full_name()
             ));
-            continue;
+        } else if !args.plan {
+            errors.note(scale(&args, doc, session).await);
+        } else if let Some(patch) = errors.note(planned_patch(&args, &doc, session).await) {
+            change.write(&doc.key(), Call::Patch(patch)).done = Some("scaled");
         }
-        errors.note(scale(&args, doc, session).await);
     }
-    errors.finish()
+    if args.plan {
+        return change.show(args.write_flags.output.as_ref(), session, errors).await;
+    }
+    errors.finish().map(|()| ExitCode::SUCCESS)
 }

@@ -29,9 +29,10 @@ use sampan_api::{
     Key, Reason, kinds,
     rpc::{
         self, WriteResponse, certificates_client::CertificatesClient, cluster_client::ClusterClient,
-        keys_client::KeysClient, membership_client::MembershipClient, objects_client::ObjectsClient,
-        plugins_client::PluginsClient, runtime_client::RuntimeClient, trust_client::TrustClient,
-        volumes_client::VolumesClient, write_response::Outcome,
+        history_client::HistoryClient, keys_client::KeysClient, membership_client::MembershipClient,
+        objects_client::ObjectsClient, planning_client::PlanningClient, plugins_client::PluginsClient,
+        runtime_client::RuntimeClient, trust_client::TrustClient, volumes_client::VolumesClient,
+        write_response::Outcome,
     },
 };
 use sampan_manifests::doc::Doc;
@@ -157,6 +158,14 @@ impl Session {
 
     pub fn cluster(&self) -> ClusterClient<Connection> {
         ClusterClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
+    }
+
+    pub fn history(&self) -> HistoryClient<Connection> {
+        HistoryClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
+    }
+
+    pub fn planning(&self) -> PlanningClient<Connection> {
+        PlanningClient::new(self.channel()).max_decoding_message_size(MAX_RESPONSE)
     }
 
     pub fn keys(&self) -> KeysClient<Connection> {
@@ -300,15 +309,18 @@ impl Session {
     /// # Errors
     /// As [`Session::once`].
     pub async fn apply(&self, value: &Value, options: WriteOptions) -> Result<Written> {
-        let default_namespace = self.namespace.clone();
-        let request = rpc::ApplyRequest {
-            json: value.to_string().into(),
-            default_namespace,
-            dry_run: options.dry_run,
-            field_validation: options.unknown.into(),
-        };
+        let request = self.apply_request(value, options);
         let apply = || async { self.objects().apply(request.clone()).await };
         Written::of(self.retry(apply).await?)
+    }
+
+    pub fn apply_request(&self, value: &Value, options: WriteOptions) -> rpc::ApplyRequest {
+        rpc::ApplyRequest {
+            json: value.to_string().into(),
+            default_namespace: self.namespace.clone(),
+            dry_run: options.dry_run,
+            field_validation: options.unknown.into(),
+        }
     }
 
     /// # Errors

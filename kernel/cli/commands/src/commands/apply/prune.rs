@@ -1,5 +1,5 @@
 //! `apply --prune`: deletes the objects that an earlier `apply` created and that the manifests no longer have.
-use crate::commands::write_args::WriteArgs;
+use crate::commands::{delete::in_background, write_args::WriteArgs};
 use anyhow::{Result, anyhow, bail};
 use sampan_api::{Key, KindInfo, kinds, rpc};
 use sampan_manifests::doc::{Doc, LAST_APPLIED};
@@ -54,16 +54,16 @@ impl Pruning {
         })
     }
 
-    /// Deletes the objects that were not applied, in the namespaces of those that were. `unselected` are the objects whose
+    /// Returns the objects that were not applied, in the namespaces of those that were. `unselected` are the objects whose
     /// manifests do not match the selector. They are kept, although their stored labels may still match.
-    pub async fn run(
+    pub async fn find(
         &self,
         applied: &BTreeSet<Key>,
         unselected: &BTreeSet<Key>,
-        write_flags: &WriteArgs,
         session: &Session,
         errors: &mut ErrorTracker,
-    ) {
+    ) -> Vec<Doc> {
+        let mut found = Vec::new();
         let mut namespaces: BTreeSet<&str> = applied.iter().map(|key| &*key.namespace).collect();
         namespaces.remove("");
         let no_namespace = BTreeSet::from([""]);
@@ -72,12 +72,11 @@ impl Pruning {
             for namespace in scopes {
                 let selection = rpc::Selection::within(kind.resource, namespace).with_labels(self.labels.clone());
                 let listing = errors.note(session.list(&selection).await).unwrap_or_default();
-                let superfluous = |doc: &&Doc| is_superfluous(doc, applied) && !unselected.contains(&doc.identity());
-                for doc in listing.objects.iter().filter(superfluous) {
-                    errors.note(delete(doc, write_flags, session).await);
-                }
+                let superfluous = |doc: &Doc| is_superfluous(doc, applied) && !unselected.contains(&doc.identity());
+                found.extend(listing.objects.into_iter().filter(superfluous));
             }
         }
+        found
     }
 }
 
@@ -100,12 +99,11 @@ fn is_superfluous(doc: &Doc, applied: &BTreeSet<Key>) -> bool {
     !is_being_deleted && was_applied && !applied.contains(&doc.identity())
 }
 
-async fn delete(doc: &Doc, write_flags: &WriteArgs, session: &Session) -> Result<()> {
+pub async fn delete(doc: &Doc, write_flags: &WriteArgs, session: &Session) -> Result<()> {
     if !write_flags.on_client() {
         let request = rpc::DeleteRequest {
-            propagation: rpc::Propagation::Background.into(),
             dry_run: write_flags.on_server(),
-            ..rpc::DeleteRequest::of(&doc.key(), doc.uid())
+            ..in_background(doc)
         };
         match session.delete(request).await {
             // Another client has deleted it since.

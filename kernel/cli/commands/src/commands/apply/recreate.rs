@@ -1,5 +1,5 @@
 //! `apply --force`: deletes an object and creates it again if an immutable field differs.
-use crate::commands::delete::until_gone;
+use crate::commands::delete::{in_background, until_gone};
 use anyhow::{Context, Result, bail};
 use sampan_api::{
     ApiError, Reason,
@@ -24,17 +24,29 @@ pub fn would_help(error: &anyhow::Error) -> bool {
     })
 }
 
+/// Returns the deletion that has to come before the apply of a manifest, as a dry run tells.
+pub async fn needed_deletion(
+    doc: &Doc,
+    options: WriteOptions,
+    session: &Session,
+) -> Result<Option<rpc::DeleteRequest>> {
+    let dry_run = WriteOptions {
+        dry_run: true,
+        ..options
+    };
+    match session.apply(&doc.value, dry_run).await {
+        Err(error) if would_help(&error) => Ok(Some(in_background(&session.get(&doc.key()).await?))),
+        _ => Ok(None),
+    }
+}
+
 /// Deletes the stored object and applies the manifest. If that fails, the old object is created again.
 ///
 /// # Errors
 /// If the old object cannot be deleted, or the new one is refused.
 pub async fn recreate(doc: &Doc, options: WriteOptions, session: &Session) -> Result<Written> {
     let stored = session.get(&doc.key()).await?;
-    let request = rpc::DeleteRequest {
-        propagation: rpc::Propagation::Background.into(),
-        ..rpc::DeleteRequest::of(&stored.key(), stored.uid())
-    };
-    session.delete(request).await?;
+    session.delete(in_background(&stored)).await?;
     let name = stored.full_name();
     match tokio::time::timeout(DELETION_TIMEOUT, until_gone(&stored, session)).await {
         Ok(gone) => gone.with_context(|| format!("{name} is being deleted: apply it again once it is gone"))?,

@@ -1,7 +1,7 @@
 //! The flags with which `apply` and `diff` select server-side apply.
 use anyhow::{Result, bail};
 use clap::{ArgAction, Args};
-use sampan_api::rpc::{FieldValidation, ServerSideApplyRequest};
+use sampan_api::rpc::{FieldValidation, ServerSideApplyRequest, write_request::Call};
 use sampan_manifests::doc::Doc;
 use sampan_session::{Session, WriteOptions, Written};
 
@@ -44,14 +44,26 @@ impl ServerSideArgs {
         if !self.server_side {
             return session.apply(&doc.value, options).await;
         }
-        let request = ServerSideApplyRequest {
+        session.server_side_apply(&self.request(doc, options, session)).await
+    }
+
+    /// Returns the call that [`Self::apply`] makes.
+    pub fn call(&self, doc: &Doc, options: WriteOptions, session: &Session) -> Call {
+        if self.server_side {
+            Call::ServerSideApply(self.request(doc, options, session))
+        } else {
+            Call::Apply(session.apply_request(&doc.value, options))
+        }
+    }
+
+    fn request(&self, doc: &Doc, options: WriteOptions, session: &Session) -> ServerSideApplyRequest {
+        ServerSideApplyRequest {
             json: doc.value.to_string().into(),
             default_namespace: session.namespace.clone(),
             dry_run: options.dry_run,
             field_manager: self.field_manager.as_deref().unwrap_or(DEFAULT_MANAGER).to_owned(),
             force: self.force_conflicts,
             ..ServerSideApplyRequest::default()
-        };
-        session.server_side_apply(&request).await
+        }
     }
 }

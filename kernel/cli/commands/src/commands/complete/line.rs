@@ -5,8 +5,9 @@ use clap::{Arg, Command};
 const CLUSTER_FLAGS: [&str; 4] = ["namespace", "context", "server", "config"];
 
 /// Commands whose arguments are TYPE NAME or TYPE/NAME, and groups of such commands.
-const OF_OBJECTS: [&str; 15] = [
+const OF_OBJECTS: [&str; 16] = [
     "autoscale",
+    "history",
     "get",
     "describe",
     "explain",

@@ -12,7 +12,10 @@ mod registry;
 
 pub use diff::value as diff_value;
 
-use super::write_args::WriteArgs;
+use super::{
+    plan::{self, Change},
+    write_args::WriteArgs,
+};
 use activation::ActivationArgs;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
@@ -32,7 +35,7 @@ use sampan_output::{
     progress::{self, size},
 };
 use sampan_printers::columns::short_digest;
-use sampan_session::{Global, Session, plugin_upload::chunks};
+use sampan_session::{Global, Session, failure::ErrorTracker, plugin_upload::chunks};
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 const EXAMPLES: &str = "Examples:
@@ -97,9 +100,12 @@ enum Verb {
     },
     /// Make a plugin the active one of its slot, and wait until it is in use
     #[command(
-        after_help = "Examples:\n  sampan plugin activate binpack\n  sampan plugin activate binpack --timeout=5m"
+        after_help = "Examples:\n  sampan plugin activate binpack\n  sampan plugin activate binpack --timeout=5m\n  \
+            sampan plugin activate my-operator --plan"
     )]
     Activate {
+        #[arg(long, help = plan::HELP)]
+        plan: bool,
         #[command(flatten)]
         args: NameArgs,
         #[command(flatten)]
@@ -204,6 +210,16 @@ pub async fn run(args: PluginArgs, global: &Global) -> Result<ExitCode> {
         Verb::Replay(args) => return replay::run(&args),
         Verb::Record(args) => record::run(args, &global.session()?).await?,
         Verb::Push(args) => registry::push(args).await?,
+        Verb::Activate { args, plan: true, .. } => {
+            let (key, mut change) = (
+                sampan_api::Key::new(sampan_api::plugin::RESOURCE, "", &args.name),
+                Change::default(),
+            );
+            change.add(&key, rpc::plan_step::Action::Activate(args.name)).done = Some("activated");
+            return change
+                .show(args.output.as_ref(), &global.session()?, ErrorTracker::default())
+                .await;
+        }
         verb => ask(verb, global).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -225,7 +241,7 @@ async fn ask(verb: Verb, global: &Global) -> Result<()> {
         Verb::Install(args) => return install::run(args, session).await,
         Verb::List { output } => return list::list(output, session).await,
         Verb::Describe { name } => return list::describe(&name, session).await,
-        Verb::Activate { args, waiting } => {
+        Verb::Activate { args, waiting, .. } => {
             let active = session.once(client.activate(request(&args))).await?;
             let active = waiting.wait(Doc::from_message(&active)?, session).await?;
             print_result(&args, &active, "activated")?;

@@ -1,0 +1,208 @@
+//! `history`: who has changed an object and how, or what a plugin has done.
+use crate::{
+    object_names::{short, with_key},
+    targets,
+};
+use anyhow::{Result, bail, ensure};
+use clap::Args;
+use sampan_api::{
+    Key,
+    rpc::{self, HistoryRecord, HistoryResponse, history_record::Action, history_request::About},
+    time::Timestamp,
+};
+use sampan_output::{Table, formats::Format, terminal};
+use sampan_session::Session;
+use serde_json::{Value, json};
+
+const EXAMPLES: &str = "Examples:
+  sampan history deploy/web
+  sampan history pod web-6d4cf56db6-x7k2p     # also after its deletion
+  sampan history --plugin garbage-collector
+  sampan history secret/db -o json
+
+For the revisions of a workload's pod template, use `sampan rollout history`.";
+
+/// The number of changes without `--limit`.
+pub const DEFAULT_LIMIT: u32 = 100;
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct HistoryArgs {
+    /// The object, as TYPE/NAME or TYPE NAME
+    #[arg(value_name = "TYPE/NAME", num_args = 1..=2, required_unless_present = "plugin")]
+    args: Vec<String>,
+    /// List the changes that this plugin has made, in all namespaces
+    #[arg(long, value_name = "NAME", conflicts_with = "args")]
+    plugin: Option<String>,
+    /// Number of the newest changes to show
+    #[arg(long, default_value_t = DEFAULT_LIMIT, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    limit: u32,
+    /// Output format: yaml, json, jsonpath=…
+    #[arg(short = 'o', long, value_name = "FORMAT", value_parser = Format::parse)]
+    output: Option<Format>,
+}
+
+pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
+    let subject = match &args.plugin {
+        Some(name) => Key::new(sampan_api::plugin::RESOURCE, "", name),
+        None => key(&args.args, &session.namespace)?,
+    };
+    let about = args.plugin.clone().map_or(About::Key((&subject).into()), About::Plugin);
+    let history = read(about, args.limit, session).await?;
+    let name = short(&(&subject).into(), "");
+    if history.records.is_empty() {
+        let exists = session.find(&subject).await.map_or(true, |found| found.is_some());
+        ensure!(
+            exists,
+            "{name} does not exist, and has no history. {}",
+            notes(&history).join(" ")
+        );
+    }
+    match args.output.filter(|format| !format.is_table()) {
+        Some(format) => print!("{}", format.value(&value(&history))?),
+        None if history.records.is_empty() => {
+            let by = if args.plugin.is_some() { "by" } else { "of" };
+            terminal::note(&format!("No change {by} {name} is recorded."));
+        }
+        None => print!("{}", table(&history, args.plugin.is_some(), &session.namespace)),
+    }
+    if history.has_more {
+        terminal::note("There are older changes: raise --limit to see them.");
+    }
+    notes(&history).iter().for_each(|note| terminal::note(note));
+    Ok(())
+}
+
+fn key(args: &[String], namespace: &str) -> Result<Key> {
+    match targets::parse(args).as_deref() {
+        Ok([targets::Target { kind, name: Some(name) }]) => Ok(targets::key(kind, namespace, name)),
+        Ok(_) => bail!("name one object, as in `sampan history deploy/web`"),
+        // The definition of a custom kind may be gone, too. Only its full name says which one is meant.
+        Err(error) => match args.join("/").split_once('/') {
+            Some((resource, name)) if resource.matches('.').count() > 1 => Ok(Key::new(resource, namespace, name)),
+            _ => bail!("{error:#}"),
+        },
+    }
+}
+
+pub async fn read(about: About, limit: u32, session: &Session) -> Result<HistoryResponse> {
+    let request = rpc::HistoryRequest {
+        about: Some(about),
+        limit,
+    };
+    let read = || async { session.history().read(request.clone()).await };
+    session.retry(read).await
+}
+
+/// Returns the sentences about what the journal may lack.
+fn notes(history: &HistoryResponse) -> Vec<String> {
+    let time = Timestamp::from_millis;
+    let mut notes = vec![match history.since_ms {
+        0 => format!("The journal of the server {} is empty.", history.server),
+        since => format!(
+            "The journal of the server {} reaches back to {}.",
+            history.server,
+            time(since)
+        ),
+    }];
+    let gap = |gap: &rpc::Period| format!("It may lack changes from {} to {}.", time(gap.from_ms), time(gap.to_ms));
+    notes.extend(history.gaps.iter().map(gap));
+    if !history.problem.is_empty() {
+        notes.push(format!("It records nothing now: {}.", history.problem));
+    }
+    notes
+}
+
+fn action(record: &HistoryRecord) -> &'static str {
+    match record.action() {
+        Action::Created => "created",
+        Action::Changed | Action::Unspecified => "changed",
+        Action::Deleting => "deleting",
+        Action::Deleted => "deleted",
+    }
+}
+
+/// Returns the author in words, such as `plugin replicaset 0.4.0, for rs/web-5d8f`.
+fn author(record: &HistoryRecord, namespace: &str) -> String {
+    let origin = record.origin.clone().unwrap_or_default();
+    if !origin.plugin.is_empty() {
+        let version = if origin.version.is_empty() {
+            &origin.digest
+        } else {
+            &origin.version
+        };
+        let reconciled = origin.reconciled.map(|key| format!(", for {}", short(&key, namespace)));
+        format!("plugin {} {version}{}", origin.plugin, reconciled.unwrap_or_default())
+    } else if !origin.impersonator.is_empty() {
+        format!("{}, as {}", origin.impersonator, origin.user)
+    } else if !origin.user.is_empty() {
+        origin.user
+    } else if !origin.component.is_empty() {
+        format!("server ({})", origin.component)
+    } else {
+        "<unknown>".to_owned()
+    }
+}
+
+fn table(history: &HistoryResponse, names_objects: bool, namespace: &str) -> String {
+    let headers = ["TIME", "OBJECT", "ACTION", "BY", "CHANGES"];
+    let is_shown = |column: usize| names_objects || column != 1;
+    let mut table = Table::new((0..headers.len()).filter(|at| is_shown(*at)).map(|at| headers[at]));
+    for record in &history.records {
+        let or_none = |text: &str| if text.is_empty() { "<none>" } else { text }.to_owned();
+        let change = |change: &rpc::FieldChange| {
+            format!(
+                "{}: {} -> {}",
+                change.path,
+                or_none(&change.before),
+                or_none(&change.after)
+            )
+        };
+        let mut changes: Vec<String> = record.changes.iter().map(change).collect();
+        changes.extend((record.omitted > 0).then(|| format!("and {} more fields", record.omitted)));
+        let mut cells = [
+            Timestamp::from_millis(record.time_ms).to_string(),
+            short(&record.key.clone().unwrap_or_default(), namespace),
+            action(record).to_owned(),
+            author(record, namespace),
+            String::new(),
+        ];
+        changes.resize(changes.len().max(1), String::new());
+        for change in changes {
+            cells[4] = change;
+            let cells = std::mem::take(&mut cells).into_iter().enumerate();
+            table.row(cells.filter(|(at, _)| is_shown(*at)).map(|(_, cell)| cell));
+        }
+    }
+    table.to_text(true)
+}
+
+/// Returns what `-o json` prints. `docs/reference/history.md` describes the fields.
+pub fn value(history: &HistoryResponse) -> Value {
+    let time = Timestamp::from_millis;
+    let given = |text: &str| Value::from(Some(text).filter(|text| !text.is_empty()));
+    let record = |record: &HistoryRecord| {
+        let key = record.key.clone().unwrap_or_default();
+        let origin = record.origin.clone().unwrap_or_default();
+        let mut origin = json!({"user": origin.user, "impersonator": origin.impersonator, "plugin": origin.plugin,
+            "version": origin.version, "digest": origin.digest, "component": origin.component,
+            "reconciled": origin.reconciled.map(|key| with_key(&key, Value::Null))});
+        if let Value::Object(fields) = &mut origin {
+            fields.retain(|_, value| !value.is_null() && *value != "");
+        }
+        let change = |change: &rpc::FieldChange| json!({"path": change.path, "before": given(&change.before), "after": given(&change.after)});
+        let fields = json!({"uid": record.uid, "revision": record.revision, "time": time(record.time_ms), "action": action(record),
+            "by": author(record, &key.namespace), "origin": origin,
+            "changes": Value::from_iter(record.changes.iter().map(change)), "omitted": record.omitted});
+        with_key(&key, fields)
+    };
+    let gap = |gap: &rpc::Period| json!({"from": time(gap.from_ms), "to": time(gap.to_ms)});
+    json!({
+        "records": Value::from_iter(history.records.iter().map(record)),
+        "hasMore": history.has_more,
+        "server": history.server,
+        "since": (history.since_ms > 0).then(|| time(history.since_ms)),
+        "gaps": Value::from_iter(history.gaps.iter().map(gap)),
+        "problem": given(&history.problem),
+    })
+}
