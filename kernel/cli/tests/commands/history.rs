@@ -60,6 +60,18 @@ fn the_history_names_users_and_plugins_also_after_a_crash() {
 }
 
 #[test]
+fn the_history_of_a_custom_object_outlasts_its_definition() {
+    let stage = TestServer::new();
+    assert_eq!(stage.feed("apply -f -", super::plans::WIDGETS).code, 0);
+    assert_eq!(records(&stage, "widget/one")[0]["action"], "created");
+    stage.ok("delete crd widgets.example.com");
+    assert_eq!(
+        records(&stage, "widgets.example.com/one").last().unwrap()["action"],
+        "deleted"
+    );
+}
+
+#[test]
 fn the_history_needs_the_right_to_get_and_has_no_value_of_a_secret() {
     let stage = TestServer::new();
     stage.ok("create secret generic key --from-literal=password=first");

@@ -44,7 +44,7 @@ spec:
     spec: {containers: [{name: web, image: web:1, resources: {requests: {cpu: 500m}}}]}
 ";
 
-const WIDGETS: &str = "
+pub const WIDGETS: &str = "
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: widgets.example.com}
@@ -183,4 +183,115 @@ fn a_plugin_that_fails_in_a_plan_is_not_rolled_back() {
     assert_plan(&stage.feed("apply --plan -f -", &roomy), 2, &["plugin/loop fails"]);
     assert_eq!(mode(), "Active");
     assert!(!stage.ok("events -A").contains("RolledBack"));
+}
+
+/// Reports a pod as ready, as its node would.
+fn start(stage: &TestServer, pod: &str) {
+    stage.until(&format!("get pod {pod} -o jsonpath={{.spec.nodeName}}"), |node| {
+        node == "n1"
+    });
+    let status = json!({"status": {"phase": "Running", "podIP": "10.1.1.1", "podIPs": [{"ip": "10.1.1.1"}],
+        "conditions": [{"type": "Ready", "status": "True"}]}});
+    stage.ok(&format!(
+        "patch pod {pod} --subresource=status --type=merge -p {status}"
+    ));
+}
+
+#[test]
+fn a_plan_finds_the_settings_and_ports_that_pods_lack() {
+    let stage = server_with_a_node();
+    let container = json!({"name": "c", "image": "a:1", "ports": [{"name": "http", "containerPort": 80}],
+        "env": [{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "settings", "key": "mode"}}}]});
+    let spec = json!({"restartPolicy": "Never", "containers": [container]});
+    let job_spec = json!({"activeDeadlineSeconds": 60, "template": {"spec": spec}});
+    let object = |version, kind, spec: &Value| {
+        json!({"apiVersion": version, "kind": kind, "metadata": {"name": "a", "labels": {"app": "a"}}, "spec": spec})
+            .to_string()
+    };
+    let (job, plan) = (object("batch/v1", "Job", &job_spec), |manifest: &str| {
+        stage.feed("apply --plan -f -", manifest)
+    });
+    assert_plan(&plan(&job), 2, &["the ConfigMap settings does not exist"]);
+    stage.ok("create configmap settings --from-literal=mode=fast");
+    assert_plan(&plan(&job), 0, &["job/a 1 pod created"]);
+    assert_plan(&plan(&job.replace("mode", "mdoe")), 2, &["settings has no key mdoe"]);
+    stage.ok("create quota few --hard=pods=2");
+    let cron = object(
+        "batch/v1",
+        "CronJob",
+        &json!({"schedule": "* * * * *", "jobTemplate": {"spec": job_spec}}),
+    );
+    assert_plan(&plan(&cron), 0, &["not simulated: the later Jobs of the cronjob a"]);
+
+    let service = object(
+        "v1",
+        "Service",
+        &json!({"selector": {"app": "a"}, "ports": [{"port": 80, "targetPort": "http"}]}),
+    );
+    for manifest in [&object("v1", "Pod", &spec), &service] {
+        assert_plan(&stage.feed("apply -f -", manifest), 0, &[]);
+    }
+    start(&stage, "a");
+    stage.until("get endpointslices", |slices| slices.contains("10.1.1.1"));
+    assert_plan(
+        &plan(&service.replace("http", "htpp")),
+        2,
+        &["svc/a no endpoints for the port 80"],
+    );
+    assert_plan(
+        &stage.run("delete cm settings --plan"),
+        2,
+        &["pod/a runs on, but could not start again"],
+    );
+}
+
+const DATABASE: &str = "
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: disk, annotations: {pv.kubernetes.io/provisioned-by: example.com}}
+spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], persistentVolumeReclaimPolicy: Delete, storageClassName: given, hostPath: {path: /disk}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  serviceName: db
+  selector: {matchLabels: {app: db}}
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}
+  template:
+    metadata: {labels: {app: db}}
+    spec: {containers: [{name: db, image: db:1, volumeMounts: [{name: data, mountPath: /var/db}]}]}
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {storageClassName: given, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+";
+
+#[test]
+fn a_plan_tells_of_data_also_while_a_node_is_away() {
+    let stage = server_with_a_node();
+    assert_plan(&stage.feed("apply -f -", DATABASE), 0, &[]);
+    stage.until("get pods -o name", |pods| pods.contains("db-0"));
+    start(&stage, "db-0");
+    let renamed = DATABASE.replace("name: data", "name: files");
+    assert_plan(
+        &stage.feed("apply --plan -f -", &renamed),
+        2,
+        &["pvc/data-db-0 keeps its data, but statefulset db no longer uses it and"],
+    );
+    assert_plan(
+        &stage.run("scale sts/db --replicas=0 --plan"),
+        2,
+        &["pv/disk DATA DELETED by its driver"],
+    );
+    stage.ok(r#"patch node n1 --subresource=status --type=merge -p {"status":{"conditions":[{"type":"Ready","status":"Unknown"}]}}"#);
+    assert_plan(
+        &stage.run("scale sts/db --replicas=0 --plan"),
+        2,
+        &["pv/disk DATA DELETED later"],
+    );
+    assert_plan(
+        &stage.run("drain n1 --plan"),
+        2,
+        &["the deletion of 1 pod does not end"],
+    );
 }

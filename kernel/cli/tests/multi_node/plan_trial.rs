@@ -5,7 +5,6 @@ mod changes;
 use changes::Change;
 use harness::{
     network::{Network, possible},
-    test_server::TIMEOUT,
     throwaway::Home,
     tools::{busybox, have},
 };
@@ -21,6 +20,9 @@ const KINDS: &str = "ns,deploy,rs,sts,ds,pods,svc,endpointslices,pvc,pv,quota,pd
 
 /// No event says that all controllers are done, so the cluster counts as settled when nothing has changed for this time.
 const QUIET: Duration = Duration::from_millis(400);
+
+/// A controller whose pods were refused tries again within a minute.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The objects by their uid.
 type Objects = BTreeMap<String, Value>;
@@ -98,7 +100,7 @@ fn settled(home: &Home, expected: &Counts) -> Objects {
         thread::sleep(QUIET);
         let now = read(home);
         let is_as_planned = counts(&now) == *expected && !now.values().any(is_busy);
-        if (now == last && is_as_planned) || began.elapsed() > TIMEOUT / 2 {
+        if (now == last && is_as_planned) || began.elapsed() > SETTLE_TIMEOUT {
             return now;
         }
         last = now;
@@ -141,13 +143,13 @@ fn plan_and_make(home: &Home, Change { words, manifests }: &Change) -> Value {
     let planned = home.command(&format!("{words} --plan -o json")).output().unwrap();
     let plan: Value = serde_json::from_slice(&planned.stdout).unwrap_or_else(|_| panic!("{words}: {planned:?}"));
     let is_blocked = items(&plan["steps"]).iter().any(|step| step["result"] == "blocked");
-    let patience = match words.split(' ').next().unwrap() {
+    let waiting = match words.split(' ').next().unwrap() {
         "delete" => "--wait=false",
         "drain" if is_blocked => "--timeout=12s",
         "drain" => "--timeout=60s",
         _ => "",
     };
-    let made = home.command(&format!("{words} {patience}")).output().unwrap();
+    let made = home.command(&format!("{words} {waiting}")).output().unwrap();
     if !words.starts_with("drain") {
         let is_refused = planned.status.code() == Some(1);
         assert_eq!(is_refused, !made.status.success(), "{words}: {planned:?}, {made:?}");
@@ -192,6 +194,11 @@ fn plans_foresee_what_random_changes_do() {
         "Of {count} plans, {incomplete} have missed a deletion, and {miscounted} have other counts. Effects: {types:?}"
     );
     assert!(incomplete == 0 && miscounted <= count.div_ceil(100) && types.contains_key("Pods"));
+    let lost = home.command("plan --lose-node server-2,server-3").output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&lost.stdout).contains("NO MAJORITY, with 1 of 3"),
+        "{lost:?}"
+    );
     history_outlasts_the_leader(&home);
 }
 

@@ -231,15 +231,17 @@ pub async fn plan(args: &ApplyArgs, session: &Session) -> Result<ExitCode> {
         if args.force
             && let Some(deletion) = recreate::needed_deletion(doc, options, session).await?
         {
-            change.write(&doc.key(), Call::Delete(deletion)).waits = true;
+            change.write(&doc.identity(), Call::Delete(deletion)).waits = true;
         }
-        change.write(&doc.key(), args.mode.call(doc, options, session)).manifest = Some(manifest);
+        change
+            .write(&doc.identity(), args.mode.call(doc, options, session))
+            .manifest = Some(manifest);
     }
     sorted.unknown.iter().for_each(|error| errors.fail(error));
     if let Some(pruning) = pruning.filter(|_| !errors.failed()) {
         let applied = sorted.ready.iter().map(|ready| ready.doc.identity()).collect();
         for doc in pruning.find(&applied, &sorted.unselected, session, &mut errors).await {
-            change.write(&doc.key(), Call::Delete(in_background(&doc))).done = Some("pruned");
+            change.write(&doc.identity(), Call::Delete(in_background(&doc))).done = Some("pruned");
         }
     }
     change.show(args.write_flags.output.as_ref(), session, errors).await

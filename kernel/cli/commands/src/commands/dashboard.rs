@@ -80,7 +80,11 @@ impl Commands for CommandLine {
     async fn plan(doc: &Doc, maintenance: Option<Maintenance>, session: &Session) -> Result<Value> {
         let (nodes, mut change) = (std::slice::from_ref(doc), Change::default());
         match maintenance {
-            None => change.write(&doc.key(), Call::Delete(delete::in_background(doc))).done = Some("deleted"),
+            None => {
+                change
+                    .write(&doc.identity(), Call::Delete(delete::in_background(doc)))
+                    .done = Some("deleted")
+            }
             Some(Maintenance::Cordon) => change = cordon::change(nodes, true),
             Some(Maintenance::Uncordon) => change = cordon::change(nodes, false),
             Some(Maintenance::Drain { force }) => {
@@ -101,7 +105,7 @@ impl Commands for CommandLine {
     }
 
     async fn history(doc: &Doc, session: &Session) -> Result<Value> {
-        let about = About::Key((&doc.key()).into());
+        let about = About::Key((&doc.identity()).into());
         Ok(history::value(
             &history::read(about, history::DEFAULT_LIMIT, session).await?,
         ))

@@ -141,7 +141,7 @@ pub async fn plan(args: &DeleteArgs, session: &Session) -> Result<ExitCode> {
     let (grace, mut change, mut errors) = (args.grace()?, Change::default(), ErrorTracker::default());
     let (docs, unknown) = select(args, session, &mut errors).await?;
     for doc in &docs {
-        change.write(&doc.key(), Call::Delete(args.request(doc, grace)));
+        change.write(&doc.identity(), Call::Delete(args.request(doc, grace)));
     }
     unknown.iter().for_each(|error| errors.fail(error));
     change.show(args.output.as_ref(), session, errors).await

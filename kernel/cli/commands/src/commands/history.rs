@@ -75,12 +75,12 @@ pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
 
 fn key(args: &[String], namespace: &str) -> Result<Key> {
     match targets::parse(args).as_deref() {
-        Ok([targets::Target { kind, name: Some(name) }]) => Ok(targets::key(kind, namespace, name)),
+        Ok([targets::Target { kind, name: Some(name) }]) => Ok(targets::stub(kind, namespace, name).identity()),
         Ok(_) => bail!("name one object, as in `sampan history deploy/web`"),
         // The definition of a custom kind may be gone, too. Only its full name says which one is meant.
         Err(error) => match args.join("/").split_once('/') {
             Some((resource, name)) if resource.matches('.').count() > 1 => Ok(Key::new(resource, namespace, name)),
-            _ => bail!("{error:#}"),
+            _ => bail!("{error:#}. A kind whose definition is gone needs its full name, as in widgets.example.com/one"),
         },
     }
 }
@@ -122,7 +122,7 @@ fn action(record: &HistoryRecord) -> &'static str {
     }
 }
 
-/// Returns the author in words, such as `plugin replicaset 0.4.0, for rs/web-5d8f`.
+/// Returns the author in words, such as `plugin replicaset 0.1.0, for rs/web-5d8f`.
 fn author(record: &HistoryRecord, namespace: &str) -> String {
     let origin = record.origin.clone().unwrap_or_default();
     if !origin.plugin.is_empty() {

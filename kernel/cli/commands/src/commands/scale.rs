@@ -190,7 +190,7 @@ pub async fn run(mut args: ScaleArgs, session: &Session) -> Result<ExitCode> {
         } else if !args.plan {
             errors.note(scale(&args, doc, session).await);
         } else if let Some(patch) = errors.note(planned_patch(&args, &doc, session).await) {
-            change.write(&doc.key(), Call::Patch(patch)).done = Some("scaled");
+            change.write(&doc.identity(), Call::Patch(patch)).done = Some("scaled");
         }
     }
     if args.plan {

@@ -141,16 +141,13 @@ impl Differences {
         }
         // Annotations can repeat the content, and the rest of the metadata cannot.
         let is_public = path.starts_with("metadata.") && !path.starts_with("metadata.annotations");
-        let text = |value: &Value| match value {
+        let [before, after] = from_difference([before, after].map(|value| match value {
             Value::Null => String::new(),
             _ if self.is_confidential && !is_public => HIDDEN.to_owned(),
-            _ => cut(value.to_string()),
-        };
-        self.changes.push(FieldChange {
-            path: cut(path.to_owned()),
-            before: text(before),
-            after: text(after),
-        });
+            _ => value.to_string(),
+        }));
+        let [path, before, after] = [path.to_owned(), before, after].map(cut);
+        self.changes.push(FieldChange { path, before, after });
     }
 }
 
@@ -160,6 +157,16 @@ fn by_name(list: &Value) -> Option<std::collections::BTreeMap<&str, &Value>> {
     let named = items.iter().map(|item| Some((item["name"].as_str()?, item)));
     let named: std::collections::BTreeMap<_, _> = named.collect::<Option<_>>()?;
     (named.len() == items.len()).then_some(named)
+}
+
+/// Drops the common beginning of two texts that are too long, except for some context.
+fn from_difference(texts: [String; 2]) -> [String; 2] {
+    let common = std::iter::zip(texts[0].bytes(), texts[1].bytes()).take_while(|(one, other)| one == other);
+    let start = texts[0].floor_char_boundary(common.count().saturating_sub(MAX_TEXT_BYTES / 4));
+    if start == 0 || texts.iter().all(|text| text.len() <= MAX_TEXT_BYTES) {
+        return texts;
+    }
+    texts.map(|text| format!("…{}", &text[start..]))
 }
 
 fn cut(mut text: String) -> String {
@@ -210,6 +217,16 @@ mod tests {
         let [ab, ba] = [["a", "b"], ["b", "a"]].map(|[one, two]| json!({"spec": [{"name": one}, {"name": two}]}));
         assert_eq!(changed("pods", &ab, &ba).unwrap().len(), 1);
         assert_eq!(changed("pods", &json!({"status": 1}), &json!({"status": 2})), None);
+    }
+
+    #[test]
+    fn a_long_value_is_shown_where_it_differs() {
+        let [old, new] = ["old", "new"].map(|word| json!({"data": format!("{0}{word}{0}", "ä".repeat(500))}));
+        let line = changed("configmaps", &old, &new).unwrap().remove(0);
+        assert!(
+            line.starts_with("data: …ää") && line.contains("äoldä") && line.contains("änewä"),
+            "{line}"
+        );
     }
 
     #[test]

@@ -7,6 +7,7 @@
 mod budget;
 mod fork;
 mod nodes;
+mod pod_needs;
 mod report;
 mod simulation;
 mod steps;

@@ -2,18 +2,14 @@
 //!
 //! On a node that is ready, a new pod becomes ready once it has its objects, a deleted one ends, and volumes are created and
 //! erased at once. A pod that is not ready when the plan begins stays so. Programs in pods remove their finalizers.
-use super::workloads;
+//! No Job ends, so none has a deadline, and no CronJob starts further ones.
+use super::{pod_needs, workloads};
 use sampan_api::{
-    Key, Object, Operation, Plan, Write, definition,
-    plan::Deletion,
-    pod_model::{conditions, references},
-    service_account::AUTHORITY_CONFIG_MAP,
-    storage::{self, PodClaim},
-    time::Timestamp,
+    Key, Object, Operation, Plan, Write, definition, plan::Deletion, pod_model::conditions, storage, time::Timestamp,
 };
 use sampan_replica::{ReplicaHandle, origin};
 use sampan_state::{Event, EventKind, Snapshot, node_of};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, Ipv6Addr},
@@ -22,7 +18,8 @@ use std::{
 };
 
 /// The finalizers that servers and built-in plugins remove, beside those with Sampan's domain.
-const SIMULATED_FINALIZERS: [&str; 7] = [
+const SIMULATED_FINALIZERS: [&str; 8] = [
+    "kubernetes",
     "foregroundDeletion",
     "orphan",
     "batch.kubernetes.io/job-tracking",
@@ -43,7 +40,7 @@ const FIRST_IPV6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
 pub struct IdealNodes {
     /// The pods that have got their node in the fork and have not started, each with what it waits for.
     pub starting: BTreeMap<Key, String>,
-    /// Terminating pods, volumes and snapshots that may need their node.
+    /// Jobs and CronJobs, and the terminating pods, volumes and snapshots that may need their node.
     changed: BTreeSet<Key>,
     /// The objects with foreign finalizers, and when these are removed.
     finalizing: BTreeMap<Key, Instant>,
@@ -80,7 +77,9 @@ impl IdealNodes {
                     self.starting.insert(key.clone(), String::new());
                 }
                 "pods" if !is_deleting => {}
-                "pods" | storage::VOLUMES | storage::SNAPSHOTS => drop(self.changed.insert(key.clone())),
+                "pods" | "jobs.batch" | "cronjobs.batch" | storage::VOLUMES | storage::SNAPSHOTS => {
+                    self.changed.insert(key.clone());
+                }
                 _ => {}
             }
         }
@@ -105,7 +104,10 @@ impl IdealNodes {
         for key in std::mem::take(&mut self.changed) {
             let Some(object) = state.get(&key) else { continue };
             let node = node_of(&object).or_else(|| object.metadata.labels.get(storage::NODE_LABEL).cloned());
-            let operation = node.is_some_and(&mut is_ready).then(|| serve(&object)).flatten();
+            let operation = match &*key.resource {
+                "jobs.batch" | "cronjobs.batch" => without_timer(&object),
+                _ => node.is_some_and(&mut is_ready).then(|| serve(&object)).flatten(),
+            };
             writes.extend(operation.map(|operation| Write::new(key, operation)));
         }
         if std::mem::replace(&mut self.seen, state.revision()) != state.revision() {
@@ -115,7 +117,9 @@ impl IdealNodes {
                 };
                 let node = node_of(&pod).unwrap_or_default();
                 let away = (!is_ready(node.clone())).then(|| format!("the node {node} is not ready"));
-                match away.or_else(|| missing_object(&pod, &state)) {
+                match away.or_else(|| {
+                    pod_needs::missing_settings(&pod, &state).or_else(|| pod_needs::unbound_claim(&pod, &state))
+                }) {
                     Some(why) => drop(self.starting.insert(key, why)),
                     None => writes.push(Write::new(key, self.start(&pod, now))),
                 }
@@ -180,32 +184,14 @@ fn serve(object: &Object) -> Option<Operation> {
     Some(Operation::MergeStatus(json!({"status": {"data": data}})))
 }
 
-/// Returns the first object without which a pod cannot start.
-fn missing_object(pod: &Object, state: &Snapshot) -> Option<String> {
-    let mut spec = pod.field_value("spec");
-    remove_optional(&mut spec);
-    let is_missing = |resource, name: &str| state.get(&Key::new(resource, &pod.metadata.namespace, name)).is_none();
-    // The servers would give a new namespace the ConfigMap with their certificate.
-    let mut config_maps = references::config_maps(&spec).filter(|name| *name != AUTHORITY_CONFIG_MAP);
-    if let Some(name) = config_maps.find(|name| is_missing("configmaps", name)) {
-        return Some(format!("the ConfigMap {name} does not exist"));
-    }
-    if let Some(name) = references::secrets(&spec).find(|name| is_missing("secrets", name)) {
-        return Some(format!("the Secret {name} does not exist"));
-    }
-    let is_bound = |claim: Arc<Object>| claim.field_value("status")["phase"] == "Bound";
-    let claim = PodClaim::of(pod)
-        .into_iter()
-        .find(|claim| !state.get(&claim.key).is_some_and(is_bound))?;
-    Some(format!("the claim {} is not bound", claim.key.name))
-}
-
-/// Removes the references with `optional: true`.
-fn remove_optional(value: &mut Value) {
-    match value {
-        Value::Object(fields) if fields.get("optional") == Some(&Value::Bool(true)) => *value = Value::Null,
-        Value::Object(fields) => fields.values_mut().for_each(remove_optional),
-        Value::Array(items) => items.iter_mut().for_each(remove_optional),
-        _ => {}
-    }
+/// Returns the write that takes the deadline from a Job, or the schedule from a CronJob.
+fn without_timer(object: &Object) -> Option<Operation> {
+    let spec = object.field_value("spec");
+    let patch = match object.kind.as_str() {
+        "CronJob" => (spec["suspend"] != true).then(|| json!({"suspend": true})),
+        _ => spec
+            .get("activeDeadlineSeconds")
+            .map(|_| json!({"activeDeadlineSeconds": null})),
+    };
+    Some(Operation::Merge(json!({"spec": patch?})))
 }

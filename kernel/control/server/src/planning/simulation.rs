@@ -15,7 +15,10 @@ use sampan_api::{ApiError, Key, Object, Revision, Selection, rpc, storage};
 use sampan_auth::pki::Identity;
 use sampan_replica::{Batch, Fork, leader_loop::LeaderLoop, origin};
 use sampan_state::{Event, EventKind, Snapshot, Store};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+/// The time after which workloads that lack pods try again. Their real controllers have backed off, for up to a minute.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The native loops of the leader that change what users have written. The others keep credentials, or call other machines.
 const NATIVE_LOOPS: [LeaderLoop; 4] = [
@@ -32,6 +35,10 @@ pub struct Simulation<'a> {
     pub steps: Steps,
     /// True if the cluster had no work under way, so that nothing would happen without the steps.
     pub was_settled: bool,
+    /// True if pods waited for a node or workloads for pods before the steps.
+    pub has_rivals: bool,
+    /// The ids of the real servers that vote.
+    pub voters: Vec<u64>,
     /// The limit that has ended the run.
     pub incomplete: Option<String>,
     budget: &'a Budget,
@@ -47,6 +54,8 @@ impl<'a> Simulation<'a> {
             nodes: IdealNodes::default(),
             steps: Steps::default(),
             was_settled: true,
+            has_rivals: false,
+            voters: blueprint.replica.status().voters,
             incomplete: None,
             budget,
             native_revision: store.revision(),
@@ -61,6 +70,10 @@ impl<'a> Simulation<'a> {
         self.steps = Steps::new(who, steps);
         let unsettled = unsettled(&self.trace.base);
         self.was_settled = unsettled.is_empty();
+        let lacks_pods = |object: &Object| object.kind == "Pod" || workloads::lacks_pods(object);
+        self.has_rivals = unsettled
+            .iter()
+            .any(|(_, object)| object.metadata.deletion_timestamp.is_none() && lacks_pods(object));
         unsettled
             .iter()
             .for_each(|(key, object)| self.trace.note_waiting(key, object));
@@ -72,10 +85,10 @@ impl<'a> Simulation<'a> {
         self
     }
 
-    /// `retried` are the workloads that lack pods. Their real controllers wait for a retry, so the change comes before them.
+    /// `retried` are the workloads that lack pods. The change comes before their next attempt.
     fn until_rest(&mut self, mut retried: Vec<(Key, Arc<Object>)>) -> Result<(), String> {
         let replica = self.server.fork.replica.clone();
-        let horizon = replica.now() + HORIZON;
+        let (horizon, retry_at) = (replica.now() + HORIZON, replica.now() + RETRY_DELAY);
         let mut is_at_rest = false;
         loop {
             let mut has_acted = false;
@@ -83,18 +96,24 @@ impl<'a> Simulation<'a> {
                 (has_acted, is_at_rest) = (true, false);
                 self.follow()?;
             }
-            if is_at_rest && !has_acted && !retried.is_empty() {
-                let state = self.state();
-                let current = retried
-                    .drain(..)
-                    .filter_map(|(key, _)| Some((key.clone(), state.get(&key)?)));
-                self.remind_of(current.collect());
-            } else if is_at_rest && !has_acted {
-                let due = self.server.policies.due().into_iter().chain(self.nodes.due()).min();
+            if is_at_rest && !has_acted {
+                let others = self
+                    .nodes
+                    .due()
+                    .into_iter()
+                    .chain((!retried.is_empty()).then_some(retry_at));
+                let due = others.chain(self.server.policies.due()).min();
                 let Some(due) = due.filter(|due| *due <= horizon) else {
                     return Ok(());
                 };
                 self.server.fork.advance(due.saturating_duration_since(replica.now()));
+                if due >= retry_at {
+                    let state = self.state();
+                    let current = retried
+                        .drain(..)
+                        .filter_map(|(key, _)| Some((key.clone(), state.get(&key)?)));
+                    self.remind_of(current.collect());
+                }
             }
             is_at_rest = !self.step_loops()? && !self.nodes.act(&replica);
             self.follow()?;

@@ -115,6 +115,10 @@ impl Steps {
                 (concluded.outcome, concluded.warnings) = (response.outcome, response.warnings);
                 if let Some(Action::LoseNode(name)) = &step.action {
                     self.lost_nodes.push(name.clone());
+                    let is_lost = concluded.outcome() == Outcome::Unchanged;
+                    concluded.warnings.extend(is_lost.then(|| {
+                        format!("the node {name} is lost already, so the plan leaves out its pods: `sampan status` shows them")
+                    }));
                 }
             }
             (Err(error), Some(pod)) if is_eviction && error.reason == Reason::TooManyRequests => {

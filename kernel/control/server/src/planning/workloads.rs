@@ -57,10 +57,17 @@ pub fn is_unfinished(workload: &Object) -> bool {
             .any(|kind| conditions::is_true(&status, kind));
         return !has_ended && status["active"].number() == 0;
     };
-    let count = [&status["replicas"], &status["currentNumberScheduled"]]
-        .into_iter()
-        .find_map(Value::as_i64);
-    count.unwrap_or(0) != desired || updated(workload).is_some_and(|updated| updated != desired)
+    count(&status) != desired || updated(workload).is_some_and(|updated| updated != desired)
+}
+
+/// Returns whether an object is a workload with fewer pods than it wants.
+pub fn lacks_pods(object: &Object) -> bool {
+    desired(object).is_some_and(|desired| count(&object.field_value("status")) < desired)
+}
+
+fn count(status: &Value) -> i64 {
+    let counts = [&status["replicas"], &status["currentNumberScheduled"]];
+    counts.into_iter().find_map(Value::as_i64).unwrap_or(0)
 }
 
 /// Returns the key of an owner, if its kind is known.

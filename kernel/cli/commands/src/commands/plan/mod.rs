@@ -138,6 +138,9 @@ impl<'a> Change<'a> {
         if errors.failed() && self.steps.is_empty() {
             return errors.finish().map(|()| ExitCode::FAILURE);
         }
+        if self.steps.is_empty() {
+            terminal::note("No object is selected.");
+        }
         let spinner = progress::spinner("running the cluster's plugins on a fork of its state");
         let report = self.simulate(session).await;
         spinner.finish_and_clear();

@@ -93,7 +93,7 @@ fn role_of_pods(effect: &str) -> &'static str {
         "Pods" => "ending",
         "Preempted" => "preempted",
         "BudgetBlocks" => "blocked",
-        _ => "waiting",
+        _ => "pods",
     }
 }
 

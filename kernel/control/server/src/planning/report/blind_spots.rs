@@ -2,7 +2,7 @@
 use super::finding::named;
 use crate::planning::{budget::HORIZON, simulation::Simulation};
 use sampan_api::{
-    Key, Selection,
+    Key, Selection, definition,
     json::FieldValue,
     kinds,
     plugin::{self, PluginSpec},
@@ -41,12 +41,12 @@ pub fn all(
         let text = format!("the program behind the finalizer {finalizer}, which is taken to remove it");
         all.push((Some(holder.clone()), text));
     }
-    if !run.was_settled && !run.trace.workloads.is_empty() {
+    if run.has_rivals && !run.trace.workloads.is_empty() {
         let race = "races with the work that waits in the cluster already, for free quota or room on nodes";
         all.push((None, race.to_owned()));
     }
     let always = format!(
-        "image pulls, probes, crashes and the ends of Jobs; operators and CSI drivers in pods; plugins on nodes; future \
+        "image pulls, the checks of nodes, probes, crashes and the ends of Jobs; operators and CSI drivers in pods; plugins on nodes; future \
          metrics; timers beyond {} minutes",
         HORIZON.as_secs() / 60
     );
@@ -58,6 +58,18 @@ fn of_object(key: &Key, run: &Simulation<'_>, state: &Snapshot) -> Option<String
     let resource = &*key.resource;
     if kinds::of_resource(resource).is_none() && !run.server.policies.watches(resource) {
         return Some(format!("the operator of {resource}"));
+    }
+    let is_real = run.trace.base.get(key).is_some();
+    let what = match (resource, state.get(key).is_some()) {
+        ("services", false) => "the clients and the Ingresses of",
+        ("serviceaccounts", false) => "the tokens and the later pods of",
+        ("networkpolicies.networking.k8s.io" | "ingresses.networking.k8s.io", _) => "the traffic under",
+        ("cronjobs.batch", true) => "the later Jobs of",
+        (definition::RESOURCE, true) if is_real => "the stored objects under the new schema of",
+        _ => "",
+    };
+    if !what.is_empty() && run.trace.written.contains(key) {
+        return Some(format!("{what} the {}", named(key)));
     }
     let object = state.get(key)?;
     if resource.ends_with(ADMISSION_GROUP) && resource.contains("webhook") {

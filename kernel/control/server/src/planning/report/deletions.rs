@@ -1,7 +1,7 @@
 //! The objects that a cascade deletes, each with the deletion that it follows, and the deletions that do not end.
 use super::finding::{Finding, named};
-use crate::planning::{simulation::Simulation, workloads};
-use sampan_api::{Key, Object, Selection, definition, service_account};
+use crate::planning::{simulation::Simulation, trace::SLICES, workloads};
+use sampan_api::{Key, Object, OwnerReference, Selection, definition, service_account};
 use sampan_state::Snapshot;
 use std::collections::BTreeSet;
 
@@ -24,8 +24,48 @@ pub fn all(run: &Simulation<'_>, state: &Snapshot) -> BTreeSet<Key> {
         let keys = run.trace.base.list(&everything).map(|(key, _)| key);
         deleted.extend(keys.filter(|key| namespaces.contains(&*key.namespace)));
     }
+    deleted.extend(doomed(run, state));
     deleted.retain(|key| key.resource != "events");
     deleted
+}
+
+/// Returns the objects whose owners are all terminating, and wait for something such as a lost node. They go when these do.
+fn doomed(run: &Simulation<'_>, state: &Snapshot) -> BTreeSet<Key> {
+    let takes_dependents = |owner: &Object| {
+        owner.metadata.deletion_timestamp.is_some() && !owner.metadata.finalizers.iter().any(|name| name == "orphan")
+    };
+    let waiting = run.trace.deleted.keys().filter_map(|key| state.get(key));
+    let mut candidates: Vec<_> = waiting.flat_map(|owner| state.owned_by(&owner.metadata.uid)).collect();
+    candidates.extend(
+        run.trace
+            .changed
+            .keys()
+            .filter_map(|key| Some((key.clone(), state.get(key)?))),
+    );
+    let mut doomed = BTreeSet::new();
+    while let Some((key, object)) = candidates.pop() {
+        let is_going = |owner: &OwnerReference| {
+            let key = workloads::key_of(owner, &key.namespace, state);
+            key.is_some_and(|key| {
+                doomed.contains(&key) || state.get(&key).is_some_and(|owner| takes_dependents(&owner))
+            })
+        };
+        let (owners, meta) = (&object.metadata.owner_references, &object.metadata);
+        let is_real = run
+            .trace
+            .base
+            .get(&key)
+            .is_some_and(|real| real.metadata.uid == meta.uid);
+        if is_real
+            && meta.deletion_timestamp.is_none()
+            && !owners.is_empty()
+            && owners.iter().all(is_going)
+            && doomed.insert(key)
+        {
+            candidates.extend(state.owned_by(&meta.uid));
+        }
+    }
+    doomed
 }
 
 /// Returns the deleted object that a deletion follows directly.
@@ -49,8 +89,11 @@ pub fn root(key: &Key, deleted: &BTreeSet<Key>, real: &Snapshot) -> Option<Key> 
 
 pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) -> Vec<Finding> {
     let (real, mut effects) = (&run.trace.base, Vec::new());
-    // The effects on workloads tell of the pods.
-    for key in deleted.iter().filter(|key| key.resource != "pods") {
+    // The effects on workloads tell of the pods, and those on Services of their slices.
+    for key in deleted
+        .iter()
+        .filter(|key| key.resource != "pods" && key.resource != SLICES)
+    {
         let (Some(object), origin) = (real.get(key), run.trace.deleted.get(key)) else {
             continue;
         };
@@ -66,6 +109,7 @@ pub fn effects(run: &Simulation<'_>, deleted: &BTreeSet<Key>, state: &Snapshot) 
         let what = match (&root, origin) {
             (Some(root), _) => format!("deleted, with {}", named(root)),
             (None, Some(origin)) if !origin.plugin.is_empty() => format!("deleted by the plugin {}", origin.plugin),
+            (None, None) => "deleted later, with its owner".to_owned(),
             (None, _) => "deleted".to_owned(),
         };
         let harmful = object.metadata.owner_references.is_empty() && !is_generated(key);

@@ -12,7 +12,7 @@ pub struct Finding {
     pods: Vec<String>,
     /// The other objects that the words tell of. One without a name stands for all of its resource and namespace.
     pub mentions: Vec<Key>,
-    /// The same effect in words about another object, for a caller who may not get this one.
+    /// The same effect in other words, for a caller who may not get all of these objects.
     pub substitute: Option<Box<Finding>>,
 }
 
@@ -44,8 +44,13 @@ impl Finding {
         }
     }
 
-    /// Marks the effect as one about the pods of its namespace, and names those that exist.
+    /// Marks the effect as one about the pods of its namespace, and names those that exist. A caller who may get only the
+    /// workload learns what its status would tell.
     pub fn of_pods(mut self, pods: Vec<String>) -> Self {
+        self.substitute = Some(Box::new(Finding {
+            harmful: self.harmful,
+            ..Finding::note(&self.key, self.kind, &self.what)
+        }));
         self.mentions.push(Key::new("pods", &self.key.namespace, ""));
         Finding { pods, ..self }
     }

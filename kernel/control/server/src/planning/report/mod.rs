@@ -3,10 +3,12 @@ mod blind_spots;
 mod deletions;
 mod finding;
 mod pods;
+mod servers;
 mod services;
+mod settings;
 mod volumes;
 
-use super::simulation::Simulation;
+use super::{simulation::Simulation, workloads};
 use finding::Finding;
 use sampan_api::{Key, rpc};
 use sampan_auth::{authorization, pki::Identity};
@@ -30,6 +32,8 @@ impl Findings {
         effects.extend(services::effects(&run.trace, &state));
         effects.extend(deletions::effects(run, &deleted, &state));
         effects.extend(volumes::effects(run, &deleted, &state));
+        effects.extend(settings::effects(&run.trace, &state));
+        effects.extend(servers::effect(run));
         effects.extend(failures(run, &state));
         Findings {
             effects,
@@ -89,7 +93,12 @@ fn failures(run: &Simulation<'_>, state: &Snapshot) -> Vec<Finding> {
             "ReconcileFailed" if run.server.policies.fails_on(key) && state.get(key).is_some() => "ReconcileFails",
             _ => return None,
         };
-        Some(Finding::harm(key, kind, "fails").because(message))
+        let workload = state
+            .get(key)
+            .map(|object| workloads::of(key, &object, [&run.trace.base, state]));
+        let mut finding = Finding::harm(workload.as_ref().unwrap_or(key), kind, "fails").because(message);
+        finding.mentions.push(key.clone());
+        Some(finding)
     };
     run.trace.messages.iter().filter_map(failure).collect()
 }

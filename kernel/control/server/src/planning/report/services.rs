@@ -1,7 +1,7 @@
 //! The Services that lose all endpoints, for good or for a while.
 use super::finding::Finding;
 use crate::planning::trace::{Level, SERVICE_LABEL, SLICES, Trace, ready_endpoints};
-use sampan_api::{Key, Selection, json::FieldValue};
+use sampan_api::{Key, Object, Selection, json::FieldValue};
 use sampan_state::Snapshot;
 use std::collections::{BTreeSet, HashMap};
 
@@ -35,8 +35,48 @@ pub fn effects(trace: &Trace, state: &Snapshot) -> Vec<Finding> {
             (_, _, ..=0) if selects && trace.written.contains(key) => {
                 Some(Finding::note(key, "NoEndpoints", "its selector finds no ready pod"))
             }
+            (_, _, 1..) => {
+                let what = format!(
+                    "no endpoints for the port {}, whose targetPort no pod has",
+                    unserved_port(key, &service, state)?
+                );
+                Some(if before > 0 { Finding::harm } else { Finding::note }(
+                    key,
+                    "NoEndpoints",
+                    what,
+                ))
+            }
             _ => None,
         }
     };
     services.iter().filter_map(|key| effect(key)).collect()
+}
+
+/// Returns the number of a port that no slice of a Service has.
+fn unserved_port(key: &Key, service: &Object, state: &Snapshot) -> Option<i64> {
+    let spec = service.field_value("spec");
+    let mut named = spec["ports"]
+        .items()
+        .iter()
+        .filter(|port| port["targetPort"].is_string())
+        .peekable();
+    named.peek()?;
+    let mut served = BTreeSet::new();
+    for (_, slice) in state.list(&Selection::within(SLICES, &key.namespace)) {
+        if slice
+            .metadata
+            .labels
+            .get(SERVICE_LABEL)
+            .is_some_and(|name| **name == *key.name)
+        {
+            served.extend(
+                slice
+                    .field_value("ports")
+                    .items()
+                    .iter()
+                    .map(|port| port["name"].text().to_owned()),
+            );
+        }
+    }
+    Some(named.find(|port| !served.contains(port["name"].text()))?["port"].number())
 }

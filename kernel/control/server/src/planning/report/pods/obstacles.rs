@@ -1,0 +1,153 @@
+//! Says why a workload does not get the pods that it wants.
+use super::{Pod, Workload, names};
+use crate::planning::{
+    nodes::is_node_ready,
+    report::finding::{Finding, count_pods},
+    workloads,
+};
+use sampan_api::{Key, Object, json::FieldValue, pod_model::conditions, storage};
+use sampan_state::node_of;
+use std::collections::BTreeMap;
+
+impl Workload<'_> {
+    /// Returns why the workload ends with fewer pods than it wants.
+    pub(super) fn obstacles(&self) -> Vec<Finding> {
+        let Some(object) = self
+            .state
+            .get(self.key)
+            .filter(|object| object.metadata.deletion_timestamp.is_none())
+        else {
+            return Vec::new();
+        };
+        let (ready, desired) = (i64::from(self.counts.ready_after), workloads::desired(&object));
+        let reached = workloads::updated(&object).map_or(ready, |_| ready.min(self.ready_and_updated(&object)));
+        let stuck = desired.map_or("stuck".to_owned(), |desired| format!("stuck at {reached} of {desired}"));
+        let mut effects = Vec::new();
+        if let Some(refusal) = &self.pods.refusal {
+            let what = format!("{stuck}, pods are not admitted");
+            effects.push(
+                Finding::harm(self.key, "NotAdmitted", what)
+                    .because(refusal)
+                    .of_pods(Vec::new()),
+            );
+        }
+        let mut waiting: BTreeMap<Obstacle, (Vec<&Pod>, String)> = BTreeMap::new();
+        for pod in self.pods.after.iter().filter(|(_, pod)| workloads::is_running(pod)) {
+            if let Some((obstacle, why)) = self.obstacle(pod) {
+                waiting.entry(obstacle).or_insert((Vec::new(), why)).0.push(pod);
+            }
+        }
+        for (obstacle, (pods, why)) in waiting {
+            let count = count_pods(pods.len());
+            let stuck = if effects.is_empty() {
+                format!("{stuck}, ")
+            } else {
+                String::new()
+            };
+            let finding = match obstacle {
+                Obstacle::NoNode => Finding::harm(self.key, "Unschedulable", format!("{stuck}no node for {count}")),
+                Obstacle::NoStart => Finding::harm(self.key, "NotStarting", format!("{stuck}{count} cannot start")),
+                Obstacle::Outside => Finding::note(self.key, "Waiting", format!("{count} waiting")),
+            };
+            let exists = |(key, pod): &&Pod| {
+                self.run
+                    .trace
+                    .base
+                    .get(key)
+                    .is_some_and(|real| real.metadata.uid == pod.metadata.uid)
+            };
+            effects.push(finding.because(&why).of_pods(names(pods.into_iter().filter(exists))));
+        }
+        if effects.is_empty() && ready < desired.unwrap_or(i64::MAX).min(self.counts.ready_before.into()) {
+            effects.extend(self.unexplained(stuck, desired.is_some()));
+        }
+        effects
+    }
+
+    /// Returns the pods with the latest template, less those that the plan has seen waiting.
+    fn ready_and_updated(&self, workload: &Object) -> i64 {
+        let waits = |pod: &&Pod| workloads::is_running(&pod.1) && self.obstacle(pod).is_some();
+        let waiting: i64 = self.pods.after.iter().filter(waits).map(|_| 1).sum();
+        (workloads::updated(workload).unwrap_or(0) - waiting).max(0)
+    }
+
+    fn obstacle(&self, (key, pod): &Pod) -> Option<(Obstacle, String)> {
+        let is_bound = node_of(pod).is_some();
+        let start = self.run.nodes.starting.get(key).filter(|why| !why.is_empty());
+        if is_bound && start.is_none() {
+            return None;
+        }
+        if let Some(provisioner) = self.awaited_provisioner(pod) {
+            return Some((
+                Obstacle::Outside,
+                format!("the driver {provisioner} creates the volume"),
+            ));
+        }
+        if let Some(why) = start {
+            return Some((Obstacle::NoStart, why.clone()));
+        }
+        let (spec, status) = (pod.field_value("spec"), pod.field_value("status"));
+        if !spec["schedulingGates"].items().is_empty() {
+            return Some((Obstacle::Outside, "it has scheduling gates".to_owned()));
+        }
+        match conditions::find(&status, "PodScheduled").and_then(|condition| condition["message"].as_str()) {
+            Some(message) => Some((Obstacle::NoNode, message.to_owned())),
+            // The scheduler had not come to it.
+            None if self.run.incomplete.is_some() => None,
+            None => {
+                let event = self
+                    .run
+                    .trace
+                    .messages
+                    .get(&(key.clone(), "FailedScheduling".to_owned()));
+                let unknown = || format!("no plugin is active for the scheduler {}", spec["schedulerName"]);
+                Some((Obstacle::NoNode, event.cloned().unwrap_or_else(unknown)))
+            }
+        }
+    }
+
+    /// Returns the CSI driver that has to create a volume of the pod.
+    fn awaited_provisioner(&self, pod: &Object) -> Option<String> {
+        storage::PodClaim::of(pod).into_iter().find_map(|claim| {
+            let claim = self
+                .state
+                .get(&claim.key)
+                .filter(|claim| claim.field_value("status")["phase"] != "Bound")?;
+            let class = Key::new(
+                storage::CLASSES,
+                "",
+                claim.field_value("spec")["storageClassName"].text(),
+            );
+            let provisioner = self.state.get(&class)?.field_value("provisioner").text().to_owned();
+            self.state
+                .get(&Key::new(storage::CSI_DRIVERS, "", &provisioner))
+                .map(|_| provisioner)
+        })
+    }
+
+    /// The workload has lost ready pods, and none waits in their place. One without a number of replicas may want fewer.
+    fn unexplained(&self, stuck: String, has_replicas: bool) -> Option<Finding> {
+        let is_away = |(_, pod): &&Pod| node_of(pod).is_some_and(|node| !is_node_ready(&node, self.state));
+        let stranded = names(self.pods.after.iter().filter(is_away));
+        let why = match stranded.len() {
+            0 if !has_replicas => return None,
+            0 => "its controller does not replace the pods that it has lost".to_owned(),
+            count => format!("nothing replaces {} on a node that is not ready", count_pods(count)),
+        };
+        let finding = if self.run.incomplete.is_some() {
+            Finding::note
+        } else {
+            Finding::harm
+        };
+        Some(finding(self.key, "Stuck", stuck).because(&why).of_pods(stranded))
+    }
+}
+
+/// What a pod waits for.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    NoNode,
+    NoStart,
+    /// A program that is not simulated.
+    Outside,
+}
