@@ -1,8 +1,9 @@
-//! Tests direct routes between nodes on a trusted link: the switches under load, policies, and a link that drops the packets
-//! of pods.
+//! Tests direct routes between nodes on a trusted link: the switches under load, policies, a link that drops the packets
+//! of pods, and a dead node.
 use crate::multi_node::{
     endpoint_churn::{of_app, service, set_up},
-    group::{Group, NODES, with_group},
+    group::{Group, NODES, with_group, with_group_grace},
+    network_failover::{SUCCESSES_IN_A_ROW, has_endpoints},
     nodes::{ended, until},
     pod_connectivity::apply,
     steady_clients::{Flow, Steady, address, of_pod, on, page, pages},
@@ -98,6 +99,40 @@ fn pods_keep_their_connections_and_policies_on_either_path() {
         flow.goes_on("while the link drops the packets of pods");
         assert!(reaches(&here) && !reaches(&other));
         flow.end();
+        group.ok(0, "delete deployment web client");
+        group.ok(0, "delete service web");
+        ended(group).await;
+    });
+}
+
+#[test]
+fn a_service_avoids_a_dead_node_with_direct_routes_before_the_servers_notice() {
+    if !have(&["busybox", "nsenter", "ip"]) {
+        return;
+    }
+    with_group_grace(None, Duration::from_secs(600), async |group| {
+        let (_wipe, clients) = set_up(group).await;
+        trust(group, r#""10.231.0.0/24""#);
+        wait_for_path(group, true).await;
+        let service = service(group);
+        let ask = move || page(service, Duration::from_millis(500));
+        let requests = Steady::begin(&of_pod(group, &clients[0]), "Service", ask);
+        requests.answered();
+        group.network.cut(NODES[1]);
+        let (mut failures, mut done_before) = (0, 0);
+        until(group, "requests fail, and then avoid the dead node", || {
+            let tally = requests.tally();
+            if tally.failed.len() > failures {
+                (failures, done_before) = (tally.failed.len(), tally.done);
+            }
+            failures > 0 && tally.done >= done_before + SUCCESSES_IN_A_ROW
+        })
+        .await;
+        assert!(has_endpoints(group, NODES[1]));
+        requests.anew();
+        requests.end_well(1);
+        group.network.reconnect(NODES[1]);
+        wait_for_path(group, true).await;
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web");
         ended(group).await;

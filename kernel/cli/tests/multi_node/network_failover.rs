@@ -18,7 +18,7 @@ use std::{
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Successes in a row which show that no dead endpoint is left. With one among four, their probability is below 1e-12.
-const SUCCESSES_IN_A_ROW: usize = 100;
+pub const SUCCESSES_IN_A_ROW: usize = 100;
 
 #[test]
 fn no_request_fails_while_an_agent_is_dead() {
@@ -74,7 +74,7 @@ fn no_request_fails_while_an_agent_is_dead() {
 }
 
 /// Returns whether a Service has a ready endpoint on a node.
-fn has_endpoints(group: &Group, host: usize) -> bool {
+pub fn has_endpoints(group: &Group, host: usize) -> bool {
     let slices: Value = serde_json::from_str(&group.ok(0, "get endpointslices -o json")).unwrap();
     let slices = slices["items"].as_array().unwrap().iter();
     let mut endpoints = slices.filter_map(|slice| slice["endpoints"].as_array()).flatten();

@@ -183,6 +183,9 @@ fn plans_foresee_what_random_changes_do() {
                 "change {number}: {words} {manifests}\n  missed {missed:?}\n  planned {expected:?}\n  real {real:?}\n  {plan}"
             );
         }
+        if number % 50 == 49 {
+            eprintln!("{} of {count} changes are made", number + 1);
+        }
         miscounted += u64::from(real != expected);
         incomplete += u64::from(!missed.is_empty());
         for effect in items(&plan["effects"]) {

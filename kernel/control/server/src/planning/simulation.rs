@@ -77,15 +77,18 @@ impl<'a> Simulation<'a> {
         unsettled
             .iter()
             .for_each(|(key, object)| self.trace.note_waiting(key, object));
-        let (retried, waiting) = unsettled
-            .into_iter()
-            .partition(|(key, _)| workloads::RESOURCES.contains(&&*key.resource));
-        self.remind_of(waiting);
+        let is_terminating = |(_, object): &(Key, Arc<Object>)| object.metadata.deletion_timestamp.is_some();
+        let (terminating, mut retried): (Vec<_>, Vec<_>) = unsettled.into_iter().partition(is_terminating);
+        // Only the schedulers get the waiting pods. Their controllers would take them for changes, and try again too early.
+        if retried.extract_if(.., |(key, _)| key.resource == "pods").count() > 0 {
+            self.server.policies.start_scheduling();
+        }
+        self.remind_of(terminating);
         self.incomplete = self.until_rest(retried).err();
         self
     }
 
-    /// `retried` are the workloads that lack pods. The change comes before their next attempt.
+    /// `retried` are the workloads that lack pods, and the claims without a volume. The change comes before their next attempt.
     fn until_rest(&mut self, mut retried: Vec<(Key, Arc<Object>)>) -> Result<(), String> {
         let replica = self.server.fork.replica.clone();
         let (horizon, retry_at) = (replica.now() + HORIZON, replica.now() + RETRY_DELAY);

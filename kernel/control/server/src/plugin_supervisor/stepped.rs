@@ -102,19 +102,29 @@ impl SteppedPolicies {
         }
     }
 
+    /// Lets the schedulers read the state, and follow it from now on.
+    pub fn start_scheduling(&mut self) {
+        self.is_scheduling = true;
+        for slot in &mut self.loops {
+            if let SlotLoop::Scheduler(scheduler) = slot {
+                scheduler.resync(&self.supervisor.replica.snapshot());
+            }
+        }
+    }
+
     /// Passes on changes. The state of the fork must have no later ones.
     pub fn handle_changes(&mut self, changes: &Batch) {
         let waits = |event: &Arc<Event>| is_unbound(&event.key, &event.object);
-        let starts = !self.is_scheduling && changes.events.iter().any(waits);
         for slot in &mut self.loops {
             match slot {
                 SlotLoop::Controller(controller) => deliver(&mut **controller, changes),
-                SlotLoop::Scheduler(scheduler) if starts => scheduler.resync(&self.supervisor.replica.snapshot()),
                 SlotLoop::Scheduler(scheduler) if self.is_scheduling => deliver(&mut **scheduler, changes),
                 SlotLoop::Scheduler(_) => {}
             }
         }
-        self.is_scheduling |= starts;
+        if !self.is_scheduling && changes.events.iter().any(waits) {
+            self.start_scheduling();
+        }
         deliver(&mut self.supervisor, changes);
         if self.supervisor.stale {
             self.sync();
