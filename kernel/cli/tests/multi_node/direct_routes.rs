@@ -133,6 +133,8 @@ fn a_service_avoids_a_dead_node_with_direct_routes_before_the_servers_notice() {
         requests.end_well(1);
         group.network.reconnect(NODES[1]);
         wait_for_path(group, true).await;
+        trust(group, "");
+        wait_for_path(group, false).await;
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web");
         ended(group).await;
