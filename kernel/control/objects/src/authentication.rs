@@ -195,7 +195,8 @@ async fn answer(
         }
     }
     let call = match head.extensions.remove::<LocalCall>() {
-        Some(call) => Either::Left(answer_local(&steps.objects, head, call)),
+        // Without the box, the future of every call would have the size of this one, several times.
+        Some(call) => Either::Left(Box::pin(answer_local(&steps.objects, head, call))),
         None => Either::Right(service.call(http::Request::from_parts(head, body))),
     };
     let call = span.scope(origin::scope(author, call));

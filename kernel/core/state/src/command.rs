@@ -86,6 +86,17 @@ struct Time {
 }
 
 impl Command {
+    /// Adds plans with their authors. Consecutive plans of one author share an origin, in the log and in their events.
+    pub fn append(&mut self, plans: Vec<Plan>, origins: Vec<Authored>) {
+        self.plans.extend(plans);
+        for next in origins {
+            match self.origins.last_mut() {
+                Some(last) if last.origin == next.origin => last.plans += next.plans,
+                _ => self.origins.push(next),
+            }
+        }
+    }
+
     /// Encodes the command for the log.
     pub fn encode(&self) -> Bytes {
         let wire = EncodedCommand {

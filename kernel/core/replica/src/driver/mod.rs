@@ -357,8 +357,7 @@ impl Driver {
                             }
                             heavy += more;
                             waiters.push(waiter);
-                            gathered.plans.extend(plans);
-                            gathered.origins.extend(origins);
+                            gathered.append(plans, origins);
                         }
                         Ok(()) => {
                             let command = Command {
