@@ -204,16 +204,15 @@ mod tests {
         };
         let all = report(&Point::ALL);
         assert_eq!((all.good(), all.verdict().as_str()), (true, "All of it was seen"));
-        let mut ended_early = report(&Point::ALL[..10]);
+        let mut ended_early = report(&Point::ALL[..11]);
         ended_early.check(Point::NothingIsLeft, false, "a mount");
-        let expected =
-            "NOT seen: a plugin with an endless loop is rolled back automatically; nothing is left on the host";
+        let expected = "NOT seen: a plan shows what the loss of the node would do; nothing is left on the host";
         assert_eq!((ended_early.good(), ended_early.verdict().as_str()), (false, expected));
         let mut rootless = report(&Point::ALL[1..]);
         rootless.leave_out(Point::ClusterStarts, "a reason");
         assert_eq!(
             (rootless.good(), rootless.verdict().as_str()),
-            (true, "11 points were seen, and 1 skipped")
+            (true, "12 points were seen, and 1 skipped")
         );
     }
 }
