@@ -52,6 +52,9 @@ impl Planning {
     }
 
     async fn plan(&self, who: Identity, steps: Vec<rpc::PlanStep>) -> Result<rpc::PlanReport, ApiError> {
+        if steps.is_empty() {
+            return Err(ApiError::bad_request("the change has no steps"));
+        }
         if steps.len() > MAX_STEPS {
             let message = format!("the change has {} steps, and {MAX_STEPS} are the limit", steps.len());
             return Err(ApiError::new(Reason::TooLarge, message));
@@ -95,6 +98,10 @@ fn run(
     let (mut findings, is_settled) = (report::Findings::of(&ended), ended.was_settled);
     (report.results, report.incomplete) = (ended.steps.results(), ended.incomplete.clone().unwrap_or_default());
     drop(ended);
+    // A caller whose steps are all refused learns nothing about the cluster.
+    if report.incomplete.is_empty() && report.results.iter().all(|result| result.failure.is_some()) {
+        return Ok(report);
+    }
     if !is_settled && !findings.is_empty() && report.incomplete.is_empty() {
         let control = Simulation::start(blueprint, store, budget)?.run(who, &[]);
         findings.subtract(&report::Findings::of(&control));

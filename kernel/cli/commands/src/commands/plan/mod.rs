@@ -100,6 +100,9 @@ impl<'a> Change<'a> {
     }
 
     async fn simulate(&self, session: &Session) -> Result<rpc::PlanReport> {
+        if self.steps.is_empty() {
+            return Ok(rpc::PlanReport::default());
+        }
         let step = |step: &Step<'_>| rpc::PlanStep {
             action: Some(step.action.clone()),
             waits: step.waits,
