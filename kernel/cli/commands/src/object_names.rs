@@ -1,6 +1,9 @@
-//! The short names of objects that a server names by their keys.
+//! The names of objects in the output of commands.
 use sampan_api::{kinds, rpc};
 use serde_json::{Value, json};
+
+/// The most objects that a line names.
+const MAX_NAMED: usize = 5;
 
 /// Returns the arguments that name an object in a command, such as `deploy/web`, or `deploy/web -n shop` outside of `namespace`.
 pub fn short(key: &rpc::Key, namespace: &str) -> String {
@@ -23,4 +26,12 @@ pub fn with_key(key: &rpc::Key, fields: Value) -> Value {
         all.extend(fields);
     }
     value
+}
+
+/// Joins the first few names, and counts the others.
+pub fn some_of(names: &[String]) -> String {
+    match names.len() {
+        ..=MAX_NAMED => names.join(", "),
+        count => format!("{} and {} more", names[..MAX_NAMED].join(", "), count - MAX_NAMED),
+    }
 }

@@ -3,7 +3,7 @@
 use crate::multi_node::{
     endpoint_churn::{of_app, service, set_up},
     group::{Group, NODES, with_group, with_group_grace},
-    network_failover::{SUCCESSES_IN_A_ROW, has_endpoints},
+    network_failover::{has_endpoints, until_avoided},
     nodes::{ended, until},
     pod_connectivity::apply,
     steady_clients::{Flow, Steady, address, of_pod, on, page, pages},
@@ -119,15 +119,7 @@ fn a_service_avoids_a_dead_node_with_direct_routes_before_the_servers_notice() {
         let requests = Steady::begin(&of_pod(group, &clients[0]), "Service", ask);
         requests.answered();
         group.network.cut(NODES[1]);
-        let (mut failures, mut done_before) = (0, 0);
-        until(group, "requests fail, and then avoid the dead node", || {
-            let tally = requests.tally();
-            if tally.failed.len() > failures {
-                (failures, done_before) = (tally.failed.len(), tally.done);
-            }
-            failures > 0 && tally.done >= done_before + SUCCESSES_IN_A_ROW
-        })
-        .await;
+        until_avoided(group, &requests).await;
         assert!(has_endpoints(group, NODES[1]));
         requests.anew();
         requests.end_well(1);

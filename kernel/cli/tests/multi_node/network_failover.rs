@@ -18,7 +18,7 @@ use std::{
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Successes in a row which show that no dead endpoint is left. With one among four, their probability is below 1e-12.
-pub const SUCCESSES_IN_A_ROW: usize = 100;
+const SUCCESSES_IN_A_ROW: usize = 100;
 
 #[test]
 fn no_request_fails_while_an_agent_is_dead() {
@@ -81,6 +81,19 @@ pub fn has_endpoints(group: &Group, host: usize) -> bool {
     endpoints.any(|endpoint| endpoint["nodeName"] == format!("n{host}") && endpoint["conditions"]["ready"] != false)
 }
 
+/// Waits until requests have failed, and then succeed for so long that they avoid the dead node.
+pub async fn until_avoided(group: &Group, requests: &Steady) {
+    let (mut failures, mut done_before) = (0, 0);
+    until(group, "requests fail, and then avoid the dead node", || {
+        let tally = requests.tally();
+        if tally.failed.len() > failures {
+            (failures, done_before) = (tally.failed.len(), tally.done);
+        }
+        failures > 0 && tally.done >= done_before + SUCCESSES_IN_A_ROW
+    })
+    .await;
+}
+
 #[test]
 fn endpoints_of_a_dead_node_are_removed() {
     if !have(&["busybox", "nsenter"]) {
@@ -99,15 +112,7 @@ fn endpoints_of_a_dead_node_are_removed() {
         assert!(has_endpoints(group, dies));
         group.network.cut(dies);
         let cut = Instant::now();
-        let (mut failures, mut done_before) = (0, 0);
-        until(group, "requests fail, and then avoid the dead node", || {
-            let tally = requests.tally();
-            if tally.failed.len() > failures {
-                (failures, done_before) = (tally.failed.len(), tally.done);
-            }
-            failures > 0 && tally.done >= done_before + SUCCESSES_IN_A_ROW
-        })
-        .await;
+        until_avoided(group, &requests).await;
         let meanwhile = requests.tally();
         let last = meanwhile.last_failure(cut);
         let (failed, done) = (meanwhile.failed.len(), meanwhile.done);

@@ -78,19 +78,19 @@ impl Commands for CommandLine {
     }
 
     async fn plan(doc: &Doc, maintenance: Option<Maintenance>, session: &Session) -> Result<Value> {
-        let (nodes, mut change) = (std::slice::from_ref(doc), Change::default());
-        match maintenance {
+        let nodes = std::slice::from_ref(doc);
+        let change = match maintenance {
             None => {
+                let mut change = Change::default();
                 change
                     .write(&doc.identity(), Call::Delete(delete::in_background(doc)))
-                    .done = Some("deleted")
+                    .done = Some("deleted");
+                change
             }
-            Some(Maintenance::Cordon) => change = cordon::change(nodes, true),
-            Some(Maintenance::Uncordon) => change = cordon::change(nodes, false),
-            Some(Maintenance::Drain { force }) => {
-                change = DrainArgs::of_dashboard(force).change(nodes, session).await?
-            }
-        }
+            Some(Maintenance::Cordon) => cordon::change(nodes, true),
+            Some(Maintenance::Uncordon) => cordon::change(nodes, false),
+            Some(Maintenance::Drain { force }) => DrainArgs::of_dashboard(force).change(nodes, session).await?,
+        };
         change.value(session).await
     }
 

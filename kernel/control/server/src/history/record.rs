@@ -2,6 +2,7 @@
 use sampan_api::{
     Object,
     json::FieldValue,
+    pod_model::well_known::LAST_APPLIED,
     rpc::{FieldChange, HistoryRecord, history_record::Action},
 };
 use sampan_state::{Event, EventKind};
@@ -10,9 +11,6 @@ use std::collections::BTreeSet;
 
 /// These change all the time, and would leave the journal no room for anything else.
 const UNRECORDED: [&str; 2] = ["events", "leases.coordination.k8s.io"];
-
-/// This annotation repeats the whole manifest.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The limits of a record: its changed fields, and the bytes of each path and value.
 const MAX_CHANGES: usize = 32;
@@ -74,6 +72,7 @@ impl Differences {
         }
         if old.annotations != new.annotations {
             let [old, new] = [old, new].map(|meta| {
+                // That annotation repeats the whole manifest.
                 let annotations = meta.annotations.iter().filter(|(name, _)| *name != LAST_APPLIED);
                 annotations.map(|(name, text)| (name.clone(), text.as_str())).collect()
             });

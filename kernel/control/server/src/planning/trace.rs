@@ -1,6 +1,6 @@
 //! Notes what happens in a fork and cannot be read from its last state: the authors of deletions, and the lowest counts on the way.
 use super::workloads;
-use sampan_api::{Key, Object, json::FieldValue, rpc::Origin};
+use sampan_api::{Key, Object, json::FieldValue, pod_model::well_known::SERVICE_NAME, rpc::Origin};
 use sampan_plugin_host::PendingEvent;
 use sampan_state::{Event, EventKind, Snapshot};
 use std::{
@@ -9,7 +9,6 @@ use std::{
 };
 
 pub const SLICES: &str = "endpointslices.discovery.k8s.io";
-pub const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 /// The change of a count since the fork began, and its lowest value after any commit.
 #[derive(Clone, Copy, Default)]
@@ -54,6 +53,13 @@ impl Trace {
         }
     }
 
+    /// Returns the version of an object in the real state. A new object under the same name has none.
+    pub fn real(&self, key: &Key, object: &Object) -> Option<Arc<Object>> {
+        self.base
+            .get(key)
+            .filter(|real| real.metadata.uid == object.metadata.uid)
+    }
+
     pub fn note_event(&mut self, event: PendingEvent) {
         if event.kind == "Warning" || event.reason == "Preempted" {
             self.messages.insert((event.about, event.reason), event.message);
@@ -87,7 +93,7 @@ impl Trace {
                 .object
                 .metadata
                 .labels
-                .get(SERVICE_LABEL)
+                .get(SERVICE_NAME)
                 .filter(|_| key.resource == SLICES)
             {
                 let service = Key::new("services", &key.namespace, name);
@@ -115,11 +121,7 @@ impl Trace {
         if origin.is_some_and(|origin| !origin.user.is_empty()) {
             self.written.insert(key.clone());
         }
-        let Some(real) = self
-            .base
-            .get(key)
-            .filter(|real| real.metadata.uid == object.metadata.uid)
-        else {
+        let Some(real) = self.real(key, object) else {
             return;
         };
         self.changed.insert(key.clone(), object.clone());

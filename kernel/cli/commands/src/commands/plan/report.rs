@@ -1,11 +1,8 @@
 //! Formats the report of a plan, for people and for `-o json`.
-use crate::object_names::{short, with_key};
+use crate::object_names::{short, some_of, with_key};
 use sampan_api::rpc::{self, Effect, PlanReport};
 use sampan_output::terminal::{self, Color};
 use serde_json::{Value, json};
-
-/// The most pods or objects that a line names.
-const MAX_NAMED: usize = 5;
 
 /// A longer name takes the room of its own line only.
 const MAX_NAME_WIDTH: usize = 44;
@@ -94,12 +91,5 @@ fn role_of_pods(effect: &str) -> &'static str {
         "Preempted" => "preempted",
         "BudgetBlocks" => "blocked",
         _ => "pods",
-    }
-}
-
-fn some_of(names: &[String]) -> String {
-    match names.len() {
-        ..=MAX_NAMED => names.join(", "),
-        count => format!("{} and {} more", names[..MAX_NAMED].join(", "), count - MAX_NAMED),
     }
 }

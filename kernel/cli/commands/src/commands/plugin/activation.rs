@@ -1,5 +1,5 @@
 //! Waits until the servers or nodes use an activated plugin. Until then, the previous plugin makes the decisions.
-use crate::time_limit::within;
+use crate::{object_names::some_of, time_limit::within};
 use anyhow::{Result, bail};
 use clap::Args;
 use sampan_api::rpc::{self, Activation, NodeActivation};
@@ -13,9 +13,6 @@ use std::time::Duration;
 /// The first and the longest delay between two questions to the nodes.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Limit of the nodes that a message names.
-const MAX_NAMED: usize = 5;
 
 /// Flags of commands that activate a plugin.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -121,20 +118,12 @@ async fn until_nodes_switch(plugin: &Doc, session: &Session, pending: &mut Strin
 
 /// Returns the names of the nodes in a state, if there are some.
 fn names(nodes: &[NodeActivation], state: Activation) -> Option<String> {
-    let names: Vec<&str> = nodes
+    let names: Vec<String> = nodes
         .iter()
         .filter(|node| node.state() == state)
-        .map(|node| &*node.node)
+        .map(|node| node.node.clone())
         .collect();
-    match names.len() {
-        0 => None,
-        1..=MAX_NAMED => Some(names.join(", ")),
-        count => Some(format!(
-            "{} and {} more",
-            names[..MAX_NAMED].join(", "),
-            count - MAX_NAMED
-        )),
-    }
+    (!names.is_empty()).then(|| some_of(&names))
 }
 
 /// Returns whether the servers use a plugin that was activated. Without the condition `Active` this is not known, and

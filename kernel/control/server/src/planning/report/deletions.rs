@@ -51,11 +51,7 @@ fn doomed(run: &Simulation<'_>, state: &Snapshot) -> BTreeSet<Key> {
             })
         };
         let (owners, meta) = (&object.metadata.owner_references, &object.metadata);
-        let is_real = run
-            .trace
-            .base
-            .get(&key)
-            .is_some_and(|real| real.metadata.uid == meta.uid);
+        let is_real = run.trace.real(&key, &object).is_some();
         if is_real
             && meta.deletion_timestamp.is_none()
             && !owners.is_empty()

@@ -1,7 +1,7 @@
 //! The Services that lose all endpoints, for good or for a while.
 use super::finding::Finding;
-use crate::planning::trace::{Level, SERVICE_LABEL, SLICES, Trace, ready_endpoints};
-use sampan_api::{Key, Object, Selection, json::FieldValue};
+use crate::planning::trace::{Level, SLICES, Trace, ready_endpoints};
+use sampan_api::{Key, Object, Selection, json::FieldValue, pod_model::well_known::SERVICE_NAME};
 use sampan_state::Snapshot;
 use std::collections::{BTreeSet, HashMap};
 
@@ -14,7 +14,7 @@ pub fn effects(trace: &Trace, state: &Snapshot) -> Vec<Finding> {
             let service = slice
                 .metadata
                 .labels
-                .get(SERVICE_LABEL)
+                .get(SERVICE_NAME)
                 .map(|name| Key::new("services", namespace, name));
             if let Some(service) = service.filter(|service| services.contains(service)) {
                 *before.entry(service).or_default() += ready_endpoints(&slice);
@@ -66,7 +66,7 @@ fn unserved_port(key: &Key, service: &Object, state: &Snapshot) -> Option<i64> {
         if slice
             .metadata
             .labels
-            .get(SERVICE_LABEL)
+            .get(SERVICE_NAME)
             .is_some_and(|name| **name == *key.name)
         {
             served.extend(

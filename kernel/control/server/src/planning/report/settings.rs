@@ -14,10 +14,7 @@ pub fn effects(trace: &Trace, state: &Snapshot) -> Vec<Finding> {
     let mut affected: BTreeMap<Key, (String, Vec<String>)> = BTreeMap::new();
     for namespace in changed.map(|key| &*key.namespace).collect::<BTreeSet<&str>>() {
         for (key, pod) in state.list(&Selection::within("pods", namespace)) {
-            let is_real = trace
-                .base
-                .get(&key)
-                .is_some_and(|real| real.metadata.uid == pod.metadata.uid);
+            let is_real = trace.real(&key, &pod).is_some();
             let why = (is_real && workloads::is_running(&pod)).then(|| missing_settings(&pod, state));
             if let Some(why) = why.flatten().filter(|_| missing_settings(&pod, &trace.base).is_none()) {
                 let workload = workloads::of(&key, &pod, [&trace.base, state]);

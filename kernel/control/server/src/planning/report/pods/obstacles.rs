@@ -49,13 +49,7 @@ impl Workload<'_> {
                 Obstacle::NoStart => Finding::harm(self.key, "NotStarting", format!("{stuck}{count} cannot start")),
                 Obstacle::Outside => Finding::note(self.key, "Waiting", format!("{count} waiting")),
             };
-            let exists = |(key, pod): &&Pod| {
-                self.run
-                    .trace
-                    .base
-                    .get(key)
-                    .is_some_and(|real| real.metadata.uid == pod.metadata.uid)
-            };
+            let exists = |(key, pod): &&Pod| self.run.trace.real(key, pod).is_some();
             effects.push(finding.because(&why).of_pods(names(pods.into_iter().filter(exists))));
         }
         if effects.is_empty() && ready < desired.unwrap_or(i64::MAX).min(self.counts.ready_before.into()) {
