@@ -7,12 +7,13 @@ use std::{
 };
 
 /// The files from which plugins outside of this repository are built, with the templates of the worlds.
-const SDK: [&str; 10] = [
+const SDK: [&str; 11] = [
     "plugins/Cargo.lock",
     "plugins/Cargo.toml",
     "plugins/model/cluster-model",
     "plugins/model/label-selector",
     "plugins/model/pod-model",
+    "plugins/model/resource-name",
     "plugins/sdk/Cargo.toml",
     "plugins/sdk/src",
     "plugins/worlds",

@@ -37,11 +37,14 @@
 //! snapshot.apply(&plan);
 //! assert_eq!(Settings.reconcile(&key, &snapshot, 0), Ok(Plan::default()));
 //! ```
+mod apply;
 mod declaration;
 mod guest;
 mod label_selector;
+mod lifecycle;
 mod object;
 mod page;
+mod password;
 mod plan;
 mod read;
 mod snapshot;
@@ -49,6 +52,7 @@ mod snapshot;
 pub(crate) use declaration::undeclared;
 pub use declaration::{Access, Predicate};
 pub use guest::{Host, Reconciler};
+pub use lifecycle::Condition;
 pub use object::{Key, Object};
 pub use page::Page;
 pub use plan::{Event, Operation, Plan, Write};
@@ -66,6 +70,10 @@ pub use world_controller as bindings;
 /// The generated bindings of the contract's additions in 0.2.
 #[doc(hidden)]
 pub use world_controller_02 as bindings_02;
+
+/// The generated bindings of the contract's additions in 0.3.
+#[doc(hidden)]
+pub use world_controller_03 as bindings_03;
 
 /// A condition on the labels of an object; [`Query::matching_selector`] creates them.
 pub use bindings_02::sampan::controller0_2_0::label_reader::Requirement as LabelRequirement;
@@ -115,6 +123,11 @@ impl Watch {
 
 /// A controller.
 pub trait Controller: Default + 'static {
+    /// Whether a key is reconciled again when anything changes that its last reconciliation has read, or when an object appears
+    /// that it has missed. Turn this off if the watches say all that matters, or if a reconciliation reads many objects whose
+    /// changes do not concern it.
+    const TRACKS_READS: bool = true;
+
     fn describe() -> Description;
 
     /// Receives the `config` of the Plugin object. By default a plugin has no configuration, and any key is refused. One
@@ -126,7 +139,7 @@ pub trait Controller: Default + 'static {
         crate::check_keys(config, &[])
     }
 
-    /// Returns the triggers of `reconcile`.
+    /// Returns the triggers of `reconcile`. With [`Controller::TRACKS_READS`], a single [`Watch::For`] is usually enough.
     fn watches() -> Vec<Watch>;
 
     /// Returns filters of the watched objects. Without one for a resource, every change of its objects counts.
@@ -164,6 +177,7 @@ macro_rules! export_controller {
                     sampan::lifecycle::lifecycle,
                 },
                 bindings_02::exports::sampan::controller0_2_0::declaration,
+                bindings_03::exports::sampan::controller0_3_0::tracking,
             };
             std::thread_local! {
                 static RECONCILER: std::cell::RefCell<Reconciler<$policy>> = Default::default();
@@ -204,6 +218,12 @@ macro_rules! export_controller {
                     RECONCILER.with_borrow(|reconciler| reconciler.predicates())
                 }
             }
+            impl tracking::Guest for Export {
+                fn tracks_reads() -> bool {
+                    <$policy as $crate::controller::Controller>::TRACKS_READS
+                }
+            }
+    $crate::controller::bindings_03::export_world!(Export with_types_in $crate::controller::bindings_03);
     $crate::controller::bindings::export_world!(Export with_types_in $crate::controller::bindings);
     $crate::controller::bindings_02::export_world!(Export with_types_in $crate::controller::bindings_02);
         };

@@ -81,7 +81,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("dashboard",   "api printers kinds addons builtin manifests session"),
     ("daemon",      "tls images api state sandbox replica printers kinds auth server gateway devices netlink \
                      client node-plugins data-plane network agent builtin system hosts manifests output session"),
-    ("authoring",   "api sandbox printers worlds replay addons builtin manifests output"),
+    ("authoring",   "api sandbox printers patch worlds replay addons builtin manifests output"),
     ("commands",    "tls oci images api printers kinds patch snapshot-file replay addons builtin system manifests \
                      output session dashboard authoring"),
     ("client-binary", "api commands"),

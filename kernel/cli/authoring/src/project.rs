@@ -84,6 +84,7 @@ fn check_name(name: &str) -> Result<()> {
         "cluster-model",
         "label-selector",
         "pod-model",
+        "resource-name",
         "serde",
         "serde-json",
         "test",

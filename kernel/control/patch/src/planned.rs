@@ -1,9 +1,63 @@
-//! Merge patches of plans: the objects that they lead to.
-use sampan_api::{ApiError, Cause, Fields, Meta, Object};
+//! Merge patches of plans: the objects that they lead to, and the patches that a controller's server-side apply amounts to.
+use crate::{
+    difference,
+    field_manager::{Apply, CustomVersion},
+};
+use sampan_api::{ApiError, Cause, Fields, Key, Meta, Object, Operation, Reason, Write};
 use sampan_kinds::{schema, validate};
 use sampan_state::merge_patch;
 use serde::Deserialize;
 use serde_json::{Value, json, value::to_raw_value};
+
+/// The start of the name under which a controller applies. Its slot follows.
+pub const MANAGER_PREFIX: &str = "plugin/";
+
+/// Returns the creation or the merge patch that a controller's apply amounts to, unless it changes nothing. `stored` is in the
+/// manifest's version.
+///
+/// # Errors
+/// As [`Apply::to`]; `AlreadyExists` if the manifest names a controlling owner that the object lacks.
+pub fn applied(
+    key: &Key,
+    apply: &Apply<'_, impl CustomVersion>,
+    stored: Option<&Object>,
+) -> Result<Option<Write>, ApiError> {
+    let Some(stored) = stored else {
+        return Ok(Some(Write::new(
+            key.clone(),
+            Operation::Create(apply.to(None)?.into_object()),
+        )));
+    };
+    // An adopted object would be deleted with its new owner.
+    if let Some(owner) = apply.manifest.metadata.controller()
+        && stored.metadata.controller().is_none_or(|known| known.uid != owner.uid)
+    {
+        let message = format!(
+            "{key} exists, and does not belong to this {} {}: delete or rename one of them",
+            owner.kind, owner.name
+        );
+        return Err(ApiError::new(Reason::AlreadyExists, message));
+    }
+    let next = apply.to(Some(stored))?.to_value();
+    let mut patch = difference(&stored.to_value(), &next);
+    if patch == json!({}) {
+        return Ok(None);
+    }
+    patch["apiVersion"] = next["apiVersion"].clone();
+    patch["metadata"]["managedFields"] = next["metadata"]["managedFields"].clone();
+    let write = Write::new(key.clone(), Operation::Merge(patch));
+    Ok(Some(write.expecting(stored.metadata.resource_version)))
+}
+
+/// Returns whether a patch comes from [`applied`], so that it has the managed fields that its result must have.
+pub fn is_applied(patch: &Value) -> bool {
+    let mut entries = patch["metadata"]["managedFields"].as_array().into_iter().flatten();
+    entries.any(|entry| {
+        entry["manager"]
+            .as_str()
+            .is_some_and(|name| name.starts_with(MANAGER_PREFIX))
+    })
+}
 
 /// Returns whether a patch changes no field but `metadata`.
 pub fn names_only_metadata(patch: &Value) -> bool {

@@ -11,12 +11,13 @@ use crate::pod_metrics::{SampleStore, custom_target};
 use futures::future::BoxFuture;
 use sampan_admission::{Admission, Author};
 use sampan_api::{
-    ApiError, Object, Operation, Write,
+    ApiError, Key, Object, Operation, Write,
     plugin::{BuiltinPlugin, SlotGrants, World},
     service_account,
+    time::Timestamp,
 };
 use sampan_auth::{authentication::groups_in, pki::Identity};
-use sampan_objects::admit_controller_plan;
+use sampan_objects::{admit_controller_plan, applying};
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -119,6 +120,25 @@ impl ControlPlane for ControllerApi {
         })
     }
 
+    fn key_of(&self, manifest: &Object, state: &Snapshot) -> Result<Key, ApiError> {
+        applying::key_of(manifest, state)
+    }
+
+    fn apply(
+        &self,
+        slot: &str,
+        key: &Key,
+        manifest: &[u8],
+        state: &Snapshot,
+        now_ms: u64,
+    ) -> Result<Option<Write>, ApiError> {
+        applying::write(slot, key, manifest, state, Timestamp::from_millis(now_ms))
+    }
+
+    fn seed(&self) -> [u8; 32] {
+        rand::random()
+    }
+
     fn complete(&self, slot: &str, writes: &mut Vec<Write>, state: &Snapshot) -> Result<(), ApiError> {
         admit_controller_plan(writes, state)?;
         released_slices::replace_current(writes, state);
@@ -170,7 +190,7 @@ impl ControlPlane for ControllerApi {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_api::{Key, kinds, plan::Deletion};
+    use sampan_api::{kinds, plan::Deletion};
     use sampan_builtin::DECLARED;
 
     #[test]

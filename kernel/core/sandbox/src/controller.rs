@@ -3,7 +3,7 @@ mod imports;
 mod plan;
 
 pub use crate::log::{LogLevel, LogLine};
-pub use imports::{Imports, LabelRequirement, Query, SnapshotReader, SnapshotResource};
+pub use imports::{Applier, Imports, LabelRequirement, Query, SnapshotReader, SnapshotResource};
 pub use plan::{ControllerPlan, PolicyEvent};
 
 use crate::{
@@ -16,6 +16,7 @@ use bindings::{
     beside::{Beside, BesidePre},
     sampan::controller::types,
 };
+use later_additions::sampan::controller0_3_0::planning;
 use sampan_api::{
     ApiError, FieldSelector, Key, LabelSelector, Selection, kinds,
     plugin::access::{Access, AccessRequest, AccessVerb, check_grant},
@@ -59,6 +60,16 @@ mod additions {
     });
 }
 
+/// The additions of contract 0.3.
+mod later_additions {
+    #![allow(missing_docs, clippy::all, rust_2018_idioms)]
+    wasmtime::component::bindgen!({
+        path: ["../../../wit/lifecycle", "../../../wit/controller", "../../../wit/controller/0.3"],
+        world: "sampan:controller/additions@0.3.0",
+        with: { "sampan:controller/types@0.1.0": super::bindings::sampan::controller::types },
+    });
+}
+
 /// How a change of a watched object maps to keys.
 pub use types::Mapping;
 /// Resources whose changes trigger a controller.
@@ -72,6 +83,7 @@ world!(
         "sampan:controller/types@0.1.0",
         "sampan:controller/reader@0.1.0",
         "sampan:controller/label-reader@0.2.0",
+        PLANNING,
     ],
     deadline_ms: 1000,
     Imports,
@@ -85,6 +97,7 @@ pub(crate) struct ControllerWorld {
     controller: bindings::Controller,
     beside: Option<Beside>,
     additions: Option<Additions>,
+    tracking: Option<later_additions::Additions>,
 }
 
 /// A component linked to the world.
@@ -92,10 +105,15 @@ pub(crate) struct ControllerPre {
     controller: bindings::ControllerPre<Data<Imports>>,
     beside: Option<BesidePre<Data<Imports>>>,
     additions: Option<AdditionsPre<Data<Imports>>>,
+    tracks: bool,
 }
 
 const SELECTION: &str = "sampan:controller/selection@0.1.0";
 const DECLARATION: &str = "sampan:controller/declaration@0.2.0";
+const TRACKING: &str = "sampan:controller/tracking@0.3.0";
+
+/// The import with server-side apply and secret bytes.
+pub const PLANNING: &str = "sampan:controller/planning@0.3.0";
 
 impl World for ControllerWorld {
     const CONTRACT: crate::Contract = bindings::Controller::CONTRACT.called_as::<Self>();
@@ -106,13 +124,15 @@ impl World for ControllerWorld {
     fn grant(linker: &mut Linker<Data<Imports>>) -> wasmtime::Result<()> {
         bindings::Controller::grant(linker)?;
         // `Additions::add_to_linker` would define the interfaces of 0.1 a second time.
-        label_reader::add_to_linker::<_, HasSelf<Imports>>(linker, |data: &mut Data<Imports>| &mut data.imports)
+        label_reader::add_to_linker::<_, HasSelf<Imports>>(linker, |data: &mut Data<Imports>| &mut data.imports)?;
+        planning::add_to_linker::<_, HasSelf<Imports>>(linker, |data: &mut Data<Imports>| &mut data.imports)
     }
 
     fn check(pre: InstancePre<Data<Imports>>) -> wasmtime::Result<Self::Pre> {
         let exports = |name: &str| pre.component().get_export_index(None, name).is_some();
         let (selects, declares) = (exports(SELECTION), exports(DECLARATION));
         Ok(ControllerPre {
+            tracks: exports(TRACKING),
             beside: selects.then(|| BesidePre::new(pre.clone())).transpose()?,
             additions: declares.then(|| AdditionsPre::new(pre.clone())).transpose()?,
             controller: bindings::ControllerPre::new(pre)?,
@@ -132,6 +152,10 @@ impl World for ControllerWorld {
                 .additions
                 .as_ref()
                 .map(|_| Additions::new(&mut *store, &instance))
+                .transpose()?,
+            tracking: pre
+                .tracks
+                .then(|| later_additions::Additions::new(&mut *store, &instance))
                 .transpose()?,
         })
     }
@@ -179,6 +203,18 @@ impl ControllerPlugin {
         };
         let selection = beside.sampan_controller_selection();
         self.0.guarded.call(|store| selection.call_selects(store))
+    }
+
+    /// Returns whether a key is to be reconciled again when something changes that its last call has read.
+    ///
+    /// # Errors
+    /// If the call fails.
+    pub fn tracks_reads(&mut self) -> Result<bool, CallError> {
+        let Some(tracking) = &self.0.world.tracking else {
+            return Ok(false);
+        };
+        let tracking = tracking.sampan_controller0_3_0_tracking();
+        self.0.guarded.call(|store| tracking.call_tracks_reads(store))
     }
 
     /// Returns the filters of watched objects. Of the filters for a resource, an object must match one.

@@ -130,6 +130,8 @@ pub enum Feature {
     ConditionGenerations,
     /// Keys that the servers share, and encrypted files. A server of level 11 takes no key, and refuses the tokens that it signs.
     Keys,
+    /// Controllers that import the interface `planning` of contract 0.3. A server of level 12 cannot load them.
+    ControllerPlanning,
 }
 
 impl Feature {
@@ -174,6 +176,7 @@ impl Feature {
             Feature::Retention => RETENTION_LEVEL,
             Feature::DefaultPlugins | Feature::PluginImages | Feature::PluginLogging => 11,
             Feature::OmittedZeros | Feature::MergedLabelKeys | Feature::ConditionGenerations => 12,
+            Feature::ControllerPlanning => 13,
         }
     }
 }

@@ -41,6 +41,8 @@ const MAX_LATE_MS: u64 = 60_000;
 pub struct Autoscaler;
 
 impl Controller for Autoscaler {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Sets the replicas of each HorizontalPodAutoscaler's target by the metrics of pods.";
         description("autoscaler", env!("CARGO_PKG_VERSION"), summary)

@@ -30,6 +30,8 @@ const MAX_SET_BACK_MS: u64 = 3 * 3_600_000;
 pub struct CronJob;
 
 impl Controller for CronJob {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Creates Jobs at the times of a schedule.";
         description("cronjob", env!("CARGO_PKG_VERSION"), summary)

@@ -17,6 +17,8 @@ const NODE_DELAY_MS: u64 = 100;
 pub struct DaemonSet;
 
 impl Controller for DaemonSet {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Runs one pod on each eligible node.";
         description("daemonset", env!("CARGO_PKG_VERSION"), summary)

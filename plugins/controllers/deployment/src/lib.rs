@@ -17,6 +17,8 @@ const HISTORY: i64 = 10;
 pub struct Deployment;
 
 impl Controller for Deployment {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "deployment",

@@ -20,6 +20,8 @@ const POD: &[&str] = &["metadata", "status.phase", "status.conditions"];
 pub struct Disruption;
 
 impl Controller for Disruption {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Counts how many pods of each PodDisruptionBudget may be disrupted.";
         description("disruption", env!("CARGO_PKG_VERSION"), summary)

@@ -46,6 +46,8 @@ const POD: &[&str] = &[
 pub struct Endpoints;
 
 impl Controller for Endpoints {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Keeps the EndpointSlices and Endpoints of Services.";
         description("endpoints", env!("CARGO_PKG_VERSION"), summary)

@@ -1,5 +1,5 @@
 //! Distributes endpoints over slices with few writes. Endpoints stay in their slice; new ones are added to slices that
-//! change anyway, then to those with space, then to new ones.
+//! change anyway, then to those with space, then to new ones. A slice whose ports are no longer wanted serves as a new one.
 use crate::{GroupKey, Groups, MANAGED_BY, SERVICE_NAME, SLICES, endpoint::Endpoint};
 use sampan_sdk::{
     Value,
@@ -24,37 +24,43 @@ struct Held {
 /// Brings the slices of a Service to the desired state.
 pub fn arrange(plan: &mut Plan, service: &Object, manager: &str, mut wanted: Groups, existing: Vec<Object>) {
     let mut held: BTreeMap<GroupKey, Vec<Object>> = BTreeMap::new();
+    let mut spare = Vec::new();
     for slice in existing {
         match group_key(&slice).filter(|group_key| wanted.contains_key(group_key)) {
             Some(group_key) => held.entry(group_key).or_default().push(slice),
-            None => plan.delete(&slice),
+            None => spare.push(slice),
         }
     }
     let labels = labels(service, manager);
     while let Some((group_key, endpoints)) = wanted.pop_first() {
         let slices = held.remove(&group_key).unwrap_or_default();
-        if endpoints.is_empty() {
-            keep_placeholder(plan, service, &labels, &group_key, &slices);
+        let unplaced = if endpoints.is_empty() {
+            keep_placeholder(plan, &labels, &slices)
         } else {
-            fill(plan, service, &labels, &group_key, endpoints, slices);
+            fill(plan, &labels, endpoints, slices)
+        };
+        for endpoints in unplaced {
+            let reused = spare
+                .iter()
+                .position(|slice| slice.json["addressType"] == group_key.family);
+            match reused.map(|at| spare.remove(at)) {
+                Some(slice) => reuse(plan, &slice, &labels, &group_key, &endpoints),
+                None => create(plan, service, &labels, &group_key, &endpoints),
+            }
         }
     }
+    spare.iter().for_each(|slice| plan.delete(slice));
 }
 
-/// Leaves exactly one slice, without endpoints.
-fn keep_placeholder(
-    plan: &mut Plan,
-    service: &Object,
-    labels: &Map<String, Value>,
-    group_key: &GroupKey,
-    slices: &[Object],
-) {
+/// Leaves exactly one slice, without endpoints. Returns the endpoints of each slice that is missing.
+fn keep_placeholder(plan: &mut Plan, labels: &Map<String, Value>, slices: &[Object]) -> Vec<Vec<Value>> {
     let Some((kept, others)) = slices.split_first() else {
-        return create(plan, service, labels, group_key, &[]);
+        return vec![Vec::new()];
     };
     let labels = replacing(kept, labels.clone());
     plan.patch(kept, json!({"metadata": {"labels": labels}, "endpoints": []}));
     others.iter().for_each(|slice| plan.delete(slice));
+    Vec::new()
 }
 
 /// Returns the group of a slice's endpoints.
@@ -69,15 +75,8 @@ fn group_key(slice: &Object) -> Option<GroupKey> {
     Some(GroupKey { family, ports })
 }
 
-/// Brings the slices of a group of endpoints to the desired state.
-fn fill(
-    plan: &mut Plan,
-    service: &Object,
-    labels: &Map<String, Value>,
-    group_key: &GroupKey,
-    wanted: Vec<Endpoint>,
-    slices: Vec<Object>,
-) {
+/// Brings the slices of a group of endpoints to the desired state. Returns the endpoints of each slice that is missing.
+fn fill(plan: &mut Plan, labels: &Map<String, Value>, wanted: Vec<Endpoint>, slices: Vec<Object>) -> Vec<Vec<Value>> {
     let needed = wanted.len().div_ceil(MAX_ENDPOINTS);
     let order: Vec<String> = wanted.iter().map(|endpoint| identity(&endpoint.json)).collect();
     let mut missing: BTreeMap<String, Value> = wanted.into_iter().map(|one| (identity(&one.json), one.json)).collect();
@@ -110,10 +109,20 @@ fn fill(
         }
     }
     held.iter().for_each(|held| update(plan, held, labels));
+    let mut unplaced = Vec::new();
     while rest.peek().is_some() {
-        let endpoints: Vec<Value> = rest.by_ref().take(MAX_ENDPOINTS).collect();
-        create(plan, service, labels, group_key, &endpoints);
+        unplaced.push(rest.by_ref().take(MAX_ENDPOINTS).collect());
     }
+    unplaced
+}
+
+fn reuse(plan: &mut Plan, slice: &Object, labels: &Map<String, Value>, group_key: &GroupKey, endpoints: &[Value]) {
+    let ports: Value = serde_json::from_str(&group_key.ports).unwrap_or_default();
+    let labels = replacing(slice, labels.clone());
+    plan.patch(
+        slice,
+        json!({"metadata": {"labels": labels}, "endpoints": endpoints, "ports": ports}),
+    );
 }
 
 fn create(plan: &mut Plan, service: &Object, labels: &Map<String, Value>, group_key: &GroupKey, endpoints: &[Value]) {

@@ -40,6 +40,8 @@ const POLL_MS: u64 = 10_000;
 pub struct Federation;
 
 impl Controller for Federation {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Places the objects of PropagationPolicies on the members of a federation.";
         description("federation", env!("CARGO_PKG_VERSION"), summary)

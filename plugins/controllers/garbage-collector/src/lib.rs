@@ -33,6 +33,8 @@ const RETRY_DELAY_MS: u64 = 250;
 pub struct GarbageCollector;
 
 impl Controller for GarbageCollector {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "garbage-collector",

@@ -26,6 +26,8 @@ use sampan_sdk::controller::{Access, Controller, Description, Key, Plan, Predica
 pub struct GatewayApi;
 
 impl Controller for GatewayApi {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Gives Gateways their addresses, and writes the status of the Gateway API's objects.";
         description("gateway-api", env!("CARGO_PKG_VERSION"), summary)

@@ -53,6 +53,8 @@ pub struct IngressEvents {
 }
 
 impl Controller for IngressEvents {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "ingress-events",

@@ -38,6 +38,8 @@ pub struct NodeLifecycle {
 }
 
 impl Controller for NodeLifecycle {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "node-lifecycle",

@@ -6,6 +6,8 @@ use workload::replicas;
 pub struct ReplicaSet;
 
 impl Controller for ReplicaSet {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "replicaset",

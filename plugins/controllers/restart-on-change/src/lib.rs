@@ -27,6 +27,8 @@ const DUE: &str = "/versions";
 pub struct RestartOnChange;
 
 impl Controller for RestartOnChange {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "restart-on-change",

@@ -1,7 +1,4 @@
 //! The controller `role-aggregation`: gives each ClusterRole with an `aggregationRule` the rules of the roles that it selects.
-//!
-//! A call does not learn which labels a changed role had before, so each change starts a pass over the aggregated roles. Each of
-//! them has a call and a plan of its own, so that one that fails does not hold up the others.
 mod role;
 
 use role::Rule;
@@ -12,13 +9,6 @@ use sampan_sdk::{
 use std::collections::BTreeSet;
 
 const ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
-
-/// The resources of the key that starts a pass, and of the keys that update one role.
-const PASS: &str = "pass";
-const AGGREGATION: &str = "aggregation";
-
-/// Time after a change in which further changes are gathered.
-const DEBOUNCE_MS: u64 = 20;
 
 #[derive(Default)]
 pub struct RoleAggregation;
@@ -45,21 +35,11 @@ impl Controller for RoleAggregation {
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        match key.resource.as_str() {
-            PASS => {
-                for role in snapshot.list(&Query::all(ROLES).having_field("aggregationRule").only(&["kind"])) {
-                    plan.requeue_after(&Key::new(AGGREGATION, "", role.name()), 0);
-                }
-            }
-            AGGREGATION => {
-                if let Some(role) = snapshot.get(&Key::new(ROLES, "", &key.name))
-                    && let Some(rules) = aggregated(&role, snapshot)
-                    && rules != role::rules(&role)
-                {
-                    plan.patch(&role, json!({"rules": rules}));
-                }
-            }
-            _ => plan.requeue_after(&Key::new(PASS, "", ""), DEBOUNCE_MS),
+        if let Some(role) = snapshot.get(key)
+            && let Some(rules) = aggregated(&role, snapshot)
+            && rules != role::rules(&role)
+        {
+            plan.patch(&role, json!({"rules": rules}));
         }
         Ok(plan)
     }
@@ -121,19 +101,12 @@ mod tests {
         json!({"matchLabels": {"to": name}})
     }
 
-    /// Returns the rules of the role `sum` after the deletion of some role, and checks that a second pass writes nothing.
+    /// Returns the rules of the role `sum` after its reconciliation, and checks that a second one writes nothing.
     fn settled(roles: Vec<Object>) -> Value {
-        let mut snapshot = FakeSnapshot::new(roles);
-        for may_write in [true, false] {
-            let mut keys = vec![Key::new(ROLES, "", "gone")];
-            while let Some(key) = keys.pop() {
-                let plan = RoleAggregation.reconcile(&key, &snapshot, 0).unwrap();
-                assert!(may_write || plan.writes.is_empty());
-                snapshot.apply(&plan);
-                keys.extend(plan.wake_ups.into_iter().map(|(key, _)| key));
-            }
-        }
-        snapshot.get(&Key::new(ROLES, "", "sum")).unwrap().json["rules"].take()
+        let (mut snapshot, key) = (FakeSnapshot::new(roles), Key::new(ROLES, "", "sum"));
+        snapshot.apply(&RoleAggregation.reconcile(&key, &snapshot, 0).unwrap());
+        assert_eq!(RoleAggregation.reconcile(&key, &snapshot, 0), Ok(Plan::default()));
+        snapshot.get(&key).unwrap().json["rules"].take()
     }
 
     #[test]

@@ -48,6 +48,8 @@ type Holders = BTreeMap<IpAddr, Key>;
 pub struct ServiceAddresses;
 
 impl Controller for ServiceAddresses {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "service-addresses",

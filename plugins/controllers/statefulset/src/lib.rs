@@ -19,6 +19,8 @@ const CLASSES: &str = "storageclasses.storage.k8s.io";
 pub struct StatefulSet;
 
 impl Controller for StatefulSet {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Runs numbered pods that keep their names and their claims.";
         description("statefulset", env!("CARGO_PKG_VERSION"), summary)

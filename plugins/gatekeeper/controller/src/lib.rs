@@ -21,6 +21,8 @@ const ABSENCE_MS: u64 = 3000;
 pub struct Templates;
 
 impl Controller for Templates {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "gatekeeper-templates",

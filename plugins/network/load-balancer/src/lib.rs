@@ -45,6 +45,8 @@ pub struct LoadBalancer {
 }
 
 impl Controller for LoadBalancer {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         let summary = "Assigns addresses to Services of the type LoadBalancer and to Ingresses.";
         description("load-balancer", env!("CARGO_PKG_VERSION"), summary)

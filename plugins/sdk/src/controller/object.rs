@@ -146,6 +146,21 @@ impl Object {
         })
     }
 
+    /// Returns a manifest with this object as its controlling owner, so that it is deleted with this object. It gets this
+    /// object's name and namespace unless it has its own.
+    pub fn owning(&self, mut manifest: Value) -> Value {
+        let metadata = &mut manifest["metadata"];
+        for (field, own) in [("name", &self.key.name), ("namespace", &self.key.namespace)] {
+            if metadata[field].is_null() {
+                metadata[field] = own.as_str().into();
+            }
+        }
+        let mut owners = metadata["ownerReferences"].as_array().cloned().unwrap_or_default();
+        owners.push(self.controller_owner_ref());
+        metadata["ownerReferences"] = owners.into();
+        manifest
+    }
+
     #[deprecated(note = "renamed to `controller_owner_ref`")]
     pub fn as_controller(&self) -> Value {
         self.controller_owner_ref()

@@ -169,6 +169,7 @@ const RESOURCES: &[(&str, &str)] = &[
     ("Node", "nodes"),
     ("Namespace", "namespaces"),
     ("ConfigMap", "configmaps"),
+    ("Secret", "secrets"),
     ("Deployment", "deployments.apps"),
     ("ReplicaSet", "replicasets.apps"),
     ("ReplicationController", "replicationcontrollers"),

@@ -18,6 +18,8 @@ use serde_json::json;
 pub struct AttachDetach;
 
 impl Controller for AttachDetach {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "attach-detach",

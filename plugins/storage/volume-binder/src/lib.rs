@@ -33,6 +33,8 @@ const RETRY_MS: u64 = 5_000;
 pub struct VolumeBinder;
 
 impl Controller for VolumeBinder {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description(
             "volume-binder",

@@ -12,6 +12,8 @@ const BUILD: &str = "this build works";
 pub struct Hostile;
 
 impl Controller for Hostile {
+    const TRACKS_READS: bool = false;
+
     fn describe() -> Description {
         description("hostile", env!("CARGO_PKG_VERSION"), "Misbehaves on some objects.")
     }

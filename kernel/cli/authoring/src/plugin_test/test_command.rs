@@ -1,5 +1,6 @@
 //! `plugin test`: tests a plugin without a server: a scheduler on a simulated cluster, any other on a set of objects.
 mod admission;
+mod applying;
 mod existing;
 mod nodes;
 mod objects;

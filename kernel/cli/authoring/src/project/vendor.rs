@@ -35,6 +35,9 @@ pub fn contracts(world: World) -> Result<Vec<(String, String)>> {
         ("controller", wit("controller/world.wit")?),
         ("controller-0.2", wit("controller/0.2/world.wit")?),
     ];
+    if world == World::Controller {
+        packages.push(("controller-0.3", wit("controller/0.3/world.wit")?));
+    }
     if world == World::Admission {
         packages.push(("admission-0.2", wit("admission/0.2/world.wit")?));
     }

@@ -48,7 +48,12 @@ pub async fn run(args: HistoryArgs, session: &Session) -> Result<()> {
         None => key(&args.args, &session.namespace)?,
     };
     let about = args.plugin.clone().map_or(About::Key((&subject).into()), About::Plugin);
-    let history = read(about, args.limit, session).await?;
+    let mut history = read(about, args.limit, session).await?;
+    // Without its definition, nothing tells whether a kind had namespaces.
+    if history.records.is_empty() && args.plugin.is_none() && targets::parse(&args.args).is_err() {
+        let key = Key::new(&subject.resource, "", &subject.name);
+        history = read(About::Key((&key).into()), args.limit, session).await?;
+    }
     let name = short(&(&subject).into(), "");
     if history.records.is_empty() {
         let exists = session.find(&subject).await.map_or(true, |found| found.is_some());

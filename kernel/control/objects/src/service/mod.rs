@@ -30,7 +30,7 @@ mod write;
 pub use custom::Kinds;
 pub use discovery::Discovery;
 pub use metrics::NodeCounters;
-pub use planned::{admit_controller_plan, check_write};
+pub use planned::{admit_controller_plan, applying, check_write};
 
 use crate::{
     MAX_REQUEST_BYTES, NodeLiveness, ResponseStream, RpcResult, offload::offload, pagination::PageSnapshots,

@@ -1,5 +1,6 @@
 //! Admission of plans: validates and completes each write, as the corresponding call would. The plans of clients and of
 //! controllers pass the same checks.
+pub mod applying;
 mod custom;
 #[cfg(test)]
 mod tests;
@@ -54,10 +55,12 @@ impl<'a> PlanAdmission<'a> {
     pub fn new(writes: &[Write], state: &'a Snapshot) -> Self {
         let (mut seen, mut repeated) = (HashSet::new(), HashMap::new());
         for write in writes {
-            let changes_object = matches!(
-                write.operation,
-                Operation::Create(_) | Operation::Replace(_) | Operation::Merge(_)
-            );
+            let changes_object = match write.operation {
+                Operation::Create(_) | Operation::Replace(_) | Operation::Merge(_) => true,
+                // Such a write of a custom object becomes a replacement, which would undo an earlier one.
+                Operation::MergeStatus(_) => state.custom_kind(&write.key.resource).is_some(),
+                _ => false,
+            };
             if changes_object && !write.key.name.is_empty() && !seen.insert(&write.key) {
                 repeated.insert(write.key.clone(), None);
             }
@@ -210,7 +213,9 @@ impl<'a> PlanAdmission<'a> {
         pod::ephemeral::refuse_new(key, Some(&before), &next)?;
         let mut next = next.into_object();
         (hooks::of(&key.resource).check_planned)(key, &next, self.state)?;
-        record_update(None, &stored, &mut next)?;
+        if !planned::is_applied(patch) {
+            record_update(None, &stored, &mut next)?;
+        }
         let is_same = next.fields.same(&merged.fields, |name| name != "status");
         if !is_same || next.metadata != merged.metadata {
             *patch = difference(&stored.to_value(), &next.to_value());

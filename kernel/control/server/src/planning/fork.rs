@@ -46,9 +46,12 @@ impl Blueprint {
         let fork = self.replica.fork(store.clone())?;
         let replica = || fork.replica.clone();
         let (recorder, events) = EventRecorder::unwritten("control-plane");
+        let has_time = || budget.check(0).is_ok();
         let budget = budget.clone();
         let controllers = Arc::new(self.controllers.fork(Box::new(move || budget.clone().spent().boxed())));
-        let policies = self.policies.fork(&fork.replica, &recorder, controllers.clone());
+        let policies = self
+            .policies
+            .fork(&fork.replica, &recorder, controllers.clone(), &has_time);
         let (plugins, default_plugins, conversion) = policies.on_request();
         let converters = Converters {
             webhooks: self.admission.converters.webhooks.clone(),

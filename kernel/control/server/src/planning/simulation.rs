@@ -99,6 +99,10 @@ impl<'a> Simulation<'a> {
                 (has_acted, is_at_rest) = (true, false);
                 self.follow()?;
             }
+            // A caller without rights must not keep the server's only turn.
+            if self.steps.are_all_refused() {
+                return Ok(());
+            }
             if is_at_rest && !has_acted {
                 let others = self
                     .nodes

@@ -154,6 +154,12 @@ impl Steps {
         matches!(error.reason, Reason::NotFound | Reason::Forbidden) && self.rested_at != Some(state.revision())
     }
 
+    /// Returns whether there are steps, and all have failed.
+    pub fn are_all_refused(&self) -> bool {
+        let is_over = !self.all.is_empty() && self.results.len() == self.all.len();
+        is_over && self.results.iter().all(|result| result.failure.is_some())
+    }
+
     /// Returns a result for each step. One that was never made has failed.
     pub fn results(&self) -> Vec<rpc::StepResult> {
         let why = match &self.awaited {

@@ -17,12 +17,14 @@ pub struct SteppedPolicies {
 }
 
 impl Policies {
-    /// Starts the plugins of a fork. Its controllers reconcile only what changes from now on.
+    /// Starts the plugins of a fork. Its controllers reconcile only what changes from now on. `has_time` limits the calls that
+    /// find out what they have read.
     pub fn fork(
         &self,
         replica: &ReplicaHandle,
         events: &EventRecorder,
         plane: Arc<dyn ControlPlane>,
+        has_time: &dyn Fn() -> bool,
     ) -> SteppedPolicies {
         let registry = Arc::new(self.registry.fork(replica.clone(), events.of("plugins")));
         let (replica, leadership) = (replica.clone(), replica.leadership());
@@ -36,7 +38,7 @@ impl Policies {
         policies.sync();
         for slot in &mut policies.loops {
             if let SlotLoop::Controller(controller) = slot {
-                controller.clear_queue();
+                controller.skip_queue(has_time);
             }
         }
         policies

@@ -15,6 +15,28 @@ pub trait ControlPlane: Send + Sync {
     /// Returns the documents as of now. They do not change later, so that a plugin and its shadow read the same.
     fn documents(&self) -> Documents;
 
+    /// Returns the key of a manifest's object.
+    ///
+    /// # Errors
+    /// If the kind is not known, or the manifest lacks its name or namespace.
+    fn key_of(&self, manifest: &Object, state: &Snapshot) -> Result<Key, ApiError>;
+
+    /// Returns the write with which a slot's controller applies a manifest, unless it would change nothing.
+    ///
+    /// # Errors
+    /// If the manifest is invalid, or the object belongs to another owner.
+    fn apply(
+        &self,
+        slot: &str,
+        key: &Key,
+        manifest: &[u8],
+        state: &Snapshot,
+        now_ms: u64,
+    ) -> Result<Option<Write>, ApiError>;
+
+    /// Returns new bytes that nobody can predict.
+    fn seed(&self) -> [u8; 32];
+
     /// Validates the writes of a slot's controller, and fills in their defaults.
     ///
     /// # Errors

@@ -3,8 +3,10 @@
 //!
 //! A key is reconciled on a snapshot that has everything this controller has committed, so a plan never repeats earlier
 //! writes. Plans of different keys go into one Raft entry, and each succeeds or fails by itself.
+mod call;
 mod control_plane;
 mod metrics;
+mod read_index;
 mod reviews;
 mod selector_index;
 mod shadow;
@@ -14,6 +16,7 @@ mod snapshot_reader;
 mod status;
 mod supervision;
 mod throttle;
+mod tracking;
 mod verdict;
 mod watch_mapper;
 mod work_queue;
@@ -27,6 +30,8 @@ use crate::{
     registry::{LoadedPlugin, PluginRegistry},
     slot_instances::{Role, SlotInstances},
 };
+use call::Call;
+use read_index::ReadIndex;
 use reviews::Reviews;
 use sampan_api::{
     Key, Plan, Reason,
@@ -53,13 +58,14 @@ const REPORT_AFTER_FAILURES: u32 = 5;
 
 /// The loop of one controller slot.
 pub struct ControllerLoop {
-    slot: String,
+    slot: Arc<str>,
     replica: ReplicaHandle,
     events: EventRecorder,
     instances: SlotInstances<Instance>,
     indexes: Arc<SnapshotIndexes>,
     control_plane: Arc<dyn ControlPlane>,
     queue: WorkQueue,
+    reads: ReadIndex,
     depth: metrics::Depth,
     /// True if the queue was filled with all keys and follows the changes from there.
     is_complete: bool,
@@ -82,7 +88,7 @@ impl PolicyHandler for ControllerLoop {
     fn watched_resources(&self) -> impl Iterator<Item = &str> {
         let active = self.instances.active.iter();
         let watched = active.flat_map(|running| running.instance.watch_mapper.resources());
-        watched.chain([plugin::RESOURCE])
+        watched.chain([plugin::RESOURCE]).chain(self.reads.resources())
     }
 
     fn resync(&mut self, state: &Snapshot) {
@@ -123,6 +129,13 @@ impl PolicyHandler for ControllerLoop {
                 let trigger = if key == event.key { "changed" } else { "related change" };
                 self.queue.add(key, now, trigger);
             }
+            for key in self.reads.keys(event) {
+                // The object that the plugin fails on may be one that it has read.
+                if self.queue.release(&key) {
+                    self.failures.forget(&key);
+                }
+                self.queue.add(key, now, "a read object changed");
+            }
         }
     }
 
@@ -137,6 +150,7 @@ impl PolicyHandler for ControllerLoop {
                 .and_then(|(_, member)| Settings::of_member(member, &state).limits);
             // Without leadership no keys are kept: they would only become outdated.
             self.queue = WorkQueue::default();
+            self.reads = ReadIndex::default();
             self.indexes = Arc::default();
             self.failures = FailureLog::default();
             self.throttle = Throttle::new(limits);
@@ -177,16 +191,12 @@ impl PolicyHandler for ControllerLoop {
                 self.queue.take(MAX_BATCH, now)
             }
         };
-        let state = self.replica.snapshot();
-        let reader = Arc::new(RevisionReader::new(
-            state.clone(),
-            self.indexes.clone(),
-            self.control_plane.documents(),
-        ));
+        let reader = self.reader();
+        let state = reader.state().clone();
         let (mut plans, mut keys) = (Vec::new(), keys.into_iter());
         for (key, trigger) in keys.by_ref() {
             let _span = reconcile_span(&self.slot, &key, Some(trigger));
-            if let Some(plan) = self.reconcile(&key, &reader, &state)
+            if let Some(plan) = self.reconcile(&key, &self.call(&reader))
                 && !self.reviews.defers(&key)
                 && self.admit(&key, &plan)
                 && let Some(plan) = self.unless_reviewed(&key, plan, &state)
@@ -229,13 +239,14 @@ impl ControllerLoop {
         control_plane: Arc<dyn ControlPlane>,
     ) -> Self {
         ControllerLoop {
-            slot: slot.to_owned(),
+            slot: slot.into(),
             replica,
             events,
             instances: SlotInstances::new(registry, World::Controller, slot),
             indexes: Arc::default(),
             control_plane,
             queue: WorkQueue::default(),
+            reads: ReadIndex::default(),
             depth: metrics::Depth::new(slot),
             is_complete: false,
             adopted: None,
@@ -247,9 +258,18 @@ impl ControllerLoop {
         }
     }
 
-    /// Drops the keys that are due, so that the loop reconciles only what changes from now on. A fork begins in this way.
-    pub fn clear_queue(&mut self) {
-        self.queue = WorkQueue::default();
+    /// Returns a reader of the current state.
+    fn reader(&self) -> Arc<RevisionReader> {
+        let (state, documents) = (self.replica.snapshot(), self.control_plane.documents());
+        Arc::new(RevisionReader::new(state, self.indexes.clone(), documents))
+    }
+
+    fn call(&self, reader: &Arc<RevisionReader>) -> Arc<Call> {
+        let call = Call::new(reader, self.replica.now_millis(), &self.slot, &self.control_plane);
+        if self.tracks_reads() {
+            call.start_tracking();
+        }
+        Arc::new(call)
     }
 
     /// Returns whether the last attempt at a key has failed, or the key is held back.
@@ -285,19 +305,20 @@ impl ControllerLoop {
         }
     }
 
-    /// Calls the plugin for one key, and validates and completes its plan. `state` is what the reader shows.
-    fn reconcile(&mut self, key: &Key, reader: &Arc<RevisionReader>, state: &Snapshot) -> Option<ControllerPlan> {
-        let (now, keys) = (self.replica.now_millis(), slice::from_ref(key));
+    /// Calls the plugin for one key, and validates and completes its plan.
+    fn reconcile(&mut self, key: &Key, call: &Arc<Call>) -> Option<ControllerPlan> {
+        let (now, keys, state) = (call.now_ms, slice::from_ref(key), call.reader.state());
         let started = Instant::now();
         let answer = self.instances.ask_once(Role::Active, |running| {
             let answer = running
                 .instance
                 .start(&running.member)?
-                .reconcile(keys, reader.clone(), now);
+                .reconcile(keys, call.clone(), now);
             running.instance.finish_call(&running.member, answer, now)
         });
         let took = started.elapsed();
-        metrics::WORK.time([self.slot.as_str()], took);
+        metrics::WORK.time([&*self.slot], took);
+        self.note_reads(key, call);
         let answer = answer?;
         match &answer {
             Ok(Err(Declined::Denied(reason))) => self.report_denial(key, reason),
@@ -307,7 +328,7 @@ impl ControllerLoop {
             Ok(Ok(mut plan)) => {
                 tracing::debug!(writes = plan.writes.len(), "the plugin has made a plan");
                 // Compares before admission adds the defaults, since the shadow's plan has none.
-                self.compare_shadow(key, reader, now, (&plan, took));
+                self.compare_shadow(key, call, (&plan, took));
                 if let Err(error) = self.control_plane.complete(&self.slot, &mut plan.writes, state) {
                     self.plan_refused(key, error);
                     return None;
@@ -323,7 +344,7 @@ impl ControllerLoop {
                 return None;
             }
         };
-        self.failures.succeeded(key, reader.contains(key));
+        self.failures.succeeded(key, call.reader.contains(key));
         self.conditions.remove(Problem::SetAside, key);
         plan
     }
@@ -357,7 +378,7 @@ impl ControllerLoop {
                 }
             }
             Err(error) => {
-                tracing::debug!(slot = self.slot, %error, "plans could not be committed");
+                tracing::debug!(slot = &*self.slot, %error, "plans could not be committed");
                 for (key, plan) in full {
                     self.throttle.settle(&plan.writes, false, now);
                     self.queue.failed(key, now);
@@ -386,7 +407,7 @@ impl ControllerLoop {
         if self.queue.failures(&key) + 1 == REPORT_AFTER_FAILURES {
             self.events.warning(&key, "ReconcileFailed", message);
         }
-        metrics::RETRIES.add([self.slot.as_str()], 1);
+        metrics::RETRIES.add([&*self.slot], 1);
         self.queue.failed(key, self.replica.now());
     }
 }

@@ -1,7 +1,8 @@
 //! Calls the shadow of a slot for the same keys as the active plugin, and compares their plans.
 use super::{
-    ControllerLoop, instance_factory,
-    snapshot_reader::RevisionReader,
+    ControllerLoop,
+    call::Call,
+    instance_factory,
     verdict::{FailureLog, Verdict},
 };
 use crate::{
@@ -22,13 +23,7 @@ use std::{
 
 impl ControllerLoop {
     /// Calls the shadow for a key, and records where its plan differs from the plan that was made.
-    pub(super) fn compare_shadow(
-        &mut self,
-        key: &Key,
-        reader: &Arc<RevisionReader>,
-        now: u64,
-        made: (&ControllerPlan, Duration),
-    ) {
+    pub(super) fn compare_shadow(&mut self, key: &Key, call: &Arc<Call>, made: (&ControllerPlan, Duration)) {
         let Some(running) = &self.instances.shadow else { return };
         if self.shadow.0.as_ref() != Some(&running.member) {
             self.shadow = (Some(running.member.clone()), FailureLog::default());
@@ -39,13 +34,13 @@ impl ControllerLoop {
         }
         let term = self.adopted.as_ref().map_or(0, |(term, _)| *term);
         let active = self.instances.active.as_ref().map(|running| running.member.clone());
-        let (decided, took) = made;
+        let ((decided, took), now) = (made, call.now_ms);
         let answer = self.instances.ask_once(Role::Shadow, |running| {
             let started = Instant::now();
             let answer = running
                 .instance
                 .start(&running.member)?
-                .reconcile(slice::from_ref(key), reader.clone(), now);
+                .reconcile(slice::from_ref(key), call.clone(), now);
             let mine = started.elapsed();
             let plan = running.instance.finish_call(&running.member, answer, now)?;
             let mut comparison = running.member.comparison.lock();
@@ -73,7 +68,7 @@ impl ControllerLoop {
             Ok(())
         });
         match answer {
-            Some(Ok(())) => self.shadow.1.succeeded(key, reader.contains(key)),
+            Some(Ok(())) => self.shadow.1.succeeded(key, call.reader.contains(key)),
             Some(Err((member, error))) => self.shadow_failed(key, member, &error),
             None => {}
         }

@@ -19,6 +19,7 @@ pub struct Instance {
     was_called: bool,
     access: Access,
     pub watch_mapper: WatchMapper,
+    pub tracks_reads: bool,
 }
 
 /// Why a call gave no plan.
@@ -96,6 +97,7 @@ impl Instance {
         plugin.restrict(access.clone());
         let watch_mapper = WatchMapper::new(plugin.watches()?, plugin.selects()?).with_predicates(plugin.predicates()?);
         let mut instance = Instance {
+            tracks_reads: plugin.tracks_reads()?,
             plugin: Some(plugin),
             was_called: true,
             access,
@@ -117,6 +119,11 @@ impl Instance {
                 Ok(stopped.insert(plugin))
             }
         }
+    }
+
+    /// Drops the Wasm instance, so that the next call gets a fresh one.
+    pub fn stop(&mut self) {
+        self.plugin = None;
     }
 
     /// Frees the Wasm instance and its memory if the controller has no objects.

@@ -24,6 +24,10 @@ impl RevisionReader {
         }
     }
 
+    pub fn state(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
     pub fn contains(&self, key: &Key) -> bool {
         self.snapshot.get(key).is_some()
     }
@@ -73,7 +77,7 @@ impl RevisionReader {
 }
 
 /// Returns whether an object is a pod that is bound to a node.
-fn is_on(object: &Object, node: &str) -> bool {
+pub fn is_on(object: &Object, node: &str) -> bool {
     // Without an index, most pods are on other nodes: they are not parsed.
     object.may_mention("spec", node) && node_of(object).is_some_and(|name| name == node)
 }

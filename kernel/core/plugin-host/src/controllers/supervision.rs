@@ -221,7 +221,7 @@ impl ControllerLoop {
         let committed = self.replica.commit_blocking_in(term, vec![Plan::from(write)]);
         let committed = committed.and_then(|results| results.into_iter().try_for_each(|result| result.map(drop)));
         if let Err(error) = committed {
-            tracing::debug!(slot = self.slot, %error, "the conditions of a plugin could not be written");
+            tracing::debug!(slot = &*self.slot, %error, "the conditions of a plugin could not be written");
             self.conditions.check_soon();
         }
     }

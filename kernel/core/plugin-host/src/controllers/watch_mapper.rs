@@ -126,6 +126,12 @@ impl WatchMapper {
         keys
     }
 
+    /// Returns whether a watch maps the changes of an object to its own key.
+    pub fn reconciles(&self, key: &Key) -> bool {
+        let mut watches = self.watches.iter();
+        watches.any(|watch| watch.mapping == Mapping::Itself && *watch.resource == *key.resource)
+    }
+
     /// Returns whether any object of the controller's own resource exists.
     pub fn has_objects(&self, snapshot: &Snapshot) -> bool {
         self.own()

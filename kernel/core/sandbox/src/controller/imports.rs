@@ -1,14 +1,15 @@
-//! Imports of controllers: reads of the snapshot, within the grants.
+//! Imports of controllers: reads of the snapshot, server-side apply and secret bytes, within the grants.
 use super::{
     additions::sampan::controller0_2_0::label_reader,
     bindings::sampan::controller::{reader, types},
-    plan,
+    plan, planning,
 };
 use label_selector::Operator;
 use sampan_api::{
-    Key, Object, definition, kinds,
+    ApiError, Key, Object, Write, definition, kinds,
     plugin::access::{Access, AccessVerb},
 };
+use sha2::{Digest, Sha256};
 use std::{collections::BTreeMap, sync::Arc};
 use wasmtime::component::Resource;
 
@@ -52,6 +53,29 @@ pub trait SnapshotReader: Send + Sync {
     fn get(&self, key: &Key) -> Option<Arc<Object>>;
     fn list(&self, query: &Query) -> Vec<(Key, Arc<Object>)>;
     fn count(&self, query: &Query) -> u32;
+
+    /// Returns what serves the interface `planning`. Without it, a controller gets errors from that interface.
+    fn applier(&self) -> Option<&dyn Applier> {
+        None
+    }
+}
+
+/// The part of a call's snapshot that knows kinds and schemas, and the call's source of secrets.
+pub trait Applier {
+    /// Returns the key of a manifest's object.
+    ///
+    /// # Errors
+    /// If the kind is not known, or the manifest lacks its name or namespace.
+    fn key_of(&self, manifest: &Object) -> Result<Key, ApiError>;
+
+    /// Returns the creation or merge patch that applies a manifest, unless it would change nothing.
+    ///
+    /// # Errors
+    /// If the manifest is invalid, or the object belongs to another owner.
+    fn apply(&self, key: &Key, manifest: &[u8]) -> Result<Option<Write>, ApiError>;
+
+    /// Returns the secret of the call, from which the bytes for each label are derived.
+    fn seed(&self) -> [u8; 32];
 }
 
 /// The guest's handle to the snapshot. There is one, that of the current call.
@@ -173,6 +197,32 @@ impl label_reader::Host for Imports {
         requirements: Vec<LabelRequirement>,
     ) -> u32 {
         self.count_selected(&kernel_query(query, requirements))
+    }
+}
+
+impl planning::Host for Imports {
+    fn apply(&mut self, manifest: String) -> Result<Option<types::Write>, String> {
+        let reader = self.reader.clone();
+        let applier = reader.as_deref().and_then(SnapshotReader::applier);
+        let applier = applier.ok_or("a manifest can be applied only within `reconcile`")?;
+        let object = Object::from_json(manifest.as_bytes()).map_err(|error| error.message)?;
+        let key = applier.key_of(&object).map_err(|error| error.message)?;
+        if !self.may_read(&key.resource) {
+            return Err(forbidden(AccessVerb::Read, &key.resource));
+        }
+        let write = applier.apply(&key, manifest.as_bytes());
+        Ok(write.map_err(|error| error.to_string())?.and_then(plan::guest_write))
+    }
+
+    fn secret_bytes(&mut self, label: String) -> Vec<u8> {
+        // A shadow gets the same bytes as the active plugin, so it must be trusted with the Secret that they go into.
+        let is_allowed = self.may_read("secrets");
+        let applier = self.reader.as_deref().and_then(SnapshotReader::applier);
+        let Some(applier) = applier.filter(|_| is_allowed) else {
+            return Vec::new();
+        };
+        // The second hash keeps the bytes of one label from being extended to those of a longer one.
+        Sha256::digest(Sha256::new_with_prefix(applier.seed()).chain_update(label).finalize()).to_vec()
     }
 }
 

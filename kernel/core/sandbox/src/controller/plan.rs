@@ -42,6 +42,20 @@ pub(super) fn guest_key(key: &Key) -> types::Key {
     }
 }
 
+/// Converts a creation or a merge patch, which are the writes of a server-side apply.
+pub(super) fn guest_write(write: Write) -> Option<types::Write> {
+    let operation = match write.operation {
+        Operation::Create(object) => types::Operation::Create(String::from_utf8(object.to_json()).ok()?),
+        Operation::Merge(patch) => types::Operation::Patch(patch.to_string()),
+        _ => return None,
+    };
+    Some(types::Write {
+        key: guest_key(&write.key),
+        operation,
+        expect: (write.expect != 0).then_some(write.expect),
+    })
+}
+
 /// Checks and converts a plan.
 ///
 /// # Errors

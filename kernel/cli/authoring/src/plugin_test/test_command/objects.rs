@@ -2,11 +2,14 @@
 use anyhow::{Context, Result, ensure};
 use sampan_api::{DEFAULT_NAMESPACE, Key, KindInfo, Object};
 use sampan_manifests::manifest::Files;
-use sampan_sandbox::controller::{Query, SnapshotReader};
+use sampan_sandbox::controller::{Applier, Query, SnapshotReader};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
 pub use sampan_api::{definition::RESOURCE as DEFINITIONS, storage::CLASSES as STORAGE_CLASSES};
+
+/// The time that a controller is told: 2026-01-01.
+pub const NOW_MS: u64 = 1_767_225_600_000;
 
 #[derive(Default)]
 pub struct Objects(pub BTreeMap<Key, Arc<Object>>);
@@ -102,6 +105,10 @@ impl SnapshotReader for Objects {
 
     fn count(&self, query: &Query) -> u32 {
         u32::try_from(self.list(query).len()).unwrap_or(u32::MAX)
+    }
+
+    fn applier(&self) -> Option<&dyn Applier> {
+        Some(self)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Calls controllers and conversion plugins as a server does. No answer changes the objects.
 use super::{
-    objects::{DEFINITIONS, Objects, json_of, name_of},
+    objects::{DEFINITIONS, NOW_MS, Objects, json_of, name_of},
     transcript::Transcript,
 };
 use anyhow::{Result, ensure};
@@ -11,9 +11,6 @@ use sampan_sandbox::{
 };
 use serde_json::Value;
 use std::sync::Arc;
-
-/// The time that a controller is told: 2026-01-01.
-const NOW_MS: u64 = 1_767_225_600_000;
 
 /// Reconciles each of the controller's own objects once, with the grants that it asks for.
 pub fn controller(loaded: &Loaded, objects: &Arc<Objects>, out: &mut Transcript) -> Result<()> {

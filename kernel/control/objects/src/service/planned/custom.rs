@@ -24,6 +24,7 @@ impl PlanAdmission<'_> {
             )));
         }
         let is_status = matches!(write.operation, Operation::ReplaceStatus(_) | Operation::MergeStatus(_));
+        let is_applied = matches!(&write.operation, Operation::Merge(patch) if planned::is_applied(patch));
         let stored = || self.stored(key).ok_or_else(|| ApiError::not_found(key));
         let (stored, mut next) = match &mut write.operation {
             Operation::Delete(_) | Operation::Bind(_) => return Ok(()),
@@ -52,7 +53,9 @@ impl PlanAdmission<'_> {
         version.schema().complete(&mut stored)?;
         reset_protected_fields(&version, is_status, &stored, &mut next)?;
         check(key, Some(&stored), &mut next, self.state)?;
-        record_update(Some(&version), &stored, &mut next)?;
+        if !is_applied {
+            record_update(Some(&version), &stored, &mut next)?;
+        }
         to_storage(&version, &mut next)?;
         self.remember(key, &next);
         // The replacement was made from this revision.

@@ -36,6 +36,9 @@ pub fn check_level(state: &Snapshot, world: World, loaded: &Loaded) -> Result<()
     if sampan_worlds::admission::uses_additions(loaded) {
         features::require(state, Feature::PluginReads)?;
     }
+    if loaded.imports(sampan_sandbox::controller::PLANNING) {
+        features::require(state, Feature::ControllerPlanning)?;
+    }
     loaded
         .access_request()
         .map_or(Ok(()), |request| require_grants(state, &request.grants))
