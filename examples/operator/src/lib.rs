@@ -20,43 +20,30 @@ impl Controller for Websites {
     }
 
     fn watches() -> Vec<Watch> {
-        vec![
-            Watch::For(WEBSITES),
-            Watch::Owns(DEPLOYMENTS),
-            Watch::Owns(SERVICES),
-            Watch::Owns(INGRESSES),
-        ]
+        vec![Watch::For(WEBSITES)]
     }
 
-    /// The servers allow the plugin to read what it watches, and to write only this.
+    /// The servers allow the plugin to read what it watches, and besides only this.
     fn access() -> Option<Access> {
-        let writes = &[WEBSITES, DEPLOYMENTS, SERVICES, INGRESSES];
-        Some(Access { reads: &[], writes })
+        Some(Access {
+            reads: &[DEPLOYMENTS, SERVICES, INGRESSES],
+            writes: &[WEBSITES, DEPLOYMENTS, SERVICES, INGRESSES],
+        })
     }
 
-    /// Returns the writes that a Website needs. They commit together or not at all.
+    /// Returns the writes that a Website needs. They commit together or not at all. The servers call this again when the
+    /// Website changes, or any object that the call has read or applied.
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
         // The garbage collector deletes the objects of a deleted Website.
         let Some(website) = snapshot.get(key).filter(|website| !website.is_deleting()) else {
             return Ok(plan);
         };
-        let get = |resource| snapshot.get(&Key::new(resource, &key.namespace, &key.name));
-        for (resource, mut desired) in desired_objects(&website) {
-            match get(resource) {
-                None => {
-                    desired["metadata"] =
-                        json!({"name": key.name, "ownerReferences": [website.controller_owner_ref()]});
-                    plan.create(resource, &key.namespace, desired);
-                }
-                Some(found) if found.controller() != Some(website.uid()) => {
-                    return Err(format!("{resource}/{} exists: give the Website another name", key.name));
-                }
-                Some(found) if !includes(&found.json, &desired) => plan.patch(&found, desired),
-                Some(_) => {}
-            }
+        for manifest in manifests(&website) {
+            plan.apply(snapshot, website.owning(manifest))?;
         }
-        let ready = get(DEPLOYMENTS).and_then(|deployment| deployment.status()["readyReplicas"].as_i64());
+        let deployment = snapshot.get(&Key::new(DEPLOYMENTS, &key.namespace, &key.name));
+        let ready = deployment.and_then(|deployment| deployment.status()["readyReplicas"].as_i64());
         plan.patch_status(&website, json!({"readyReplicas": ready.unwrap_or(0)}));
         Ok(plan)
     }
@@ -64,7 +51,7 @@ impl Controller for Websites {
 
 sampan_sdk::export_controller!(Websites);
 
-fn desired_objects(website: &Object) -> [(&'static str, Value); 3] {
+fn manifests(website: &Object) -> [Value; 3] {
     let (name, spec) = (website.name(), website.spec());
     let labels = json!({"example.com/website": name});
     let container = json!({
@@ -87,18 +74,7 @@ fn desired_objects(website: &Object) -> [(&'static str, Value); 3] {
     let ingress = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "spec": {
         "rules": [{"host": spec["host"], "http": {"paths": [path]}}],
     }});
-    [(DEPLOYMENTS, deployment), (SERVICES, service), (INGRESSES, ingress)]
-}
-
-/// Checks whether `found` has all fields of `desired`. The servers add defaults, so the two are never equal.
-fn includes(found: &Value, desired: &Value) -> bool {
-    match (found, desired) {
-        (_, Value::Object(fields)) => fields.iter().all(|(name, value)| includes(&found[name], value)),
-        (Value::Array(found), Value::Array(desired)) => {
-            found.len() == desired.len() && found.iter().zip(desired).all(|(found, item)| includes(found, item))
-        }
-        _ => found == desired,
-    }
+    [deployment, service, ingress]
 }
 
 #[cfg(test)]
@@ -126,6 +102,6 @@ mod tests {
         let service = Object::new(Key::new(SERVICES, "default", "blog"), 1, json!({}));
         let state = FakeSnapshot::new(vec![blog(), service]);
         let error = Websites.reconcile(&blog().key, &state, 0).unwrap_err();
-        assert_eq!(error, "services/blog exists: give the Website another name");
+        assert_eq!(error, "services/blog exists, and does not belong to this owner");
     }
 }

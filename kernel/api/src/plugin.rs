@@ -5,6 +5,7 @@
 //! modes of two plugins.
 pub mod access;
 pub mod mounts;
+pub mod node_reads;
 
 use crate::decode;
 use serde::{Deserialize, Serialize};
@@ -38,20 +39,6 @@ pub const ROLLED_BACK: &str = "RolledBack";
 
 /// Annotation with the digest of a plugin's built-in bytes. A plugin of the same name that a user installed has none.
 pub const BUILTIN: &str = "sampan.dev/builtin";
-
-/// The warning about a plugin for which [`widens_node_reads`] holds.
-pub const WIDER_NODE_READS: &str = "until this plugin is removed, each node may read all pods, Nodes, ConfigMaps, events, \
-    PersistentVolumes and VolumeSnapshots, since a network or ingress plugin may watch them";
-
-/// Returns whether a plugin may need more of the cluster's objects on nodes than the built-in ones do. Its mode does not
-/// count: `plugin diff` and a rollback also run one that is not active.
-pub fn widens_node_reads(plugin: &crate::Object) -> bool {
-    let worlds = [World::Network, World::Ingress];
-    worlds.iter().any(|world| plugin.may_mention("spec", world.as_str()))
-        && plugin.field::<PluginSpec>("spec").is_ok_and(|spec| {
-            worlds.contains(&spec.world) && plugin.metadata.annotations.get(BUILTIN) != Some(&spec.digest)
-        })
-}
 
 /// The desired state of a plugin.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -301,6 +288,9 @@ pub struct PluginStatus {
     /// Digest of the manifest that the component was pulled by.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image_digest: String,
+    /// The resources that a network or ingress plugin watches, if they are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watches: Option<Vec<String>>,
 }
 
 impl World {

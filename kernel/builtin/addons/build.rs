@@ -1,8 +1,10 @@
-//! Builds the components of the add-ons, and lists the files of the SDK.
+//! Builds the components of the add-ons, lists the files of the SDK, and packs the sources that new projects may begin with.
 use anyhow::{Context, Result};
-use sampan_nested_build::{Build, Nested, copy_changed};
+use flate2::{Compression, write::DeflateEncoder};
+use sampan_nested_build::{Build, Nested, copy_changed, write_changed};
 use std::{
     fs,
+    io::Write,
     path::{MAIN_SEPARATOR, Path, PathBuf},
 };
 
@@ -21,6 +23,21 @@ const SDK: [&str; 11] = [
     "wit",
 ];
 
+/// The folders of the built-in plugins and their libraries.
+const BUILT_IN: [&str; 8] = [
+    "plugins/admission",
+    "plugins/controllers",
+    "plugins/libraries/gateway-model",
+    "plugins/libraries/workload",
+    "plugins/model",
+    "plugins/network",
+    "plugins/schedulers",
+    "plugins/storage",
+];
+
+/// These tests read files of the kernel and of the manual.
+const NOT_PACKED: &str = "plugins/schedulers/scheduler/tests/";
+
 fn main() -> Result<()> {
     let nested = Nested::from_env()?;
     let out = &nested.out;
@@ -37,7 +54,25 @@ fn main() -> Result<()> {
     let (templates, sdk): (Vec<_>, Vec<_>) = files(&nested.root, &SDK)?.into_iter().partition(is_template);
     fs::write(out.join("sdk.rs"), texts(&nested.root, &sdk))?;
     fs::write(out.join("templates.rs"), texts(&nested.root, &templates))?;
-    Ok(())
+    write_changed(&out.join("archive"), &archive(&nested)?)
+}
+
+/// Returns the path and the text of each file, each followed by a zero byte, as one deflate stream.
+fn archive(nested: &Nested) -> Result<Vec<u8>> {
+    let mut archive = DeflateEncoder::new(Vec::new(), Compression::default());
+    let wasi = nested.package_directory("images", "wasip2")?.join("wit/deps");
+    for (prefix, root, folders) in [("", &nested.root, &BUILT_IN[..]), ("wasi/", &wasi, &[""])] {
+        for path in files(root, folders)?
+            .iter()
+            .filter(|path| !path.starts_with(NOT_PACKED))
+        {
+            // A file that is no text is a leftover of some tool.
+            if let Ok(text) = String::from_utf8(fs::read(root.join(path))?) {
+                write!(archive, "{prefix}{path}\0{text}\0")?;
+            }
+        }
+    }
+    Ok(archive.finish()?)
 }
 
 /// Returns the paths in the repository of all files in some of its directories.

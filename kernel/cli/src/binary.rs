@@ -1,12 +1,16 @@
 //! The steps of the client's commands that need the code of servers and nodes.
 mod restore;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use sampan_commands::{Binary, Step, snapshot_args::RestoreArgs};
 use sampan_daemon::{renewal, up};
 use sampan_session::contexts::Access;
 use sampan_tls::Request;
-use std::path::{Path, PathBuf};
+use std::{
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::{Command, ExitCode},
+};
 
 pub struct Linux;
 
@@ -30,5 +34,13 @@ impl Binary for Linux {
     fn check_wasm(&self, bytes: &[u8]) -> Result<Option<String>> {
         let checked = sampan_wasm::check(bytes).map_err(|error| anyhow!("{error}"))?;
         Ok(checked.warning)
+    }
+
+    fn run_again_on_throwaway_cluster(&self, flag: &str) -> Result<ExitCode> {
+        let program = std::env::current_exe().context("cannot find this program's file")?;
+        let mut command = Command::new(&program);
+        command.args(["cluster", "run", "--rootless", "--"]).arg(&program);
+        // This process becomes `cluster run`, so that a signal to it reaches the cluster.
+        Err(command.args(std::env::args_os().skip(1)).arg(flag).exec()).context("cannot start a throwaway cluster")
     }
 }

@@ -69,17 +69,38 @@ struct Target {
 }
 
 impl Nested {
+    fn packages(&self, folder: &Path, flags: &[&str]) -> Result<Vec<Package>> {
+        let mut cargo = self.cargo()?;
+        cargo.args(["metadata", "--format-version=1"]).args(flags);
+        let output = cargo.current_dir(folder).stderr(Stdio::inherit()).output();
+        let output = output.with_context(|| format!("cannot run cargo in {}", folder.display()))?;
+        ensure!(
+            output.status.success(),
+            "cannot list the packages of {}: see above",
+            folder.display()
+        );
+        let workspace: Workspace = serde_json::from_slice(&output.stdout).context("cannot read cargo's metadata")?;
+        Ok(workspace.packages)
+    }
+
+    /// Returns the directory with the sources of a crate that a workspace needs for WASI.
+    pub fn package_directory(&self, workspace: &str, name: &str) -> Result<PathBuf> {
+        let packages = self.packages(
+            &self.root.join(workspace),
+            &["--locked", "--filter-platform=wasm32-wasip2"],
+        )?;
+        let package = packages.into_iter().find(|package| package.name == name);
+        Ok(package
+            .with_context(|| format!("{workspace} does not depend on {name}"))?
+            .manifest_path
+            .with_file_name(""))
+    }
+
     /// Returns all plugins, by name.
     pub fn plugins(&self) -> Result<Vec<Plugin>> {
         let folder = self.root.join("plugins");
-        let mut cargo = self.cargo()?;
-        cargo.args(["metadata", "--no-deps", "--format-version=1"]);
-        let output = cargo.current_dir(&folder).stderr(Stdio::inherit()).output();
-        let output = output.with_context(|| format!("cannot run cargo in {}", folder.display()))?;
-        ensure!(output.status.success(), "cannot list the plugins: see above");
-        let workspace: Workspace = serde_json::from_slice(&output.stdout).context("cannot read cargo's metadata")?;
         let mut plugins = Vec::new();
-        for package in workspace.packages {
+        for package in self.packages(&folder, &["--no-deps"])? {
             let mut types = package.targets.iter().flat_map(|target| &target.crate_types);
             let path = package.manifest_path;
             if !types.any(|name| name == "cdylib") || !path.starts_with(&folder) || package.name == ADAPTER {

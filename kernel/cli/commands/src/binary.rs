@@ -6,6 +6,7 @@ use sampan_tls::Request;
 use std::{
     path::{Path, PathBuf},
     pin::Pin,
+    process::ExitCode,
 };
 
 /// The commands that only the Linux binary parses.
@@ -31,4 +32,7 @@ pub trait Binary {
 
     /// Refuses Wasm that nodes cannot run, and may return a warning.
     fn check_wasm(&self, bytes: &[u8]) -> Result<Option<String>>;
+
+    /// Runs this command line, with one more flag, in a process whose environment names a throwaway cluster without root.
+    fn run_again_on_throwaway_cluster(&self, flag: &str) -> Result<ExitCode>;
 }

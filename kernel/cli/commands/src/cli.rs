@@ -105,6 +105,10 @@ pub enum Command {
     ApiVersions(commands::api_versions::ApiVersionsArgs),
     /// Show the current user and what the user may do
     Auth(commands::auth::AuthArgs),
+    /// Create the project of an HTTP component in Rust, Python or JavaScript
+    New(sampan_authoring::project::workload::NewArgs),
+    /// Build and run the workload or plugin in this folder, again at each save
+    Dev(commands::dev::DevArgs),
     /// Manage policy plugins: write, test, load, compare, activate, roll back
     ///
     /// A plugin is a WebAssembly component that the cluster runs, such as a scheduler, a controller or a storage driver.
@@ -295,6 +299,8 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Label(args) => done(label::run(args, &label::LABELS, &global.session()?).await),
         Command::Annotate(args) => done(label::run(args, &label::ANNOTATIONS, &global.session()?).await),
         Command::Patch(args) => done(commands::patch::run(args, &global.session()?).await),
+        Command::New(args) => done(sampan_authoring::project::workload::run(&args)),
+        Command::Dev(args) => commands::dev::run(args, global, binary).await,
         Command::Plugin(args) => commands::plugin::run(args, global).await,
         Command::Image(args) => done(commands::image::run(args, global, binary).await),
         Command::Status(args) => {

@@ -32,4 +32,8 @@ impl Binary for Client {
     fn check_wasm(&self, _: &[u8]) -> Result<Option<String>> {
         Ok(None)
     }
+
+    fn run_again_on_throwaway_cluster(&self, _: &str) -> Result<std::process::ExitCode> {
+        bail!("name a cluster with --context: a throwaway cluster {NEEDS_LINUX}")
+    }
 }

@@ -1,6 +1,9 @@
-//! Runs the README's first application and its swap, the tutorial and the README of each example as they are written. Each page
-//! gets a new cluster, in a network namespace without a route to other machines.
-use crate::authors::pages::{Block, Shell, blocks, shows};
+//! Runs the README's first application and its swap, the tutorial, the guides to plugins and the README of each example as they
+//! are written. Each page gets a new cluster, in a network namespace without a route to other machines.
+use crate::authors::{
+    bench::{Projects, has_crates},
+    pages::{Block, Shell, blocks, shows},
+};
 use harness::{
     cluster::Cluster,
     network::{Network, possible},
@@ -57,14 +60,39 @@ fn the_first_application_and_the_swap_of_the_readme_work_as_written() {
     if possible() && have(&["curl", "kubectl"]) {
         let _network = Network::new(0);
         let home = Home::default();
-        run_blocks(sections, home.path(), || {});
+        run_blocks(sections, &root(), home.path(), || {});
         assert_eq!(home.ok("cluster list -o name"), "");
     }
 }
 
 #[test]
 fn the_tutorial_works_as_written() {
-    follow(&read("docs/guides/tutorial.md"));
+    follow(&read("docs/guides/tutorial.md"), &root());
+}
+
+#[test]
+fn the_guide_to_an_operator_works_as_written() {
+    follow_guide("an-operator");
+}
+
+#[test]
+fn the_guide_to_a_storage_driver_works_as_written() {
+    follow_guide("a-storage-driver");
+}
+
+#[test]
+fn the_guide_to_a_network_plugin_works_as_written() {
+    follow_guide("a-network-plugin");
+}
+
+fn follow_guide(subject: &str) {
+    if has_crates() {
+        let projects = Projects::take();
+        // The cluster's namespace has no route to the registry.
+        fs::create_dir(projects.dir.join(".cargo")).unwrap();
+        fs::write(projects.dir.join(".cargo/config.toml"), "net.offline = true").unwrap();
+        follow(&read(&format!("docs/guides/writing-{subject}.md")), &projects.dir);
+    }
 }
 
 #[test]
@@ -76,7 +104,7 @@ fn each_example_works_as_written() {
     assert!(!examples.is_empty());
     for example in examples {
         println!("{}", example.path().display());
-        follow(&fs::read_to_string(example.path().join("README.md")).unwrap());
+        follow(&fs::read_to_string(example.path().join("README.md")).unwrap(), &root());
     }
 }
 
@@ -84,8 +112,8 @@ fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap()
 }
 
-/// Runs a page on a new cluster, and checks that it deletes what it has created.
-fn follow(page: &str) {
+/// Runs a page in a directory and on a new cluster, and checks that it deletes what it has created.
+fn follow(page: &str, dir: &Path) {
     let has_database = page.contains("-f examples/database");
     let can_run = possible()
         && have(&["curl"])
@@ -104,7 +132,7 @@ fn follow(page: &str) {
             cluster.ok(&format!("image load -i {}", archive.display()));
         }
         let home = cluster.dir.path().to_owned();
-        run_blocks(page, &home, || cluster.note());
+        run_blocks(page, dir, &home, || cluster.note());
         let left = "get all,ingresses,secrets,pvc,pv,crd -o name";
         cluster.until(left, |names| names.trim() == "service/kubernetes");
         cluster.finish();
@@ -114,16 +142,21 @@ fn follow(page: &str) {
     played.unwrap_or_else(|cause| std::panic::resume_unwind(cause));
 }
 
-fn run_blocks(page: &str, home: &Path, mut after_each: impl FnMut()) {
+fn run_blocks(page: &str, dir: &Path, home: &Path, mut after_each: impl FnMut()) {
     let mut shell = Shell {
-        dir: root(),
+        dir: dir.to_owned(),
         home: home.to_owned(),
     };
     let mut blocks = blocks(page).into_iter().peekable();
     assert!(blocks.peek().is_some(), "the page has no commands");
     while let Some(block) = blocks.next() {
-        let Block::Commands(commands) = block else {
-            panic!("expected commands, not {block:?}");
+        let commands = match block {
+            Block::Commands(commands) => commands,
+            Block::File { path, text } => {
+                fs::write(shell.dir.join(path), text).unwrap();
+                continue;
+            }
+            Block::Shown(text) => panic!("no commands come before {text}"),
         };
         let shown = match blocks.next_if(|next| matches!(next, Block::Shown(_))) {
             Some(Block::Shown(text)) => text,
@@ -134,6 +167,9 @@ fn run_blocks(page: &str, home: &Path, mut after_each: impl FnMut()) {
         while let Err(why) = shell.run(&commands).and_then(|printed| shows(&printed, &shown)) {
             assert!(commands.lines().all(only_reads) && Instant::now() < end, "{why}");
             thread::sleep(Duration::from_millis(100));
+        }
+        if shell.dir.join("vendor").exists() && !shell.dir.join("target").exists() {
+            Projects::adopt(&shell.dir);
         }
         after_each();
     }

@@ -60,6 +60,39 @@ pub trait Planner: Sized + Send + 'static {
     ) -> Result<Vec<OpOf<Self>>, CallError>;
 }
 
+/// What a network or ingress plugin says of itself.
+pub struct Declared {
+    pub watches: Vec<String>,
+    /// Empty if the plugin does not start on a node without addresses.
+    pub tables: Vec<String>,
+}
+
+/// Asks a fresh instance. Returns `None` for other worlds, and if the plugin fails.
+pub fn declared(world: World, loaded: &Loaded) -> Option<Declared> {
+    fn of<P: Planner>(loaded: &Loaded) -> Option<Declared> {
+        let mut plugin = P::new(loaded).ok()?;
+        let me = Identity {
+            node: "node".to_owned(),
+            pod_ranges: Vec::new(),
+            service_ranges: Vec::new(),
+        };
+        Some(Declared {
+            watches: plugin.watches().ok()?,
+            tables: plugin
+                .start(&me)
+                .unwrap_or_default()
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        })
+    }
+    match world {
+        World::Network => of::<NetworkPlugin>(loaded),
+        World::Ingress => of::<IngressPlugin>(loaded),
+        _ => None,
+    }
+}
+
 /// Defines the [`Planner`] of a world whose generated types are in the module `bindings`. `Entry`, `Table`, `Op`, `Bounds`
 /// and `check` are the world's own; `$bounds` is its method of [`ClusterBounds`].
 macro_rules! planner {

@@ -132,6 +132,8 @@ pub enum Feature {
     Keys,
     /// Controllers that import the interface `planning` of contract 0.3. A server of level 12 cannot load them.
     ControllerPlanning,
+    /// `status.watches` of plugins. A server of level 12 would leave it in place when it stores another component.
+    PluginWatches,
 }
 
 impl Feature {
@@ -176,7 +178,7 @@ impl Feature {
             Feature::Retention => RETENTION_LEVEL,
             Feature::DefaultPlugins | Feature::PluginImages | Feature::PluginLogging => 11,
             Feature::OmittedZeros | Feature::MergedLabelKeys | Feature::ConditionGenerations => 12,
-            Feature::ControllerPlanning => 13,
+            Feature::ControllerPlanning | Feature::PluginWatches => 13,
         }
     }
 }

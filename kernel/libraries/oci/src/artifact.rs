@@ -1,6 +1,7 @@
 //! Wasm components as OCI artifacts, in the layout of the CNCF's Wasm working group. They are pushed from memory and pulled
 //! into it, without a store.
 
+pub mod files;
 mod signatures;
 
 use crate::{
@@ -91,16 +92,25 @@ async fn digest_in(registry: &Registry, image: &Reference) -> Result<Digest> {
 /// # Errors
 /// If the bytes are no WebAssembly, if the name has a digest, or if the registry refuses them.
 pub async fn push(image: &Reference, component: Vec<u8>, path: &Path, options: &PullOptions) -> Result<Digest> {
+    let (config, manifest) = config_and_manifest(&component, path)?;
+    push_blobs(image, vec![config, component], manifest, options).await
+}
+
+async fn push_blobs(
+    image: &Reference,
+    blobs: Vec<Vec<u8>>,
+    manifest: Vec<u8>,
+    options: &PullOptions,
+) -> Result<Digest> {
     if image.digest().is_some() {
         return Err(ImageError::malformed(
             image.familiar(),
             "a push needs a tag, not a digest",
         ));
     }
-    let (config, manifest) = config_and_manifest(&component, path)?;
     let digest = Digest::of(&manifest);
     let registry = Registry::connect(image, options).await?.pushing();
-    for blob in [config, component].map(Bytes::from) {
+    for blob in blobs.into_iter().map(Bytes::from) {
         with_retries(|| registry.put_blob(blob.clone())).await?;
     }
     let (tag, manifest) = (version_of(image), Bytes::from(manifest));

@@ -44,7 +44,7 @@ impl Controller for VolumeBinder {
     }
 
     fn watches() -> Vec<Watch> {
-        [CLAIMS, VOLUMES, CLASSES, ATTRIBUTES_CLASSES, SNAPSHOTS, "pods"]
+        [CLAIMS, VOLUMES, CLASSES, ATTRIBUTES_CLASSES, SNAPSHOTS, PLUGINS, "pods"]
             .map(Watch::For)
             .to_vec()
     }
@@ -55,7 +55,7 @@ impl Controller for VolumeBinder {
 
     fn access() -> Option<Access> {
         Some(Access {
-            reads: &["nodes", PLUGINS],
+            reads: &["nodes"],
             writes: &[CLAIMS, VOLUMES, SNAPSHOTS, CLASSES, ATTRIBUTES_CLASSES, "pods"],
         })
     }
@@ -74,6 +74,7 @@ impl Controller for VolumeBinder {
             ("pods", Some(pod)) => run.with_view(pod, Reconciliation::pod),
             (ATTRIBUTES_CLASSES, Some(class)) => run.attributes_class(&class),
             (CLASSES, Some(_)) => run.requeue_pending(&Query::all(CLAIMS)),
+            (PLUGINS, Some(plugin)) if plugin.spec()["world"] == "storage" => run.requeue_pending(&Query::all(CLAIMS)),
             (CLAIMS, None) => run.requeue_volumes_of(key),
             (VOLUMES, None) => {
                 run.requeue_claims_of(&key.name);

@@ -66,7 +66,7 @@ fn of_world(world: World) -> impl Iterator<Item = (&'static str, &'static str)> 
 }
 
 /// Returns the templates that all worlds share.
-fn of_language(language: Language) -> Vec<(&'static str, &'static str)> {
+pub fn of_language(language: Language) -> Vec<(&'static str, &'static str)> {
     let contract = ("wit/world.wit", template!("world.wit.txt"));
     match language {
         Language::Rust => vec![

@@ -1,21 +1,24 @@
 //! The files that a project takes from this binary: the SDK for Rust, and the contracts for other languages.
+use super::Source;
 use anyhow::{Context, Result};
 use sampan_api::plugin::World;
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 /// Embedded files for the top directory of a project. All others go to `vendor`.
 const TOP: [&str; 2] = ["plugins/Cargo.lock", "rust-toolchain.toml"];
 
-/// Returns the SDK with all contracts: path and text.
-pub fn sdk() -> Result<Vec<(String, String)>> {
+/// Returns the SDK with all contracts, and these files of further libraries.
+pub fn sdk(libraries: &[Source]) -> Result<Vec<Source>> {
+    let libraries = libraries.iter().map(|(path, text)| (&**path, &**text));
+    let files: BTreeMap<&str, &str> = sampan_addons::SDK.iter().copied().chain(libraries).collect();
     let mut all = Vec::new();
-    for (path, text) in sampan_addons::SDK {
-        let text = match *path {
-            "plugins/Cargo.toml" => members(text)?,
+    for (&path, &text) in &files {
+        let text = match path {
+            "plugins/Cargo.toml" => members(text, &files)?,
             "rust-toolchain.toml" => targets(text),
-            _ => (*text).to_owned(),
+            _ => text.to_owned(),
         };
-        let path = if TOP.contains(path) {
+        let path = if TOP.contains(&path) {
             Path::new(path)
                 .file_name()
                 .map(|name| name.to_string_lossy().into_owned())
@@ -28,7 +31,7 @@ pub fn sdk() -> Result<Vec<(String, String)>> {
 }
 
 /// Returns the packages that the world of a project needs, in the layout that generators of bindings read.
-pub fn contracts(world: World) -> Result<Vec<(String, String)>> {
+pub fn contracts(world: World) -> Result<Vec<Source>> {
     // `logging` is an interface of the controller's package 0.2, which uses 0.1.
     let mut packages = vec![
         ("lifecycle", wit("lifecycle/lifecycle.wit")?),
@@ -58,15 +61,18 @@ pub fn contracts(world: World) -> Result<Vec<(String, String)>> {
 
 /// Returns the text of a file below `wit/`.
 fn wit(source: &str) -> Result<&'static str> {
-    let found = sampan_addons::SDK
-        .iter()
-        .find(|(path, _)| path.strip_prefix("wit/") == Some(source));
-    Ok(found.with_context(|| format!("the binary lacks wit/{source}"))?.1)
+    embedded(&format!("wit/{source}"))
+}
+
+/// Returns the text of one of the SDK's files, by its path in the repository.
+pub fn embedded(wanted: &str) -> Result<&'static str> {
+    let found = sampan_addons::SDK.iter().find(|(path, _)| *path == wanted);
+    Ok(found.with_context(|| format!("the binary lacks {wanted}"))?.1)
 }
 
 /// Returns the SDK's workspace manifest, reduced to the vendored members.
-fn members(manifest: &str) -> Result<String> {
-    let vendored = sampan_addons::SDK.iter().filter_map(|(path, _)| {
+fn members(manifest: &str, files: &BTreeMap<&str, &str>) -> Result<String> {
+    let vendored = files.keys().filter_map(|path| {
         let member = path.strip_prefix("plugins/")?.strip_suffix("/Cargo.toml")?;
         Some(format!("    \"{member}\",\n"))
     });

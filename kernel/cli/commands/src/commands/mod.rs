@@ -16,6 +16,7 @@ pub mod debug;
 pub mod defaults;
 pub mod delete;
 pub mod describe;
+pub mod dev;
 pub mod diff;
 pub mod drain;
 pub mod edit;

@@ -72,10 +72,10 @@ impl FromStr for Ports {
 }
 
 /// The pod that connections are forwarded to.
-struct ForwardTarget {
-    session: Session,
-    namespace: String,
-    pod: String,
+pub struct ForwardTarget {
+    pub session: Session,
+    pub namespace: String,
+    pub pod: String,
 }
 
 pub async fn run(args: PortForwardArgs, session: &Session) -> Result<()> {
@@ -196,7 +196,7 @@ async fn accept(listener: TcpListener, port: u16, way: Arc<ForwardTarget>) -> Re
 }
 
 /// Forwards the data of one connection in both directions.
-async fn carry(stream: TcpStream, port: u16, way: &ForwardTarget) -> Result<()> {
+pub async fn carry(stream: TcpStream, port: u16, way: &ForwardTarget) -> Result<()> {
     stream.set_nodelay(true)?;
     let (reads, mut writes) = stream.into_split();
     let first = PortForwardRequest {

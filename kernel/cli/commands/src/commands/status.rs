@@ -98,7 +98,7 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
                 .iter()
                 .map(|line| format!("Backup:\t{line}\n")),
         );
-        let access = |name: &String| format!("Access:\tplugin {name}: {}\n", plugin::WIDER_NODE_READS);
+        let access = |(name, warning): &(String, String)| format!("Access:\tplugin {name}: {warning}\n");
         text.extend(widening.iter().map(access));
         text.push_str(&direct.lines());
         text.extend(health.iter().map(health_lines));
@@ -121,14 +121,14 @@ fn stale_list(resource: &str) -> rpc::ListRequest {
     }
 }
 
-/// Returns the names of the plugins that widen what nodes may read, and gives `direct` the trusted networks.
-async fn widening_plugins(session: &Session, direct: &mut DirectRoutes) -> Result<Vec<String>> {
+/// Returns the name and the warning of each plugin that widens what nodes may read, and gives `direct` the trusted networks.
+async fn widening_plugins(session: &Session, direct: &mut DirectRoutes) -> Result<Vec<(String, String)>> {
     let (mut pages, mut names) = (session.pages(stale_list(plugin::RESOURCE)).await?, Vec::new());
     while let Some(page) = pages.next().await? {
         for listed in &page.objects {
             let object = listed.object()?;
             direct.add_plugin(&object.field_value("spec"));
-            names.extend(plugin::widens_node_reads(&object).then_some(object.metadata.name));
+            names.extend(plugin::node_reads::warning(&object).map(|warning| (object.metadata.name, warning)));
         }
     }
     Ok(names)

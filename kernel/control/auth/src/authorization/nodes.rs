@@ -11,7 +11,7 @@ use serde_json::Value;
 #[derive(Clone, Copy, Debug)]
 enum ObjectScope {
     All,
-    /// All, while the network has a plugin that is not built in.
+    /// All, while a plugin of the network that is not built in may watch them.
     ForPlugins,
     /// The ConfigMap with the settings of DNS.
     DnsSettings,
@@ -38,16 +38,6 @@ enum ObjectScope {
     /// Secrets and ConfigMaps named by Ingresses and the Gateway API.
     ForProxy,
 }
-
-/// The resources that a plugin of the network may watch beyond those that all agents read.
-pub const FOR_PLUGINS: &[&str] = &[
-    "pods",
-    "nodes",
-    "configmaps",
-    "events",
-    storage::VOLUMES,
-    storage::SNAPSHOTS,
-];
 
 /// Annotation of a volume: the node that last mounted it for `sampan volume`, if that has no other right to it.
 pub const OPENED_ON: &str = "storage.sampan.dev/opened-on";
@@ -113,7 +103,11 @@ const AGENTS: &[(&[Verb], &[&str], ObjectScope)] = &[
         ],
         ObjectScope::All,
     ),
-    (&[Verb::List, Verb::Watch], FOR_PLUGINS, ObjectScope::ForPlugins),
+    (
+        &[Verb::List, Verb::Watch],
+        plugin::node_reads::RESOURCES,
+        ObjectScope::ForPlugins,
+    ),
 ];
 
 /// Returns whether a selector matches only objects of a node.
@@ -128,10 +122,12 @@ pub fn selects_own(node: &str, selection: &Selection) -> bool {
     }
 }
 
-/// Returns a revision since which nodes may read all of [`FOR_PLUGINS`]; `None` if they may not.
-pub fn widened_at(state: &Snapshot) -> Option<Revision> {
+/// Returns a revision since which nodes may read all objects of a resource for a plugin; `None` if they may not.
+pub fn widened_at(resource: &str, state: &Snapshot) -> Option<Revision> {
     let all = Selection::of(plugin::RESOURCE);
-    let widening = state.list(&all).filter(|(_, plugin)| plugin::widens_node_reads(plugin));
+    let widening = state
+        .list(&all)
+        .filter(|(_, plugin)| plugin::node_reads::of(plugin).contains(&resource));
     widening.map(|(_, plugin)| plugin.metadata.resource_version).min()
 }
 
@@ -151,7 +147,7 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
     };
     match which {
         ObjectScope::All => true,
-        ObjectScope::ForPlugins => widened_at(state).is_some(),
+        ObjectScope::ForPlugins => widened_at(&key.resource, state).is_some(),
         ObjectScope::DnsSettings => (&*key.namespace, &*key.name) == ("kube-system", "kube-dns"),
         ObjectScope::OwnNode => *key.name == *node,
         // A pod that no longer exists is reported as not found.

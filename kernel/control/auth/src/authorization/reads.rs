@@ -67,7 +67,7 @@ fn check_reducible(who: &Identity, verb: Verb, key: &Key, state: &Snapshot) -> R
 fn depends_on_plugins(who: &Identity, selection: &Selection) -> bool {
     who.node().is_some_and(|node| !nodes::selects_own(node, selection))
         && selection.fields.name().is_none()
-        && nodes::FOR_PLUGINS.contains(&selection.resource.as_str())
+        && sampan_api::plugin::node_reads::RESOURCES.contains(&selection.resource.as_str())
 }
 
 /// Checks that a watch may continue after a revision.
@@ -80,7 +80,9 @@ pub fn check_resumption(
     from: Revision,
     state: &Snapshot,
 ) -> Result<(), ApiError> {
-    if depends_on_plugins(who, selection) && nodes::widened_at(state).is_some_and(|revision| revision > from) {
+    if depends_on_plugins(who, selection)
+        && nodes::widened_at(&selection.resource, state).is_some_and(|revision| revision > from)
+    {
         return Err(ApiError::new(
             Reason::Expired,
             "the plugins of the network have changed: list again",

@@ -137,8 +137,7 @@ fn has_long_list(value: &Value) -> bool {
 }
 
 fn plugin_warning(key: &Key, object: &Document) -> Option<String> {
-    let widens = key.resource == plugin::RESOURCE && plugin::widens_node_reads(&object.to_object());
-    widens.then(|| plugin::WIDER_NODE_READS.to_owned())
+    (key.resource == plugin::RESOURCE).then(|| plugin::node_reads::warning(&object.to_object()))?
 }
 
 /// In other clusters these ConfigMaps have the settings of DNS.

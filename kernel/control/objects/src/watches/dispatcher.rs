@@ -217,9 +217,9 @@ impl Dispatcher {
     }
 }
 
-/// Returns whether a plugin begins or ceases to widen what nodes may read.
+/// Returns whether the change of a plugin changes what nodes may read.
 fn changes_rights(event: &Event) -> bool {
+    let opened = |plugin: Option<&sampan_api::Object>| plugin.map(plugin::node_reads::of).unwrap_or_default();
     event.key.resource == plugin::RESOURCE
-        && event.previous.as_deref().is_some_and(plugin::widens_node_reads)
-            != (event.kind != EventKind::Deleted && plugin::widens_node_reads(&event.object))
+        && opened(event.previous.as_deref()) != opened((event.kind != EventKind::Deleted).then_some(&event.object))
 }

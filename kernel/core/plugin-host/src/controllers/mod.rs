@@ -167,6 +167,7 @@ impl PolicyHandler for ControllerLoop {
             self.retry_denied();
             self.is_complete = true;
         }
+        self.follow_shadow();
         self.depth.update(&self.queue);
     }
 

@@ -21,15 +21,32 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The time between two keys that are reconciled only for a new shadow. Real changes go in between.
+const PACE: Duration = Duration::from_millis(2);
+
 impl ControllerLoop {
+    /// Queues all keys for a new shadow, which would otherwise show no difference until objects change.
+    pub(super) fn follow_shadow(&mut self) {
+        let member = self.instances.shadow.as_ref().map(|running| &running.member);
+        if self.shadow.0.as_ref() == member {
+            return;
+        }
+        self.shadow = (member.cloned(), FailureLog::default());
+        if let (Some(active), Some(_), Some(_)) = (&mut self.instances.active, member, &self.adopted) {
+            let (now, keys) = (
+                self.replica.now(),
+                active.instance.watch_mapper.all(&self.replica.snapshot()),
+            );
+            for (number, key) in (0..).zip(keys) {
+                self.queue.add(key, now + PACE * number, "new shadow");
+            }
+        }
+    }
+
     /// Calls the shadow for a key, and records where its plan differs from the plan that was made.
     pub(super) fn compare_shadow(&mut self, key: &Key, call: &Arc<Call>, made: (&ControllerPlan, Duration)) {
-        let Some(running) = &self.instances.shadow else { return };
-        if self.shadow.0.as_ref() != Some(&running.member) {
-            self.shadow = (Some(running.member.clone()), FailureLog::default());
-        }
         // It would fail again, and a timeout would delay the active plugin.
-        if self.shadow.1.is_given_up(key) {
+        if self.instances.shadow.is_none() || self.shadow.1.is_given_up(key) {
             return;
         }
         let term = self.adopted.as_ref().map_or(0, |(term, _)| *term);

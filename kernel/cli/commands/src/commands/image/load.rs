@@ -65,8 +65,23 @@ pub async fn run(args: LoadArgs, session: &Session) -> Result<()> {
 /// # Errors
 /// If it cannot be packed, or a node does not take it.
 pub async fn load_component(name: &str, bytes: &[u8], session: &Session) -> Result<()> {
-    let place = temporary::directory(&std::env::temp_dir())?;
-    let archive = place.path().join("image.tar");
+    load_through(
+        temporary::directory(&std::env::temp_dir())?.path(),
+        name,
+        bytes,
+        session,
+    )
+    .await
+}
+
+/// As [`load_component`], for a command that handles Ctrl-C itself.
+pub async fn load_for_development(name: &str, bytes: &[u8], session: &Session) -> Result<()> {
+    let place = tempfile::tempdir().context("cannot create a temporary directory")?;
+    load_through(place.path(), name, bytes, session).await
+}
+
+async fn load_through(place: &Path, name: &str, bytes: &[u8], session: &Session) -> Result<()> {
+    let archive = place.join("image.tar");
     let built = artifact::write_archive(&name.parse()?, bytes, Path::new(name), &archive);
     built.with_context(|| format!("cannot build {name}"))?;
     upload(Some(&archive), "", WORK, session).await.map(drop)

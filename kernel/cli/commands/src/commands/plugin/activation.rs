@@ -26,6 +26,10 @@ pub struct ActivationArgs {
 }
 
 impl ActivationArgs {
+    pub fn waits(self) -> bool {
+        !self.no_wait
+    }
+
     /// Waits until an active plugin decides, and returns its latest state.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Asks before a plugin is loaded that reads or writes Secrets, writes roles or bindings, or wants more than its
 //! version before. Without a terminal, the last is only a warning for an upload.
+use super::compiling::inspection;
 use anyhow::{Context, Result, bail};
 use sampan_api::{
     Key,
@@ -7,8 +8,8 @@ use sampan_api::{
     rpc::PluginHeader,
 };
 use sampan_manifests::doc::{list, plain};
-use sampan_output::{progress, terminal};
-use sampan_session::{Session, plugin_upload::chunks};
+use sampan_output::terminal;
+use sampan_session::Session;
 use std::io::IsTerminal;
 
 /// The interfaces of the plugins that ask for grants, without their versions.
@@ -29,12 +30,7 @@ pub async fn grants(
     if header.image.is_empty() && !may_ask(component) {
         return Ok(grants);
     }
-    let mut client = session.plugins();
-    let name = &header.name;
-    let spinner = progress::spinner(&format!("compiling {name}"));
-    let found = session.once(client.inspect(chunks(header.clone(), component))).await;
-    spinner.finish_and_clear();
-    let found = found?;
+    let (name, found) = (&header.name, inspection(header, component, session).await?);
     let mut missing = found.grants_to_confirm;
     missing.retain(|grant| !grants.contains(grant));
     let former = former_grants(name, session).await?;

@@ -70,6 +70,25 @@ pub async fn run(args: DiffArgs, session: &Session) -> Result<()> {
     Ok(())
 }
 
+/// Returns the comparison of a shadow on live requests: a summary that changes only with the differences, and the whole text.
+pub async fn differences(name: &str, session: &Session) -> Result<(String, String)> {
+    let request = PluginDiffRequest {
+        name: name.to_owned(),
+        ..PluginDiffRequest::default()
+    };
+    let diff = session.once(session.plugins().diff(request)).await?;
+    let summary = if diff.nodes.is_empty() {
+        format!(
+            "{} {}",
+            all(&diff) > 0,
+            diff.otherwise + diff.only_candidate + diff.only_active
+        )
+    } else {
+        nodes::text(&diff, false)
+    };
+    Ok((summary, text(&diff, false)))
+}
+
 fn text(diff: &PluginDiff, wide: bool) -> String {
     let mut text = tabwriter::align(&head(diff), 2);
     if !diff.nodes.is_empty() {

@@ -1,7 +1,10 @@
 //! `plugin install`: applies the `manifests.yaml` of a directory, and activates each of its `.wasm` files.
 //!
 //! A new plugin also gets the grants in its file `NAME.grants`. An installed one keeps its grants and its config.
-use super::{ActivationArgs, LoadArgs, WriteArgs, load, registry::name_of};
+use super::{
+    ActivationArgs, LoadArgs, WriteArgs, load,
+    registry::{RegistryArgs, SCHEME, name_of},
+};
 use crate::commands::apply::write_each;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -9,32 +12,39 @@ use sampan_api::{Key, plugin};
 use sampan_authoring::package;
 use sampan_manifests::manifest::Files;
 use sampan_session::{Session, WriteOptions};
-use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   sampan plugin install gatekeeper            # from the package
-  sampan plugin install plugins/gatekeeper    # in a clone")]
+  sampan plugin install plugins/gatekeeper    # in a clone
+  sampan plugin install oci://registry.example/gatekeeper:0.4")]
 pub struct InstallArgs {
-    /// Name of an optional plugin, or a path with '/' to its directory; a script `build` there is run first
+    /// Name of an optional plugin, oci://IMAGE, or a path with '/' to its directory; a script `build` there is run first
     name: String,
+    #[command(flatten)]
+    registry: RegistryArgs,
     #[command(flatten)]
     waiting: ActivationArgs,
 }
 
 pub async fn run(args: InstallArgs, session: &Session) -> Result<()> {
-    let directory = package::directory(&args.name)?;
-    let entries = directory
-        .read_dir()
-        .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
-    let mut components: Vec<PathBuf> = entries.with_context(|| format!("cannot read {}", directory.display()))?;
-    components.retain(|file| file.extension().is_some_and(|extension| extension == "wasm"));
-    components.sort();
-    ensure!(!components.is_empty(), "{} has no .wasm file", directory.display());
+    let pulled;
+    let directory = if let Some(image) = args.name.strip_prefix(SCHEME) {
+        pulled = tempfile::tempdir().context("cannot create a temporary directory")?;
+        args.registry.pull(image, pulled.path()).await?;
+        pulled.path().to_owned()
+    } else {
+        ensure!(
+            !args.registry.is_given(),
+            "--plain-http and --registry-ca are for oci://IMAGE"
+        );
+        package::directory(&args.name)?
+    };
+    let components = package::components(&directory)?;
     let mut files = Files::default();
     files
         .filename
-        .push(directory.join("manifests.yaml").display().to_string());
+        .push(directory.join(package::MANIFESTS).display().to_string());
     write_each(&files, "applied", &WriteArgs::default(), session, async |doc| {
         session.apply(&doc.value, WriteOptions::default()).await
     })

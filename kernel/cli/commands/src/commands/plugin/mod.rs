@@ -1,6 +1,7 @@
 //! `plugin`: manages policy plugins, from a new project to a rollback.
 mod activation;
 mod audit;
+mod compiling;
 mod consent;
 mod diff;
 mod inspect;
@@ -10,7 +11,8 @@ mod logs;
 mod record;
 mod registry;
 
-pub use diff::value as diff_value;
+pub use compiling::inspection;
+pub use diff::{differences, value as diff_value};
 
 use super::{
     plan::{self, Change},
@@ -20,7 +22,7 @@ use activation::ActivationArgs;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::{
-    plugin::World,
+    plugin::{World, node_reads},
     rpc::{self, PluginHeader},
 };
 use sampan_authoring::{
@@ -30,10 +32,7 @@ use sampan_authoring::{
     project,
 };
 use sampan_manifests::doc::Doc;
-use sampan_output::{
-    formats::Format,
-    progress::{self, size},
-};
+use sampan_output::{formats::Format, progress::size};
 use sampan_printers::columns::short_digest;
 use sampan_session::{Global, Session, failure::ErrorTracker, plugin_upload::chunks};
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -54,8 +53,8 @@ const EXAMPLES: &str = "Examples:
   sampan plugin logs mine          # what it has logged
   sampan plugin list";
 
-/// Timeout of requests for which the server compiles and checks a component.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout of requests for which the server starts or compares plugins.
+const PLUGIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -167,8 +166,8 @@ struct LoadArgs {
     /// Name of the plugin [default: the name of the file or of the image]
     #[arg(long)]
     name: Option<String>,
-    /// Role that the plugin fills [default: default-scheduler for a scheduler, ipam for an IPAM plugin, else the plugin's
-    /// name]
+    /// Role that the plugin fills [default: that of the plugin that it replaces, default-scheduler for a scheduler, ipam
+    /// for an IPAM plugin, else the plugin's name]
     #[arg(long)]
     slot: Option<String>,
     /// Kind of plugin: the WIT interface that it implements [default: detected from its exports]
@@ -226,7 +225,7 @@ pub async fn run(args: PluginArgs, global: &Global) -> Result<ExitCode> {
 }
 
 async fn ask(verb: Verb, global: &Global) -> Result<()> {
-    let session = &global.session()?.with_min_timeout(COMPILE_TIMEOUT);
+    let session = &global.session()?.with_min_timeout(PLUGIN_TIMEOUT);
     let mut client = session.plugins();
     let request = |args: &NameArgs| rpc::PluginRequest {
         name: args.name.clone(),
@@ -310,6 +309,36 @@ async fn check_replacement(new: &PluginHeader, is_shadow: bool, session: &Sessio
     Ok(())
 }
 
+/// Refuses a plugin of the network that would fail on every node, because another slot has one of its tables.
+async fn check_tables(header: &PluginHeader, bytes: &[u8], session: &Session) -> Result<()> {
+    let exports = [&b"sampan:network/policy@"[..], b"sampan:ingress/policy@"];
+    if header.image.is_empty()
+        && !exports
+            .iter()
+            .any(|name| bytes.windows(name.len()).any(|window| window == *name))
+    {
+        return Ok(());
+    }
+    let (name, found) = (&header.name, inspection(header, bytes, session).await?);
+    let former = session
+        .find(&sampan_api::Key::new(sampan_api::plugin::RESOURCE, "", name))
+        .await?;
+    let own = match (&*header.slot, &former) {
+        ("", Some(former)) => former.text("/spec/slot"),
+        ("", None) => name,
+        (slot, _) => slot,
+    };
+    match found.slots_of_tables.iter().find(|slot| *slot != own) {
+        Some(slot) if found.slots_of_tables.len() == 1 => {
+            bail!("{name} fills a table that belongs to the slot {slot}: load it with --slot {slot}")
+        }
+        Some(slot) => {
+            bail!("{name} fills a table that belongs to the slot {slot}: remove the plugins of that slot first")
+        }
+        None => Ok(()),
+    }
+}
+
 async fn load(args: LoadArgs, session: &Session) -> Result<()> {
     let (mut source, bytes) = registry::upload_of(&args.file).await?;
     source.name = args.name.unwrap_or(source.name);
@@ -340,14 +369,12 @@ async fn load(args: LoadArgs, session: &Session) -> Result<()> {
     } else {
         header.image.clone()
     };
-    let spinner = progress::spinner(&format!("loading and compiling {name} ({origin})"));
-    let mut client = session.plugins();
-    let loaded = session.once(client.load(chunks(header, &bytes))).await;
-    spinner.finish_and_clear();
-    let mut object = loaded?;
-    if sampan_api::plugin::widens_node_reads(&object.object()?) {
-        sampan_output::terminal::warn(sampan_api::plugin::WIDER_NODE_READS);
+    if args.activate && args.waiting.waits() {
+        check_tables(&header, &bytes, session).await?;
     }
+    let (work, mut client) = (format!("loading and compiling {name} ({origin})"), session.plugins());
+    let mut object = compiling::wait_for(&work, client.load(chunks(header, &bytes)), session).await?;
+    node_reads::warning(&object.object()?).inspect(|warning| sampan_output::terminal::warn(warning));
     let request = rpc::PluginRequest { name: name.clone() };
     let mut done = "loaded";
     if args.activate {

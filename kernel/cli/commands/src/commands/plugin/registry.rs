@@ -1,25 +1,35 @@
-//! Plugins in registries: `plugin push`, and the argument `oci://…` of `plugin load`.
+//! Plugins in registries: `plugin push`, and the argument `oci://…` of `plugin load` and `plugin install`.
 use anyhow::{Context, Result};
 use clap::Args;
 use sampan_api::rpc::PluginHeader;
-use sampan_authoring::component;
+use sampan_authoring::{component, package};
 use sampan_oci::{Auth, PullOptions, Reference, artifact};
 use sampan_output::progress::{self, size};
 use std::path::{Path, PathBuf};
 
-const SCHEME: &str = "oci://";
+pub const SCHEME: &str = "oci://";
+
+/// The size limit of all files that `plugin install` pulls.
+const MAX_PACKAGE_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:
+#[command(after_help = "Examples:
   sampan plugin push my-policy.wasm registry.example/policies/mine:1.0
+  sampan plugin push plugins/gatekeeper registry.example/gatekeeper:0.4    # for `plugin install`
 
 The credentials are those of `docker login`.
 The output is the image with its digest, for spec.image and for `cosign sign`.")]
 pub struct PushArgs {
-    /// Path to the plugin's .wasm file
+    /// Path to the plugin's .wasm file, or to a directory as `plugin install` takes it
     file: PathBuf,
     /// Name of the image, with its tag
     image: String,
+    #[command(flatten)]
+    registry: RegistryArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct RegistryArgs {
     /// Access the registry without TLS
     #[arg(long)]
     plain_http: bool,
@@ -28,23 +38,55 @@ pub struct PushArgs {
     registry_ca: Vec<PathBuf>,
 }
 
-/// Publishes a component as an OCI artifact.
+impl RegistryArgs {
+    pub fn is_given(&self) -> bool {
+        self.plain_http || !self.registry_ca.is_empty()
+    }
+
+    fn options(self, image: &Reference) -> PullOptions {
+        // It fails only if a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        PullOptions {
+            auth: Auth::of_user(),
+            extra_ca: self.registry_ca,
+            plain_http: Vec::from_iter(self.plain_http.then(|| image.registry().to_owned())),
+            ..PullOptions::default()
+        }
+    }
+
+    /// Pulls the files of a pushed directory into another.
+    pub async fn pull(self, image: &str, directory: &Path) -> Result<()> {
+        let (image, spinner) = (image.parse()?, progress::spinner(&format!("pulling {image}")));
+        let files = artifact::files::pull(&image, MAX_PACKAGE_BYTES, &self.options(&image)).await;
+        spinner.finish_and_clear();
+        let mut files = files?.into_iter();
+        files.try_for_each(|(name, bytes)| {
+            std::fs::write(directory.join(&name), bytes).with_context(|| format!("cannot store {name}"))
+        })
+    }
+}
+
+/// Publishes a component, or the files of a directory, as an OCI artifact.
 ///
 /// # Errors
 /// If the file is no WebAssembly, or the registry does not accept it.
 pub async fn push(args: PushArgs) -> Result<()> {
     let image: Reference = args.image.strip_prefix(SCHEME).unwrap_or(&args.image).parse()?;
-    let bytes = component::read_unbundled(&args.file)?;
-    // It fails only if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let options = PullOptions {
-        auth: Auth::of_user(),
-        extra_ca: args.registry_ca,
-        plain_http: Vec::from_iter(args.plain_http.then(|| image.registry().to_owned())),
-        ..PullOptions::default()
+    let options = args.registry.options(&image);
+    let spinner = |bytes: usize| progress::spinner(&format!("pushing {} ({})", image.familiar(), size(bytes as u64)));
+    let (spinner, pushed) = if args.file.is_dir() {
+        let files = package::files(&args.file)?;
+        (
+            spinner(files.values().map(Vec::len).sum()),
+            artifact::files::push(&image, files, &options).await,
+        )
+    } else {
+        let bytes = component::read_unbundled(&args.file)?;
+        (
+            spinner(bytes.len()),
+            artifact::push(&image, bytes, &args.file, &options).await,
+        )
     };
-    let spinner = progress::spinner(&format!("pushing {} ({})", image.familiar(), size(bytes.len() as u64)));
-    let pushed = artifact::push(&image, bytes, &args.file, &options).await;
     spinner.finish_and_clear();
     let digest = pushed.with_context(|| format!("cannot push {}", args.file.display()))?;
     println!("{}@{digest}", image.familiar());

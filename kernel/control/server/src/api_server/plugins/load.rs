@@ -1,7 +1,7 @@
 //! Loads plugins: receives or pulls the bytes within a limit, tests them in a thread of its own, and stores them with a
 //! Plugin object on standby.
 use super::{
-    Plugins, grants,
+    Plugins, grants, tables,
     transitions::{check_level, ready_status, slot_writes},
 };
 use crate::{RegistryCredentials, new_object};
@@ -14,7 +14,7 @@ use sampan_api::{
 use sampan_kinds::plugin::{require_grants, require_in_world, wrong_write_grant};
 use sampan_objects::plugins::invalid;
 use sampan_plugin_host::modes::active_condition;
-use sampan_sandbox::{Description, LoadError};
+use sampan_sandbox::LoadError;
 use sampan_state::features::{self, Feature};
 use sampan_worlds::adapters::AdaptError;
 use serde_json::{Value, json};
@@ -31,10 +31,10 @@ struct Sent {
     image_digest: String,
 }
 
-/// A tested plugin: its spec, and the component's description of itself.
+/// A tested plugin: its spec and its status.
 struct CheckedPlugin {
     spec: PluginSpec,
-    description: Description,
+    status: PluginStatus,
 }
 
 async fn gather(mut chunks: Streaming<rpc::PluginChunk>) -> Result<Sent, ApiError> {
@@ -213,7 +213,15 @@ impl Plugins {
         let engine = self.engine.clone();
         // The load reports a config that is not JSON.
         let config: Value = serde_json::from_str(&header.config).unwrap_or_default();
-        let found = self.aside(move || engine.inspect_configured(&bytes, &config)).await?;
+        let state = self.replica.snapshot();
+        let inspect = move || {
+            let found = engine.inspect_configured(&bytes, &config);
+            let slots = found
+                .world
+                .map(|world| tables::slots_of_tables(&engine, &state, world, &bytes, &config));
+            (found, slots.unwrap_or_default())
+        };
+        let (found, slots_of_tables) = self.aside(inspect).await?;
         let access = found.access_request.unwrap_or_default();
         let former = self
             .replica
@@ -235,6 +243,7 @@ impl Plugins {
             summary: found.description.summary,
             problems: found.problems,
             grants_to_confirm,
+            slots_of_tables,
             grants: access.grants,
         })
     }
@@ -253,14 +262,26 @@ impl Plugins {
         let former = self.may_take_place(&key, &sent)?;
         let agreed = grants::of_former(former.as_deref());
         spec.grants.extend_from_slice(&agreed);
-        let tried = self.test_plugin(&name, sent.bytes.clone(), spec, world).await?;
+        let mut tried = self.test_plugin(&name, sent.bytes.clone(), spec, world).await?;
+        // A new version that left its slot would leave that slot empty.
+        if let Some(stored) = former
+            .as_ref()
+            .and_then(|former| former.field::<PluginSpec>("spec").ok())
+            && sent.header.slot.is_empty()
+            && stored.world == tried.spec.world
+        {
+            tried.spec.slot = stored.slot;
+        }
         let widened = grants::widened(&agreed, &sent.header.grants, &tried.spec.grants);
         // The operator has chosen the bytes of an upload, but a registry may change those of an image.
         if !widened.is_empty() && !sent.header.image.is_empty() {
             return Err(grants::refusal(&name, &widened));
         }
         features::require_world(&self.replica.snapshot(), tried.spec.world)?;
-        let status = ready_status(&tried.description, sent.bytes.len(), &sent.image_digest);
+        let status = PluginStatus {
+            image_digest: sent.image_digest.clone(),
+            ..tried.status.clone()
+        };
         self.replica.put_blob(sent.bytes.clone()).await?;
         for _ in 0..super::modes::ATTEMPTS {
             let before = self.may_take_place(&key, &sent)?;
@@ -319,7 +340,7 @@ impl Plugins {
         world: Option<World>,
     ) -> Result<CheckedPlugin, ApiError> {
         let engine = self.engine.clone();
-        let config = spec.config.clone();
+        let (config, size) = (spec.config.clone(), bytes.len());
         let tried = self.aside(move || {
             let world = match world {
                 Some(world) => world,
@@ -362,8 +383,10 @@ impl Plugins {
         if let Some(wrong) = spec.wrong_slot() {
             return Err(invalid(name, "spec.slot", wrong));
         }
-        let description = loaded.description().clone();
-        Ok(CheckedPlugin { spec, description })
+        let status = self
+            .aside(move || ready_status(&state, world, &loaded, size, ""))
+            .await?;
+        Ok(CheckedPlugin { spec, status })
     }
 
     /// Runs work that compiles, in a thread of its own.

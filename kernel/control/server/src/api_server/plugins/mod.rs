@@ -11,6 +11,7 @@ mod node_activation;
 mod node_diff;
 mod pull;
 mod recording;
+mod tables;
 mod transitions;
 mod writes;
 

@@ -176,7 +176,7 @@ impl Plugins {
             let successor = successor.ok_or_else(|| {
                 ApiError::new(
                     Reason::Conflict,
-                    format!("the slot \"{slot}\" has no last good plugin to roll back to"),
+                    format!("the slot \"{slot}\" has no last good plugin to roll back to: `sampan plugin remove {name} --force` leaves it empty"),
                 )
             })?;
             let from = active.map_or("nothing", |active| &*active.key.name);

@@ -104,7 +104,10 @@ impl Plugins {
         if !missing.is_empty() {
             return Err(InstallError::Grants(missing.join(" and ")));
         }
-        let status = ready_status(loaded.description(), bytes.len(), &pulled.image_digest);
+        let (state, size) = (self.replica.snapshot(), bytes.len());
+        let status = self
+            .aside(move || ready_status(&state, world, &loaded, size, &pulled.image_digest))
+            .await?;
         // The commit ends the caller's task, and the event must still follow it.
         let (plugins, key, object) = (self.clone(), key.clone(), object.clone());
         let stored = tokio::spawn(async move { plugins.store(&key, &object, bytes, &status).await }).await;

@@ -14,7 +14,7 @@ use sampan_plugin_host::{
     BUILTIN,
     modes::{self, PREVIOUS, SlotPlugin},
 };
-use sampan_sandbox::{Description, Loaded};
+use sampan_sandbox::Loaded;
 use sampan_state::{
     Snapshot,
     features::{self, Feature},
@@ -44,9 +44,11 @@ pub fn check_level(state: &Snapshot, world: World, loaded: &Loaded) -> Result<()
         .map_or(Ok(()), |request| require_grants(state, &request.grants))
 }
 
-/// Returns the status of a component that has passed its test.
-pub fn ready_status(description: &Description, size: usize, image_digest: &str) -> PluginStatus {
+/// Returns the status of a component that has passed its test. It calls the component, so it may block.
+pub fn ready_status(state: &Snapshot, world: World, loaded: &Loaded, size: usize, image_digest: &str) -> PluginStatus {
+    let description = loaded.description();
     PluginStatus {
+        watches: super::tables::watches(state, world, loaded),
         phase: "Ready".to_owned(),
         message: String::new(),
         name: description.name.clone(),
@@ -61,7 +63,7 @@ pub fn ready_status(description: &Description, size: usize, image_digest: &str) 
 pub fn status_write(key: &Key, status: &PluginStatus) -> Write {
     let mut patch = json!(status);
     // A merge patch removes only the fields that it names.
-    for field in ["message", "imageDigest", "conditions", "observedGeneration"] {
+    for field in ["message", "imageDigest", "watches", "conditions", "observedGeneration"] {
         if patch.get(field).is_none() {
             patch[field] = Value::Null;
         }

@@ -4,13 +4,14 @@ use super::transitions::{check_level, ready_status, slot_writes, status_write};
 use crate::{PluginSource, builtins::components};
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{
-    ApiError, Key, Object, Write,
+    ApiError, Key, Object, Operation, Write,
     plugin::{PluginSpec, PluginStatus},
     time::Timestamp,
 };
 use sampan_objects::plugins::{PluginWrites, check_planned, invalid};
 use sampan_replica::ReplicaHandle;
 use sampan_sandbox::{LoadError, PluginEngine};
+use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
@@ -52,8 +53,18 @@ impl PluginWriter {
         let mut writes = Vec::new();
         if (&before.digest, &before.config, before.world) != (&spec.digest, &spec.config, spec.world) {
             let is_new = before.digest != spec.digest;
-            let status = self.test_component(key, spec).await?.filter(|_| is_new);
-            writes.extend(status.map(|status| status_write(key, &status)));
+            let known = stored.and_then(|stored| stored.field::<PluginStatus>("status").ok()?.watches);
+            match self.test_component(key, spec).await? {
+                Some(status) if is_new => writes.push(status_write(key, &status)),
+                // What a plugin watches may depend on its configuration.
+                Some(PluginStatus { watches, .. }) if watches != known => {
+                    writes.push(Write::new(
+                        key.clone(),
+                        Operation::MergeStatus(json!({"status": {"watches": watches}})),
+                    ));
+                }
+                _ => {}
+            }
         }
         // No further write can name an object whose name is generated when its plan is applied.
         if key.name.is_empty() {
@@ -70,12 +81,16 @@ impl PluginWriter {
             return Ok(None);
         };
         let (engine, size, world) = (self.engine.clone(), bytes.len(), spec.world);
-        let work = move || engine.load(world, &bytes, &spec.config, engine.limits(world));
+        let state = self.replica.snapshot();
+        let work = move || {
+            let loaded = engine.load(world, &bytes, &spec.config, engine.limits(world))?;
+            Ok((ready_status(&state, world, &loaded, size, ""), loaded))
+        };
         let tried = tokio::task::spawn_blocking(work).await;
         let tried = tried.map_err(|error| ApiError::internal(format!("{key} could not be tested: {error}")))?;
-        let loaded = tried.map_err(|error| refusal(&key.name, &error))?;
+        let (status, loaded) = tried.map_err(|error| refusal(&key.name, &error))?;
         check_level(&self.replica.snapshot(), world, &loaded)?;
-        Ok(Some(ready_status(loaded.description(), size, "")))
+        Ok(Some(status))
     }
 }
 

@@ -1,0 +1,51 @@
+//! What a network or ingress plugin needs of a cluster: the resources that it watches, and tables that no other slot has.
+use sampan_api::{
+    Selection,
+    plugin::{self, Mode, PluginSpec, World},
+};
+use sampan_sandbox::{Loaded, PluginEngine};
+use sampan_state::{
+    Snapshot,
+    features::{self, Feature},
+};
+use sampan_worlds::planner::declared;
+use serde_json::Value;
+use std::sync::Arc;
+
+/// Returns `status.watches` of a plugin. It calls the plugin.
+pub fn watches(state: &Snapshot, world: World, loaded: &Loaded) -> Option<Vec<String>> {
+    let declared = features::enabled(state, Feature::PluginWatches).then(|| declared(world, loaded))?;
+    declared.map(|declared| declared.watches)
+}
+
+/// Returns the slots whose active plugins fill one of a component's tables. It may compile them.
+pub fn slots_of_tables(
+    engine: &Arc<PluginEngine>,
+    state: &Snapshot,
+    world: World,
+    bytes: &[u8],
+    config: &Value,
+) -> Vec<String> {
+    if !matches!(world, World::Network | World::Ingress) {
+        return Vec::new();
+    }
+    let tables = |bytes: &[u8], config: &Value| {
+        let loaded = engine.load(world, bytes, config, engine.limits(world)).ok();
+        loaded
+            .and_then(|loaded| declared(world, &loaded))
+            .map(|declared| declared.tables)
+            .unwrap_or_default()
+    };
+    let own = tables(bytes, config);
+    let shares_table = |spec: &PluginSpec| {
+        let stored = state.blob(&spec.digest);
+        let bytes = stored.as_deref().or(engine.precompiled().wasm(&spec.digest));
+        bytes.is_some_and(|bytes| tables(bytes, &spec.config).iter().any(|table| own.contains(table)))
+    };
+    let all = Selection::of(plugin::RESOURCE);
+    let specs = state
+        .list(&all)
+        .filter_map(|(_, object)| object.field("spec").ok().map(PluginSpec::effective));
+    let active = specs.filter(|spec| spec.world == world && spec.mode == Mode::Active);
+    active.filter(shares_table).map(|spec| spec.slot).collect()
+}
