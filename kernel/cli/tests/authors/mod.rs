@@ -1,6 +1,7 @@
 //! Tests of plugin development and of the tutorials: projects, plugins in several languages, and the commands of pages and
 //! examples, with real compilers.
 mod bench;
+mod dev;
 mod first_hour;
 mod languages;
 mod pages;

@@ -1,6 +1,6 @@
 //! Installs the plugins for Gatekeeper's policies, and follows their page in the manual.
 use super::repository_manifests::yaml_blocks;
-use harness::{cargo, paths, permit::Permit, test_server::TestServer};
+use harness::{cargo, paths, permit::Permit, registry, test_server::TestServer};
 
 /// A template of the old form, without types in its schema, that would compute for minutes.
 const ENDLESS: &str = "
@@ -78,4 +78,44 @@ fn templates_and_constraints_are_enforced_after_one_command() {
     server.ok(&install);
     let kept = spec();
     assert!(!kept.contains(r#""read:*""#) && kept.contains("budgetMillis"), "{kept}");
+}
+
+#[test]
+fn the_binary_alone_installs_a_directory_from_a_registry() {
+    if !harness::tools::have(&registry::TOOLS) {
+        return;
+    }
+    let (registry, server) = (registry::Registry::start(), TestServer::new());
+    let (package, image) = (
+        server.dir.path().join("package"),
+        format!("{}/package:1 --plain-http", registry.host),
+    );
+    std::fs::create_dir(&package).unwrap();
+    let operator = sampan_builtin::component(test_plugins::HOSTILE, "hostile-operator").unwrap();
+    let namespace = b"{apiVersion: v1, kind: Namespace, metadata: {name: extra}}";
+    for (name, bytes) in [
+        ("extra.wasm", operator),
+        ("extra.grants", b"read:secrets"),
+        ("manifests.yaml", namespace),
+    ] {
+        std::fs::write(package.join(name), bytes).unwrap();
+    }
+    server.ok(&format!("plugin push {} {image}", package.display()));
+    assert!(
+        server
+            .ok(&format!("plugin install oci://{image}"))
+            .contains("namespace/extra applied")
+    );
+    assert!(
+        server
+            .ok("get plugin extra -o jsonpath={.spec.grants}")
+            .contains("read:secrets")
+    );
+
+    server.ok(&format!("plugin push {}/extra.wasm {image}", package.display()));
+    assert!(
+        server
+            .refused(&format!("plugin install oci://{image}"))
+            .contains("not the files of a directory")
+    );
 }

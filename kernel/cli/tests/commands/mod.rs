@@ -20,6 +20,7 @@ mod lifecycle;
 mod long_lists;
 mod lost_files;
 mod node_lifecycle;
+mod operators;
 mod plans;
 mod plugin_compiler;
 mod problems;

@@ -105,5 +105,19 @@ fn status_names_a_plugin_that_widens_what_nodes_read() {
         file.display()
     ));
     let status = server.ok("status");
-    assert!(status.contains("plugin hub: until this plugin is removed"), "{status}");
+    assert!(
+        status.contains("plugin hub: until this plugin is removed, each node may read all nodes, since"),
+        "{status}"
+    );
+
+    let load = format!(
+        r#"plugin load {} --plugin-config {{"hub":"n1"}} --name"#,
+        file.display()
+    );
+    let refusal = server.refused(&format!("{load} other --activate"));
+    assert!(
+        refusal.contains("load it with --slot routes") && !server.ok("plugin list").contains("other"),
+        "{refusal}"
+    );
+    assert!(server.ok(&format!("{load} hub --replace")).contains("slot routes"));
 }

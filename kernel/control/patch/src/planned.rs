@@ -59,6 +59,14 @@ pub fn is_applied(patch: &Value) -> bool {
     })
 }
 
+/// Returns whether a whole object may come from [`applied`], so that its managed fields must stay as they are.
+pub fn has_applied_fields(metadata: &Meta) -> bool {
+    metadata
+        .managed_fields
+        .iter()
+        .any(|entry| entry.manager.starts_with(MANAGER_PREFIX))
+}
+
 /// Returns whether a patch changes no field but `metadata`.
 pub fn names_only_metadata(patch: &Value) -> bool {
     let fields = patch.as_object();

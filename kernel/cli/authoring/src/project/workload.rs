@@ -7,7 +7,7 @@ use clap::{
 };
 
 /// The engine of jco turns the event `fetch` into an export of exactly this version of WASI.
-const JAVASCRIPT_WASI: &str = "@0.2.10";
+const JAVASCRIPT_WASI: &str = "0.2.10";
 
 macro_rules! template {
     ($path:literal) => {
@@ -117,7 +117,7 @@ fn of_language(language: Language) -> (Vec<(&'static str, &'static str)>, [&'sta
 fn wasi(language: Language) -> Result<Vec<Source>> {
     let packages = super::archive::sources("wasi/")?;
     let mut lines = packages.iter().flat_map(|(_, text)| text.lines());
-    let version = lines.find_map(|line| line.strip_prefix("package wasi:http")?.strip_suffix(';'));
+    let version = lines.find_map(|line| line.strip_prefix("package wasi:http@")?.strip_suffix(';'));
     let version = version.context("the binary lacks wasi:http")?;
     let wanted = if language == Language::Javascript {
         JAVASCRIPT_WASI
@@ -127,7 +127,7 @@ fn wasi(language: Language) -> Result<Vec<Source>> {
     let file = |(path, text): &Source| (path.replace("wasi/", "wit/deps/"), text.replace(version, wanted));
     let world = (
         "wit/world.wit".to_owned(),
-        template!("world.wit.txt").replace("@VERSION", wanted),
+        template!("world.wit.txt").replace("VERSION", wanted),
     );
     Ok(packages.iter().map(file).chain([world]).collect())
 }

@@ -164,7 +164,7 @@ impl<'a> PlanAdmission<'a> {
                 check(key, None, object, self.state)?;
             }
             let node = keeps_status.then(|| object.clone());
-            admission::prepare_creation(object);
+            prepare_creation(object);
             if let Some(node) = node {
                 object.take_from(&node, "status");
             }
@@ -189,6 +189,7 @@ impl<'a> PlanAdmission<'a> {
             check(key, before.as_ref(), next, self.state)?;
             pod::ephemeral::refuse_new(key, before.as_ref(), next)
         })?;
+        let stored = stored.filter(|_| !planned::has_applied_fields(&object.metadata));
         stored.map_or(Ok(()), |stored| record_update(None, &stored, object))
     }
 
@@ -223,6 +224,14 @@ impl<'a> PlanAdmission<'a> {
         self.remember(key, &next);
         Ok(())
     }
+}
+
+/// Resets the fields that only the cluster sets, except the managed fields of a controller's apply.
+fn prepare_creation(object: &mut Document) {
+    let applied =
+        planned::has_applied_fields(&object.metadata).then(|| std::mem::take(&mut object.metadata.managed_fields));
+    admission::prepare_creation(object);
+    object.metadata.managed_fields = applied.unwrap_or_default();
 }
 
 fn record_update(custom: Option<&KindVersion>, stored: &Object, next: &mut Object) -> Result<(), ApiError> {

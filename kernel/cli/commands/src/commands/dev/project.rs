@@ -118,7 +118,7 @@ impl Project {
     pub async fn build(&self) -> Result<Built> {
         let is_tested = self.is_plugin && self.language == Language::Rust;
         if is_tested {
-            run("cargo", &["test", "--quiet"]).await?;
+            run("cargo", &["test", "--quiet", "--all-targets"]).await?;
         }
         let (file, slot) = match self.language {
             Language::Rust => self.build_with_cargo().await?,
@@ -214,8 +214,10 @@ async fn finish(program: &str, words: &[&str], stdout: Stdio) -> Result<String> 
         .kill_on_drop(true);
     let output = async { command.spawn()?.wait_with_output().await }.await;
     let output = output.with_context(|| format!("cannot run {program}"))?;
-    let verb = words.iter().filter(|word| !word.starts_with('-')).take(1);
-    let shown = Vec::from_iter([program].into_iter().chain(verb.copied())).join(" ");
+    let verbs = words
+        .iter()
+        .filter(|word| !word.starts_with('-') && !word.starts_with("wasm"));
+    let shown = Vec::from_iter([program].into_iter().chain(verbs.copied())).join(" ");
     ensure!(output.status.success(), "`{shown}` has failed: see above");
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -1,13 +1,13 @@
 //! Admission of the writes of a plan to custom objects. A patch becomes a replacement, since only the whole object can be
 //! pruned, defaulted and validated.
-use super::{PlanAdmission, check_depths, record_update};
+use super::{PlanAdmission, check_depths, prepare_creation, record_update};
 use crate::service::change::check_uid;
 use sampan_api::{ApiError, Key, Object, Operation, Write};
 use sampan_custom::{
     KindVersion,
     objects::{check, reset_protected_fields},
 };
-use sampan_kinds::{Document, admission, check_depth, validate};
+use sampan_kinds::{Document, check_depth, validate};
 use sampan_patch::{difference, planned};
 use sampan_state::{CustomKind, merge_patch};
 use serde_json::{Value, json};
@@ -24,7 +24,11 @@ impl PlanAdmission<'_> {
             )));
         }
         let is_status = matches!(write.operation, Operation::ReplaceStatus(_) | Operation::MergeStatus(_));
-        let is_applied = matches!(&write.operation, Operation::Merge(patch) if planned::is_applied(patch));
+        let is_applied = match &write.operation {
+            Operation::Merge(patch) => planned::is_applied(patch),
+            Operation::Replace(object) => planned::has_applied_fields(&object.metadata),
+            _ => false,
+        };
         let stored = || self.stored(key).ok_or_else(|| ApiError::not_found(key));
         let (stored, mut next) = match &mut write.operation {
             Operation::Delete(_) | Operation::Bind(_) => return Ok(()),
@@ -82,7 +86,7 @@ impl PlanAdmission<'_> {
     fn create_custom(&mut self, key: &Key, object: &mut Object) -> Result<(), ApiError> {
         check_depths(object, None)?;
         object.metadata.name = key.name.to_string();
-        Document::edit(object, admission::prepare_creation);
+        Document::edit(object, prepare_creation);
         check(key, None, object, self.state)?;
         to_storage(&self.version_of(key, object)?, object)?;
         self.remember(key, object);
