@@ -1,4 +1,4 @@
-//! What nodes may read because a network or ingress plugin watches it, beyond what the built-in plugins need.
+//! Finds the resources that nodes may read because a network or ingress plugin watches them, beyond those of built-in plugins.
 use super::{BUILTIN, PluginSpec, PluginStatus, World};
 use crate::{Object, storage};
 

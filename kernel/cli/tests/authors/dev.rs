@@ -101,7 +101,7 @@ impl Drop for Dev {
 }
 
 fn get(address: &str) -> String {
-    ok(Command::new("curl").args(["-sS", "--noproxy", "*", "--max-time", "60", address]))
+    ok(test_support::programs::command("curl").args(["-sS", "--noproxy", "*", "--max-time", "60", address]))
 }
 
 /// Creates a workload's project, and runs its test.

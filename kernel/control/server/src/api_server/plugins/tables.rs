@@ -1,4 +1,4 @@
-//! What a network or ingress plugin needs of a cluster: the resources that it watches, and tables that no other slot has.
+//! Asks a network or ingress plugin for the resources that it watches, and finds the slots that have its tables.
 use sampan_api::{
     Selection,
     plugin::{self, Mode, PluginSpec, World},
