@@ -180,7 +180,7 @@ async fn answer(
         .as_ref()
         .filter(|_| !is_open || path.starts_with("/sampan."));
     let mut recording = log.map(|log| Box::new(Recording::new(log, audited(&head))));
-    let (mut span, mut author) = (Span::default(), Origin::default());
+    let (mut span, mut author) = (Span::default(), None);
     if !is_open {
         match admit(&steps, &head, recording.as_deref_mut(), &mut span, &mut author).await {
             Ok(identity) => drop(head.extensions.insert(identity)),
@@ -199,7 +199,7 @@ async fn answer(
         Some(call) => Either::Left(Box::pin(answer_local(&steps.objects, head, call))),
         None => Either::Right(service.call(http::Request::from_parts(head, body))),
     };
-    let call = span.scope(origin::scope(author, call));
+    let call = span.scope(origin::scope(author.unwrap_or_else(|| origin::of_user("", None)), call));
     let call = tokio::time::timeout(timeout_of(&path), call);
     let answered = match &mut recording {
         Some(recording) => recording.gather(call).await,
@@ -241,7 +241,7 @@ async fn admit(
     head: &Parts,
     recording: Option<&mut Recording<'_>>,
     span: &mut Span,
-    author: &mut Origin,
+    author: &mut Option<Arc<Origin>>,
 ) -> Result<Identity, ApiError> {
     // The server catches up through the calls of its peers.
     if steps.awake.is_behind() && !head.uri.path().starts_with(HEARTBEAT_PATHS) {
@@ -276,11 +276,11 @@ async fn admit(
             format!("{path} needs the user's own client certificate: a token or impersonation does not suffice");
         return Err(ApiError::new(Reason::Forbidden, message));
     }
-    if other.is_some() {
-        author.impersonator.clone_from(&caller.user);
-    }
+    *author = Some(match &other {
+        Some(other) => origin::of_user(&other.user, Some(&caller.user)),
+        None => origin::of_user(&caller.user, None),
+    });
     let mut who = other.unwrap_or(caller);
-    author.user.clone_from(&who.user);
     // Calls about objects are frequent and do not read `is_admin`, so they skip the look-up of roles.
     let is_asked = !path.starts_with("/sampan.v1.Objects/");
     who.is_admin = who.is_in(MASTERS) || (is_asked && authorization::is_admin(&who, &steps.replica.snapshot()));

@@ -86,12 +86,14 @@ struct Time {
 }
 
 impl Command {
-    /// Adds plans with their authors. Consecutive plans of one author share an origin, in the log and in their events.
+    /// Adds plans with their authors. Consecutive plans that share their origin also do so in the log and in their events.
     pub fn append(&mut self, plans: Vec<Plan>, origins: Vec<Authored>) {
         self.plans.extend(plans);
+        // A comparison of the texts would cost a write more than all else that its origin does.
+        let address = |authored: &Authored| authored.origin.as_ref().map(Arc::as_ptr);
         for next in origins {
             match self.origins.last_mut() {
-                Some(last) if last.origin == next.origin => last.plans += next.plans,
+                Some(last) if address(last) == address(&next) => last.plans += next.plans,
                 _ => self.origins.push(next),
             }
         }

@@ -1,18 +1,16 @@
 //! The files of the journal: appends the changes of the state, keeps the files within their bounds, and searches them.
-use super::{record, segment};
-use prost::Message;
+use super::{batch::Batch, segment};
 use sampan_api::{
     Key, Revision,
     rpc::{HistoryBatch, HistoryRecord, HistoryResponse, Period, history_request::About},
 };
 use sampan_replica::{EncryptionKeys, KeyId};
-use sampan_state::{Event, Snapshot};
+use sampan_state::Snapshot;
 use std::{
     collections::VecDeque,
     fs::{self, File},
     io::{self, Read},
     path::PathBuf,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -92,14 +90,14 @@ impl Journal {
         // The batches name their revisions, so a reader sees what the state had dropped already.
         let mut after = self.revision.max(state.compacted());
         let events = state.since(after).unwrap_or_default();
-        let (mut batch, mut bytes) = (HistoryBatch::default(), 0);
+        let mut batch = Batch::default();
         let mut revisions = events.chunk_by(|one, next| one.revision == next.revision).peekable();
         while let Some(events) = revisions.next() {
-            bytes += add(&mut batch, events);
-            if bytes >= BATCH_BYTES || revisions.peek().is_none() {
-                batch.after = std::mem::replace(&mut after, batch.revision);
-                self.append(&std::mem::take(&mut batch))?;
-                bytes = 0;
+            events.iter().try_for_each(|event| batch.add(event))?;
+            if batch.records.len() >= BATCH_BYTES || revisions.peek().is_none() {
+                batch.head.after = std::mem::replace(&mut after, batch.head.revision);
+                self.append(&std::mem::take(&mut batch.head), &batch.records)?;
+                batch.records.clear();
             }
         }
         let is_due = |since: &mut Instant| must_sync || since.elapsed() >= SYNC_INTERVAL;
@@ -179,7 +177,7 @@ impl Journal {
             let (path, next) = (self.path(number), self.path(number).with_extension("new"));
             let mut writer = segment::Writer::create(&next, &self.keys)?;
             let batches = segment::batches(fs::read(&path).unwrap_or_default(), &self.keys);
-            batches.iter().try_for_each(|batch| writer.append(batch))?;
+            batches.iter().try_for_each(|batch| writer.append(batch, &[]))?;
             writer.sync()?;
             fs::rename(next, path)?;
             let bytes = writer.bytes;
@@ -188,12 +186,12 @@ impl Journal {
         Ok(())
     }
 
-    fn append(&mut self, batch: &HistoryBatch) -> io::Result<()> {
+    fn append(&mut self, batch: &HistoryBatch, records: &[u8]) -> io::Result<()> {
         let mut writer = match self.writer.take() {
             Some(writer) if writer.bytes < self.max_bytes / PARTS => writer,
             _ => self.begin_segment()?,
         };
-        let appended = writer.append(batch);
+        let appended = writer.append(batch, records);
         let segments = self.segments.get_or_insert_default();
         segments
             .back_mut()
@@ -237,20 +235,6 @@ impl Journal {
             problem: self.problem.clone(),
         }
     }
-}
-
-/// Adds the changes of one revision to a batch, and returns their size.
-fn add(batch: &mut HistoryBatch, events: &[Arc<Event>]) -> usize {
-    let mut bytes = 0;
-    for event in events {
-        let to_ms = event.cause.time_ms;
-        batch.revision = event.revision;
-        batch.period.get_or_insert(Period { from_ms: to_ms, to_ms }).to_ms = to_ms;
-        let record = record::of(event);
-        bytes += record.as_ref().map_or(0, Message::encoded_len);
-        batch.records.extend(record);
-    }
-    bytes
 }
 
 pub struct Query<'a> {

@@ -4,6 +4,7 @@
 //! it the changes again that it had not written.
 //!
 //! Keeps the invariant H1 of `docs/internals/plan.md`.
+mod batch;
 mod journal;
 mod record;
 mod segment;

@@ -19,10 +19,11 @@ const MAX_TEXT_BYTES: usize = 200;
 /// Stands for a confidential value.
 const HIDDEN: &str = "(hidden)";
 
-/// Returns `None` for a change that is not recorded, such as one of only the status.
-pub fn of(event: &Event) -> Option<HistoryRecord> {
+/// Overwrites a record, except for its origin. Its texts keep their memory. Returns false for a change that is not recorded, such as one of only the
+/// status.
+pub fn fill(record: &mut HistoryRecord, event: &Event) -> bool {
     if UNRECORDED.contains(&&*event.key.resource) {
-        return None;
+        return false;
     }
     let object = &event.object;
     let mut differences = Differences {
@@ -40,22 +41,20 @@ pub fn of(event: &Event) -> Option<HistoryRecord> {
             if before.metadata.deletion_timestamp.is_none() && object.metadata.deletion_timestamp.is_some() {
                 Action::Deleting
             } else if differences.changes.is_empty() {
-                return None;
+                return false;
             } else {
                 Action::Changed
             }
         }
     };
-    Some(HistoryRecord {
-        key: Some((&event.key).into()),
-        uid: object.metadata.uid.clone(),
-        revision: event.revision,
-        time_ms: event.cause.time_ms,
-        action: action.into(),
-        origin: event.cause.origin.as_deref().cloned(),
-        changes: differences.changes,
-        omitted: differences.omitted,
-    })
+    let key = record.key.get_or_insert_default();
+    (*event.key.resource).clone_into(&mut key.resource);
+    (*event.key.namespace).clone_into(&mut key.namespace);
+    (*event.key.name).clone_into(&mut key.name);
+    record.uid.clone_from(&object.metadata.uid);
+    (record.revision, record.time_ms, record.action) = (event.revision, event.cause.time_ms, action.into());
+    (record.changes, record.omitted) = (differences.changes, differences.omitted);
+    true
 }
 
 struct Differences {
@@ -192,7 +191,8 @@ mod tests {
             cause: Default::default(),
         };
         let line = |change: FieldChange| format!("{}: {} > {}", change.path, change.before, change.after);
-        Some(of(&event)?.changes.into_iter().map(line).collect())
+        let mut record = HistoryRecord::default();
+        fill(&mut record, &event).then(|| record.changes.into_iter().map(line).collect())
     }
 
     #[test]

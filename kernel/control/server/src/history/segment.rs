@@ -44,10 +44,11 @@ impl Writer {
         self.cipher.as_ref().map(|cipher| cipher.id)
     }
 
-    /// Appends a frame. After an error the file must not be continued.
-    pub fn append(&mut self, batch: &HistoryBatch) -> io::Result<()> {
+    /// Appends a frame with a batch and further encoded records. After an error the file must not be continued.
+    pub fn append(&mut self, batch: &HistoryBatch, records: &[u8]) -> io::Result<()> {
         let mut frame = vec![0; FRAME_BYTES];
         batch.encode(&mut frame).map_err(io::Error::other)?;
+        frame.extend_from_slice(records);
         if let Some(cipher) = &self.cipher {
             cipher.seal(self.frames, &mut frame, FRAME_BYTES)?;
         }

@@ -81,10 +81,7 @@ impl Steps {
         real: &Snapshot,
         budget: &Budget,
     ) -> Result<rpc::WriteResponse, ApiError> {
-        let author = rpc::Origin {
-            user: self.who.user.clone(),
-            ..rpc::Origin::default()
-        };
+        let author = origin::of_user(&self.who.user, None);
         let step = origin::scope(author, make(&self.all[index], &self.who, writer, real).boxed());
         Handle::current().block_on(async {
             tokio::select! {
