@@ -155,7 +155,7 @@ fn a_component_in_rust_follows_its_edits_and_leaves_nothing() {
     home.ok("cluster create lab --rootless");
     home.ok("create service clusterip shop --tcp=80");
     let mut dev = Dev::start(&home, &dir, "dev --port 0 --context lab");
-    dev.until("service/shop exists, and `sampan dev` has not made it");
+    dev.until("service/shop exists, and this `sampan dev` has not made it");
     dev.until("Save a file");
     dev.edit(
         "manifests.yaml",
@@ -163,7 +163,18 @@ fn a_component_in_rust_follows_its_edits_and_leaves_nothing() {
         "kind: Service\nmetadata:\n  name: door",
     );
     assert_eq!(get(&dev.address()), "Hello from shop\n");
-    assert!(dev.interrupt());
+    let second = run(&mut sampan(&home, &dir, "dev --port 0 --context lab"));
+    assert!(
+        String::from_utf8_lossy(&second.stderr).contains("another `sampan dev` runs this folder"),
+        "{second:?}"
+    );
+    let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: migrate}, spec: {suspend: true,
+  template: {spec: {restartPolicy: Never, containers: [{name: shop, image: shop}]}}}}";
+    dev.edit("manifests.yaml", "---\n", &format!("---\n{job}\n---\n"));
+    dev.until("job.batch/migrate created");
+    dev.edit("src/lib.rs", "Hello from", "Bye from");
+    assert_eq!(get(&dev.address()), "Bye from shop\n");
+    assert!(dev.interrupt() && !dir.join(".sampan-dev").exists());
     assert_eq!(home.ok("get all -o name"), "service/kubernetes\nservice/shop\n");
     assert!(!home.ok("image ls").contains("shop"));
 }
@@ -227,7 +238,7 @@ fn a_copy_of_a_built_in_plugin_is_activated_or_only_compared() {
     fs::write(dir.join("src/lib.rs"), policy).unwrap();
     dev.until("status of replicasets.apps default/web-");
     assert!(dev.interrupt());
-    assert!(!home.ok("plugin list").contains("thrifty") && !home.ok("get replicasets -o yaml").contains("pods:"));
+    assert!(!home.ok("plugin list").contains("dev-") && !home.ok("get replicasets -o yaml").contains("pods:"));
 }
 
 #[test]

@@ -38,6 +38,7 @@ impl Operator {
         ));
         let at_rest = format!("{name} has 0 writes for version {}\n", version.trim());
         self.0.until("plugin logs operator", |log| log.contains(&at_rest));
+        let name = manifest["metadata"]["name"].as_str().unwrap_or(name);
         serde_json::from_str(
             &self
                 .0
@@ -106,6 +107,23 @@ fn an_apply_keeps_an_object_as_its_manifest_says() {
         "typo",
         &json!({"apiVersion": "v1", "kind": "ConfigMap", "dta": {}}),
         "dta: unknown field",
+    );
+}
+
+#[test]
+fn keys_share_an_object_and_own_none_in_another_namespace() {
+    let operator = Operator::start("");
+    let map = |namespace, name, data| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": namespace, "name": name}, "data": data});
+    operator.apply("a", &map("default", "shared", json!({"a": "1", "old": "1"})));
+    operator.apply("b", &map("default", "shared", json!({"b": "1"})));
+    assert_eq!(
+        operator.apply("a", &map("default", "shared", json!({"a": "2"})))["data"],
+        json!({"a": "2", "b": "1"})
+    );
+    operator.fails(
+        "far",
+        &map("kube-public", "far", json!({})),
+        "cannot have the owner ServiceAccount far",
     );
 }
 

@@ -9,7 +9,7 @@ use sampan_state::merge_patch;
 use serde::Deserialize;
 use serde_json::{Value, json, value::to_raw_value};
 
-/// The start of the name under which a controller applies. Its slot follows.
+/// The start of the name under which a controller applies. Its slot and the reconciled object follow.
 pub const MANAGER_PREFIX: &str = "plugin/";
 
 /// Returns the creation or the merge patch that a controller's apply amounts to, unless it changes nothing. `stored` is in the

@@ -126,13 +126,13 @@ impl ControlPlane for ControllerApi {
 
     fn apply(
         &self,
-        slot: &str,
+        author: &str,
         key: &Key,
         manifest: &[u8],
         state: &Snapshot,
         now_ms: u64,
     ) -> Result<Option<Write>, ApiError> {
-        applying::write(slot, key, manifest, state, Timestamp::from_millis(now_ms))
+        applying::write(author, key, manifest, state, Timestamp::from_millis(now_ms))
     }
 
     fn seed(&self) -> [u8; 32] {

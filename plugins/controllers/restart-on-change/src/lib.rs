@@ -3,7 +3,7 @@
 //! The pod template lists the versions of these objects in an annotation, so that a change of one is a change of the template.
 //! The servers set the same list when they admit a write of the workload.
 use sampan_sdk::{
-    controller::{Access, Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
+    controller::{Access, Controller, Description, Key, Object, Plan, Snapshot, Watch, description},
     pod_model::{
         references,
         well_known::{CONFIG_VERSIONS as VERSIONS, RESTART_ON_CHANGE as ENABLED},
@@ -17,18 +17,13 @@ const WORKLOADS: [&str; 3] = ["deployments.apps", "statefulsets.apps", "daemonse
 /// The objects of one `apply` cause one rollout.
 const DEBOUNCE_MS: u64 = 500;
 
-/// The resource of the keys that stand for all workloads of a namespace.
-const NAMESPACE: &str = "workloads";
-
-/// The end of a name in the key that updates a workload. The workload's own key only starts the delay.
+/// The end of a name in the key that updates a workload. The workload's own key only finds it outdated, and starts the delay.
 const DUE: &str = "/versions";
 
 #[derive(Default)]
 pub struct RestartOnChange;
 
 impl Controller for RestartOnChange {
-    const TRACKS_READS: bool = false;
-
     fn describe() -> Description {
         description(
             "restart-on-change",
@@ -38,40 +33,28 @@ impl Controller for RestartOnChange {
     }
 
     fn watches() -> Vec<Watch> {
-        WORKLOADS
-            .into_iter()
-            .chain(["configmaps", "secrets"])
-            .map(Watch::For)
-            .collect()
+        WORKLOADS.map(Watch::For).into()
     }
 
     fn access() -> Option<Access> {
         Some(Access {
-            reads: &[],
+            reads: &["configmaps", "secrets"],
             writes: &WORKLOADS,
         })
     }
 
     fn reconcile(&self, key: &Key, snapshot: &dyn Snapshot, _now_ms: u64) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        let due = |key: &Key| Key::new(&key.resource, &key.namespace, &format!("{}{DUE}", key.name));
-        if key.resource == NAMESPACE {
-            for resource in WORKLOADS {
-                let query = Query::in_namespace(resource, &key.namespace)
-                    .with_field(&format!("metadata.annotations.{ENABLED}"), "true");
-                for workload in snapshot.list(&query.only(&["kind"])) {
-                    plan.requeue_after(&due(&workload.key), 0);
-                }
-            }
-        } else if !WORKLOADS.contains(&key.resource.as_str()) {
-            plan.requeue_after(&Key::new(NAMESPACE, &key.namespace, ""), DEBOUNCE_MS);
-        } else if let Some(name) = key.name.strip_suffix(DUE) {
-            let workload = snapshot.get(&Key::new(&key.resource, &key.namespace, name));
-            if let Some(workload) = workload.filter(is_enabled) {
-                update(&mut plan, &workload, snapshot);
-            }
-        } else if snapshot.get(key).as_ref().is_some_and(is_enabled) {
-            plan.requeue_after(&due(key), DEBOUNCE_MS);
+        let due = key.name.strip_suffix(DUE);
+        let workload = snapshot.get(&Key::new(&key.resource, &key.namespace, due.unwrap_or(&key.name)));
+        if let Some(workload) = workload.filter(is_enabled) {
+            update(&mut plan, &workload, snapshot);
+        }
+        if due.is_none() && !std::mem::take(&mut plan.writes).is_empty() {
+            plan.requeue_after(
+                &Key::new(&key.resource, &key.namespace, &format!("{}{DUE}", key.name)),
+                DEBOUNCE_MS,
+            );
         }
         Ok(plan)
     }
@@ -137,8 +120,9 @@ mod tests {
     }
 
     /// Follows the requeues of a change. Returns their delay, and the lists that are written.
-    fn after_change(resource: &str, name: &str, snapshot: &FakeSnapshot) -> (u64, Vec<Value>) {
-        let (mut keys, mut delay, mut written) = (vec![(Key::new(resource, "default", name), 0)], 0, Vec::new());
+    fn after_change(snapshot: &FakeSnapshot) -> (u64, Vec<Value>) {
+        let (mut keys, mut delay, mut written) =
+            (vec![(Key::new("deployments.apps", "default", "web"), 0)], 0, Vec::new());
         while let Some((key, after)) = keys.pop() {
             let plan = RestartOnChange.reconcile(&key, snapshot, 0).unwrap();
             delay += after;
@@ -158,9 +142,7 @@ mod tests {
     fn an_outdated_list_is_replaced_after_the_delay_and_keeps_deleted_objects() {
         let snapshot = cluster("true", "configmaps/conf=c.1,configmaps/gone=g.4");
         let expected = vec![json!("configmaps/conf=c.2,configmaps/gone=g.4,secrets/word=s.1")];
-        for (resource, name) in [("configmaps", "conf"), ("secrets", "word"), ("deployments.apps", "web")] {
-            assert_eq!(after_change(resource, name, &snapshot), (DEBOUNCE_MS, expected.clone()));
-        }
+        assert_eq!(after_change(&snapshot), (DEBOUNCE_MS, expected));
     }
 
     #[test]
@@ -169,11 +151,7 @@ mod tests {
             cluster("true", "configmaps/conf=c.2,secrets/word=s.1"),
             cluster("false", ""),
         ] {
-            assert!(after_change("configmaps", "conf", &snapshot).1.is_empty());
+            assert_eq!(after_change(&snapshot), (0, Vec::new()));
         }
-        assert_eq!(
-            after_change("deployments.apps", "web", &cluster("false", "")),
-            (0, Vec::new())
-        );
     }
 }

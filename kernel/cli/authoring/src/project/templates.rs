@@ -72,12 +72,12 @@ pub fn of_language(language: Language) -> Vec<(&'static str, &'static str)> {
         Language::Rust => vec![
             ("Cargo.toml", template!("Cargo.toml.txt")),
             ("README.md", template!("README.md")),
-            (".gitignore", "target/\n"),
+            (".gitignore", ".sampan-dev\ntarget/\n"),
         ],
         Language::Python => vec![
             ("Makefile", template!("python/Makefile")),
             ("README.md", template!("python/README.md")),
-            (".gitignore", "*.wasm\nbindings/\n__pycache__/\n"),
+            (".gitignore", ".sampan-dev\n*.wasm\nbindings/\n__pycache__/\n"),
             ("log.py", template!("python/log.py")),
             ("plugin.py", template!("python/plugin.py")),
             contract,
@@ -86,7 +86,7 @@ pub fn of_language(language: Language) -> Vec<(&'static str, &'static str)> {
             ("package.json", template!("javascript/package.json.txt")),
             ("tsconfig.json", template!("javascript/tsconfig.json.txt")),
             ("README.md", template!("javascript/README.md")),
-            (".gitignore", "*.wasm\nbindings/\nnode_modules/\n"),
+            (".gitignore", ".sampan-dev\n*.wasm\nbindings/\nnode_modules/\n"),
             ("rolldown.config.js", template!("javascript/rolldown.config.js")),
             ("log.js", template!("javascript/log.js")),
             ("plugin.js", template!("javascript/plugin.js")),
@@ -95,7 +95,7 @@ pub fn of_language(language: Language) -> Vec<(&'static str, &'static str)> {
         Language::C => vec![
             ("Makefile", template!("c/Makefile")),
             ("README.md", template!("c/README.md")),
-            (".gitignore", "*.wasm\nbindings/\n"),
+            (".gitignore", ".sampan-dev\n*.wasm\nbindings/\n"),
             ("plugin.h", template!("c/plugin.h")),
             contract,
         ],

@@ -77,7 +77,7 @@ fn of_language(language: Language) -> (Vec<(&'static str, &'static str)>, [&'sta
                 ("server.py", template!("python/server.py")),
                 ("test_app.py", template!("python/test_app.py")),
                 ("Makefile", template!("python/Makefile")),
-                (".gitignore", "*.wasm\nbindings/\n__pycache__/\n.venv/\n"),
+                (".gitignore", ".sampan-dev\n*.wasm\nbindings/\n__pycache__/\n.venv/\n"),
             ],
             [
                 "app.py",
@@ -92,7 +92,7 @@ fn of_language(language: Language) -> (Vec<(&'static str, &'static str)>, [&'sta
                 ("server.js", template!("javascript/server.js")),
                 ("app.test.js", template!("javascript/app.test.js")),
                 ("package.json", template!("javascript/package.json.txt")),
-                (".gitignore", "*.wasm\nnode_modules/\n"),
+                (".gitignore", ".sampan-dev\n*.wasm\nnode_modules/\n"),
             ],
             ["app.js", "    npm install\n    npm test", "npm run build", ""],
         ),
@@ -101,7 +101,7 @@ fn of_language(language: Language) -> (Vec<(&'static str, &'static str)>, [&'sta
             vec![
                 ("Cargo.toml", template!("rust/Cargo.toml.txt")),
                 ("src/lib.rs", template!("rust/lib.rs.txt")),
-                (".gitignore", "target/\n"),
+                (".gitignore", ".sampan-dev\ntarget/\n"),
             ],
             [
                 "src/lib.rs",

@@ -1,6 +1,6 @@
 //! `apply` and `replace`.
 mod prune;
-mod recreate;
+pub mod recreate;
 mod server_side;
 
 pub use server_side::ServerSideArgs;

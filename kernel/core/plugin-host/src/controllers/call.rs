@@ -4,12 +4,17 @@ use super::{ControlPlane, read_index::Read, snapshot_reader::RevisionReader};
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object, Write};
 use sampan_sandbox::controller::{Applier, Query, SnapshotReader};
+use sha2::{Digest, Sha256};
 use std::sync::{Arc, OnceLock};
+
+/// With its prefix, the name of a field manager may have 128 bytes.
+const MAX_AUTHOR_BYTES: usize = 120;
 
 pub struct Call {
     pub reader: Arc<RevisionReader>,
     pub now_ms: u64,
     slot: Arc<str>,
+    reconciled: Key,
     control_plane: Arc<dyn ControlPlane>,
     /// `None` unless reads are tracked.
     reads: Mutex<Option<Reads>>,
@@ -25,11 +30,18 @@ pub struct Reads {
 }
 
 impl Call {
-    pub fn new(reader: &Arc<RevisionReader>, now_ms: u64, slot: &Arc<str>, plane: &Arc<dyn ControlPlane>) -> Self {
+    pub fn new(
+        key: &Key,
+        reader: &Arc<RevisionReader>,
+        now_ms: u64,
+        slot: &Arc<str>,
+        plane: &Arc<dyn ControlPlane>,
+    ) -> Self {
         Call {
             reader: reader.clone(),
             now_ms,
             slot: slot.clone(),
+            reconciled: key.clone(),
             control_plane: plane.clone(),
             reads: Mutex::default(),
             seed: OnceLock::new(),
@@ -43,6 +55,20 @@ impl Call {
     /// Returns the reads so far, and notes no further ones.
     pub fn take_reads(&self) -> Option<Reads> {
         self.reads.lock().take()
+    }
+
+    /// Returns the name under which the call applies. Each key has its own, or two keys would remove each other's fields from an
+    /// object that they share.
+    fn author(&self) -> String {
+        let name = format!("{}/{}", self.slot, self.reconciled.path());
+        if name.len() <= MAX_AUTHOR_BYTES {
+            return name;
+        }
+        let hash = format!("{:x}", Sha256::digest(&name));
+        format!(
+            "{}-{hash:.16}",
+            &name[..name.floor_char_boundary(MAX_AUTHOR_BYTES - 17)]
+        )
     }
 
     fn note(&self, read: impl FnOnce() -> Read) {
@@ -90,7 +116,7 @@ impl Applier for Call {
     fn apply(&self, key: &Key, manifest: &[u8]) -> Result<Option<Write>, ApiError> {
         self.note(|| Read::Get(key.clone()));
         self.control_plane
-            .apply(&self.slot, key, manifest, self.reader.state(), self.now_ms)
+            .apply(&self.author(), key, manifest, self.reader.state(), self.now_ms)
     }
 
     fn seed(&self) -> [u8; 32] {

@@ -21,13 +21,13 @@ pub trait ControlPlane: Send + Sync {
     /// If the kind is not known, or the manifest lacks its name or namespace.
     fn key_of(&self, manifest: &Object, state: &Snapshot) -> Result<Key, ApiError>;
 
-    /// Returns the write with which a slot's controller applies a manifest, unless it would change nothing.
+    /// Returns the write with which `author` applies a manifest, unless it would change nothing.
     ///
     /// # Errors
     /// If the manifest is invalid, or the object belongs to another owner.
     fn apply(
         &self,
-        slot: &str,
+        author: &str,
         key: &Key,
         manifest: &[u8],
         state: &Snapshot,

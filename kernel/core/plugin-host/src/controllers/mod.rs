@@ -197,7 +197,7 @@ impl PolicyHandler for ControllerLoop {
         let (mut plans, mut keys) = (Vec::new(), keys.into_iter());
         for (key, trigger) in keys.by_ref() {
             let _span = reconcile_span(&self.slot, &key, Some(trigger));
-            if let Some(plan) = self.reconcile(&key, &self.call(&reader))
+            if let Some(plan) = self.reconcile(&key, &self.call(&key, &reader))
                 && !self.reviews.defers(&key)
                 && self.admit(&key, &plan)
                 && let Some(plan) = self.unless_reviewed(&key, plan, &state)
@@ -265,8 +265,8 @@ impl ControllerLoop {
         Arc::new(RevisionReader::new(state, self.indexes.clone(), documents))
     }
 
-    fn call(&self, reader: &Arc<RevisionReader>) -> Arc<Call> {
-        let call = Call::new(reader, self.replica.now_millis(), &self.slot, &self.control_plane);
+    fn call(&self, key: &Key, reader: &Arc<RevisionReader>) -> Arc<Call> {
+        let call = Call::new(key, reader, self.replica.now_millis(), &self.slot, &self.control_plane);
         if self.tracks_reads() {
             call.start_tracking();
         }

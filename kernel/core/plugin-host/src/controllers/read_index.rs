@@ -64,6 +64,16 @@ impl Read {
         }
     }
 
+    pub fn resource(&self) -> &str {
+        self.place().0
+    }
+
+    /// Returns false for samples of metrics and other documents, which have no changes.
+    pub fn is_stored(&self) -> bool {
+        let resource = self.resource();
+        resource == EVERY || kinds::of_resource(resource).is_some() || definition::is_custom_resource(resource)
+    }
+
     /// Returns the resource, the namespace or else an empty text, and the anchor within these.
     fn place(&self) -> (&str, &str, Anchor<'_>) {
         let query = match self {
@@ -126,11 +136,7 @@ impl ReadIndex {
     /// Replaces the reads of a key. Returns false, and keeps none of them, if they do not fit.
     pub fn set(&mut self, key: &Key, mut reads: Vec<Read>) -> bool {
         self.remove(key);
-        // Samples of metrics and other documents are not stored, and have no changes.
-        reads.retain(|read| {
-            let (resource, ..) = read.place();
-            resource == EVERY || kinds::of_resource(resource).is_some() || definition::is_custom_resource(resource)
-        });
+        reads.retain(Read::is_stored);
         let mut reads: Vec<_> = reads
             .into_iter()
             .map(|read| (self.hasher.hash_one(read.place()), read))

@@ -1,7 +1,7 @@
 //! The part of the controller loop that wakes a key when something changes that its last reconciliation has read.
 use super::{ControllerLoop, call::Call, read_index::Read};
 use crate::slot_instances::Role;
-use sampan_api::Key;
+use sampan_api::{Key, kinds};
 use std::{slice, sync::Arc, time::Duration};
 
 /// The interval of reconciliations for a key whose reads do not fit into the index.
@@ -18,6 +18,16 @@ impl ControllerLoop {
         let (Some(mut reads), Some(running)) = (call.take_reads(), &self.instances.active) else {
             return;
         };
+        let plugin = || Key::new(sampan_api::plugin::RESOURCE, "", &running.member.name);
+        for resource in reads.list.iter().filter(|read| !read.is_stored()).map(Read::resource) {
+            if let Ok(meant) = kinds::of_name(resource) {
+                let message = format!(
+                    "it reads \"{resource}\", which finds nothing: name the resource \"{}\"",
+                    meant.resource
+                );
+                self.events.warning(&plugin(), "UnknownResource", &message);
+            }
+        }
         // Nothing would ever remove the reads of a key without an object.
         if !call.reader.contains(key) {
             return self.reads.remove(key);
@@ -38,8 +48,7 @@ impl ControllerLoop {
             Read::MAX_BYTES >> 20,
             POLL_INTERVAL.as_secs()
         );
-        let plugin = Key::new(sampan_api::plugin::RESOURCE, "", &running.member.name);
-        self.events.warning(&plugin, "TooManyReads", &message);
+        self.events.warning(&plugin(), "TooManyReads", &message);
     }
 
     /// Empties the queue, so that the loop reconciles only what changes from now on. A fork begins in this way. A plugin that
@@ -49,7 +58,7 @@ impl ControllerLoop {
         if self.tracks_reads() {
             let reader = self.reader();
             for (key, _) in keys.iter().take_while(|_| has_time()) {
-                let call = self.call(&reader);
+                let call = self.call(key, &reader);
                 let _ = self.instances.ask_once(Role::Active, |running| {
                     let plugin = running.instance.start(&running.member)?;
                     if plugin

@@ -5,23 +5,29 @@
 mod plugin;
 mod pods;
 mod project;
+mod run_id;
 mod saves;
 mod workload;
 
 use crate::Binary;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, FromArgMatches};
 use futures::{
     FutureExt,
     future::{self, LocalBoxFuture},
 };
 use project::{Built, Project};
+use run_id::RunId;
 use sampan_api::rpc;
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::{Global, Session, WatchEvent, failure};
 use sampan_system::{Signal, process::Listener};
 use saves::Saves;
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
+
+/// The interval of the attempts to reach a cluster.
+const REACH_INTERVAL: Duration = Duration::from_secs(1);
 
 const HELP: &str = "Run it in a folder of `sampan new` or `sampan plugin new`. Without --context it uses a throwaway \
     cluster, which needs no root and runs only Wasm. If a build or a test fails, the last good version keeps running. \
@@ -64,6 +70,9 @@ trait Deployer {
     /// Prints what the versions do. It ends only with an error.
     fn follow(&self) -> LocalBoxFuture<'_, Result<()>>;
 
+    /// Returns whether an Event on a named context is about something of this run.
+    fn is_concerned_by(&self, event: &Doc) -> bool;
+
     /// Removes what the versions have put on the cluster.
     fn remove(&self) -> LocalBoxFuture<'_, Result<()>>;
 }
@@ -88,6 +97,8 @@ pub async fn run(args: DevArgs, global: &Global, binary: &dyn Binary) -> Result<
             global.server.is_none() && global.config.is_none() && !global.impersonation.is_set(),
             "--server, --config and --as need --context: without it, the command uses a throwaway cluster"
         );
+        // A port that is taken is reported before a cluster starts.
+        workload::listen(args.port).await?;
         return binary.run_again_on_throwaway_cluster("--throwaway");
     }
     // A closed pipe must not keep the command from cleaning up.
@@ -103,58 +114,103 @@ pub async fn run(args: DevArgs, global: &Global, binary: &dyn Binary) -> Result<
     if args.throwaway {
         workload::create_namespace(&session).await?;
     }
-    let deployer: Box<dyn Deployer + '_> = if project.is_plugin {
-        Box::new(plugin::Plugin::new(&args, global, session.clone()))
+    let run = if args.throwaway {
+        RunId::random()
     } else {
-        Box::new(workload::Workload::listen(args.port, session.clone(), binary).await?)
+        RunId::of_project()?
+    };
+    let deployer: Box<dyn Deployer + '_> = if project.is_plugin {
+        Box::new(plugin::Plugin::new(&args, &run.id, global, session.clone()))
+    } else {
+        let listener = workload::listen(args.port).await?;
+        Box::new(workload::Workload::new(listener, &run.id, session.clone(), binary)?)
     };
     let ended = tokio::select! {
         biased;
         () = stop() => Ok(()),
-        ended = deploy_each_save(&project, &*deployer) => ended,
+        ended = until_unreachable(&session), if args.throwaway => ended,
+        ended = deploy_each_save(&project, &*deployer, &session) => ended,
         ended = deployer.follow() => ended,
-        ended = print_warnings(&session), if args.throwaway => ended,
+        () = print_warnings(&session, (!args.throwaway).then_some(&*deployer)) => Ok(()),
     };
     if !args.throwaway {
+        const LEFT: &str = "something of this run may be left on the cluster: another run in this folder takes it over";
         tokio::select! {
-            () = stop() => terminal::warn("interrupted again: objects of this run may be left on the cluster"),
-            removed = deployer.remove() => removed.context("objects of this run are left on the cluster")?,
+            () = stop() => bail!(LEFT),
+            removed = deployer.remove() => removed.context(LEFT)?,
         }
     }
+    drop(deployer);
+    run.forget();
     ended.map(|()| ExitCode::SUCCESS)
 }
 
-async fn deploy_each_save(project: &Project, deployer: &dyn Deployer) -> Result<()> {
+async fn deploy_each_save(project: &Project, deployer: &dyn Deployer, session: &Session) -> Result<()> {
     let (mut saves, mut has_version) = (Saves::new()?, false);
     loop {
-        match async { deployer.deploy(&project.build().await?).await }.await {
-            Ok(()) => has_version = true,
-            Err(error) => {
-                failure::print_error(&error);
-                let kept = if has_version {
-                    "The last good version keeps running. "
-                } else {
-                    ""
-                };
-                terminal::note(&format!("{kept}Save a file to try again."));
-            }
+        let deployed = async { deployer.deploy(&project.build().await?).await }.await;
+        let is_away = deployed.as_ref().is_err_and(failure::is_unreachable);
+        if let Err(error) = &deployed {
+            failure::print_error(error);
+            terminal::note(match (is_away, has_version) {
+                (true, _) => "Waiting until the cluster answers.",
+                (false, true) => "The last good version keeps running. Save a file to try again.",
+                (false, false) => "Save a file to try again.",
+            });
         }
-        terminal::note(&format!("{} has changed", saves.next().await?));
+        has_version |= deployed.is_ok();
+        tokio::select! {
+            file = saves.next() => terminal::note(&format!("{} has changed", file?)),
+            () = until_reachable(session), if is_away => {}
+        }
     }
 }
 
-/// Prints each new warning Event of a throwaway cluster, such as a failed reconciliation. All of them concern the project.
-async fn print_warnings(session: &Session) -> Result<()> {
-    let mut watcher = session.watch(rpc::Selection::of("events"), 0);
+async fn until_reachable(session: &Session) {
     loop {
-        if let WatchEvent::Added(event) = watcher.next().await?
-            && event.text("/type") == "Warning"
-        {
-            let [kind, name, reason, message] =
-                ["/involvedObject/kind", "/involvedObject/name", "/reason", "/message"].map(|field| event.text(field));
-            terminal::warn(&format!("{}/{name}: {reason}: {message}", kind.to_lowercase()));
+        tokio::time::sleep(REACH_INTERVAL).await;
+        if session.reach().await.is_ok() {
+            return;
         }
     }
+}
+
+/// Nothing starts a throwaway cluster again.
+async fn until_unreachable(session: &Session) -> Result<()> {
+    while !session
+        .reach()
+        .await
+        .is_err_and(|error| failure::is_unreachable(&error))
+    {
+        tokio::time::sleep(REACH_INTERVAL).await;
+    }
+    bail!("the throwaway cluster has ended: run `sampan dev` again")
+}
+
+/// Prints each new warning Event, such as a failed probe or reconciliation: those that concern a deployer, or else all. It never
+/// ends.
+async fn print_warnings(session: &Session, deployer: Option<&dyn Deployer>) {
+    let namespace = if deployer.is_some() { &*session.namespace } else { "" };
+    let (mut watcher, mut is_new) = (
+        session.watch(rpc::Selection::within("events", namespace), 0),
+        deployer.is_none(),
+    );
+    loop {
+        match watcher.next().await {
+            Ok(WatchEvent::Added(event)) if is_new && event.text("/type") == "Warning" => {
+                if deployer.is_none_or(|deployer| deployer.is_concerned_by(&event)) {
+                    let fields = ["/involvedObject/kind", "/involvedObject/name", "/reason", "/message"];
+                    let [kind, name, reason, message] = fields.map(|field| event.text(field));
+                    terminal::warn(&format!("{}/{name}: {reason}: {message}", kind.to_lowercase()));
+                }
+            }
+            Ok(WatchEvent::Synced(_)) => is_new = true,
+            Ok(WatchEvent::Restarted) => is_new = false,
+            Ok(_) => {}
+            Err(error) => break terminal::warn(&format!("Events are not shown: {}", failure::words(&error))),
+        }
+    }
+    future::pending().await
 }
 
 /// Returns the arguments of another command, as if the user had typed these words after its name.

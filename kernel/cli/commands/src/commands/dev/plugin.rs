@@ -11,6 +11,7 @@ use sampan_api::{
     rpc,
 };
 use sampan_authoring::component;
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal;
 use sampan_session::{Global, Session, failure};
 use std::{cell::RefCell, time::Duration};
@@ -21,6 +22,7 @@ const DIFF_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Plugin<'a> {
     args: &'a DevArgs,
+    run: &'a str,
     global: &'a Global,
     session: Session,
     /// The name that this run loads its versions under. It is noted before the first is sent.
@@ -30,9 +32,10 @@ pub struct Plugin<'a> {
 }
 
 impl<'a> Plugin<'a> {
-    pub fn new(args: &'a DevArgs, global: &'a Global, session: Session) -> Self {
+    pub fn new(args: &'a DevArgs, run: &'a str, global: &'a Global, session: Session) -> Self {
         Plugin {
             args,
+            run,
             global,
             session,
             name: RefCell::default(),
@@ -63,17 +66,16 @@ impl<'a> Plugin<'a> {
         if let Some(path) = manifests.filter(|_| self.args.throwaway) {
             apply::run(&arguments(&["-R", "-f", path])?, &self.session).await?;
         }
-        let slot = self.slot(built).await?;
         // The name stays when the project is renamed, so that its versions replace each other.
-        let name = self.name.borrow().clone();
-        let (name, mode): (_, &[&str]) = if self.args.throwaway {
-            (name.unwrap_or_else(|| built.name.clone()), &["--activate", "--yes"])
+        let first_name = self.name.borrow().clone();
+        let (name, slot, mode): (_, _, &[&str]) = if self.args.throwaway {
+            let name = first_name.unwrap_or_else(|| built.name.clone());
+            let slot = self.slot(built, &name).await?;
+            (name, slot, &["--activate", "--yes"])
         } else {
-            self.check_slot(&slot, name.as_deref()).await?;
-            (
-                name.unwrap_or_else(|| format!("{:.50}-dev-{:04x}", built.name, rand::random::<u16>())),
-                &["--shadow"],
-            )
+            let (name, slot) = (format!("dev-{}", self.run), self.slot(built, &built.name).await?);
+            self.check_slot(&slot, &name).await?;
+            (name, slot, &["--shadow"])
         };
         self.name.replace(Some(name.clone()));
         self.command(
@@ -97,7 +99,7 @@ impl<'a> Plugin<'a> {
         Ok(())
     }
 
-    async fn slot(&self, built: &Built) -> Result<String> {
+    async fn slot(&self, built: &Built, name: &str) -> Result<String> {
         if let Some(slot) = self.args.slot.as_ref().or(built.slot.as_ref()) {
             return Ok(slot.clone());
         }
@@ -113,15 +115,15 @@ impl<'a> Plugin<'a> {
             (Some(World::Conversion), _) => {
                 bail!("name the definition whose objects the plugin converts, as in --slot widgets.example.com")
             }
-            (Some(world), _) => Ok(world.slot_of(&built.name).to_owned()),
+            (Some(world), _) => Ok(world.slot_of(name).to_owned()),
             (None, _) => bail!("{} is no plugin: {}", built.file.display(), found.problems.join("; ")),
         }
     }
 
     /// Checks that a shadow has a plugin to be compared with, and displaces no other shadow.
-    async fn check_slot(&self, slot: &str, own: Option<&str>) -> Result<()> {
+    async fn check_slot(&self, slot: &str, own: &str) -> Result<()> {
         let mut plugins = self.session.list(&rpc::Selection::of(RESOURCE)).await?.objects;
-        plugins.retain(|plugin| plugin.text("/spec/slot") == slot && Some(plugin.name()) != own);
+        plugins.retain(|plugin| plugin.text("/spec/slot") == slot && plugin.name() != own);
         let with_mode = |mode: &str| plugins.iter().find(|plugin| plugin.text("/spec/mode") == mode);
         if let Some(shadow) = with_mode("Shadow") {
             bail!(
@@ -186,9 +188,13 @@ impl Deployer for Plugin<'_> {
         .boxed_local()
     }
 
+    fn is_concerned_by(&self, event: &Doc) -> bool {
+        self.name.borrow().as_deref() == Some(event.text("/involvedObject/name"))
+    }
+
     fn remove(&self) -> LocalBoxFuture<'_, Result<()>> {
         async {
-            let Some(name) = self.name.take() else { return Ok(()) };
+            let name = format!("dev-{}", self.run);
             let removed = self.command(&["remove", &name]).await;
             removed.or_else(|error| {
                 if failure::is_not_found(&error) {

@@ -56,9 +56,9 @@ pub struct Pods {
 }
 
 impl Pods {
-    pub fn new(session: &Session, address: SocketAddr) -> Self {
+    pub fn new(id: &str, session: &Session, address: SocketAddr) -> Self {
         Pods {
-            run: format!("run-{:08x}", rand::random::<u32>()),
+            run: format!("run-{id}"),
             session: session.clone(),
             address,
             state: RefCell::default(),
@@ -80,6 +80,10 @@ impl Pods {
         state.expected = Some(version);
         state.reported.clear();
         self.review(&mut state);
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.state.borrow().pods.contains_key(name)
     }
 
     pub fn expected_image(&self) -> String {

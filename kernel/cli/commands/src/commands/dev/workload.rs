@@ -6,7 +6,12 @@ use super::{
 };
 use crate::{
     Binary,
-    commands::{apply, delete::in_background, image, logs},
+    commands::{
+        apply::{self, recreate},
+        delete::in_background,
+        image, logs,
+        write_args::word,
+    },
 };
 use anyhow::{Context, Result, bail, ensure};
 use futures::{FutureExt, future::LocalBoxFuture};
@@ -29,9 +34,10 @@ pub struct Workload<'a> {
     binary: &'a dyn Binary,
     listener: TcpListener,
     pods: Pods,
-    /// The objects and images that this run may have made. Each is noted before it is sent.
+    /// The tags of this run's images begin with this.
+    tag_prefix: String,
+    /// The objects that this run may have made. Each is noted before it is sent.
     objects: RefCell<BTreeSet<Key>>,
-    images: RefCell<BTreeSet<String>>,
 }
 
 /// Creates the namespace of `-n` in a throwaway cluster.
@@ -40,20 +46,28 @@ pub async fn create_namespace(session: &Session) -> Result<()> {
     session.apply(&namespace, WriteOptions::default()).await.map(drop)
 }
 
+pub async fn listen(port: Option<u16>) -> Result<TcpListener> {
+    let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
+    match (bind(port.unwrap_or(DEFAULT_PORT)).await, port) {
+        (Err(_), None) => bind(0).await.context("cannot listen on localhost"),
+        (bound, _) => bound.with_context(|| {
+            format!(
+                "cannot listen on the port {}: choose another --port",
+                port.unwrap_or_default()
+            )
+        }),
+    }
+}
+
 impl<'a> Workload<'a> {
-    pub async fn listen(port: Option<u16>, session: Session, binary: &'a dyn Binary) -> Result<Self> {
-        let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
-        let listener = match (bind(port.unwrap_or(DEFAULT_PORT)).await, port) {
-            (Err(_), None) => bind(0).await.context("cannot listen on localhost")?,
-            (bound, _) => bound.context("cannot listen on that port: choose another --port")?,
-        };
+    pub fn new(listener: TcpListener, run: &str, session: Session, binary: &'a dyn Binary) -> Result<Self> {
         Ok(Workload {
-            pods: Pods::new(&session, listener.local_addr()?),
+            pods: Pods::new(run, &session, listener.local_addr()?),
+            tag_prefix: format!(":dev-{run}-"),
             session,
             binary,
             listener,
             objects: RefCell::default(),
-            images: RefCell::default(),
         })
     }
 
@@ -65,7 +79,7 @@ impl<'a> Workload<'a> {
             .check_wasm(&bytes)
             .with_context(|| format!("{shown} cannot run"))?;
         warning.inspect(|warning| terminal::warn(&format!("{shown}: {warning}")));
-        let image = format!("{name}:dev-{}", &Digest::of(&bytes).hex()[..12]);
+        let image = format!("{name}{}{}", self.tag_prefix, &Digest::of(&bytes).hex()[..12]);
         let mut sorted = apply::sort(project::manifests()?, None, session)?;
         sorted.unknown.pop().map_or(Ok(()), Err)?;
         let uses: usize = sorted
@@ -78,20 +92,27 @@ impl<'a> Workload<'a> {
             "no container of the manifests has the image {name}: name it as in `image: {name}:1`"
         );
         for ready in &sorted.ready {
-            self.check_is_own(&ready.doc, name).await?;
+            self.check(&ready.doc)
+                .await
+                .map_err(|error| failure::locate(&ready.manifest, error))?;
         }
-        if self.images.borrow_mut().insert(image.clone()) {
-            let loaded = image::load_for_development(&image, &bytes, session).await;
-            loaded.inspect_err(|_| _ = self.images.borrow_mut().remove(&image))?;
-        }
+        image::load_for_development(&image, &bytes, session).await?;
         let (mut applied, mut has_changed) = (BTreeSet::new(), false);
         for apply::Ready { manifest, doc } in &sorted.ready {
             applied.insert(doc.identity());
             self.objects.borrow_mut().insert(doc.identity());
-            let written = session.apply(&doc.value, WriteOptions::default()).await;
+            let written = match session.apply(&doc.value, WriteOptions::default()).await {
+                Err(error) if may_recreate(doc, &error) => {
+                    recreate::recreate(doc, WriteOptions::default(), session).await
+                }
+                written => written,
+            };
             let written = written.map_err(|error| failure::locate(manifest, error))?;
             written.warnings.iter().for_each(|warning| manifest.warn(warning));
-            has_changed |= written.outcome != rpc::write_response::Outcome::Unchanged;
+            if written.outcome != rpc::write_response::Outcome::Unchanged {
+                terminal::note(&format!("{} {}", doc.full_name(), word(written.outcome)));
+                has_changed = true;
+            }
         }
         let dropped = Vec::from_iter(self.objects.borrow().difference(&applied).cloned());
         self.pods.expect(Version {
@@ -104,26 +125,35 @@ impl<'a> Workload<'a> {
         self.delete(dropped).await
     }
 
-    /// Refuses an object that `dev` has not made, since it would be overwritten and later deleted.
-    async fn check_is_own(&self, doc: &Doc, name: &str) -> Result<()> {
-        if self.objects.borrow().contains(&doc.identity()) || doc.name().is_empty() {
-            return Ok(());
-        }
-        // The kind may be one that the same manifests define.
-        let found = self.session.find(&doc.key()).await.or_else(|error| {
-            if failure::is_not_found(&error) {
-                Ok(None)
-            } else {
-                Err(error)
-            }
-        })?;
-        if found.is_some_and(|found| found.value["metadata"]["labels"][LABEL].is_null()) {
+    /// Refuses an object before any is changed: an invalid one, or one that this run has not made and would later delete.
+    async fn check(&self, doc: &Doc) -> Result<()> {
+        // The same manifests may create the object's namespace or kind.
+        let is_missing = failure::is_not_found;
+        let found = self
+            .session
+            .find(&doc.key())
+            .await
+            .or_else(|error| if is_missing(&error) { Ok(None) } else { Err(error) })?;
+        if found.is_some_and(|found| found.value["metadata"]["labels"][LABEL] != *self.pods.run) {
             bail!(
-                "{} exists, and `sampan dev` has not made it: run {name} in another namespace with -n, or take the object out of the manifests",
+                "{} exists, and this `sampan dev` has not made it: choose another namespace with -n, or take it out of the manifests",
                 doc.full_name()
             );
         }
-        Ok(())
+        match self
+            .session
+            .apply(
+                &doc.value,
+                WriteOptions {
+                    dry_run: true,
+                    ..WriteOptions::default()
+                },
+            )
+            .await
+        {
+            Err(error) if !is_missing(&error) && !may_recreate(doc, &error) => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Deletes those of the objects that still have this run's label.
@@ -151,20 +181,31 @@ impl<'a> Workload<'a> {
     }
 
     /// Removes this run's images from the nodes, except one. A node keeps an image that a pod uses.
-    async fn remove_images(&self, kept: &str) -> Result<()> {
-        let (images, mut result) = (self.images.borrow().clone(), Ok(()));
-        for image in images.into_iter().filter(|image| image != kept) {
-            let request = rpc::RemoveImageRequest {
-                image: image.clone(),
-                node: String::new(),
-            };
-            match self.session.once(self.session.runtime().remove_image(request)).await {
-                Err(error) if !failure::is_not_found(&error) => result = Err(error),
-                _ => _ = self.images.borrow_mut().remove(&image),
-            }
+    async fn remove_images(&self, kept: Option<String>) -> Result<()> {
+        let (session, mut result) = (&self.session, Ok(()));
+        let listed = session
+            .once(session.runtime().list_images(rpc::ListImagesRequest::default()))
+            .await?;
+        let is_unwanted = |image: &rpc::Image| {
+            image.name.contains(&self.tag_prefix) && kept.as_ref().is_none_or(|kept| !image.name.ends_with(kept))
+        };
+        for rpc::Image { name, node, .. } in listed.images.into_iter().filter(is_unwanted) {
+            let removed = session
+                .once(
+                    session
+                        .runtime()
+                        .remove_image(rpc::RemoveImageRequest { image: name, node }),
+                )
+                .await;
+            result = result.and(removed.map(drop));
         }
         result
     }
+}
+
+/// Returns whether an object that cannot be changed is deleted and created again, as a Job with a new image must be.
+fn may_recreate(doc: &Doc, error: &anyhow::Error) -> bool {
+    recreate::would_help(error) && !doc.built_in_kind().starts_with("PersistentVolume")
 }
 
 impl Deployer for Workload<'_> {
@@ -172,7 +213,7 @@ impl Deployer for Workload<'_> {
         async {
             self.deploy_version(built).await?;
             // The images that are in use go at a later save.
-            let _ = self.remove_images(&self.pods.expected_image()).await;
+            let _ = self.remove_images(Some(self.pods.expected_image())).await;
             Ok(())
         }
         .boxed_local()
@@ -199,12 +240,20 @@ impl Deployer for Workload<'_> {
         .boxed_local()
     }
 
+    fn is_concerned_by(&self, event: &Doc) -> bool {
+        // The names of ReplicaSets and the like begin with their owner's.
+        let name = event.text("/involvedObject/name");
+        let is_named =
+            |key: &Key| name == &*key.name || name.rsplit_once('-').is_some_and(|(owner, _)| owner == &*key.name);
+        self.pods.contains(name) || self.objects.borrow().iter().any(is_named)
+    }
+
     fn remove(&self) -> LocalBoxFuture<'_, Result<()>> {
         async {
             let objects = Vec::from_iter(self.objects.borrow().iter().cloned());
             self.delete(objects).await?;
             self.pods.until_none().await?;
-            self.remove_images("").await
+            self.remove_images(None).await
         }
         .boxed_local()
     }

@@ -34,16 +34,23 @@ pub fn key_of(manifest: &Object, state: &Snapshot) -> Result<Key, ApiError> {
     Ok(Key::new(&resource, if is_namespaced { namespace } else { "" }, name))
 }
 
-/// Returns the write with which the controller of a slot applies a manifest. The write has not passed admission yet.
+/// Returns the write with which a controller applies a manifest. `author` tells it from other managers. The write has not passed admission yet.
 ///
 /// # Errors
 /// If the manifest or the changed object is invalid, or as [`planned::applied`].
-pub fn write(slot: &str, key: &Key, json: &[u8], state: &Snapshot, now: Timestamp) -> Result<Option<Write>, ApiError> {
+pub fn write(
+    author: &str,
+    key: &Key,
+    json: &[u8],
+    state: &Snapshot,
+    now: Timestamp,
+) -> Result<Option<Write>, ApiError> {
     let (manifest, version) = read(key, json, state)?;
+    check_owners(key, &manifest, state)?;
     let apply = Apply {
         manifest: &manifest,
         custom: version.as_ref(),
-        manager: &format!("{}{slot}", planned::MANAGER_PREFIX),
+        manager: &format!("{}{author}", planned::MANAGER_PREFIX),
         force: true,
         now,
     };
@@ -67,6 +74,27 @@ pub fn write(slot: &str, key: &Key, json: &[u8], state: &Snapshot, now: Timestam
     };
     keep_times(version.as_ref(), &stored, &mut next);
     Ok((next.to_value() != stored.to_value()).then_some(write))
+}
+
+/// Refuses an owner in another namespace. The garbage collector would delete the object, and the controller create it again.
+fn check_owners(key: &Key, manifest: &Object, state: &Snapshot) -> Result<(), ApiError> {
+    for owner in &manifest.metadata.owner_references {
+        let mut named = Object {
+            api_version: owner.api_version.clone(),
+            kind: owner.kind.clone(),
+            ..Object::default()
+        };
+        named.metadata.name.clone_from(&owner.name);
+        named.metadata.namespace = key.namespace.to_string();
+        let found = key_of(&named, state).ok().and_then(|owner| state.get(&owner));
+        if found.is_none_or(|found| found.metadata.uid != owner.uid) {
+            return Err(ApiError::bad_request(format!(
+                "{key} cannot have the owner {} {}: an owner must exist, and either be in the object's namespace or have none",
+                owner.kind, owner.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Reads a manifest by its types alone: required fields may come from other managers.
