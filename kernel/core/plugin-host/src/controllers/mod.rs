@@ -93,6 +93,8 @@ impl PolicyHandler for ControllerLoop {
 
     fn resync(&mut self, state: &Snapshot) {
         self.is_complete = false;
+        // The deletions of keys may have been missed, and all others are reconciled again.
+        self.reads.clear();
         // Changes of the Plugin objects may have been missed.
         for running in self.instances.all() {
             let settings = Settings::of_member(&running.member, state);

@@ -162,6 +162,11 @@ impl ReadIndex {
         true
     }
 
+    /// Forgets all reads, and keeps their resources.
+    pub fn clear(&mut self) {
+        (self.reads, self.readers, self.bytes) = Default::default();
+    }
+
     pub fn remove(&mut self, key: &Key) {
         let Some(reads) = self.reads.remove(key) else { return };
         self.bytes -= size_of_reads(key, &reads);

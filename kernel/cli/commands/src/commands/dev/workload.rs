@@ -140,17 +140,11 @@ impl<'a> Workload<'a> {
                 doc.full_name()
             );
         }
-        match self
-            .session
-            .apply(
-                &doc.value,
-                WriteOptions {
-                    dry_run: true,
-                    ..WriteOptions::default()
-                },
-            )
-            .await
-        {
+        let dry_run = WriteOptions {
+            dry_run: true,
+            ..WriteOptions::default()
+        };
+        match self.session.apply(&doc.value, dry_run).await {
             Err(error) if !is_missing(&error) && !may_recreate(doc, &error) => Err(error),
             _ => Ok(()),
         }
@@ -250,8 +244,17 @@ impl Deployer for Workload<'_> {
 
     fn remove(&self) -> LocalBoxFuture<'_, Result<()>> {
         async {
-            let objects = Vec::from_iter(self.objects.borrow().iter().cloned());
-            self.delete(objects).await?;
+            // A run that was killed may have made objects that this one has not applied yet.
+            let sorted = project::manifests().and_then(|manifests| apply::sort(manifests, None, &self.session));
+            let mut objects = self.objects.take();
+            objects.extend(
+                sorted
+                    .iter()
+                    .flat_map(|sorted| &sorted.ready)
+                    .map(|ready| ready.doc.identity()),
+            );
+            self.delete(objects.into_iter().filter(|key| !key.name.is_empty()).collect())
+                .await?;
             self.pods.until_none().await?;
             self.remove_images(None).await
         }
