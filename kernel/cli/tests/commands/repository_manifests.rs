@@ -132,7 +132,12 @@ fn the_manifests_of_the_manual_pass_dry_runs() {
     let server = TestServer::new();
     let mut files = manifests(&server);
     // A dry run creates no definitions, which the objects of these pages need. The test above applies them.
-    let with_custom_kinds = ["custom-resources.md", "federation.md", "gatekeeper.md"];
+    let with_custom_kinds = [
+        "custom-resources.md",
+        "federation.md",
+        "gatekeeper.md",
+        "writing-an-operator.md",
+    ];
     files.retain(|file| file.contains("-docs-") && !with_custom_kinds.iter().any(|page| file.ends_with(page)));
     let done = server.run(&format!("apply --dry-run=server -f {}", files.join(",")));
     assert!(done.code == 0 && done.err.is_empty(), "{}", done.err);
