@@ -104,8 +104,9 @@ fn own_manifest(builtin: &BuiltinPlugin, name: &str, folder: &str, manifest: &st
 /// Gives the new name to the plugin's description, and to its crate in integration tests.
 fn renamed(path: &str, text: &str, former: &str, name: &str) -> String {
     if path.starts_with("tests/") {
-        let import = |name: &str| format!("use {}::", name.replace('-', "_"));
-        return text.replace(&import(former), &import(name));
+        let [former, name] = [former, name].map(|name| name.replace('-', "_"));
+        let renamed = |text: String, before| text.replace(&format!("{before}{former}::"), &format!("{before}{name}::"));
+        return ["use ", "<"].into_iter().fold(text.to_owned(), renamed);
     }
     match text.split_once("fn describe()") {
         Some((before, after)) => {
