@@ -41,7 +41,7 @@ const NOT_PACKED: &str = "plugins/schedulers/scheduler/tests/";
 fn main() -> Result<()> {
     let nested = Nested::from_env()?;
     let out = &nested.out;
-    nested.build_plugins(&["federation"])?;
+    nested.build_plugins(&["federation", "volume-backup"])?;
     let built = nested.run(&Build {
         workspace: "images",
         packages: &["sampan-image-shipper", "sampan-image-federation"],

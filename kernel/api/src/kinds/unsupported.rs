@@ -14,6 +14,8 @@ pub struct UnsupportedKind {
 
 const INGRESS: &str = "use an Ingress, or install the CustomResourceDefinitions of the Gateway API";
 
+const HELM: &str = "it is a kind of k3s: install the chart with helm. `sampan import -f FILE` prints the command";
+
 const SNAPSHOTTER: &str =
     "storage plugins need none; for a CSI driver, install the CustomResourceDefinitions of its snapshot controller";
 
@@ -31,6 +33,9 @@ static UNSUPPORTED: &[UnsupportedKind] = unsupported! {
     "GatewayClass" ["gc"] INGRESS;
     "HTTPRoute" [] INGRESS;
     "GRPCRoute" [] INGRESS;
+    "HelmChart" [] HELM;
+    "HelmChartConfig" [] HELM;
+    "IngressRoute" [] "use an Ingress or an HTTPRoute, or install Traefik with its CustomResourceDefinitions";
 };
 
 /// Returns the kind of a manifest.

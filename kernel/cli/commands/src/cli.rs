@@ -128,8 +128,10 @@ pub enum Command {
     Member(commands::member::MemberArgs),
     /// Register other clusters as members, so that policies spread workloads over them
     Federation(commands::federation::FederationArgs),
-    /// List volumes, read and write their files, and move them between nodes
+    /// List volumes, read and write their files, move them between nodes, back them up and restore them
     Volume(commands::volume::VolumeArgs),
+    /// Report how the objects of another Kubernetes cluster would move to Sampan, and copy them
+    Import(commands::import::ImportArgs),
     /// Back up the cluster's state, inspect backups and restore them
     Snapshot(commands::snapshot::SnapshotArgs),
     /// Display the addresses of the control plane and of cluster services
@@ -261,6 +263,7 @@ async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Res
         Command::Auth(args) => commands::auth::run(args, &global.session()?).await,
         Command::ClusterInfo(args) => done(commands::cluster_info::run(args, &global.session()?).await),
         Command::Version(args) => done(commands::version::version(&args, global).await),
+        Command::Import(args) => commands::import::run(&args, global).await,
         Command::Plan(args) => commands::plan::run(args, &global.session()?).await,
         Command::History(args) => done(commands::history::run(args, &global.session()?).await),
         Command::Apply(args) if args.plan => commands::apply::plan(&args, &global.session()?).await,

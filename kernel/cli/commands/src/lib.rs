@@ -10,7 +10,10 @@ pub mod command_line;
 pub mod commands;
 #[cfg(unix)]
 mod dockerfile;
+mod embedded_controller;
 mod federation;
+mod import;
+mod kube_api;
 mod object_names;
 mod several_contexts;
 pub mod snapshot_args;

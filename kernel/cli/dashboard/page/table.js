@@ -11,7 +11,7 @@ const PAGE = 100;
 const ASLEEP_INTERVAL = 2000;
 
 /** Columns whose cells are times. */
-export const TIMES = ["AGE", "LAST SEEN", "LAST SCHEDULE"];
+export const TIMES = ["AGE", "LAST SEEN", "LAST SCHEDULE", "LAST BACKUP", "OLDEST BACKUP"];
 
 /**
  * Returns the column that best says how an object is, or an empty name.

@@ -1,12 +1,15 @@
 //! Objects as rows of the page's tables: the cells of `get -o wide`, and what links objects. A row is much smaller than its object.
 use crate::{plugins, problems};
-use sampan_api::{KindInfo, plugin::ROLLED_BACK};
+use sampan_api::{KindInfo, plugin::ROLLED_BACK, pod_model::well_known, storage};
 use sampan_kinds::event::last_seen;
 use sampan_manifests::{
     custom_kinds,
     doc::{Doc, plain},
 };
-use sampan_printers::{Moment, columns::Column};
+use sampan_printers::{
+    Moment,
+    columns::{Column, standard},
+};
 use serde_json::{Value, json};
 
 /// Columns that the page leaves out. Every row has its name anyway.
@@ -24,8 +27,15 @@ const HIDDEN: &[&str] = &[
     "VOLUMEATTRIBUTESCLASS",
 ];
 
+/// A column of claims that kubectl lacks.
+static LAST_BACKUP: Column = standard("LAST BACKUP", |claim, _| {
+    let time = claim["metadata"]["annotations"][well_known::LAST_BACKUP].as_str();
+    time.unwrap_or("<none>").to_owned()
+});
+
 fn built_in(kind: &KindInfo) -> impl Iterator<Item = &'static Column> {
-    sampan_kinds::columns(kind, true).filter(|column| !HIDDEN.contains(&column.name))
+    let of_kubectl = sampan_kinds::columns(kind, true).filter(|column| !HIDDEN.contains(&column.name));
+    of_kubectl.chain((kind.resource == storage::CLAIMS).then_some(&LAST_BACKUP))
 }
 
 /// Returns the names of a kind's columns.
@@ -42,6 +52,11 @@ fn lasting(doc: &Doc, column: &str, cell: String) -> String {
         (_, "AGE") => doc.text("/metadata/creationTimestamp").to_owned(),
         ("Event", "LAST SEEN") => last_seen(&doc.value).to_owned(),
         ("CronJob", "LAST SCHEDULE") => doc.text("/status/lastScheduleTime").to_owned(),
+        ("", "OLDEST BACKUP") => doc
+            .at("/status/oldestBackupTime")
+            .as_str()
+            .unwrap_or("<none>")
+            .to_owned(),
         ("Pod", "RESTARTS") => cell.split(' ').next().unwrap_or_default().to_owned(),
         _ => cell,
     }

@@ -11,6 +11,15 @@ pub fn bytes(what: &str, total: u64) -> ProgressBar {
     styled(|| ProgressBar::new(total), template, what)
 }
 
+/// Returns a progress bar of things that are counted.
+pub fn items(what: &str, total: u64) -> ProgressBar {
+    styled(
+        || ProgressBar::new(total),
+        "{msg} [{bar:28}] {pos}/{len} ({elapsed})",
+        what,
+    )
+}
+
 /// Returns a byte counter for a stream of unknown length.
 pub fn stream(what: &str) -> ProgressBar {
     let template = "{spinner} {msg} {binary_bytes} {binary_bytes_per_sec} ({elapsed})";

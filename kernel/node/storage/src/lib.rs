@@ -21,6 +21,7 @@ mod held_files;
 mod host_path;
 mod image;
 mod ioctl;
+mod kubelet_pods;
 mod local_mount;
 mod metrics;
 mod modify;
@@ -47,6 +48,7 @@ pub use usage::DirectorySizes;
 
 use crate::csi::{Csi, CsiError};
 use drivers::Drivers;
+use kubelet_pods::KubeletPods;
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object};
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
@@ -135,6 +137,7 @@ pub struct Storage {
     csi: Arc<Csi>,
     store: Store,
     nfs: nfs::NfsMounts,
+    kubelet_pods: KubeletPods,
     fences: fence::Fences,
     sizes: usage::DirectorySizes,
     /// The directories of all volumes, and of all pods.
@@ -151,9 +154,14 @@ pub struct Storage {
 
 /// Unmounts the volumes of a node that has no agent and no pods. Blocks.
 pub fn unmount_volumes(config: &StorageConfig) -> io::Result<()> {
+    let shown = KubeletPods::new(config).hide_removed(true);
     let of_csi = crate::csi::unmount_all(&csi_volumes::config(config).records_dir);
     let exports = nfs::NfsMounts::new(config).unmount_unused();
-    Store::new(config).unmount_unused(true).and(exports).and(of_csi)
+    Store::new(config)
+        .unmount_unused(true)
+        .and(exports)
+        .and(of_csi)
+        .and(shown)
 }
 
 impl Storage {
@@ -171,6 +179,7 @@ impl Storage {
             csi: Csi::new(csi_volumes::config(config), plane.clone(), writer.clone()),
             store: Store::new(config),
             nfs: nfs::NfsMounts::new(config),
+            kubelet_pods: KubeletPods::new(config),
             fences: fence::Fences::default(),
             sizes: usage::DirectorySizes::default(),
             volumes_dir: config.data.join("volumes"),
@@ -196,10 +205,9 @@ impl Storage {
     async fn unmount_unused(self: &Arc<Self>, memory_too: bool) {
         if let Err(error) = self
             .blocking(move |storage| {
-                Ok(storage
-                    .nfs
-                    .unmount_unused()
-                    .and(storage.store.unmount_unused(memory_too))?)
+                let shown = storage.kubelet_pods.hide_removed(memory_too);
+                let exports = storage.nfs.unmount_unused();
+                Ok(shown.and(exports).and(storage.store.unmount_unused(memory_too))?)
             })
             .await
         {

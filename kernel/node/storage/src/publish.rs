@@ -71,7 +71,26 @@ impl Storage {
                 exceeds_limit: matches!(error, StorageError::Csi(crate::csi::CsiError::AttachLimit(_))),
                 ..MountError::new(name, error)
             })
-        })
+        })?;
+        self.show_to_readers(pod)
+            .await
+            .map_err(|error| MountError::new("the kubelet's directory", error))
+    }
+
+    /// A pod that cannot be shown fails only a reader, which would otherwise miss its files.
+    async fn show_to_readers(self: &Arc<Self>, pod: &Pod) -> Result<(), StorageError> {
+        if !self.rootless && self.kubelet_pods.is_read_by(pod) {
+            self.blocking(|storage| Ok(storage.kubelet_pods.show_all()?)).await?;
+        }
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        if self.kubelet_pods.is_wanted()
+            && let Err(error) = self
+                .blocking(move |storage| Ok(storage.kubelet_pods.show(uid.as_ref())?))
+                .await
+        {
+            tracing::warn!(%error, "cannot show a pod in the kubelet's directory");
+        }
+        Ok(())
     }
 
     /// Unmounts what is unused after a pod's directory of volumes was removed. Waits for the drivers of its CSI volumes.
@@ -80,7 +99,13 @@ impl Storage {
             self.unmount_unused(false).await;
             self.unpublished.notify_one();
         }
-        self.csi.release(pod.metadata.uid.as_deref().unwrap_or_default()).await;
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        self.csi.release(&uid).await;
+        if self.kubelet_pods.is_wanted() {
+            let _ = self
+                .blocking(move |storage| Ok(storage.kubelet_pods.hide(uid.as_ref())?))
+                .await;
+        }
     }
 
     async fn publish_or_remount(self: &Arc<Self>, pod: &Pod, named: &PodClaim, dir: &Path) -> Result<(), StorageError> {

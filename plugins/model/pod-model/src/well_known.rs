@@ -123,3 +123,6 @@ pub const USED_CLASS: &str = "storage.sampan.dev/used";
 
 /// This annotation of a node has the largest new volume of each class that has a limit.
 pub const ROOM: &str = "storage.sampan.dev/room";
+
+/// The annotation of a claim with the time at which its last backup began.
+pub const LAST_BACKUP: &str = "backup.sampan.dev/last";

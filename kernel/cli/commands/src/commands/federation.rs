@@ -1,31 +1,32 @@
 //! `federation`: registers other clusters with the current one, removes them, and shows their state.
 use super::{config::api_address, image::load_component};
-use crate::federation::{Client, Endpoint, Hub, Registration, outdated_workers, read_kubeconfig, status};
+use crate::{
+    embedded_controller::EmbeddedController,
+    federation::{Hub, Registration, outdated_workers, status},
+    kube_api::{Client, Endpoint, read_kubeconfig},
+};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
-use sampan_api::{
-    Key, plugin,
-    rpc::{PluginHeader, PluginRequest, RemovePluginRequest, Selection},
-};
+use sampan_api::{Key, rpc::RemovePluginRequest};
 use sampan_manifests::doc::{Doc, list, text};
-use sampan_oci::Digest;
 use sampan_output::{progress, terminal};
 use sampan_printers::age;
-use sampan_session::{Global, Session, failure::is_not_found, plugin_upload::chunks};
+use sampan_session::{Global, Session, failure::is_not_found};
 use std::{path::PathBuf, time::Duration};
 
 /// The name of the controller, and of its slot.
 const PLUGIN: &str = "federation";
 
-/// The grants that need consent: the first is sensitive, and older controllers lack the others.
-const GRANTS: [&str; 3] = [
-    "read:secrets",
-    "read:policybindings.federation.sampan",
-    "write:policybindings.federation.sampan",
-];
-
-/// Timeout of loading the controller. The server compiles it, which takes minutes on a small and busy machine.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(900);
+static CONTROLLER: EmbeddedController = EmbeddedController {
+    name: PLUGIN,
+    component: sampan_addons::FEDERATION_CONTROLLER,
+    // The first is sensitive, and older controllers lack the others.
+    grants: &[
+        "read:secrets",
+        "read:policybindings.federation.sampan",
+        "write:policybindings.federation.sampan",
+    ],
+};
 
 const JOIN_EXAMPLES: &str = "Examples:
   sampan federation join east --label region=eu
@@ -168,7 +169,7 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
         terminal::warn("--namespace does not limit a member: --namespaces does");
     }
     let member = if let Some(file) = &args.kubeconfig {
-        Client::new(read_kubeconfig(file, &args.member)?, global.request_timeout)?
+        Client::new(read_kubeconfig(file, Some(&args.member))?, global.request_timeout)?
     } else {
         let mut of_member = global.clone();
         (of_member.context, of_member.server) = (Some(args.member), None);
@@ -187,7 +188,7 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     let is_first = hub.add_kinds().await?;
     let session = global.session()?;
     let spinner = progress::spinner("loading the controller");
-    let loaded = load_controller(&session).await;
+    let loaded = CONTROLLER.load(&session).await;
     spinner.finish_and_clear();
     if loaded.is_err() && is_first {
         hub.remove_kinds().await;
@@ -202,21 +203,11 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     Ok(())
 }
 
-async fn plugins_of_slot(session: &Session) -> Result<Vec<Doc>> {
-    let mut plugins = session.list(&Selection::of(plugin::RESOURCE)).await?.objects;
-    plugins.retain(|plugin| plugin.name() == PLUGIN || plugin.text("/spec/slot") == PLUGIN);
-    Ok(plugins)
-}
-
-fn is_current(plugin: &Doc) -> bool {
-    let digest = Digest::of(sampan_addons::FEDERATION_CONTROLLER).hex();
-    plugin.name() == PLUGIN && plugin.text("/spec/digest").ends_with(&digest[..])
-}
-
 /// Names the parts that an upgrade of the binary has left at their version. Not every user may read them.
 async fn warn_of_versions(hub: &Client, session: &Session) {
-    let plugins = plugins_of_slot(session).await.unwrap_or_default();
-    let is_outdated = |one: &Doc| one.name() == PLUGIN && one.text("/spec/mode") == "Active" && !is_current(one);
+    let plugins = CONTROLLER.plugins_of_slot(session).await.unwrap_or_default();
+    let is_outdated =
+        |one: &Doc| one.name() == PLUGIN && one.text("/spec/mode") == "Active" && !CONTROLLER.is_current(one);
     let controller = plugins.iter().any(is_outdated).then(|| "the controller".to_owned());
     let image = sampan_oci::artifact::builtin_name(sampan_addons::WORKER_IMAGE);
     let workers = outdated_workers(hub, &image).await.unwrap_or_default();
@@ -246,30 +237,14 @@ pub async fn is_behind_its_objects(policy: &Doc, session: &Session) -> bool {
     false
 }
 
-/// Loads this build's controller, and activates it unless a user has activated another in its slot.
-async fn load_controller(session: &Session) -> Result<()> {
-    let (plugins, component) = (plugins_of_slot(session).await?, sampan_addons::FEDERATION_CONTROLLER);
-    let session = session.with_min_timeout(COMPILE_TIMEOUT);
-    let mut client = session.plugins();
-    if !plugins.iter().any(is_current) {
-        let header = PluginHeader {
-            name: PLUGIN.to_owned(),
-            grants: GRANTS.map(str::to_owned).into(),
-            replace: true,
-            ..PluginHeader::default()
-        };
-        session.once(client.load(chunks(header, component))).await?;
-    }
-    if !plugins.iter().any(|plugin| plugin.text("/spec/mode") == "Active") {
-        let name = PLUGIN.to_owned();
-        session.once(client.activate(PluginRequest { name })).await?;
-    }
-    Ok(())
-}
-
 async fn remove_controller(session: &Session) -> Result<()> {
     let mut client = session.plugins();
-    if plugins_of_slot(session).await?.iter().any(|one| one.name() == PLUGIN) {
+    if CONTROLLER
+        .plugins_of_slot(session)
+        .await?
+        .iter()
+        .any(|one| one.name() == PLUGIN)
+    {
         let name = PLUGIN.to_owned();
         let request = RemovePluginRequest { name, force: true };
         session.once(client.remove(request)).await?;

@@ -28,6 +28,7 @@ pub mod federation;
 pub mod get;
 pub mod history;
 pub mod image;
+pub mod import;
 pub mod label;
 pub mod log_shipping;
 pub mod logs;

@@ -1,8 +1,10 @@
 //! Writes the hub's account in a member, and removes rights that a join has replaced.
-use crate::federation::{
-    objects::{self, RBAC},
-    rest::{self, Client},
-    view::ClusterSpec,
+use crate::{
+    federation::{
+        objects::{self, RBAC},
+        view::ClusterSpec,
+    },
+    kube_api::{Client, rest},
 };
 use anyhow::Result;
 use federation_model::{NAMESPACE, TOKEN_SECONDS, account_name, text, token_path};

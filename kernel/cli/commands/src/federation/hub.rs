@@ -1,11 +1,11 @@
 //! Adds members to a hub, and removes them. Each step of a join can be repeated, so a second one completes or renews the first.
-use crate::federation::{
-    accounts,
-    kubeconfig::decode,
-    objects::{self, Worker},
-    proxy,
-    rest::{self, Client, Endpoint},
-    view::{ClusterSpec, Metadata, Share, Status},
+use crate::{
+    federation::{
+        accounts,
+        objects::{self, Worker},
+        view::{ClusterSpec, Metadata, Share, Status},
+    },
+    kube_api::{Client, Endpoint, kubeconfig::decode, proxy, rest},
 };
 use anyhow::{Context, Result, bail, ensure};
 use federation_model::{

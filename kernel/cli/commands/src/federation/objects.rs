@@ -1,6 +1,6 @@
 //! The objects of a federation in the hub and in a member. The worker's variables and paths are those that
 //! `images/federation/src/main.rs` reads.
-use crate::federation::{proxy, view::ClusterSpec};
+use crate::{federation::view::ClusterSpec, kube_api::proxy};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use federation_model::{CLUSTER, NAMESPACE, RESOURCES, account_name, text, worker_name};
 use serde_json::{Value, json};

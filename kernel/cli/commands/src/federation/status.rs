@@ -1,8 +1,10 @@
 //! The tables of `sampan federation status`.
-use crate::federation::{
-    hub::{clusters, parts_of_name, works},
-    rest::Client,
-    view::{ClusterSpec, Condition, Metadata, Share, Status},
+use crate::{
+    federation::{
+        hub::{clusters, parts_of_name, works},
+        view::{ClusterSpec, Condition, Metadata, Share, Status},
+    },
+    kube_api::Client,
 };
 use anyhow::Result;
 use federation_model::{API_VERSION, CLUSTER, NAMESPACE, RETAINS, worker_name};

@@ -1,5 +1,8 @@
 //! Tests of the client against servers on loopback, of which one is its own proxy.
-use crate::federation::{Client, Endpoint, objects::Worker, read_kubeconfig};
+use crate::{
+    federation::objects::Worker,
+    kube_api::{Client, Endpoint, read_kubeconfig},
+};
 use rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivateKeyDer};
 use serde_json::{Value, json};
 use std::{
@@ -67,7 +70,7 @@ async fn a_list_goes_through_the_proxy_in_pages_and_outlasts_a_pause_and_a_lost_
         arrived
     };
     let serving = std::thread::spawn(move || script.map(serve));
-    let endpoint = read_kubeconfig(&dir.path().join("config"), "a").unwrap();
+    let endpoint = read_kubeconfig(&dir.path().join("config"), Some("a")).unwrap();
     let client = Client::new(endpoint, Duration::from_secs(60)).unwrap();
     assert_eq!(client.list("/all").await.unwrap(), [1, 2]);
     let times = serving.join().unwrap();
@@ -113,7 +116,7 @@ fn a_worker_gets_the_proxy_from_its_secret_and_only_for_the_member() {
     let key = variable("HTTPS_PROXY")["valueFrom"]["secretKeyRef"]["key"]
         .as_str()
         .unwrap();
-    let stored = crate::federation::kubeconfig::decode(worker.secret(&cluster)["data"][key].as_str().unwrap());
+    let stored = crate::kube_api::kubeconfig::decode(worker.secret(&cluster)["data"][key].as_str().unwrap());
     assert_eq!(stored.unwrap(), worker.proxy);
     assert_eq!(variable("NO_PROXY")["value"], "hub");
     assert!(!deployment.to_string().contains("password"));

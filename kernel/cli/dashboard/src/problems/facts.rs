@@ -1,5 +1,5 @@
 //! The little that the rules need of an object, so that the objects of a large cluster need not be kept.
-use super::{Problem, status};
+use super::{Problem, status, volume_backups};
 use crate::capacity;
 use network_annotations::service::EXCLUDED_NODE;
 use sampan_api::{failures::Failure, pod_model::well_known, quantity::Resources, service_account::NODE_ANNOTATION};
@@ -91,6 +91,8 @@ pub enum Detail {
     },
     /// A StorageClass whose claims wait for their first pod.
     WaitingClass,
+    /// An object that has this problem once the time in its `since` has come.
+    Deadline(Problem),
     Event {
         about_uid: String,
         revision: u64,
@@ -108,6 +110,13 @@ impl Facts {
             (facts.problem, facts.detail) = (None, Detail::None);
         }
         facts
+    }
+
+    pub fn of_custom(value: &Value) -> Self {
+        Facts {
+            detail: volume_backups::overdue(value).map_or(Detail::None, Detail::Deadline),
+            ..Facts::new(value, status::of_custom(value))
+        }
     }
 
     pub fn new(value: &Value, problem: Option<Problem>) -> Self {

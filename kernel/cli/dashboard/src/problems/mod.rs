@@ -16,6 +16,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod versions;
+mod volume_backups;
 
 pub use backups::backups;
 pub(crate) use inventory::Scope;

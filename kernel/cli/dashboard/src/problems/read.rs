@@ -3,7 +3,7 @@ use super::{
     Problem, Report, backups,
     facts::Facts,
     inventory::{CUSTOM, Inventory, List, SERVERS, Scope, State},
-    last_lines, status,
+    last_lines,
 };
 use crate::{
     heartbeat,
@@ -268,7 +268,7 @@ async fn read_custom(scope: &Scope, list: &mut List, session: &Session) -> Resul
             None if seen.insert((kind.group_version().0.to_owned(), kind.plural.clone())) => all,
             _ => continue,
         };
-        let facts = |value: Value| Ok(Facts::new(&value, status::of_custom(&value)));
+        let facts = |value: Value| Ok(Facts::of_custom(&value));
         result = result.and(read(&selection, list, facts, session).await.map(drop));
     }
     result

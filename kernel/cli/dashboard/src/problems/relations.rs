@@ -147,6 +147,7 @@ impl<'a> Relations<'a> {
                 .missing_service(&facts.object, services)
                 .or_else(|| self.missing_filter(filter))
                 .or(warning.cloned()),
+            Detail::Deadline(problem) => (self.age(problem) > Some(0)).then(|| problem.clone()),
             Detail::Webhooks { services } => services
                 .iter()
                 .find_map(|(namespace, name)| self.webhook(namespace, name)),

@@ -63,6 +63,7 @@ pub fn of_custom(object: &Value) -> Option<Problem> {
     let unenforced = of_cni_policy(text(object, "/apiVersion"), text(object, "/kind"));
     deletion(object)
         .or_else(|| unenforced.map(|why| Problem::wrong("NotEnforced", &why)))
+        .or_else(|| super::volume_backups::failure(object))
         .or_else(|| certificate.map(Problem::of_condition))
         .or_else(|| found.map(|found| Problem::of_condition(found).at(Level::Waiting)))
         .or_else(|| unserved(object))

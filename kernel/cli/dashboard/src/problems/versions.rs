@@ -1,21 +1,27 @@
 //! The parts that a command has installed from its binary, and that an upgrade of the servers leaves at their version.
 use super::Problem;
-use sampan_addons::{FEDERATION_CONTROLLER, SHIPPER_IMAGE, WORKER_IMAGE};
+use sampan_addons::{BACKUP_CONTROLLER, FEDERATION_CONTROLLER, SHIPPER_IMAGE, WORKER_IMAGE};
 use sampan_manifests::doc::Doc;
 use sha2::{Digest, Sha256};
 
 pub const OUTDATED: &str = "Outdated";
 
 const JOIN: &str = "`sampan federation join CONTEXT` for each member";
+const BACK_UP: &str = "`sampan volume backup now NAME` for any schedule";
 const SHIP: &str = "`sampan logs ship` with its flags";
 
-/// Returns a problem for a log shipper, or a federation's controller or worker, of another build than this one.
+/// Returns a problem for a log shipper, the controller of backups, or a federation's controller or worker, of another build than this one.
 pub fn outdated(doc: &Doc) -> Option<Problem> {
     let (digest, component, command) = match doc.built_in_kind() {
         "Plugin" if doc.name() == "federation" && doc.text("/spec/mode") == "Active" => (
             doc.text("/spec/digest").trim_start_matches("sha256:"),
             FEDERATION_CONTROLLER,
             JOIN,
+        ),
+        "Plugin" if doc.name() == backup_model::PLUGIN && doc.text("/spec/mode") == "Active" => (
+            doc.text("/spec/digest").trim_start_matches("sha256:"),
+            BACKUP_CONTROLLER,
+            BACK_UP,
         ),
         "Deployment" | "DaemonSet" => {
             // The tag is the beginning of the component's digest.

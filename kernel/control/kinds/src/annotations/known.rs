@@ -19,6 +19,7 @@ pub const OWN: &[(&str, &str)] = &[
     (well_known::SAMPLE_SECONDS, "HorizontalPodAutoscaler"),
     (well_known::MOVE_TO, "PersistentVolume"),
     // The cluster writes these.
+    (well_known::LAST_BACKUP, ANY),
     ("federation.sampan.dev/ca", ANY),
     ("federation.sampan.dev/cluster", ANY),
     ("federation.sampan.dev/hub", ANY),

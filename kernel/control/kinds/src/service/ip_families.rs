@@ -146,7 +146,9 @@ impl Reading<'_> {
                     "\"{text}\" is reserved, as the first or last address of its range: leave it out to get a free one"
                 ),
                 parsed => match self.ranges.describe(parsed.is_ok_and(|address| address.is_ipv6())) {
-                    Some(all) => format!("\"{text}\" is not an address in {all}: leave it out to get a free one"),
+                    Some(all) => format!(
+                        "\"{text}\" is not an address in {all}: leave it out to get a free one, or add its range with a ServiceCIDR. A new cluster takes its range from --service-cidr"
+                    ),
                     None => format!("\"{text}\" is an IPv6 address, and this cluster has no such range"),
                 },
             };

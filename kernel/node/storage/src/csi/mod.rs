@@ -22,6 +22,7 @@ mod run;
 mod upkeep;
 
 pub use error::CsiError;
+pub(crate) use mounts::create_dir;
 pub use node::{Csi, CsiConfig, Usage};
 pub use publication::{PodIdentity, unmount_all};
 pub use publish::{Published, Source};

@@ -1,8 +1,8 @@
 //! `create`: creates objects from manifests, and common kinds from flags.
 mod access;
-mod contents;
+pub(super) mod contents;
 mod data;
-mod env_file;
+pub(super) mod env_file;
 mod ingress;
 mod jobs;
 mod name_hash;

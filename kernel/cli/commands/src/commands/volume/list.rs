@@ -1,13 +1,14 @@
 //! `volume ls`: claims with their volumes, and what the nodes measure of these.
 use anyhow::{Result, bail};
 use clap::Args;
-use sampan_api::{rpc, storage};
+use sampan_api::{pod_model::well_known::LAST_BACKUP, rpc, storage};
 use sampan_kinds::volume::phase;
 use sampan_manifests::{
     doc::{Doc, plain},
     json::pretty,
 };
 use sampan_output::{Table, formats::Format, progress::size, terminal};
+use sampan_printers::Moment;
 use sampan_session::Session;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -15,7 +16,8 @@ use std::collections::HashMap;
 #[derive(Debug, Args)]
 #[command(
     after_help = "USED is the size of the files; it is unknown for an unmounted volume of the storage class `image`. ON \
-DISK is the space that the volume takes on its node's disk.
+DISK is the space that the volume takes on its node's disk. BACKUP is the age of the last backup; the \
+column appears once a listed claim has one.
 
 Examples:
   sampan volume ls
@@ -62,6 +64,7 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
             "class": claim.at("/spec/storageClassName"), "node": node, "movingTo": meta["annotations"][storage::MOVE_TO],
             "capacityBytes": storage::bytes(claim.at("/status/capacity")),
             "usedBytes": usage.and_then(|usage| usage.used_bytes), "diskBytes": usage.map(|usage| usage.disk_bytes),
+            "lastBackupTime": claim.at("/metadata/annotations")[LAST_BACKUP],
         })
     };
     let items: Vec<Value> = claims.iter().map(item).collect();
@@ -108,9 +111,16 @@ fn print_table(items: &[Value], args: &ListArgs, wide: bool) {
         "USE%",
         "ON DISK",
         "VOLUME",
+        "BACKUP",
     ];
-    let shown = usize::from(!args.all_namespaces)..headers.len() - usize::from(!wide);
-    let mut table = Table::new(headers[shown.clone()].to_vec());
+    let is_shown = |header: &str| match header {
+        "NAMESPACE" => args.all_namespaces,
+        "VOLUME" => wide,
+        "BACKUP" => items.iter().any(|item| item["lastBackupTime"].is_string()),
+        _ => true,
+    };
+    let shown = Vec::from_iter((0..headers.len()).filter(|at| is_shown(headers[*at])));
+    let mut table = Table::new(shown.iter().map(|at| headers[*at]));
     for item in items {
         let text = |field: &str| Some(plain(&item[field])).filter(|text| !text.is_empty());
         let bytes = |field: &str| item[field].as_u64();
@@ -128,12 +138,9 @@ fn print_table(items: &[Value], args: &ListArgs, wide: bool) {
             share.map(|(used, capacity)| format!("{:.0}%", 100.0 * used as f64 / capacity as f64)),
             bytes("diskBytes").map(size),
             text("volume"),
+            text("lastBackupTime").map(|time| Moment::now().since(&time)),
         ];
-        table.row(
-            cells[shown.clone()]
-                .iter()
-                .map(|cell| cell.as_deref().unwrap_or("<none>")),
-        );
+        table.row(shown.iter().map(|at| cells[*at].as_deref().unwrap_or("<none>")));
     }
     print!("{}", table.to_text(!args.no_headers));
 }

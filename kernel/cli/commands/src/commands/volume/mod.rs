@@ -1,4 +1,6 @@
-//! `volume`: lists the volumes of claims with their use, reads and writes their files, and moves them between nodes.
+//! `volume`: lists the volumes of claims with their use, reads and writes their files, moves them between nodes, and backs
+//! them up.
+mod backup;
 mod files;
 mod list;
 mod moving;
@@ -13,7 +15,9 @@ const EXAMPLES: &str = "Examples:
   sampan volume ls -A
   sampan volume browse data-db-0 /etc
   sampan volume export data-db-0 db.tar
-  sampan volume move data-db-0 --to n2 --evict";
+  sampan volume move data-db-0 --to n2 --evict
+  sampan volume backup ls data-db-0
+  sampan volume restore data-db-0 --replace";
 
 /// Interval in which commands read an object that they wait for.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -38,6 +42,10 @@ enum VolumeCommand {
     Import(files::ImportArgs),
     /// Move a claim's volume to another node
     Move(moving::MoveArgs),
+    /// Back up claims with restic, and list their backups
+    Backup(backup::BackupArgs),
+    /// Restore a backup into a claim
+    Restore(Box<backup::RestoreArgs>),
 }
 
 pub async fn run(args: VolumeArgs, session: &Session) -> Result<()> {
@@ -46,6 +54,8 @@ pub async fn run(args: VolumeArgs, session: &Session) -> Result<()> {
         VolumeCommand::Browse(args) => files::browse(args, session).await,
         VolumeCommand::Export(args) => files::export(args, session).await,
         VolumeCommand::Import(args) => files::import(args, session).await,
+        VolumeCommand::Backup(args) => backup::run(args, session).await,
+        VolumeCommand::Restore(args) => backup::restore(&args, session).await,
         VolumeCommand::Move(args) => moving::run(&args, session).await,
     }
 }

@@ -1,5 +1,5 @@
-//! A small client of Kubernetes' REST API: a member need not be a Sampan cluster.
-use crate::federation::proxy;
+//! A small client of Kubernetes' REST API.
+use super::proxy;
 use anyhow::{Context, Result, bail, ensure};
 use federation_model::{api_path, text};
 use reqwest::{Method, Proxy, StatusCode, Url, header, redirect};

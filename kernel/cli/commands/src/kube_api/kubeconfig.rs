@@ -1,18 +1,21 @@
 //! Reads the endpoint of a context from a config file of kubectl.
-use crate::federation::rest::Endpoint;
+use super::rest::Endpoint;
 use anyhow::{Context, Result, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use federation_model::{items, text};
 use sampan_manifests::manifest;
 use serde_json::Value;
-use std::{fs, path::Path};
+use std::{fs::File, path::Path};
 
-/// Returns the endpoint of a context.
+/// Returns the endpoint of a context, by default of the current one.
 ///
 /// # Errors
 /// If the file is invalid or lacks the context, or its user has neither a certificate nor a token.
-pub fn read_kubeconfig(file: &Path, context: &str) -> Result<Endpoint> {
-    let read = |path: &Path| fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
+pub fn read_kubeconfig(file: &Path, context: Option<&str>) -> Result<Endpoint> {
+    let read = |path: &Path| -> Result<String> {
+        let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(manifest::read_text(file, &path.display().to_string())?)
+    };
     let documents = manifest::parse(&read(file)?).with_context(|| format!("{} is not valid YAML", file.display()))?;
     let config = documents
         .into_iter()
@@ -26,6 +29,10 @@ pub fn read_kubeconfig(file: &Path, context: &str) -> Result<Endpoint> {
         let found = found.with_context(|| format!("{} has no {part} {name:?}", file.display()))?;
         Ok(found[part].clone())
     };
+    let context = context
+        .or(config["current-context"].as_str())
+        .filter(|name| !name.is_empty());
+    let context = context.with_context(|| format!("{} has no current-context: name a context", file.display()))?;
     let names = entry("context", context)?;
     let cluster = entry("cluster", text(&names["cluster"]))?;
     let user = entry("user", text(&names["user"]))?;

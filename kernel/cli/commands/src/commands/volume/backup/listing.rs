@@ -1,0 +1,184 @@
+//! Lists the backups of a claim. restic runs in a Job for that, so the client needs neither restic nor a way to the repository.
+use super::{
+    controller::{self, Waiting},
+    repository::{Access, RepositoryArgs, Source},
+};
+use crate::commands::delete::in_background;
+use anyhow::{Context, Result, bail};
+use backup_model::{
+    derived_name,
+    job::{self, Repository, State},
+    tags,
+};
+use clap::Args;
+use sampan_api::rpc::{LogsRequest, Selection};
+use sampan_manifests::{doc::Doc, json::pretty};
+use sampan_output::{Table, formats::Format, terminal};
+use sampan_printers::Moment;
+use sampan_session::{Session, WriteOptions};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+/// The output goes to a file first, so that no warning of restic gets into its line.
+const SCRIPT: &str = "restic --no-lock snapshots --json >/tmp/list\ncat /tmp/list\n";
+
+/// The seconds after which the Job of an interrupted command ends, and after which it is then deleted.
+const JOB_SECONDS: u32 = 600;
+
+/// The time in which the Job must get its pod.
+const POD_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Without --repository, the command uses the settings of the claim's BackupSchedule.
+
+Examples:
+  sampan volume backup ls data-db-0
+  sampan volume backup ls shop/data-db-0 -r s3:https://s3.example.com/backups --key-file backup.key --env-file s3.env"
+)]
+pub struct ListArgs {
+    /// The claim that was backed up; it need not exist
+    #[arg(value_name = "[NAMESPACE/]CLAIM")]
+    claim: String,
+    /// Output format: json or yaml
+    #[arg(short = 'o', long, value_name = "FORMAT")]
+    output: Option<String>,
+    #[command(flatten)]
+    repository: RepositoryArgs,
+}
+
+/// A snapshot of restic.
+#[derive(Deserialize, Serialize)]
+pub struct Backup {
+    pub id: String,
+    time: String,
+    #[serde(default)]
+    pub tags: Vec<String>,
+}
+
+impl Backup {
+    pub fn short_id(&self) -> &str {
+        self.id.get(..8).unwrap_or(&self.id)
+    }
+
+    fn timestamp(&self) -> jiff::Timestamp {
+        self.time.parse().unwrap_or_default()
+    }
+
+    pub fn time(&self) -> String {
+        format!("{:.0}", self.timestamp())
+    }
+}
+
+pub async fn print(args: &ListArgs, session: &Session) -> Result<()> {
+    let format = args.output.as_deref().map_or(Ok(Format::Table), Format::parse)?;
+    if !matches!(format, Format::Table | Format::Json | Format::Yaml) {
+        bail!("unsupported output format: use json or yaml");
+    }
+    let backups = backups(&Source::parse(&args.claim, session)?, &args.repository, session).await?;
+    let list = json!({"kind": "BackupList", "items": backups});
+    match format {
+        Format::Json => println!("{}", pretty(&list)),
+        Format::Yaml => print!("{}", sampan_manifests::yaml::to_text(&list)?),
+        _ => {
+            let mut table = Table::new(["BACKUP", "TIME", "AGE", "SCHEDULE", "CLAIM UID"]);
+            for backup in &backups {
+                let tag = |prefix| terminal::printable(tags::value(&backup.tags, prefix).unwrap_or("<none>"));
+                let (id, age) = (
+                    terminal::printable(backup.short_id()),
+                    Moment::now().since(&backup.time()),
+                );
+                table.row([id, backup.time(), age, tag(tags::SCHEDULE), tag(tags::CLAIM)]);
+            }
+            print!("{}", table.to_text(true));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the backups of a claim, the oldest first.
+pub async fn backups(source: &Source, flags: &RepositoryArgs, session: &Session) -> Result<Vec<Backup>> {
+    let name = format!(
+        "{}-list",
+        derived_name(&source.claim, &rand::random::<u64>().to_string())
+    );
+    let Access { repository, secret } = flags.access_to(source, &name, session).await?;
+    let pod = json_view::read::<Repository>(&repository)?.pod(&source.path(), SCRIPT, &[]);
+    let mut manifest = job::once(&name, "list", pod);
+    manifest["spec"]["activeDeadlineSeconds"] = JOB_SECONDS.into();
+    manifest["spec"]["ttlSecondsAfterFinished"] = JOB_SECONDS.into();
+    let job = create_with_secret(&manifest, secret.as_ref(), session).await?;
+    let output = output(&job, session).await;
+    session.delete(in_background(&job)).await?;
+    let url = sampan_manifests::doc::text(&repository, "/url");
+    let output = output.with_context(|| format!("cannot read the backups in {url}/{}", source.path()))?;
+    let line = output.lines().rfind(|line| line.starts_with('[') || *line == "null");
+    let backups = serde_json::from_str::<Option<Vec<Backup>>>(line.unwrap_or_default());
+    let mut backups = backups.context("restic has printed no list")?.unwrap_or_default();
+    backups.sort_by_key(Backup::timestamp);
+    Ok(backups)
+}
+
+/// Creates an object, and before it a Secret that goes with it.
+pub async fn create_with_secret(manifest: &Value, secret: Option<&Value>, session: &Session) -> Result<Doc> {
+    let create = async |value| -> Result<Doc> {
+        let written = session.create(value, WriteOptions::default()).await?;
+        written.warn();
+        written.object.context("the server has returned no object")
+    };
+    let Some(secret) = secret else {
+        return create(manifest).await;
+    };
+    let secret = create(secret).await?;
+    let created = create(manifest).await;
+    match &created {
+        Ok(owner) => controller::adopt_secret(owner, secret.name(), session).await?,
+        Err(_) => drop(session.delete(in_background(&secret)).await?),
+    }
+    created
+}
+
+/// Waits for the end of a Job, and returns its log.
+async fn output(job: &Doc, session: &Session) -> Result<String> {
+    let (mut waiting, began) = (Waiting::new("reading the repository"), Instant::now());
+    let of_job = Selection::within("pods", job.namespace()).with_labels(format!("job-name={}", job.name()));
+    let pod = loop {
+        let pod = session.list(&of_job).await?.objects.pop();
+        match (
+            job::state(
+                &session.get(&job.key()).await?.value,
+                pod.as_ref().map(|pod| &pod.value),
+            ),
+            pod,
+        ) {
+            (State::Succeeded(_), Some(pod)) => break pod,
+            (State::Failed(cause), _) if cause.contains("does not exist") => {
+                bail!(
+                    "there are none: check the namespace and the name of the claim, and the URL. restic says: {cause}"
+                )
+            }
+            (State::Failed(cause), _) if cause.contains("wrong password") => {
+                bail!("they are encrypted with another key")
+            }
+            (State::Failed(cause), _) => bail!("{cause}"),
+            (_, None) if began.elapsed() > POD_TIMEOUT => bail!("restic's pod is refused: `sampan events` says why"),
+            (State::Waiting(cause), _) if cause.contains("Image") || cause.starts_with("CreateContainer") => {
+                bail!("restic's pod does not start: {cause}")
+            }
+            (State::Waiting(cause), _) if cause.starts_with("Unschedulable") => waiting.pause(&cause).await,
+            _ => waiting.pause("").await,
+        }
+    };
+    let request = LogsRequest {
+        namespace: pod.namespace().to_owned(),
+        pod: pod.name().to_owned(),
+        container: job::CONTAINER.to_owned(),
+        ..LogsRequest::default()
+    };
+    let (mut log, mut bytes) = (session.logs(request).await?, Vec::new());
+    while let Some(chunk) = log.next().await? {
+        bytes.extend(chunk);
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}

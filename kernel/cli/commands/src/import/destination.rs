@@ -1,0 +1,303 @@
+//! Copies the objects of a plan into a Sampan cluster.
+//!
+//! It keeps no record: each run compares with what the cluster has, so an interrupted one is simply repeated. A workload is held
+//! back by not being created.
+mod stages;
+mod write;
+
+use super::{
+    item::{Item, Mode, Outcome},
+    plan::{Plan, Section},
+    rules,
+};
+use anyhow::{Result, bail, ensure};
+use futures::{StreamExt, stream};
+use indicatif::ProgressBar;
+use sampan_api::{Key, pod_model::cidr, rpc::Selection};
+use sampan_manifests::{
+    custom_kinds,
+    doc::{Doc, list},
+};
+use sampan_output::{progress, terminal};
+use sampan_session::{Session, failure};
+use serde_json::{Value, json};
+use stages::Stage;
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
+
+/// The objects that are written at a time.
+const CONCURRENT_WRITES: usize = 16;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The Sampan cluster.
+pub struct Destination {
+    session: Session,
+    nodes: Vec<Doc>,
+    /// The uid of the namespace `kube-system`, which tells clusters apart.
+    id: String,
+}
+
+/// One run of [`Destination::copy`].
+struct Run<'a> {
+    session: &'a Session,
+    plan: &'a mut Plan,
+    overwrites: bool,
+    /// The uids in the new cluster, by the positions of the items.
+    uids: HashMap<usize, String>,
+    /// The items whose owners did not all exist when they were written.
+    orphans: Vec<usize>,
+    bar: ProgressBar,
+}
+
+impl Destination {
+    /// # Errors
+    /// If the cluster does not answer.
+    pub async fn open(session: Session) -> Result<Self> {
+        let id = session
+            .get(&Key::new("namespaces", "", "kube-system"))
+            .await?
+            .uid()
+            .to_owned();
+        let nodes = session.list(&Selection::of("nodes")).await?.objects;
+        Ok(Destination { session, nodes, id })
+    }
+
+    pub fn nodes(&self) -> Vec<Value> {
+        self.nodes.iter().map(|node| node.value.clone()).collect()
+    }
+
+    /// Copies all objects that move and are not held back, and notes the outcomes in the plan.
+    ///
+    /// # Errors
+    /// If the source is this cluster, the cluster stops answering, or it has refused objects.
+    pub async fn copy(&self, plan: &mut Plan, holds: bool, overwrites: bool, timeout: Duration) -> Result<()> {
+        let is_source = plan
+            .find("namespace/kube-system")
+            .is_some_and(|own| own.text("/metadata/uid") == self.id);
+        ensure!(
+            !is_source,
+            "the current context is the source itself: select the new cluster with --context"
+        );
+        self.keep_addresses(plan).await?;
+        rules::check_nodes(plan);
+        for item in plan.items.iter().filter(|item| item.moves()) {
+            custom_kinds::register_definition(&item.object);
+        }
+        let stages = stages::of(plan);
+        let total = stages.values().map(Vec::len).sum::<usize>();
+        let mut run = Run {
+            session: &self.session,
+            plan,
+            overwrites,
+            uids: HashMap::new(),
+            orphans: Vec::new(),
+            bar: progress::items("copying", total as u64),
+        };
+        let mut copied = Ok(());
+        for (stage, items) in &stages {
+            copied = run.stage(*stage, items, holds, timeout).await;
+            if copied.is_err() {
+                break;
+            }
+        }
+        if copied.is_ok() {
+            copied = run.finish(stages.get(&Stage::Custom).filter(|_| !holds)).await;
+        }
+        run.bar.finish_and_clear();
+        copied?;
+        match plan.select(|item| item.outcome == Some(Outcome::Failed)).len() {
+            0 => Ok(()),
+            count => bail!("the cluster has refused {count} objects: correct the causes, and repeat the command"),
+        }
+    }
+
+    /// Adds a ServiceCIDR if the cluster was installed with another range than the source.
+    async fn keep_addresses(&self, plan: &mut Plan) -> Result<()> {
+        let known = self
+            .session
+            .list(&Selection::of("servicecidrs.networking.k8s.io"))
+            .await?
+            .objects;
+        let known = known.iter().flat_map(|range| list(&range.value, "/spec/cidrs"));
+        let known = Vec::from_iter(known.filter_map(|range| cidr::parse(range.as_str()?)));
+        let addresses = rules::service_addresses(plan);
+        let outside = Vec::from_iter(
+            addresses
+                .iter()
+                .filter(|address| !known.iter().any(|range| range.contains(*address))),
+        );
+        let needed = plan
+            .service_ranges
+            .iter()
+            .filter(|range| outside.iter().any(|address| range.contains(*address)));
+        let needed = Vec::from_iter(needed.map(ToString::to_string));
+        if !needed.is_empty() {
+            let range = json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "imported"}, "spec": {"cidrs": needed}});
+            let at = plan.add(range, Mode::Create);
+            let message = "The cluster has another range for Services. It gets the old one too, so that the Services keep their addresses.";
+            plan.translated(
+                at,
+                message,
+                "The Services `kubernetes` and `kube-dns` have new addresses: correct settings that name the old ones.",
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Run<'_> {
+    async fn stage(&mut self, stage: Stage, items: &[usize], holds: bool, timeout: Duration) -> Result<()> {
+        let items = Vec::from_iter(
+            items
+                .iter()
+                .copied()
+                .filter(|at| self.plan.items[*at].held_by.is_empty()),
+        );
+        if stage >= Stage::WebhookPods && !holds {
+            // An operator must find its objects with their owners.
+            self.adopt().await?;
+        }
+        if stage == Stage::Webhooks && !holds {
+            self.await_webhooks(&items, timeout).await?;
+        }
+        self.write(&items, holds && stage >= Stage::WebhookPods, stage == Stage::Routes)
+            .await
+    }
+
+    /// Writes some items. A dry run only asks whether the cluster would take them.
+    async fn write(&mut self, items: &[usize], is_dry: bool, is_ordered: bool) -> Result<()> {
+        let writes = stream::iter(items).map(async |at| {
+            let (owners, lacks_owners) = self.owners(&self.plan.items[*at]);
+            let written = write::item(&self.plan.items[*at], owners, is_dry, self.overwrites, self.session).await;
+            self.bar.inc(1);
+            (*at, lacks_owners, written)
+        });
+        let mut writes = writes.buffered(if is_ordered { 1 } else { CONCURRENT_WRITES });
+        let mut results = Vec::new();
+        while let Some((at, lacks_owners, written)) = writes.next().await {
+            match written {
+                Err(error) if failure::is_unreachable(&error) => {
+                    return Err(error.context("the import is incomplete: repeat the command"));
+                }
+                written => results.push((at, lacks_owners, written)),
+            }
+        }
+        drop(writes);
+        for (at, lacks_owners, written) in results {
+            self.record(at, lacks_owners, written);
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, at: usize, lacks_owners: bool, written: Result<write::Written>) {
+        let (outcome, refusal) = match written {
+            Ok(written) => {
+                let is_own = written.outcome != Outcome::Differs;
+                self.orphans.extend(
+                    (is_own && !written.uid.is_empty() && (lacks_owners || written.lacks_owners)).then_some(at),
+                );
+                self.uids.extend((!written.uid.is_empty()).then_some((at, written.uid)));
+                for warning in written.warnings {
+                    rules::note_warning(self.plan, at, &warning);
+                }
+                (written.outcome, String::new())
+            }
+            Err(error) => (Outcome::Failed, failure::words(&error)),
+        };
+        self.plan.items[at].outcome = Some(outcome);
+        if outcome == Outcome::Failed {
+            self.plan.note(Section::Failed, at, &refusal, "");
+        }
+        if matches!(outcome, Outcome::Failed | Outcome::Differs) {
+            rules::not_copied(self.plan, at, outcome);
+        }
+    }
+
+    /// Returns an item's owners with their new uids, and whether some that move do not exist yet. Other owners are dropped, or the
+    /// garbage collector would delete the object.
+    fn owners(&self, item: &Item) -> (Vec<Value>, bool) {
+        let (mut owners, mut lacks_owners) = (Vec::new(), false);
+        for reference in item.list("/metadata/ownerReferences") {
+            let Some(owner) = self.plan.owner(reference).filter(|at| self.plan.items[*at].moves()) else {
+                continue;
+            };
+            let Some(uid) = self.uids.get(&owner) else {
+                lacks_owners = true;
+                continue;
+            };
+            let mut reference = reference.clone();
+            reference["uid"] = uid.as_str().into();
+            owners.push(reference);
+        }
+        (owners, lacks_owners)
+    }
+
+    /// Gives objects the owners that were created after them.
+    async fn adopt(&mut self) -> Result<()> {
+        for at in std::mem::take(&mut self.orphans) {
+            let (owners, lacks_owners) = self.owners(&self.plan.items[at]);
+            match write::owners(&self.plan.items[at], owners, self.session).await {
+                Err(error) if failure::is_unreachable(&error) => return Err(error),
+                Err(error) => self.plan.note(
+                    Section::Attention,
+                    at,
+                    &format!("It has not got its owners: {}", failure::words(&error)),
+                    "Repeat the command.",
+                ),
+                Ok(()) => self.orphans.extend(lacks_owners.then_some(at)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the Services of webhooks have endpoints, since the webhooks are to see the creation of the other workloads.
+    async fn await_webhooks(&mut self, webhooks: &[usize], timeout: Duration) -> Result<()> {
+        let began = Instant::now();
+        for at in webhooks {
+            for (namespace, name) in stages::services_of(&self.plan.items[*at]) {
+                let slices = Selection::within("endpointslices.discovery.k8s.io", &namespace);
+                let slices = slices.with_labels(format!("kubernetes.io/service-name={name}"));
+                let is_ready = |slice: &Doc| {
+                    list(&slice.value, "/endpoints")
+                        .iter()
+                        .any(|one| one["conditions"]["ready"] != false)
+                };
+                let mut is_told = false;
+                while !self.session.list(&slices).await?.objects.iter().any(is_ready) {
+                    if began.elapsed() >= timeout {
+                        let message = format!(
+                            "The Service {namespace}/{name} of this webhook has no ready pod, so the webhook may not have seen the workloads."
+                        );
+                        self.plan.note(Section::Attention, *at, &message, "See `sampan status`. Once the pod runs, repeat the command, and restart the workloads that the webhook changes.");
+                        break;
+                    }
+                    if !std::mem::replace(&mut is_told, true) {
+                        self.bar.suspend(|| {
+                            terminal::note(&format!(
+                                "waiting for a pod of the webhook's Service {namespace}/{name}"
+                            ))
+                        });
+                    }
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats the custom objects that have failed, as their conversion webhook may run by now, and sets the last owners.
+    async fn finish(&mut self, custom: Option<&Vec<usize>>) -> Result<()> {
+        let has_failed = |at: &usize| self.plan.items[*at].outcome == Some(Outcome::Failed);
+        let failed = Vec::from_iter(custom.into_iter().flatten().copied().filter(has_failed));
+        let ids = Vec::from_iter(failed.iter().map(|at| self.plan.items[*at].id.clone()));
+        self.plan.findings.retain(|finding, about| {
+            about.retain(|id| finding.section != Section::Failed || !ids.contains(id));
+            finding.section != Section::Failed || !about.is_empty()
+        });
+        self.write(&failed, false, false).await?;
+        self.adopt().await
+    }
+}

@@ -1,0 +1,101 @@
+//! The order in which objects are copied. Restrictions come before what they protect, and workloads after all that they use.
+use crate::import::{item::Item, plan::Plan};
+use sampan_manifests::doc::text;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// Namespaces, kinds, classes and the cluster's settings.
+    Foundations,
+    /// The Secrets with tokens need these.
+    Accounts,
+    /// A volume comes before its claim, which would otherwise get a new one.
+    Volumes,
+    /// A Service with a fixed address or port comes before any that gets a free one.
+    FixedServices,
+    Others,
+    Custom,
+    /// Of two routes for one path the older wins, so they are created one by one, in their old order.
+    Routes,
+    /// The objects of the stages before have passed these policies once, and may predate them.
+    Policies,
+    /// The workloads that serve webhooks or extend the API.
+    WebhookPods,
+    Webhooks,
+    Workloads,
+}
+
+/// Returns the namespaces and names of the Services that the API server calls for an object.
+pub fn services_of(item: &Item) -> BTreeSet<(String, String)> {
+    let webhooks = item
+        .list("/webhooks")
+        .iter()
+        .map(|webhook| &webhook["clientConfig"]["service"]);
+    let others = match item.kind() {
+        "APIService" => Some(item.at("/spec/service")),
+        "CustomResourceDefinition" => Some(item.at("/spec/conversion/webhook/clientConfig/service")),
+        _ => None,
+    };
+    let services = webhooks.chain(others).filter(|service| service.is_object());
+    services
+        .map(|service| {
+            (
+                text(service, "/namespace").to_owned(),
+                text(service, "/name").to_owned(),
+            )
+        })
+        .collect()
+}
+
+fn stage(item: &Item) -> Stage {
+    match item.kind() {
+        "Namespace"
+        | "CustomResourceDefinition"
+        | "ServiceCIDR"
+        | "Plugin"
+        | "Node"
+        | "PriorityClass"
+        | "RuntimeClass"
+        | "StorageClass"
+        | "CSIDriver"
+        | "VolumeAttributesClass"
+        | "IngressClass" => Stage::Foundations,
+        "ServiceAccount" | "NetworkPolicy" | "Role" | "ClusterRole" => Stage::Accounts,
+        "PersistentVolume" => Stage::Volumes,
+        "Service" if !item.text("/spec/clusterIP").is_empty() => Stage::FixedServices,
+        "Ingress" => Stage::Routes,
+        "" if item.group() == "gateway.networking.k8s.io" && item.text("/kind").ends_with("Route") => Stage::Routes,
+        "" => Stage::Custom,
+        "ResourceQuota" | "LimitRange" => Stage::Policies,
+        kind if kind.contains("AdmissionPolicy") => Stage::Policies,
+        "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration" | "APIService" => Stage::Webhooks,
+        _ if item.is_workload() => Stage::Workloads,
+        _ => Stage::Others,
+    }
+}
+
+/// Returns the positions of the items that move, by stage.
+pub fn of(plan: &Plan) -> BTreeMap<Stage, Vec<usize>> {
+    let called = plan.items.iter().filter(|item| item.moves()).flat_map(services_of);
+    let mut early = BTreeSet::new();
+    for (namespace, name) in BTreeSet::from_iter(called) {
+        let service = plan.find(&format!("service/{namespace}/{name}"));
+        early.extend(
+            service
+                .map(|service| plan.workloads(|workload| service.selects(workload)))
+                .unwrap_or_default(),
+        );
+    }
+    let mut stages = BTreeMap::<_, Vec<_>>::new();
+    for at in plan.select(Item::moves) {
+        let stage = match stage(&plan.items[at]) {
+            Stage::Workloads if early.contains(&at) => Stage::WebhookPods,
+            stage => stage,
+        };
+        stages.entry(stage).or_default().push(at);
+    }
+    if let Some(routes) = stages.get_mut(&Stage::Routes) {
+        routes.sort_by_key(|at| plan.items[*at].text("/metadata/creationTimestamp"));
+    }
+    stages
+}

@@ -1,0 +1,194 @@
+//! Writes one object of an import, unless the cluster has it already.
+use crate::import::{
+    compare,
+    item::{Item, Mode, Outcome},
+};
+use anyhow::{Context, Result};
+use sampan_api::{Key, Reason, rpc};
+use sampan_manifests::{
+    custom_kinds,
+    doc::{Doc, list},
+};
+use sampan_session::{Session, WriteOptions, failure};
+use serde_json::{Value, json};
+
+pub struct Written {
+    pub outcome: Outcome,
+    /// It is empty if the object does not exist.
+    pub uid: String,
+    /// Whether the object was there before, without some of its owners.
+    pub lacks_owners: bool,
+    pub warnings: Vec<String>,
+}
+
+fn key(item: &Item) -> Result<Key> {
+    let kind = custom_kinds::of_manifest(item.text("/apiVersion"), item.text("/kind"))?;
+    Ok(Key::new(kind.resource, item.namespace(), item.name()))
+}
+
+fn lacked(owners: Vec<Value>, stored: &Doc) -> Vec<Value> {
+    let known = list(&stored.value, "/metadata/ownerReferences");
+    owners
+        .into_iter()
+        .filter(|owner| !known.iter().any(|one| one["uid"] == owner["uid"]))
+        .collect()
+}
+
+/// Writes an item. A dry run changes nothing, and does not ask admission, whose webhooks do not run yet.
+pub async fn item(
+    item: &Item,
+    owners: Vec<Value>,
+    is_dry: bool,
+    overwrites: bool,
+    session: &Session,
+) -> Result<Written> {
+    let key = key(item)?;
+    let mut stored = session.find(&key).await?;
+    let mut written = Written {
+        outcome: Outcome::Waits,
+        uid: String::new(),
+        lacks_owners: false,
+        warnings: Vec::new(),
+    };
+    if stored.is_none() && is_dry {
+        return Ok(written);
+    }
+    if stored.is_none() && item.mode != Mode::Patch {
+        match session.create(&whole(item, &owners), WriteOptions::default()).await {
+            // A controller was faster.
+            Err(error) if failure::reason(&error) == Some(Reason::AlreadyExists) => stored = session.find(&key).await?,
+            Err(error) => return Err(error),
+            Ok(created) => {
+                (stored, written.outcome, written.warnings) = (created.object, Outcome::Created, created.warnings)
+            }
+        }
+    }
+    let stored = stored.context("the cluster does not have it")?;
+    if written.outcome != Outcome::Created {
+        written.outcome = update(item, &owners, &stored, overwrites && !is_dry, session).await?;
+    }
+    if written.outcome != Outcome::Differs {
+        copy_status(item, &stored, session).await?;
+    }
+    stored.uid().clone_into(&mut written.uid);
+    written.lacks_owners = !lacked(owners, &stored).is_empty();
+    Ok(written)
+}
+
+/// Returns the object to create. Its field managers let Helm and other users of server-side apply go on without conflicts.
+fn whole(item: &Item, owners: &[Value]) -> Value {
+    let mut object = item.manifest();
+    let managers = item
+        .list("/metadata/managedFields")
+        .iter()
+        .filter(|entry| entry["subresource"] != "status");
+    for (field, values) in [
+        ("ownerReferences", owners.to_vec()),
+        ("managedFields", managers.cloned().collect()),
+    ] {
+        if !values.is_empty() {
+            object["metadata"][field] = values.into();
+        }
+    }
+    object
+}
+
+async fn update(item: &Item, owners: &[Value], stored: &Doc, overwrites: bool, session: &Session) -> Result<Outcome> {
+    let patch = match item.mode {
+        Mode::Patch => Some(item.manifest()).filter(|patch| !compare::covers(&stored.value, patch)),
+        Mode::Complete => Some(compare::missing(&item.manifest(), &stored.value)).filter(|patch| !patch.is_null()),
+        Mode::Create => None,
+    };
+    let mut outcome = Outcome::Existed;
+    let mut stored = stored.clone();
+    if let Some(patch) = patch {
+        let merged = session.merge(&stored.key(), &patch, 0).await?;
+        outcome = if merged.outcome == rpc::write_response::Outcome::Unchanged {
+            outcome
+        } else {
+            Outcome::Changed
+        };
+        stored = merged.object.unwrap_or(stored);
+    }
+    if item.mode == Mode::Patch || compare::is_same(item, &stored.value) {
+        return Ok(outcome);
+    }
+    if !overwrites || item.kind().starts_with("PersistentVolume") {
+        return Ok(Outcome::Differs);
+    }
+    match item.mode {
+        Mode::Create => session.replace(&whole(item, owners), WriteOptions::default()).await?,
+        _ => session.merge(&stored.key(), &item.manifest(), 0).await?,
+    };
+    Ok(Outcome::Changed)
+}
+
+/// Copies a status that is a record, and cannot be observed again: that of a finished Job, or of an operator's object.
+async fn copy_status(item: &Item, stored: &Doc, session: &Session) -> Result<()> {
+    let is_wanted = match item.kind() {
+        "Job" => item.is_finished() && !Item::new(stored.value.clone()).is_finished(),
+        "" => item.group() != "gateway.networking.k8s.io" && stored.at("/status").is_null(),
+        _ => false,
+    };
+    let mut status = item.at("/status").clone();
+    if !is_wanted || !status.is_object() {
+        return Ok(());
+    }
+    // Generations begin anew. A status that was behind its object stays so.
+    let renumber = |holder: &mut Value| {
+        if let Some(observed) = holder
+            .get_mut("observedGeneration")
+            .filter(|observed| observed.is_number())
+        {
+            *observed = if observed == item.at("/metadata/generation") {
+                stored.at("/metadata/generation").clone()
+            } else {
+                0.into()
+            };
+        }
+    };
+    renumber(&mut status);
+    status
+        .get_mut("conditions")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+        .for_each(renumber);
+    let mut request = rpc::PatchRequest {
+        key: Some((&stored.key()).into()),
+        r#type: rpc::PatchType::Merge.into(),
+        patch: json!({"status": status}).to_string().into(),
+        status: true,
+        ..rpc::PatchRequest::default()
+    };
+    match session.patch(request.clone()).await {
+        // The kind has no subresource for its status.
+        Err(error) if failure::is_not_found(&error) => {
+            request.status = false;
+            session.patch(request).await
+        }
+        patched => patched,
+    }
+    .map(drop)
+    .context("cannot copy its status")
+}
+
+/// Adds the owners that an existing object lacks.
+pub async fn owners(item: &Item, owners: Vec<Value>, session: &Session) -> Result<()> {
+    let key = key(item)?;
+    loop {
+        let stored = session.get(&key).await?;
+        let lacked = lacked(owners.clone(), &stored);
+        if lacked.is_empty() {
+            return Ok(());
+        }
+        let all = [list(&stored.value, "/metadata/ownerReferences"), &lacked].concat();
+        match session
+            .merge(&key, &json!({"metadata": {"ownerReferences": all}}), stored.revision())
+            .await
+        {
+            Err(error) if failure::reason(&error) == Some(Reason::Conflict) => {}
+            merged => return merged.map(drop),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Reads and writes exports. The export of a whole cluster is larger than a file of manifests may be, so it is parsed in pieces.
+use anyhow::{Context, Result, bail, ensure};
+use sampan_manifests::{
+    doc::text,
+    manifest::{self, ManifestError},
+};
+use sampan_session::atomic_file::AtomicFile;
+use serde_json::Value;
+use std::{
+    fs::{self, File},
+    io::{self, BufWriter, Read, Write},
+    path::{Path, PathBuf},
+};
+
+/// The limit of a file, in bytes.
+const MAX_BYTES: u64 = 1 << 30;
+
+/// A file up to this size is parsed whole, so that errors have their exact place.
+const WHOLE_BYTES: usize = 4 << 20;
+
+const MAX_DEPTH: usize = 32;
+
+/// The file of `--save`. Only its owner may read it.
+pub struct Saved(AtomicFile);
+
+impl Saved {
+    /// # Errors
+    /// If the file exists, or cannot be created.
+    pub fn begin(path: &Path) -> Result<Self> {
+        ensure!(
+            !path.exists(),
+            "{} exists: remove it, or give --save another name",
+            path.display()
+        );
+        Ok(Saved(AtomicFile::begin(path, ".sampan-import", false)?))
+    }
+
+    /// Writes a List with one object on each line.
+    pub fn finish(mut self, objects: &[Value]) -> Result<()> {
+        let write = |file: &mut File| -> io::Result<()> {
+            let mut file = BufWriter::new(file);
+            write!(file, r#"{{"apiVersion": "v1", "kind": "List", "items": ["#)?;
+            for (at, object) in objects.iter().enumerate() {
+                write!(file, "{}\n{object}", if at == 0 { "" } else { "," })?;
+            }
+            writeln!(file, "\n]}}")?;
+            file.flush()
+        };
+        let cannot = self.0.cannot();
+        write(self.0.file()).context(cannot)?;
+        self.0.keep()
+    }
+}
+
+/// Returns the objects of files, of directories with their subdirectories, and of stdin.
+///
+/// # Errors
+/// The first file that is unreadable or malformed.
+pub fn read_exports(paths: &[PathBuf]) -> Result<Vec<Value>> {
+    let mut objects = Vec::new();
+    for path in paths {
+        read_path(path, 0, &mut objects)?;
+    }
+    ensure!(!objects.is_empty(), "the export has no objects");
+    Ok(objects)
+}
+
+fn read_path(path: &Path, depth: usize, objects: &mut Vec<Value>) -> Result<()> {
+    let cannot = || format!("cannot read {}", path.display());
+    if path == Path::new("-") {
+        return read_file(io::stdin().lock(), "STDIN", objects);
+    }
+    if !path.is_dir() {
+        return read_file(
+            File::open(path).with_context(cannot)?,
+            &path.display().to_string(),
+            objects,
+        );
+    }
+    ensure!(depth < MAX_DEPTH, "{} is nested too deeply", path.display());
+    let entries = fs::read_dir(path).with_context(cannot)?.map(|entry| Ok(entry?.path()));
+    let mut entries = entries.collect::<io::Result<Vec<_>>>().with_context(cannot)?;
+    entries.sort();
+    let is_manifest = |path: &Path| {
+        path.extension().is_some_and(|end| {
+            ["yaml", "yml", "json"]
+                .iter()
+                .any(|known| end.eq_ignore_ascii_case(known))
+        })
+    };
+    entries.retain(|entry| is_manifest(entry) || (entry.is_dir() && !entry.is_symlink()));
+    entries
+        .iter()
+        .try_for_each(|entry| read_path(entry, depth + 1, objects))
+}
+
+fn read_file(file: impl Read, name: &str, objects: &mut Vec<Value>) -> Result<()> {
+    let mut bytes = Vec::new();
+    file.take(MAX_BYTES + 1)
+        .read_to_end(&mut bytes)
+        .with_context(|| format!("cannot read {name}"))?;
+    ensure!(
+        bytes.len() as u64 <= MAX_BYTES,
+        "{name} is larger than 1 GiB: leave out the events, or split it"
+    );
+    let text = manifest::decode(bytes).with_context(|| name.to_owned())?;
+    let text = text.trim_start_matches('\u{FEFF}');
+    let first = objects.len();
+    if text.len() <= WHOLE_BYTES {
+        take(name, text, objects)?;
+    } else if text.trim_start().starts_with('{') {
+        for value in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
+            let mut value = value.with_context(|| format!("{name} is not valid JSON"))?;
+            match value.get_mut("items").map(Value::take) {
+                Some(Value::Array(items)) => objects.extend(items),
+                _ => objects.push(value),
+            }
+        }
+    } else {
+        for (line, piece) in pieces(text) {
+            take(&format!("{name}, from line {line}"), &piece, objects)?;
+        }
+    }
+    objects[first..].iter().try_for_each(|object| check(object, name))
+}
+
+fn take(name: &str, text: &str, objects: &mut Vec<Value>) -> Result<(), ManifestError> {
+    let mut manifests = Vec::new();
+    manifest::take(name, text, &mut manifests)?;
+    objects.extend(manifests.into_iter().map(|manifest| manifest.value));
+    Ok(())
+}
+
+/// Checks what all rules rely on.
+fn check(object: &Value, file: &str) -> Result<()> {
+    let (kind, name) = (text(object, "/kind"), text(object, "/metadata/name"));
+    if kind.is_empty() || name.is_empty() || text(object, "/apiVersion").is_empty() {
+        bail!(
+            "{file} has an object without apiVersion, kind or metadata.name, of the kind {kind:?}: is it an export of a cluster?"
+        );
+    }
+    let is_map = |value: &Value| value.is_null() || value.is_object();
+    let fields = [
+        &object["metadata"]["labels"],
+        &object["metadata"]["annotations"],
+        &object["spec"],
+    ];
+    let is_custom = sampan_api::definition::is_custom_kind(text(object, "/apiVersion"), kind);
+    let is_valid = fields[..fields.len() - usize::from(is_custom)]
+        .iter()
+        .all(|field| is_map(field));
+    ensure!(
+        is_valid,
+        "{file}: the labels, the annotations and the spec of the {kind} {name} must be maps"
+    );
+    Ok(())
+}
+
+/// Splits YAML into its documents, and a List as kubectl prints it into its items. Each piece comes with its first line.
+pub(super) fn pieces(text: &str) -> Vec<(usize, String)> {
+    let (mut all, mut document, mut is_in_items) = (Vec::<(usize, String)>::new(), (1, String::new()), false);
+    for (line, number) in text.lines().zip(1..) {
+        let is_inner = line.is_empty() || line.starts_with([' ', '#']);
+        if is_in_items && let Some(first) = line.strip_prefix("- ") {
+            all.push((number, format!("  {first}\n")));
+        } else if is_in_items
+            && is_inner
+            && let Some((_, item)) = all.last_mut().filter(|item| item.0 > document.0)
+        {
+            item.extend([line, "\n"]);
+        } else if line.trim_end() == "---" || line.starts_with("--- ") {
+            all.push(std::mem::replace(&mut document, (number, format!("{line}\n"))));
+            is_in_items = false;
+        } else {
+            is_in_items = line.trim_end() == "items:";
+            document.1.extend([line, "\n"]);
+        }
+    }
+    all.push(document);
+    all
+}

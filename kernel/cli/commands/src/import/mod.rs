@@ -1,0 +1,23 @@
+//! The work of `sampan import`.
+//!
+//! `source` and `export` read the old cluster's objects. The rules in `rules` turn them into a [`Plan`] without any I/O. `report`
+//! prints the plan, `folder` writes its manifests, and `destination` carries it out.
+mod compare;
+mod destination;
+mod export;
+mod folder;
+mod item;
+mod plan;
+mod report;
+mod rules;
+mod source;
+#[cfg(test)]
+mod tests;
+
+pub use destination::Destination;
+pub use export::{Saved, read_exports};
+pub use folder::{check_folder, write_folder};
+pub use plan::{Keep, Options, Plan};
+pub use report::{report_json, report_text};
+pub use rules::plan;
+pub use source::read_cluster;

@@ -1,0 +1,145 @@
+//! Turns Cilium's pools into those of the plugin `load-balancer`, and lets each Service keep its external address.
+use crate::import::{
+    item::{Item, Mode},
+    plan::{Plan, Section},
+};
+use sampan_manifests::doc::text;
+use serde_json::{Map, Value, json};
+
+const REQUESTS: [&str; 3] = ["lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips", "sampan.dev/addresses"];
+
+/// Returns the external addresses of a Service that are not those of nodes.
+pub fn pool_addresses(plan: &Plan, service: &Item) -> Vec<String> {
+    let nodes = plan.items.iter().filter(|item| item.kind() == "Node");
+    let of_nodes = Vec::from_iter(
+        nodes
+            .flat_map(|node| node.list("/status/addresses"))
+            .map(|address| text(address, "/address")),
+    );
+    let has_pools = plan
+        .items
+        .iter()
+        .any(|item| is_pool(item) || item.is("metallb.io", "IPAddressPool") || item.name().contains("kube-vip"));
+    let addresses = service
+        .list("/status/loadBalancer/ingress")
+        .iter()
+        .filter_map(|entry| entry["ip"].as_str());
+    addresses
+        .filter(|address| has_pools && !of_nodes.contains(address))
+        .map(str::to_owned)
+        .collect()
+}
+
+fn is_pool(item: &Item) -> bool {
+    item.is("cilium.io", "CiliumLoadBalancerIPPool") && item.at("/spec/disabled") != true
+}
+
+fn pool(item: &Item, is_announced: bool) -> Value {
+    let range = |block: &Value| match (text(block, "/start"), text(block, "/stop")) {
+        ("", _) => text(block, "/cidr").to_owned(),
+        (start, "") => format!("{start}-{start}"),
+        (start, stop) => format!("{start}-{stop}"),
+    };
+    let addresses = Vec::from_iter(
+        item.list("/spec/blocks")
+            .iter()
+            .chain(item.list("/spec/cidrs"))
+            .map(range),
+    );
+    json!({"addresses": addresses, "announce": is_announced, "autoAssign": is_for_all(item.at("/spec/serviceSelector"))})
+}
+
+fn is_for_all(selector: &Value) -> bool {
+    selector.as_object().is_none_or(Map::is_empty)
+}
+
+pub fn apply(plan: &mut Plan) {
+    let announcements = plan.select(|item| item.is("cilium.io", "CiliumL2AnnouncementPolicy"));
+    let (mut config, pools) = (Map::new(), plan.select(is_pool));
+    for at in &pools {
+        let translated = pool(&plan.items[*at], !announcements.is_empty());
+        if translated["autoAssign"] == false {
+            let message = "Sampan's pools have no selector. A new Service gets an address of this one only if it asks, and any Service may ask.";
+            plan.note(
+                Section::Attention,
+                *at,
+                message,
+                "Give new Services the annotation metallb.io/address-pool with the pool's name.",
+            );
+        }
+        config.entry("pools").or_insert(json!({}))[plan.items[*at].name()] = translated;
+        plan.translated(*at, "The pool becomes one of the plugin `load-balancer`.", "");
+    }
+    let balancers =
+        plan.select(|item| item.moves() && item.kind() == "Service" && item.text("/spec/type") == "LoadBalancer");
+    let is_partial = |at: &usize| {
+        let policy = &plan.items[*at];
+        !is_for_all(policy.at("/spec/serviceSelector")) || !policy.list("/spec/interfaces").is_empty()
+    };
+    if let Some(at) = announcements.first().filter(|_| {
+        announcements
+            .iter()
+            .all(|at| !is_for_all(plan.items[*at].at("/spec/serviceSelector")))
+    }) {
+        plan.hold(
+            *at,
+            &balancers,
+            "Cilium announces only some Services on the local network. Sampan announces all addresses of a pool.",
+            "Give the other Services loadBalancerSourceRanges.",
+        );
+    } else if let Some(at) = announcements.iter().find(|at| is_partial(at)) {
+        plan.note(
+            Section::Attention,
+            *at,
+            "Sampan announces an address on the interface that is in its network, whatever the policy names.",
+            "",
+        );
+    }
+    for at in plan.select(|item| item.group() == "cilium.io" && item.text("/kind").starts_with("CiliumBGP")) {
+        plan.fails(
+            at,
+            "Sampan does not speak BGP.",
+            "Route the pools to the nodes, or install MetalLB.",
+        );
+    }
+    if plan
+        .items
+        .iter()
+        .any(|item| item.moves() && item.is("metallb.io", "IPAddressPool"))
+    {
+        config.insert("requireClass".to_owned(), true.into());
+    }
+    for at in balancers.into_iter().filter(|_| !pools.is_empty()) {
+        keep_address(plan, at);
+    }
+    if !config.is_empty() {
+        let kind = sampan_api::kinds::all().iter().find(|kind| kind.kind == "Plugin");
+        let plugin = json!({"apiVersion": kind.map(|kind| kind.api_version), "kind": "Plugin", "metadata": {"name": "load-balancer"}, "spec": {"config": config}});
+        let at = plan.add(plugin, Mode::Patch);
+        plan.translated(
+            at,
+            "The plugin `load-balancer` gets the pools of Cilium, or leaves Services to MetalLB.",
+            "",
+        );
+    }
+}
+
+fn keep_address(plan: &mut Plan, at: usize) {
+    let addresses = pool_addresses(plan, &plan.items[at]);
+    let service = &mut plan.items[at];
+    let class = service.text("/spec/loadBalancerClass").to_owned();
+    let asks = REQUESTS.iter().any(|key| !service.annotation(key).is_empty())
+        || !service.text("/spec/loadBalancerIP").is_empty();
+    if !asks && !addresses.is_empty() && (class.is_empty() || class.starts_with("io.cilium/")) {
+        service.annotate("sampan.dev/addresses", &addresses.join(","));
+        plan.translated(at, "The Service asks for the external address that it has had.", "");
+    }
+    if class.starts_with("io.cilium/") {
+        plan.items[at].set("/spec/loadBalancerClass", "sampan.dev/nodes");
+        plan.translated(
+            at,
+            "The Service gets the loadBalancerClass sampan.dev/nodes.",
+            "Change it in the Service's chart or manifest too: the field cannot be updated.",
+        );
+    }
+}

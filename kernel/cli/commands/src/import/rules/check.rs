@@ -1,0 +1,111 @@
+//! Validates what moves as a server would, and holds workloads back if one of their restrictions does not arrive.
+use super::storage::users_of;
+use crate::import::{
+    item::{Fate, Item, Mode, Outcome},
+    plan::{Plan, Section},
+};
+use sampan_kinds::{annotations, validate};
+
+pub fn apply(plan: &mut Plan) {
+    let defined = plan
+        .moving("CustomResourceDefinition")
+        .into_iter()
+        .map(|at| &plan.items[at]);
+    let defined = std::collections::HashSet::<_>::from_iter(
+        defined.map(|one| ["/spec/group", "/spec/names/kind"].map(|field| one.text(field).to_owned())),
+    );
+    for at in plan.select(|item| item.moves() && item.mode != Mode::Patch) {
+        let item = &plan.items[at];
+        if item.is_custom() {
+            if !defined.contains(&[item.group(), item.text("/kind")].map(str::to_owned)) {
+                plan.note(
+                    Section::Attention,
+                    at,
+                    "The source lacks the CustomResourceDefinition of these objects.",
+                    "Export it too, or install it first.",
+                );
+            }
+            continue;
+        }
+        match validate::manifest(item.manifest().to_string().as_bytes()) {
+            Ok((document, mut warnings)) => {
+                warnings.extend(annotations::warnings(&document, &Default::default()));
+                warnings.iter().for_each(|warning| note_warning(plan, at, warning));
+            }
+            Err(error) => {
+                let message = format!("Sampan refuses it: {error}");
+                plan.fails(at, &message, "Correct it in the source or in the export.");
+                not_copied(plan, at, Outcome::Failed);
+            }
+        }
+    }
+    for at in plan.moving("Ingress") {
+        let class = plan.items[at].text("/spec/ingressClassName");
+        if !["", "sampan"].contains(&class) && plan.find(&format!("ingressclass/{class}")).is_none() {
+            plan.note(
+                Section::WillNotWork,
+                at,
+                &format!("The source has no IngressClass {class}."),
+                "Create one with the controller sampan.dev/ingress.",
+            );
+        }
+    }
+}
+
+/// Notes a warning of validation or of the cluster.
+pub fn note_warning(plan: &mut Plan, at: usize, warning: &str) {
+    if warning.contains("unknown field") && plan.items[at].is_restriction() {
+        let message = format!("Sampan does not know a part of this restriction: {warning}.");
+        return plan.hold(at, &plan.workloads_below(at), &message, "Express it in another way.");
+    }
+    let section = if warning.contains("403") {
+        Section::WillNotWork
+    } else {
+        Section::Attention
+    };
+    plan.note(section, at, warning, "");
+}
+
+/// Draws the consequences if an object is refused, or if the cluster has another one under its name.
+pub fn not_copied(plan: &mut Plan, at: usize, outcome: Outcome) {
+    let (item, differs) = (&plan.items[at], outcome == Outcome::Differs);
+    let claim = |claim: &Item| users_of(plan, claim.namespace(), claim.name());
+    let (protected, message) = match item.kind() {
+        "PersistentVolumeClaim" if differs => {
+            (claim(item), "The cluster has a claim of this name with another volume.")
+        }
+        "PersistentVolumeClaim" => (claim(item), "The claim has not been copied."),
+        "PersistentVolume" => {
+            let users = users_of(
+                plan,
+                item.text("/spec/claimRef/namespace"),
+                item.text("/spec/claimRef/name"),
+            );
+            (users, "The cluster does not have this volume as the source has it.")
+        }
+        _ if item.is_restriction() && (item.kind() != "ServiceAccount" || item.name() == "default") => (
+            plan.workloads_below(at),
+            "The cluster does not have this restriction as the source has it.",
+        ),
+        _ if differs && item.fate != Fate::Fails => {
+            return plan.note(
+                Section::Attention,
+                at,
+                "The cluster has these objects with other content, and keeps them.",
+                "To replace them, add --overwrite.",
+            );
+        }
+        _ => return,
+    };
+    let can_overwrite = differs && !plan.items[at].kind().starts_with("PersistentVolume");
+    plan.hold(
+        at,
+        &protected,
+        message,
+        if can_overwrite {
+            "To replace it, add --overwrite."
+        } else {
+            "Correct that, and repeat the command."
+        },
+    );
+}

@@ -1,0 +1,184 @@
+//! Removes from objects what ties them to the old cluster, and leaves out those that a controller makes again.
+use crate::import::{
+    item::{Fate, Item, Mode},
+    plan::{Plan, Section},
+};
+use sampan_manifests::doc::text;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// The controllers that create their pods, ReplicaSets or Jobs again.
+const CONTROLLERS: [&str; 7] = [
+    "Deployment",
+    "ReplicaSet",
+    "StatefulSet",
+    "DaemonSet",
+    "ReplicationController",
+    "Job",
+    "CronJob",
+];
+
+/// Puts objects without a namespace into `default`, as kubectl does, and takes the namespace from those that cannot have one.
+pub fn add_namespaces(objects: &mut [Value]) {
+    let definitions = objects
+        .iter()
+        .filter(|object| object["kind"] == "CustomResourceDefinition" && object["spec"]["scope"] == "Namespaced");
+    let namespaced = BTreeSet::from_iter(
+        definitions.map(|one| ["/spec/group", "/spec/names/kind"].map(|field| text(one, field).to_owned())),
+    );
+    for object in objects {
+        let (version, kind) = (text(object, "/apiVersion"), text(object, "/kind"));
+        let is_namespaced = if sampan_api::definition::is_custom_kind(version, kind) {
+            namespaced
+                .contains(&[sampan_api::definition::group_of(version), kind].map(str::to_owned))
+                .then_some(true)
+        } else {
+            sampan_api::kinds::all()
+                .iter()
+                .find(|known| known.kind == kind)
+                .map(|known| known.namespaced)
+        };
+        let has_none = text(object, "/metadata/namespace").is_empty();
+        match (is_namespaced, object["metadata"].as_object_mut()) {
+            (Some(true), Some(metadata)) if has_none => drop(metadata.insert("namespace".to_owned(), "default".into())),
+            (Some(false), Some(metadata)) => drop(metadata.remove("namespace")),
+            _ => {}
+        }
+    }
+}
+
+pub fn apply(plan: &mut Plan) {
+    for at in plan.select(Item::moves) {
+        let item = &plan.items[at];
+        let controller = text(item.controller(), "/kind");
+        let is_made = ["Pod", "ReplicaSet", "Job"].contains(&item.kind())
+            && !item.controller().is_null()
+            && (CONTROLLERS.contains(&controller) || item.kind() == "Pod");
+        let is_leaving =
+            !item.at("/metadata/deletionTimestamp").is_null() && !item.kind().starts_with("PersistentVolume");
+        if is_made || is_leaving || (item.kind() == "Pod" && item.is_finished()) {
+            let is_alone = is_made && !item.is_finished() && plan.owner(item.controller()).is_none();
+            plan.items[at].fate = Fate::Derived;
+            if is_alone {
+                plan.fails(
+                    at,
+                    "The source lacks the controller of these objects.",
+                    "Export it too, or use --from-kubeconfig.",
+                );
+            }
+            continue;
+        }
+        match item.kind() {
+            "Job" => job(plan, at),
+            "Secret" if item.text("/type") == "kubernetes.io/service-account-token" => {
+                plan.items[at].remove("", |field| field == "data");
+                plan.items[at].remove("/metadata/annotations", |key| {
+                    key == "kubernetes.io/service-account.uid"
+                });
+                plan.translated(
+                    at,
+                    "The Secret gets a new token, since the old cluster has signed the old one.",
+                    "Give the new token to the programs outside the cluster that use it.",
+                );
+            }
+            _ => clean(&mut plan.items[at]),
+        }
+    }
+    note_gaps(plan);
+}
+
+/// Tells what a partial export lacks, and adds its namespaces.
+fn note_gaps(plan: &mut Plan) {
+    let used = BTreeSet::from_iter(
+        plan.items
+            .iter()
+            .filter(|item| item.moves())
+            .map(|item| item.namespace().to_owned()),
+    );
+    for name in used
+        .iter()
+        .filter(|name| !["", "default", "kube-system", "kube-public"].contains(&name.as_str()))
+    {
+        if plan.find(&format!("namespace/{name}")).is_none() {
+            let at = plan.add(
+                json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}),
+                Mode::Complete,
+            );
+            plan.note(
+                Section::Attention,
+                at,
+                "The export lacks these namespaces. They are created without labels, and so without Pod Security.",
+                "Export the namespaces too, or use --from-kubeconfig.",
+            );
+        }
+    }
+    if plan.find("namespace/kube-system").is_none() {
+        plan.tell(
+            Section::Attention,
+            "",
+            "The source is only a part of a cluster. The report cannot know the restrictions among the other objects.",
+            "Use --from-kubeconfig, or export all kinds.",
+        );
+    }
+    let of_helm = || {
+        plan.items
+            .iter()
+            .filter(|item| item.moves() && !item.annotation("meta.helm.sh/release-name").is_empty())
+    };
+    if of_helm().next().is_some() && of_helm().all(|item| item.list("/metadata/managedFields").is_empty()) {
+        plan.tell(Section::Attention, "", "The export does not say which fields Helm manages.", "Export with --show-managed-fields, or give the first upgrade of each release with Helm 4 the flag --force-conflicts.");
+    }
+}
+
+fn clean(item: &mut Item) {
+    match item.kind() {
+        "Namespace" => {
+            item.mode = Mode::Complete;
+            item.remove("", |field| field == "spec");
+        }
+        "ServiceAccount" if item.name() == "default" => item.mode = Mode::Complete,
+        "ClusterRole" if item.at("/aggregationRule").is_object() => item.remove("", |field| field == "rules"),
+        "Deployment" => item.remove("/metadata/annotations", |key| {
+            key == "deployment.kubernetes.io/revision"
+        }),
+        "DaemonSet" => item.remove("/metadata/annotations", |key| {
+            key == "deprecated.daemonset.template.generation"
+        }),
+        "Pod" => {
+            let is_scheduled = !item.at("/status/phase").is_null();
+            item.remove("/spec", |field| {
+                ["priority", "preemptionPolicy", "ephemeralContainers"].contains(&field)
+                    || (is_scheduled && field == "nodeName")
+            });
+        }
+        _ => {}
+    }
+}
+
+fn job(plan: &mut Plan, at: usize) {
+    let job = &mut plan.items[at];
+    if job.at("/spec/manualSelector") != true {
+        job.remove("/spec", |field| field == "selector");
+        for labels in ["/metadata/labels", "/spec/template/metadata/labels"] {
+            job.remove(labels, |key| {
+                ["controller-uid", "batch.kubernetes.io/controller-uid"].contains(&key)
+            });
+        }
+    }
+    if job.is_finished() {
+        // A Job is created without its status, and would start before that follows.
+        job.set("/spec/suspend", true);
+        plan.translated(
+            at,
+            "A finished Job keeps its status, and is suspended so that it does not run again.",
+            "",
+        );
+    } else if job.at("/spec/suspend") != true {
+        plan.note(
+            Section::Attention,
+            at,
+            "The Job has not finished, and starts anew.",
+            "To avoid that, let it finish before the last export.",
+        );
+    }
+}

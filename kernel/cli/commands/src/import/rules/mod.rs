@@ -1,0 +1,59 @@
+//! Decides the fate of each object. Each module has the rules of one subject, and `plan` has their order.
+mod advice;
+mod balancers;
+mod check;
+mod clean;
+mod components;
+pub(super) mod corefile;
+mod dns;
+mod ingress;
+mod nodes;
+mod policies;
+mod ranges;
+mod storage;
+mod system;
+
+pub use check::{not_copied, note_warning};
+pub use nodes::check_nodes;
+pub use ranges::service_addresses;
+
+use super::plan::{Options, Plan, Section};
+use anyhow::{Result, bail};
+use serde_json::Value;
+
+/// # Errors
+/// If the options accept something that holds nothing back.
+pub fn plan(mut objects: Vec<Value>, options: Options) -> Result<Plan> {
+    clean::add_namespaces(&mut objects);
+    let mut plan = Plan::new(objects, options);
+    // What is left out comes first, and what is held back after what it may protect has been added.
+    for rules in [
+        system::leave_out,
+        components::leave_out,
+        clean::apply,
+        nodes::apply,
+        ranges::find,
+        ingress::apply,
+        balancers::apply,
+        dns::apply,
+        policies::apply,
+        storage::apply,
+        advice::give,
+        check::apply,
+    ] {
+        rules(&mut plan);
+    }
+    // The cluster's answers can hold objects back later, so any object of the source may be accepted.
+    if let Some(unknown) = plan.options.accepted.iter().find(|id| plan.find(id).is_none()) {
+        let holds = plan
+            .findings
+            .iter()
+            .filter(|(finding, _)| finding.section == Section::Held);
+        let nearest = sampan_api::kinds::nearest(unknown, holds.flat_map(|(_, ids)| ids).map(String::as_str));
+        let hint = nearest.map_or("the report prints the names".to_owned(), |id| {
+            format!("did you mean {id}?")
+        });
+        bail!("--accept {unknown}: the source has no such object: {hint}");
+    }
+    Ok(plan)
+}

@@ -1,0 +1,113 @@
+//! Carries over the labels and taints that users have given to nodes, and finds volumes whose node the new cluster lacks.
+use crate::import::{
+    item::{Fate, Mode},
+    plan::{Plan, Section},
+};
+use sampan_api::node_selector;
+use sampan_manifests::doc::{list, text};
+use serde_json::{Map, Value, json};
+
+/// Returns whether a node or its programs set a label or a taint by themselves.
+fn is_automatic(key: &str) -> bool {
+    const DOMAINS: [&str; 10] = [
+        "kubernetes.io",
+        "beta.kubernetes.io",
+        "node.kubernetes.io",
+        "node.cloudprovider.kubernetes.io",
+        "node.cilium.io",
+        "k3s.io",
+        "egress.k3s.io",
+        "svccontroller.k3s.cattle.io",
+        "plan.upgrade.cattle.io",
+        "feature.node.kubernetes.io",
+    ];
+    let is_chosen = key == "node.kubernetes.io/exclude-from-external-load-balancers";
+    !is_chosen
+        && key
+            .split_once('/')
+            .is_some_and(|(domain, _)| DOMAINS.contains(&domain) || domain.ends_with("sampan.dev"))
+}
+
+pub fn apply(plan: &mut Plan) {
+    for at in plan.moving("Node") {
+        let node = &plan.items[at];
+        let labels = node.at("/metadata/labels").as_object().into_iter().flatten();
+        let labels = Map::from_iter(
+            labels
+                .filter(|(key, _)| !is_automatic(key))
+                .map(|(key, value)| (key.clone(), value.clone())),
+        );
+        let taints = Vec::from_iter(
+            node.list("/spec/taints")
+                .iter()
+                .filter(|taint| !is_automatic(text(taint, "/key")))
+                .cloned(),
+        );
+        plan.items[at].fate = Fate::Derived;
+        if labels.is_empty() && taints.is_empty() {
+            continue;
+        }
+        let mut patch =
+            json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": plan.items[at].name(), "labels": labels}});
+        if !taints.is_empty() {
+            patch["spec"]["taints"] = taints.into();
+        }
+        let at = plan.add(patch, Mode::Patch);
+        plan.translated(
+            at,
+            "The new node of the same name gets the labels and taints.",
+            "Give each node its old name, with --name.",
+        );
+    }
+}
+
+/// Compares the plan with the nodes that have joined the new cluster.
+pub fn check_nodes(plan: &mut Plan) {
+    let nodes = std::mem::take(&mut plan.options.new_nodes);
+    for at in plan.moving("Node") {
+        let Some(node) = nodes
+            .iter()
+            .find(|node| node["metadata"]["name"] == plan.items[at].name())
+        else {
+            plan.fails(
+                at,
+                "The cluster has no node of this name, so its labels and taints are not set.",
+                "Join the node under this name, and repeat the command.",
+            );
+            continue;
+        };
+        // A merge patch replaces the whole list.
+        let wanted = plan.items[at].list("/spec/taints");
+        let is_other = |own: &&Value| {
+            !wanted
+                .iter()
+                .any(|taint| taint["key"] == own["key"] && taint["effect"] == own["effect"])
+        };
+        let all = Vec::from_iter(
+            list(node, "/spec/taints")
+                .iter()
+                .filter(is_other)
+                .chain(wanted)
+                .cloned(),
+        );
+        if !wanted.is_empty() {
+            plan.items[at].set("/spec/taints", all);
+        }
+    }
+    for at in plan.moving("PersistentVolume") {
+        let terms = plan.items[at].list("/spec/nodeAffinity/required/nodeSelectorTerms");
+        let fits = |node: &Value| {
+            node_selector::matches_any(terms, text(node, "/metadata/name"), |key| {
+                node["metadata"]["labels"][key].as_str()
+            })
+        };
+        if !terms.is_empty() && !nodes.iter().any(fits) {
+            plan.note(
+                Section::Attention,
+                at,
+                "No node of the cluster fits the volume's node affinity yet, so its pods will wait.",
+                "Join the machine that has the files, under its old name.",
+            );
+        }
+    }
+}

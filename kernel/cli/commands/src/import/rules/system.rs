@@ -1,0 +1,99 @@
+//! Leaves out the objects that Kubernetes makes for itself. Sampan has its own.
+use crate::import::{
+    item::{Fate, Item},
+    plan::{Plan, Section},
+};
+use std::collections::HashSet;
+
+const KUBERNETES: &str = "Kubernetes";
+
+/// These describe running machines and processes, or past events.
+const RECORDS: [&str; 11] = [
+    "Event",
+    "Lease",
+    "ComponentStatus",
+    "ControllerRevision",
+    "CSINode",
+    "CSIStorageCapacity",
+    "VolumeAttachment",
+    "CertificateSigningRequest",
+    "IPAddress",
+    "ResourceSlice",
+    "LeaseCandidate",
+];
+
+const SYSTEM_MAPS: [&str; 5] = [
+    "extension-apiserver-authentication",
+    "kube-apiserver-legacy-service-account-token-tracking",
+    "kubeadm-config",
+    "kubelet-config",
+    "cluster-info",
+];
+
+fn is_default_rbac(item: &Item) -> bool {
+    item.label("kubernetes.io/bootstrapping") == "rbac-defaults" || item.name().starts_with("kubeadm:")
+}
+
+fn is_own(item: &Item, accounts: &HashSet<String>) -> bool {
+    let (name, is_system) = (item.name(), ["kube-system", "kube-public"].contains(&item.namespace()));
+    match item.kind() {
+        "ServiceCIDR" => name == "kubernetes",
+        "APIService" => item.at("/spec/service").is_null(),
+        "FlowSchema" | "PriorityLevelConfiguration" => item.annotation("apf.kubernetes.io/autoupdate-spec") == "true",
+        "PriorityClass" => name.starts_with("system-"),
+        "Role" | "ClusterRole" | "RoleBinding" | "ClusterRoleBinding" => is_default_rbac(item),
+        "ServiceAccount" => is_system && accounts.contains(name),
+        "ConfigMap" => name == "kube-root-ca.crt" || (is_system && SYSTEM_MAPS.contains(&name)),
+        "Secret" => {
+            item.text("/type") == "bootstrap.kubernetes.io/token"
+                || (is_system && (name == "k3s-serving" || name.ends_with(".node-password.k3s")))
+        }
+        "Service" | "Endpoints" | "EndpointSlice" => name == "kubernetes" && item.namespace() == "default",
+        "Pod" => !item.annotation("kubernetes.io/config.mirror").is_empty(),
+        _ => item.group() == "sampan.dev" || item.group() == "metrics.k8s.io",
+    }
+}
+
+fn is_derived(item: &Item, plan: &Plan) -> bool {
+    match item.kind() {
+        "EndpointSlice" => item
+            .label("endpointslice.kubernetes.io/managed-by")
+            .ends_with("-controller.k8s.io"),
+        "Endpoints" => {
+            let service = plan.find(&format!("service/{}/{}", item.namespace(), item.name()));
+            service.is_some_and(|service| service.at("/spec/selector").is_object())
+        }
+        _ => RECORDS.contains(&item.text("/kind")) && (!item.is_custom() || item.group().ends_with(".k8s.io")),
+    }
+}
+
+pub fn leave_out(plan: &mut Plan) {
+    let bindings = plan.items.iter().filter(|item| is_default_rbac(item));
+    let subjects = bindings
+        .flat_map(|binding| binding.list("/subjects"))
+        .filter(|subject| subject["kind"] == "ServiceAccount");
+    let accounts = subjects
+        .filter_map(|subject| Some(subject["name"].as_str()?.to_owned()))
+        .collect();
+    for at in 0..plan.items.len() {
+        let item = &plan.items[at];
+        if is_own(item, &accounts) {
+            plan.items[at].fate = Fate::Replaced(KUBERNETES);
+            plan.note(
+                Section::Replaced,
+                at,
+                "Kubernetes' own roles, accounts, classes and records: Sampan has its own.",
+                "",
+            );
+        } else if is_derived(item, plan) {
+            plan.items[at].fate = Fate::Derived;
+        } else if item.group() == "snapshot.storage.k8s.io" && item.text("/kind") != "VolumeSnapshotClass" {
+            let message = "Snapshots of volumes are not copied: the copy would take a new snapshot. Their data stays where it is.";
+            plan.fails(
+                at,
+                message,
+                "Restore the snapshots that you need into claims before the move.",
+            );
+        }
+    }
+}

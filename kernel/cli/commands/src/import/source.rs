@@ -1,0 +1,152 @@
+//! Reads all objects of a cluster through Kubernetes' API.
+use crate::kube_api::Client;
+use anyhow::{Context, Result, ensure};
+use federation_model::api_path;
+use futures::{StreamExt, TryStreamExt, stream};
+use sampan_manifests::doc::{list, text};
+use sampan_output::progress;
+use serde_json::Value;
+use std::collections::{BTreeMap, HashSet};
+
+/// The lists that are read at a time.
+const CONCURRENT_LISTS: usize = 4;
+
+/// Large or short-lived resources that no rule reads.
+const SKIPPED: [&str; 6] = [
+    "events",
+    "leases",
+    "componentstatuses",
+    "controllerrevisions",
+    "ciliumidentities",
+    "ciliumendpoints",
+];
+
+/// The old cluster. It has no method that writes.
+struct Source(Client);
+
+impl Source {
+    async fn get(&self, path: &str) -> Result<Value> {
+        let found = self.0.find(path).await?;
+        found.with_context(|| format!("{} has no {path}: is it a Kubernetes API?", self.0.endpoint.url))
+    }
+
+    async fn list(&self, resource: &Resource) -> Result<Vec<Value>> {
+        let Resource {
+            api_version,
+            plural,
+            kind,
+        } = resource;
+        let listed = self.0.list(&format!("{}/{plural}", api_path(api_version))).await;
+        let mut objects = listed
+            .with_context(|| format!("cannot list {plural} of {api_version}, and an import must see all objects"))?;
+        objects.retain(Value::is_object);
+        // The items of a list of a built-in kind lack these.
+        for object in &mut objects {
+            (object["apiVersion"], object["kind"]) = (api_version.as_str().into(), kind.as_str().into());
+        }
+        Ok(objects)
+    }
+}
+
+struct Resource {
+    api_version: String,
+    plural: String,
+    kind: String,
+}
+
+impl Resource {
+    fn new(api_version: &str, plural: &str, kind: &str) -> Self {
+        Resource {
+            api_version: api_version.to_owned(),
+            plural: plural.to_owned(),
+            kind: kind.to_owned(),
+        }
+    }
+
+    /// Returns the version of a custom kind that is stored, since the others may need a webhook that does not run yet.
+    fn of_definition(definition: &Value) -> Option<Self> {
+        let served = list(definition, "/spec/versions")
+            .iter()
+            .filter(|version| version["served"] == true);
+        let version = served.max_by_key(|version| version["storage"] == true)?;
+        let field = |pointer| text(definition, pointer);
+        let api_version = format!("{}/{}", field("/spec/group"), text(version, "/name"));
+        Some(Resource::new(
+            &api_version,
+            field("/spec/names/plural"),
+            field("/spec/names/kind"),
+        ))
+    }
+}
+
+/// Returns the objects of a cluster, without those of extension servers, which keep their data elsewhere.
+///
+/// # Errors
+/// If any resource cannot be listed: a restriction might be among its objects.
+pub async fn read_cluster(client: Client) -> Result<Vec<Value>> {
+    let (source, spinner) = (Source(client), progress::spinner("reading the cluster"));
+    let groups = source.get("/apis").await?;
+    let definitions = Resource::new(
+        "apiextensions.k8s.io/v1",
+        "customresourcedefinitions",
+        "CustomResourceDefinition",
+    );
+    let definitions = source.list(&definitions).await?;
+    let services = source
+        .list(&Resource::new("apiregistration.k8s.io/v1", "apiservices", "APIService"))
+        .await?;
+    let extensions = services.iter().filter(|service| service["spec"]["service"].is_object());
+    let others = HashSet::<_>::from_iter(extensions.chain(&definitions).map(|one| text(one, "/spec/group")));
+    let mut versions = vec!["v1"];
+    for group in list(&groups, "/groups")
+        .iter()
+        .filter(|group| !others.contains(text(group, "/name")))
+    {
+        versions.push(text(group, "/preferredVersion/groupVersion"));
+        versions.extend(
+            list(group, "/versions")
+                .iter()
+                .map(|version| text(version, "/groupVersion")),
+        );
+    }
+    let (mut resources, mut seen) = (BTreeMap::new(), HashSet::new());
+    for version in versions.into_iter().filter(|version| seen.insert(*version)) {
+        for resource in list(&source.get(&api_path(version)).await?, "/resources") {
+            let (plural, group) = (text(resource, "/name"), sampan_api::definition::group_of(version));
+            let is_read = ["customresourcedefinitions", "apiservices"].contains(&plural) || group == "metrics.k8s.io";
+            if !plural.contains('/') && !is_read && list(resource, "/verbs").iter().any(|verb| verb == "list") {
+                let entry = resources.entry((group, plural.to_owned()));
+                entry.or_insert_with(|| Resource::new(version, plural, text(resource, "/kind")));
+            }
+        }
+    }
+    let custom = definitions.iter().filter_map(Resource::of_definition);
+    let is_skipped = |resource: &Resource| {
+        let is_foreign = sampan_api::definition::is_custom_kind(&resource.api_version, &resource.kind)
+            && !["cilium.io/", "events.k8s.io/"]
+                .iter()
+                .any(|group| resource.api_version.starts_with(group));
+        SKIPPED.contains(&resource.plural.as_str()) && !is_foreign
+    };
+    let resources = Vec::from_iter(
+        resources
+            .into_values()
+            .chain(custom)
+            .filter(|resource| !is_skipped(resource)),
+    );
+    let lists = stream::iter(resources.iter().enumerate()).map(async |(at, resource)| {
+        spinner.set_message(format!(
+            "reading {} ({} of {})",
+            resource.plural,
+            at + 1,
+            resources.len()
+        ));
+        source.list(resource).await
+    });
+    let objects = lists.buffered(CONCURRENT_LISTS).try_concat().await;
+    spinner.finish_and_clear();
+    let mut objects = objects?;
+    objects.extend(definitions.into_iter().chain(services));
+    ensure!(!objects.is_empty(), "{} has no objects", source.0.endpoint.url);
+    Ok(objects)
+}
