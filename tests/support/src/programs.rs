@@ -65,6 +65,7 @@ fn directories(name: &str) -> Vec<PathBuf> {
         // Debian's build cannot discover targets in Kubernetes.
         "prometheus" => installed("prometheus/bin"),
         "opa" => [installed("opa/bin"), machine].concat(),
+        "kube-apiserver" | "kube-controller-manager" | "etcd" => [installed("kube-apiserver/bin"), machine].concat(),
         "weed" => installed("seaweedfs/bin"),
         "@kubernetes/client-node" => installed("node/node_modules"),
         "playwright-core" => installed("browser/node_modules"),

@@ -8,6 +8,7 @@ mod custom_resources;
 mod formats;
 mod helm;
 mod idle_watches;
+mod import;
 mod kubectl_verbs;
 mod node_client;
 mod operators;

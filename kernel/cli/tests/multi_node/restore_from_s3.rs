@@ -1,19 +1,17 @@
 //! Test of a cluster whose servers all lose their state, and which is restored from an encrypted backup in SeaweedFS.
 use crate::multi_node::{
-    group::{Group, NODES, SERVERS, TIMEOUT, with_group},
+    group::{Group, NODES, SERVERS, with_group},
     nodes::{Wipe, join_all, pods, until},
     volume_moves::apply,
 };
 use harness::{
     leftovers,
     network::{OURS, ip},
+    s3::S3,
 };
 use serde_json::Value;
-use std::{
-    fs,
-    process::{Child, Stdio},
-};
-use test_support::programs::{command, find, have};
+use std::fs;
+use test_support::programs::{command, have};
 
 /// The value of the Secret, in base64.
 const MARKER: &str = "bWFya2VyLTdmM2E5YzFl";
@@ -43,45 +41,6 @@ spec:
       volumes: [{name: page, configMap: {name: page}}]
 "#;
 
-/// SeaweedFS in the test's network namespace. It has a `/tmp` of its own, where it keeps sockets with fixed names.
-struct S3(Child);
-
-impl S3 {
-    fn start() -> Self {
-        let line = format!(
-            "mount -t tmpfs tmpfs /tmp && exec ./weed server -dir=/tmp -ip=127.0.0.1 -master.telemetry=false \
-             -master.peers=none -master.volumeSizeLimitMB=64 -volume.max=16 -s3 -s3.port.iceberg=0 -s3.ip.bind={}",
-            ip(OURS)
-        );
-        let mut weed = command("unshare");
-        weed.args(["--mount", "sh", "-c", &line])
-            .current_dir(find("weed").unwrap().parent().unwrap());
-        weed.envs([("AWS_ACCESS_KEY_ID", "tester"), ("AWS_SECRET_ACCESS_KEY", "right")]);
-        S3(weed.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
-    }
-
-    fn endpoint() -> String {
-        format!("http://{}:8333", ip(OURS))
-    }
-
-    fn request(method: &str, url: &str) -> Option<Vec<u8>> {
-        let flags = "-sf -m 20 --noproxy * --aws-sigv4 aws:amz:us-east-1:s3 -u tester:right -H x-amz-content-sha256:UNSIGNED-PAYLOAD";
-        let url = url.replace("s3:/", &Self::endpoint());
-        let output = command("curl")
-            .args(flags.split(' '))
-            .args(["-X", method, &url])
-            .output()
-            .unwrap();
-        output.status.success().then_some(output.stdout)
-    }
-}
-
-impl Drop for S3 {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 /// Starts a server, with a node if its host has a pod.
 async fn start(group: &mut Group, host: usize, line: &str) {
     let (before, mut args) = (group.output(host).len(), group.server_args(host));
@@ -93,7 +52,7 @@ async fn start(group: &mut Group, host: usize, line: &str) {
 }
 
 /// Lets a server take a snapshot, at first with wrong credentials. Returns the arguments that read it.
-async fn back_up(group: &mut Group) -> String {
+async fn back_up(group: &mut Group, s3_server: &S3) -> String {
     let dir = group.dir.path().to_owned();
     let run = |program, args: &str| {
         command(program)
@@ -110,10 +69,10 @@ async fn back_up(group: &mut Group) -> String {
         fs::write(dir.join("credentials"), text).unwrap();
     };
     set_secret("wrong");
-    test_support::until!(S3::request("PUT", "s3://backups").is_some(), within TIMEOUT, every 200 ms, "no bucket");
+    s3_server.create_bucket("backups");
     let s3 = format!(
         "--s3-endpoint {} --s3-credentials {}/credentials",
-        S3::endpoint(),
+        s3_server.endpoint,
         dir.display()
     );
     group.stop(2).await;
@@ -133,7 +92,7 @@ async fn back_up(group: &mut Group) -> String {
         &format!("snapshot list s3://backups/lab {s3} -o jsonpath={{.items[0].file}}"),
     );
     let has_marker = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(MARKER);
-    let stored = S3::request("GET", &url).unwrap();
+    let stored = s3_server.request("GET", &url).unwrap();
     assert!(!has_marker(&stored));
     fs::write(dir.join("stored"), stored).unwrap();
     assert!(has_marker(
@@ -170,7 +129,7 @@ fn pods_run_on_while_all_servers_are_wiped_and_restored() {
         return;
     }
     with_group(None, async |group| {
-        let (_s3, node) = (S3::start(), NODES[0]);
+        let (s3_server, node) = (S3::start(&ip(OURS).to_string()), NODES[0]);
         for host in [0, 1] {
             group.stop(host).await;
             start(group, host, "up").await;
@@ -178,7 +137,7 @@ fn pods_run_on_while_all_servers_are_wiped_and_restored() {
         let _wipes = (Wipe(vec![group.data(0), group.data(1)]), join_all(group, &[node]).await);
         apply(group, &OBJECTS.replace("MARKER", MARKER));
         until(group, "the pods run", || pods(group, 0, None).len() == MACHINES.len()).await;
-        let source = back_up(group).await;
+        let source = back_up(group, &s3_server).await;
 
         // The node sees revisions that the snapshot lacks.
         let (all, pod) = (pods(group, 0, None), pods(group, 0, Some(node)).remove(0));

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
-const MANIFEST: &str = "
+pub const MANIFEST: &str = "
 {apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: xfs}, provisioner: image, parameters: {fsType: xfs},
   volumeBindingMode: WaitForFirstConsumer, allowVolumeExpansion: true}
 ---
@@ -34,7 +34,7 @@ spec:
     spec: {storageClassName: xfs, accessModes: [ReadWriteOnce], resources: {requests: {storage: 300Mi}}}
 ";
 
-fn psql(address: &str) -> Command {
+pub fn psql(address: &str) -> Command {
     let mut psql = test_support::programs::command("psql");
     psql.args([
         "-XAtq",
@@ -44,7 +44,7 @@ fn psql(address: &str) -> Command {
 }
 
 /// Waits until the database answers, and returns its address.
-fn address(cluster: &Cluster) -> String {
+pub fn address(cluster: &Cluster) -> String {
     const CREATE: &str = "create table if not exists rows (id uuid default gen_random_uuid())";
     cluster.until("get pod db-0 -o jsonpath={.status.podIP}", |address| {
         !address.is_empty() && psql(address).args(["-c", CREATE]).output().unwrap().status.success()
@@ -94,7 +94,7 @@ fn ruin_and_restore(cluster: &Cluster) {
     cluster.ok("scale sts db --replicas 1");
 }
 
-fn stored_rows(cluster: &Cluster) -> BTreeSet<String> {
+pub fn stored_rows(cluster: &Cluster) -> BTreeSet<String> {
     let stored = psql(&address(cluster))
         .args(["-c", "select id from rows"])
         .output()

@@ -83,6 +83,14 @@ impl Registry {
         });
     }
 
+    /// Pushes `restic:1`.
+    pub fn push_restic(&self) {
+        self.push("restic:1", &["--config.entrypoint=restic"], |root| {
+            base(root, "restic", &[]);
+            copy_installed(root, &["/usr/bin/restic"]);
+        });
+    }
+
     /// Pushes `python:1`.
     pub fn push_python(&self) {
         let program = fs::canonicalize("/usr/bin/python3").unwrap().display().to_string();

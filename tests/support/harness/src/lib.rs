@@ -13,6 +13,7 @@ pub mod network;
 pub mod paths;
 pub mod permit;
 pub mod registry;
+pub mod s3;
 pub mod test_server;
 pub mod throwaway;
 pub mod tools;

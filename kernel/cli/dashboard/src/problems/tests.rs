@@ -389,3 +389,27 @@ fn objects_that_nothing_serves_are_problems() {
         "which runs without root",
     );
 }
+
+#[test]
+fn a_backup_is_overdue_from_the_time_that_its_schedule_names() {
+    let problems = |time: &str| {
+        let schedule = json!({"apiVersion": backup_model::API_VERSION, "kind": "BackupSchedule",
+            "metadata": {"name": "nightly", "namespace": "shop", "uid": "u", "creationTimestamp": LONG_AGO},
+            "status": {"overdue": {"claimName": "data", "time": time}}});
+        let mut known = inventory(&[]);
+        known
+            .lists
+            .values_mut()
+            .next()
+            .unwrap()
+            .insert(Facts::of_custom(&schedule));
+        Vec::from_iter(
+            Report::of(&known, &Scope::default())
+                .problems
+                .iter()
+                .map(ToString::to_string),
+        )
+    };
+    assert!(matches!(&problems(LONG_AGO)[..], [one] if one.contains("BackupOverdue: the claim data")));
+    assert_eq!(problems("2999-01-01T00:00:00Z"), [""; 0]);
+}

@@ -275,8 +275,17 @@ impl Session {
     /// # Errors
     /// As [`Session::once`].
     pub async fn create(&self, value: &Value, options: WriteOptions) -> Result<Written> {
+        self.create_as("", value, options).await
+    }
+
+    /// Creates an object with a record of its field managers, unless the manager's name is empty.
+    ///
+    /// # Errors
+    /// As [`Session::once`].
+    pub async fn create_as(&self, manager: &str, value: &Value, options: WriteOptions) -> Result<Written> {
         let default_namespace = self.namespace.clone();
         let request = rpc::CreateRequest {
+            field_manager: manager.to_owned(),
             json: value.to_string().into(),
             default_namespace,
             dry_run: options.dry_run,

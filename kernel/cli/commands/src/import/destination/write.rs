@@ -12,6 +12,9 @@ use sampan_manifests::{
 use sampan_session::{Session, WriteOptions, failure};
 use serde_json::{Value, json};
 
+/// The manager of a new object's fields, until it gets the old ones.
+const MANAGER: &str = "sampan-import";
+
 pub struct Written {
     pub outcome: Outcome,
     /// It is empty if the object does not exist.
@@ -54,7 +57,11 @@ pub async fn item(
         return Ok(written);
     }
     if stored.is_none() && item.mode != Mode::Patch {
-        match session.create(&whole(item, &owners), WriteOptions::default()).await {
+        let manager = managers(item).map_or("", |_| MANAGER);
+        match session
+            .create_as(manager, &whole(item, &owners), WriteOptions::default())
+            .await
+        {
             // A controller was faster.
             Err(error) if failure::reason(&error) == Some(Reason::AlreadyExists) => stored = session.find(&key).await?,
             Err(error) => return Err(error),
@@ -69,28 +76,41 @@ pub async fn item(
     }
     if written.outcome != Outcome::Differs {
         copy_status(item, &stored, session).await?;
+        copy_managers(item, &stored, session).await?;
     }
     stored.uid().clone_into(&mut written.uid);
     written.lacks_owners = !lacked(owners, &stored).is_empty();
     Ok(written)
 }
 
-/// Returns the object to create. Its field managers let Helm and other users of server-side apply go on without conflicts.
 fn whole(item: &Item, owners: &[Value]) -> Value {
     let mut object = item.manifest();
-    let managers = item
-        .list("/metadata/managedFields")
-        .iter()
-        .filter(|entry| entry["subresource"] != "status");
-    for (field, values) in [
-        ("ownerReferences", owners.to_vec()),
-        ("managedFields", managers.cloned().collect()),
-    ] {
-        if !values.is_empty() {
-            object["metadata"][field] = values.into();
-        }
+    if !owners.is_empty() {
+        object["metadata"]["ownerReferences"] = owners.into();
     }
     object
+}
+
+/// Returns the field managers of an object, if any of them uses server-side apply.
+fn managers(item: &Item) -> Option<Vec<&Value>> {
+    let all = item.list("/metadata/managedFields").iter();
+    let all = Vec::from_iter(all.filter(|entry| entry["subresource"] != "status"));
+    all.iter().any(|entry| entry["operation"] == "Apply").then_some(all)
+}
+
+/// Gives the fields back to their managers, so that Helm and others go on without conflicts. A creation cannot name them.
+async fn copy_managers(item: &Item, stored: &Doc, session: &Session) -> Result<()> {
+    let is_new = list(&stored.value, "/metadata/managedFields")
+        .iter()
+        .any(|entry| entry["manager"] == MANAGER);
+    if let Some(managers) = managers(item).filter(|_| is_new) {
+        let patch = json!({"metadata": {"managedFields": managers}});
+        session
+            .merge(&stored.key(), &patch, 0)
+            .await
+            .context("cannot copy its field managers")?;
+    }
+    Ok(())
 }
 
 async fn update(item: &Item, owners: &[Value], stored: &Doc, overwrites: bool, session: &Session) -> Result<Outcome> {
