@@ -8,7 +8,10 @@ use std::{
 };
 
 /// YAML that is left out: its file, and a part of the text.
-const LEFT_OUT: [(&str, &str); 12] = [
+const LEFT_OUT: [(&str, &str); 14] = [
+    // These are for Helm and for Kubernetes.
+    ("kernel/cli/tests/fixtures/import/chart.yaml", ""),
+    ("kernel/cli/tests/fixtures/import/objects.yaml", ""),
     // A client's file of contexts looks like an object, but no server stores it.
     ("docs/reference/cli.md", "kind: Config\n"),
     // The configuration file of the service.

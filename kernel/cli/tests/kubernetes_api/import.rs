@@ -199,6 +199,6 @@ fn check(new: &Clients, chart: &Path) {
         };
         test_support::until!(let answer = get(); answer.stdout == b"two\n", within TIMEOUT, every 100 ms, "{answer:?}");
     }
-    let found = new.ok("-n shop exec db -- nslookup -type=a nas.example.com.");
+    let found = new.ok("-n shop exec db -- busybox nslookup -type=a nas.example.com.");
     assert!(found.contains("192.0.2.7"), "{found}");
 }

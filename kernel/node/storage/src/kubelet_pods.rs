@@ -4,7 +4,7 @@
 use crate::{ClaimedVolume, StorageConfig, csi::create_dir, local_mount::LocalMount, store::detach};
 use k8s_openapi::api::core::v1::Pod;
 use std::{
-    ffi::OsStr,
+    ffi::{OsStr, OsString},
     fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -21,7 +21,7 @@ pub struct KubeletPods {
     wanted: PathBuf,
 }
 
-fn names(dir: &Path) -> impl Iterator<Item = std::ffi::OsString> + use<> {
+fn names(dir: &Path) -> impl Iterator<Item = OsString> + use<> {
     fs::read_dir(dir)
         .into_iter()
         .flatten()
@@ -112,13 +112,16 @@ impl KubeletPods {
 
     /// Hides the pods that the node no longer has, or all.
     pub fn hide_removed(&self, all: bool) -> io::Result<()> {
-        let shown = names(&self.dir).filter(|_| self.is_wanted());
-        let mut removed = shown
-            .filter(|uid| all || !self.pods_dir.join(uid).join("volumes").exists() && self.has_claims_or_no_pod(uid));
-        removed.try_for_each(|uid| self.hide(&uid))
-    }
-
-    fn has_claims_or_no_pod(&self, uid: &OsStr) -> bool {
-        self.dir.join(uid).join(CLAIMS).exists() || !self.pods_dir.join(uid).exists()
+        let is_removed = |uid: &OsString| {
+            // The records of a pod's claims go before its directory does.
+            let own = self.pods_dir.join(uid);
+            !own.exists() || (self.dir.join(uid).join(CLAIMS).exists() && !own.join("volumes").exists())
+        };
+        if !self.is_wanted() {
+            return Ok(());
+        }
+        names(&self.dir)
+            .filter(|uid| all || is_removed(uid))
+            .try_for_each(|uid| self.hide(&uid))
     }
 }
