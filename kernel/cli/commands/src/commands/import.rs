@@ -99,7 +99,9 @@ pub async fn run(args: &ImportArgs, global: &Global) -> Result<ExitCode> {
         }
         None => Ok(()),
     };
-    print(&plan, &format)?;
+    if copied.is_ok() || plan.is_applied() {
+        print(&plan, &format)?;
+    }
     copied?;
     Ok(ExitCode::from(if plan.is_holding() { HELD } else { 0 }))
 }

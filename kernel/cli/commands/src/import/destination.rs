@@ -110,7 +110,9 @@ impl Destination {
         copied?;
         match plan.select(|item| item.outcome == Some(Outcome::Failed)).len() {
             0 => Ok(()),
-            count => bail!("the cluster has refused {count} objects: correct the causes, and repeat the command"),
+            count => {
+                bail!("the cluster has refused {count} of the objects: correct the causes, and repeat the command")
+            }
         }
     }
 

@@ -107,6 +107,9 @@ fn read_file(file: impl Read, name: &str, objects: &mut Vec<Value>) -> Result<()
     let text = text.trim_start_matches('\u{FEFF}');
     let first = objects.len();
     if text.len() <= WHOLE_BYTES {
+        // kubectl prints the kind of a List last.
+        let is_cut = text.lines().any(|line| line == "items:") && !text.lines().any(|line| line.starts_with("kind:"));
+        ensure!(!is_cut, "{name} ends within its list: export it again");
         take(name, text, objects)?;
     } else if text.trim_start().starts_with('{') {
         for value in serde_json::Deserializer::from_str(text).into_iter::<Value>() {

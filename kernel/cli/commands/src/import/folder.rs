@@ -66,7 +66,7 @@ pub fn write_folder(plan: &mut Plan, directory: &Path) -> Result<()> {
         count += 1;
     }
     let message = format!(
-        "{} has {count} manifests. It lacks Secrets, the objects that are held back, and those that Helm or a controller makes.",
+        "Manifests in {}: {count}. The folder lacks Secrets, the objects that are held back, and those that Helm or a controller makes.",
         directory.display()
     );
     plan.tell(

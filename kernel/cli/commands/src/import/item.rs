@@ -174,7 +174,9 @@ impl Item {
     pub fn is_finished(&self) -> bool {
         let is_true = |name| sampan_manifests::doc::is_true(&self.object, name);
         match self.kind() {
-            "Job" => is_true("Complete") || is_true("Failed"),
+            "Job" => ["Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"]
+                .into_iter()
+                .any(is_true),
             "Pod" => sampan_api::pod_model::is_finished(self.text("/status/phase")),
             _ => false,
         }

@@ -178,6 +178,10 @@ impl Plan {
         self.tell(section, &id, message, next);
     }
 
+    pub fn is_applied(&self) -> bool {
+        self.items.iter().any(|item| item.outcome.is_some())
+    }
+
     pub fn is_holding(&self) -> bool {
         self.items.iter().any(|item| item.moves() && !item.held_by.is_empty())
     }

@@ -95,11 +95,11 @@ pub fn report_text(plan: &Plan, is_wide: bool) -> String {
     let of_source = || plan.items.iter().filter(|item| !item.is_added);
     let unchanged = Vec::from_iter(of_source().filter(|item| fate(item) == "unchanged"));
     let mut lines = vec![format!(
-        "The source has {} objects: {}.",
+        "Objects of the source: {} ({}).",
         of_source().count(),
         counts(of_source().map(fate))
     )];
-    let is_applied = plan.items.iter().any(|item| item.outcome.is_some());
+    let is_applied = plan.is_applied();
     if !is_applied {
         lines.extend([
             String::new(),

@@ -31,7 +31,7 @@ fn deployment(namespace: &str, name: &str, more: &str) -> String {
     format!(
         "{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: {name}, namespace: {namespace}, labels: {labels}}}, spec: {{
   selector: {{matchLabels: {labels}}}, template: {{metadata: {{labels: {labels}}}, spec: {{
-  containers: [{{name: c, image: i, volumeMounts: [{{name: v, mountPath: /v}}]}}], volumes: [{{name: v, {more}}}]}}}}}}}}"
+  containers: [{{name: c, image: {name}, volumeMounts: [{{name: v, mountPath: /v}}]}}], volumes: [{{name: v, {more}}}]}}}}}}}}"
     )
 }
 
@@ -123,6 +123,42 @@ fn a_hold_is_released_only_by_its_name() {
     assert!(!accepting("globalnetworkpolicy/deny").unwrap().is_holding());
     let error = accepting("globalnetworkpolicy/denny").err().unwrap().to_string();
     assert!(error.contains("did you mean globalnetworkpolicy/deny?"), "{error}");
+}
+
+#[test]
+fn a_policy_for_labels_of_a_controller_holds_back_the_namespace() {
+    let policy = "{apiVersion: cilium.io/v2, kind: CiliumNetworkPolicy, metadata: {name: p, namespace: default},
+  spec: {endpointSelector: {matchLabels: {pod-template-hash: abc}}, egress: [{toFQDNs: [{matchName: example.com}]}]}}";
+    assert_eq!(held(&of(&[policy, &web()])), ["deployment/default/web"]);
+}
+
+#[test]
+fn what_guards_a_replaced_ingress_controller_holds_back_the_ingresses() {
+    let traefik = deployment("kube-system", "traefik", "emptyDir: {}");
+    let ingress = "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web},
+  spec: {ingressClassName: traefik, defaultBackend: {service: {name: web, port: {number: 80}}}}}";
+    let guarded = |rule: &str| {
+        let policy = format!(
+            "{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: p, namespace: kube-system}}, spec: {{podSelector: {{}}, ingress: [{rule}]}}}}"
+        );
+        of(&[&traefik, ingress, &policy]).is_holding()
+    };
+    assert!(guarded("{from: [{ipBlock: {cidr: 192.168.1.0/24}}]}") && !guarded("{}"));
+    let limited = traefik.replace(
+        "name: c,",
+        "name: c, args: ['--providers.kubernetesIngress.namespaces=public'],",
+    );
+    assert_eq!(held(&of(&[&limited, ingress])), ["ingress/default/web"]);
+}
+
+#[test]
+fn what_only_looks_like_an_add_on_moves() {
+    let own = deployment("shop", "metrics-server", "emptyDir: {}").replace("image: metrics-server", "image: stats");
+    let plan = of(&[
+        &own,
+        "{apiVersion: cilium.io/v1alpha1, kind: TracingPolicy, metadata: {name: kill}}",
+    ]);
+    assert!(item(&plan, "deployment/shop/metrics-server").moves() && item(&plan, "tracingpolicy/kill").moves());
 }
 
 #[test]

@@ -167,6 +167,64 @@ fn k3s_flags(plan: &mut Plan, at: usize) {
             plan.note(Section::Attention, at, message, next);
         }
     }
+    let mut words = flags.iter().filter_map(Value::as_str);
+    let mut passed_on = Vec::new();
+    while let Some(word) = words.next() {
+        let (flag, value) = word
+            .split_once('=')
+            .map_or((word, None), |(flag, value)| (flag, Some(value)));
+        if flag.starts_with("--kube") && flag.ends_with("-arg") {
+            passed_on.extend(
+                value
+                    .or_else(|| words.next())
+                    .and_then(|setting| setting.split('=').next()),
+            );
+        }
+    }
+    if !passed_on.is_empty() {
+        let message = format!(
+            "These settings of k3s' parts are not carried over: {}.",
+            passed_on.join(", ")
+        );
+        plan.note(
+            Section::Attention,
+            at,
+            &message,
+            "`sampan up --help` lists Sampan's flags.",
+        );
+    }
+    k3s_restrictions(plan, at, &flags);
+}
+
+fn k3s_restrictions(plan: &mut Plan, at: usize, flags: &[Value]) {
+    let has = |part: &str| flags.iter().filter_map(Value::as_str).any(|flag| flag.contains(part));
+    if has("nodeport-addresses") {
+        let exposed = plan
+            .select(|item| item.kind() == "Service" && ["NodePort", "LoadBalancer"].contains(&item.text("/spec/type")));
+        plan.hold(
+            at,
+            &exposed,
+            "k3s serves node ports only at some addresses.",
+            "Close the node ports at the other addresses with the nodes' firewalls.",
+        );
+    }
+    let plugins = flags
+        .iter()
+        .filter_map(|flag| Some(flag.as_str()?.split_once("enable-admission-plugins=")?.1));
+    let plugins = Vec::from_iter(
+        plugins
+            .flat_map(|names| names.split(','))
+            .filter(|name| !["NodeRestriction", "PodSecurity", "ServiceAccount"].contains(name)),
+    );
+    if !plugins.is_empty() {
+        let message = format!("k3s has further admission plugins: {}.", plugins.join(", "));
+        plan.hold(
+            at,
+            &plan.workloads(|_| true),
+            &message,
+            "Write admission policies for the same: see docs/reference/admission.md.",
+        );
+    }
     if has("admission-control-config-file") || has("pod-security-admission-config-file") {
         let message = "k3s has a file with settings of admission, such as a level of Pod Security for all namespaces. The import cannot read it.";
         plan.hold(

@@ -3,6 +3,7 @@ use crate::import::{
     item::{Fate, Item},
     plan::{Keep, Plan, Section},
 };
+use sampan_manifests::doc::text;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 pub const K3S: &str = "k3s";
@@ -126,6 +127,16 @@ impl Component {
             .any(|rest| PARTS.contains(&rest))
     }
 
+    /// Returns whether a workload has the add-on's marks and its image. An application may have the same name.
+    fn runs_in(&self, workload: &Item) -> bool {
+        let is_own = |image: &str| {
+            self.marks
+                .iter()
+                .any(|mark| mark.split('-').all(|word| image.contains(word)))
+        };
+        self.has(workload) && workload.containers().any(|container| is_own(text(container, "/image")))
+    }
+
     fn has(&self, item: &Item) -> bool {
         let is_system = ["kube-system", ""].contains(&item.namespace());
         let is_named = item.namespace() == "kube-system" && item.release().is_none() && self.is_marked(item.name());
@@ -196,15 +207,25 @@ fn direct(plan: &Plan) -> Vec<Option<&'static Component>> {
             && workloads().all(|item| item.namespace() != "kube-system")
     };
     replaced.retain(|component| !is_application(component));
+    let mut homes = HashSet::new();
+    for item in plan.items.iter().filter(|item| item.is_workload()) {
+        let own = replaced.iter().filter(|component| component.runs_in(item));
+        homes.extend(own.flat_map(|component| [(component.name, item.namespace()), (component.name, "")]));
+    }
     let of = |item: &Item| {
-        let group = if item.kind() == "CustomResourceDefinition" {
-            item.text("/spec/group")
-        } else {
-            item.group()
+        let (group, kind) = match item.kind() {
+            "CustomResourceDefinition" => (item.text("/spec/group"), item.text("/spec/names/kind")),
+            _ => (item.group(), item.text("/kind")),
+        };
+        // Tetragon has kinds in Cilium's group.
+        let has_kind =
+            |component: &Component| component.has_group(group) && (group != "cilium.io" || kind.starts_with("Cilium"));
+        let is_at_home = |component: &Component| {
+            item.namespace() == "kube-system" || homes.contains(&(component.name, item.namespace()))
         };
         let found = replaced
             .iter()
-            .find(|component| component.has_group(group) || component.has(item));
+            .find(|component| has_kind(component) || (is_at_home(component) && component.has(item)));
         found
             .copied()
             .or_else(|| is_of_k3s(item).then_some(&COMPONENTS[COMPONENTS.len() - 1]))
@@ -273,12 +294,24 @@ pub fn leave_out(plan: &mut Plan) {
         );
     }
     for (at, component) in found {
-        plan.items[at].fate = Fate::Replaced(component.name);
-        plan.note(
-            Section::Replaced,
-            at,
-            &format!("{}: {}.", component.name, component.instead),
-            "",
-        );
+        replace(plan, at, component);
     }
+}
+
+fn replace(plan: &mut Plan, at: usize, component: &Component) {
+    let is_exposed = ["LoadBalancer", "NodePort"].contains(&plan.items[at].text("/spec/type"));
+    if is_exposed && ![TRAEFIK, INGRESS_NGINX].contains(&component.name) {
+        let message = format!(
+            "This Service publishes {}, which does not move. Its address goes away.",
+            component.name
+        );
+        plan.note(Section::WillNotWork, at, &message, "Give its clients another server.");
+    }
+    plan.items[at].fate = Fate::Replaced(component.name);
+    plan.note(
+        Section::Replaced,
+        at,
+        &format!("{}: {}.", component.name, component.instead),
+        "",
+    );
 }

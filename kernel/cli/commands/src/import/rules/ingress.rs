@@ -54,6 +54,13 @@ fn arguments(workload: &Item) -> impl Iterator<Item = &str> {
         .filter_map(Value::as_str)
 }
 
+fn limits_routes(argument: &str) -> bool {
+    let flag = argument.split('=').next().unwrap_or_default().to_lowercase();
+    let of_traefik =
+        ["namespaces", "labelselector", "ingressclass"].map(|name| format!("--providers.kubernetesingress.{name}"));
+    of_traefik.contains(&flag) || flag.starts_with("--watch-namespace") || flag == "--configfile"
+}
+
 /// Returns whether no workload of a controller moves.
 fn is_replaced(plan: &Plan, component: &str) -> bool {
     let name = component.to_lowercase();
@@ -140,24 +147,44 @@ fn replace(plan: &mut Plan, component: &'static str, usual: &str) {
     if component == INGRESS_NGINX && has_run {
         nginx_defaults(plan, &of_component, &ingresses);
     }
-    for at in of_component {
+    carry_over(plan, component, &of_component, &ingresses);
+}
+
+/// Translates or holds for what a controller's arguments, objects and Service do for all Ingresses.
+fn carry_over(plan: &mut Plan, component: &str, of_component: &[usize], ingresses: &[usize]) {
+    for at in of_component.iter().copied() {
         let item = &plan.items[at];
         let has_middlewares = |argument: &str| {
             argument.to_lowercase().starts_with("--entrypoints.") && argument.contains(".middlewares=")
         };
         let checks_clients =
             item.text("/kind") == "TLSOption" && item.name() == "default" && item.at("/spec/clientAuth").is_object();
+        let limits =
+            Vec::from_iter(arguments(item).filter(|argument| item.controller().is_null() && limits_routes(argument)));
+        if !limits.is_empty() {
+            let message = format!(
+                "The controller may serve only some Ingresses, because of {}. Sampan serves all.",
+                limits.join(" ")
+            );
+            plan.hold(
+                at,
+                ingresses,
+                &message,
+                "Delete the Ingresses that must not be served, or copy the controller with --keep.",
+            );
+        }
+        let item = &plan.items[at];
         if checks_clients || (item.controller().is_null() && arguments(item).any(has_middlewares)) {
             plan.hold(
                 at,
-                &ingresses,
+                ingresses,
                 "Traefik applies middlewares or checks certificates for all routes of an entry point.",
                 "Give each Ingress annotations for the same, or copy Traefik with --keep traefik.",
             );
         } else if item.controller().is_null()
             && arguments(item).any(|argument| argument.to_lowercase().contains(".http.redirections.entrypoint."))
         {
-            for at in &ingresses {
+            for at in ingresses {
                 plan.items[*at].annotate(&format!("{NGINX}/force-ssl-redirect"), "true");
                 plan.translated(
                     *at,
@@ -169,7 +196,7 @@ fn replace(plan: &mut Plan, component: &'static str, usual: &str) {
             && item.list("/spec/ports").iter().any(|port| port["port"] == 80)
             && component != CILIUM
         {
-            service(plan, at, &ingresses);
+            service(plan, at, ingresses);
         }
     }
 }
@@ -213,7 +240,7 @@ fn nginx_defaults(plan: &mut Plan, of_component: &[usize], ingresses: &[usize]) 
                 Section::Attention,
                 at,
                 &message,
-                "Behind another proxy, give each node --ingress-trusted-proxies or --ingress-proxy-protocol.",
+                "docs/reference/nginx.md says how Sampan's proxy behaves, and which flags change that.",
             );
         }
     }

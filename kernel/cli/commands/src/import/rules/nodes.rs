@@ -43,6 +43,14 @@ pub fn apply(plan: &mut Plan) {
                 .filter(|taint| !is_automatic(text(taint, "/key")))
                 .cloned(),
         );
+        if node.at("/spec/unschedulable") == true {
+            plan.note(
+                Section::Attention,
+                at,
+                "The node is cordoned, and the new one is not.",
+                "If it is to stay so, run `sampan cordon` before the workloads start.",
+            );
+        }
         plan.items[at].fate = Fate::Derived;
         if labels.is_empty() && taints.is_empty() {
             continue;

@@ -1,23 +1,55 @@
 //! Translates Cilium's network policies where a NetworkPolicy does exactly the same, and holds back what other policies protect.
 mod cilium;
+mod pods;
 
+use super::components::{INGRESS_NGINX, TRAEFIK};
 use crate::import::{
     item::{Fate, Item, Mode},
     plan::{Plan, Section},
 };
-use label_selector::Selector;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use ipnet::IpNet;
+use pods::Pods;
+use serde_json::json;
 
 const NEXT: &str = "Write NetworkPolicies for what these workloads may do.";
 
-/// Returns the workloads whose pods a selector of a namespace selects; all of them if it cannot be read.
-fn selected(plan: &Plan, namespace: &str, selector: Option<&Value>) -> Vec<usize> {
-    let selector = selector.and_then(|selector| Selector::deserialize(selector).ok());
-    plan.workloads(|workload| {
-        let label = |key: &str| workload.pod()["metadata"]["labels"][key].as_str();
-        workload.namespace() == namespace && selector.as_ref().is_none_or(|selector| selector.matches(label))
-    })
+fn is_replaced_proxy(item: &Item) -> bool {
+    matches!(item.fate, Fate::Replaced(TRAEFIK | INGRESS_NGINX))
+}
+
+/// Adds all Ingresses to some workloads, if a replaced ingress controller is among them.
+fn with_ingresses(plan: &Plan, mut protected: Vec<usize>) -> Vec<usize> {
+    if protected.iter().any(|at| is_replaced_proxy(&plan.items[*at])) {
+        protected.extend(plan.moving("Ingress"));
+    }
+    protected
+}
+
+/// Holds the Ingresses back if NetworkPolicies admit only some clients to their controller. No policy applies to Sampan's proxy.
+fn hold_guarded_ingresses(plan: &mut Plan, pods: &Pods) {
+    let mut guards = plan.moving("NetworkPolicy");
+    guards.retain(|at| {
+        let (policy, types) = (&plan.items[*at], plan.items[*at].list("/spec/policyTypes"));
+        let selected = pods.selected(plan, policy.namespace(), policy.at("/spec/podSelector").clone());
+        (types.is_empty() || types.contains(&json!("Ingress")))
+            && selected.iter().any(|at| is_replaced_proxy(&plan.items[*at]))
+    });
+    let mut rules = guards.iter().flat_map(|at| plan.items[*at].list("/spec/ingress"));
+    // A rule with ports may admit all only to the metrics.
+    let is_open = rules.any(|rule| {
+        ["/from", "/ports"]
+            .iter()
+            .all(|field| sampan_manifests::doc::list(rule, field).is_empty())
+    });
+    for at in guards.into_iter().filter(|_| !is_open) {
+        let message = "The policy limits who reaches an ingress controller that Sampan replaces. It does not apply to Sampan's proxy.";
+        plan.hold(
+            at,
+            &plan.moving("Ingress"),
+            message,
+            "Give each Ingress the annotation nginx.ingress.kubernetes.io/allowlist-source-range.",
+        );
+    }
 }
 
 fn is_foreign_policy(item: &Item) -> bool {
@@ -34,15 +66,16 @@ fn is_foreign_policy(item: &Item) -> bool {
 }
 
 pub fn apply(plan: &mut Plan) {
+    let (pods, inside) = (Pods::new(plan), inside(plan));
     for at in plan.select(is_foreign_policy) {
         if plan.items[at].is("cilium.io", "CiliumNetworkPolicy") {
-            translate(plan, at);
+            translate(plan, at, &pods, inside.as_deref());
         } else {
             plan.revive(at);
             plan.items[at].fate = Fate::Fails;
             plan.hold(
                 at,
-                &plan.workloads_below(at),
+                &with_ingresses(plan, plan.workloads_below(at)),
                 "Sampan does not enforce policies of this kind.",
                 NEXT,
             );
@@ -70,6 +103,11 @@ pub fn apply(plan: &mut Plan) {
             "Give each namespace a NetworkPolicy that denies by default.",
         );
     }
+    hold_guarded_ingresses(plan, &pods);
+    note_admitted_proxies(plan);
+}
+
+fn note_admitted_proxies(plan: &mut Plan) {
     let replaced = Vec::from_iter(["traefik", "ingress-nginx"].into_iter().filter(|name| {
         plan.items
             .iter()
@@ -84,14 +122,8 @@ pub fn apply(plan: &mut Plan) {
     }
 }
 
-fn translate(plan: &mut Plan, at: usize) {
-    let old = plan.items[at].clone();
-    let rules = Vec::from_iter(
-        old.list("/specs")
-            .iter()
-            .chain([old.at("/spec")])
-            .filter(|rule| !rule.is_null()),
-    );
+/// Returns the addresses of pods and nodes, if the source tells them.
+fn inside(plan: &Plan) -> Option<Vec<IpNet>> {
     let nodes = plan
         .items
         .iter()
@@ -104,8 +136,17 @@ fn translate(plan: &mut Plan, at: usize) {
             .ok()
             .map(Into::into)
     });
-    let inside = Vec::from_iter(plan.pod_ranges.iter().copied().chain(nodes));
-    let inside = (!plan.pod_ranges.is_empty()).then_some(&inside[..]);
+    (!plan.pod_ranges.is_empty()).then(|| plan.pod_ranges.iter().copied().chain(nodes).collect())
+}
+
+fn translate(plan: &mut Plan, at: usize, pods: &Pods, inside: Option<&[IpNet]>) {
+    let old = plan.items[at].clone();
+    let rules = Vec::from_iter(
+        old.list("/specs")
+            .iter()
+            .chain([old.at("/spec")])
+            .filter(|rule| !rule.is_null()),
+    );
     let specs: Result<Vec<_>, _> = rules.iter().map(|rule| cilium::translate(rule, inside)).collect();
     match specs {
         Ok(specs) => {
@@ -136,9 +177,13 @@ fn translate(plan: &mut Plan, at: usize) {
             }
         }
         Err(why) => {
-            let selectors = rules.iter().map(|rule| cilium::own_pods(rule).ok());
-            let protected =
-                Vec::from_iter(selectors.flat_map(|selector| selected(plan, old.namespace(), selector.as_ref())));
+            let selectors = rules.iter().map(|rule| cilium::own_pods(rule).unwrap_or_default());
+            let protected = with_ingresses(
+                plan,
+                selectors
+                    .flat_map(|selector| pods.selected(plan, old.namespace(), selector))
+                    .collect(),
+            );
             plan.revive(at);
             plan.items[at].fate = Fate::Fails;
             plan.hold(

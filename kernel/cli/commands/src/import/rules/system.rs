@@ -1,8 +1,10 @@
 //! Leaves out the objects that Kubernetes makes for itself. Sampan has its own.
 use crate::import::{
-    item::{Fate, Item},
+    item::{Fate, Item, Mode},
     plan::{Plan, Section},
 };
+use sampan_manifests::doc::text;
+use serde_json::Value;
 use std::collections::HashSet;
 
 const KUBERNETES: &str = "Kubernetes";
@@ -32,6 +34,14 @@ const SYSTEM_MAPS: [&str; 5] = [
 
 fn is_default_rbac(item: &Item) -> bool {
     item.label("kubernetes.io/bootstrapping") == "rbac-defaults" || item.name().starts_with("kubeadm:")
+}
+
+/// Returns whether a subject of one of Kubernetes' bindings is from a user.
+fn is_added(subject: &Value) -> bool {
+    let is_own = ["system:", "kubeadm:", "kube-apiserver"]
+        .iter()
+        .any(|prefix| text(subject, "/name").starts_with(prefix));
+    !is_own && subject["namespace"] != "kube-system"
 }
 
 fn is_own(item: &Item, accounts: &HashSet<String>) -> bool {
@@ -77,7 +87,31 @@ pub fn leave_out(plan: &mut Plan) {
         .collect();
     for at in 0..plan.items.len() {
         let item = &plan.items[at];
-        if is_own(item, &accounts) {
+        if is_default_rbac(item) && item.annotation("rbac.authorization.kubernetes.io/autoupdate") == "false" {
+            let field = if item.kind().ends_with("Binding") {
+                "/subjects"
+            } else {
+                "/rules"
+            };
+            let own = item.list(field).to_vec();
+            plan.items[at].set(field, own);
+            plan.items[at].mode = Mode::Patch;
+            plan.translated(
+                at,
+                "Sampan's role or binding of this name gets the changes that were made to Kubernetes' own.",
+                "",
+            );
+        } else if is_own(item, &accounts) {
+            let added = Vec::from_iter(
+                item.list("/subjects")
+                    .iter()
+                    .filter(|subject| is_added(subject))
+                    .map(|subject| text(subject, "/name")),
+            );
+            if !added.is_empty() {
+                let message = format!("Sampan's binding of this name lacks {}.", added.join(", "));
+                plan.note(Section::Attention, at, &message, "Create a binding of your own.");
+            }
             plan.items[at].fate = Fate::Replaced(KUBERNETES);
             plan.note(
                 Section::Replaced,
