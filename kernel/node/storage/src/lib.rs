@@ -123,7 +123,9 @@ enum StorageError {
     Driver(String),
     #[error("the claim {0} is not bound: see `sampan describe pvc {0}`")]
     Unbound(String),
-    #[error("the node has no data of {0}: restore it to node/volumes in the data directory, or delete the object")]
+    #[error(
+        "the node has no data of {0}: restore it to node/volumes in the data directory or with `sampan volume restore --replace`, or delete the object"
+    )]
     Missing(String),
 }
 

@@ -1,22 +1,22 @@
 # Saves /data as a backup, and applies the retention. The arguments are the tags for `restic backup`.
 # The termination message has the id of the backup, and in further lines why older ones were not removed.
 cd /data
-if [ -z "$(ls -A | grep -vx lost+found)" ]; then
+# Only root can read the lost+found of a file system.
+skipped=lost+found
+[ -z "$(ls -A lost+found 2>/dev/null)" ] || skipped=
+if [ -z "$(ls -A | grep -vx "$skipped")" ]; then
     ls >/dev/null
     echo empty >/dev/termination-log
     exit
 fi
 
 # Old versions of `restic init` overwrite a repository that they fail to reach, so only a missing one is created.
-restic --no-lock cat config >/dev/null 2>/tmp/errors || {
-    [ $? = 10 ] || grep -q 'unable to open config file.*does not exist' /tmp/errors || { cat /tmp/errors >&2; exit 1; }
-    restic init
-}
+exists || restic init
 restic unlock
 
 {
     status=0
-    restic backup --host sampan --tag "root=$(stat -c %u:%g:%a .)" --exclude /data/lost+found "$@" . 2>/tmp/errors || status=$?
+    restic backup --host sampan --tag "root=$(stat -c %u:%g:%a .)" ${skipped:+--exclude /data/$skipped} "$@" . 2>/tmp/errors || status=$?
     echo $status >/tmp/status
 } | tee /tmp/output
 cat /tmp/errors >&2

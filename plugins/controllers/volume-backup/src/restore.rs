@@ -16,7 +16,8 @@ const RESTORE: &str = "restore";
 const BIND: &str = "bind";
 
 /// The arguments are the id of the backup, and the owner and the mode of the top directory.
-const SCRIPT: &str = r#"restic --no-lock restore "$1" --target /data --verify
+const SCRIPT: &str = r#"must_exist
+restic --no-lock restore "$1" --target /data --verify $(restic restore --help | grep -o -m1 -e --sparse)
 if [ -n "$2" ] && [ "$(id -u)" = 0 ]; then
     chown "${2%:*}" /data
     chmod "${2##*:}" /data
@@ -127,10 +128,11 @@ fn bind(step: &mut Step<'_>, spec: &Spec, claim: Option<Object>, restored: &str)
         .filter(|claim| !["", restored].contains(&text(&claim.spec()["volumeName"])))
     {
         if let Some(pod) = step.users(old.name()).first() {
-            return Ok(Stays(format!(
+            // A swap at some later restart of the pod would be a surprise.
+            return step.wait(format!(
                 "the data is restored, and waits until the pod {} is deleted",
                 pod.name()
-            )));
+            ));
         }
         if let Some(kept) = step.volume_of(old) {
             step.plan

@@ -217,7 +217,8 @@ fn follow(schedule: &Object, claim: &Object, backup: &Object, record: &mut Recor
     let message = text(&status["message"]);
     if !has_ended(backup) {
         // A backup with older settings may be stuck because of them. One that saves already is worth its end.
-        if generation != schedule.generation() && status["runningStep"] != SAVE {
+        let is_saving = status["runningStep"] == SAVE && backup.spec()["repository"] == schedule.spec()["repository"];
+        if generation != schedule.generation() && !is_saving {
             plan.delete(backup);
         }
         record.progress = if message.is_empty() { "starting" } else { message }.to_owned();
@@ -228,8 +229,11 @@ fn follow(schedule: &Object, claim: &Object, backup: &Object, record: &mut Recor
     (record.generation, record.message) = (generation, message.to_owned());
     record.failures = if has_failed { record.failures + 1 } else { 0 };
     if !has_failed || status["backup"].is_string() {
-        (record.last_backup_time, record.last_backup) =
-            (record.attempt_time.clone(), text(&status["backup"]).to_owned());
+        record.last_backup_time = record.attempt_time.clone();
+    }
+    // An empty volume is not overdue, but has no new backup either.
+    if let Some(id) = status["backup"].as_str() {
+        id.clone_into(&mut record.last_backup);
         plan.patch(
             claim,
             json!({"metadata": {"annotations": {LAST_BACKUP: record.last_backup_time}}}),

@@ -154,6 +154,7 @@ impl<'a> Step<'a> {
         };
         let pods = self.snapshot.list(&Query::owned("pods", &job));
         match job::state(&job.json, pods.first().map(|pod| &pod.json)) {
+            job::State::Waiting(cause) if cause.is_empty() => self.wait(format!("the Job {name} has not started")),
             job::State::Waiting(cause) => self.wait(format!("the Job {name} has not started ({cause})")),
             job::State::Running => {
                 self.status["runningStep"] = self.name().into();

@@ -336,3 +336,12 @@ fn a_claim_with_data_is_replaced_only_on_request_and_keeps_its_old_volume() {
         "Retain"
     );
 }
+
+#[test]
+fn an_empty_volume_shows_no_backup() {
+    let mut cluster = Cluster::new(&["data"], "local");
+    cluster.schedule(json!({"claimNames": ["data"]}));
+    cluster.end_job(0, "empty");
+    assert_eq!(cluster.get(CLAIMS, "data").annotation("backup.sampan.dev/last"), None);
+    assert_eq!(cluster.problem(), "");
+}

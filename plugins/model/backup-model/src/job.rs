@@ -12,13 +12,7 @@ pub const DATA: &str = "/data";
 /// The key of a repository's Secret with the certificates of a private authority.
 pub const CA_CERTIFICATE: &str = "CA_CERTIFICATE";
 
-/// The beginning of each script.
-const PRELUDE: &str = r#"set -eu
-if [ -n "${CA_CERTIFICATE:-}" ]; then
-    printf '%s\n' "$CA_CERTIFICATE" >/tmp/ca.pem
-    restic() { command restic --cacert /tmp/ca.pem "$@"; }
-fi
-"#;
+const PRELUDE: &str = include_str!("prelude.sh");
 
 /// The characters that are kept of a failed container's last words.
 const MAX_MESSAGE: usize = 400;

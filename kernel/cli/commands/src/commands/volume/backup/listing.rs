@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// The output goes to a file first, so that no warning of restic gets into its line.
-const SCRIPT: &str = "restic --no-lock snapshots --json >/tmp/list\ncat /tmp/list\n";
+const SCRIPT: &str = "must_exist\nrestic --no-lock snapshots --json >/tmp/list\ncat /tmp/list\n";
 
 /// The seconds after which the Job of an interrupted command ends, and after which it is then deleted.
 const JOB_SECONDS: u32 = 600;
@@ -62,7 +62,7 @@ impl Backup {
         self.id.get(..8).unwrap_or(&self.id)
     }
 
-    fn timestamp(&self) -> jiff::Timestamp {
+    pub fn timestamp(&self) -> jiff::Timestamp {
         self.time.parse().unwrap_or_default()
     }
 
@@ -153,10 +153,8 @@ async fn output(job: &Doc, session: &Session) -> Result<String> {
             pod,
         ) {
             (State::Succeeded(_), Some(pod)) => break pod,
-            (State::Failed(cause), _) if cause.contains("does not exist") => {
-                bail!(
-                    "there are none: check the namespace and the name of the claim, and the URL. restic says: {cause}"
-                )
+            (State::Failed(cause), _) if cause.contains("repository does not exist") => {
+                bail!("there are none: check the namespace and the name of the claim, and the URL")
             }
             (State::Failed(cause), _) if cause.contains("wrong password") => {
                 bail!("they are encrypted with another key")

@@ -103,6 +103,14 @@ impl RepositoryArgs {
             "{} must have one line of at least {MIN_KEY} characters: {NEW_KEY}",
             file.display()
         );
+        if contents::content(file).is_ok_and(|bytes| bytes.strip_suffix(b"\n").unwrap_or(&bytes) != key.as_bytes()) {
+            static TOLD: std::sync::Once = std::sync::Once::new();
+            let message = format!(
+                "{} has more than the key, such as a BOM or a CR: for plain restic, use only the key's characters",
+                file.display()
+            );
+            TOLD.call_once(|| sampan_output::terminal::warn(&message));
+        }
         let mut all = self.env_file.as_deref().map_or(Ok(Vec::new()), env_file::variables)?;
         for (name, value) in &mut all {
             let is_own = name.starts_with(PASSWORD) || name.starts_with("RESTIC_REPOSITORY");

@@ -19,9 +19,12 @@ use sampan_printers::Moment;
 use sampan_session::{Session, failure};
 use serde_json::{Value, json};
 
+/// For so long after a claim was created anew, the user must say which one is to be restored.
+const RECENT: jiff::SignedDuration = jiff::SignedDuration::from_hours(7 * 24);
+
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The backup goes into a new volume, which the claim gets when it is complete. Until then the claim's pods wait.
+    after_help = "The backup goes into a new volume, which the claim gets when it is complete. Until then the pods of a new claim wait.
 Without --repository, the command uses the settings of the claim's BackupSchedule.
 
 Examples:
@@ -92,6 +95,13 @@ pub async fn restore(args: &RestoreArgs, session: &Session) -> Result<()> {
     let backup = choose(&backups, args.backup.as_deref(), &source)?;
     let mut spec = json!({"claimName": name, "claimTemplate": template(backup, claim.as_ref(), &source, args, session).await?,
         "repository": access.repository, "source": source.path(), "backup": backup.short_id()});
+    let root = tags::value(&backup.tags, tags::ROOT).filter(|root| !root.starts_with("0:"));
+    if let Some(root) = root.filter(|_| access.repository["runAsUser"].is_number()) {
+        let root = terminal::printable(root);
+        terminal::warn(&format!(
+            "only root can give the top directory its owner and mode {root}: it is as in a new volume"
+        ));
+    }
     let replaced = claim
         .as_ref()
         .filter(|claim| args.replace || !claim.text("/spec/volumeName").is_empty());
@@ -169,11 +179,14 @@ fn choose<'a>(backups: &'a [Backup], wanted: Option<&str>, source: &Source) -> R
         .with_context(|| format!("{} has no backup", source.path()))?;
     let uid = |backup: &'a Backup| tags::value(&backup.tags, tags::CLAIM);
     // After a loss, the application may have started on an empty claim, which was then backed up.
-    if let Some(other) = backups.iter().rfind(|backup| uid(backup) != uid(latest)) {
+    if let Some(other) = backups.iter().rfind(|backup| uid(backup) != uid(latest))
+        && wanted.is_none()
+        && jiff::Timestamp::now().duration_since(other.timestamp()) < RECENT
+    {
         let (id, time) = (other.short_id(), other.time());
-        terminal::warn(&format!(
-            "the claim was created anew after its backup {id} of {time}: --backup {id} restores that one"
-        ));
+        bail!(
+            "the claim was replaced or created anew after its backup {id} of {time}: choose between --backup {id} and --backup latest"
+        );
     }
     Ok(latest)
 }
@@ -246,10 +259,22 @@ async fn follow(restore: &Doc, args: &RestoreArgs, session: &Session) -> Result<
     };
     drop(waiting);
     let (name, message) = (ended.name(), terminal::printable(ended.text("/status/message")));
-    ensure!(
-        ended.text("/status/phase") == "Succeeded",
-        "{message}\nThe claim {name} has not got the data. Repeat this command, or give up with `sampan delete volumerestore {name}`"
-    );
+    if ended.text("/status/phase") != "Succeeded" {
+        let claim = session
+            .find(&Key::new(storage::CLAIMS, ended.namespace(), name))
+            .await?;
+        let is_new = claim.is_some_and(|claim| claim.text("/spec/volumeName").is_empty());
+        let objects = format!(
+            "volumerestore/{name}{}",
+            if is_new { format!(" pvc/{name}") } else { String::new() }
+        );
+        let next = if message.contains("no space left") {
+            format!("Run `sampan delete {objects}`, and repeat this command with a larger --size")
+        } else {
+            format!("Repeat this command, or give up with `sampan delete {objects}`")
+        };
+        bail!("{message}\nThe claim {name} has not got the data. {next}");
+    }
     session.delete(in_background(&ended)).await?;
     println!("persistentvolumeclaim/{name} {message}");
     if let Some(volume) = ended.at("/status/previousVolumeName").as_str() {

@@ -234,28 +234,28 @@ pub async fn set(args: &ScheduleArgs, session: &Session) -> Result<()> {
 /// Checks that a schedule's Secret may be written: it is not another's, and does not have the only copy of a password in use.
 async fn check_secret(name: &str, namespace: &str, access: &Access, session: &Session) -> Result<()> {
     let secret = text(&access.repository, "/secretName");
-    let Some(stored) = session.find(&Key::new("secrets", namespace, secret)).await? else {
-        return Ok(());
+    let differs = async |name: &str| -> Result<bool> {
+        let stored = session.find(&Key::new("secrets", namespace, name)).await?;
+        Ok(stored
+            .zip(access.secret.as_ref())
+            .is_some_and(|(stored, new)| stored.at("/data")[PASSWORD] != new["data"][PASSWORD]))
     };
-    let password = &stored.at("/data")[PASSWORD];
-    if access
-        .secret
-        .as_ref()
-        .is_some_and(|new| new["data"][PASSWORD] == *password)
-    {
-        return Ok(());
-    }
     let schedules = controller::schedules(namespace, session).await?;
-    let Some(schedule) = schedules.iter().find(|schedule| schedule.name() == name) else {
-        bail!("the namespace {namespace} has a Secret {secret} of its own: give the schedule another name");
-    };
-    let has_saved = list(&schedule.value, "/status/claims")
-        .iter()
-        .any(|record| !text(record, "/lastBackup").is_empty());
     ensure!(
-        !has_saved || *schedule.at("/spec/repository/url") != access.repository["url"],
-        "the backups of {namespace}/{name} are encrypted with another key: give that key, or another --repository"
+        schedules.iter().any(|schedule| schedule.name() == name) || !differs(secret).await?,
+        "the namespace {namespace} has a Secret {secret} of its own: give the schedule another name"
     );
+    for schedule in &schedules {
+        let has_saved = list(&schedule.value, "/status/claims")
+            .iter()
+            .any(|record| !text(record, "/lastBackup").is_empty());
+        let shares = has_saved && *schedule.at("/spec/repository/url") == access.repository["url"];
+        ensure!(
+            !shares || !differs(schedule.text("/spec/repository/secretName")).await?,
+            "the backups of {namespace}/{} are encrypted with another key: give that key, or another --repository",
+            schedule.name()
+        );
+    }
     Ok(())
 }
 
