@@ -269,6 +269,29 @@ fn a_service_keeps_its_address_from_a_pool_of_cilium() {
     );
 }
 
+#[test]
+fn the_report_names_the_settings_of_well_known_programs() {
+    let chart = "{apiVersion: helm.cattle.io/v1, kind: HelmChart, metadata: {name: shop, namespace: kube-system},
+  spec: {chart: site, repo: 'https://charts.example.com', version: 1.2.3, targetNamespace: shop}}";
+    let monitor = "{apiVersion: monitoring.coreos.com/v1, kind: ServiceMonitor, metadata: {name: stack-kube-etcd, namespace: default}}";
+    let gpu = web().replace("name: c,", "name: c, resources: {limits: {nvidia.com/gpu: 1}},");
+    for (object, advice) in [
+        (
+            chart,
+            "helm upgrade --install shop site --namespace shop --repo https://charts.example.com --version 1.2.3",
+        ),
+        (monitor, "kubeEtcd: {enabled: false}"),
+        (
+            &deployment("longhorn-system", "longhorn-driver-deployer", "emptyDir: {}"),
+            "csi.kubeletRootDir=/var/lib/kubelet",
+        ),
+        (&gpu, "runtimeClassName: nvidia"),
+    ] {
+        let report = report_text(&of(&[object]), false);
+        assert!(report.contains(advice), "{report}");
+    }
+}
+
 fn directives(random: &mut Random, depth: usize, text: &mut String) -> Vec<Directive> {
     let one = |_| {
         let words = Vec::from_iter(
