@@ -53,7 +53,7 @@ field() { sampan get "$1" -o "jsonpath={$2}"; }
 store_log() { in_pod store 'echo $(cat /data/log)'; }
 
 start_store() {
-    sampan apply -f "$project/tests/guest/store.yaml" >/dev/null
+    sampan apply -f "$project/tests/release/machines/store.yaml" >/dev/null
     await in_pod store 'pidof sleep && : >/data/log && sync'
 }
 

@@ -40,7 +40,7 @@ case_deleted_node() {
     await prints '' sampan get pod store --ignore-not-found
     expect_none "nodes while the agent runs" sampan get nodes -o name
     show "sampan install --join $(sampan status -o 'jsonpath={.server}' | sed 's|https://||') --token $(sampan token create) --rejoin"
-    sampan apply -f "$project/tests/guest/store.yaml" >/dev/null
+    sampan apply -f "$project/tests/release/machines/store.yaml" >/dev/null
     await prints '*start' store_log
     expect "log after the second join" "$(store_log)" 'kept*start'
 }
@@ -66,7 +66,7 @@ case_rejoin() {
     remove node guest
     await prints '' sampan get pod store --ignore-not-found
     show "sampan install --join $address:7443 --token $(sampan token create) --rejoin"
-    sampan apply -f "$project/tests/guest/store.yaml" >/dev/null
+    sampan apply -f "$project/tests/release/machines/store.yaml" >/dev/null
     await prints '*start' store_log
     expect "log" "$(store_log)" 'preStop TERM clean start'
 }
