@@ -30,5 +30,6 @@ pub mod repository_manifests;
 mod several_contexts;
 mod snapshots;
 mod stored_data;
+mod volume_backups;
 mod write_commands;
 mod writers;

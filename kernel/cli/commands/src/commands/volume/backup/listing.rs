@@ -35,7 +35,7 @@ const POD_TIMEOUT: Duration = Duration::from_secs(30);
 
 Examples:
   sampan volume backup ls data-db-0
-  sampan volume backup ls shop/data-db-0 -r s3:https://s3.example.com/backups \\
+  sampan volume backup ls shop/data-db-0 -r s3:https://s3.example.com/volumes \\
       --key-file backup.key --env-file s3.env"
 )]
 pub struct ListArgs {

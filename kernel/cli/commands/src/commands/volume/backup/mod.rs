@@ -13,7 +13,7 @@ use sampan_session::Session;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  sampan volume backup schedule nightly --all -r s3:https://s3.example.com/backups \\
+  sampan volume backup schedule nightly --all -r s3:https://s3.example.com/volumes \\
       --key-file backup.key --env-file s3.env
   sampan volume backup now nightly
   sampan volume backup ls data-db-0

@@ -11,6 +11,7 @@ use sampan_manifests::{
     manifest,
 };
 use sampan_oci::Digest;
+use sampan_output::terminal;
 use sampan_session::{Session, failure};
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
@@ -75,6 +76,12 @@ fn url(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Returns the bucket in a URL of restic, if that is one of S3.
+fn bucket(url: &str) -> Option<&str> {
+    let rest = url.strip_prefix("s3:")?;
+    rest.split_once("://").map_or(rest, |(_, rest)| rest).split('/').nth(1)
+}
+
 fn user(text: &str) -> Result<(u32, u32), &'static str> {
     let (user, group) = text.split_once(':').unwrap_or((text, text));
     let numbers = user.parse().ok().filter(|user| *user > 0).zip(group.parse().ok());
@@ -109,7 +116,7 @@ impl RepositoryArgs {
                 "{} has more than the key, such as a BOM or a CR: for plain restic, use only the key's characters",
                 file.display()
             );
-            TOLD.call_once(|| sampan_output::terminal::warn(&message));
+            TOLD.call_once(|| terminal::warn(&message));
         }
         let mut all = self.env_file.as_deref().map_or(Ok(Vec::new()), env_file::variables)?;
         for (name, value) in &mut all {
@@ -148,6 +155,41 @@ impl RepositoryArgs {
             repository: self.with_overrides(repository),
             secret: Some(manifest),
         })
+    }
+
+    /// Checks what else the login to the repository opens, since each of these namespaces can read it in its Secret.
+    pub async fn check_login(&self, namespaces: usize, session: &Session) -> Result<()> {
+        if self.env_file.is_none() {
+            return Ok(());
+        }
+        if namespaces > 1 {
+            terminal::warn(&format!(
+                "{namespaces} namespaces get the login of --env-file, so each can delete the backups of the others. For \
+                 tenants, set each namespace's schedule with a login of its own"
+            ));
+        }
+        let Some(own) = self.repository.as_deref().and_then(bucket) else {
+            return Ok(());
+        };
+        let servers = match session.status().await {
+            Err(error) if failure::is_forbidden(&error) => return Ok(()),
+            status => status?.members,
+        };
+        for taken in servers.iter().filter_map(|server| server.snapshots.as_ref()) {
+            let place = &taken.location;
+            if place.strip_prefix("s3://").and_then(|rest| rest.split('/').next()) == Some(own) {
+                ensure!(
+                    taken.encrypted,
+                    "the cluster's snapshots in {place} are not encrypted, so this login would show all Secrets to a \
+                     namespace: use another bucket for volumes"
+                );
+                terminal::warn(&format!(
+                    "a login to the whole bucket lets a namespace delete the cluster's snapshots in {place}"
+                ));
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn with_overrides(&self, mut repository: Value) -> Value {

@@ -30,7 +30,7 @@ Without --repository, the command uses the settings of the claim's BackupSchedul
 Examples:
   sampan volume restore yesterday --from data-db-0 --backup 4f1a9c2e
   sampan volume restore data-db-0 --replace
-  sampan volume restore data-db-0 -n shop -r s3:https://s3.example.com/backups \\
+  sampan volume restore data-db-0 -n shop -r s3:https://s3.example.com/volumes \\
       --key-file backup.key --env-file s3.env"
 )]
 pub struct RestoreArgs {

@@ -24,9 +24,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 Examples:
   openssl rand -hex 32 > backup.key
-  sampan volume backup schedule nightly --all -A -r s3:https://s3.example.com/backups \\
+  sampan volume backup schedule nightly --all -A -r s3:https://s3.example.com/volumes \\
       --key-file backup.key --env-file s3.env --keep-daily 7 --keep-monthly 6
-  sampan volume backup schedule db data-db-0 -r s3:https://s3.example.com/backups \\
+  sampan volume backup schedule db data-db-0 -r s3:https://s3.example.com/volumes \\
       --key-file backup.key --env-file s3.env --schedule '0 * * * *' --keep-last 48 \\
       --before 'PGPASSWORD=$POSTGRES_PASSWORD pg_dumpall -h $POD_IP -U postgres -f $PGDATA/dump.sql'"
 )]
@@ -195,7 +195,9 @@ pub async fn set(args: &ScheduleArgs, session: &Session) -> Result<()> {
     );
     ensure!(!args.deadline.is_zero(), "--deadline must be at least a second");
     let (secret, mut all) = (format!("backup-{}", args.name), Vec::new());
-    for namespace in args.namespaces(session).await? {
+    let namespaces = args.namespaces(session).await?;
+    args.repository.check_login(namespaces.len(), session).await?;
+    for namespace in namespaces {
         let access = args.repository.access(&namespace, &namespace, &secret)?;
         repository::check_namespace(&namespace, &access.repository, session).await?;
         check_secret(&args.name, &namespace, &access, session).await?;
