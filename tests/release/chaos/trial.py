@@ -82,13 +82,18 @@ class Trial:
 
     async def watch_status(self) -> None:
         """Finds a `status` that is green while a path keeps failing."""
+        # A forbidden path shows its recovery only seconds later, when a request has timed out.
+        allowed = [route for route in self.clients.routes if not route.forbidden]
         while self.cluster.timed:
             await asyncio.sleep(2)
-            if failing := [route.name for route in self.clients.routes if route.has_failed_for(REPORT)]:
+            if failing := [route for route in allowed if route.has_failed_for(REPORT)]:
                 # Without an answer it is not green either.
                 with contextlib.suppress(Violation):
-                    if (await health.status(self.cluster))[0] == "healthy":
-                        self.violations.append(f"status is healthy, although {failing[0]} has failed for {REPORT} s")
+                    verdict, _ = await health.status(self.cluster)
+                    # The answer takes a second while a server is away, and the path may recover meanwhile.
+                    names = [route.name for route in failing if route.has_failed_for(REPORT)]
+                    if verdict == "healthy" and names:
+                        self.violations.append(f"status is healthy, although {names[0]} has failed for {REPORT} s")
                         return
 
     async def run(self, fault: Callable[["Trial"], Awaitable[None]]) -> Health | None:

@@ -87,6 +87,11 @@ impl NodeLiveness {
         }
     }
 
+    /// Returns the nodes that have missed two heartbeats. Only the leader hears of all.
+    pub fn silent_nodes(&self) -> Vec<String> {
+        self.contacts.lock().silent(self.now())
+    }
+
     /// Forwards heartbeats to the leader, which detects missing nodes, until the server closes.
     pub async fn forward_heartbeats(
         self: Arc<Self>,
@@ -98,7 +103,9 @@ impl NodeLiveness {
         let mut leadership = replica.leadership();
         // The leader knows all heartbeats before this time.
         let mut forwarded = self.now();
-        let (mut delay, mut has_gap) = (interval, false);
+        // At the nodes' own interval, a heartbeat that just misses one report would look like two missed ones.
+        let pause = interval / 2;
+        let (mut delay, mut has_gap) = (pause, false);
         loop {
             let led = *leadership.borrow();
             let following = async {
@@ -112,7 +119,7 @@ impl NodeLiveness {
             if closing.run_until_cancelled(following).await.is_none() || leadership.has_changed().is_err() {
                 return;
             }
-            delay = interval;
+            delay = pause;
             let now = self.now();
             // Nodes may have stopped while this server led, or could not reach the leader. A server that is only slow drops none.
             let latest = now.checked_sub(interval * 2).filter(|_| has_gap || led.is_some());

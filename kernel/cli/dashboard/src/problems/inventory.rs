@@ -146,6 +146,8 @@ pub struct Inventory {
     pub is_other_build: bool,
     /// A line for each server that takes snapshots.
     pub backups: Vec<String>,
+    /// The nodes whose heartbeats the leader misses.
+    pub silent_nodes: Vec<String>,
     /// The reason why the lists may be outdated.
     pub outage: Option<String>,
 }

@@ -121,6 +121,7 @@ async fn poll(scope: &Scope, inventory: &RefCell<Inventory>, session: &Session) 
                 inventory.lists.insert(SERVERS, failed(&error));
                 inventory.time_ms = None;
                 inventory.backups.clear();
+                inventory.silent_nodes.clear();
             }
         }
         sleep(POLL_INTERVAL).await;
@@ -161,6 +162,7 @@ pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusRespo
     inventory.time_ms = servers.time_ms;
     inventory.is_other_build = !servers.version.is_empty() && servers.version != sampan_api::version::full();
     inventory.backups = backups(servers);
+    inventory.silent_nodes.clone_from(&servers.silent_nodes);
 }
 
 /// Keeps a built-in list up to date.

@@ -147,6 +147,10 @@ impl<'a> Relations<'a> {
                 .missing_service(&facts.object, services)
                 .or_else(|| self.missing_filter(filter))
                 .or(warning.cloned()),
+            Detail::Node(_) if self.inventory.silent_nodes.contains(&facts.object.name) => Some(Problem::wrong(
+                "NoHeartbeat",
+                "it is still Ready, but has sent no heartbeat for 20 s: check the machine and its agent",
+            )),
             Detail::Deadline(problem) => (self.age(problem) > Some(0)).then(|| problem.clone()),
             Detail::Webhooks { services } => services
                 .iter()

@@ -365,6 +365,21 @@ fn a_silent_node_whose_certificate_has_ended_says_so() {
 }
 
 #[test]
+fn a_silent_node_is_a_problem_while_it_is_still_ready() {
+    let mut known = inventory(&[("no", condition("Ready", "True"))]);
+    for (silent, expected) in [("deleted", &[][..]), ("web", &[true])] {
+        let servers = rpc::StatusResponse {
+            silent_nodes: vec![silent.to_owned()],
+            ..Default::default()
+        };
+        note_servers(&mut known, &servers);
+        let problems = Report::of(&known, &Scope::default()).problems;
+        let found = Vec::from_iter(problems.iter().map(|one| one.to_string().contains("NoHeartbeat")));
+        assert_eq!(found, expected, "{problems:?}");
+    }
+}
+
+#[test]
 fn objects_that_nothing_serves_are_problems() {
     let reason = |api_version: &str, kind: &str, status: Value| {
         let object = json!({"apiVersion": api_version, "kind": kind, "status": status});

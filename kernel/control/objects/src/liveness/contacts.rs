@@ -1,5 +1,6 @@
 //! The last heartbeat of each node, and its deadline for the next one. The time is an input.
 use std::{
+    cmp::Reverse,
     collections::{HashMap, HashSet},
     time::{Duration, Instant},
 };
@@ -19,6 +20,12 @@ const EXCUSED_PERIODS: u32 = 3;
 
 /// Fewer silent nodes are no sign of overloaded servers, even if they are the majority.
 const MIN_EXCUSED: usize = 10;
+
+/// Time in which a node has missed two heartbeats at their longest interval.
+const SILENCE: Duration = Duration::from_secs(20);
+
+/// Limit of the silent nodes that are named.
+const MAX_NAMED: usize = 100;
 
 struct Contact {
     /// `None` until the first heartbeat.
@@ -121,6 +128,17 @@ impl Contacts {
         recent.map(|(node, _)| node.clone()).collect()
     }
 
+    /// Returns the nodes that have fallen silent, the latest first. Delays of the servers do not count, as for the deadline.
+    pub fn silent(&self, now: Instant) -> Vec<String> {
+        let is_silent = |contact: &Contact| {
+            contact.heard.is_some()
+                && contact.deadline + SILENCE + self.lateness_of(contact.via, now) < now + self.grace
+        };
+        let mut silent = Vec::from_iter(self.nodes.iter().filter(|(_, contact)| is_silent(contact)));
+        silent.sort_unstable_by_key(|(_, contact)| Reverse(contact.deadline));
+        silent.iter().take(MAX_NAMED).map(|(node, _)| (*node).clone()).collect()
+    }
+
     /// Returns whether a node has missed its deadline.
     pub fn is_lost(&self, node: &str, now: Instant) -> bool {
         self.nodes.get(node).is_some_and(|contact| {
@@ -218,6 +236,22 @@ mod tests {
         assert!(!contacts.is_lost("n", start + GRACE * 2));
         assert_eq!(contacts.heard_since(start + GRACE), ["n"]);
         assert!(contacts.heard_since(start + GRACE * 3).is_empty());
+    }
+
+    #[test]
+    fn a_node_is_named_as_silent_before_it_is_lost() {
+        let (mut contacts, start) = (Contacts::new(SILENCE * 2), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        contacts.record("first", at(0));
+        contacts.record("second", at(5));
+        contacts.follow(&HashSet::from(["first", "second", "without-agent"]), at(40), false);
+        assert!(contacts.silent(at(20)).is_empty());
+        assert_eq!(contacts.silent(at(26)), ["second", "first"]);
+        assert!(!contacts.is_lost("first", at(26)));
+        contacts.record("first", at(26));
+        assert_eq!(contacts.silent(at(26)), ["second"]);
+        contacts.postpone(Duration::from_secs(10), at(26));
+        assert!(contacts.silent(at(26)).is_empty(), "the leader was late");
     }
 
     #[test]

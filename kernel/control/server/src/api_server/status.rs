@@ -1,5 +1,5 @@
 //! Status of the servers: each reports its own, and the server asked merges the reports.
-use super::disk_usage;
+use super::{NodeLiveness, disk_usage};
 use crate::{backup::schedule::Snapshots, cluster_object::Build, plugin_supervisor::Policies};
 use sampan_api::{
     ApiError, Key, Reason,
@@ -23,6 +23,7 @@ pub struct ServerStatus {
     pub peers: Arc<Peers>,
     pub credentials: Arc<Credentials>,
     pub policies: Arc<Policies>,
+    pub liveness: Arc<NodeLiveness>,
     /// Version and feature level of this program.
     pub build: Build,
     pub snapshots: Option<Arc<Snapshots>>,
@@ -58,6 +59,11 @@ impl ServerStatus {
             kept_defaults: Some(sampan_api::rpc::KeptDefaults {
                 names: features::defaults(&state).names(),
             }),
+            silent_nodes: if status.leader == status.member {
+                self.liveness.silent_nodes()
+            } else {
+                Vec::new()
+            },
         }
     }
 

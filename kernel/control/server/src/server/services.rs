@@ -277,6 +277,7 @@ impl Parts<'_> {
                 peers: self.peers.clone(),
                 credentials: self.certificate.credentials.clone(),
                 policies: self.policies.clone(),
+                liveness: self.liveness.clone(),
                 build: self.config.build.clone(),
                 snapshots: self.config.snapshots.clone().map(snapshots),
                 data: self.config.data.clone(),
