@@ -174,12 +174,23 @@ impl Supervisor {
     }
 
     /// A data plane that no later agent could find ends with its agent, as when the node's directory was deleted or moved.
-    fn is_needed(&self, phase: Phase) -> bool {
+    fn is_needed(&mut self, phase: Phase) -> bool {
         match phase {
             Phase::Stopped => false,
             Phase::Retired => self.has(Role::Successor) && (self.child.is_some() || self.predecessor.is_some()),
-            // A client without a role may be a successor that has taken the path, and is about to say so.
-            _ => !self.clients.is_empty() || self.listener.as_ref().is_some_and(Listener::is_reachable),
+            _ if !self.clients.is_empty() || self.listener.as_ref().is_some_and(Listener::is_reachable) => true,
+            // A successor connects before it takes the path, so it may still wait to be accepted.
+            _ => {
+                self.accept();
+                !self.clients.is_empty()
+            }
+        }
+    }
+
+    fn accept(&mut self) {
+        while let Some(Ok((socket, _))) = self.listener.as_ref().map(|one| one.socket.accept()) {
+            let connection = Connection::new(socket, FrameReader::default());
+            self.clients.extend(connection.map(|one| (Role::Unknown, one)));
         }
     }
 
@@ -210,10 +221,7 @@ impl Supervisor {
     }
 
     fn serve_clients(&mut self, phase: &mut Phase) {
-        while let Some(Ok((socket, _))) = self.listener.as_ref().map(|one| one.socket.accept()) {
-            let connection = Connection::new(socket, FrameReader::default());
-            self.clients.extend(connection.map(|one| (Role::Unknown, one)));
-        }
+        self.accept();
         for client in 0..self.clients.len() {
             while let Some(frame) = self.clients[client].1.receive() {
                 match frame {
@@ -393,5 +401,24 @@ impl Supervisor {
         self.listener.iter().for_each(Listener::remove);
         self.child.as_ref().map(Child::end);
         older.inspect(|process| process.end(STOP_TIMEOUT));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_outlives_the_loss_of_its_path_only_to_a_successor() {
+        for has_connected in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut supervisor = Supervisor {
+                listener: Some(Listener::replace(dir.path()).unwrap()),
+                ..Supervisor::default()
+            };
+            let _successor = has_connected.then(|| UnixStream::connect(dir.path().join(SOCKET)).unwrap());
+            let _replacement = Listener::replace(dir.path()).unwrap();
+            assert_eq!(supervisor.is_needed(Phase::Serving), has_connected);
+        }
     }
 }
