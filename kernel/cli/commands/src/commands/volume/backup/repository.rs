@@ -175,19 +175,24 @@ impl RepositoryArgs {
             Err(error) if failure::is_forbidden(&error) => return Ok(()),
             status => status?.members,
         };
-        for taken in servers.iter().filter_map(|server| server.snapshots.as_ref()) {
+        let shared = servers
+            .iter()
+            .filter_map(|server| server.snapshots.as_ref())
+            .filter(|taken| {
+                let path = taken.location.strip_prefix("s3://");
+                path.and_then(|path| path.split('/').next()) == Some(own)
+            });
+        // Each server has its own flags, so one without encryption decides.
+        if let Some(taken) = shared.min_by_key(|taken| taken.encrypted) {
             let place = &taken.location;
-            if place.strip_prefix("s3://").and_then(|rest| rest.split('/').next()) == Some(own) {
-                ensure!(
-                    taken.encrypted,
-                    "the cluster's snapshots in {place} are not encrypted, so this login would show all Secrets to a \
-                     namespace: use another bucket for volumes"
-                );
-                terminal::warn(&format!(
-                    "a login to the whole bucket lets a namespace delete the cluster's snapshots in {place}"
-                ));
-                break;
-            }
+            ensure!(
+                taken.encrypted,
+                "the cluster's snapshots in {place} are not encrypted, so this login would show all Secrets to a \
+                 namespace: use another bucket for volumes"
+            );
+            terminal::warn(&format!(
+                "a login to the whole bucket lets a namespace delete the cluster's snapshots in {place}"
+            ));
         }
         Ok(())
     }
