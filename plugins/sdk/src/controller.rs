@@ -78,9 +78,6 @@ pub use world_controller_03 as bindings_03;
 /// A condition on the labels of an object; [`Query::matching_selector`] creates them.
 pub use bindings_02::sampan::controller0_2_0::label_reader::Requirement as LabelRequirement;
 
-#[deprecated(note = "renamed to `FakeSnapshot`")]
-pub type Memory = FakeSnapshot;
-
 /// A trigger of [`Controller::reconcile`], and the keys that are reconciled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watch {
@@ -104,20 +101,6 @@ impl Watch {
                 resource
             }
         }
-    }
-}
-
-/// Former names.
-#[allow(non_snake_case)]
-impl Watch {
-    #[deprecated(note = "renamed to `Watch::For`")]
-    pub const fn Itself(resource: &'static str) -> Watch {
-        Watch::For(resource)
-    }
-
-    #[deprecated(note = "renamed to `Watch::Owns`")]
-    pub const fn Owner(resource: &'static str) -> Watch {
-        Watch::Owns(resource)
     }
 }
 

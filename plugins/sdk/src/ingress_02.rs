@@ -49,7 +49,7 @@ pub use crate::network::{
 
 /// The generated bindings, for policies that implement the contract directly.
 #[doc(hidden)]
-pub use world_ingress_02 as bindings;
+pub use world_ingress as bindings;
 
 pub use bindings::sampan::ingress::types::*;
 

@@ -201,9 +201,6 @@ pub struct Allocator<P: Ipam> {
     range: Range,
 }
 
-#[deprecated(note = "renamed to `Allocator`")]
-pub type Keeper<P> = Allocator<P>;
-
 impl<P: Ipam> Allocator<P> {
     /// Passes the config to the policy.
     ///

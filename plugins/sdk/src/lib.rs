@@ -35,8 +35,6 @@ pub mod conversion;
 #[cfg(feature = "admission")]
 mod document;
 #[cfg(feature = "ingress")]
-pub mod ingress;
-#[cfg(feature = "ingress")]
 pub mod ingress_02;
 #[cfg(feature = "ipam")]
 pub mod ipam;
@@ -52,8 +50,6 @@ pub mod panic_hook;
 pub mod planning;
 #[cfg(feature = "scheduler")]
 pub mod scheduler;
-#[cfg(feature = "scheduler-01")]
-pub mod scheduler_01;
 #[cfg(feature = "storage")]
 pub mod storage;
 pub mod testing;

@@ -1,6 +1,6 @@
 //! The description of a plugin, which all worlds share.
 #[cfg(feature = "scheduler")]
-pub use world_scheduler_02::exports::sampan::lifecycle::lifecycle::Description;
+pub use world_scheduler::exports::sampan::lifecycle::lifecycle::Description;
 
 /// The record `description` of `wit/lifecycle`, for builds without the scheduler's bindings.
 #[cfg(not(feature = "scheduler"))]

@@ -75,17 +75,6 @@ use std::collections::BTreeSet;
 table_entry!();
 policy!(OfNetwork, Network);
 
-#[deprecated(note = "renamed to `NamespacedName`")]
-pub type Name = NamespacedName;
-
-#[deprecated(note = "renamed to `TrafficPolicy`")]
-pub type Reach = TrafficPolicy;
-
-#[deprecated(note = "renamed to `dedup_ranges`")]
-pub fn tidied(ranges: Vec<Range>) -> Vec<Range> {
-    dedup_ranges(ranges)
-}
-
 /// Adapts a [`Network`] to the contract.
 pub type Planner<N> = planning::Planner<OfNetwork<N>>;
 

@@ -48,9 +48,6 @@ pub trait TableEntry: Clone + Debug + PartialEq + 'static {
     fn said(op: &Self::Op) -> Result<&Self, &Self::Key>;
 }
 
-#[deprecated(note = "renamed to `TableEntry`")]
-pub use TableEntry as Tabled;
-
 /// Implements [`TableEntry`] for the generated types `Entry`, `EntryKey` and `Op` of a world.
 macro_rules! table_entry {
     () => {

@@ -44,21 +44,13 @@ pub mod scores;
 pub mod select;
 mod view;
 
-#[deprecated(note = "renamed to `lru`")]
-pub mod shelf {
-    /// Former name of [`to_evict`](super::lru::to_evict).
-    pub fn to_drop(indexes: impl Iterator<Item = Option<(u64, usize)>>, size: usize, nodes: usize) -> Vec<usize> {
-        super::lru::to_evict(indexes, size, nodes)
-    }
-}
-
 pub use engine::Engine;
 pub use types::{PodClass, Resources, Rule};
 pub use view::{Node, Pod};
 
 /// The generated bindings of the contract.
 #[doc(hidden)]
-pub use world_scheduler_02 as bindings;
+pub use world_scheduler as bindings;
 
 pub use crate::lifecycle::{Description, description};
 pub use bindings::sampan::scheduler::types;

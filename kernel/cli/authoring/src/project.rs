@@ -312,7 +312,7 @@ mod tests {
             assert!(text("Cargo.toml").contains(&format!("default-features = false, features = [\"{world}\"]")));
             let members = text("vendor/plugins/Cargo.toml");
             assert!(
-                members.contains("\"sdk\"") && members.contains("\"worlds/scheduler-0.2\""),
+                members.contains("\"sdk\"") && members.contains("\"worlds/scheduler\""),
                 "{members}"
             );
             assert!(

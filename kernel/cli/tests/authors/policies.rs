@@ -127,19 +127,6 @@ fn a_policy_in_python_without_the_sdk_answers_like_the_native_one() {
 }
 
 #[test]
-fn plugin_test_runs_a_plugin_of_contract_0_1() {
-    let output = ok(sampan("plugin test --nodes 20 --pods 300").arg(built("binpack")));
-    assert!(
-        output.contains("again        the same decisions in a second run, byte for byte"),
-        "{output}"
-    );
-    assert!(
-        output.contains("fuzz         skipped: a plugin of contract 0.1"),
-        "{output}"
-    );
-}
-
-#[test]
 fn plugin_test_refuses_invalid_input() {
     let expected = Expected::new();
     let fails = |words: &str, file: &Path| {

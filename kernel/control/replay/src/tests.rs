@@ -161,7 +161,7 @@ fn the_failure_of_a_policy_names_the_pod() {
     state.create_pod("web", json!({}), json!({}));
     let scenario = state.scenario();
     let failure = |how: &str| {
-        let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler-01").unwrap();
+        let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler").unwrap();
         let engine = PluginEngine::new(None).unwrap();
         let loaded = engine.load(PluginWorld::Scheduler, bytes, &json!(how), Limits::default());
         let failed = simulate_placement(&scenario, loaded.unwrap().scheduler().unwrap()).unwrap_err();

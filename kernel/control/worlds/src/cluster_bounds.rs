@@ -37,10 +37,6 @@ impl ClusterBounds {
             ..Bounds::default()
         };
         ClusterBounds {
-            ingress: ingress::Bounds {
-                service_ranges: bounds.service_ranges.clone(),
-                ..ingress::Bounds::default()
-            },
             service_ranges: bounds.service_ranges.clone(),
             bounds,
             ..Self::default()
@@ -93,11 +89,9 @@ impl ClusterBounds {
 
     fn node(&mut self, key: &Key, node: Option<&Object>) {
         let name = key.name.to_string();
-        for known in [&mut self.bounds.nodes, &mut self.ingress.nodes] {
-            match node {
-                Some(node) => drop(known.insert(name.clone(), node_bounds(node))),
-                None => drop(known.remove(&name)),
-            }
+        match node {
+            Some(node) => drop(self.bounds.nodes.insert(name, node_bounds(node))),
+            None => drop(self.bounds.nodes.remove(&name)),
         }
     }
 
@@ -108,7 +102,6 @@ impl ClusterBounds {
         if replaced(&mut self.further, key, further.into_iter().map(alone).collect()) {
             let all = self.service_ranges.iter().chain(self.further.values().flatten());
             self.bounds.service_ranges = all.copied().collect();
-            self.ingress.service_ranges.clone_from(&self.bounds.service_ranges);
         }
         // Few Services have external addresses.
         if replaced(&mut self.external, key, addresses(&spec["externalIPs"])) {

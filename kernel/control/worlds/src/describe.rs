@@ -158,12 +158,6 @@ impl Describe for ingress::Entry {
     }
 }
 
-impl Describe for ingress::v1::Entry {
-    fn facts(&self) -> Vec<String> {
-        fields("", &json!(self))
-    }
-}
-
 /// Returns the fields that are set, each after the names that lead to it: `path prefix /cart`.
 fn fields(names: &str, value: &Value) -> Vec<String> {
     match value {

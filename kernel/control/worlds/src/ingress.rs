@@ -1,10 +1,9 @@
-//! Plugins of the world `ingress`. The node uses the types of the contract 0.2.
+//! Plugins of the world `ingress`.
 mod bounds;
 mod check;
-#[path = "../../../../plugins/worlds/ingress-0.2/src/constructors.rs"]
+#[path = "../../../../plugins/worlds/ingress/src/constructors.rs"]
 mod constructors;
 mod routing;
-pub mod v1;
 
 pub use bounds::Bounds;
 pub(crate) use check::check;

@@ -23,7 +23,6 @@ use sampan_sandbox::{Contract, instance::World};
 pub const WORLDS: &[Contract] = &[
     network::NetworkWorld::CONTRACT,
     ingress::IngressWorld::CONTRACT,
-    ingress::v1::IngressWorld::CONTRACT,
     ipam::IpamWorld::CONTRACT,
     storage::StorageWorld::CONTRACT,
     filter::CONTRACT,

@@ -1,7 +1,6 @@
 //! The common interface of worlds whose plugins receive changes and answer with operations on tables. The operations are
 //! checked and added up, and their sum is the wanted state.
 mod ingress;
-mod ingress_v1;
 mod network;
 
 pub use ingress::IngressPlugin;
@@ -58,6 +57,12 @@ pub trait Planner: Sized + Send + 'static {
         bounds: &Self::Bounds,
         sum: &mut Tables<Self::Entry>,
     ) -> Result<Vec<OpOf<Self>>, CallError>;
+
+    /// Returns the operations that close what a plugin has planned, for when it can no longer be loaded. `None` in a world
+    /// where the last good plugin takes over then.
+    fn closing(_sum: &Tables<Self::Entry>) -> Option<Vec<OpOf<Self>>> {
+        None
+    }
 }
 
 /// What a network or ingress plugin says of itself.
@@ -94,9 +99,9 @@ pub fn declared(world: World, loaded: &Loaded) -> Option<Declared> {
 }
 
 /// Defines the [`Planner`] of a world whose generated types are in the module `bindings`. `Entry`, `Table`, `Op`, `Bounds`
-/// and `check` are the world's own; `$bounds` is its method of [`ClusterBounds`].
+/// and `check` are the world's own; `$bounds` is its method of [`ClusterBounds`], and `$more` are further methods of the trait.
 macro_rules! planner {
-    ($(#[$doc:meta])* $plugin:ident, $world:ident, $policy:ident, $bounds:ident, [$($table:ident),*]) => {
+    ($(#[$doc:meta])* $plugin:ident, $world:ident, $policy:ident, $bounds:ident, [$($table:ident),*] $(, $more:item)*) => {
         $(#[$doc])*
         pub struct $plugin {
             instance: sampan_sandbox::instance::Instance<bindings::$world>,
@@ -160,6 +165,8 @@ macro_rules! planner {
                 sum.apply(&ops);
                 Ok(ops)
             }
+
+            $($more)*
         }
     };
 }

@@ -79,15 +79,8 @@ impl Contract {
             let mut rests = exports.iter().filter_map(|export| export.strip_prefix(contract.policy));
             rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
         };
-        let Some(contract) = known.iter().find(is_exported) else {
-            let exports = if exports.is_empty() {
-                "none".to_owned()
-            } else {
-                exports.join(", ")
-            };
-            let known = Vec::from_iter(known.iter().map(|contract| contract.policy)).join(" or ");
-            return Err(LoadError::NoWorld { known, exports });
-        };
+        let contract = known.iter().find(is_exported);
+        let contract = contract.ok_or_else(|| Self::not_found(known, exports))?;
         match imports.iter().find(|import| !(contract.allows_import)(import)) {
             Some(import) => Err(LoadError::Import {
                 import: import.clone(),
@@ -95,5 +88,28 @@ impl Contract {
             }),
             None => Ok(*contract),
         }
+    }
+
+    /// Returns the error for a component that implements none of `known`.
+    fn not_found(known: &[Self], exports: &[String]) -> LoadError {
+        fn interface(name: &str) -> Option<&str> {
+            name.split('@').next()
+        }
+        for export in exports {
+            if let Some(contract) = known.iter().find(|one| interface(one.policy) == interface(export)) {
+                return LoadError::OtherVersion {
+                    found: export.clone(),
+                    known: contract.policy,
+                };
+            }
+        }
+
+        let exports = if exports.is_empty() {
+            "none".to_owned()
+        } else {
+            exports.join(", ")
+        };
+        let known = Vec::from_iter(known.iter().map(|contract| contract.policy)).join(" or ");
+        LoadError::NoWorld { known, exports }
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     limiter::Limits,
     linked::Linked,
     log::{LOGGING, PluginLog},
-    scheduler::{FormerWorld, SchedulerPlugin, SchedulerWorld},
+    scheduler::{SchedulerPlugin, SchedulerWorld},
     ticker::Ticker,
 };
 use sampan_api::plugin::{World, access::AccessRequest};
@@ -20,10 +20,9 @@ use serde_json::Value;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use wasmtime::{Engine, component::Component};
 
-/// The contracts of this crate's worlds; of a world, the newest version first.
-const CONTRACTS: [Contract; 4] = [
+/// The contracts of this crate's worlds.
+const CONTRACTS: [Contract; 3] = [
     SchedulerWorld::CONTRACT,
-    FormerWorld::CONTRACT,
     ControllerWorld::CONTRACT,
     ConversionWorld::CONTRACT,
 ];
@@ -284,10 +283,7 @@ impl Loaded {
     /// # Errors
     /// If the instance does not start, or the plugin is not a scheduler.
     pub fn scheduler(&self) -> Result<SchedulerPlugin, CallError> {
-        if self.linked.pre.is::<<FormerWorld as instance::World>::Pre>() {
-            return self.instance().map(SchedulerPlugin::first);
-        }
-        self.instance().map(SchedulerPlugin::second)
+        self.instance().map(SchedulerPlugin)
     }
 
     /// Creates a configured instance.

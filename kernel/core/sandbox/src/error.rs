@@ -10,6 +10,11 @@ pub enum LoadError {
     CoreModule,
     #[error("it exports no world that this version supports ({known}); its exports: {exports}")]
     NoWorld { known: String, exports: String },
+    #[error(
+        "it is built for the contract {found}, and this version of Sampan runs only {known}: port it as CHANGELOG.md says, \
+         and load it again with `sampan plugin load --replace`"
+    )]
+    OtherVersion { found: String, known: &'static str },
     #[error("it is for the world {found}, not {wanted}")]
     WrongWorld { found: String, wanted: String },
     #[error(

@@ -16,6 +16,8 @@ pub struct Assignment {
     pub has_active: bool,
     /// The active plugin is still being loaded.
     pub is_loading: bool,
+    /// The active plugin cannot be loaded.
+    pub is_unloadable: bool,
 }
 
 impl Assignment {
@@ -71,6 +73,7 @@ impl Assignments {
             all.loading.extend(is_loading.then_some(plugin.spec.world));
             let assignment = slots.entry(slot.clone()).or_default();
             if mode == Mode::Active {
+                assignment.is_unloadable = loaded.is_none() && !is_loading;
                 (assignment.active, assignment.has_active, assignment.is_loading) = (loaded, true, is_loading);
             } else {
                 assignment.last_good = loaded;

@@ -1,6 +1,6 @@
 //! The policy `binpack`: places pods on the fullest node where they fit (Kubernetes' MostAllocated), so that whole
 //! nodes stay empty.
-use sampan_sdk::scheduler_01::{Description, Node, Pod, Scheduler, description, filters};
+use sampan_sdk::scheduler::{Description, Node, Pod, Scheduler, description, scores};
 
 /// Prefers the node with the highest allocation.
 #[derive(Default)]
@@ -11,23 +11,28 @@ impl Scheduler for Binpack {
         description("binpack", env!("CARGO_PKG_VERSION"), "Fills one node before the next.")
     }
 
-    fn score(&self, pod: &Pod, node: &Node) -> i64 {
-        filters::used_share(pod, node) - filters::WHOLE * filters::untolerated_preferences(pod, node)
+    fn score(&self, pod: &Pod<'_>, node: &Node<'_>) -> i64 {
+        let share = scores::used_share(pod, node) - scores::WHOLE * scores::untolerated_preferences(pod, node);
+        // Without this, the SDK gives a tie to the node with the fewest pods, and pods without requests would spread.
+        let (_, pods) = node.pod_places();
+        share * scores::WHOLE + i64::from(pods)
     }
 }
 
-sampan_sdk::export_scheduler_01!(Binpack);
+sampan_sdk::export_scheduler!(Binpack);
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_sdk::scheduler_01::testing::{Cluster, node, pod};
+    use sampan_sdk::testing::{cluster, node, pod};
 
     #[test]
     fn one_node_is_filled_before_the_next() {
-        let mut cluster = Cluster::<Binpack>::new((1..=3).map(|id| node(id, 1000, 8 << 30)).collect());
-        let placed = cluster.place(&vec![pod(250, 1 << 20); 9]);
-        let expected: Vec<_> = [1, 1, 1, 1, 2, 2, 2, 2, 3].into_iter().map(Some).collect();
-        assert_eq!(placed, expected);
+        let names = ["a", "b", "c"];
+        for shape in [pod().milli_cpu(250), pod().milli_cpu(0).memory(0)] {
+            let mut cluster = cluster::<Binpack>(names.map(|name| node(name).milli_cpu(1000).pods(4)));
+            cluster.place_all(&shape, 9);
+            assert_eq!(names.map(|name| cluster.pods_on(name)), [4, 4, 1]);
+        }
     }
 }

@@ -161,11 +161,6 @@ impl Object {
         manifest
     }
 
-    #[deprecated(note = "renamed to `controller_owner_ref`")]
-    pub fn as_controller(&self) -> Value {
-        self.controller_owner_ref()
-    }
-
     /// Returns whether a condition of the status has the given status.
     pub fn has_condition(&self, kind: &str, status: &str) -> bool {
         self.condition(kind)

@@ -122,11 +122,6 @@ impl Plan {
         self.wake_ups.push((key.clone(), after_ms));
     }
 
-    #[deprecated(note = "renamed to `requeue_after`")]
-    pub fn wake_up(&mut self, key: &Key, after_ms: u64) {
-        self.requeue_after(key, after_ms);
-    }
-
     /// Returns a plan that stands for a failed reconciliation in golden cases.
     pub(crate) fn failed(error: &str) -> Self {
         let event = Event {

@@ -119,17 +119,6 @@ impl Query {
     pub fn only(self, fields: &'static [&'static str]) -> Self {
         Query { fields, ..self }
     }
-
-    #[deprecated(note = "renamed to `in_namespace`")]
-    pub fn within(resource: &str, namespace: &str) -> Self {
-        Query::in_namespace(resource, namespace)
-    }
-
-    #[deprecated(note = "renamed to `matching_labels`")]
-    #[must_use]
-    pub fn labelled(self, labels: &Value) -> Self {
-        self.matching_labels(labels)
-    }
 }
 
 /// Reads objects at one revision.
@@ -248,11 +237,6 @@ impl FakeSnapshot {
                 }),
             }
         }
-    }
-
-    #[deprecated(note = "renamed to `apply`")]
-    pub fn carry_out(&mut self, plan: &Plan) {
-        self.apply(plan);
     }
 
     fn create(&mut self, key: &Key, json: &Value) {

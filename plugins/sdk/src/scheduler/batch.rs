@@ -61,9 +61,6 @@ impl From<Refusal> for Refused {
 /// The result for one pod: its node, or the reasons why it has none.
 pub type ScheduleResult = Result<u32, Refused>;
 
-#[deprecated(note = "renamed to `ScheduleResult`")]
-pub type Said = ScheduleResult;
-
 /// Chooses nodes for single pods. [`place`] does the rest of a call.
 pub trait SchedulePod {
     /// State that is derived from the mirror.
@@ -77,9 +74,6 @@ pub trait SchedulePod {
     /// Returns whether this call has evaluated so many nodes that the remaining pods should wait for the next one.
     fn has_enough(&self) -> bool;
 }
-
-#[deprecated(note = "renamed to `SchedulePod`")]
-pub use SchedulePod as Places;
 
 /// Assembles the answer of a call.
 ///

@@ -48,9 +48,6 @@ pub trait EventHandler {
     fn start_anew(&mut self, mirror: &Mirror);
 }
 
-#[deprecated(note = "renamed to `EventHandler`")]
-pub use EventHandler as Follows;
-
 /// The mirror and the state that is derived from it.
 #[derive(Debug, Default)]
 pub struct Cluster<C> {
@@ -124,13 +121,6 @@ impl<C: EventHandler> Cluster<C> {
             .classes_gone
             .into_iter()
             .try_for_each(|id| self.remove_class(id))
-    }
-
-    /// # Errors
-    /// Those of [`Cluster::apply`].
-    #[deprecated(note = "renamed to `apply`")]
-    pub fn take_in(&mut self, changes: Changes) -> Result<(), String> {
-        self.apply(changes)
     }
 
     /// Discards the derived state. It is rebuilt on demand.

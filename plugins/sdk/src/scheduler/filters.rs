@@ -105,24 +105,3 @@ pub fn no_pod_matches(node: &Node<'_>, rule: Rule, matches: impl Fn(&Pod<'_>) ->
 fn or(against: Option<Rule>) -> Result<(), Rule> {
     against.map_or(Ok(()), Err)
 }
-
-/// # Errors
-/// Those of [`except_resources`].
-#[deprecated(note = "renamed to `except_resources`")]
-pub fn apart_from_room(pod: &Pod<'_>, node: &Node<'_>) -> Result<(), Rule> {
-    except_resources(pod, node)
-}
-
-/// # Errors
-/// Those of [`resources`].
-#[deprecated(note = "renamed to `resources`")]
-pub fn room(pod: &Pod<'_>, node: &Node<'_>) -> Result<(), Rule> {
-    resources(pod, node)
-}
-
-/// # Errors
-/// Those of [`no_pod_matches`].
-#[deprecated(note = "renamed to `no_pod_matches`")]
-pub fn none_there(node: &Node<'_>, rule: Rule, against: impl Fn(&Pod<'_>) -> bool) -> Result<(), Rule> {
-    no_pod_matches(node, rule, against)
-}

@@ -102,18 +102,3 @@ fn forbidding(key: u32) -> Taint {
         effect: Effect::NoSchedule,
     }
 }
-
-#[deprecated(note = "renamed to `preferred_weight`")]
-pub fn liked(preferred: &[PreferredNode], node: &Node, names: &Names) -> i64 {
-    preferred_weight(preferred, node, names)
-}
-
-#[deprecated(note = "renamed to `untolerated_preferences`")]
-pub fn disliked(tolerations: &[Toleration], node: &Node) -> i64 {
-    untolerated_preferences(tolerations, node)
-}
-
-#[deprecated(note = "renamed to `conflicts`")]
-pub fn clash(one: &HostPort, other: &HostPort) -> bool {
-    conflicts(one, other)
-}

@@ -35,11 +35,6 @@ impl<'a> Pod<'a> {
         &self.class.said
     }
 
-    #[deprecated(note = "renamed to `class`")]
-    pub fn said(&self) -> &'a PodClass {
-        self.class()
-    }
-
     pub fn requests(&self) -> Resources {
         self.class.said.requests
     }
@@ -154,10 +149,5 @@ impl<'a> Node<'a> {
     /// Returns the node as the mirror stores it, with symbols.
     pub fn inner(&self) -> &'a mirror::Node {
         self.node
-    }
-
-    #[deprecated(note = "renamed to `inner`")]
-    pub fn said(&self) -> &'a mirror::Node {
-        self.inner()
     }
 }

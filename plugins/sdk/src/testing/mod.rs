@@ -18,17 +18,10 @@ pub mod storage;
 pub use controller::{golden, object};
 #[cfg(feature = "ipam")]
 pub use ipam::Addresses;
+#[cfg(feature = "ingress")]
+pub use network::Routing02;
 #[cfg(feature = "network")]
 pub use network::{Datapath, FakeNode, network_node};
-#[cfg(feature = "ingress")]
-pub use network::{Routing, Routing02};
 #[cfg(feature = "scheduler")]
 pub use placing::{cluster, node, pod};
 pub use rng::Rng;
-
-#[cfg(feature = "network")]
-#[deprecated(note = "renamed to `FakeNode`")]
-pub type Told<P> = FakeNode<P>;
-
-#[deprecated(note = "renamed to `Rng`")]
-pub type Draw = Rng;

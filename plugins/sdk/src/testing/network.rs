@@ -11,10 +11,6 @@ pub type Datapath<N> = FakeNode<OfNetwork<N>>;
 
 /// A node that runs an ingress plugin.
 #[cfg(feature = "ingress")]
-pub type Routing<I> = FakeNode<crate::ingress::OfIngress<I>>;
-
-/// A node that runs an ingress plugin of the contract 0.2.
-#[cfg(feature = "ingress")]
 pub type Routing02<I> = FakeNode<crate::ingress_02::OfIngress<I>>;
 
 /// A node that runs a plugin.
@@ -163,11 +159,6 @@ impl<P: Policy> FakeNode<P> {
         let mut entries = BTreeMap::new();
         apply_ops(&mut entries, &self.fresh().plan(told.collect()));
         assert_eq!(entries, self.entries, "a fresh instance returns other entries");
-    }
-
-    #[deprecated(note = "renamed to `assert_matches_fresh_instance`")]
-    pub fn agrees_with_a_fresh_one(&self) {
-        self.assert_matches_fresh_instance();
     }
 }
 

@@ -18,13 +18,6 @@ pub enum TrafficPolicy {
     Local,
 }
 
-/// Former names.
-#[allow(non_upper_case_globals)]
-impl TrafficPolicy {
-    #[deprecated(note = "renamed to `TrafficPolicy::Local`")]
-    pub const Node: TrafficPolicy = TrafficPolicy::Local;
-}
-
 /// The state of a usable endpoint; the better one comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum State {

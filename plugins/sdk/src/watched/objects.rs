@@ -205,11 +205,6 @@ impl Node {
         let own = self.internal_addresses().into_iter().map(Range::from);
         self.pod_ranges().into_iter().chain(own).collect()
     }
-
-    #[deprecated(note = "renamed to `address_ranges`")]
-    pub fn places(&self) -> Vec<Range> {
-        self.address_ranges()
-    }
 }
 
 /// Addresses and session affinity.

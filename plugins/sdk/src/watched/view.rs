@@ -378,29 +378,3 @@ fn reindex<K: Ord>(index: &mut Index<K>, name: &NamespacedName, before: Option<V
         index.entry(key).or_default().insert(name.clone());
     }
 }
-
-/// Former names.
-impl View {
-    #[deprecated(note = "renamed to `pods_in_namespace`")]
-    pub fn pods_within<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = (&'a NamespacedName, &'a Pod)> {
-        self.pods_in_namespace(namespace)
-    }
-
-    #[deprecated(note = "renamed to `policies_in_namespace`")]
-    pub fn policies_within<'a>(
-        &'a self,
-        namespace: &'a str,
-    ) -> impl Iterator<Item = (&'a NamespacedName, &'a NetworkPolicy)> {
-        self.policies_in_namespace(namespace)
-    }
-
-    #[deprecated(note = "renamed to `ingresses_for_host`")]
-    pub fn ingresses_about(&self, host: &str) -> impl Iterator<Item = (&NamespacedName, &Ingress)> {
-        self.ingresses_for_host(host)
-    }
-
-    #[deprecated(note = "renamed to `ingresses_for_service`")]
-    pub fn ingresses_to(&self, service: &NamespacedName) -> impl Iterator<Item = (&NamespacedName, &Ingress)> {
-        self.ingresses_for_service(service)
-    }
-}

@@ -1,6 +1,6 @@
 //! A scheduler that ignores all rules, to test that the committer enforces them. It traps on pods that request 113m, and
 //! on pods that request 115m unless its instance is fresh. It finds no node for pods that request 114m.
-use sampan_sdk::scheduler_01::{Description, Node, Pod, Reason, Scheduler, description};
+use sampan_sdk::scheduler::{Description, Node, Pod, Rule, Scheduler, description};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Set once this instance has seen a pod that does not request 115m.
@@ -18,19 +18,19 @@ impl Scheduler for Careless {
         )
     }
 
-    fn filter(&self, pod: &Pod, _node: &Node) -> Result<(), Reason> {
-        match pod.requests.milli_cpu {
+    fn filter(&self, pod: &Pod<'_>, _node: &Node<'_>) -> Result<(), Rule> {
+        match pod.requests().milli_cpu {
             113 => panic!("traps on 113m"),
-            114 => return Err(Reason::Cpu),
+            114 => return Err(Rule::Cpu),
             115 => assert!(!IS_USED.load(Ordering::Relaxed), "traps on 115m"),
             _ => IS_USED.store(true, Ordering::Relaxed),
         }
         Ok(())
     }
 
-    fn score(&self, _pod: &Pod, _node: &Node) -> i64 {
-        0
+    fn score(&self, _pod: &Pod<'_>, node: &Node<'_>) -> i64 {
+        -i64::from(node.id())
     }
 }
 
-sampan_sdk::export_scheduler_01!(Careless);
+sampan_sdk::export_scheduler!(Careless);

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use world_ingress::{
     exports::sampan::{ingress::policy, lifecycle::lifecycle},
     sampan::ingress::types::{
-        Backend, Certificate, Entry, EntryKey, HostName, Op, Path, Pool, Protocol, Route, Secret, Table, VirtualHost,
+        Action, Backend, Entry, EntryKey, Forward, HostName, Op, Path, Pool, Route, RouteKey, Table,
     },
 };
 use world_network::sampan::network::types::{Address, Delta, Identity};
@@ -42,26 +42,17 @@ fn pool(name: &str, address: u32) -> Op {
         port: 8080,
         weight: 1,
     };
-    Op::Set(Entry::Pool(Pool {
-        name: name.to_owned(),
-        protocol: Protocol::Http1,
-        backends: vec![backend],
-    }))
+    Op::Set(Entry::Pool(Pool::new(name, vec![backend])))
 }
 
-/// A host whose requests all go to one pool.
-fn host(name: &str, pool: &str) -> Op {
-    let route = Route {
-        path: Path::Prefix("/".to_owned()),
-        pool: pool.to_owned(),
-        rewrite: None,
-        filter: None,
-    };
-    Op::Set(Entry::Host(VirtualHost {
-        host: HostName::Exact(name.to_owned()),
-        routes: vec![route],
-        otherwise: None,
-    }))
+fn key(host: &str) -> RouteKey {
+    RouteKey::new("", HostName::Exact(host.to_owned()), "1")
+}
+
+/// A route that passes all requests of a host to the pool `web`.
+fn route(host: &str) -> Op {
+    let (path, action) = (Path::Prefix("/".to_owned()), Action::Forward(Forward::to("web")));
+    Op::Set(Entry::Route(Route::new(key(host), path, action)))
 }
 
 impl policy::Guest for Guest {
@@ -75,7 +66,7 @@ impl policy::Guest for Guest {
     fn tables() -> Vec<Table> {
         match behaviour().as_str() {
             "beyond" => vec![Table::Pools],
-            _ => vec![Table::Hosts, Table::Pools, Table::Certificates, Table::Pools],
+            _ => vec![Table::Routes, Table::Pools, Table::Hosts, Table::Pools],
         }
     }
 
@@ -96,26 +87,16 @@ impl policy::Guest for Guest {
             "many" => vec![good; 200_001],
             // The metadata service of many clouds.
             "outside" => vec![good, pool("other", 0xa9fe_a9fe)],
-            "beyond" => vec![good, host("a.example", "web")],
-            "dangling" => vec![good, host("a.example", "nobody")],
-            "leak" => vec![
-                good,
-                Op::Set(Entry::Certificate(Certificate {
-                    host: HostName::Any,
-                    secret: Secret {
-                        namespace: "default".to_owned(),
-                        name: "password".to_owned(),
-                    },
-                })),
-            ],
-            "unknown" => vec![good, Op::Remove(EntryKey::Host(HostName::Any))],
-            // A host for each object that it received.
+            "beyond" => vec![good, route("a.example")],
+            "misspelt" => vec![good, route("a b")],
+            "unknown" => vec![good, Op::Remove(EntryKey::Route(key("b.example")))],
+            // A route for each object that it received.
             _ => {
-                let hosts = deltas.iter().map(|delta| match delta {
-                    Delta::Changed(object) => host(&object.key.name, "web"),
-                    Delta::Gone(key) => Op::Remove(EntryKey::Host(HostName::Exact(key.name.clone()))),
+                let routes = deltas.iter().map(|delta| match delta {
+                    Delta::Changed(object) => route(&object.key.name),
+                    Delta::Gone(gone) => Op::Remove(EntryKey::Route(key(&gone.name))),
                 });
-                [good].into_iter().chain(hosts).collect()
+                [good].into_iter().chain(routes).collect()
             }
         })
     }

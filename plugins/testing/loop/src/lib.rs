@@ -1,5 +1,5 @@
 //! A scheduler that never returns, to test the deadline of calls.
-use sampan_sdk::scheduler_01::{Description, Node, Pod, Scheduler, description};
+use sampan_sdk::scheduler::{Description, Node, Pod, Scheduler, description};
 
 #[derive(Default)]
 pub struct Loop;
@@ -9,11 +9,11 @@ impl Scheduler for Loop {
         description("loop", env!("CARGO_PKG_VERSION"), "Never returns.")
     }
 
-    fn score(&self, _pod: &Pod, _node: &Node) -> i64 {
+    fn score(&self, _pod: &Pod<'_>, _node: &Node<'_>) -> i64 {
         loop {
             std::hint::black_box(0);
         }
     }
 }
 
-sampan_sdk::export_scheduler_01!(Loop);
+sampan_sdk::export_scheduler!(Loop);

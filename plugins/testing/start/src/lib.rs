@@ -1,7 +1,7 @@
 //! A scheduler that traps in `configure`.
 use sampan_sdk::{
     Value,
-    scheduler_01::{Description, Node, Pod, Scheduler, description},
+    scheduler::{Description, Node, Pod, Scheduler, description},
 };
 
 #[derive(Default)]
@@ -16,9 +16,9 @@ impl Scheduler for Start {
         panic!("as intended")
     }
 
-    fn score(&self, _pod: &Pod, _node: &Node) -> i64 {
+    fn score(&self, _pod: &Pod<'_>, _node: &Node<'_>) -> i64 {
         0
     }
 }
 
-sampan_sdk::export_scheduler_01!(Start);
+sampan_sdk::export_scheduler!(Start);

@@ -105,7 +105,7 @@ async fn is_rolled_back(how: &str, complaint: &str) {
     let plane = control_plane().await;
     plane.node("n", 20_000).await;
     until_decides(&plane, "scheduler").await;
-    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler-01").expect("a hostile plugin");
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler").expect("a hostile plugin");
     plane.activate_scheduler("hostile", bytes, json!({"how": how})).await;
     // Creates pods until the scheduler has failed.
     let started = Instant::now();

@@ -72,7 +72,7 @@ async fn nominations_starve(labels: Value, has_ending_pod: bool) {
         let deletion = Write::new(pod_key("ending"), Operation::Delete(Default::default()));
         plane.commit(vec![deletion]).await;
     }
-    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler-02").unwrap();
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler").unwrap();
     plane.activate_scheduler("patient", bytes, json!("patient")).await;
     let is_ready = |plane: &ControlPlane| plane.plugin("patient").1["phase"] == "Ready";
     plane.until("the plugin decides", is_ready).await;

@@ -108,13 +108,6 @@ pub struct Instance {
     took: Option<Duration>,
 }
 
-impl Instance {
-    /// Reports whether the contract version of the plugin has `explain`.
-    pub fn explains(&self) -> bool {
-        self.plugin.explains()
-    }
-}
-
 /// Converts between the generated types of the SDK and of the server, which have the same fields.
 fn over<T: DeserializeOwned>(value: &impl Serialize) -> Result<T, String> {
     let value = serde_json::to_value(value).and_then(serde_json::from_value);

@@ -165,10 +165,6 @@ fn test_scheduler(args: &TestArgs, component: &Component) -> Result<()> {
 
 /// Checks that decisions do not depend on the order of updates.
 fn random_changes(component: &Component, seeds: u64) -> Result<()> {
-    if !component.instance()?.explains() {
-        println!("fuzz         skipped: a plugin of contract 0.1 cannot explain its decisions");
-        return Ok(());
-    }
     for seed in 0..seeds {
         let make = || component.instance().map_err(|error| format!("{error:#}"));
         if let Err(found) = fuzz(seed, make) {

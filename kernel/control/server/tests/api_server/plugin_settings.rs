@@ -95,7 +95,7 @@ async fn an_upgrade_removes_the_keys_that_only_the_older_plugin_accepted() {
         ..BuiltinPlugin::default()
     };
     // It accepts any configuration, and the newer one none.
-    let older = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler-01").unwrap();
+    let older = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler").unwrap();
     let newer = sampan_builtin::component(sampan_builtin::PLUGINS, "spread").unwrap();
     let bench = start(&[builtin(older)], tempfile::tempdir().unwrap()).await;
     let patch = json!({"spec": {"config": {"some": "thing"}}});

@@ -142,7 +142,7 @@ async fn until_decides(bench: &TestServer, name: &str) -> serde_json::Value {
 async fn a_plugin_has_the_condition_active_once_it_decides() {
     let [a, _, c] = three();
     // It accepts any configuration. There is no pod that it could misplace.
-    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler-01").unwrap();
+    let bytes = sampan_builtin::component(test_plugins::HOSTILE, "hostile-scheduler").unwrap();
     let b = builtin("b", bytes, Mode::Standby);
     let bench = start(&[a, b, c], tempfile::tempdir().unwrap()).await;
     let mut plugins = PluginsClient::new(bench.admin());

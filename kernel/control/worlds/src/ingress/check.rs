@@ -6,8 +6,7 @@
 //! Keeps the invariant I2 of `docs/internals/networking.md`.
 use super::{Bounds, Entry, HostName, Listener, Op, Path, Pool, Route, Routing, Table, may_be_backend};
 use crate::tables::{EntriesAfterPlan, short};
-pub use network_annotations::ingress::MAX_PATH_BYTES;
-use network_annotations::ingress::is_rootless_pod;
+use network_annotations::ingress::{MAX_PATH_BYTES, is_rootless_pod};
 use sampan_api::{is_name, ranges::NODE_PORTS};
 use sampan_sandbox::{InvalidAnswer, invalid};
 
@@ -30,7 +29,7 @@ pub fn check(ops: &[Op], tables: &[Table], bounds: &Bounds, routing: &Routing) -
     EntriesAfterPlan::of(ops, tables, routing, check_entry).map(drop)
 }
 
-pub fn check_names(names: &[&str], least: usize) -> Result<(), InvalidAnswer> {
+fn check_names(names: &[&str], least: usize) -> Result<(), InvalidAnswer> {
     let mut lengths = names.iter().map(|name| name.len());
     match lengths.find(|length| !(least..=MAX_NAME_BYTES).contains(length)) {
         Some(length) => Err(invalid!(
@@ -60,7 +59,7 @@ fn check_pool(pool: &Pool, bounds: &Bounds) -> Result<(), InvalidAnswer> {
     Ok(())
 }
 
-pub fn check_host(host: &HostName) -> Result<(), InvalidAnswer> {
+fn check_host(host: &HostName) -> Result<(), InvalidAnswer> {
     match host {
         HostName::Exact(name) | HostName::Wildcard(name) | HostName::Suffix(name) if !is_name(name) => {
             Err(invalid!("\"{}\" is not a host name", short(name)))
@@ -69,7 +68,7 @@ pub fn check_host(host: &HostName) -> Result<(), InvalidAnswer> {
     }
 }
 
-pub fn check_path(path: &str) -> Result<(), InvalidAnswer> {
+fn check_path(path: &str) -> Result<(), InvalidAnswer> {
     if !path.starts_with('/') || path.len() > MAX_PATH_BYTES {
         return Err(invalid!(
             "\"{}\" is not a path: it must begin with / and have at most {MAX_PATH_BYTES} bytes",

@@ -19,6 +19,17 @@ impl EntryKey {
 
 tabled!();
 
+impl HostName {
+    /// Parses the host of an Ingress' rule.
+    pub fn of_rule(text: &str) -> Self {
+        match text.strip_prefix("*.") {
+            Some(domain) => HostName::Wildcard(domain.to_owned()),
+            None if text.is_empty() => HostName::Any,
+            None => HostName::Exact(text.to_owned()),
+        }
+    }
+}
+
 impl Display for HostName {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         match self {

@@ -1,76 +1,32 @@
-//! Calls an ingress plugin of either contract.
-use super::{Planner, ingress_v1::Adapter, planner};
-use crate::{
-    ClusterBounds,
-    ingress::{Bounds, Entry, Op, Routing, Table, bindings, check},
-    network::{Delta, Identity},
-};
-use sampan_api::plugin::{INGRESS_POLICY, World};
-use sampan_sandbox::{CallError, Figures, Loaded};
+//! Calls an ingress plugin.
+use super::planner;
+use crate::ingress::{Action, Bounds, Entry, Op, Route, Routing, Table, bindings, check};
 
 planner!(
-    /// An instance of a plugin of the contract 0.2.
-    Instance,
+    /// An instance of an ingress plugin; its operations add up to a [`Routing`].
+    IngressPlugin,
     Ingress,
     sampan_ingress_policy,
     ingress,
-    [Listeners, Hosts, Routes, Pools]
+    [Listeners, Hosts, Routes, Pools],
+    // Another plugin would not know the restrictions of this one, and its stored routes would miss new ones.
+    fn closing(sum: &Routing) -> Option<Vec<Op>> {
+        Some(sum.entries().filter_map(close).collect())
+    }
 );
 
-/// An instance of an ingress plugin; its operations add up to a [`Routing`].
-pub struct IngressPlugin(Version);
-
-enum Version {
-    First(Box<Adapter>),
-    Second(Box<Instance>),
-}
-
-impl IngressPlugin {
-    pub fn figures(&self) -> Figures {
-        match &self.0 {
-            Version::First(adapter) => adapter.plugin.figures(),
-            Version::Second(plugin) => plugin.figures(),
-        }
-    }
-}
-
-impl Planner for IngressPlugin {
-    type Entry = Entry;
-    type Bounds = Bounds;
-
-    const WORLD: World = World::Ingress;
-    const TABLES: &'static [Table] = Instance::TABLES;
-
-    fn bounds(cluster_bounds: &ClusterBounds) -> &Bounds {
-        cluster_bounds.ingress()
-    }
-
-    fn new(loaded: &Loaded) -> Result<Self, CallError> {
-        Ok(IngressPlugin(if loaded.implements(INGRESS_POLICY) {
-            Version::Second(Box::new(Instance::new(loaded)?))
-        } else {
-            Version::First(Box::new(Adapter::new(loaded)?))
+/// Returns the operation that makes a route answer 503. `None` for other entries, and if the route does so already.
+fn close(entry: &Entry) -> Option<Op> {
+    let Entry::Route(route) = entry else { return None };
+    let action = Action::respond(
+        503,
+        "the plugin that routes this request cannot be loaded: see `sampan status`",
+    );
+    let is_open = route.action != action;
+    is_open.then(|| {
+        Op::Set(Entry::Route(Route {
+            action,
+            ..route.clone()
         }))
-    }
-
-    fn watches(&mut self) -> Result<Vec<String>, CallError> {
-        match &mut self.0 {
-            Version::First(adapter) => adapter.watches(),
-            Version::Second(plugin) => plugin.watches(),
-        }
-    }
-
-    fn start(&mut self, me: &Identity) -> Result<&[Table], CallError> {
-        match &mut self.0 {
-            Version::First(adapter) => adapter.start(me),
-            Version::Second(plugin) => plugin.start(me),
-        }
-    }
-
-    fn plan(&mut self, deltas: &[Delta], bounds: &Bounds, sum: &mut Routing) -> Result<Vec<Op>, CallError> {
-        match &mut self.0 {
-            Version::First(adapter) => adapter.plan(deltas, bounds).inspect(|ops| sum.apply(ops)),
-            Version::Second(plugin) => plugin.plan(deltas, bounds, sum),
-        }
-    }
+    })
 }

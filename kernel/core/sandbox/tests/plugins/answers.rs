@@ -1,20 +1,12 @@
-//! Tests which answers of schedulers of contract 0.2 are accepted.
-use crate::{ENGINE, component, pods};
-use sampan_api::plugin::World;
+//! Tests which answers of schedulers are accepted.
+use crate::{pods, scheduler};
 use sampan_sandbox::{
     CallError,
     scheduler::{Changes, Placement, PodGroup, SchedulerPlugin},
 };
-use serde_json::Value;
-use std::sync::LazyLock;
-
-static GUEST: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-scheduler-02"));
 
 fn plugin(behaviour: &str) -> SchedulerPlugin {
-    let config = Value::String(behaviour.to_owned());
-    let limits = ENGINE.limits(World::Scheduler);
-    let loaded = ENGINE.load(World::Scheduler, &GUEST, &config, limits).unwrap();
-    loaded.scheduler().unwrap()
+    scheduler(behaviour).scheduler().unwrap()
 }
 
 /// Returns the answer for three pods, of which the last two are a group that needs both.
@@ -33,14 +25,6 @@ fn place(behaviour: &str) -> Result<Placement, String> {
         }
         error => panic!("{error}"),
     })
-}
-
-#[test]
-fn both_editions_are_one_world() {
-    let seen = ENGINE.inspect(&GUEST);
-    assert_eq!((seen.world, seen.problems), (Some(World::Scheduler), Vec::new()));
-    assert_eq!(seen.description.name, "guest-02");
-    assert!(seen.exports.contains(&"sampan:scheduler/policy@0.2.0".to_owned()));
 }
 
 #[test]

@@ -111,15 +111,10 @@ fn resident() -> usize {
 }
 
 #[test]
-fn answers_that_do_not_fit_the_question_are_rubbish() {
-    let error = place("short");
+fn an_answer_that_does_not_fit_the_question_ends_the_instance() {
+    let error = place("more");
     assert!(
-        matches!(&error, CallError::Invalid(words) if words == "9 nodes for 10 pods"),
-        "{error}"
-    );
-    let error = place("silent");
-    assert!(
-        matches!(&error, CallError::Invalid(words) if words == "0 reasons for 10 pods without a node"),
+        matches!(&error, CallError::Invalid(words) if words == "11 nodes for 10 pods"),
         "{error}"
     );
 }

@@ -25,7 +25,7 @@ fn a_plugin_is_inspected_and_loaded() {
     assert_eq!(seen.description.summary, "does asit is told");
     assert_eq!((seen.size, seen.digest.len()), (SCHEDULER.len(), 71));
     assert!(
-        seen.exports.contains(&"sampan:scheduler/policy@0.1.0".to_owned()),
+        seen.exports.contains(&"sampan:scheduler/policy@0.2.0".to_owned()),
         "{:?}",
         seen.exports
     );
@@ -62,9 +62,22 @@ fn a_world_is_identified_by_its_exports() {
     let wrong = refusal(&CONTROLLER);
     assert!(wrong.contains("for the world controller, not scheduler"), "{wrong}");
     // The export has the right name, but the wrong type.
-    let empty = wat::parse_str(r#"(component (instance $i) (export "sampan:scheduler/policy@0.1.0" (instance $i)))"#);
+    let empty = wat::parse_str(r#"(component (instance $i) (export "sampan:scheduler/policy@0.2.0" (instance $i)))"#);
     let empty = refusal(&empty.unwrap());
     assert!(empty.contains("does not implement its world"), "{empty}");
+}
+
+#[test]
+fn another_version_of_a_contract_is_refused_with_the_step() {
+    let older = wat::parse_str(r#"(component (instance $i) (export "sampan:scheduler/policy@0.1.0" (instance $i)))"#);
+    let refusal = refusal(&older.unwrap());
+    for words in [
+        "policy@0.1.0, and",
+        "runs only sampan:scheduler/policy@0.2.0",
+        "plugin load --replace",
+    ] {
+        assert!(refusal.contains(words), "{refusal}");
+    }
 }
 
 #[test]
@@ -73,7 +86,7 @@ fn an_import_that_was_not_granted_is_named() {
         r#"(component
             (import "wasi:sockets/tcp@0.2.0" (instance))
             (instance $i)
-            (export "sampan:scheduler/policy@0.1.0" (instance $i)))"#,
+            (export "sampan:scheduler/policy@0.2.0" (instance $i)))"#,
     );
     let greedy = greedy.unwrap();
     assert!(

@@ -1,7 +1,6 @@
 //! Tests plugins through the crate's public interface.
 #![allow(clippy::unwrap_used)] // A panic in a helper fails the test.
 
-mod adapted;
 mod answers;
 mod apart;
 mod controllers;
@@ -17,7 +16,7 @@ use std::sync::{Arc, LazyLock};
 /// Without a cache, each load of a plugin would compile it again.
 static ENGINE: LazyLock<Arc<PluginEngine>> =
     LazyLock::new(|| PluginEngine::new(Some(harness::paths::cache().join("wasm"))).unwrap());
-static SCHEDULER: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-scheduler-01"));
+static SCHEDULER: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-scheduler"));
 static CONTROLLER: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-controller-01"));
 
 /// Returns a plugin of `plugins/testing`.

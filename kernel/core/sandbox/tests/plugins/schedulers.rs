@@ -1,9 +1,6 @@
 //! Tests the calls of a scheduler.
 use crate::{pods, scheduler};
-use sampan_sandbox::{
-    CallError,
-    scheduler::{Changes, Rule, TurnedDown},
-};
+use sampan_sandbox::{CallError, scheduler::Changes};
 
 #[test]
 fn it_places_what_it_is_asked() {
@@ -13,13 +10,7 @@ fn it_places_what_it_is_asked() {
     assert_eq!(placed.nodes, [0; 100]);
     let positions: Vec<u32> = placed.unplaced.iter().map(|one| one.pod).collect();
     assert_eq!(positions, (0..100).collect::<Vec<_>>());
-    let cordoned = TurnedDown {
-        rule: Rule::Unschedulable,
-        nodes: 1,
-    };
-    // Equal reasons are returned once.
     assert_eq!(placed.refusals.len(), 1);
-    assert_eq!(placed.refusals[0].turned_down, [cordoned]);
     let figures = plugin.figures();
     assert_eq!((figures.calls, figures.traps), (4, 0));
     assert!(figures.memory_bytes > 0 && figures.p99_micros >= figures.p50_micros);
@@ -27,7 +18,7 @@ fn it_places_what_it_is_asked() {
 
 #[test]
 fn nodes_are_given_in_the_order_of_the_pods() {
-    let mut plugin = scheduler("bind").scheduler().unwrap();
+    let mut plugin = scheduler("place").scheduler().unwrap();
     assert_eq!(plugin.place(&pods(10..13), &[]).unwrap().nodes, [1, 2, 3]);
 }
 

@@ -21,19 +21,16 @@ fn labels(random: &mut StdRng) -> Value {
     json!({"zone": one(random, &["a", "b"]), "disk": one(random, &["ssd", "hdd"]), "n": one(random, &["1", "7", "x"])})
 }
 
-/// Returns a random node. With `plain` it is ready and not cordoned: version 0.1 of the contract cannot tolerate these.
-fn node(random: &mut StdRng, name: &str, plain: bool) -> Object {
+/// Returns a random node.
+fn node(random: &mut StdRng, name: &str) -> Object {
     let taint = |random: &mut StdRng| json!({"key": one(random, &["k", "l"]), "value": one(random, &["", "v"]), "effect": one(random, &EFFECTS)});
     let taints: Vec<Value> = (0..random.random_range(0..3_u32).saturating_sub(1))
         .map(|_| taint(random))
         .collect();
-    let ready = one(
-        random,
-        &["True", "True", "True", "True", if plain { "True" } else { "False" }],
-    );
+    let ready = one(random, &["True", "True", "True", "True", "False"]);
     Object::from_value(&json!({
         "apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels(random)},
-        "spec": {"taints": taints, "unschedulable": random.random_ratio(1, 12) && !plain},
+        "spec": {"taints": taints, "unschedulable": random.random_ratio(1, 12)},
         "status": {
             "allocatable": {"cpu": one(random, &["0", "500m", "2"]), "memory": one(random, &["1Gi", "4Gi"]),
                 "ephemeral-storage": one(random, &["0", "10Gi"]), "pods": one(random, &["1", "2", "110"]),
@@ -44,8 +41,8 @@ fn node(random: &mut StdRng, name: &str, plain: bool) -> Object {
     .unwrap()
 }
 
-/// Returns a random pod. With `plain` it has only rules of version 0.1 of the contract.
-fn random_pod(random: &mut StdRng, name: &str, plain: bool) -> Object {
+/// Returns a random pod.
+fn random_pod(random: &mut StdRng, name: &str) -> Object {
     let toleration = |random: &mut StdRng| match one(random, &["all", "key", "value", "effect"]) {
         "all" => json!({"operator": "Exists"}),
         "key" => json!({"key": one(random, &["k", "l"]), "operator": "Exists"}),
@@ -61,18 +58,17 @@ fn random_pod(random: &mut StdRng, name: &str, plain: bool) -> Object {
     let mut requests = json!({"cpu": one(random, &["0", "100m", "1"]), "memory": one(random, &["0", "1Gi", "2Gi"]),
         "ephemeral-storage": one(random, &["0", "0", "1Gi"])});
     let mut affinity = json!({});
-    if !plain {
-        requests["example.com/gpu"] = one(random, &["0", "0", "1"]).into();
-        let operator = one(random, &["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"]);
-        let values = match operator {
-            "Exists" | "DoesNotExist" => json!([]),
-            "Gt" | "Lt" => json!(["3"]),
-            _ => json!(["1", "7"]),
-        };
-        if random.random_ratio(1, 2) {
-            let term = json!({"matchExpressions": [{"key": "n", "operator": operator, "values": values}]});
-            affinity = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}});
-        }
+    requests["example.com/gpu"] = one(random, &["0", "0", "1"]).into();
+    let operator = one(random, &["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"]);
+    let values = match operator {
+        "Exists" | "DoesNotExist" => json!([]),
+        "Gt" | "Lt" => json!(["3"]),
+        _ => json!(["1", "7"]),
+    };
+    if random.random_ratio(1, 2) {
+        let term = json!({"matchExpressions": [{"key": "n", "operator": operator, "values": values}]});
+        affinity =
+            json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}});
     }
     let container = json!({"name": "c", "image": "i", "resources": {"requests": requests}});
     let spec = json!({"nodeSelector": selector, "tolerations": tolerations, "affinity": affinity});
@@ -91,17 +87,17 @@ fn add(mirror: &mut Mirror, pod: &Object, node: &str) -> PodId {
 }
 
 /// Returns random nodes with pods on them, and a waiting pod.
-fn random_mirror(random: &mut StdRng, nodes: usize, plain: bool) -> (Mirror, Pod) {
+fn random_mirror(random: &mut StdRng, nodes: usize) -> (Mirror, Pod) {
     let mut mirror = Mirror::default();
     for n in 0..nodes {
         let name = format!("n{n}");
-        mirror.node(&node(random, &name, plain), false);
+        mirror.node(&node(random, &name), false);
         if random.random_ratio(1, 2) {
-            let there = random_pod(random, &format!("on-{name}"), plain);
+            let there = random_pod(random, &format!("on-{name}"));
             add(&mut mirror, &there, &name);
         }
     }
-    let new = random_pod(random, "new", plain);
+    let new = random_pod(random, "new");
     let id = add(&mut mirror, &new, "");
     let pod = mirror.waiting(id).unwrap();
     (mirror, pod)
@@ -114,27 +110,21 @@ fn plugin(engine: &Arc<PluginEngine>, name: &str) -> SchedulerPlugin {
     loaded.scheduler().unwrap()
 }
 
-/// Returns the rules of a refusal with their numbers of nodes. Plugins of version 0.1 report only the first
-/// insufficient resource: with `first_only` resources and taints are left out.
-fn comparable(refusal: &Refusal, first_only: bool) -> Vec<(Rule, u32)> {
-    let resource = |rule: &Rule| *rule >= Rule::Pods && *rule <= Rule::EphemeralStorage;
-    let taint = |rule: &Rule| matches!(rule, Rule::Taint(_));
+/// Returns the rules of a refusal with their numbers of nodes.
+fn comparable(refusal: &Refusal) -> Vec<(Rule, u32)> {
     let mut all: Vec<_> = refusal.turned_down.iter().map(|one| (one.rule, one.nodes)).collect();
-    if first_only {
-        all.retain(|(rule, _)| !resource(rule) && !taint(rule));
-    }
     all.sort();
     all
 }
 
-fn compare(name: &str, plain: bool) {
+fn compare(name: &str) {
     let engine = PluginEngine::new(None).unwrap();
     let mut plugin = plugin(&engine, name);
     let (mut bound, mut refused, mut synced) = (0, 0, 0);
     for seed in 0..2000 {
         let random = &mut StdRng::seed_from_u64(seed);
         // With one node both must agree about it; with several, both must choose one that is allowed.
-        let (mirror, pod) = random_mirror(random, 1 + (seed as usize % 4) / 2, plain);
+        let (mirror, pod) = random_mirror(random, 1 + (seed as usize % 4) / 2);
         let mut base = 0;
         for changes in delta::changes(&mirror, &mirror.everything(), 1) {
             synced += 1;
@@ -148,7 +138,7 @@ fn compare(name: &str, plain: bool) {
                 refused += 1;
                 let (ours, theirs) = (&ours.refusals[0], &theirs.refusals[0]);
                 assert_eq!(ours.nodes, theirs.nodes, "seed {seed}");
-                assert_eq!(comparable(ours, plain), comparable(theirs, plain), "seed {seed}");
+                assert_eq!(comparable(ours), comparable(theirs), "seed {seed}");
             }
             (0, _) | (_, 0) => panic!("{name}, seed {seed}: {ours:?} here, {theirs:?} there"),
             (_, chosen) => {
@@ -168,12 +158,12 @@ fn compare(name: &str, plain: bool) {
 
 #[test]
 fn it_allows_exactly_the_nodes_that_the_default_policy_allows() {
-    compare("scheduler", false);
+    compare("scheduler");
 }
 
 #[test]
-fn it_allows_exactly_the_nodes_that_a_policy_of_the_first_contract_allows() {
-    compare("spread", true);
+fn it_allows_exactly_the_nodes_that_the_filters_of_the_sdk_allow() {
+    compare("spread");
 }
 
 #[test]

@@ -34,20 +34,14 @@ impl SchedulingLoop {
         self.distribute_changes();
         let mirror = &self.mirror;
         let asked = self.instances.ask_once(Role::Active, |running| {
-            let explained = running.instance.explain(mirror, pod, most);
             let member = (running.member.name.clone(), running.member.digest.clone());
-            match explained {
-                // A plugin that cannot explain is kept as it is.
-                Err(CallError::Refused(words)) => Ok(Err(words)),
-                explained => Ok(Ok((explained?, member))),
-            }
+            Ok((running.instance.explain(mirror, pod, most)?, member))
         });
         match asked {
             None => Err(unavailable(
                 "no scheduler plugin is active, and the built-in scheduler cannot explain its decisions",
             )),
-            Some(Ok(Err(words))) => Err(unavailable(&words)),
-            Some(Ok(Ok((explained, member)))) => Ok(self.explanation(explained, member, bound)),
+            Some(Ok((explained, member))) => Ok(self.explanation(explained, member, bound)),
             Some(Err((member, error))) => {
                 let words = format!("the plugin {} fails on this pod: {error}", member.name);
                 self.instances.restart(Role::Active, member, super::make(&self.mirror));

@@ -70,13 +70,9 @@ impl Instance {
     /// Sends the pending changes and asks where a pod would be placed, and why.
     ///
     /// # Errors
-    /// As [`Instance::sync`]; `Refused` if the plugin cannot explain.
+    /// As [`Instance::sync`].
     pub fn explain(&mut self, mirror: &Mirror, pod: Pod, most: u32) -> Result<Explanation, CallError> {
         self.sync(mirror)?;
         self.plugin.explain(&pod, most)
-    }
-
-    pub fn knows_extended_resources(&self) -> bool {
-        self.plugin.receives_extended_resources()
     }
 }

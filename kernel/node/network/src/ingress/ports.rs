@@ -15,7 +15,7 @@ use sampan_client::{NodeEvent, ObjectReference};
 use sampan_data_plane::sockets;
 use sampan_node_plugins::{
     ObjectChange, ObjectIndex,
-    ingress::{HostName, v1},
+    ingress::HostName,
     network::{Bounds, PodKey, Protocol},
 };
 use serde_json::Value;
@@ -244,7 +244,7 @@ impl IngressPorts {
 
 fn hosts(ingress: &Object) -> Vec<HostName> {
     let spec = ingress.field_value("spec");
-    let of_rules = items(&spec["rules"]).map(|rule| v1::HostName::of_rule(rule["host"].text()).converted());
+    let of_rules = items(&spec["rules"]).map(|rule| HostName::of_rule(rule["host"].text()));
     of_rules
         .chain(spec["defaultBackend"].is_object().then_some(HostName::Any))
         .collect()

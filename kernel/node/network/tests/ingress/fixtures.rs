@@ -8,7 +8,6 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use sampan_api::Object;
 use sampan_data_plane::{
     ingress::{Ingress, IngressConfig, IngressListener, TableChange},
     sockets,
@@ -16,10 +15,8 @@ use sampan_data_plane::{
 };
 use sampan_metrics::Exposition;
 use sampan_node_plugins::ingress::{
-    self, EntryKey, ListenerProtocol, Reference,
-    v1::{
-        self, Backend as Entry, Certificate, Entry as TableEntry, HostName, Path, Pool, Protocol, Route, VirtualHost,
-    },
+    self, Action, EntryKey, Forward, HostKey, HostName, ListenerProtocol, Path, Pool, Protocol, Reference, Route,
+    RouteKey, Termination, TlsMode, VirtualHost,
 };
 use std::{
     convert::Infallible,
@@ -303,8 +300,8 @@ impl Backend {
     }
 }
 
-pub fn host(text: &str) -> ingress::HostName {
-    HostName::of_rule(text).converted()
+pub fn host(text: &str) -> HostName {
+    HostName::of_rule(text)
 }
 
 pub fn secret(name: &str) -> Reference {
@@ -314,9 +311,15 @@ pub fn secret(name: &str) -> Reference {
     }
 }
 
-/// Builds a routing table as a plugin of the contract 0.1 does.
+/// Returns a route that passes the requests for a path prefix to a pool. [`TableBuilder::routes`] gives it its key.
+pub fn prefix_route(prefix: &str, pool: &str) -> Route {
+    let key = RouteKey::new("", HostName::Any, "");
+    Route::new(key, Path::Prefix(prefix.to_owned()), Action::Forward(Forward::to(pool)))
+}
+
+/// Builds the routing table of the listener for Ingresses.
 #[derive(Default)]
-pub struct TableBuilder(Vec<TableEntry>);
+pub struct TableBuilder(Vec<ingress::Entry>);
 
 impl TableBuilder {
     pub fn pool(mut self, name: &str, backends: &[(SocketAddr, u16)]) -> Self {
@@ -325,60 +328,58 @@ impl TableBuilder {
     }
 
     pub fn h2c(mut self, name: &str, backends: &[(SocketAddr, u16)]) -> Self {
-        self.0.push(pool(name, Protocol::H2c, backends));
+        self.0.push(pool(name, Protocol::Http2, backends));
         self
     }
 
     /// Adds a host with path prefixes and their pools.
     pub fn host(self, name: &str, routes: &[(&str, &str)]) -> Self {
-        let route = |(path, pool): &(&str, &str)| Route {
-            path: Path::Prefix((*path).to_owned()),
-            pool: (*pool).to_owned(),
-            rewrite: None,
-            filter: None,
-        };
-        self.routes(name, routes.iter().map(route).collect())
+        let routes = routes.iter().map(|(prefix, pool)| prefix_route(prefix, pool));
+        self.routes(name, routes.collect())
     }
 
+    /// Adds the routes of a host, in their order.
     pub fn routes(mut self, name: &str, routes: Vec<Route>) -> Self {
-        self.0.push(TableEntry::Host(VirtualHost {
-            host: HostName::of_rule(name),
-            routes,
-            otherwise: None,
-        }));
+        for (number, route) in (1_u64..).zip(routes) {
+            self.0.push(ingress::Entry::Route(Route {
+                key: RouteKey::new("", host(name), &number.to_string()),
+                name: host(name).to_string(),
+                order: vec![number],
+                ..route
+            }));
+        }
         self
     }
 
     pub fn certificate(mut self, name: &str, of: &str) -> Self {
-        self.0.push(TableEntry::Certificate(Certificate {
-            host: HostName::of_rule(name),
-            secret: v1::Secret {
-                namespace: "default".to_owned(),
-                name: of.to_owned(),
+        self.0.push(ingress::Entry::Host(VirtualHost {
+            key: HostKey {
+                listener: String::new(),
+                name: host(name),
             },
+            group: String::new(),
+            tls: Some(TlsMode::Https(Termination {
+                certificates: vec![secret(of)],
+                clients: None,
+            })),
         }));
         self
     }
 
-    pub fn with_objects(self, objects: &[Object]) -> Table {
-        Table::of(v1::converted(self.0, objects))
-    }
-
     pub fn done(self) -> Table {
-        self.with_objects(&[])
+        Table::of(self.0)
     }
 }
 
-fn pool(name: &str, protocol: Protocol, backends: &[(SocketAddr, u16)]) -> TableEntry {
-    let backend = |(address, weight): &(SocketAddr, u16)| Entry {
+fn pool(name: &str, protocol: Protocol, backends: &[(SocketAddr, u16)]) -> ingress::Entry {
+    let backend = |(address, weight): &(SocketAddr, u16)| ingress::Backend {
         address: address.ip().into(),
         port: address.port(),
         weight: *weight,
     };
-    TableEntry::Pool(Pool {
-        name: name.to_owned(),
+    ingress::Entry::Pool(Pool {
         protocol,
-        backends: backends.iter().map(backend).collect(),
+        ..Pool::new(name, backends.iter().map(backend).collect())
     })
 }
 

@@ -13,7 +13,6 @@ mod options;
 mod outside;
 mod reloads;
 mod repeats;
-mod restrictions;
 mod retries;
 mod routing;
 mod secure;

@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use sampan_data_plane::ingress::{Body, Filters, Onward};
-use sampan_node_plugins::ingress::v1::{Path, Route};
+use sampan_node_plugins::ingress::{Action, PathRewrite, Route};
 use sampan_wasm::RequestOrigin;
 use std::sync::Arc;
 use tokio::{
@@ -129,12 +129,12 @@ async fn both_families_are_served() {
 }
 
 fn route(path: &str, rewrite: Option<&str>, filter: Option<&str>) -> Route {
-    Route {
-        path: Path::Prefix(path.to_owned()),
-        pool: "web".to_owned(),
-        rewrite: rewrite.map(str::to_owned),
-        filter: filter.map(str::to_owned),
+    let mut route = crate::ingress::fixtures::prefix_route(path, "web");
+    if let Action::Forward(forward) = &mut route.action {
+        forward.path = rewrite.map(|prefix| PathRewrite::Prefix(prefix.to_owned()));
     }
+    route.access.filter = filter.map(str::to_owned);
+    route
 }
 
 /// Refuses requests without the header `please`, and marks those that it sends on.

@@ -1,6 +1,7 @@
 //! Tests of the host with real plugins. The tests play the watch, and no server is reachable.
 mod conflicts;
 mod partial;
+mod unloadable;
 
 use super::*;
 use crate::{

@@ -98,17 +98,28 @@ impl<P: Planner> Slot<P> {
         both.filter_map(|planning| planning.runner.due()).min()
     }
 
-    /// Starts the assigned plugins. `taken` are the tables that plugins of other slots fill.
-    pub(super) fn assign(&mut self, assignment: &Assignment, me: &Identity, taken: &[TableOf<P>]) {
+    /// Starts the assigned plugins. `taken` are the tables that plugins of other slots fill. Returns the operations that
+    /// close the stored state, if the plugin that has planned it cannot be loaded.
+    pub(super) fn assign(&mut self, assignment: &Assignment, me: &Identity, taken: &[TableOf<P>]) -> Vec<OpOf<P>> {
+        // A plugin that is running goes on: only the swap has failed then.
+        let is_orphaned = assignment.is_unloadable && self.decides().is_none();
+        let closing = is_orphaned.then(|| P::closing(&self.active.sum)).flatten();
+
         let start = |plugin: &Plugin, loaded: &Loaded| instantiate(plugin, loaded, me, taken);
         // At a start the last good plugin may be loaded first, and may allow more than the stored plan of the active one.
-        let wanted = assignment.wanted().filter(|_| !assignment.is_loading);
+        let wanted = assignment
+            .wanted()
+            .filter(|_| !assignment.is_loading && closing.is_none());
         self.active.runner.prepare(wanted, start);
         self.shadow = assignment.shadow().map(|wanted| {
             let mut shadow = self.shadow.take().unwrap_or_else(|| Planning::of(Tables::default()));
             shadow.runner.prepare(Some(wanted), start);
             shadow
         });
+
+        let ops = closing.unwrap_or_default();
+        self.active.sum.apply(&ops);
+        ops
     }
 
     /// Adds a change that the running plugins must handle. A replacement receives all objects when it takes over.

@@ -107,7 +107,7 @@ impl<P: Planner> Slots<P> {
                 .by_name
                 .entry(name.clone())
                 .or_insert_with(|| Slot::resuming(Tables::default()));
-            slot.assign(assignment, me, &taken);
+            ops.extend(slot.assign(assignment, me, &taken));
         }
         self.is_assigned = true;
         ops

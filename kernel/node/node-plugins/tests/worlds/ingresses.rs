@@ -3,13 +3,13 @@
 use crate::{ENGINE, component};
 use sampan_api::plugin::World;
 use sampan_node_plugins::{
-    ingress::{Action, Bounds, Entry, EntryKey, HostName, Op, RouteKey, Routing, Table},
-    network::{Delta, Identity, Key, NodeBounds, Object, Range},
+    ingress::{Bounds, EntryKey, HostName, Op, RouteKey, Routing, Table},
+    network::{Delta, Identity, Key, Object},
     planner::{IngressPlugin, NetworkPlugin, Planner},
 };
 use sampan_sandbox::{CallError, Limits, Loaded};
-use serde_json::{Value, json};
-use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
+use serde_json::Value;
+use std::{sync::LazyLock, time::Duration};
 
 static INGRESS: LazyLock<Vec<u8>> = LazyLock::new(|| component("hostile-ingress"));
 
@@ -42,17 +42,6 @@ fn plugin(behaviour: &str) -> IngressPlugin {
     plugin
 }
 
-fn bounds() -> Bounds {
-    let there = NodeBounds {
-        pod_ranges: vec![Range::parse("10.244.2.0/24").unwrap()],
-        addresses: Vec::new(),
-    };
-    Bounds {
-        nodes: BTreeMap::from([("there".to_owned(), there)]),
-        ..Bounds::default()
-    }
-}
-
 fn key(name: &str) -> Key {
     Key {
         resource: "ingresses.networking.k8s.io".to_owned(),
@@ -71,23 +60,16 @@ fn changed(name: &str) -> Delta {
 #[test]
 fn it_says_what_it_wants_and_its_answers_add_up() {
     let mut plugin = IngressPlugin::new(&loaded("")).unwrap();
-    assert_eq!(
-        plugin.watches().unwrap(),
-        [
-            "ingresses.networking.k8s.io",
-            "ingressclasses.networking.k8s.io",
-            "services"
-        ]
-    );
+    assert_eq!(plugin.watches().unwrap(), ["ingresses.networking.k8s.io"]);
     let filled = plugin.start(&identity("here")).unwrap();
     assert_eq!(filled, [Table::Pools, Table::Routes, Table::Hosts]);
     let mut routing = Routing::default();
     plugin
-        .plan(&[changed("a.x"), changed("b.x")], &bounds(), &mut routing)
+        .plan(&[changed("a.x"), changed("b.x")], &Bounds::default(), &mut routing)
         .unwrap();
     assert_eq!(routing.entries().count(), 3);
     let ops = plugin
-        .plan(&[Delta::Gone(key("a.x"))], &bounds(), &mut routing)
+        .plan(&[Delta::Gone(key("a.x"))], &Bounds::default(), &mut routing)
         .unwrap();
     assert!(matches!(ops[..], [Op::Remove(_)]));
     assert_eq!(routing.count(Table::Routes), 1);
@@ -101,30 +83,6 @@ fn it_says_what_it_wants_and_its_answers_add_up() {
             .is_some()
     );
     assert_eq!(plugin.figures().traps, 0);
-}
-
-#[test]
-fn a_restriction_closes_the_routes_of_the_first_contract_while_it_is_there() {
-    let (mut plugin, mut routing) = (plugin(""), Routing::default());
-    for (annotation, expected) in [
-        ("note", true),
-        ("nginx.ingress.kubernetes.io/auth-tls-secret", false),
-        ("note", true),
-    ] {
-        let json =
-            json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "spec": {"rules": [{"host": "a.x"}]},
-            "metadata": {"namespace": "default", "name": "a.x", "annotations": {annotation: "ca"}}})
-            .to_string();
-        let delta = Delta::Changed(Object { key: key("a.x"), json });
-        plugin.plan(&[delta], &bounds(), &mut routing).unwrap();
-        let first = routing.get(&EntryKey::Route(RouteKey::new(
-            "",
-            HostName::Exact("a.x".to_owned()),
-            "1",
-        )));
-        let forwards = matches!(first, Some(Entry::Route(route)) if matches!(route.action, Action::Forward(_)));
-        assert_eq!(forwards, expected, "{annotation}");
-    }
 }
 
 #[test]
@@ -160,12 +118,16 @@ fn it_is_of_its_own_world() {
 /// Returns the error of a behaviour. The routing table must be unchanged, the instance poisoned, and a new one work.
 fn failure(behaviour: &str) -> CallError {
     let mut routing = Routing::default();
-    plugin("").plan(&[changed("a.x")], &bounds(), &mut routing).unwrap();
+    plugin("")
+        .plan(&[changed("a.x")], &Bounds::default(), &mut routing)
+        .unwrap();
     let good = routing.clone();
     let mut hostile = plugin(behaviour);
-    let error = hostile.plan(&[changed("a.x")], &bounds(), &mut routing).unwrap_err();
+    let error = hostile
+        .plan(&[changed("a.x")], &Bounds::default(), &mut routing)
+        .unwrap_err();
     assert_eq!(routing, good, "{behaviour}");
-    let again = hostile.plan(&[], &bounds(), &mut routing);
+    let again = hostile.plan(&[], &Bounds::default(), &mut routing);
     assert!(matches!(again, Err(CallError::Poisoned)), "{behaviour}");
     error
 }
@@ -179,28 +141,15 @@ fn a_hostile_one_leaves_the_table_as_it_was() {
         ("many", "a plan of 200001 operations: 200000 are the limit"),
         (
             "outside",
-            "operation 1 of its plan (set pool other): the backend 169.254.169.254 is not the address of a pod or a Service",
+            "(set pool other): the backend 169.254.169.254 has a loopback, link-local",
         ),
-        (
-            "beyond",
-            "operation 1 of its plan (set routes of host a.example): it does not fill the table hosts",
-        ),
-        (
-            "dangling",
-            "operation 1 of its plan (set routes of host a.example): there is no pool nobody",
-        ),
-        (
-            "leak",
-            "operation 1 of its plan (set certificate of host *): no Ingress names the Secret default/password",
-        ),
-        (
-            "unknown",
-            "operation 1 of its plan (remove routes of host *): there is no such entry",
-        ),
+        ("beyond", "it does not fill the table routes"),
+        ("misspelt", "\"a b\" is not a host name"),
+        ("unknown", "there is no such entry"),
     ] {
         let error = failure(behaviour);
         assert!(
-            matches!(&error, CallError::Invalid(message) if message == words),
+            matches!(&error, CallError::Invalid(message) if message.contains(words)),
             "{behaviour}: {error}"
         );
     }

@@ -44,11 +44,6 @@ impl PodSelector {
             && selects(selector, &class.labels, &mirror.names)
     }
 
-    #[deprecated(note = "renamed to `matches`")]
-    pub fn means(&self, class: &Class, mirror: &Mirror) -> bool {
-        self.matches(class, mirror)
-    }
-
     /// Returns the only namespace that can match, if there is just one.
     pub fn one_namespace(&self) -> Option<u32> {
         match (&*self.namespaces, &self.chosen) {
@@ -115,21 +110,6 @@ impl Class {
             chosen: None,
             selector,
         }
-    }
-
-    #[deprecated(note = "renamed to `clone_without_pods`")]
-    pub fn clone_said(&self) -> Self {
-        self.clone_without_pods()
-    }
-
-    #[deprecated(note = "renamed to `spread_selector`")]
-    pub fn spread_over(&self, constraint: &SpreadConstraint) -> PodSelector {
-        self.spread_selector(constraint)
-    }
-
-    #[deprecated(note = "renamed to `in_own_namespace`")]
-    pub fn alike(&self, selector: Option<Vec<Requirement>>) -> PodSelector {
-        self.in_own_namespace(selector)
     }
 
     /// Extends a selector by `matchLabelKeys` and `mismatchLabelKeys`, with the values of the pod's own labels.

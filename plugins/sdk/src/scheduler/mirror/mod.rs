@@ -28,12 +28,6 @@ use crate::scheduler::types::{Budget, Label, Nomination};
 use crate::scheduler::{hashing::Map, names::Names};
 use std::collections::BTreeMap;
 
-#[deprecated(note = "renamed to `PodSelector`")]
-pub type Who = PodSelector;
-
-#[deprecated(note = "renamed to `NodeResources`")]
-pub type Room = NodeResources;
-
 /// A bound pod. `node` is 0 if the number is unused.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pod {
@@ -316,10 +310,5 @@ impl Mirror {
         let class = |pod: &u32| self.class(self.nominations.get(pod)?.class);
         let nominated = node.nominated.iter().filter_map(class);
         nominated.filter(move |class| class.said.priority >= priority)
-    }
-
-    #[deprecated(note = "renamed to `nominated_classes`")]
-    pub fn awaited(&self, node: &Node, priority: i32) -> impl Iterator<Item = &Class> {
-        self.nominated_classes(node, priority)
     }
 }

@@ -110,16 +110,6 @@ impl NodeResources {
         }
     }
 
-    #[deprecated(note = "renamed to `add_pod`")]
-    pub fn take(&mut self, demand: &Demand) {
-        self.add_pod(demand);
-    }
-
-    #[deprecated(note = "renamed to `remove_pod`")]
-    pub fn give_back(&mut self, demand: &Demand) {
-        self.remove_pod(demand);
-    }
-
     fn entry(&mut self, resource: u32) -> &mut Extended {
         let found = self.extended.iter().position(|entry| entry.resource == resource);
         let place = found.unwrap_or_else(|| {

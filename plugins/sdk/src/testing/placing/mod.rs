@@ -23,7 +23,6 @@ mod cluster;
 mod fuzz;
 mod generate;
 mod kernel;
-mod renamed;
 mod run;
 mod shapes;
 mod trace;

@@ -217,12 +217,6 @@ impl PodShape {
         self
     }
 
-    #[deprecated(note = "renamed to `node_selector`")]
-    #[must_use]
-    pub fn on(self, key: &str, value: &str) -> Self {
-        self.node_selector(key, value)
-    }
-
     /// Tolerates the taints with this key.
     #[must_use]
     pub fn tolerates(mut self, key: &str) -> Self {

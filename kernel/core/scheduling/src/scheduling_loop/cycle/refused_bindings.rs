@@ -37,9 +37,7 @@ impl SchedulingLoop {
             let used = requested.entry(name).or_insert_with(|| node.requested.clone());
             let rules = fallback::untolerated_rule(class, node, &mirror.symbols).into_iter();
             let mut rules = rules.chain(fallback::short(class, node, used));
-            let is_known =
-                |rule: &Rule| running.instance.knows_extended_resources() || !matches!(rule, Rule::Extended(_));
-            if let Some(rule) = rules.find(is_known) {
+            if let Some(rule) = rules.next() {
                 let reason = refusal::reason(&rule, &mirror.symbols);
                 let pod = pod.key.path();
                 return Some(format!(

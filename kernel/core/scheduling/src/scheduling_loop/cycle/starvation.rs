@@ -215,7 +215,7 @@ impl SchedulingLoop {
 }
 
 /// Returns whether the kernel's rules allow a node for a pod. A node that is cordoned or not ready does not count,
-/// since contract 0.1 knows no tolerations of these states.
+/// since a policy may keep all pods off such nodes.
 pub fn has_room(mirror: &Mirror, pod: &Pod, node: &NodeEntry) -> bool {
     let class = mirror.classes.get(pod.class());
     node.wire.ready

@@ -1,6 +1,4 @@
-//! Contract 0.2, whose types the kernel uses.
-use crate::world;
-
+//! The bindings of the contract, whose types the kernel uses.
 mod bindings {
     #![allow(missing_docs, clippy::all, rust_2018_idioms)]
     wasmtime::component::bindgen!({
@@ -13,7 +11,7 @@ mod bindings {
 
 pub use bindings::{Scheduler as SchedulerWorld, sampan::scheduler::types};
 
-world!(
+crate::world!(
     Scheduler,
     SchedulerPre,
     policy: "sampan:scheduler/policy@0.2.0",

@@ -1,13 +1,15 @@
-//! A scheduler of contract 0.2 whose configuration selects its behaviour.
+//! A scheduler whose configuration selects its behaviour.
 #![cfg(target_arch = "wasm32")]
 
-use std::cell::RefCell;
-use world_scheduler_02::{
+use sampan_sdk::scheduler::bindings::{
+    self,
     exports::sampan::{lifecycle::lifecycle, scheduler::policy},
     sampan::scheduler::types::{Changes, Explanation, Placement, Pod, PodGroup, Refusal, Unplaced, Verdict},
 };
+use std::cell::{Cell, RefCell};
 
 thread_local! {
+    static REVISION: Cell<u64> = const { Cell::new(0) };
     static CONFIG: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
@@ -19,14 +21,28 @@ struct Guest;
 
 impl lifecycle::Guest for Guest {
     fn describe() -> lifecycle::Description {
+        let summary = if is("long") {
+            "x".repeat(100_000)
+        } else {
+            "does as\nit is told".to_owned()
+        };
         lifecycle::Description {
-            name: "guest-02".to_owned(),
+            name: "guest".to_owned(),
             version: "0.2.0".to_owned(),
-            summary: "answers as it is told".to_owned(),
+            summary,
         }
     }
 
     fn configure(config: String) -> Result<(), String> {
+        if config.contains("refuse") {
+            return Err("it does not like \"refuse\"".to_owned());
+        }
+        if config.contains("trap-at-start") {
+            misbehave::trap();
+        }
+        if config.contains("panic") || config.contains("hook") {
+            sampan_sdk::panic_hook::install();
+        }
         CONFIG.set(config);
         Ok(())
     }
@@ -66,22 +82,59 @@ fn all(pods: u32) -> Placement {
     }
 }
 
+/// Fails as the configuration asks, if it does.
+fn fail(pods: usize) {
+    if is("loop") {
+        misbehave::spin();
+    }
+    if is("trap") {
+        misbehave::trap();
+    }
+    if is("panic") {
+        panic!("no node\nis left for {pods} pods");
+    }
+    if is("recurse") {
+        std::hint::black_box(deep(1));
+    }
+    if is("memory") {
+        misbehave::exhaust_memory();
+    }
+}
+
+/// Recurses without end, in a way that the compiler does not turn into a loop.
+#[allow(unconditional_recursion)]
+fn deep(n: u32) -> u32 {
+    let room = std::hint::black_box([n; 64]);
+    let below = deep(n.wrapping_add(1));
+    std::hint::black_box(&room);
+    below + room[3]
+}
+
 impl policy::Guest for Guest {
-    fn sync(base: u64, _: u64, changes: Changes) -> Result<(), String> {
+    fn sync(base: u64, next: u64, changes: Changes) -> Result<(), String> {
         if is("told") && base != 0 {
-            Err(format!(
-                "{} bound, {} released",
-                changes.bound.len(),
-                changes.released.len()
-            ))
-        } else {
-            Ok(())
+            let (bound, released) = (changes.bound.len(), changes.released.len());
+            return Err(format!("{bound} bound, {released} released"));
         }
+        if base != 0 && base != REVISION.get() {
+            return Err(format!("the mirror is at {}, not {base}", REVISION.get()));
+        }
+        REVISION.set(next);
+        Ok(())
     }
 
     fn place(pods: Vec<Pod>, _: Vec<PodGroup>) -> Placement {
+        fail(pods.len());
+
         let count = pods.len() as u32;
         let mut answer = if is("place") { all(count) } else { none(count) };
+        if is("flood") {
+            answer.nodes = vec![1; 10_000_000];
+        }
+        if is("lie") {
+            answer = all(count);
+            answer.nodes.fill(u32::MAX);
+        }
         if is("first") {
             answer = all(1);
         }
@@ -150,4 +203,4 @@ impl policy::Guest for Guest {
     }
 }
 
-world_scheduler_02::export_world!(Guest with_types_in world_scheduler_02);
+bindings::export_world!(Guest with_types_in bindings);
