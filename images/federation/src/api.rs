@@ -1,5 +1,6 @@
 //! Requests to the Kubernetes API of the hub or of the member.
 use federation_model::{items, text};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sampan_image_http::{Host, Request, Response};
 use serde_json::Value;
 use std::{
@@ -237,9 +238,6 @@ impl<H: Host> Api<H> {
 
 /// Encodes a text for a segment of a path or a value of a query.
 pub fn escape(text: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
+    utf8_percent_encode(text, RESERVED).to_string()
 }

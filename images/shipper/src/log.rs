@@ -10,6 +10,7 @@ use crate::{
 use std::{
     collections::VecDeque,
     fs::File,
+    hash::Hasher,
     io::{self, Read, Seek, SeekFrom},
 };
 
@@ -55,13 +56,15 @@ pub fn identify(file: &mut File, name: &str) -> io::Result<Option<u64>> {
     let mut buffer = [0; FINGERPRINT];
     let start = read_at(file, 0, &mut buffer)?;
     let end = memchr::memchr(b'\n', start).or((start.len() == FINGERPRINT).then_some(FINGERPRINT));
-    Ok(end.map(|end| fnv1a(name.as_bytes().iter().chain(&start[..end]))))
+    Ok(end.map(|end| fingerprint(name, &start[..end])))
 }
 
 /// The standard hashers may change with the compiler, and positions must not.
-fn fnv1a<'a>(bytes: impl Iterator<Item = &'a u8>) -> u64 {
-    let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-    bytes.fold(0xcbf2_9ce4_8422_2325, add)
+fn fingerprint(name: &str, first_record: &[u8]) -> u64 {
+    let mut hasher = fnv::FnvHasher::default();
+    hasher.write(name.as_bytes());
+    hasher.write(first_record);
+    hasher.finish()
 }
 
 /// Fills the buffer, unless the file ends before.

@@ -73,7 +73,7 @@ pub fn read_unbundled(path: &Path) -> Result<Vec<u8>> {
 /// If the file cannot be read, or the config is not JSON.
 pub fn config(text: &str) -> Result<String> {
     let json = match text.strip_prefix('@') {
-        Some(path) => String::from_utf8(bytes(Path::new(path))?).with_context(|| format!("{path} is not UTF-8"))?,
+        Some(path) => sampan_manifests::manifest::read_text(&bytes(Path::new(path))?[..], path)?,
         None => text.to_owned(),
     };
     let value: Value = serde_json::from_str(&json).context("--plugin-config is not JSON")?;

@@ -86,6 +86,8 @@ pub fn read_text(path: &Path) -> Result<String, BackupError> {
     if read.map_err(io_error(path))? as u64 > MAX_KEY_FILE {
         return Err(invalid(path, format!("it has more than {MAX_KEY_FILE} bytes")));
     }
-    let text = str::from_utf8(&bytes).map_err(|_| invalid(path, "it is not text in UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        _ => Err(invalid(path, "it is not text in UTF-8")),
+    }
 }

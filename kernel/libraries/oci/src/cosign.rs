@@ -42,14 +42,14 @@ impl PublicKey {
         Self::parse_all(&text).map_err(|reason| ImageError::malformed(path.display().to_string(), reason))
     }
 
-    fn parse_all(pem: &str) -> Result<Vec<Self>, &'static str> {
-        let parse = |block: &str| {
-            let (text, _) = block.split_once("-----END PUBLIC KEY-----")?;
-            let der = STANDARD.decode(text.split_whitespace().collect::<String>()).ok()?;
-            let point = der.strip_prefix(P256_PREFIX)?;
+    fn parse_all(text: &str) -> Result<Vec<Self>, &'static str> {
+        let parse = |block: &pem::Pem| {
+            let point = block.contents().strip_prefix(P256_PREFIX)?;
             (point.len() == POINT_BYTES).then(|| Self(point.to_vec()))
         };
-        let keys: Option<Vec<Self>> = pem.split("-----BEGIN PUBLIC KEY-----").skip(1).map(parse).collect();
+        let blocks = pem::parse_many(text).map_err(|_| "a block of PEM is damaged: copy the file again")?;
+        let public = blocks.iter().filter(|block| block.tag() == "PUBLIC KEY");
+        let keys: Option<Vec<Self>> = public.map(parse).collect();
         match keys {
             None => Err("expected keys for ECDSA with the curve P-256, as `cosign generate-key-pair` writes them"),
             Some(keys) if keys.is_empty() => Err("the file has no public key in PEM format: name cosign.pub"),

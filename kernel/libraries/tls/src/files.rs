@@ -70,7 +70,10 @@ pub fn read_small(path: &Path, limit: u64) -> io::Result<Option<String>> {
         }
         Ok(_) => {}
     }
-    fs::read_to_string(path).map(Some)
+    match encoding_rs::UTF_8.decode(&fs::read(path)?) {
+        (text, _, false) => Ok(Some(text.into_owned())),
+        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "it is not text in UTF-8")),
+    }
 }
 
 /// Writes a certificate and its key into one file, the key first, so that neither ever exists without the other.

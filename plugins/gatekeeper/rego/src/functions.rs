@@ -6,6 +6,11 @@ use crate::{
     paths::text,
     sorting::{compare, members},
 };
+use base64::{
+    Engine,
+    alphabet::{Alphabet, STANDARD, URL_SAFE},
+    engine::{GeneralPurpose, GeneralPurposeConfig},
+};
 use regorus::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,11 +40,11 @@ pub const FUNCTIONS: &[(&str, usize, Function)] = &[
     ("all", 1, |args| Some(items(&args[0])?.into_iter().all(is_true).into())),
     ("any", 1, |args| Some(items(&args[0])?.into_iter().any(is_true).into())),
     ("array.flatten", 1, flatten),
-    ("base64.decode", 1, |args| from_base64(text(&args[0])?, *b"+/")),
+    ("base64.decode", 1, |args| from_base64(text(&args[0])?, &STANDARD)),
     ("base64.is_valid", 1, |args| {
         Some(
             text(&args[0])
-                .and_then(|text| from_base64(text, *b"+/"))
+                .and_then(|text| from_base64(text, &STANDARD))
                 .is_some()
                 .into(),
         )
@@ -232,26 +237,12 @@ fn replace_each(args: &[Value]) -> Option<Value> {
     Some(result.into())
 }
 
-/// `last` has the last two digits of the alphabet. As in Go, line breaks and the unused bits of the last digit are ignored.
-fn from_base64(text: &str, last: [u8; 2]) -> Option<Value> {
-    let text = text.replace(['\r', '\n'], "");
-    let digits = text.trim_end_matches('=');
-    if !text.len().is_multiple_of(4) || text.len() - digits.len() > 2 {
-        return None;
-    }
-    let (mut bytes, mut bits) = (Vec::new(), 0_u32);
-    for (index, digit) in digits.bytes().enumerate() {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            _ => 62 + last.iter().position(|known| *known == digit)? as u8,
-        };
-        bits = (bits << 6) | u32::from(value);
-        if !index.is_multiple_of(4) {
-            bytes.push((bits >> (6 - 2 * (index % 4))) as u8);
-        }
-    }
+/// As in Go, line breaks and the unused bits of the last digit are ignored.
+fn from_base64(text: &str, alphabet: &Alphabet) -> Option<Value> {
+    let config = GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
+    let bytes = GeneralPurpose::new(alphabet, config)
+        .decode(text.replace(['\r', '\n'], ""))
+        .ok()?;
     Some(String::from_utf8_lossy(&bytes).as_ref().into())
 }
 
@@ -263,7 +254,7 @@ fn from_base64url(args: &[Value]) -> Option<Value> {
     } else {
         text.len().wrapping_neg() % 4
     };
-    from_base64(&(text.to_owned() + &"=".repeat(missing)), *b"-_")
+    from_base64(&(text.to_owned() + &"=".repeat(missing)), &URL_SAFE)
 }
 
 /// The arguments are an object and paths, such as `"a/b"` or `["a", "b"]`. The result has only these paths, or all others.

@@ -1,5 +1,7 @@
 //! The functions for strings, their encodings, and versions.
 use crate::{failure::fail, sprintf::sprintf, term::Term};
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER_PERMISSIVE};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use semver::{Prerelease, Version};
 use std::collections::BTreeMap;
 
@@ -68,17 +70,12 @@ fn one_or_many(term: &Term) -> Option<Vec<&str>> {
 }
 
 pub fn to_hex(args: &[Term]) -> Option<Term> {
-    Some(sprintf("%x", &[args[0].text()?.into()]).into())
+    Some(HEXLOWER_PERMISSIVE.encode(args[0].text()?.as_bytes()).into())
 }
 
 pub fn from_hex(args: &[Term]) -> Option<Term> {
-    let bytes = args[0].text()?.as_bytes().chunks(2).map(hex_byte);
-    Some(lossy(&bytes.collect::<Option<Vec<_>>>()?).into())
-}
-
-fn hex_byte(digits: &[u8]) -> Option<u8> {
-    let [high, low] = *digits else { return None };
-    Some((char::from(high).to_digit(16)? * 16 + char::from(low).to_digit(16)?) as u8)
+    let bytes = HEXLOWER_PERMISSIVE.decode(args[0].text()?.as_bytes()).ok()?;
+    Some(lossy(&bytes).into())
 }
 
 /// A string of Go can hold any bytes, and one of Rust cannot.
@@ -87,12 +84,7 @@ fn lossy(bytes: &[u8]) -> String {
 }
 
 pub fn base64url_without_padding(args: &[Term]) -> Option<Term> {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let digits = args[0].text()?.as_bytes().chunks(3).flat_map(|chunk| {
-        let bits = chunk.iter().fold(0, |bits, byte| (bits << 8) | usize::from(*byte)) << (8 * (3 - chunk.len()));
-        (0..=chunk.len()).map(move |index| char::from(DIGITS[(bits >> (18 - 6 * index)) & 63]))
-    });
-    Some(Term::String(digits.collect()))
+    Some(BASE64URL_NOPAD.encode(args[0].text()?.as_bytes()).into())
 }
 
 pub fn to_query(args: &[Term]) -> Option<Term> {
@@ -133,24 +125,24 @@ pub fn object_from_query(args: &[Term]) -> Option<Term> {
 }
 
 fn escape(text: &str) -> String {
-    let escaped = |byte: u8| match byte {
-        b' ' => "+".to_owned(),
-        _ if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escaped).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.')
+        .remove(b'~')
+        .remove(b' ');
+    utf8_percent_encode(text, RESERVED).to_string().replace(' ', "+")
 }
 
+/// Go refuses a `%` without two hexadecimal digits, which the library would keep.
 fn unescape(text: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::new(), text.bytes());
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' => b' ',
-            b'%' => hex_byte(&[rest.next()?, rest.next()?])?,
-            _ => byte,
-        });
-    }
-    Some(lossy(&bytes))
+    let has_digits = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    let is_valid = text.split('%').skip(1).all(has_digits);
+    is_valid.then(|| {
+        percent_decode_str(&text.replace('+', " "))
+            .decode_utf8_lossy()
+            .into_owned()
+    })
 }
 
 pub fn compare_versions(args: &[Term]) -> Option<Term> {

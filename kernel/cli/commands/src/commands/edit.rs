@@ -177,14 +177,9 @@ fn in_editor(text: &str) -> Result<String> {
 }
 
 fn read(path: &Path) -> Result<String> {
-    use std::io::Read;
-    let mut text = String::new();
     // Opened again, since some editors replace the file.
     let file = std::fs::File::open(path).context("cannot read the edited file")?;
-    file.take(manifest::MAX_BYTES as u64)
-        .read_to_string(&mut text)
-        .context("cannot read the edited file")?;
-    Ok(text)
+    Ok(manifest::read_text(file, "the edited file")?)
 }
 
 fn keep(text: &str) -> Result<String> {

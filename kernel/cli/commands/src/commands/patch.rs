@@ -107,14 +107,10 @@ impl PatchArgs {
         let (name, text) = match (&self.patch, &self.patch_file) {
             (Some(text), _) => ("--patch".to_owned(), text.clone()),
             (None, Some(path)) => {
-                use std::io::Read;
-                let what = || format!("cannot read {}", path.display());
-                let mut text = String::new();
-                let file = std::fs::File::open(path).with_context(what)?;
-                file.take(manifest::MAX_BYTES as u64)
-                    .read_to_string(&mut text)
-                    .with_context(what)?;
-                (path.display().to_string(), text)
+                let name = path.display().to_string();
+                let file = std::fs::File::open(path).with_context(|| format!("cannot read {name}"))?;
+                let text = manifest::read_text(file, &name)?;
+                (name, text)
             }
             (None, None) => bail!("must specify --patch or --patch-file"),
         };

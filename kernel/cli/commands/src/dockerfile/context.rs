@@ -1,8 +1,5 @@
 //! The build context: the files of a folder without those that `.dockerignore` leaves out.
-use super::{
-    pattern::{self, Pattern},
-    read_text,
-};
+use super::{pattern::Pattern, read_text};
 use sampan_images::{FileContent, FileEntry, FileKind, Files, LocalFile, TEMPORARY_PREFIX};
 use sampan_manifests::build_error::{At, Result, refuse, unreadable};
 use std::{
@@ -116,7 +113,6 @@ impl Rules {
     }
 
     fn parse(text: &str) -> Result<Self> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut rules = Vec::new();
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let line = line.trim();
@@ -139,18 +135,15 @@ impl Rules {
 
     /// Reports whether an exception can include a path below an excluded directory.
     fn include_below(&self, directory: &Path) -> bool {
-        let names = pattern::names(directory);
         let mut exceptions = self.0.iter().filter(|rule| rule.is_exception);
-        exceptions.any(|rule| rule.pattern.matches_below(&names))
+        exceptions.any(|rule| rule.pattern.matches_below(directory))
     }
 
     fn exclude(&self, path: &Path) -> bool {
-        let names = pattern::names(path);
         let mut is_excluded = false;
         for rule in &self.0 {
             // Only a rule that would flip the result needs to be matched.
-            if rule.is_exception == is_excluded && (1..=names.len()).any(|depth| rule.pattern.matches(&names[..depth]))
-            {
+            if rule.is_exception == is_excluded && path.ancestors().any(|path| rule.pattern.matches(path)) {
                 is_excluded = !rule.is_exception;
             }
         }

@@ -15,7 +15,6 @@ pub struct Lines {
 /// # Errors
 /// If a parser directive has an unknown value.
 pub fn split(name: &str, text: &str) -> Result<Lines> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut lines = text.lines().enumerate().peekable();
     let mut escape = '\\';
     // Parser directives count only before everything else, even before comments.
@@ -93,7 +92,7 @@ mod tests {
     fn instructions_go_on_over_lines_and_comments() {
         for (text, expected) in [
             ("FROM a\nCMD b", &[(1, "FROM a"), (2, "CMD b")][..]),
-            ("\u{feff}\n  # note\n  FROM a\r\n", &[(3, "FROM a")]),
+            ("\n  # note\n  FROM a\r\n", &[(3, "FROM a")]),
             (
                 "ENV A=1 \\\n  # note\n\n  B=2 \\  \n C=3\nCMD x",
                 &[(1, "ENV A=1   B=2  C=3"), (6, "CMD x")],

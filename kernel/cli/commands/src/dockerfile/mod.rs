@@ -113,10 +113,13 @@ fn read_text(path: &Path) -> Result<Option<String>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed(error)),
     };
-    let mut text = String::new();
-    file.take(MAX_FILE + 1).read_to_string(&mut text).map_err(failed)?;
-    if text.len() as u64 > MAX_FILE {
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() as u64 > MAX_FILE {
         refuse!(Invalid, "{} is larger than 1 MiB", path.display());
     }
-    Ok(Some(text))
+    match sampan_manifests::manifest::decode(&bytes) {
+        Ok(text) => Ok(Some(text.into_owned())),
+        Err(error) => refuse!(Invalid, "{}:{error}", path.display()),
+    }
 }

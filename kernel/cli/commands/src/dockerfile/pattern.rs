@@ -1,31 +1,19 @@
 //! Patterns of paths, as `COPY` and `.dockerignore` have them.
+//!
+//! As in Docker, they become regular expressions. Rust's libraries for globs read `{a,b}`, `[!a]` and `[\]]` differently.
+use regex::Regex;
 use sampan_manifests::build_error::{Error, Result};
 use std::{iter::Peekable, path::Path, str::Chars};
 
+/// The expression for `**`: any number of directories.
+const DIRECTORIES: &str = "(?:[^/]+/)*";
+
 /// A pattern, which matches whole paths.
 #[derive(Debug)]
-pub struct Pattern(Vec<Part>);
-
-/// The pattern of one or more names in a path.
-#[derive(Debug)]
-enum Part {
-    Name(Vec<Token>),
-    /// `**`: any number of directories.
-    Directories,
-}
-
-#[derive(Debug)]
-enum Token {
-    Literal(char),
-    /// `?`
-    One,
-    /// `*`
-    Any,
-    /// `[a-z]`, or with `^` all others.
-    Set {
-        is_negated: bool,
-        ranges: Vec<(char, char)>,
-    },
+pub struct Pattern {
+    paths: Regex,
+    /// Matches the directories that may have such a path below them.
+    parents: Regex,
 }
 
 impl Pattern {
@@ -33,8 +21,13 @@ impl Pattern {
     /// stands for any number of directories, but only `.dockerignore` has it.
     ///
     /// # Errors
-    /// If a `[` is not closed.
+    /// If a `[` is not closed, or has an empty range.
     pub fn parse(text: &str, is_ignore_file: bool) -> Result<Self> {
+        let invalid = || {
+            Error::Invalid(format!(
+                "the pattern {text} has a [ without ], or a range that is empty"
+            ))
+        };
         let mut parts = Vec::new();
         // As in Docker, `**.key` matches all names that end in `.key`, but `**a*` only those that begin with `a`.
         let is_end = |rest: &str| !rest.contains(['*', '?', '[', ']', '\\']);
@@ -46,60 +39,39 @@ impl Pattern {
                 _ => after.unwrap_or(name).to_owned(),
             };
             if after.is_some() {
-                parts.push(Part::Directories);
+                parts.push(DIRECTORIES.to_owned());
             }
             if !name.is_empty() {
-                let tokens =
-                    tokens(&name).ok_or_else(|| Error::Invalid(format!("the pattern {text} has a [ without ]")))?;
-                parts.push(Part::Name(tokens));
+                parts.push(expression(&name).ok_or_else(invalid)? + "/");
             }
         }
         // A trailing `**` matches the contents of a directory, not the directory itself.
-        if matches!(parts.last(), Some(Part::Directories)) {
-            parts.push(Part::Name(vec![Token::Any]));
+        if parts.last().is_some_and(|last| last == DIRECTORIES) {
+            parts.push("[^/]+/".to_owned());
         }
-        Ok(Self(parts))
+
+        let parents = parts
+            .iter()
+            .rev()
+            .skip(1)
+            .fold(String::new(), |below, part| match &**part {
+                DIRECTORIES => ".*".to_owned(),
+                name => format!("(?:{name}{below})?"),
+            });
+        let compile = |expression: &str| Regex::new(&format!("(?s)^{expression}$")).map_err(|_| invalid());
+        Ok(Pattern {
+            paths: compile(&parts.concat())?,
+            parents: compile(&parents)?,
+        })
     }
 
-    /// Reports whether the pattern matches a path, given as its [`names`].
-    pub fn matches(&self, path: &[Vec<char>]) -> bool {
-        wildcard(&self.0, path, Part::is_any, |part, name| part.takes(name))
+    pub fn matches(&self, path: &Path) -> bool {
+        self.paths.is_match(&names(path))
     }
 
-    /// Reports whether the pattern can match a path below a directory, given as its [`names`].
-    pub fn matches_below(&self, directory: &[Vec<char>]) -> bool {
-        let first = self.0.iter().take_while(|part| !part.is_any());
-        let begins = first.zip(directory).all(|(part, name)| part.takes(name));
-        begins && (self.0.len() > directory.len() || self.0.iter().any(Part::is_any))
-    }
-}
-
-impl Part {
-    fn is_any(&self) -> bool {
-        matches!(self, Part::Directories)
-    }
-
-    fn takes(&self, name: &[char]) -> bool {
-        match self {
-            Part::Name(tokens) => {
-                let is_any = |token: &Token| matches!(token, Token::Any);
-                wildcard(tokens, name, is_any, Token::takes)
-            }
-            Part::Directories => false,
-        }
-    }
-}
-
-impl Token {
-    fn takes(&self, c: &char) -> bool {
-        match self {
-            Token::Literal(own) => own == c,
-            Token::One => true,
-            Token::Any => false,
-            Token::Set { is_negated, ranges } => {
-                ranges.iter().any(|(first, last)| (first..=last).contains(&c)) != *is_negated
-            }
-        }
+    /// Reports whether the pattern can match a path below a directory.
+    pub fn matches_below(&self, directory: &Path) -> bool {
+        self.parents.is_match(&names(directory))
     }
 }
 
@@ -108,70 +80,45 @@ pub fn is_pattern(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
 
-/// Returns the names in a path for [`Pattern::matches`].
-pub fn names(path: &Path) -> Vec<Vec<char>> {
-    path.iter()
-        .map(|name| name.to_string_lossy().chars().collect())
-        .collect()
+/// Returns the names in a path, each followed by a slash.
+fn names(path: &Path) -> String {
+    path.iter().map(|name| name.to_string_lossy() + "/").collect()
 }
 
-fn tokens(name: &str) -> Option<Vec<Token>> {
+/// Translates the pattern of one name.
+fn expression(name: &str) -> Option<String> {
     let mut rest = name.chars().peekable();
-    let mut tokens = Vec::new();
+    let mut expression = String::new();
     while let Some(c) = rest.next() {
-        tokens.push(match c {
-            '*' => Token::Any,
-            '?' => Token::One,
+        expression += &match c {
+            '*' => "[^/]*".to_owned(),
+            '?' => "[^/]".to_owned(),
             '[' => set(&mut rest)?,
-            '\\' => Token::Literal(rest.next().unwrap_or('\\')),
-            c => Token::Literal(c),
-        });
+            '\\' => literal(rest.next().unwrap_or('\\')),
+            c => literal(c),
+        };
     }
-    Some(tokens)
+    Some(expression)
 }
 
-/// Parses a set after its `[`.
-fn set(rest: &mut Peekable<Chars<'_>>) -> Option<Token> {
-    let is_negated = rest.next_if_eq(&'^').is_some();
-    let mut ranges = Vec::new();
+/// Translates a set after its `[`.
+fn set(rest: &mut Peekable<Chars<'_>>) -> Option<String> {
+    let negation = rest.next_if_eq(&'^').map_or("", |_| "^");
+    let mut ranges = String::new();
     loop {
-        let first = match rest.next()? {
-            ']' if !ranges.is_empty() => return Some(Token::Set { is_negated, ranges }),
-            '\\' => rest.next()?,
-            c => c,
+        ranges += &match rest.next()? {
+            ']' if !ranges.is_empty() => return Some(format!("[[{negation}{ranges}]&&[^/]]")),
+            '\\' => literal(rest.next()?),
+            c => literal(c),
         };
-        let last = match rest.next_if_eq(&'-') {
-            Some(_) => rest.next()?,
-            None => first,
-        };
-        ranges.push((first, last));
-    }
-}
-
-/// Matches all items with a pattern, some parts of which stand for any number of items. Goes back to the last such part
-/// only, so the time is at most the product of both lengths.
-fn wildcard<P, I>(pattern: &[P], items: &[I], is_any: impl Fn(&P) -> bool, takes: impl Fn(&P, &I) -> bool) -> bool {
-    let (mut at, mut done) = (0, 0);
-    // The backtracking point: the position in the pattern after the last wildcard, and the number of items consumed there.
-    let mut retry: Option<(usize, usize)> = None;
-    while let Some(item) = items.get(done) {
-        match pattern.get(at) {
-            Some(part) if is_any(part) => {
-                at += 1;
-                retry = Some((at, done));
-            }
-            Some(part) if takes(part, item) => {
-                at += 1;
-                done += 1;
-            }
-            _ => {
-                let Some((after, before)) = retry else { return false };
-                (at, done) = (after, before + 1);
-                retry = Some((at, done));
-            }
+        if rest.next_if_eq(&'-').is_some() {
+            ranges += &format!("-{}", literal(rest.next()?));
         }
     }
-    pattern[at..].iter().all(is_any)
+}
+
+fn literal(c: char) -> String {
+    regex::escape(&c.to_string())
 }
 
 #[cfg(test)]
@@ -179,7 +126,7 @@ mod tests {
     use super::*;
 
     fn matches(pattern: &str, path: &str) -> bool {
-        Pattern::parse(pattern, true).unwrap().matches(&names(Path::new(path)))
+        Pattern::parse(pattern, true).unwrap().matches(Path::new(path))
     }
 
     #[test]
@@ -189,6 +136,8 @@ mod tests {
             ("a?c", &["abc"], &["ac", "abbc"]),
             ("a*/b", &["a/b", "ax/b"], &["a/x/b", "a"]),
             ("[a-cx]1", &["b1", "x1"], &["d1", "-1"]),
+            ("{a,b}?", &["{a,b}ü"], &["ac"]),
+            ("[!a]", &["!", "a"], &["b"]),
             ("[^a]", &["b"], &["a", "bb"]),
             ("a[[]0].t", &["a[0].t"], &["a0.t"]),
             (r"\*[\]]", &["*]"], &["a]"]),
@@ -210,7 +159,7 @@ mod tests {
         assert!(Pattern::parse("a[b", true).is_err());
         // In COPY, `**` matches within one name, like `*`.
         let copied = Pattern::parse("**/a", false).unwrap();
-        assert!(copied.matches(&names(Path::new("x/a"))) && !copied.matches(&names(Path::new("a"))));
+        assert!(copied.matches(Path::new("x/a")) && !copied.matches(Path::new("a")));
     }
 
     #[test]
@@ -223,53 +172,10 @@ mod tests {
         ] {
             let below = |path: &&str| {
                 let pattern = Pattern::parse(pattern, true).unwrap();
-                pattern.matches_below(&names(Path::new(path)))
+                pattern.matches_below(Path::new(path))
             };
             assert!(matching.iter().all(below), "{pattern}");
             assert!(!others.iter().any(below), "{pattern}");
-        }
-    }
-
-    /// The reference implementation of matching: simple, but exponential.
-    fn defined(pattern: &[char], text: &[char]) -> bool {
-        match (pattern.split_first(), text.split_first()) {
-            (None, rest) => rest.is_none(),
-            (Some(('*', after)), rest) => {
-                defined(after, text) || rest.is_some_and(|(_, shorter)| defined(pattern, shorter))
-            }
-            (Some((c, after)), Some((first, shorter))) => (*c == '?' || c == first) && defined(after, shorter),
-            (Some(_), None) => false,
-        }
-    }
-
-    /// Returns all texts of up to `length` of these characters.
-    fn all(alphabet: &str, length: usize) -> Vec<Vec<char>> {
-        let mut texts = vec![Vec::new()];
-        let mut begin = 0;
-        for _ in 0..length {
-            let end = texts.len();
-            for index in begin..end {
-                for c in alphabet.chars() {
-                    let mut longer = texts[index].clone();
-                    longer.push(c);
-                    texts.push(longer);
-                }
-            }
-            begin = end;
-        }
-        texts
-    }
-
-    #[test]
-    fn all_short_patterns_match_what_they_mean() {
-        let texts = all("ab", 5);
-        for pattern in all("ab?*", 4) {
-            let tokens = tokens(&pattern.iter().collect::<String>()).unwrap();
-            for text in &texts {
-                let is_any = |token: &Token| matches!(token, Token::Any);
-                let found = wildcard(&tokens, text, is_any, Token::takes);
-                assert_eq!(found, defined(&pattern, text), "{pattern:?} {text:?}");
-            }
         }
     }
 }

@@ -122,7 +122,7 @@ pub fn find(files: &Files, source: &str) -> Result<Vec<PathBuf>> {
     let pattern = Pattern::parse(&from.join("/"), false)?;
     let matches = |path: &Path| {
         let rest = path.strip_prefix(&directory);
-        rest.is_ok_and(|rest| pattern.matches(&pattern::names(rest)))
+        rest.is_ok_and(|rest| pattern.matches(rest))
     };
     let below = files_below(files, &directory).map(|(path, _)| path);
     Ok(below.filter(|path| matches(path)).cloned().collect())

@@ -103,8 +103,8 @@ fn read_file(file: impl Read, name: &str, objects: &mut Vec<Value>) -> Result<()
         bytes.len() as u64 <= MAX_BYTES,
         "{name} is larger than 1 GiB: leave out the events, or split it"
     );
-    let text = manifest::decode(bytes).with_context(|| name.to_owned())?;
-    let text = text.trim_start_matches('\u{FEFF}');
+    let text = manifest::decode(&bytes).with_context(|| name.to_owned())?;
+    let text = &*text;
     let first = objects.len();
     if text.len() <= WHOLE_BYTES {
         // kubectl prints the kind of a List last.

@@ -129,7 +129,7 @@ impl ConfigFile {
         }
         let mut text = String::new();
         let mut is_replaced = false;
-        for line in self.text.trim_start_matches('\u{FEFF}').lines() {
+        for line in self.text.lines() {
             let is_comment = line.trim().is_empty() || line.trim_start().starts_with('#');
             if !is_comment && !line.starts_with([' ', '-']) {
                 is_replaced = line

@@ -110,9 +110,8 @@ fn gather(generator: &Generator, directory: &Directory) -> Result<Data> {
         .iter()
         .chain(Some(&generator.env).filter(|env| !env.is_empty()));
     for name in envs {
-        let text =
-            String::from_utf8(read(name, directory)?).map_err(|_| Error::Invalid(format!("{name} is not UTF-8")))?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+        let bytes = read(name, directory)?;
+        let text = crate::manifest::decode(&bytes).map_err(|error| Error::Invalid(format!("{name}:{error}")))?;
         let lines = text.lines().map(str::trim_start);
         for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let (key, value) = line.split_once('=').unwrap_or((line, ""));

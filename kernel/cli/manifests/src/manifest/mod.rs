@@ -233,7 +233,8 @@ pub fn read_text(reader: impl Read, name: &str) -> Result<String> {
     if bytes.len() > MAX_BYTES {
         return Err(ManifestError::TooLarge(name.to_owned()));
     }
-    encoding::decode(bytes).map_err(|error| ManifestError::malformed(name, error))
+    let text = encoding::decode(&bytes).map_err(|error| ManifestError::malformed(name, error))?;
+    Ok(text.into_owned())
 }
 
 /// As [`parse`]; `name` is for errors.

@@ -4,7 +4,7 @@ use serde_json::json;
 
 fn read(text: &str) -> Result<Vec<Manifest>> {
     let mut manifests = Vec::new();
-    take("f.yaml", text, &mut manifests)?;
+    take("f.yaml", &read_text(text.as_bytes(), "f.yaml")?, &mut manifests)?;
     Ok(manifests)
 }
 

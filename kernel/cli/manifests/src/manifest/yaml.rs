@@ -22,7 +22,6 @@ const MAX_NODES: usize = 2_000_000;
 /// # Errors
 /// The first syntax error.
 pub fn parse(text: &str) -> Result<Vec<Document>, Malformed> {
-    let text = text.strip_prefix('\u{FEFF}').unwrap_or(text);
     if let Some(documents) = parse_json(text) {
         return Ok(documents);
     }

@@ -20,11 +20,6 @@ const MAX_NODES: usize = 250_000;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// Byte order marks.
-const UTF_8: &[u8] = b"\xef\xbb\xbf";
-const UTF_16_LE: &[u8] = b"\xff\xfe";
-const UTF_16_BE: &[u8] = b"\xfe\xff";
-
 impl Contexts {
     /// As [`Contexts::read`], and warns if other users can read the keys in the file.
     pub fn load(path: &Path) -> Result<Self> {
@@ -42,7 +37,7 @@ impl Contexts {
     /// # Errors
     /// If the file cannot be read or is malformed, with line and column.
     pub fn read(path: &Path) -> Result<Self> {
-        Self::parse(&Source::read(path)?.text).map_err(|why| invalid(path, &why))
+        Self::parse(&read_text(path)?).map_err(|why| invalid(path, &why))
     }
 
     fn parse(text: &str) -> Result<Self> {
@@ -62,8 +57,8 @@ impl Contexts {
     /// Reads the file, and edits it if `change` succeeds and changes it. Other processes that do so wait meanwhile.
     pub fn update<T>(path: &Path, change: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let _lock = lock(&create_directory(path)?);
-        let source = Source::read(path)?;
-        let before = Self::parse(&source.text).map_err(|why| invalid(path, &why))?;
+        let source = read_text(path)?;
+        let before = Self::parse(&source).map_err(|why| invalid(path, &why))?;
         let mut after = before.clone();
         let result = change(&mut after)?;
         if after == before {
@@ -72,7 +67,7 @@ impl Contexts {
         let (old, new) = (serde_json::to_value(&before)?, serde_json::to_value(&after)?);
         // An edit may mean something else than intended, as within an anchor that another entry uses.
         let is_exact = |text: &String| Self::parse(text).is_ok_and(|read| read == after);
-        let text = match edit::edited(&source.text, &old, &new).filter(is_exact) {
+        let text = match edit::edited(&source, &old, &new).filter(is_exact) {
             Some(text) => text,
             None => {
                 if before != Self::default() {
@@ -81,13 +76,13 @@ impl Contexts {
                         "{path} cannot be edited in place, so it is formatted anew: check values that have no quotes"
                     ));
                 }
-                edit::with_comments_of(&source.text, &after.to_text()?)
+                edit::with_comments_of(&source, &after.to_text()?)
             }
         };
         let has_new_key = after
             .keys()
             .any(|key| !key.is_empty() && before.keys().all(|known| known != key));
-        write(path, &source.encode(&text), !has_new_key)?;
+        write(path, text.as_bytes(), !has_new_key)?;
         Ok(result)
     }
 
@@ -107,48 +102,23 @@ impl Contexts {
     }
 }
 
-/// The text of a file, and its byte order mark.
-#[derive(Default)]
-struct Source {
-    text: String,
-    mark: &'static [u8],
-}
-
-impl Source {
-    fn read(path: &Path) -> Result<Self> {
-        let what = || format!("cannot read {}", path.display());
-        let file = match File::open(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Source::default()),
-            file => file.with_context(what)?,
-        };
-        let mut bytes = Vec::new();
-        if file.take(MAX_FILE + 1).read_to_end(&mut bytes).with_context(what)? as u64 > MAX_FILE {
-            bail!(
-                "{} is larger than {} MiB: use another file",
-                path.display(),
-                MAX_FILE >> 20
-            );
-        }
-        let mark = [UTF_8, UTF_16_LE, UTF_16_BE]
-            .into_iter()
-            .find(|mark| bytes.starts_with(mark));
-        let text = sampan_manifests::manifest::decode(bytes).map_err(|error| invalid(path, &error))?;
-        Ok(Source {
-            text: text.trim_start_matches('\u{FEFF}').to_owned(),
-            mark: mark.unwrap_or_default(),
-        })
+/// Reads a file; a missing one is empty.
+fn read_text(path: &Path) -> Result<String> {
+    let what = || format!("cannot read {}", path.display());
+    let file = match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(String::new()),
+        file => file.with_context(what)?,
+    };
+    let mut bytes = Vec::new();
+    if file.take(MAX_FILE + 1).read_to_end(&mut bytes).with_context(what)? as u64 > MAX_FILE {
+        bail!(
+            "{} is larger than {} MiB: use another file",
+            path.display(),
+            MAX_FILE >> 20
+        );
     }
-
-    /// Returns another text in the encoding of this one.
-    fn encode(&self, text: &str) -> Vec<u8> {
-        let mut bytes = self.mark.to_vec();
-        match self.mark {
-            UTF_16_LE => bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes)),
-            UTF_16_BE => bytes.extend(text.encode_utf16().flat_map(u16::to_be_bytes)),
-            _ => bytes.extend(text.as_bytes()),
-        }
-        bytes
-    }
+    let text = sampan_manifests::manifest::decode(&bytes).map_err(|error| invalid(path, &error))?;
+    Ok(text.into_owned())
 }
 
 fn invalid(path: &Path, why: &dyn std::fmt::Display) -> anyhow::Error {

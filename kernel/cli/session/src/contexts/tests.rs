@@ -205,10 +205,10 @@ fn updated_text(before: &str, change: impl Fn(&mut Contexts)) -> String {
 }
 
 #[test]
-fn an_update_changes_no_other_byte() {
+fn an_update_changes_no_other_character_and_writes_utf_8() {
     let encodings: [fn(&str) -> Vec<u8>; 4] = [
         |text| text.into(),
-        |text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into(),
+        |text| format!("\u{feff}{text}").into(),
         |text| {
             format!("\u{feff}{text}")
                 .encode_utf16()
@@ -226,8 +226,10 @@ fn an_update_changes_no_other_byte() {
         let expected = FOREIGN.replace(old, new);
         assert_eq!(updated_text(FOREIGN, change), expected);
         for encode in encodings {
-            assert_eq!(updated(&encode(FOREIGN), change), encode(&expected), "{new}");
+            assert_eq!(updated(&encode(FOREIGN), change), expected.as_bytes(), "{new}");
         }
+        let [before, after] = [FOREIGN, &expected].map(|text| text.replace('\n', "\r\n"));
+        assert_eq!(updated_text(&before, change), after);
     };
     check(|all| all.current_context = "b".into(), "\"a\"", "b");
     check(

@@ -28,7 +28,7 @@ pub fn read(path: &Path) -> Result<Vec<Vec<u8>>, KeyError> {
         Err(error) => return Err(io_error(path)(error)),
     };
     let mut keys = Vec::new();
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)) {
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if !line.is_empty() && !line.starts_with('#') {
             let key = STANDARD.decode(line).ok().filter(|key| key.len() >= KEY_BYTES);
             keys.push(key.ok_or_else(|| malformed(format!("line {number} is no key")))?);

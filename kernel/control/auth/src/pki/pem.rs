@@ -1,5 +1,5 @@
 //! Certificates in PEM: their encoding, and their fingerprints.
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use pem::{EncodeConfig, LineEnding, Pem};
 use x509_parser::pem::parse_x509_pem;
 
 /// Returns the SHA-256 of a certificate in hexadecimal digits; empty if it cannot be read.
@@ -13,14 +13,8 @@ pub fn fingerprint(cert_pem: &str) -> String {
 
 /// Converts a certificate from DER to PEM.
 pub fn pem_of(der: &[u8]) -> String {
-    let lines: Vec<String> = STANDARD
-        .encode(der)
-        .as_bytes()
-        .chunks(64)
-        .map(|line| String::from_utf8_lossy(line).into_owned())
-        .collect();
-    format!(
-        "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
-        lines.join("\n")
+    pem::encode_config(
+        &Pem::new("CERTIFICATE", der),
+        EncodeConfig::new().set_line_ending(LineEnding::LF),
     )
 }

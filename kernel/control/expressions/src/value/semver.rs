@@ -1,61 +1,43 @@
-//! Semantic versions. Source: <https://semver.org/spec/v2.0.0.html>
+//! Semantic versions, as Kubernetes' CEL reads them.
 
 const MAX_BYTES: usize = 256;
 
-/// A version. The order of the fields is that of their precedence.
+/// A version without its build metadata, which has no precedence. The order of the fields is that of their precedence.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version {
     pub numbers: [i64; 3],
-    is_release: bool,
-    prerelease: Vec<Identifier>,
-}
-
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Identifier {
-    Number(i64),
-    Text(String),
+    prerelease: semver::Prerelease,
 }
 
 impl Version {
     /// With `lenient`, a leading `v`, leading zeros and missing numbers are allowed.
     pub fn parse(text: &str, lenient: bool) -> Option<Version> {
-        let text = text.strip_prefix('v').filter(|_| lenient).unwrap_or(text);
-        let (text, build) = text.split_once('+').unwrap_or((text, "0"));
-        let (numbers, prerelease) = text
-            .split_once('-')
-            .map_or((text, None), |(numbers, rest)| (numbers, Some(rest)));
-        let is_word =
-            |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-        let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
-        let number = |part: &str| {
-            part.parse()
-                .ok()
-                .filter(|_| lenient || part == "0" || !part.starts_with('0'))
-        };
-        let mut numbers = numbers.split('.').map(number).collect::<Option<Vec<i64>>>()?;
-        if lenient && numbers.len() < 3 {
-            numbers.resize(3, 0);
+        if text.len() > MAX_BYTES {
+            return None;
         }
-        let identifier = |part: &str| {
-            if is_digits(part) {
-                number(part).map(Identifier::Number)
-            } else {
-                is_word(part).then(|| Identifier::Text(part.to_owned()))
-            }
-        };
-        let version = Version {
-            numbers: numbers.try_into().ok()?,
-            is_release: prerelease.is_none(),
-            prerelease: prerelease
-                .iter()
-                .flat_map(|text| text.split('.'))
-                .map(identifier)
-                .collect::<Option<_>>()?,
-        };
-        (text.len() <= MAX_BYTES && build.split('.').all(is_word)).then_some(version)
+        let text = if lenient { &normalised(text)? } else { text };
+        let version = semver::Version::parse(text).ok()?;
+        let [major, minor, patch] = [version.major, version.minor, version.patch].map(i64::try_from);
+        Some(Version {
+            numbers: [major.ok()?, minor.ok()?, patch.ok()?],
+            prerelease: version.pre,
+        })
     }
 
     pub fn bytes(&self) -> usize {
-        self.prerelease.len() * 10
+        self.prerelease.len()
+    }
+}
+
+/// Returns the strict form of a lenient version.
+fn normalised(text: &str) -> Option<String> {
+    let text = text.strip_prefix('v').unwrap_or(text);
+    let (numbers, suffix) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
+    let numbers = numbers.split('.').map(|number| number.parse::<u64>().ok());
+    match numbers.collect::<Option<Vec<_>>>()?[..] {
+        [major] => Some(format!("{major}.0.0{suffix}")),
+        [major, minor] => Some(format!("{major}.{minor}.0{suffix}")),
+        [major, minor, patch] => Some(format!("{major}.{minor}.{patch}{suffix}")),
+        _ => None,
     }
 }

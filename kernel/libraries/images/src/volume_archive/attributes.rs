@@ -1,5 +1,6 @@
 //! The metadata of a file, on disk and in the header and pax records of an archive's entry.
 use super::fd_path;
+use data_encoding::HEXLOWER;
 use rustix::{
     fs::{self, AtFlags, CWD, Gid, Mode, Timespec, Timestamps, Uid, XattrFlags},
     io::Errno,
@@ -71,9 +72,12 @@ impl Attributes {
             if let Some(name) = key.strip_prefix(ATTRIBUTE.as_bytes()) {
                 attributes.extended.push((name.to_vec(), record.value_bytes().to_vec()));
             } else if key == HEX_ATTRIBUTE.as_bytes() {
-                let pair = text
-                    .split_once(':')
-                    .and_then(|(name, value)| from_hex(name).zip(from_hex(value)));
+                let pair = text.split_once(':').and_then(|(name, value)| {
+                    HEXLOWER
+                        .decode(name.as_bytes())
+                        .ok()
+                        .zip(HEXLOWER.decode(value.as_bytes()).ok())
+                });
                 attributes
                     .extended
                     .push(pair.ok_or_else(|| invalid("extended attribute"))?);
@@ -106,7 +110,7 @@ impl Attributes {
                 if name.contains(&b'=') || name.contains(&b'\n') || value.contains(&b'\n') {
                     record(
                         HEX_ATTRIBUTE.as_bytes(),
-                        format!("{}:{}", to_hex(name), to_hex(value)).as_bytes(),
+                        format!("{}:{}", HEXLOWER.encode(name), HEXLOWER.encode(value)).as_bytes(),
                     )
                 } else {
                     record(&[ATTRIBUTE.as_bytes(), name].concat(), value)
@@ -181,17 +185,6 @@ fn parse_time(text: &str) -> Option<Timespec> {
         tv_sec: seconds.parse().ok()?,
         tv_nsec: nanos.into(),
     })
-}
-
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok())
-        .collect()
 }
 
 fn invalid(what: &str) -> io::Error {

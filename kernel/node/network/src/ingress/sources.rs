@@ -59,18 +59,21 @@ pub fn has_revocations(source: &CredentialSource, object: &Object) -> bool {
 
 /// None: the object lacks a key, or cannot be used.
 pub fn read(source: &CredentialSource, object: &Object) -> Option<Credential> {
+    let text = |bytes: &[u8]| encoding_rs::UTF_8.decode(bytes).0.into_owned();
     let mut data: BTreeMap<String, String> = match source {
-        CredentialSource::Authority(Authority::ConfigMap(_)) => object.field("data").ok()?,
+        CredentialSource::Authority(Authority::ConfigMap(_)) => {
+            let data: BTreeMap<String, String> = object.field("data").ok()?;
+            data.into_iter()
+                .map(|(name, value)| (name, text(value.as_bytes())))
+                .collect()
+        }
         _ => {
             let data: BTreeMap<String, Option<ByteString>> = object.field("data").ok()?;
             data.into_iter()
-                .filter_map(|(name, bytes)| Some((name, String::from_utf8_lossy(&bytes?.0).into_owned())))
+                .filter_map(|(name, bytes)| Some((name, text(&bytes?.0))))
                 .collect()
         }
     };
-    for text in data.values_mut() {
-        *text = text.trim_start_matches('\u{feff}').to_owned();
-    }
     Some(match source {
         CredentialSource::Certificate(_) => {
             let (cert_pem, key_pem) = (data.remove("tls.crt")?, data.remove("tls.key")?);

@@ -56,7 +56,7 @@ pub fn interface_name(owner: &str, uid: &str) -> String {
 }
 
 fn hex(hash: [u8; 8], bytes: usize) -> String {
-    hash.iter().take(bytes).map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(&hash[..bytes])
 }
 
 fn hash(of: impl Hash) -> [u8; 8] {

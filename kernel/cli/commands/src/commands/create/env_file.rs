@@ -2,10 +2,9 @@
 //!
 //! Source: `pkg/cmd/util/env_file.go` in kubernetes/kubectl.
 use super::contents::content;
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
+use sampan_manifests::manifest;
 use std::path::Path;
-
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Returns the names and values of a file. A line has NAME=VALUE, or only NAME for the value in this process'
 /// environment. Values are taken as they are, with quotes and spaces. Empty lines and those with `#` are left out.
@@ -18,10 +17,8 @@ pub fn variables(path: &Path) -> Result<Vec<(String, Vec<u8>)>> {
 }
 
 fn parse(text: &[u8], inherited: impl Fn(&str) -> Vec<u8>) -> Result<Vec<(String, Vec<u8>)>> {
-    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     let mut found = Vec::new();
-    for (line, number) in text.split(|byte| *byte == b'\n').zip(1..) {
-        let line = std::str::from_utf8(line).map_err(|_| anyhow!("line {number} is not UTF-8"))?;
+    for (line, number) in manifest::decode(text)?.split('\n').zip(1..) {
         let line = line.strip_suffix('\r').unwrap_or(line).trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -94,6 +91,6 @@ mod tests {
             assert!(!error.contains("s3cret"), "{error}");
         }
         let error = parse(b"A=\xff", |_| Vec::new()).unwrap_err().to_string();
-        assert_eq!(error, "line 1 is not UTF-8");
+        assert_eq!(error, "1:3: not UTF-8: save the file as UTF-8");
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 const PATH: &str = "/etc/sampan/config.yaml";
 
 fn file(text: &str) -> Result<ConfigFile> {
-    ConfigFile::parse(Path::new(PATH), text.to_owned())
+    ConfigFile::parse(Path::new(PATH), manifest::read_text(text.as_bytes(), PATH)?)
 }
 
 fn matches(line: &str) -> ArgMatches {

@@ -6,8 +6,8 @@ use crate::ingress::{
     error_response::{bad_request, redirect, text_response},
     expressions,
 };
-use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use pem::{EncodeConfig, LineEnding, Pem};
 use percent_encoding::percent_encode;
 use regex::bytes::Regex;
 use sampan_node_plugins::ingress::ClientCertificate;
@@ -107,7 +107,9 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
 }
 
 fn escaped_pem(der: &[u8]) -> String {
-    let lines = String::from_iter(der.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n"));
-    let pem = format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n");
+    let pem = pem::encode_config(
+        &Pem::new("CERTIFICATE", der),
+        EncodeConfig::new().set_line_ending(LineEnding::LF),
+    );
     percent_encode(pem.as_bytes(), RESERVED).to_string()
 }

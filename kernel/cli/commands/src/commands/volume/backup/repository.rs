@@ -89,8 +89,9 @@ fn user(text: &str) -> Result<(u32, u32), &'static str> {
 }
 
 fn read_text(path: &Path) -> Result<String> {
-    let text = manifest::decode(contents::content(path)?).with_context(|| path.display().to_string())?;
-    Ok(text.trim_start_matches('\u{FEFF}').to_owned())
+    let bytes = contents::content(path)?;
+    let text = manifest::decode(&bytes).with_context(|| path.display().to_string())?;
+    Ok(text.into_owned())
 }
 
 /// Returns what `echo "NAMESPACE:KEY" | sha256sum` prints, so that restic can be used without Sampan.
