@@ -63,7 +63,7 @@ pub use shared::Shared;
 pub type Revision = u64;
 
 /// The feature level of this build. `sampan_state::features` has the features of each level.
-pub const FEATURE_LEVEL: u32 = 13;
+pub const FEATURE_LEVEL: u32 = 14;
 
 /// The namespace of requests that name none.
 pub const DEFAULT_NAMESPACE: &str = "default";

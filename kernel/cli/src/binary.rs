@@ -23,6 +23,12 @@ impl Binary for Linux {
         Ok(up::data_dir(None)?.join("snapshots"))
     }
 
+    fn snapshot_key_files(&self) -> Vec<PathBuf> {
+        up::data_dir(None)
+            .map(|data| up::snapshot_key_files(&data))
+            .unwrap_or_default()
+    }
+
     fn restore_snapshot(&self, args: RestoreArgs) -> Step<'_, ()> {
         Box::pin(restore::run(args))
     }

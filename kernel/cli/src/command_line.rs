@@ -4,16 +4,22 @@ use crate::{
     cli::{self, AnyCommand, Cli, Command},
     wasm,
 };
-use clap::{FromArgMatches, error::ErrorKind};
+use clap::{ArgMatches, FromArgMatches, error::ErrorKind};
 use sampan_commands::{
     cli::log,
     command_line::{self as client, matches},
 };
 use sampan_daemon::{
     compile,
-    up::config_file::{ConfigFile, shown_flags},
+    up::{
+        StoredFlags, UpArgs,
+        config_file::{ConfigFile, shown_flags},
+        remembered::ended_keys,
+        removed_flags,
+    },
 };
 use sampan_data_plane::supervisor;
+use sampan_output::terminal;
 use sampan_shim::template;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
@@ -51,32 +57,61 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Parses arguments, the program first. `up` and `join` also get the flags of their configuration file.
+/// Parses arguments, the program first. `up` and `join` also get the flags of their configuration file and of the last start.
 ///
 /// # Errors
 /// The first mistake, or the help or the version if the arguments ask for it.
 fn parse(mut args: Vec<OsString>) -> Result<Cli, clap::Error> {
+    removed_flags::check(&args).map_err(invalid)?;
+    let typed = args.clone();
     let mut all = matches(&mut args, &Linux)?;
-    if let Some(("up" | "join", given)) = all.subcommand()
-        && let Some(path) = given.get_one::<PathBuf>("config_file")
-    {
-        let invalid = |error| clap::Error::raw(ErrorKind::Io, format!("{error:#}\n"));
-        let file = ConfigFile::read(path).map_err(invalid)?;
-        args.extend(file.flags_besides(given).map(OsString::from));
+
+    let mut stored = None;
+    if let Some(("up" | "join", given)) = all.subcommand() {
+        let found = stored.insert(stored_flags(given, &typed).map_err(invalid)?);
+        args.extend(found.flags().map(OsString::from));
         all = matches(&mut args, &Linux)?;
     }
+
     let mut cli = Cli::from_arg_matches(&all)?;
     if let AnyCommand::Node(command) = &mut cli.command
         && let Some((_, given)) = all.remove_subcommand()
     {
         match &mut **command {
-            Command::Install(install) => install.given = given,
-            Command::Up(up) => up.shown = shown_flags(&given),
-            Command::Join(join) => join.up.shown = shown_flags(&given),
+            Command::Install(install) => {
+                install.ended = ended_keys(&given, &typed).map_err(invalid)?;
+                install.given = given;
+            }
+            Command::Up(up) => complete(up, &given, stored).map_err(invalid)?,
+            Command::Join(join) => complete(&mut join.up, &given, stored).map_err(invalid)?,
             _ => {}
         }
     }
     Ok(cli)
+}
+
+/// Finds the flags that a start gets besides those that were typed, and names those of the last start.
+fn stored_flags(given: &ArgMatches, typed: &[OsString]) -> anyhow::Result<StoredFlags> {
+    let file = given.get_one::<PathBuf>("config_file");
+    let file = file.map(|path| ConfigFile::read(path)).transpose()?;
+    file.iter().for_each(ConfigFile::warn_of_removed_keys);
+
+    let stored = StoredFlags::of(given, &ended_keys(given, typed)?, file.as_ref())?;
+    if let Some(note) = stored.note() {
+        terminal::note(&note);
+    }
+    Ok(stored)
+}
+
+/// Gives the arguments of a start what only the whole command line shows.
+fn complete(up: &mut UpArgs, all: &ArgMatches, stored: Option<StoredFlags>) -> anyhow::Result<()> {
+    up.shown = shown_flags(all);
+    up.remembered = stored.map(|stored| stored.for_next_start(all)).transpose()?;
+    Ok(())
+}
+
+fn invalid(error: impl std::fmt::Display) -> clap::Error {
+    clap::Error::raw(ErrorKind::Io, format!("{error:#}\n"))
 }
 
 #[cfg(test)]
@@ -113,6 +148,22 @@ mod tests {
             shown["name"] == "n1" && !format!("{shown:?}").contains("hush"),
             "{shown:?}"
         );
+    }
+
+    #[test]
+    fn a_removed_flag_is_refused_with_its_step() {
+        for line in [
+            "sampan up --strict-validation",
+            "sampan -v install --ingress-defaults ingress-nginx",
+            "sampan join h:1 --ingress-defaults=sampan",
+        ] {
+            let error = read(line).unwrap_err().to_string();
+            assert!(
+                error.contains("was removed") && error.contains("leave the flag out"),
+                "{error}"
+            );
+        }
+        read("sampan create job up --image=i -- sampan up --strict-validation").unwrap();
     }
 
     #[test]

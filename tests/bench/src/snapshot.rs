@@ -48,7 +48,7 @@ async fn sampan() -> Result<(Speed, f64)> {
     let (file, data) = (store.home.path().join("snapshot"), store.home.path().join("restored"));
     let text = |path: &Path| path.to_string_lossy().into_owned();
     let began = Instant::now();
-    store.run(&["snapshot", "save", &text(&file)])?;
+    store.run(&["snapshot", "save", "--unencrypted", &text(&file)])?;
     let (saved, bytes) = (began.elapsed(), file.metadata()?.len() as f64);
     let began = Instant::now();
     store.run(&["snapshot", "restore", &text(&file), "--data-dir", &text(&data)])?;

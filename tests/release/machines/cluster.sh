@@ -11,7 +11,7 @@ with_package() {
 
 without_cluster() {
     with_package
-    guest 'sampan uninstall --purge' >/dev/null
+    guest 'sampan uninstall --purge --delete-snapshots' >/dev/null
     rm -f "$dir/cluster" "$SAMPAN_CONFIG"
 }
 

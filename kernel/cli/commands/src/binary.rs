@@ -25,6 +25,9 @@ pub trait Binary {
     /// Returns the default directory of this machine's scheduled snapshots.
     fn snapshot_dir(&self) -> Result<PathBuf>;
 
+    /// Returns the files that may have the key of the snapshots of this machine's server.
+    fn snapshot_key_files(&self) -> Vec<PathBuf>;
+
     fn restore_snapshot(&self, args: RestoreArgs) -> Step<'_, ()>;
 
     /// Signs the context's next certificate with the CA in a server's data directory.

@@ -20,6 +20,10 @@ impl Binary for Client {
         bail!("must specify a directory, or s3://BUCKET/PREFIX")
     }
 
+    fn snapshot_key_files(&self) -> Vec<PathBuf> {
+        Vec::new()
+    }
+
     fn restore_snapshot(&self, _: RestoreArgs) -> Step<'_, ()> {
         Box::pin(async { bail!("`sampan snapshot restore` writes a server's data directory, so it {NEEDS_LINUX}") })
     }

@@ -2,7 +2,8 @@
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use sampan_output::progress;
-use sampan_snapshot_file::{Identities, S3Args, SnapshotFile, s3};
+use sampan_session::contexts;
+use sampan_snapshot_file::{Identities, KEY_FILE, S3Args, SnapshotFile, s3};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -29,7 +30,8 @@ pub struct SourceArgs {
     /// The snapshot: a file, or s3://BUCKET/KEY
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// File with a private key of age that the snapshot is encrypted to; may be repeated
+    /// File with a private key of age that the snapshot is encrypted to; may be repeated [default: your own
+    /// snapshot.key, and that of this machine's server]
     #[arg(short = 'i', long, value_name = "FILE")]
     identity: Vec<PathBuf>,
     /// File with the snapshot's passphrase
@@ -40,8 +42,17 @@ pub struct SourceArgs {
 }
 
 impl SourceArgs {
-    pub async fn read(&self) -> Result<SnapshotFile> {
-        let identities = Identities::read(&self.identity, self.passphrase_file.as_deref())?;
+    /// Opens the snapshot. Without a flag for its key, it tries the user's own, the `key_files` of this machine, and that of
+    /// the data directory in which the snapshot lies.
+    pub async fn read(&self, key_files: Vec<PathBuf>) -> Result<SnapshotFile> {
+        let identities = if self.identity.is_empty() && self.passphrase_file.is_none() {
+            let of_user = user_key_dir().map(|dir| dir.join(KEY_FILE));
+            let of_data_dir = self.file.with_file_name("..").join(KEY_FILE);
+            Identities::found_in(key_files.into_iter().chain(of_user).chain([of_data_dir]))
+        } else {
+            Identities::read(&self.identity, self.passphrase_file.as_deref())?
+        };
+
         let bar;
         let read = if let Some((client, name)) = object(&self.file, &self.s3)? {
             bar = progress::stream("snapshot");
@@ -54,6 +65,11 @@ impl SourceArgs {
         bar.finish_and_clear();
         Ok(read?)
     }
+}
+
+/// Returns the directory of the user's own key for snapshots: that of the contexts.
+pub(crate) fn user_key_dir() -> Option<PathBuf> {
+    Some(contexts::path(None).ok()?.parent()?.to_owned())
 }
 
 /// Returns `None` for a path of this machine.

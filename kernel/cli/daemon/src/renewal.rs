@@ -1,6 +1,7 @@
 //! Renews a user's certificate without a running server.
-use anyhow::{Result, bail};
-use sampan_auth::pki::{Authority, Identity};
+use crate::up::encryption_key;
+use anyhow::{Context, Result, bail};
+use sampan_auth::pki::Identity;
 use sampan_session::{ContextCertificate, contexts::Access};
 use sampan_tls::{Request, share_authority};
 use std::path::Path;
@@ -14,7 +15,9 @@ pub fn sign(data: &Path, access: &Access, request: &Request) -> Result<String> {
     if !server.join("ca.key").exists() {
         bail!("{} has no CA key: specify the --data-dir of a server", server.display());
     }
-    let authority = Authority::open(&server, "")?;
+    let authority = encryption_key::open_authority(data).context(
+        "cannot read the CA (if the server's key is a systemd credential, set CREDENTIALS_DIRECTORY to a directory with it)",
+    )?;
     let certificate = ContextCertificate::of(access)?.certificate;
     if !share_authority(&authority.ca_pem(), &access.ca_pem) {
         bail!(

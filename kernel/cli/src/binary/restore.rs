@@ -6,7 +6,7 @@ use sampan_daemon::{
     up,
 };
 use sampan_output::terminal;
-use std::{net::SocketAddr, path::Path};
+use std::{collections::BTreeSet, net::SocketAddr, path::Path};
 
 const RECONNECTION: &str = "if the authority was not rotated after the snapshot, nodes and contexts reconnect. Otherwise they \
     refuse this server: each node must join again with --rejoin, and the retired authority is valid until you rotate again";
@@ -15,7 +15,8 @@ const AMID_ROTATION: &str = "the snapshot was saved during a rotation of the aut
     reconnect only once you complete it: run `sampan certificate rotate-authority`, with --without node/NAME for each such node";
 
 const UNDONE: &str = "changes since the snapshot are undone:
-  - users and machines that were locked out later have access again: repeat `certificate revoke` and `delete node`
+  - deleted bindings and ServiceAccounts are back. Later revocations hold if this machine or a node has stored them: once the \
+    nodes are ready, check `sampan get revocations`
   - a node that joined later registers at its next start, without a token: to keep it out, revoke system:node:NAME
   - later pods end. The data of later volumes stays on the nodes, and `sampan volume ls` names it";
 
@@ -31,7 +32,9 @@ pub async fn run(args: RestoreArgs) -> Result<()> {
 }
 
 async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: bool) -> Result<()> {
-    let mut file = source.read().await?;
+    let dirs = [data.to_owned()].into_iter().chain(up::data_dir(None));
+    let key_files = dirs.flat_map(|dir| up::snapshot_key_files(&dir));
+    let mut file = source.read(key_files.collect()).await?;
     if !file.is_encrypted {
         terminal::warn(&format!(
             "{} is not encrypted: its Secrets are readable",
@@ -77,6 +80,13 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
                 RECONNECTION
             }
         );
+        let revoked = BTreeSet::from_iter(restore.revocations.iter().map(|one| one.user.as_str()));
+        if !revoked.is_empty() {
+            println!(
+                "this machine's revocations stay in force: {}",
+                Vec::from_iter(revoked).join(", ")
+            );
+        }
         terminal::warn(UNDONE);
         return Ok(());
     }

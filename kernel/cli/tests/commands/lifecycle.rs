@@ -33,15 +33,36 @@ fn a_restarted_cluster_has_its_objects() {
 }
 
 #[test]
-fn a_start_without_a_protection_of_the_last_one_says_so() {
-    let mut stage = TestServer::with(tempfile::tempdir().unwrap(), &["--no-agent", "--snapshot-every=1h"]);
-    let log = stage.dir.path().join("stderr");
-    for (flags, is_warned) in [(2, false), (1, true), (1, false)] {
-        assert_eq!(stage.stop(), 0);
-        stage.args.truncate(flags);
-        stage.again_with(|up| up.stderr(std::fs::File::create(&log).unwrap()));
-        let printed = std::fs::read_to_string(&log).unwrap();
-        assert_eq!(printed.contains("had --snapshot-every"), is_warned, "{printed}");
+fn a_protection_holds_until_a_flag_ends_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("audit.log");
+    let flags = [
+        "--no-agent",
+        "--snapshot-every=1h",
+        "--audit-log",
+        log.to_str().unwrap(),
+    ];
+    let mut stage = TestServer::with(dir, &flags);
+
+    for (flags, is_protected) in [
+        ("", true),
+        ("--unset=audit-log --snapshot-every=off", false),
+        ("", false),
+    ] {
+        stage.kill();
+        let _ = std::fs::remove_file(&log);
+        stage.args = flags.split_whitespace().map(str::to_owned).collect();
+        stage.again();
+
+        let status = stage.ok("status");
+        let backup = if is_protected {
+            "every 60m"
+        } else {
+            "no server takes snapshots"
+        };
+        assert!(status.contains(backup), "{flags}: {status}");
+        assert_eq!(log.exists(), is_protected, "{flags}");
+        assert_eq!(stage.ok("get nodes -o name"), "");
     }
 }
 

@@ -131,7 +131,9 @@ fn a_server_needs_its_rotated_key_file() {
     assert!(before.contains("Encrypted") && rotated != before, "{before}{rotated}");
     assert!(run("token rotate-key --grace 0s").contains("signs the tokens"));
     server.kill();
-    server.refuses(up, "--encryption-key-file");
-    server.start(&with_key);
+    server.refuses(&format!("{up} --unset encryption-key-file"), "--encryption-key-file");
+    assert!(home.join("snapshot.key").exists() && !server.path("snapshot.key").exists());
+    run(&format!("certificate renew --data-dir {}", server.path("").display()));
+    server.start(up);
     assert_eq!(run("secrets-encrypt status"), rotated);
 }

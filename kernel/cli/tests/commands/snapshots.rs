@@ -1,5 +1,6 @@
 //! Tests of `snapshot`: saving under load, inspecting, restoring as a new cluster, and refused input.
-use harness::test_server::{Done, NGINX, TestServer, sampan, up};
+use crate::commands::node_lifecycle::{Machine, join};
+use harness::test_server::{Done, NGINX, TIMEOUT, TestServer, sampan, up};
 use serde_json::Value;
 use std::{
     fs,
@@ -49,7 +50,7 @@ fn save_under_writes(stage: &TestServer, file: &str) -> usize {
     });
     for done in saved {
         assert!(done.code == 0 && done.out.contains("revision "), "{done:?}");
-        assert!(done.err.contains("is not encrypted"), "{done:?}");
+        assert!(done.err.contains("snapshot.key"), "{done:?}");
     }
     written
 }
@@ -77,7 +78,9 @@ fn a_snapshot_saved_under_writes_is_restored_as_a_new_cluster() {
     let data = dir.path().join("data").display().to_string();
     let named = ["--name", "s9", "--cluster-name", "drill"];
     let restore = [&["snapshot", "restore", &file, "--data-dir", &data][..], &named].concat();
-    let done = offline(dir.path(), &restore);
+    let keyless = offline(dir.path(), &restore);
+    assert!(keyless.code == 1 && keyless.err.contains("--identity"), "{keyless:?}");
+    let done = offline(stage.dir.path(), &restore);
     assert!(done.code == 0 && done.out.contains("sampan up --data-dir"), "{done:?}");
     let new = TestServer::with(dir, &["--no-agent"]);
     assert_eq!(new.ok("status -o jsonpath={.cluster}"), "drill");
@@ -106,12 +109,109 @@ fn a_snapshot_saved_under_writes_is_restored_as_a_new_cluster() {
 }
 
 #[test]
+fn a_new_cluster_has_a_backup_and_no_readable_key_or_secret() {
+    let mut stage = TestServer::new();
+    let home = stage.dir.path().to_owned();
+    let path = |name: &str| home.join(name).display().to_string();
+    let status = stage.until("status", |text| text.contains("ago by"));
+    let key = format!("own disk), encrypted to {}", path("data/snapshot.key"));
+    assert!(
+        status.contains(&key)
+            && status
+                .lines()
+                .any(|line| line.starts_with("Problems:") && line.ends_with(" none")),
+        "{status}"
+    );
+
+    stage.ok("create secret generic a --from-literal=password=hush");
+    stage.ok(&format!("snapshot save {}", path("a.snap")));
+    stage.kill();
+    let scheduled = fs::read_dir(path("data/snapshots"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
+    for file in [scheduled.as_path(), &home.join("a.snap")] {
+        assert!(fs::read(file).unwrap().starts_with(b"age-encryption.org/"));
+    }
+    for name in ["ca.key", "keys.json"] {
+        assert!(
+            fs::read(home.join("data/server").join(name))
+                .unwrap()
+                .starts_with(b"SAMPKEY1")
+        );
+    }
+
+    // The server's key is enough for both files.
+    fs::remove_file(path("snapshot.key")).unwrap();
+    stage.ok(&format!("snapshot inspect {}", scheduled.display()));
+    fs::rename(path("data/server"), path("old")).unwrap();
+    for name in ["bin", "cache", "node", "flags.json", "first-start"] {
+        let _ = fs::rename(home.join("data").join(name), home.join(name));
+    }
+    stage.ok(&format!(
+        "snapshot restore {} --data-dir {}",
+        path("a.snap"),
+        path("data")
+    ));
+    stage.again();
+    assert_eq!(stage.ok("get secret a -o jsonpath={.data.password}"), "aHVzaA==");
+}
+
+#[test]
+fn revocations_outlast_a_restore() {
+    let listen = test_support::ports::reserve().unwrap().to_string();
+    let mut stage = TestServer::with(tempfile::tempdir().unwrap(), &["--no-agent", "--listen", &listen]);
+    let home = stage.dir.path().to_owned();
+    let path = |name: &str| home.join(name).display().to_string();
+    let mut node = Machine::new();
+    node.start(&format!("{} --name n1", join(&stage, "node")));
+    stage.ok(&format!("certificate issue anna -o {}", path("anna.yaml")));
+    stage.ok(&format!("snapshot save --with-keys {}", path("b.snap")));
+
+    stage.ok("certificate revoke anna");
+    for file in [node.path("node/revocations.signed"), home.join("data/revocations.json")] {
+        test_support::until!(fs::read_to_string(&file).is_ok_and(|text| text.contains("anna")),
+            within TIMEOUT, every 20 ms, "{} lacks the revocation", file.display());
+    }
+    node.kill();
+    let restore = |stage: &mut TestServer, lost: &str| {
+        stage.kill();
+        fs::remove_dir_all(path(lost)).unwrap();
+        let output = stage.ok(&format!(
+            "snapshot restore {} --data-dir {}",
+            path("b.snap"),
+            path("data")
+        ));
+        stage.again();
+        output
+    };
+    let as_anna = format!("--config {} get secrets", path("anna.yaml"));
+
+    // The server's machine has it.
+    assert!(restore(&mut stage, "data/server").contains("stay in force: anna"));
+    assert!(stage.refused(&as_anna).contains("revoked"));
+
+    // Only the node has it.
+    restore(&mut stage, "data");
+    node.start("up");
+    stage.until("get revocations", |table| table.contains("anna"));
+    test_support::until!(stage.run(&as_anna).err.contains("revoked"), within TIMEOUT, every 20 ms, "anna is back");
+    assert!(
+        fs::read_to_string(node.path("node/revocations.json"))
+            .unwrap()
+            .contains("anna")
+    );
+}
+
+#[test]
 fn damaged_snapshots_and_unusable_paths_are_refused() {
     let mut stage = TestServer::new();
     stage.ok("create configmap kept --from-literal=a=1");
     let path = |name: &str| stage.dir.path().join(name).display().to_string();
     let file = path("good.snap");
-    stage.ok(&format!("snapshot save {file}"));
+    stage.ok(&format!("snapshot save --unencrypted {file}"));
     let taken = stage.refused(&format!("snapshot save {file}"));
     assert!(taken.contains("already exists") && taken.contains("--force"), "{taken}");
     let nowhere = stage.refused(&format!("snapshot save {}", path("no/such/x.snap")));

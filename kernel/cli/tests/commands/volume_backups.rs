@@ -1,4 +1,4 @@
-//! Tests of what `volume backup` refuses before it runs anything.
+//! Tests of what `volume backup` checks before it runs anything.
 use harness::test_server::TestServer;
 use std::fs;
 
@@ -6,7 +6,7 @@ const CLAIM: &str = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {na
                      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
 
 #[test]
-fn a_namespace_gets_no_login_to_unencrypted_snapshots() {
+fn a_login_to_the_bucket_of_the_snapshots_gets_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let credentials = dir.path().join("credentials");
     fs::write(
@@ -28,10 +28,14 @@ fn a_namespace_gets_no_login_to_unencrypted_snapshots() {
     let schedule =
         |rest: &str| format!("volume backup schedule nightly --all --key-file {key} --env-file {login} {rest}");
 
-    let all = stage.refused(&schedule(&format!("-A -r s3:{endpoint}/backups/volumes")));
+    let all = stage
+        .run(&schedule(&format!("-A --no-wait -r s3:{endpoint}/backups/volumes")))
+        .err;
     assert!(all.contains("2 namespaces get the login"), "{all}");
-    assert!(all.contains("s3://backups/lab are not encrypted"), "{all}");
-    assert!(!stage.ok("get secrets -A -o name").contains("backup-nightly"));
+    assert!(
+        all.contains("delete the cluster's snapshots in s3://backups/lab"),
+        "{all}"
+    );
 
     let one = stage.run(&schedule(&format!("--no-wait -r s3:{endpoint}/volumes")));
     assert!(one.code == 0 && !one.err.contains("login"), "{one:?}");

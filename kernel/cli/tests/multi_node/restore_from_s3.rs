@@ -45,7 +45,7 @@ spec:
 async fn start(group: &mut Group, host: usize, line: &str) {
     let (before, mut args) = (group.output(host).len(), group.server_args(host));
     if MACHINES.iter().any(|machine| machine.0 == host) {
-        args = args.replace("--no-agent", "--stop-pods");
+        args = args.replace("--no-agent", "--no-agent=false --stop-pods");
     }
     group.spawn(host, &format!("{line} {args}"));
     group.wait_for_output(host, before, "is ready on").await;

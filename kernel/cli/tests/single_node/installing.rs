@@ -199,7 +199,13 @@ fn an_installed_cluster_keeps_its_pods_until_it_is_uninstalled() {
         // The data and the settings were kept.
         first.sampan(0, "install --config-file config.yaml --stop-pods");
         first.sampan(0, "get node/b pod/p");
-        first.sampan(0, "uninstall --purge");
+        let output = first.sampan(0, "uninstall --purge");
+        assert!(
+            output.contains("the snapshots stay in") && first.path("data/snapshot.key").exists(),
+            "{output}"
+        );
+        assert!(!first.path("data/server").exists());
+        first.sampan(0, "uninstall --purge --delete-snapshots --data-dir data");
         assert!(!first.path("data").exists());
         assert!(!fs::read_to_string(first.path("contexts")).unwrap().contains(&server));
     });
@@ -246,7 +252,7 @@ fn a_refused_installation_changes_nothing() {
 
         // `--purge` removes only what a data directory has.
         fs::write(host.path("data/mine"), "").unwrap();
-        host.sampan(0, "uninstall --purge");
+        host.sampan(0, "uninstall --purge --delete-snapshots");
         assert_eq!(fs::read_dir(host.path("data")).unwrap().count(), 1);
     });
 }

@@ -110,6 +110,7 @@ fn pods_outlive_a_restart_of_the_unit_and_are_stopped_at_a_shutdown() {
     let with_stop_pods = cluster.args.clone();
     let is_about_stopping = |arg: &String| arg == "--stop-pods" || arg.starts_with("--shutdown-grace-period");
     cluster.args.retain(|arg| !is_about_stopping(arg));
+    cluster.args.push("--unset=shutdown-grace-period".to_owned());
     let systemd = UnixDatagram::bind(cluster.dir.path().join("notify")).unwrap();
     systemd.set_nonblocking(true).unwrap();
     let notifications = || {

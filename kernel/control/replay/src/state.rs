@@ -4,7 +4,7 @@ use crate::recording::{self, Recording, RecordingError};
 use sampan_api::{Key, Object, Selection};
 use sampan_sandbox::scheduler::PodId;
 use sampan_scheduling::{Mirror, PodState, WATCHED_RESOURCES, delta};
-use sampan_snapshot_file::{BackupError, Identities, load_state};
+use sampan_snapshot_file::{BackupError, Identities, KEY_FILE, load_state};
 use sampan_state::{CheckpointError, Snapshot};
 use std::{fs::File, io::Read, path::Path};
 
@@ -21,7 +21,7 @@ pub enum Source {
 pub enum ScenarioError {
     #[error(transparent)]
     Snapshot(#[from] BackupError),
-    #[error("{0} is encrypted: decrypt it with `age -d` first")]
+    #[error("{0} is encrypted, and not to your own snapshot.key: decrypt it with `age -d` first")]
     Encrypted(String),
     #[error("{0} is empty: write it again with `sampan snapshot save` or `sampan plugin record`")]
     Empty(String),
@@ -35,15 +35,16 @@ pub enum ScenarioError {
     NoPods { slot: String, others: String },
 }
 
-/// Reads a file that `sampan snapshot save` or `sampan plugin record` has written.
+/// Reads a file that `sampan snapshot save` or `sampan plugin record` has written. The key in `key_dir` may open a snapshot.
 ///
 /// # Errors
 /// If it cannot be read, is neither of these, is damaged, or is a snapshot without pods of this scheduler name.
-pub fn read(path: &Path, slot: &str) -> Result<Source, ScenarioError> {
+pub fn read(path: &Path, slot: &str, key_dir: Option<&Path>) -> Result<Source, ScenarioError> {
     if begins_as_recording(path) {
         return Ok(Source::Recording(Box::new(Recording::read(path)?)));
     }
-    let store = match load_state(path, &Identities::default()) {
+    let identities = Identities::found_in(key_dir.map(|dir| dir.join(KEY_FILE)));
+    let store = match load_state(path, &identities) {
         Ok(store) => store,
         Err(BackupError::NoIdentity(_) | BackupError::NoPassphrase(_)) => {
             return Err(ScenarioError::Encrypted(path.display().to_string()));

@@ -101,7 +101,9 @@ impl Server {
         private_dir(&config.data).map_err(|source| StartError::io(&config.data, source))?;
         removal::check(&config.data, &config.build)?;
         if let Some(Target::Directory(dir)) = config.snapshots.as_ref().map(|schedule| &schedule.target) {
-            private_dir(dir).map_err(|source| StartError::NotWritable {
+            // A server on a full disk must start, so that deletions can free it. Its schedule reports the failure.
+            let created = sampan_atomic_file::ignoring(std::io::ErrorKind::StorageFull, private_dir(dir));
+            created.map_err(|source| StartError::NotWritable {
                 path: dir.clone(),
                 source,
             })?;
@@ -128,8 +130,9 @@ impl Server {
     ) -> Result<Self, StartError> {
         check_build(&config, &replica)?;
         let port = listen(config.listen).await?;
-        let authority = Arc::new(Authority::open(&config.data, &config.cluster_name)?.with_lifetimes(config.lifetimes));
-        let keys = Arc::new(SharedKeys::open(&config.data, replica.clone())?);
+        let authority =
+            Arc::new(Authority::open_in(disk.files(), &config.cluster_name)?.with_lifetimes(config.lifetimes));
+        let keys = Arc::new(SharedKeys::open(disk.files(), replica.clone())?);
         let encryption = Arc::new(Encryption::new(disk, replica.clone()));
         let (issuer, oidc) = (config.issuer.clone(), config.authentication.clone());
         let authenticator = Authenticator::new(replica.clone(), authority.clone(), keys.clone(), issuer, oidc);
@@ -157,6 +160,8 @@ impl Server {
         if bootstraps(&replica, &config) {
             create_first_objects(&replica, &config, &peers, &authenticator.accounts, &keys, &encryption).await?;
         }
+        let taken_over = revocation::take_over_at_start(&replica, &config.data).await;
+        taken_over.map_err(StartError::Bootstrap)?;
         let engine = plugin_engine(&config)?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
         let declared = &config.builtin_plugins;

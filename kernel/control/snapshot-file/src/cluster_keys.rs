@@ -1,5 +1,5 @@
 //! The keys that all servers of a cluster share, as the files of a server's directory. Their holder is the cluster's authority.
-use crate::error::{BackupError, io_error, read_text};
+use crate::error::{BackupError, io_error};
 use sampan_state::CheckpointError;
 use sampan_tls::files::write_private;
 use std::{collections::BTreeMap, io, path::Path};
@@ -11,14 +11,16 @@ const OPTIONAL: [&str; 3] = ["authority.json", "generation", "keys.json"];
 pub struct ClusterKeys(BTreeMap<String, String>);
 
 impl ClusterKeys {
-    /// Reads a server's keys. Take the state first: a key is on disk before the state uses it.
-    pub fn read(server: &Path) -> Result<Self, BackupError> {
+    /// Reads the keys in a server's directory through `read`, which decrypts a file. Take the state first: a key is on disk before the state uses it.
+    pub fn read(server: &Path, read: impl Fn(&str) -> io::Result<Option<String>>) -> Result<Self, BackupError> {
         let mut files = BTreeMap::new();
         // `authority.json` comes first: while a rotation replaces the required files, it overrides them.
         for name in OPTIONAL.into_iter().chain(REQUIRED) {
             let path = server.join(name);
-            if REQUIRED.contains(&name) || path.try_exists().map_err(io_error(&path))? {
-                files.insert(name.to_owned(), read_text(&path)?);
+            match read(name).map_err(io_error(&path))? {
+                Some(text) => drop(files.insert(name.to_owned(), text)),
+                None if REQUIRED.contains(&name) => return Err(io_error(&path)(io::ErrorKind::NotFound.into())),
+                None => {}
             }
         }
         Ok(ClusterKeys(files))

@@ -1,6 +1,11 @@
 //! The keys of snapshot files in the format of age (<https://age-encryption.org/v1>): recipients, identities and passphrases.
-use crate::error::{BackupError, failed, invalid, read_text, unusable};
-use age::{DecryptError, Decryptor, Encryptor, IdentityFile, pq, scrypt, secrecy::SecretString, stream, x25519};
+use crate::error::{BackupError, failed, invalid, io_error, read_text, unusable};
+use age::{
+    DecryptError, Decryptor, Encryptor, IdentityFile, pq, scrypt,
+    secrecy::{ExposeSecret, SecretString},
+    stream, x25519,
+};
+use sampan_atomic_file::Fsync;
 use sampan_state::CheckpointError;
 use std::{
     fmt,
@@ -9,6 +14,9 @@ use std::{
     str::FromStr,
     sync::Arc,
 };
+
+/// The name of the file with the key that a server or a client has made for its snapshots.
+pub const KEY_FILE: &str = "snapshot.key";
 
 /// The work of scrypt as a power of two, and the most that is accepted. The library would derive both from this machine's pace,
 /// and a slow machine could not open the backup of a fast one.
@@ -58,11 +66,50 @@ impl Recipient {
         Ok(all)
     }
 
+    /// Returns the public key for the first key in a file. A missing file is created, and is on the disk when this returns.
+    #[allow(deprecated)] // The program `age` of most distributions reads no other keys.
+    pub fn of_own_key(path: &Path) -> Result<Self, BackupError> {
+        if !path.try_exists().map_err(io_error(path))? {
+            let key = x25519::Identity::generate();
+            let text = format!(
+                "# public key: {}\n{}\n",
+                key.to_public(),
+                key.to_string().expose_secret()
+            );
+            create_unless_present(path, &text).map_err(io_error(path))?;
+        }
+
+        let text = read_text(path)?;
+        let key = text
+            .lines()
+            .find_map(|line| x25519::Identity::from_str(line.trim()).ok());
+        let key = key.ok_or_else(|| invalid(path, "it has no key: put your copy back, or move the file away"))?;
+        Ok(Recipient(Arc::new(key.to_public()), key.to_public().to_string()))
+    }
+
+    /// Returns whether the key resists quantum computers. age encrypts no file to keys of both sorts.
+    pub fn is_post_quantum(&self) -> bool {
+        pq::Recipient::from_str(&self.1).is_ok()
+    }
+
     pub fn of_passphrase_file(path: &Path) -> Result<Self, BackupError> {
         let mut recipient = scrypt::Recipient::new(read_passphrase(path)?);
         recipient.set_work_factor(WORK_FACTOR);
         Ok(Recipient(Arc::new(recipient), String::new()))
     }
+}
+
+/// Of two processes that create the file at once, the first wins.
+fn create_unless_present(path: &Path, text: &str) -> io::Result<()> {
+    let dir = path.with_file_name(".");
+    if !dir.exists() {
+        sampan_atomic_file::private_dir(path.parent().unwrap_or(&dir))?;
+    }
+
+    let mut file = sampan_atomic_file::create_in(&dir, ".key-")?;
+    file.write_all(text.as_bytes())?;
+    let created = sampan_atomic_file::commit_new(file, path, Fsync::FileAndDirectory);
+    sampan_atomic_file::ignoring(io::ErrorKind::AlreadyExists, created.map(drop))
 }
 
 fn read_passphrase(path: &Path) -> Result<SecretString, BackupError> {
@@ -83,15 +130,18 @@ pub struct Encryption {
 }
 
 impl Encryption {
-    /// Returns `None` without a recipient.
-    pub fn new(recipients: Vec<Recipient>, with_keys: bool) -> Option<Self> {
-        (!recipients.is_empty()).then_some(Encryption { recipients, with_keys })
+    /// Without a recipient, each write fails.
+    pub fn new(recipients: Vec<Recipient>, with_keys: bool) -> Self {
+        Encryption { recipients, with_keys }
+    }
+
+    pub fn public_keys(&self) -> Vec<String> {
+        self.recipients.iter().map(|recipient| recipient.1.clone()).collect()
     }
 
     /// Returns the public settings as text.
     pub fn settings(&self) -> String {
-        let recipients = Vec::from_iter(self.recipients.iter().map(|recipient| recipient.1.as_str()));
-        format!("recipients={} keys={}", recipients.join(","), self.with_keys)
+        format!("recipients={} keys={}", self.public_keys().join(","), self.with_keys)
     }
 
     pub(crate) fn encrypt<W: Write>(&self, out: W) -> io::Result<stream::StreamWriter<W>> {
@@ -106,11 +156,25 @@ impl Encryption {
 pub struct Identities {
     keys: Vec<Box<dyn age::Identity + Send + Sync>>,
     passphrase: Option<scrypt::Identity>,
+    /// The user has named the files of the keys.
+    are_named: bool,
 }
 
 impl Identities {
+    /// Returns the keys in those of these files that can be read.
+    pub fn found_in(key_files: impl IntoIterator<Item = PathBuf>) -> Self {
+        let readable = key_files.into_iter().filter_map(|path| Self::read(&[path], None).ok());
+        Identities {
+            keys: readable.flat_map(|one| one.keys).collect(),
+            ..Identities::default()
+        }
+    }
+
     pub fn read(key_files: &[PathBuf], passphrase_file: Option<&Path>) -> Result<Self, BackupError> {
-        let mut all = Identities::default();
+        let mut all = Identities {
+            are_named: true,
+            ..Identities::default()
+        };
         for path in key_files {
             let file = IdentityFile::from_buffer(read_text(path)?.as_bytes()).ok();
             let keys = file.and_then(|file| file.into_identities().ok()).unwrap_or_default();
@@ -159,7 +223,8 @@ impl Identities {
             DecryptError::DecryptionFailed | DecryptError::NoMatchingKeys if has_passphrase => {
                 BackupError::WrongPassphrase(path.to_owned())
             }
-            DecryptError::NoMatchingKeys => BackupError::WrongIdentity(path.to_owned()),
+            DecryptError::NoMatchingKeys if self.are_named => BackupError::WrongIdentity(path.to_owned()),
+            DecryptError::NoMatchingKeys => BackupError::NoIdentity(path.to_owned()),
             error => damaged(error),
         })
     }

@@ -19,8 +19,11 @@ pub enum BackupError {
     Empty(PathBuf),
     #[error("{} is not a usable snapshot: {reason}{}", path.display(), next_step(reason))]
     Unusable { path: PathBuf, reason: CheckpointError },
-    #[error("{} is encrypted to a recipient: give the file with its private key as --identity", .0.display())]
+    #[error("{} is encrypted to a recipient: give the file with its private key as --identity. Unless you \
+             named a recipient, that is snapshot.key of the server, or of the user who saved it", .0.display())]
     NoIdentity(PathBuf),
+    #[error("there is no key for it ({0}): set --snapshot-recipient")]
+    NoOwnKey(Box<BackupError>),
     #[error("{} is encrypted with a passphrase: give it with --passphrase-file", .0.display())]
     NoPassphrase(PathBuf),
     #[error("{} cannot be decrypted: it is encrypted to none of the keys of --identity", .0.display())]

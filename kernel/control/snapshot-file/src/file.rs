@@ -43,15 +43,10 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Writes the bytes of a checkpoint in one of the forms.
 pub enum Encoder<W: Write> {
     Plain(W),
-    Compressed(zstd::Encoder<'static, W>),
     Encrypted(zstd::Encoder<'static, age::stream::StreamWriter<W>>),
 }
 
 impl<W: Write> Encoder<W> {
-    pub fn compressed(out: W) -> io::Result<Self> {
-        zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL).map(Encoder::Compressed)
-    }
-
     /// `keys` is empty, or from [`ClusterKeys::encode`].
     pub fn encrypted(out: W, encryption: &Encryption, keys: &[u8]) -> io::Result<Self> {
         let mut out = encryption.encrypt(out)?;
@@ -65,7 +60,6 @@ impl<W: Write> Encoder<W> {
     pub fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Encoder::Plain(out) => out.write_all(bytes),
-            Encoder::Compressed(out) => out.write_all(bytes),
             Encoder::Encrypted(out) => out.write_all(bytes),
         }
     }
@@ -74,7 +68,6 @@ impl<W: Write> Encoder<W> {
     pub fn finish(self) -> io::Result<()> {
         match self {
             Encoder::Plain(mut out) => out.flush(),
-            Encoder::Compressed(out) => out.finish()?.flush(),
             Encoder::Encrypted(out) => out.finish()?.finish()?.flush(),
         }
     }

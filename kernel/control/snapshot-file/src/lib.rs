@@ -11,7 +11,7 @@ pub mod target;
 
 pub use cluster_keys::ClusterKeys;
 pub use contents::{Contents, Member, name_in};
-pub use encryption::{Encryption, Identities, Recipient};
+pub use encryption::{Encryption, Identities, KEY_FILE, Recipient};
 pub use error::BackupError;
 pub use file::{Encoder, SnapshotFile, load_state};
 pub use listing::Listed;

@@ -1,13 +1,12 @@
 //! Tests of the keys of several servers.
 use cluster::group::Group;
 use sampan_api::rpc::{EncryptRequest, PushKeysRequest, RotateTokenKeyRequest, keys_client::KeysClient};
-use std::fs;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_was_away_catches_up_with_both_rotations() {
     let mut group = Group::of(3).await;
     let files = |group: &Group, name: &str| {
-        [0, 1, 2].map(|number| fs::read_to_string(group.dir(number).join("server").join(name)).unwrap())
+        [0, 1, 2].map(|number| group.server(number).authority().files().read(name).unwrap().unwrap())
     };
     let is_settled = |group: &Group| {
         let state = group.server(1).replica().snapshot();

@@ -33,10 +33,12 @@ struct Replayed<'a> {
     compared: Compared,
 }
 
+/// `key_dir` has the user's key for snapshots.
+///
 /// # Errors
 /// If a file cannot be read, or a plugin fails.
-pub fn run(args: &ReplayArgs) -> Result<ExitCode> {
-    let source = replay::read(&args.from, &args.slot)?;
+pub fn run(args: &ReplayArgs, key_dir: Option<&std::path::Path>) -> Result<ExitCode> {
+    let source = replay::read(&args.from, &args.slot, key_dir)?;
     let recording = match &source {
         Source::Recording(recording) => Some(&**recording),
         Source::Snapshot(_) if args.check => {

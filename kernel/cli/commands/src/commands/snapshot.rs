@@ -23,8 +23,9 @@ const EXAMPLES: &str = "Examples:
   sampan up --data-dir /srv/sampan";
 
 const SAVE: &str = "A snapshot contains all objects, including Secrets, all plugins, and all writes that completed before. \
-    The cluster keeps running. An encrypted snapshot also contains the cluster's keys: after its restore nodes reconnect and \
-    pods run on, and its reader can act as the cluster's authority.
+    The cluster keeps running. The file is encrypted: unless you name a key, to your own ~/.sampan/snapshot.key, which is created \
+    if needed, and to the keys of the server's scheduled snapshots. With a named key or --with-keys it also contains the \
+    cluster's keys: after its restore nodes reconnect and pods run on, and its reader can act as the cluster's authority.
 
 Examples:
   sampan snapshot save --force /backup/latest.snap
@@ -92,7 +93,9 @@ pub async fn run(args: SnapshotArgs, global: &Global, binary: &dyn Binary) -> Re
             let place = place.map_or_else(|| binary.snapshot_dir(), Ok)?;
             files::list(place, &s3, output.as_ref()).await
         }
-        SnapshotCommand::Inspect { source, output } => inspect(&source.read().await?, output.as_ref()),
+        SnapshotCommand::Inspect { source, output } => {
+            inspect(&source.read(binary.snapshot_key_files()).await?, output.as_ref())
+        }
         SnapshotCommand::Restore(args) => binary.restore_snapshot(args).await,
     }
 }

@@ -318,6 +318,7 @@ pub fn to_json(member: &rpc::Member) -> Value {
     });
     let snapshots = member.snapshots.as_ref().map(|taken| {
         json!({"location": taken.location, "encrypted": taken.encrypted, "intervalSeconds": taken.interval_seconds,
+        "keyFile": (!taken.key_file.is_empty()).then_some(&taken.key_file), "onOwnDisk": taken.on_own_disk,
         "ageSeconds": taken.age_seconds, "failure": (!taken.failure.is_empty()).then_some(&taken.failure)})
     });
     let reachable = member.away.is_empty();

@@ -108,6 +108,9 @@ impl Machine {
         if self.is_server {
             command.arg(format!("--listen={}", self.address(GRPC_PORT)));
             command.arg(format!("--kube-api={}", self.address(API_PORT)));
+            // The snapshots would be deleted with the cluster.
+            let has_schedule = record.spec.up_flag.iter().any(|flag| flag.starts_with("--snapshot-"));
+            command.args((!has_schedule).then_some("--snapshot-every=off"));
         }
         if let Some((_, subnet)) = &self.network {
             command.arg(format!("--cgroup-root={}/{}", record.unique_name(), self.name));

@@ -8,8 +8,9 @@ mod uninstall;
 pub use uninstall::{UninstallArgs, uninstall};
 
 use crate::up::{
-    self, JoinFlags, Settings, UpArgs,
+    self, JoinFlags, Settings, StoredFlags, UpArgs,
     config_file::{self, ConfigFile},
+    remembered,
 };
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{ArgMatches, Args};
@@ -18,6 +19,7 @@ use sampan_printers::age;
 use sampan_session::{Global, contexts};
 use serde_json::{Map, Value};
 use std::{
+    collections::BTreeSet,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -30,7 +32,8 @@ const EXAMPLES: &str = "Examples:
   sudo sampan install --join 10.0.0.1:7443 --token T
   sudo sampan install --join 10.0.0.1:7443 --token T --role server --listen 10.0.0.2:7443
   sudo sampan install --server 10.0.0.9:7443  # later, on a node: its server has a new address
-  sudo sampan install --snapshot-every 6h     # later: changes one setting, and keeps the others";
+  sudo sampan install --snapshot-every 1h     # later: changes one setting, and keeps the others
+  sudo sampan install --unset audit-log       # later: ends one setting";
 
 /// The text of a new configuration file.
 const NEW_FILE: &str = "\
@@ -60,6 +63,9 @@ pub struct InstallArgs {
     /// The command line as it was given, for the configuration file.
     #[arg(skip)]
     pub given: ArgMatches,
+    /// The keys that it ends.
+    #[arg(skip)]
+    pub ended: BTreeSet<String>,
 }
 
 impl InstallArgs {
@@ -98,7 +104,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     let unit = Unit::read()?;
     args.check(&unit, global)?;
     let path = std::path::absolute(unit.config_file(args.up.config_file.as_deref()))?;
-    let file = configuration(&path, &args.given, global)?;
+    let file = configuration(&path, &args.given, &args.ended, global)?;
     let flags = file.flags()?;
     let settings = flags.up.settings()?;
     if args.join.is_none() {
@@ -119,6 +125,7 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
         up::replace_servers(&settings.data, servers).await?;
     }
     systemd::write(&path, file.text(), 0o600)?;
+    remembered::leave_to_file(&settings.data)?;
     if unit == Unit::Foreign {
         let copy = systemd::set_aside(&systemd::unit_path())?;
         println!("the earlier unit is in {}", copy.display());
@@ -150,16 +157,17 @@ pub async fn install(args: InstallArgs, global: &Global) -> Result<()> {
     )))
 }
 
-/// Returns the configuration file with the flags of the command line.
-fn configuration(path: &Path, given: &ArgMatches, global: &Global) -> Result<ConfigFile> {
+/// Returns the configuration file with the flags of the command line, and with those that earlier starts have left.
+fn configuration(path: &Path, given: &ArgMatches, ended: &BTreeSet<String>, global: &Global) -> Result<ConfigFile> {
     let file = ConfigFile::read_or(path, NEW_FILE)?;
     let mut keys = config_file::keys_of(given)?;
+    keys.extend(StoredFlags::of(given, ended, Some(&file))?.kept);
     if !file.has("config") {
         // The service has another environment, and must write the context where this user's commands look for it.
         let contexts = std::path::absolute(contexts::path(global.config.as_deref())?)?;
         keys.insert("config".to_owned(), Value::from(contexts.to_string_lossy()));
     }
-    let file = file.with(keys)?;
+    let file = file.edited(keys, ended)?;
     let settings = file.flags()?.up.settings()?;
     if settings.rootless || !settings.agent {
         return Ok(file);

@@ -29,9 +29,12 @@ const EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct UninstallArgs {
-    /// Also delete the configuration file, the context, and the data: state, volumes, images and backups
+    /// Also delete the configuration file, the context, and the data: state, volumes and images. Snapshots and their key stay
     #[arg(long)]
     purge: bool,
+    /// With --purge, also delete the snapshots in the data directory, and their key
+    #[arg(long, requires = "purge")]
+    delete_snapshots: bool,
     /// Configuration file [default: that of the service, else /etc/sampan/config.yaml]
     #[arg(long, value_name = "FILE")]
     config_file: Option<PathBuf>,
@@ -81,8 +84,7 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
     if args.purge {
         let contexts = contexts::path(global.config.as_deref().or(of_file.config.as_deref()))?;
         remove_context(&settings, &contexts)?;
-        up::purge(&settings.data)?;
-        println!("deleted the data in {}", settings.data.display());
+        purge(&settings.data, args.delete_snapshots)?;
     } else if settings.data.exists() {
         println!("the data stays there; this command with `--purge` deletes it");
     }
@@ -100,6 +102,26 @@ pub async fn uninstall(args: UninstallArgs, global: &Global) -> Result<()> {
             systemctl(&["daemon-reload"]).await?;
             println!("removed {}", systemd::unit_path().display());
         }
+    }
+    Ok(())
+}
+
+/// Deletes the data, and says what is left for a restore.
+fn purge(data: &Path, deletes_snapshots: bool) -> Result<()> {
+    // The saved flags say where the key is, and are deleted.
+    let keys = up::snapshot_key_files(data);
+    up::purge(data, deletes_snapshots)?;
+    println!("deleted the data in {}", data.display());
+
+    let snapshots = data.join(sampan_server::backup::schedule::DIRECTORY);
+    if snapshots.exists() {
+        println!(
+            "the snapshots stay in {}; `--purge --delete-snapshots` deletes them",
+            snapshots.display()
+        );
+    }
+    for key in keys.iter().filter(|key| key.exists()) {
+        println!("the key of the snapshots stays in {}", key.display());
     }
     Ok(())
 }

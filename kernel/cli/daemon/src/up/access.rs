@@ -24,10 +24,10 @@ const MAX_CA_FILE: u64 = 1 << 20;
 pub struct AccessArgs {
     /// Write who has done what to this file, as JSON lines
     #[arg(long, value_name = "FILE", visible_alias = "audit-log-path")]
-    pub(super) audit_log: Option<PathBuf>,
+    audit_log: Option<PathBuf>,
     /// Policy of audit.k8s.io/v1 that says which requests are logged, and how much of them [default: the metadata of users' requests]
     #[arg(long, value_name = "FILE", requires = "audit_log")]
-    pub(super) audit_policy_file: Option<PathBuf>,
+    audit_policy_file: Option<PathBuf>,
     /// Size in MiB at which the audit log is rotated to FILE.1
     #[arg(long, value_name = "MIB", default_value_t = 100, requires = "audit_log", value_parser = clap::value_parser!(u32).range(1..))]
     audit_log_maxsize: u32,
@@ -39,7 +39,7 @@ pub struct AccessArgs {
     audit_log_maxage: u32,
     /// TracingConfiguration of apiserver.config.k8s.io/v1: the server and the node export traces by OTLP
     #[arg(long, value_name = "FILE")]
-    pub(super) tracing_config_file: Option<PathBuf>,
+    tracing_config_file: Option<PathBuf>,
     /// Issuer of the tokens of ServiceAccounts; repeat the flag for earlier ones that are still accepted
     #[arg(long, value_name = "URL", value_parser = issuer_url)]
     service_account_issuer: Vec<String>,
@@ -48,10 +48,10 @@ pub struct AccessArgs {
     service_account_jwks_uri: Option<String>,
     /// Unix socket of a program that signs requested tokens, by Kubernetes' protocol ExternalJWTSigner
     #[arg(long, value_name = "/PATH|@NAME", value_parser = socket)]
-    pub(super) service_account_signing_endpoint: Option<String>,
+    service_account_signing_endpoint: Option<String>,
     /// AuthenticationConfiguration of apiserver.config.k8s.io/v1, for several providers or rules in CEL; changes take effect at once
     #[arg(long, value_name = "FILE")]
-    pub(super) authentication_config: Option<PathBuf>,
+    authentication_config: Option<PathBuf>,
     /// Accept the ID tokens of this OpenID Connect provider
     #[arg(long, value_name = "URL", requires = "oidc_client_id", value_parser = issuer_url)]
     oidc_issuer_url: Option<String>,

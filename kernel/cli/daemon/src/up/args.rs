@@ -1,8 +1,8 @@
 //! Flags of `up`, which `join` also has.
 use super::{
     Settings, access::AccessArgs, data_dir, ingress_addresses, kube_api_flag::KubeApi, plugin_images::read_keys,
-    ranges, registration::RegistrationArgs, registry_auth::RegistryAuthArgs, resources::ResourceArgs,
-    saved_flags::SavedFlags, shutdown::ShutdownArgs, snapshots::ScheduleArgs,
+    ranges, registration::RegistrationArgs, registry_auth::RegistryAuthArgs, remembered::Remembered,
+    resources::ResourceArgs, saved_flags::SavedFlags, shutdown::ShutdownArgs, snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;
 use anyhow::Result;
@@ -38,7 +38,8 @@ const EXAMPLES: &str = "Examples:
   sudo sampan up --max-pods 2000              # a new cluster whose node takes 2,000 pods
   sudo sampan up --config-file /etc/sampan/config.yaml
   sudo sampan up --insecure-registry 127.0.0.1:5000
-  sudo sampan up --snapshot-every 6h --snapshot-keep 8     # automatic backups
+  sudo sampan up --snapshot-every 1h --snapshot-keep 24    # more automatic backups
+  sudo sampan up --unset audit-log            # flags hold at later starts, until they are ended
   sudo sampan up --server 10.0.0.9:7443       # on a node whose server has a new address
   sudo sampan up --force-new-cluster          # all other servers are lost: continue with this one";
 
@@ -48,6 +49,9 @@ pub struct UpArgs {
     /// YAML file with further flags as its keys; the command line overrides them
     #[arg(long, value_name = "FILE")]
     pub(crate) config_file: Option<PathBuf>,
+    /// End these flags of earlier starts, as in 'audit-log,plugin-key'. Other flags hold until they get another value
+    #[arg(long, value_name = "FLAG", value_delimiter = ',', allow_hyphen_values = true)]
+    unset: Vec<String>,
     /// Data directory [default: /var/lib/sampan as root, else ~/.local/share/sampan]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -182,7 +186,7 @@ pub struct UpArgs {
     /// Size of the cluster's state at which the server rejects new objects [default: 8Gi]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     quota: Option<u64>,
-    /// File with the key of the server's log and checkpoints; created if missing [default: the systemd credential
+    /// File with the key of the server's state and of its other keys; created if missing [default: the systemd credential
     /// encryption-key, or server/encryption.key in the data directory]
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
@@ -212,6 +216,9 @@ pub struct UpArgs {
     access: AccessArgs,
     #[arg(skip)]
     pub shown: BTreeMap<String, String>,
+    /// The flags for the next start. `None` keeps the saved ones.
+    #[arg(skip)]
+    pub remembered: Option<Remembered>,
 }
 
 /// Parses a loopback address.
@@ -250,36 +257,6 @@ fn saved_flags(data: &Path) -> Result<SavedFlags> {
 }
 
 impl UpArgs {
-    fn protections(&self) -> Vec<String> {
-        let flags = [
-            ("--pod-max-pids", self.pod_max_pids.is_some()),
-            ("--ids-per-pod", self.ids_per_pod != IDS_PER_POD),
-            ("--tracing-config-file", self.access.tracing_config_file.is_some()),
-            (
-                "--image-pull-credentials-verification-policy",
-                self.registry_auth.verifies_preloaded(),
-            ),
-            ("--ingress-proxy-protocol", !self.ingress_proxy_protocol.is_empty()),
-            ("--ingress-defaults", self.ingress_defaults.as_deref() == Some(NGINX)),
-            ("--plugin-key", !self.plugin_key.is_empty()),
-            ("--snapshot-every", self.snapshots.snapshot_every.is_some()),
-            ("--snapshot-recipient", !self.snapshots.snapshot_recipient.is_empty()),
-            ("--authentication-config", self.access.authentication_config.is_some()),
-            (
-                "--service-account-signing-endpoint",
-                self.access.service_account_signing_endpoint.is_some(),
-            ),
-            ("--audit-log", self.access.audit_log.is_some()),
-            ("--audit-policy-file", self.access.audit_policy_file.is_some()),
-        ];
-        let given = flags
-            .into_iter()
-            .chain(self.resources.protections())
-            .chain(self.shutdown.protections())
-            .filter(|(_, is_given)| *is_given);
-        given.map(|(flag, _)| flag.to_owned()).collect()
-    }
-
     /// Returns the warnings for values that are valid, but hardly meant.
     fn warnings(&self) -> impl Iterator<Item = String> {
         self.resources.warning().into_iter().chain(self.shutdown.warning())
@@ -307,7 +284,8 @@ impl UpArgs {
             ingress_addresses: (!ranges.is_empty()).then_some(ranges),
             advertise: self.advertise.clone(),
             cluster_name: self.cluster_name.clone(),
-            protections: self.protections(),
+            remembered: self.remembered.clone(),
+            protections: Vec::new(),
         })
     }
 
@@ -324,6 +302,8 @@ impl UpArgs {
         let rootless = self.rootless || !rustix::process::geteuid().is_root();
         let (http, https) = if rootless { (9080, 9443) } else { (80, 443) };
         let system = |dir| data_dir::system_dir(dir, &data, rootless);
+        let encryption_key_file = super::encryption_key::file(self.encryption_key_file)?;
+        let snapshots = self.snapshots.schedule(&data, encryption_key_file.as_deref())?;
         Ok(Settings {
             log_dir: flags.log_dir.clone().or(system(data_dir::SYSTEM_LOG_DIR)),
             kubelet_dir: flags.kubelet_dir.clone().or(system(data_dir::SYSTEM_KUBELET_DIR)),
@@ -367,13 +347,13 @@ impl UpArgs {
             issuer: self.access.issuer(),
             authentication: self.access.authentication()?,
             agent: !self.no_agent,
-            encryption_key_file: super::encryption_key::file(self.encryption_key_file)?,
+            encryption_key_file,
             quota_bytes: self.quota.unwrap_or(sampan_replica::DEFAULT_QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
             terminated_pods: self.terminated_pod_gc_threshold,
             strict_validation: self.strict_validation,
             shutdown_grace: self.shutdown.periods()?,
-            snapshots: self.snapshots.schedule(&data)?,
+            snapshots,
             force_new_cluster: self.force_new_cluster,
             repair: self.repair,
             config_file: self.config_file,
@@ -405,19 +385,6 @@ mod tests {
     fn parse(flags: &str) -> Result<UpArgs, clap::Error> {
         let command = UpArgs::augment_args(clap::Command::new("up").no_binary_name(true));
         UpArgs::from_arg_matches(&command.try_get_matches_from(flags.split_whitespace())?)
-    }
-
-    #[test]
-    fn flags_that_the_next_start_may_lack_are_recorded() {
-        let flags = "--ids-per-pod=131072 --system-reserved=cpu=500m --kube-reserved=memory=1Gi --reserved-cpus=0 \
-            --reserved-memory=0:memory=1Gi --cpu-cfs-quota-period=1s --swap-behavior=LimitedSwap \
-            --shutdown-grace-period-by-pod-priority=0=1s --tracing-config-file=a \
-            --ingress-proxy-protocol=192.0.2.1 --ingress-defaults=ingress-nginx";
-        for flag in flags.split_whitespace() {
-            assert_eq!(parse(flag).unwrap().protections(), [flag.split_once('=').unwrap().0]);
-        }
-        let stages = parse("--shutdown-grace-period=2s --shutdown-grace-period-critical-pods=1s").unwrap();
-        assert_eq!(stages.protections(), ["--shutdown-grace-period-critical-pods"]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Server and node agent of this machine in one process. They communicate over gRPC as if they were remote.
 use super::{
     Settings, addresses, data_dir, ingress_addresses::IngressPlaces, kube_api, max_pods, ports, quorum, ranges,
-    readiness, saved_flags::SavedFlags, servers,
+    readiness, saved_flags::SavedFlags, servers, snapshots,
 };
 use crate::in_container;
 use anyhow::{Context, Result, bail};
@@ -12,13 +12,15 @@ use sampan_output::terminal;
 use sampan_rest::Gateway;
 use sampan_server::{
     Server,
+    backup::REVOCATIONS_FILE,
     enroll::{Enrolled, authority_file, enrolled, node_file, node_identity},
     token::Role,
 };
 use sampan_session::{contexts::Access, failure};
-use sampan_tls::{Certificate, Validity};
+use sampan_tls::{Certificate, Validity, files::keep_stored};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::Path,
     sync::OnceLock,
     time::{Duration, Instant},
 };
@@ -83,6 +85,7 @@ impl Cluster {
             return Self::launch_node(settings, enrolled).await;
         }
         complete_ranges(&mut settings, enrolled.as_ref())?;
+        snapshots::move_key(&settings);
         let joined = enrolled.is_some();
         let listener = kube_api::bind(&settings).await?;
         let mut config = settings.server_config(enrolled);
@@ -366,6 +369,17 @@ impl Cluster {
         let server = self.server.iter();
         let all = server.flat_map(|server| std::iter::once(server.advertised().to_owned()).chain(server.others()));
         all.collect()
+    }
+
+    /// Stores the server's revocations outside of its directory, where a restore finds them. It never returns.
+    pub(super) async fn keep_revocations(&self, data: &Path) {
+        if let Some(server) = &self.server {
+            let (path, credentials) = (data.join(REVOCATIONS_FILE), server.credentials());
+            let stored = std::fs::read_to_string(&path).unwrap_or_else(|_| "[]".to_owned());
+            let json = || serde_json::json!(*credentials.revocations().borrow()).to_string();
+            keep_stored(path, stored, credentials.revocations(), json).await;
+        }
+        std::future::pending().await
     }
 
     pub(super) fn authority(&self) -> Option<&Authority> {

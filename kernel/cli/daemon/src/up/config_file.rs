@@ -1,14 +1,15 @@
 //! The configuration file of `up`: a YAML mapping with the names of flags as keys. The file is translated to flags, so both
 //! have the same checks and defaults.
-use super::UpArgs;
+use super::{UpArgs, removed_flags};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, Parser, error::ErrorKind, parser::ValueSource};
 use sampan_manifests::{manifest, yaml};
+use sampan_output::terminal;
 use sampan_session::Global;
 use serde_json::{Map, Value};
 use std::{
     any::TypeId,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io,
     path::{Path, PathBuf},
@@ -18,7 +19,8 @@ use std::{
 const GLOBAL_KEYS: [&str; 2] = ["config", "verbose"];
 
 /// The flags of `up` that are no keys, with the reasons.
-const NO_KEYS: [(&str, &str); 4] = [
+const NO_KEYS: [(&str, &str); 5] = [
+    ("unset", "remove the key that it names"),
     ("repair", "it accepts a loss of data; run `sampan up --repair` once"),
     (
         "server",
@@ -44,8 +46,10 @@ pub struct Flags {
 pub struct ConfigFile {
     path: PathBuf,
     text: String,
-    /// The flags that each key stands for, with the flag's id.
+    /// Each key, with the flags that it stands for.
     keys: Vec<(String, Vec<String>)>,
+    /// The keys of removed flags, which have no effect.
+    removed: Vec<String>,
 }
 
 impl ConfigFile {
@@ -78,7 +82,7 @@ impl ConfigFile {
         let name = path.display();
         let path = std::path::absolute(path).with_context(|| format!("{name} is not a valid path"))?;
         let documents = manifest::parse_file(&name.to_string(), &text)?;
-        let mut keys = Vec::new();
+        let (mut keys, mut removed) = (Vec::new(), Vec::new());
         let mut command = Flags::command();
         for (index, document) in documents.iter().enumerate() {
             let Some(mapping) = document.value.as_object().filter(|_| index == 0) else {
@@ -86,27 +90,48 @@ impl ConfigFile {
                 bail!("{name}:{line}: expected one mapping of flags to values, as in `listen: 10.0.0.1:7443`");
             };
             for (key, value) in mapping {
+                if removed_flags::replacement(key).is_some() {
+                    removed.push(key.clone());
+                    continue;
+                }
                 let (line, _) = document.positions.nearest(key);
                 let flags = flags_of(&mut command, key, value, path.parent().unwrap_or(&path));
-                keys.push(flags.with_context(|| format!("{name}:{line}"))?);
+                keys.push((key.clone(), flags.with_context(|| format!("{name}:{line}"))?));
             }
         }
-        Ok(ConfigFile { path, text, keys })
+        Ok(ConfigFile {
+            path,
+            text,
+            keys,
+            removed,
+        })
     }
 
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Reports whether the file sets the flag with this id.
-    pub fn has(&self, id: &str) -> bool {
-        self.keys.iter().any(|(known, _)| known == id)
+    pub fn has(&self, key: &str) -> bool {
+        self.keys.iter().any(|(known, _)| known == key)
     }
 
-    /// Returns the flags of the keys that a command line does not override.
-    pub fn flags_besides<'a>(&'a self, given: &'a ArgMatches) -> impl Iterator<Item = &'a String> {
-        let keys = self.keys.iter().filter(|(id, _)| !is_given(given, id));
-        keys.flat_map(|(_, flags)| flags)
+    /// Returns each key with its flags.
+    pub fn keys(&self) -> &[(String, Vec<String>)] {
+        &self.keys
+    }
+
+    pub fn data_dir(&self) -> Option<PathBuf> {
+        let mut flags = self.keys.iter().flat_map(|(_, flags)| flags);
+        flags.find_map(|flag| flag.strip_prefix("--data-dir=").map(PathBuf::from))
+    }
+
+    pub fn warn_of_removed_keys(&self) {
+        for key in &self.removed {
+            let (path, replacement) = (self.path.display(), removed_flags::replacement(key).unwrap_or_default());
+            terminal::warn(&format!(
+                "{path}: {key} has no effect, since {replacement}: remove the key"
+            ));
+        }
     }
 
     /// Returns the flags of all keys.
@@ -124,7 +149,17 @@ impl ConfigFile {
     /// # Errors
     /// If a value is invalid, or the file is not written with one key to a line.
     pub fn with(&self, keys: Map<String, Value>) -> Result<Self> {
-        if keys.is_empty() {
+        self.edited(keys, &BTreeSet::new())
+    }
+
+    /// As [`ConfigFile::with`], and without the `ended` keys and those of removed flags.
+    ///
+    /// # Errors
+    /// As [`ConfigFile::with`].
+    pub fn edited(&self, keys: Map<String, Value>, ended: &BTreeSet<String>) -> Result<Self> {
+        let goes =
+            |key: &str| keys.contains_key(key) || ended.contains(key) || removed_flags::replacement(key).is_some();
+        if keys.is_empty() && ended.is_empty() && self.removed.is_empty() {
             return Self::parse(&self.path, self.text.clone());
         }
         let mut text = String::new();
@@ -132,9 +167,7 @@ impl ConfigFile {
         for line in self.text.lines() {
             let is_comment = line.trim().is_empty() || line.trim_start().starts_with('#');
             if !is_comment && !line.starts_with([' ', '-']) {
-                is_replaced = line
-                    .split_once(':')
-                    .is_some_and(|(key, _)| keys.contains_key(key.trim_end()));
+                is_replaced = line.split_once(':').is_some_and(|(key, _)| goes(key.trim_end()));
             }
             if is_comment || !is_replaced {
                 text += line;
@@ -143,7 +176,9 @@ impl ConfigFile {
                 text += &format!("#{comment}\n");
             }
         }
-        text += &yaml::to_text(&Value::Object(keys))?;
+        if !keys.is_empty() {
+            text += &yaml::to_text(&Value::Object(keys))?;
+        }
         Self::parse(&self.path, text).with_context(|| format!("cannot add the flags: edit {}", self.path.display()))
     }
 }
@@ -194,6 +229,25 @@ pub fn shown_flags(given: &ArgMatches) -> BTreeMap<String, String> {
     shown.collect()
 }
 
+/// Translates the keys of [`keys_of`] back to flags.
+///
+/// # Errors
+/// If a key or a value is invalid.
+pub fn flags_of_keys(keys: &Map<String, Value>) -> Result<Vec<String>> {
+    let (mut command, mut flags) = (Flags::command(), Vec::new());
+    for (key, value) in keys {
+        let of_key = flags_of(&mut command, key, value, Path::new("/"));
+        flags.extend(
+            of_key.with_context(|| format!("--{key} of the last start is invalid: remove it from flags.json"))?,
+        );
+    }
+    Ok(flags)
+}
+
+pub fn is_key(name: &str) -> bool {
+    flags_with_keys(&Flags::command()).any(|(key, _)| key == name)
+}
+
 /// Reports whether a command line has the flag with this id.
 pub fn is_given(matches: &ArgMatches, id: &str) -> bool {
     matches.value_source(id) == Some(ValueSource::CommandLine)
@@ -218,8 +272,8 @@ fn flags_with_keys(command: &clap::Command) -> impl Iterator<Item = (&str, &Arg)
     })
 }
 
-/// Translates a key to flags, checks them, and returns them with the flag's id. Relative paths start at `dir`.
-fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -> Result<(String, Vec<String>)> {
+/// Translates a key to flags, and checks them. Relative paths start at `dir`.
+fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -> Result<Vec<String>> {
     if let Some((_, reason)) = NO_KEYS.iter().find(|(name, _)| *name == key) {
         bail!("{key} cannot be a key: {reason}");
     }
@@ -238,7 +292,7 @@ fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -
         Value::Number(number) if !number.is_f64() && !takes_path(flag) => Ok(format!("--{key}={number}")),
         Value::Bool(is_set) if takes_bool(flag) => Ok(format!("--{key}={is_set}")),
         // YAML reads the word `off` as false.
-        Value::Bool(false) if key == "kube-api" => Ok("--kube-api=off".to_owned()),
+        Value::Bool(false) if matches!(key, "kube-api" | "snapshot-every") => Ok(format!("--{key}=off")),
         Value::Number(_) | Value::Bool(_) => bail!("{key}: YAML reads this value as {value}: put it in quotes"),
         Value::Null => bail!("{key} has no value: give one, or remove the key"),
         Value::Array(_) | Value::Object(_) => bail!("{key}: expected a single value"),
@@ -253,11 +307,10 @@ fn flags_of(command: &mut clap::Command, key: &str, value: &Value, dir: &Path) -
         (ArgAction::Append, Value::Array(values)) => values.iter().map(with_value).collect::<Result<_>>()?,
         _ => vec![with_value(value)?],
     };
-    let id = flag.get_id().to_string();
     match command.try_get_matches_from_mut(["up"].into_iter().chain(flags.iter().map(String::as_str))) {
         // Another key or the command line may have the flag that this one requires.
         Err(error) if error.kind() != ErrorKind::MissingRequiredArgument => bail!(summary(&error)),
-        _ => Ok((id, flags)),
+        _ => Ok(flags),
     }
 }
 

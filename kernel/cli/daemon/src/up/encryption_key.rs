@@ -1,5 +1,7 @@
 //! Finds the file with the key of a server's log and checkpoints.
+use super::saved_flags::SavedFlags;
 use anyhow::{Context, Result};
+use sampan_auth::{keys::KeyFiles, pki::Authority};
 use sampan_output::terminal;
 use std::{
     fs,
@@ -8,6 +10,25 @@ use std::{
 
 /// The name for `LoadCredential=` and `LoadCredentialEncrypted=` in the unit.
 const CREDENTIAL: &str = "encryption-key";
+
+pub const FLAG: &str = "encryption-key-file";
+
+pub fn has_credential() -> bool {
+    std::env::var_os("CREDENTIALS_DIRECTORY").is_some_and(|dir| Path::new(&dir).join(CREDENTIAL).exists())
+}
+
+/// Returns the key file of a data directory's next start, unless that is the default one.
+pub fn of_machine(data: &Path) -> Result<Option<PathBuf>> {
+    let remembered = SavedFlags::load(data)?.and_then(|saved| saved.remembered);
+    let flag = remembered.and_then(|flags| flags.values.get(FLAG)?.as_str().map(PathBuf::from));
+    file(flag.filter(|_| !has_credential()))
+}
+
+/// Opens the authority of a data directory without its server.
+pub fn open_authority(data: &Path) -> Result<Authority> {
+    let files = KeyFiles::open(&data.join("server"), of_machine(data)?.as_deref())?;
+    Ok(Authority::open_in(&files, "")?)
+}
 
 /// Returns the file of the flag, or else the systemd credential. It is checked here, since a join comes before its first use.
 pub fn file(flag: Option<PathBuf>) -> Result<Option<PathBuf>> {

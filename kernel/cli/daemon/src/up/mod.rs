@@ -9,7 +9,7 @@ pub mod config_file;
 mod context;
 mod data_dir;
 mod document;
-mod encryption_key;
+pub(crate) mod encryption_key;
 mod full_disk;
 mod ingress_addresses;
 mod join;
@@ -28,6 +28,8 @@ mod readiness;
 mod registration;
 mod registry_auth;
 mod rejoin;
+pub mod remembered;
+pub mod removed_flags;
 mod resources;
 mod saved_flags;
 mod servers;
@@ -45,8 +47,10 @@ pub use max_pods::{check_before_start as check_max_pods, saved as saved_max_pods
 pub use purge::purge;
 pub use readiness::is_node_ready;
 pub use rejoin::running_server;
+pub use remembered::StoredFlags;
 pub use servers::{node_access, replace as replace_servers};
 pub use settings::Settings;
+pub use snapshots::key_files as snapshot_key_files;
 
 use crate::{compile, pod_limits};
 use anyhow::Result;
@@ -95,7 +99,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
     }
     settings.compiler = compile::in_child_process();
     let (data, config_file) = (settings.data.clone(), settings.config_file.clone());
-    let authentication = settings.authentication.clone();
+    let (authentication, snapshots) = (settings.authentication.clone(), snapshots::describe(&settings));
     tokio::select! {
         () = clock::wait(&data) => {}
         _ = terminate.recv() => return Ok(()),
@@ -118,7 +122,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
         if let Some(file) = config_file.filter(|_| cluster.servers().len() != 1) {
             lost_data::mark(&file, &data);
         }
-        if let Err(error) = ready.and_then(|()| announce(&cluster, &config, started)) {
+        if let Err(error) = ready.and_then(|()| announce(&cluster, &config, started, snapshots.as_deref())) {
             cluster.stop(false).await;
             return Err(error);
         }
@@ -129,6 +133,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
             () = context::follow_authority(&cluster, &config) => {}
             () = clock::follow(&cluster, &data, &config) => {}
             () = authentication.follow(cluster.authenticator()) => {}
+            () = cluster.keep_revocations(&data) => {}
             () = memory::keep_releasing() => {}
         }
     }
@@ -143,7 +148,7 @@ async fn serve(mut settings: Settings, stop_pods: bool, global: &Global) -> Resu
 }
 
 /// Writes the context, and reports that the cluster is ready.
-fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
+fn announce(cluster: &Cluster, config: &Path, started: Instant, snapshots: Option<&str>) -> Result<()> {
     let access = cluster.access();
     let mut name = access.context.clone();
     // Written before the message, so that scripts that wait for the message have a context.
@@ -179,6 +184,9 @@ fn announce(cluster: &Cluster, config: &Path, started: Instant) -> Result<()> {
     }
     if let Some(ingress) = cluster.describe_ingress() {
         print_line(&ingress);
+    }
+    if let Some(line) = snapshots.filter(|_| cluster.has_server()) {
+        print_line(line);
     }
     notify::ready();
     Ok(())

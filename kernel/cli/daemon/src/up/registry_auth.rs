@@ -36,13 +36,6 @@ impl RegistryAuthArgs {
             .context("--image-pull-credentials-verification-policy")
     }
 
-    pub fn verifies_preloaded(&self) -> bool {
-        matches!(
-            self.verification(),
-            Ok(Verification::Always | Verification::ExceptListed(_))
-        )
-    }
-
     /// # Errors
     /// If the providers' config cannot be read, or is invalid.
     pub fn auth(self) -> Result<Auth> {

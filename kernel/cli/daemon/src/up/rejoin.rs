@@ -3,12 +3,12 @@
 //! of their own.
 //!
 //! Keeps the invariant J2 of `docs/internals/backup.md`.
-use super::{Settings, data_dir, print_line, servers};
+use super::{Settings, data_dir, encryption_key, print_line, servers};
 use anyhow::{Context, Result, bail};
 use sampan_agent::{AgentConfig, StoppedNode};
 use sampan_api::Key;
 use sampan_atomic_file::ignoring;
-use sampan_auth::pki::{Authority, fingerprint};
+use sampan_auth::pki::fingerprint;
 use sampan_output::terminal;
 use sampan_replica::{Lock, peers};
 use sampan_server::{
@@ -190,8 +190,8 @@ fn earlier_access(data: &Path, known: &[String], is_node: bool) -> Option<Access
         return Some(servers::access("", known, &ca_pem, &keys));
     }
     // `open` would create an authority where there is none.
-    let dir = Some(data.join("server")).filter(|dir| dir.join("ca.crt").exists())?;
-    let authority = Authority::open(&dir, "").ok()?;
+    let data = Some(data).filter(|data| data.join("server/ca.crt").exists())?;
+    let authority = encryption_key::open_authority(data).ok()?;
     let keys = authority.issue_recovery().ok()?;
     Some(servers::access("", known, &authority.ca_pem(), &keys))
 }

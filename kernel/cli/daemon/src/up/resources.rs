@@ -48,21 +48,6 @@ pub struct ResourceArgs {
 }
 
 impl ResourceArgs {
-    /// Returns the flags whose absence at the next start gets a warning, each with whether it is given.
-    pub fn protections(&self) -> [(&'static str, bool); 9] {
-        [
-            ("--system-reserved", !self.system_reserved.is_empty()),
-            ("--kube-reserved", !self.kube_reserved.is_empty()),
-            ("--reserved-memory", !self.reserved_memory.is_empty()),
-            ("--reserved-cpus", self.reserved_cpus.is_some()),
-            ("--cpu-manager-policy", self.cpu_manager_policy.is_some()),
-            ("--memory-manager-policy", self.memory_manager_policy.is_some()),
-            ("--topology-manager-policy", self.topology_manager_policy.is_some()),
-            ("--cpu-cfs-quota-period", self.cpu_cfs_quota_period.is_some()),
-            ("--swap-behavior", self.swap_behavior.is_some()),
-        ]
-    }
-
     /// Returns a warning if the period is shorter than the default, which raises the lowest CPU limit.
     pub fn warning(&self) -> Option<String> {
         let period = self.cpu_cfs_quota_period.filter(|micros| *micros < 100_000)?;

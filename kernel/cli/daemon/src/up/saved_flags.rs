@@ -1,8 +1,7 @@
 //! Flags that are saved in the data directory: the next start without them uses them again.
-use super::kube_api_flag::KubeApi;
+use super::{kube_api_flag::KubeApi, remembered::Remembered};
 use anyhow::{Context, Result};
 use sampan_network::dns::IpNet;
-use sampan_output::terminal;
 use sampan_server::{enroll::Enrolled, token::Role};
 use sampan_tls::files::{read_small, write_private};
 use serde::{Deserialize, Serialize};
@@ -14,7 +13,7 @@ use std::{
 pub const FILE: &str = "flags.json";
 
 /// Size limit of the file. Bytes.
-const MAX_FILE: u64 = 64 << 10;
+const MAX_FILE: u64 = 1 << 20;
 
 /// The saved flags of `up` and `join`, as they were given.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,8 +36,11 @@ pub struct SavedFlags {
     pub ingress_addresses: Option<Vec<String>>,
     pub advertise: String,
     pub cluster_name: Option<String>,
-    /// The names of the flags that protect the cluster. They are not used again, since leaving one out is the way to turn it off.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    /// All other flags.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remembered: Option<Remembered>,
+    /// The flags of which version 0.5 has saved only the names.
+    #[serde(skip_serializing)]
     pub protections: Vec<String>,
 }
 
@@ -53,8 +55,7 @@ impl SavedFlags {
         let read = |text: String| serde_json::from_str(&text);
         text.map(read).transpose().with_context(|| {
             format!(
-                "{} is damaged: remove it, and specify --listen, --kube-api, --agent-port, --advertise, \
-                 --max-pods, --store-secrets, --log-dir, --kubelet-dir, --ingress-addresses and --cluster-name again",
+                "{} is damaged: remove it, and give all flags of this machine again",
                 path.display()
             )
         })
@@ -94,7 +95,8 @@ impl SavedFlags {
             ingress_addresses: self.ingress_addresses.or(saved.ingress_addresses),
             advertise,
             cluster_name: self.cluster_name.or(saved.cluster_name),
-            protections: self.protections,
+            remembered: self.remembered.or(saved.remembered),
+            protections: Vec::new(),
         }
     }
 
@@ -109,7 +111,7 @@ impl SavedFlags {
             .with_context(|| format!("{FILE} is damaged: specify --ingress-addresses again"))
     }
 
-    /// Saves the flags, if they have changed, and warns of each protection that only the last start had.
+    /// Saves the flags, if they have changed.
     ///
     /// # Errors
     /// If the file cannot be written. The earlier flags remain then.
@@ -117,13 +119,6 @@ impl SavedFlags {
         let saved = Self::load(data).unwrap_or_default();
         if saved.as_ref() == Some(self) {
             return Ok(());
-        }
-        let earlier = saved.iter().flat_map(|saved| &saved.protections);
-        for flag in earlier.filter(|flag| !self.protections.contains(flag)) {
-            terminal::warn(&format!(
-                "the last start had {flag}, and this one does not: it is off now. To keep it, give it at each start, or in \
-                 the configuration file"
-            ));
         }
         let path = data.join(FILE);
         let text = serde_json::to_vec_pretty(self)?;

@@ -278,7 +278,7 @@ impl Settings {
                 self.issuer.signing_endpoint.is_some(),
             ),
             ("--plugin-key", !self.plugin_keys.is_empty()),
-            ("--snapshot-every", self.snapshots.is_some()),
+            ("--snapshot-every", self.shown_flags.contains_key("snapshot-every")),
         ];
         flags
             .into_iter()

@@ -29,20 +29,6 @@ fn stage(text: &str) -> Result<(i32, Duration)> {
 }
 
 impl ShutdownArgs {
-    /// Returns the flags that order a shutdown, each with whether it is given.
-    pub fn protections(&self) -> [(&'static str, bool); 2] {
-        [
-            (
-                "--shutdown-grace-period-critical-pods",
-                self.shutdown_grace_period_critical_pods.is_some(),
-            ),
-            (
-                "--shutdown-grace-period-by-pod-priority",
-                !self.shutdown_grace_period_by_pod_priority.is_empty(),
-            ),
-        ]
-    }
-
     pub fn warning(&self) -> Option<String> {
         let text = "--shutdown-grace-period-critical-pods takes all of --shutdown-grace-period, so other pods get no time \
                     to stop: shorten it";

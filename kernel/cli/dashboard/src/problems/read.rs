@@ -141,6 +141,7 @@ pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusRespo
         } else {
             ""
         };
+        let key_at_risk = super::backups::key_at_risk(member);
         let causes = [
             ("Stuck", member.stuck.as_str()),
             ("Away", &member.away),
@@ -150,6 +151,7 @@ pub(super) fn note_servers(inventory: &mut Inventory, servers: &rpc::StatusRespo
                 "BackupFailed",
                 member.snapshots.as_ref().map_or("", |taken| &taken.failure),
             ),
+            ("BackupKeyOnlyOnServer", &key_at_risk),
         ];
         let cause = causes.into_iter().find(|(_, message)| !message.is_empty());
         let server = json!({"kind": "Server", "metadata": {"name": member.name, "uid": member.id.to_string()}});

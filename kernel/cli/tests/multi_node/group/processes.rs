@@ -91,7 +91,7 @@ impl Group {
     pub fn launch(&mut self, host: usize, with_node: bool) {
         let mut args = self.server_args(host);
         if with_node {
-            args = args.replace("--no-agent", "--stop-pods");
+            args = args.replace("--no-agent", "--no-agent=false --stop-pods");
         }
         self.spawn(host, &format!("up {args}"));
     }
@@ -120,12 +120,7 @@ impl Group {
 
     /// Like [`Group::start`], without `--name` and `--listen`: the server uses those with which it joined.
     pub async fn start_without_flags(&mut self, host: usize) {
-        // The grace period is not remembered, and nodes send heartbeats as often as that of their server demands.
-        let line = format!(
-            "up --no-agent --data-dir {} --node-monitor-grace-period {}",
-            self.data(host).display(),
-            self.grace.as_secs()
-        );
+        let line = format!("up --no-agent --data-dir {}", self.data(host).display());
         self.start_process(host, &line).await;
     }
 

@@ -12,11 +12,7 @@ pub use status::AuditStatus;
 use crate::{pki::Identity, random_id::random_id};
 use bodies::{Bodies, Body};
 use bytes::Bytes;
-use sampan_api::{
-    defaults::{Defaults, Setting},
-    rbac::Action,
-    rpc,
-};
+use sampan_api::{rbac::Action, rpc};
 use serde_json::{Value, json};
 use std::{cell::RefCell, collections::BTreeMap, future::Future, net::IpAddr};
 use tonic::Code;
@@ -114,7 +110,7 @@ pub fn note_request(json: &Bytes) {
 }
 
 /// Notes the command and the container of an `exec` or `attach` that the caller has the right to.
-pub fn note_session(start: &rpc::ExecStart, subresource: &str, defaults: Defaults) {
+pub fn note_session(start: &rpc::ExecStart, subresource: &str) {
     let _ = NOTES.try_with(|notes| {
         let mut query = url::form_urlencoded::Serializer::new(String::new());
         // The container comes first, so that a long command cannot push it beyond the limit.
@@ -123,9 +119,7 @@ pub fn note_session(start: &rpc::ExecStart, subresource: &str, defaults: Default
         }
         if let Some(rpc::exec_start::Process::Command(command)) = &start.process {
             query.extend_pairs(command.tty.then_some(("tty", "true")));
-            if !defaults.keeps(Setting::AuditCommands) {
-                query.extend_pairs(command.args.iter().map(|word| ("command", word)));
-            }
+            query.extend_pairs(command.args.iter().map(|word| ("command", word)));
         }
         let (namespace, pod, query) = (cut(&start.namespace), cut(&start.pod), query.finish());
         let mut url = format!("/api/v1/namespaces/{namespace}/pods/{pod}/{subresource}?{query}");

@@ -1,10 +1,7 @@
 //! Reports in `status.auditProblem` of a server's Member why its audit log cannot be written.
 use sampan_api::{Operation, Write};
 use sampan_replica::{ReplicaHandle, peers};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use serde_json::json;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -38,7 +35,7 @@ impl AuditStatus {
                 } else {
                     tokio::select! {
                         _ = problem.changed() => {}
-                        () = replica.changed_since(state, &[peers::RESOURCE, features::RESOURCE]) => {}
+                        () = replica.changed_since(state, &[peers::RESOURCE]) => {}
                     }
                 }
                 tokio::time::sleep(INTERVAL).await;
@@ -50,8 +47,7 @@ impl AuditStatus {
     fn update(&self, state: &Snapshot, member: u64) -> Option<Write> {
         let ((key, member), problem) = (peers::member(state, member)?, self.0.borrow().clone());
         let has_changed = member.field_value("status")["auditProblem"].as_str() != problem.as_deref();
-        // Servers below the level of that feature do not know the field.
-        (has_changed && features::enabled(state, Feature::Keys)).then(|| {
+        has_changed.then(|| {
             Write::new(
                 key,
                 Operation::MergeStatus(json!({"status": {"auditProblem": problem}})),

@@ -1,9 +1,10 @@
-//! A server's key for its log and checkpoints, and the steps of its replacement.
+//! A server's key for its log, its checkpoints and the cluster's keys, and the steps of its replacement.
 //!
 //! A key is in the key file before any file uses it, and leaves it only when none does. The files' headers show how far a
 //! replacement has come, so it goes on after a crash.
 use crate::keys::{
     error::{KeyError, io_error},
+    files::{self, KeyFiles},
     key_file::{self, KEY_BYTES},
 };
 use sampan_replica::{CHECKPOINTS, DAMAGED, EncryptionKeys, KeyId, LOG};
@@ -21,6 +22,7 @@ pub struct DiskKeys {
     dir: PathBuf,
     pub(crate) file: PathBuf,
     keys: EncryptionKeys,
+    files: KeyFiles,
 }
 
 impl DiskKeys {
@@ -39,8 +41,9 @@ impl DiskKeys {
             // The key may be moving out of the directory.
             secrets.extend(key_file::read(&default)?);
         }
-        let files = state_files(dir)?;
+        let mut files = state_files(dir)?;
         let is_new = files.is_empty();
+        files.extend(files::NAMES.map(|name| dir.join(name)));
         for encrypted in &files {
             let is_missing = |id: &KeyId| secrets.iter().all(|secret| KeyId::of(secret) != *id);
             if let Some(id) = KeyId::of_file(encrypted).filter(is_missing) {
@@ -59,7 +62,8 @@ impl DiskKeys {
         }
         let (dir, keys) = (dir.to_owned(), EncryptionKeys::default());
         secrets.iter().rev().for_each(|secret| keys.push(secret));
-        let disk = DiskKeys { dir, file, keys };
+        let files = KeyFiles::new(&dir, keys.clone());
+        let disk = DiskKeys { dir, file, keys, files };
         if exists {
             disk.sync_key_file()?;
             if disk.file.metadata().is_ok_and(|meta| meta.mode() & 0o006 != 0) {
@@ -69,6 +73,19 @@ impl DiskKeys {
             disk.begin_new_key()?;
         }
         Ok(disk)
+    }
+
+    /// Returns the keys in the key files, and creates none.
+    pub(super) fn read(dir: &Path, named: Option<&Path>) -> Result<EncryptionKeys, KeyError> {
+        let (default, keys) = (dir.join(DEFAULT_FILE), EncryptionKeys::default());
+        for file in [default.as_path()].into_iter().chain(named) {
+            key_file::read(file)?.iter().rev().for_each(|secret| keys.push(secret));
+        }
+        Ok(keys)
+    }
+
+    pub fn files(&self) -> &KeyFiles {
+        &self.files
     }
 
     /// Returns the keys for the replica.
@@ -142,11 +159,13 @@ impl DiskKeys {
         Ok(true)
     }
 
+    /// The cluster's keys are the last files that may need them.
     fn erase_earlier_keys(&self) -> Result<(), KeyError> {
         let secrets = key_file::read(&self.file)?;
         if self.keys.current().is_some() && !secrets.iter().any(|secret| self.is_current(secret)) {
             return Err(KeyError::Gone(self.file.clone()));
         }
+        self.files.rewrite().map_err(io_error(&self.dir))?;
         if !secrets.first().is_some_and(|first| self.is_current(first)) {
             return Ok(());
         }

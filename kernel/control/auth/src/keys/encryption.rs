@@ -2,10 +2,10 @@
 //!
 //! The request is `status.encryption.retire` of a Member, and names the key that must go. So it waits for a server that is down,
 //! and a server that has crashed knows whether it has made a new key already. The server removes the field when it is done.
-use crate::keys::disk::DiskKeys;
+use crate::keys::{ENCRYPTED_LEVEL, disk::DiskKeys};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Selection, Write};
 use sampan_replica::{ReplicaHandle, peers};
-use sampan_state::features::{self, Feature};
+use sampan_state::features;
 use sampan_tasks::backoff::Backoff;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -52,7 +52,6 @@ fn write(member: Key, status: &Value) -> Write {
 pub async fn request(replica: &ReplicaHandle, rotate: bool) -> Result<(), ApiError> {
     replica.barrier().await?;
     let state = replica.snapshot();
-    features::require(&state, Feature::Keys)?;
     let ask = |(key, member): (Key, Arc<Object>)| {
         let status = Status::of(&member);
         let pending = status.retire.filter(|_| status.problem.is_none());
@@ -86,7 +85,8 @@ impl Encryption {
         };
         let before = Status::of(&member);
         let (disk, retire) = (self.disk.clone().lock_owned().await, before.retire.clone());
-        let status = sampan_tasks::spawn_blocking(move || advance(&disk, retire)).await;
+        let level = features::in_force(&self.replica.snapshot());
+        let status = sampan_tasks::spawn_blocking(move || advance(&disk, retire, level)).await;
         let mut status = status.map_err(|error| ApiError::internal(error.to_string()))?;
         if status.rewriting {
             // Without a leader no entry is appended, and checkpoints would be written in vain.
@@ -97,7 +97,7 @@ impl Encryption {
                 .stuck
                 .or(replica.has_checkpoint_failed.then(|| NO_CHECKPOINT.to_owned()));
         }
-        if status != before && features::enabled(&self.replica.snapshot(), Feature::Keys) {
+        if status != before {
             let report = write(key, &json!(status)).expecting(member.metadata.resource_version);
             self.replica.commit_one(report.into()).await?;
             if let Some(problem) = &status.problem {
@@ -146,7 +146,11 @@ impl Encryption {
 }
 
 /// Does the part of a step that needs the disk.
-fn advance(disk: &DiskKeys, retire: Option<String>) -> Status {
+fn advance(disk: &DiskKeys, retire: Option<String>, level: u32) -> Status {
+    if level >= ENCRYPTED_LEVEL {
+        disk.files().begin_encryption();
+    }
+
     let key = || Some(disk.in_use().current().map_or(NO_KEY.to_owned(), |id| id.to_string()));
     let begun = if retire == key() { disk.begin_new_key() } else { Ok(()) };
     let completed = begun.and_then(|()| disk.complete(retire.is_some()));

@@ -3,7 +3,10 @@
 //! The Cluster object lists their digests, and each Member those that its server holds. A holder pushes a key to the recorded
 //! address of each member that lacks it. No call asks for one: a removed server knows the authority's key, and could ask under
 //! any name.
-use crate::keys::error::{KeyError, io_error};
+use crate::keys::{
+    KeyFiles,
+    error::{KeyError, io_error},
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use sampan_api::{
@@ -15,25 +18,14 @@ use sampan_replica::{
     ReplicaHandle,
     peers::{self, Peer, Peers},
 };
-use sampan_state::{
-    Snapshot, digest_of,
-    features::{self, Feature},
-};
-use sampan_tls::files::{read_small, write_private};
+use sampan_state::{Snapshot, digest_of, features};
 use serde_json::{Value, json};
-use std::{
-    collections::BTreeMap,
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio_util::sync::CancellationToken;
 
 /// The file in a server's directory: a JSON object with the keys in base64, by their ids.
 pub const FILE: &str = "keys.json";
-const MAX_FILE: u64 = 16 << 20;
 
 const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -48,13 +40,13 @@ pub struct SharedKeys {
     /// The errors of the last push of keys, by the id of the server.
     pub(crate) push_errors: parking_lot::Mutex<BTreeMap<u64, String>>,
     /// The server's directory. It stays locked until a new key is listed, since unlisted keys are erased.
-    dir: Arc<Mutex<PathBuf>>,
+    dir: Arc<Mutex<KeyFiles>>,
 }
 
 /// Replaces the shared keys in a server's directory.
-pub fn store(dir: &Path, keys: &[Bytes]) -> io::Result<()> {
+pub fn store(files: &KeyFiles, keys: &[Bytes]) -> io::Result<()> {
     let by_id = BTreeMap::from_iter(keys.iter().map(|key| (digest_of(key), STANDARD.encode(key))));
-    write_private(&dir.join(FILE), &serde_json::to_vec(&by_id)?)
+    files.write(FILE, &serde_json::to_string(&by_id)?)
 }
 
 fn parse(text: &str) -> Option<ById> {
@@ -96,9 +88,9 @@ pub fn lacking(state: &Snapshot, id: &str) -> Vec<Peer> {
 
 impl SharedKeys {
     /// Reads the keys in a server's directory, if it has any.
-    pub fn open(dir: &Path, replica: ReplicaHandle) -> Result<Self, KeyError> {
-        let path = dir.join(FILE);
-        let held = match read_small(&path, MAX_FILE) {
+    pub fn open(files: &KeyFiles, replica: ReplicaHandle) -> Result<Self, KeyError> {
+        let path = files.dir().join(FILE);
+        let held = match files.read(FILE) {
             Ok(text) => parse(text.as_deref().unwrap_or("{}")),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
             Err(error) => return Err(io_error(&path)(error)),
@@ -108,7 +100,7 @@ impl SharedKeys {
             held: watch::Sender::new(held.ok_or(KeyError::SharedDamaged(path))?),
             changes: watch::Sender::new(()),
             push_errors: Default::default(),
-            dir: Arc::new(Mutex::new(dir.to_owned())),
+            dir: Arc::new(Mutex::new(files.clone())),
         })
     }
 
@@ -128,7 +120,6 @@ impl SharedKeys {
 
     /// Stores a key, lists it for the other servers, and returns its id. [`lacking`] tells when they have it.
     pub async fn add(&self, purpose: &str, secret: &[u8]) -> Result<String, ApiError> {
-        features::require(&self.replica.snapshot(), Feature::Keys)?;
         let dir = self.dir.clone().lock_owned().await;
         let (id, mut keys) = (digest_of(secret), self.held.borrow().clone());
         keys.insert(id.clone(), Bytes::copy_from_slice(secret));
@@ -161,13 +152,14 @@ impl SharedKeys {
     }
 
     /// The thread takes the lock with it, so a cancelled call leaves no second writer of the file.
-    async fn replace(&self, dir: OwnedMutexGuard<PathBuf>, keys: ById) -> Result<OwnedMutexGuard<PathBuf>, ApiError> {
+    async fn replace(&self, dir: OwnedMutexGuard<KeyFiles>, keys: ById) -> Result<OwnedMutexGuard<KeyFiles>, ApiError> {
         if *self.held.borrow() == keys {
             return Ok(dir);
         }
         let (held, changes) = (self.held.clone(), self.changes.clone());
         let write = move || {
-            let failed = |error| ApiError::unavailable(format!("cannot write {}: {error}", dir.join(FILE).display()));
+            let path = dir.dir().join(FILE);
+            let failed = |error| ApiError::unavailable(format!("cannot write {}: {error}", path.display()));
             store(&dir, &Vec::from_iter(keys.values().cloned())).map_err(failed)?;
             held.send_replace(keys);
             changes.send_replace(());

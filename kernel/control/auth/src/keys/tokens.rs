@@ -11,10 +11,7 @@ use sampan_api::{
     time::Timestamp,
 };
 use sampan_replica::{clock, peers};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, features};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
@@ -103,7 +100,7 @@ pub async fn ensure(shared: &SharedKeys, is_new: bool) -> Result<(), ApiError> {
     if is_lost {
         tracing::warn!("the key of tokens is not on this server: it creates another, and refuses earlier tokens");
     }
-    if is_lost || is_new && features::enabled(&state, Feature::Keys) {
+    if is_lost || is_new {
         rotate(shared, None, 0).await?;
     }
     Ok(())

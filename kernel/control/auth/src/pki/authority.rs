@@ -13,6 +13,7 @@ use super::{
     signer::{Signer, io_error, new_key, set_validity, since_epoch},
     signers::{Signers, Step},
 };
+use crate::keys::KeyFiles;
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, CustomExtension, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType, SigningKey, SubjectPublicKeyInfo,
@@ -39,6 +40,7 @@ const REQUEST_BACKDATED: Duration = Duration::from_secs(5 * 60);
 pub struct Authority {
     signers: watch::Sender<Signers>,
     lifetimes: Lifetimes,
+    files: KeyFiles,
     pub generation: Generation,
 }
 
@@ -69,13 +71,21 @@ impl Authority {
         self.signers().current.certificate.clone()
     }
 
-    /// Opens the authority in a directory, or creates it there.
+    /// As [`Authority::open_in`], for a directory that has its own encryption key, or none.
+    ///
+    /// # Errors
+    /// As [`Authority::open_in`].
+    pub fn open(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
+        Self::open_in(&KeyFiles::open(dir, None).map_err(io_error(dir))?, cluster)
+    }
+
+    /// Opens the authority in a server's directory, or creates it there.
     ///
     /// # Errors
     /// I/O, or files that are damaged or do not match.
-    pub fn open(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
-        let authority = Self::of(Signers::open(dir, cluster)?);
-        authority.generation.raise(Generation::read(dir));
+    pub fn open_in(files: &KeyFiles, cluster: &str) -> Result<Self, PkiError> {
+        let authority = Self::of(Signers::open(files, cluster)?, files.clone());
+        authority.generation.raise(Generation::read(files.dir()));
         Ok(authority)
     }
 
@@ -84,15 +94,21 @@ impl Authority {
     /// # Errors
     /// If this machine provides no randomness.
     pub fn make(cluster: &str) -> Result<Self, PkiError> {
-        Ok(Self::of(Signer::make(cluster)?.into()))
+        Ok(Self::of(Signer::make(cluster)?.into(), KeyFiles::default()))
     }
 
-    fn of(signers: Signers) -> Self {
+    fn of(signers: Signers, files: KeyFiles) -> Self {
         Authority {
             signers: watch::Sender::new(signers),
             lifetimes: Lifetimes::default(),
+            files,
             generation: Generation::default(),
         }
+    }
+
+    /// The files of this authority, and of the keys that the servers share.
+    pub fn files(&self) -> &KeyFiles {
+        &self.files
     }
 
     pub(crate) fn signers(&self) -> Signers {
@@ -289,8 +305,11 @@ impl Authority {
         let (cert_path, key_path) = (dir.join("ca.crt"), dir.join("ca.key"));
         let signer = Signer::load(ca_pem.to_owned(), key_pem, &cert_path, &key_path)?;
         private_dir(dir).map_err(io_error(dir))?;
-        signer.store(dir)?;
-        Ok(Self::of(signer.into()))
+
+        // The server has no encryption key before its first start.
+        let files = KeyFiles::new(dir, Default::default());
+        signer.store(&files)?;
+        Ok(Self::of(signer.into(), files))
     }
 
     fn client(&self, user: &str, group: &str) -> LeafUsage {

@@ -11,8 +11,9 @@ pub enum PkiError {
     #[error("{} exists, but {} does not: restore it, or move the first away as well to create a new authority (all \
              contexts and nodes must then be created anew)", present.display(), missing.display())]
     Half { present: PathBuf, missing: PathBuf },
-    #[error("{} cannot be used ({reason}): copy it from another server or a backup. On the only server, moving it and \
-             its pair away creates a new authority (all contexts and nodes must then be created anew)", path.display())]
+    #[error("{} cannot be used ({reason}): put back a copy (other servers have the same ca.crt), join again with \
+             --rejoin, or restore a snapshot. On the only server, moving it and its pair away creates a new authority (all \
+             contexts and nodes must then be created anew)", path.display())]
     Damaged { path: PathBuf, reason: String },
     #[error("this machine's clock says {now:.0}, but {} is valid only from {from} on: set the clock", path.display())]
     ClockBehind {

@@ -1,5 +1,6 @@
 //! One authority's key and certificate: their creation, their checks, and the files `ca.key` and `ca.crt`.
 use super::{PkiError, damage::is_damaged};
+use crate::keys::KeyFiles;
 use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData,
@@ -17,8 +18,8 @@ use std::{
 };
 use x509_parser::{parse_x509_certificate, pem::parse_x509_pem, prelude::FromDer};
 
-/// Size limit of key and certificate files.
-pub const MAX_FILE: u64 = 64 << 10;
+/// Size limit of a certificate's file.
+const MAX_FILE: u64 = 64 << 10;
 
 pub struct Signer {
     pub issuer: Issuer<'static, rcgen::KeyPair>,
@@ -28,11 +29,12 @@ pub struct Signer {
 
 impl Signer {
     /// Reads the files in a directory, or creates them.
-    pub fn open(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
+    pub fn open(files: &KeyFiles, cluster: &str) -> Result<Self, PkiError> {
+        let dir = files.dir();
         private_dir(dir).map_err(io_error(dir))?;
         let (cert_path, key_path) = (dir.join("ca.crt"), dir.join("ca.key"));
         let cert = read_small(&cert_path, MAX_FILE).map_err(io_error(&cert_path))?;
-        let key = read_small(&key_path, MAX_FILE).map_err(io_error(&key_path))?;
+        let key = read_key(files, "ca.key")?;
         match (cert, key) {
             (Some(cert), Some(key)) => Self::load(cert, &key, &cert_path, &key_path),
             (Some(_), None) => Err(PkiError::Half {
@@ -42,7 +44,7 @@ impl Signer {
             // The key is written first, so a key alone has signed nothing yet.
             (None, _) => {
                 let authority = Self::make(cluster)?;
-                authority.store(dir)?;
+                authority.store(files)?;
                 Ok(authority)
             }
         }
@@ -105,17 +107,27 @@ impl Signer {
         })
     }
 
-    pub fn store(&self, dir: &Path) -> Result<(), PkiError> {
-        for (name, text) in [("ca.key", &self.key_pem()), ("ca.crt", &self.pem)] {
-            let path = dir.join(name);
-            write_private(&path, text.as_bytes()).map_err(io_error(&path))?;
-        }
-        Ok(())
+    pub fn store(&self, files: &KeyFiles) -> Result<(), PkiError> {
+        let [key, certificate] = ["ca.key", "ca.crt"].map(|name| files.dir().join(name));
+        files.write("ca.key", &self.key_pem()).map_err(io_error(&key))?;
+        write_private(&certificate, self.pem.as_bytes()).map_err(io_error(&certificate))
     }
 
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
+}
+
+/// Reads a file with the key of an authority.
+pub fn read_key(files: &KeyFiles, name: &str) -> Result<Option<String>, PkiError> {
+    let path = files.dir().join(name);
+    files.read(name).map_err(|source| match source.kind() {
+        std::io::ErrorKind::InvalidData => PkiError::Damaged {
+            path,
+            reason: source.to_string(),
+        },
+        _ => PkiError::Io { path, source },
+    })
 }
 
 fn params(cluster: &str) -> CertificateParams {

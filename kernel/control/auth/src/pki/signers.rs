@@ -3,11 +3,11 @@
 //! Keeps the invariant C10 of `docs/internals/security.md`.
 use super::{
     PkiError,
-    signer::{MAX_FILE, Signer, io_error},
+    signer::{Signer, io_error, read_key},
 };
-use sampan_tls::files::{read_small, write_private};
+use crate::keys::KeyFiles;
 use serde::{Deserialize, Serialize};
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 /// Exists during a rotation, and then counts in place of `ca.crt` and `ca.key`, which cannot be replaced together.
 const ROTATION_FILE: &str = "authority.json";
@@ -53,10 +53,10 @@ impl From<Signer> for Signers {
 
 impl Signers {
     /// Reads the files, or creates those of a new cluster.
-    pub fn open(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
-        let path = dir.join(ROTATION_FILE);
-        let Some(text) = read_small(&path, MAX_FILE).map_err(io_error(&path))? else {
-            return Signer::open(dir, cluster).map(Signers::from);
+    pub fn open(files: &KeyFiles, cluster: &str) -> Result<Self, PkiError> {
+        let path = files.dir().join(ROTATION_FILE);
+        let Some(text) = read_key(files, ROTATION_FILE)? else {
+            return Signer::open(files, cluster).map(Signers::from);
         };
         let stored: Stored = serde_json::from_str(&text).map_err(|error| PkiError::Damaged {
             path: path.clone(),
@@ -81,15 +81,15 @@ impl Signers {
     }
 
     /// Stores a step of the rotation to `next`, and returns the result.
-    pub fn take_step(&self, dir: &Path, next: Arc<Signer>, step: Step) -> Result<Self, PkiError> {
-        let path = dir.join(ROTATION_FILE);
+    pub fn take_step(&self, files: &KeyFiles, next: Arc<Signer>, step: Step) -> Result<Self, PkiError> {
+        let path = files.dir().join(ROTATION_FILE);
         let texts = |signer: &Signer| (signer.pem.clone(), signer.key_pem());
         let stored = Stored {
             step: step.min(Step::Switching),
             current: texts(&self.current),
             next: texts(&next),
         };
-        let write = || write_private(&path, &serde_json::to_vec(&stored)?);
+        let write = || files.write(ROTATION_FILE, &serde_json::to_string(&stored)?);
         write().map_err(io_error(&path))?;
         if step < Step::Retiring {
             return Ok(Signers {
@@ -97,8 +97,8 @@ impl Signers {
                 next: Some((next, step)),
             });
         }
-        next.store(dir)?;
-        sampan_atomic_file::remove(&path).map_err(io_error(&path))?;
+        next.store(files)?;
+        files.remove(ROTATION_FILE).map_err(io_error(&path))?;
         Ok(Signers {
             current: next,
             next: None,

@@ -2,20 +2,22 @@
 //!
 //! Keeps the invariant C8 of `docs/internals/security.md`.
 mod enforcement;
+mod restored;
 mod service;
 mod waking;
 
 pub use enforcement::{check, enforce, update_generation};
+pub use restored::{keep_for_first_start, read_stored, take_over_at_start};
 pub use service::TrustService;
 pub use waking::Awake;
 
 use crate::pki::{NODE_PREFIX, SERVER_PREFIX};
-use sampan_api::{ApiError, Key, Object, Operation, Selection, Write, defaults::Setting, kinds, time::Timestamp};
+use sampan_api::{ApiError, Key, Object, Operation, Selection, Write, kinds, time::Timestamp};
 use sampan_replica::{
     clock::now_millis,
     peers::{self, Peer},
 };
-use sampan_state::{Snapshot, features};
+use sampan_state::Snapshot;
 use sampan_tls::{Certificate, Lifetimes, Revocation, lifetimes::BACKDATED};
 use serde::{Deserialize, Serialize};
 
@@ -48,13 +50,12 @@ pub fn is_revoked(state: &Snapshot, certificate: &Certificate) -> bool {
     stored(state).iter().any(covers)
 }
 
-/// Returns the generation of new certificates. It is 0 while a server may be too old to keep a lineage in a renewal.
+/// Returns the generation of new certificates.
 fn generation(state: &Snapshot) -> u64 {
-    let first = u64::from(features::admits(state, RESOURCE).is_ok());
     stored(state)
         .iter()
         .map(|(_, spec)| spec.revoked.generation)
-        .fold(first, u64::max)
+        .fold(1, u64::max)
 }
 
 /// Returns the revocation of all certificates that a user has got so far. `issued` is the generation of this server's.
@@ -68,6 +69,15 @@ fn of_user(user: String, state: &Snapshot, issued: u64) -> Revocation {
 }
 
 fn creation(revoked: Revocation, reason: &str, member: Option<u64>) -> Result<Write, ApiError> {
+    creation_as(
+        &format!("{:012x}", rand::random::<u64>() >> 16),
+        revoked,
+        reason,
+        member,
+    )
+}
+
+fn creation_as(name: &str, revoked: Revocation, reason: &str, member: Option<u64>) -> Result<Write, ApiError> {
     let lifetimes = Lifetimes::default();
     let life = match &revoked.user {
         user if user.starts_with(NODE_PREFIX) => lifetimes.node,
@@ -83,9 +93,8 @@ fn creation(revoked: Revocation, reason: &str, member: Option<u64>) -> Result<Wr
         expiration_timestamp: Some(Timestamp::from_millis(end)),
     };
     let kind = kinds::of_resource(RESOURCE).ok_or_else(|| ApiError::internal("the kind Revocation is unknown"))?;
-    let name = format!("{:012x}", rand::random::<u64>() >> 16);
-    let object = Object::new(kind, "", &name).with_field("spec", &spec);
-    Ok(Write::new(Key::new(RESOURCE, "", &name), Operation::Create(object)))
+    let object = Object::new(kind, "", name).with_field("spec", &spec);
+    Ok(Write::new(Key::new(RESOURCE, "", name), Operation::Create(object)))
 }
 
 /// Returns whether the deletion of an object revokes certificates.
@@ -115,7 +124,7 @@ pub fn for_deletions(writes: &[Write], state: &Snapshot, issued: u64) -> Result<
     for key in &deleted {
         let (name, object) = (&*key.name, state.get(key));
         let is_repeated = object.is_some() && !has_machine(state, &key.resource, name);
-        if is_repeated || features::admits(state, RESOURCE).is_err() {
+        if is_repeated {
             continue;
         }
         let all_of = |prefix: &str| of_user(format!("{prefix}{name}"), state, issued);
@@ -125,41 +134,30 @@ pub fn for_deletions(writes: &[Write], state: &Snapshot, issued: u64) -> Result<
         }
         let stays =
             |resource: &str| has_machine(state, resource, name) && !deleted.contains(&&Key::new(resource, "", name));
-        let may_return = key.resource == "nodes" && features::defaults(state).keeps(Setting::NodeRevocation);
-        if !stays("nodes") && !stays(peers::RESOURCE) && !may_return {
+        if !stays("nodes") && !stays(peers::RESOURCE) {
             revocations.push(creation(all_of(NODE_PREFIX), "the node was deleted", None)?);
         }
     }
     Ok(revocations)
 }
 
-/// Returns the revocation of the earlier certificates of a node that joins again; none while a server is too old for it.
+/// Returns the revocation of the earlier certificates of a node that joins again.
 ///
 /// # Errors
 /// None that a user could cause.
-pub fn for_rejoin(node: &str, state: &Snapshot, issued: u64) -> Result<Option<Write>, ApiError> {
+pub fn for_rejoin(node: &str, state: &Snapshot, issued: u64) -> Result<Write, ApiError> {
     let revoked = of_user(format!("{NODE_PREFIX}{node}"), state, issued);
-    let write = creation(revoked, "the node joined again", None)?;
-    Ok(features::admits(state, RESOURCE).is_ok().then_some(write))
+    creation(revoked, "the node joined again", None)
 }
 
 /// Returns the warning for the deletion of a Node that leaves its certificate valid.
 pub fn warning(key: &Key, state: &Snapshot) -> Option<String> {
     let name = &*key.name;
-    let until = if key.resource != "nodes" {
-        return None;
-    } else if features::admits(state, RESOURCE).is_err() {
-        format!("all servers are upgraded, and you run `sampan certificate revoke {NODE_PREFIX}{name}`")
-    } else if has_machine(state, peers::RESOURCE, name) {
-        format!("its server is removed, too (`sampan member remove {name}`)")
-    } else if features::defaults(state).keeps(Setting::NodeRevocation) {
+    (key.resource == "nodes" && has_machine(state, peers::RESOURCE, name)).then(|| {
         format!(
-            "you run `sampan certificate revoke {NODE_PREFIX}{name}`, since the cluster keeps the default node-revocation of 0.3"
+            "the certificate of node \"{name}\" stays valid until its server is removed, too (`sampan member remove {name}`)"
         )
-    } else {
-        return None;
-    };
-    Some(format!("the certificate of node \"{name}\" stays valid until {until}"))
+    })
 }
 
 /// Returns the revocations that no certificate can match after a time, in milliseconds since the Unix epoch.

@@ -1,5 +1,5 @@
 //! The gRPC service `Trust`: issues and revokes the certificates of users, and tells agents what the server trusts.
-use super::{RESOURCE, creation, has_machine, of_user, stored, update_generation};
+use super::{creation, has_machine, of_user, restored, stored, update_generation};
 use crate::{
     authentication::caller,
     authorization::check_admin,
@@ -9,13 +9,12 @@ use crate::{
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
-    defaults::Setting,
     rpc::{self, revoke_request::Target},
 };
 use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::{Snapshot, features};
-use sampan_tls::{Certificate, Credentials, Proxies, Revocation};
-use std::sync::Arc;
+use sampan_tls::{Certificate, Credentials, Revocation, Revocations};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, codegen::BoxStream};
@@ -24,8 +23,13 @@ use tonic::{Request, Response, Status, codegen::BoxStream};
 const MAX_TEXT: usize = 320;
 const MAX_CSR: usize = 16 << 10;
 
+/// Time for committed revocations to come into force on this server.
+const ENFORCE_TIMEOUT: Duration = Duration::from_secs(5);
+
 #[derive(Clone)]
 pub struct TrustService {
+    /// The cluster's id, which a restore changes.
+    pub cluster: String,
     pub replica: ReplicaHandle,
     pub authority: Arc<Authority>,
     pub credentials: Arc<Credentials>,
@@ -44,7 +48,6 @@ impl TrustService {
             loop {
                 let state = self.replica.snapshot();
                 let (key, defaults) = (signing_id(&state), features::defaults(&state));
-                Proxies::set_only_for_images(defaults.keeps(Setting::ProxyVariables));
                 let next = Some((key, defaults));
                 if known != next {
                     known = next;
@@ -61,7 +64,6 @@ impl TrustService {
         check_admin(who, what)?;
         self.replica.barrier().await?;
         let state = self.replica.snapshot();
-        features::admits(&state, RESOURCE)?;
         if stored(&state).iter().any(|(_, spec)| locks_out(&spec.revoked, who)) {
             return Err(ApiError::revoked("ask an administrator for a new one"));
         }
@@ -134,24 +136,33 @@ impl TrustService {
         Ok(Revocation::of_lineage(&certificate.user, certificate.lineage))
     }
 
+    /// Takes over the revocations that a node has from before a restore. They are in force when this returns, so the node's first
+    /// update has them.
+    async fn take_over(&self, signed: &str) -> Result<(), ApiError> {
+        let Some(earlier) = restored::of_earlier_cluster(&self.authority, &self.cluster, signed) else {
+            return Ok(());
+        };
+        restored::take_over(&self.replica, &earlier).await?;
+
+        let has_all = |now: &Revocations| earlier.iter().all(|one| now.all().binary_search(one).is_ok());
+        let mut in_force = self.credentials.revocations();
+        let waited = tokio::time::timeout(ENFORCE_TIMEOUT, in_force.wait_for(|now| has_all(now))).await;
+        let late = |_| ApiError::unavailable("the revocations from before the restore are not in force yet");
+        waited.map(drop).map_err(late)
+    }
+
     fn update(&self) -> rpc::TrustUpdate {
         let message = |one: &Revocation| rpc::RevokedCertificates {
             user: one.user.clone(),
             generation: one.generation,
             lineage: one.lineage.clone(),
         };
-        let revocations = self
-            .credentials
-            .revocations()
-            .borrow()
-            .all()
-            .iter()
-            .map(message)
-            .collect();
+        let in_force = self.credentials.revocations().borrow().clone();
         let state = self.replica.snapshot();
         rpc::TrustUpdate {
             ca_pem: self.credentials.authority_pem(),
-            revocations,
+            revocations: in_force.all().iter().map(message).collect(),
+            signed_revocations: restored::sign(&self.authority, &self.cluster, in_force.all()),
             token_key: signing_id(&state),
             kept_defaults: Some(rpc::KeptDefaults {
                 names: features::defaults(&state).names(),
@@ -212,6 +223,8 @@ impl rpc::trust_server::Trust for TrustService {
         }
         // A server that is behind must not make an agent forget revocations.
         self.replica.barrier().await?;
+        self.take_over(&request.get_ref().signed_revocations).await?;
+
         let sources = (
             self.clone(),
             self.credentials.revocations(),

@@ -19,10 +19,7 @@ use sampan_api::{
     time::Timestamp,
 };
 use sampan_replica::{ReplicaHandle, clock::now_millis, peers};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use sampan_tls::Certificate;
 use std::time::Duration;
 
@@ -119,7 +116,6 @@ impl Rotator<'_> {
         loop {
             self.replica.barrier().await?;
             let state = self.replica.snapshot();
-            features::require(&state, Feature::Keys)?;
             match Record::of(&state, self.authority) {
                 Some(last) if last.step == Step::Done && self.request.begin => self.begin(Some(last)).await?,
                 // The key's only holder is gone. Nothing trusts that key yet.

@@ -9,11 +9,7 @@ use crate::{
 use sampan_replica::ReplicaHandle;
 use sampan_state::features;
 use sampan_tls::{Credentials, CredentialsError, RenewalError, Renewer};
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -40,8 +36,6 @@ pub struct Follower {
     pub replica: ReplicaHandle,
     pub keys: Arc<SharedKeys>,
     pub authority: Arc<Authority>,
-    /// The directory of the authority's files.
-    pub dir: PathBuf,
     pub credentials: Arc<Credentials>,
     pub renewer: Renewer,
 }
@@ -67,8 +61,8 @@ impl Follower {
 
     async fn follow(&self, record: Record) -> Result<(), FollowError> {
         self.credentials.set_cross_signed(&record.cross_signed)?;
-        let (authority, dir, key) = (self.authority.clone(), self.dir.clone(), self.keys.get(&record.key));
-        sampan_tasks::spawn_blocking(move || take_step(&authority, &dir, &record, key.as_deref())).await??;
+        let (authority, key) = (self.authority.clone(), self.keys.get(&record.key));
+        sampan_tasks::spawn_blocking(move || take_step(&authority, &record, key.as_deref())).await??;
         let signers = self.authority.signers();
         let issuer = signers.at(Step::Switching);
         if !self.credentials.certificate().is_issued_by(&issuer.certificate) {
@@ -83,12 +77,7 @@ impl Follower {
 }
 
 /// Stores the record's step, and then uses it. It never goes back: after a start the state may be older than the files.
-pub(super) fn take_step(
-    authority: &Authority,
-    dir: &Path,
-    record: &Record,
-    key: Option<&[u8]>,
-) -> Result<(), FollowError> {
+pub(super) fn take_step(authority: &Authority, record: &Record, key: Option<&[u8]>) -> Result<(), FollowError> {
     let signers = authority.signers();
     if record.step == Step::Sharing || signers.current.certificate.fingerprint != record.replaces {
         return Ok(());
@@ -98,11 +87,11 @@ pub(super) fn take_step(
         Some((next, _)) => next.clone(),
         None => {
             let key = String::from_utf8_lossy(key.ok_or(FollowError::NoKey)?);
-            let source = dir.join(crate::keys::SHARED_KEYS_FILE);
+            let source = authority.files().dir().join(crate::keys::SHARED_KEYS_FILE);
             Arc::new(Signer::load(record.certificate.clone(), &key, &source, &source)?)
         }
     };
-    authority.set_signers(signers.take_step(dir, next, record.step)?);
+    authority.set_signers(signers.take_step(authority.files(), next, record.step)?);
     tracing::info!(step = ?record.step, "the rotation of the authority has advanced");
     Ok(())
 }

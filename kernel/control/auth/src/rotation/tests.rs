@@ -20,7 +20,7 @@ fn a_server_starts_at_the_last_step_that_it_has_stored() {
     let open = || Authority::open(dir, "lab").unwrap();
     let (record, key) = Record::new(&open().signers().current, "lab", None).unwrap();
     let new = Certificate::of_pem(&record.certificate).unwrap();
-    let take = |step| take_step(&open(), dir, &Record { step, ..record.clone() }, Some(key.as_bytes()));
+    let take = |step| take_step(&open(), &Record { step, ..record.clone() }, Some(key.as_bytes()));
     // The number of trusted authorities, and whether the new one issues for nodes and for servers.
     let started = || {
         let authority = open();

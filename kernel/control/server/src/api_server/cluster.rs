@@ -14,6 +14,7 @@ use tonic::{Request, Response};
 /// Implementation of the service `Cluster`.
 pub struct Cluster {
     pub replica: ReplicaHandle,
+    pub key_files: sampan_auth::keys::KeyFiles,
     pub status: Arc<ServerStatus>,
     pub accounts: Arc<AccountTokens>,
     pub precompiled: Precompiled,
@@ -87,10 +88,14 @@ impl rpc::cluster_server::Cluster for Cluster {
         let (header, store) = self.replica.state().await?;
         let mut keys = Vec::new();
         if request.get_ref().with_keys {
-            let read = ClusterKeys::read(&self.status.data);
+            let read = ClusterKeys::read(self.key_files.dir(), |name| self.key_files.read(name));
             keys = read.map_err(|error| ApiError::internal(error.to_string()))?.encode();
             tracing::warn!(user = who.user, "a user takes a snapshot with the cluster's keys");
         }
-        Ok(Response::new(snapshot::stream(header, store, keys.into())))
+        let recipients = match &self.status.snapshots {
+            Some(snapshots) => snapshots.recipients().await,
+            None => Vec::new(),
+        };
+        Ok(Response::new(snapshot::stream(header, store, keys.into(), recipients)))
     }
 }

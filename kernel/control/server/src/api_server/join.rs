@@ -193,7 +193,7 @@ impl Membership {
             Operation::MergeStatus(json!({"status": {}})),
         );
         let mut writes = vec![unchanged.expecting(node.metadata.resource_version)];
-        writes.extend(revocation::for_rejoin(name, state, self.authority.generation.get())?);
+        writes.push(revocation::for_rejoin(name, state, self.authority.generation.get())?);
         let welcome = rpc::JoinResponse {
             pod_cidr: range.to_string(),
             keeps_node: true,

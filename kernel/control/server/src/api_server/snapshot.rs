@@ -7,7 +7,7 @@ use sampan_replica::state_chunks;
 use sampan_state::{Header, Store};
 
 /// Streams the bytes of a checkpoint.
-pub fn stream(header: Header, store: Store, keys: Bytes) -> ResponseStream<SnapshotPiece> {
+pub fn stream(header: Header, store: Store, keys: Bytes, recipients: Vec<String>) -> ResponseStream<SnapshotPiece> {
     let (cluster, revision) = (header.cluster.clone(), header.revision);
     let chunks = state_chunks(header, store).enumerate();
     Box::pin(chunks.map(move |(number, data)| {
@@ -19,6 +19,7 @@ pub fn stream(header: Header, store: Store, keys: Bytes) -> ResponseStream<Snaps
             chunk.cluster.clone_from(&cluster);
             chunk.revision = revision;
             chunk.keys = keys.clone();
+            chunk.recipients.clone_from(&recipients);
         }
         Ok(chunk)
     }))

@@ -4,5 +4,5 @@ pub mod schedule;
 #[cfg(test)]
 mod tests;
 
-pub use restore::{Names, Restore, names, new_cluster};
+pub use restore::{Names, REVOCATIONS_FILE, Restore, names, new_cluster};
 pub use sampan_snapshot_file::*;

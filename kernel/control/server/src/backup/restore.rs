@@ -6,15 +6,20 @@
 //! Keeps the invariant S18 of `docs/internals/backup.md`.
 use sampan_api::kinds::JOIN_TOKENS;
 use sampan_atomic_file::ignoring;
+use sampan_auth::revocation;
 use sampan_replica::{CHECKPOINTS, ReplicaConfig, clock, peers, write_encoded_checkpoint};
 use sampan_snapshot_file::{
-    SnapshotFile,
+    KEY_FILE, SnapshotFile,
     error::{BackupError, invalid, io_error},
 };
 use sampan_state::{eraftpb::ConfState, features, genesis, skip_used_revisions};
-use sampan_tls::files::{private_dir, read_small, write_private};
+use sampan_tls::{
+    Revocation,
+    files::{private_dir, read_small, write_private},
+};
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -24,6 +29,9 @@ pub(super) const ASIDE: &str = ".restoring";
 
 /// The server's directory in a data directory.
 pub(super) const SERVER: &str = "server";
+
+/// The file with the last known revocations, in a server's data directory and in a node's own directory.
+pub const REVOCATIONS_FILE: &str = "revocations.json";
 
 const NAMES: &str = "names.json";
 const MAX_NAMES: u64 = 64 << 10;
@@ -52,6 +60,8 @@ pub struct Restore {
     /// Id of the new cluster, and its name.
     pub cluster: String,
     pub cluster_name: String,
+    /// The revocations that this machine has stored. They stay in force.
+    pub revocations: Vec<Revocation>,
     data: PathBuf,
 }
 
@@ -73,6 +83,12 @@ impl Restore {
         let restore = Restore {
             cluster: new_cluster(cluster_name),
             cluster_name: cluster_name.clone(),
+            // A new authority accepts no earlier certificate anyway.
+            revocations: if file.keys.is_some() {
+                stored_revocations(data)?
+            } else {
+                Vec::new()
+            },
             data: data.to_owned(),
         };
         restore.write(file, &names).map_err(io_error(data))?;
@@ -104,6 +120,7 @@ impl Restore {
         write_encoded_checkpoint(&checkpoints, header.index, chunks, disk_keys.in_use())?;
         if let Some(keys) = &file.keys {
             keys.write(&server)?;
+            revocation::keep_for_first_start(&server, &self.revocations)?;
         }
         write_private(&server.join(NAMES), &serde_json::to_vec_pretty(names)?)?;
         write_private(&server.join("cluster"), self.cluster.as_bytes())
@@ -122,7 +139,20 @@ impl Drop for Restore {
     }
 }
 
-/// Checks that the directory is empty. With the keys the machine's pods can run on, so only an earlier membership is in the way.
+/// Returns the revocations that the machine's server and node have stored.
+fn stored_revocations(data: &Path) -> Result<Vec<Revocation>, BackupError> {
+    let mut all = BTreeSet::new();
+    for path in [data.to_owned(), data.join("node")].map(|dir| dir.join(REVOCATIONS_FILE)) {
+        let unreadable = |error| {
+            let step = "remove it, and repeat the revocations that are newer than the snapshot";
+            invalid(&path, format!("it cannot be read ({error}): {step}"))
+        };
+        all.extend(revocation::read_stored(&path).map_err(unreadable)?);
+    }
+    Ok(Vec::from_iter(all))
+}
+
+/// Checks that the directory is empty, but for backups. With the keys the machine's pods can run on, so only an earlier membership is in the way.
 fn check_free(data: &Path, has_keys: bool) -> Result<(), BackupError> {
     let entries = match fs::read_dir(data) {
         Ok(entries) => entries,
@@ -136,7 +166,7 @@ fn check_free(data: &Path, has_keys: bool) -> Result<(), BackupError> {
             .to_string_lossy()
             .into_owned();
         let may_stay = match found.as_str() {
-            ASIDE => true,
+            ASIDE | KEY_FILE | REVOCATIONS_FILE | super::schedule::DIRECTORY => true,
             SERVER => fs::read_dir(data.join(SERVER)).is_ok_and(|mut files| files.next().is_none()),
             "enrolled.json" => false,
             _ => has_keys,

@@ -4,20 +4,21 @@
 //! Keeps the invariant B2 of `docs/internals/backup.md`.
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use parking_lot::Mutex;
-use sampan_api::{defaults::Setting, rpc::ScheduledSnapshots};
-use sampan_auth::rotation;
+use sampan_api::rpc::ScheduledSnapshots;
+use sampan_auth::{keys::KeyFiles, rotation};
 use sampan_metrics::{Exposition, Labels, Value::Gauge};
 use sampan_replica::{ReplicaHandle, peers::LocalMember};
 use sampan_snapshot_file::{
-    BackupError, ClusterKeys, Encoder, Encryption, Target,
-    error::{io_error, read_text},
+    BackupError, ClusterKeys, Encoder, Encryption, Recipient, Target,
+    error::{invalid, io_error, read_text},
     target::{UNFINISHED, blocking},
 };
 use sampan_state::{encode_checkpoint, features};
 use sampan_tls::files::write_private;
 use std::{
     io::Write,
-    path::PathBuf,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -32,6 +33,9 @@ const MAX_SLEEP: Duration = Duration::from_secs(30);
 
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(2);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
+
+/// The default place, in the data directory.
+pub const DIRECTORY: &str = "snapshots";
 
 /// File extension of snapshots in all forms: users' scripts look for it.
 const EXTENSION: &str = "snap";
@@ -48,7 +52,55 @@ pub struct SnapshotSchedule {
     pub every: Duration,
     pub keep: usize,
     pub target: Target,
-    pub encryption: Option<Encryption>,
+    pub recipients: Recipients,
+    /// If true, the snapshots carry the cluster's keys.
+    pub with_keys: bool,
+}
+
+/// The keys that open the snapshots.
+#[derive(Clone, Debug)]
+pub enum Recipients {
+    /// Public keys from the operator.
+    Named(Vec<Recipient>),
+    /// The key in this file, which the server creates.
+    OwnKey(PathBuf),
+}
+
+impl SnapshotSchedule {
+    /// Returns the server's own key file, if that opens the snapshots.
+    pub fn key_file(&self) -> Option<&Path> {
+        match &self.recipients {
+            Recipients::Named(_) => None,
+            Recipients::OwnKey(path) => Some(path),
+        }
+    }
+
+    async fn encryption(&self) -> Result<Encryption, BackupError> {
+        let recipients = match self.recipients.clone() {
+            Recipients::Named(all) => all,
+            Recipients::OwnKey(path) => {
+                let advice = |error| BackupError::NoOwnKey(Box::new(error));
+                vec![blocking(move || Recipient::of_own_key(&path).map_err(advice)).await?]
+            }
+        };
+        Ok(Encryption::new(recipients, self.with_keys))
+    }
+}
+
+/// Returns whether two paths are on one file system.
+fn share_disk(one: &Path, other: &Path) -> bool {
+    let device = |path: &Path| path.metadata().ok().map(|file| file.dev());
+    device(one).is_some_and(|one| Some(one) == device(other))
+}
+
+/// Refuses a snapshot that could take the room that the server needs for its next checkpoint.
+fn check_room(dir: &Path, state_bytes: u64) -> Result<(), BackupError> {
+    let system = rustix::fs::statvfs(dir).map_err(|error| io_error(dir)(error.into()))?;
+    if system.f_bavail * system.f_frsize < state_bytes.saturating_mul(2) {
+        let reason = "the server needs the remaining room on this disk: free some, or choose another --snapshot-dir";
+        return Err(invalid(dir, reason));
+    }
+    Ok(())
 }
 
 /// Returns the first full interval after a time.
@@ -88,12 +140,12 @@ async fn rotation_ended(replica: &ReplicaHandle) {
 pub struct Snapshots {
     schedule: SnapshotSchedule,
     /// The server's directory, with the cluster's keys.
-    data: PathBuf,
+    files: KeyFiles,
     /// The parts of the files' names before and after the time.
     prefix: String,
     suffix: String,
-    /// The files have the names and the form of 0.3, as of the last look at the cluster's defaults.
-    is_plain: AtomicBool,
+    /// The files are on the file system of the state, as of the last look.
+    is_on_own_disk: AtomicBool,
     started: Timestamp,
     last_good: Mutex<Option<Timestamp>>,
     /// Why the last attempt failed; empty if it did not.
@@ -101,7 +153,7 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    pub fn new(schedule: SnapshotSchedule, data: PathBuf, cluster_name: &str, own: &LocalMember) -> Arc<Self> {
+    pub fn new(schedule: SnapshotSchedule, files: KeyFiles, cluster_name: &str, own: &LocalMember) -> Arc<Self> {
         let id = own.cluster.rsplit('-').next().unwrap_or_default();
         // Servers, a drill and clusters of one name share a place, and none may remove the snapshots of another.
         let owner = format!("-{id:.8}-{}", own.name);
@@ -110,12 +162,13 @@ impl Snapshots {
             Target::Directory(_) => (format!("{cluster_name}-"), owner),
             Target::S3(..) => (format!("{cluster_name}{owner}-"), String::new()),
         };
+        let is_on_own_disk = matches!(&schedule.target, Target::Directory(dir) if share_disk(dir, files.dir()));
         Arc::new(Snapshots {
             schedule,
-            data,
+            files,
             prefix,
             suffix,
-            is_plain: AtomicBool::new(false),
+            is_on_own_disk: is_on_own_disk.into(),
             started: Timestamp::now(),
             last_good: Mutex::default(),
             failure: Mutex::default(),
@@ -125,50 +178,45 @@ impl Snapshots {
     /// Takes snapshots until the server closes.
     pub async fn run(self: Arc<Self>, replica: ReplicaHandle, closing: CancellationToken) {
         let every = self.schedule.every;
-        if self.schedule.encryption.is_none() {
-            let place = &self.schedule.target;
-            tracing::warn!(
-                "the snapshots in {place} are not encrypted, and have all Secrets: set --snapshot-recipient"
-            );
-        }
-        self.follow_defaults(&replica);
         let taking = async {
-            // If the list fails, so does the snapshot, which reports it.
-            let newest = self
-                .stored(EXTENSION)
-                .await
-                .unwrap_or_default()
-                .pop()
-                .map(|(time, _)| time);
-            let path = self.data.join(LAST);
-            let last = blocking(move || read_text(&path)).await.unwrap_or_default();
-            let newest = newest.filter(|time| *time <= self.started && last == self.record(*time));
+            let newest = self.newest().await;
             *self.last_good.lock() = newest;
-            if newest.is_none_or(|time| next_due(every, time) <= self.started) {
-                // Nothing is removed here: this may be an empty cluster that was started in place of a restore.
-                self.take_with_retries(&replica).await;
-            }
+            let mut is_due = newest.is_none_or(|time| next_due(every, time) <= self.started);
+
             loop {
+                if is_due {
+                    let taken = self.take_with_retries(&replica).await;
+                    if let Err(error) = self.remove_old(taken).await {
+                        self.fail(format!("cannot remove old snapshots: {error}"));
+                    }
+                }
                 tokio::select! {
                     () = sleep_until_due(every) => {}
                     // Each earlier snapshot has the retired authority, and its restore would lock all nodes out.
                     () = rotation_ended(&replica) => {}
                 }
-                let taken = self.take_with_retries(&replica).await;
-                if let Err(error) = self.remove_old(taken).await {
-                    self.fail(format!("cannot remove old snapshots: {error}"));
-                }
+                is_due = true;
             }
         };
         closing.run_until_cancelled(taking).await;
     }
 
-    /// Returns whether snapshots are written as by version 0.3, which knew neither buckets nor encryption.
-    fn follow_defaults(&self, replica: &ReplicaHandle) -> bool {
-        let is_of_0_3 = matches!(self.schedule.target, Target::Directory(_)) && self.schedule.encryption.is_none();
-        let is_plain = is_of_0_3 && features::defaults(&replica.snapshot()).keeps(Setting::SnapshotFiles);
-        self.is_plain.store(is_plain, Ordering::Relaxed);
-        is_plain
+    /// Returns the time of the newest snapshot, if that has the current settings. After an error here the next snapshot fails, too,
+    /// and reports it.
+    async fn newest(&self) -> Option<Timestamp> {
+        let (time, _) = self.stored(EXTENSION).await.ok()?.pop()?;
+        let encryption = self.schedule.encryption().await.ok()?;
+        let path = self.files.dir().join(LAST);
+        let last = blocking(move || read_text(&path)).await.ok()?;
+        (time <= self.started && last == self.record(time, &encryption)).then_some(time)
+    }
+
+    /// Returns the public keys of the snapshots; none if the server cannot make its key.
+    pub async fn recipients(&self) -> Vec<String> {
+        let encryption = self.schedule.encryption().await;
+        encryption
+            .map(|encryption| encryption.public_keys())
+            .unwrap_or_default()
     }
 
     /// Returns the time of the snapshot.
@@ -192,32 +240,47 @@ impl Snapshots {
 
     pub(super) async fn take(&self, replica: &ReplicaHandle, now: Timestamp) -> Result<(), BackupError> {
         replica.barrier().await.map_err(BackupError::State)?;
+        self.check_disk(replica.status().state_bytes).await?;
+
         let (header, store) = replica.state().await.map_err(BackupError::State)?;
-        let (encryption, data) = (self.schedule.encryption.clone(), self.data.clone());
-        let is_plain = self.follow_defaults(replica);
+        let (encryption, files) = (self.schedule.encryption().await?, self.files.clone());
+        let record = self.record(now, &encryption);
         let write = move |out: &mut dyn Write| {
-            let mut encoder = match &encryption {
-                Some(encryption) if encryption.with_keys => {
-                    let keys = ClusterKeys::read(&data).map_err(std::io::Error::other)?;
-                    Encoder::encrypted(out, encryption, &keys.encode())?
-                }
-                Some(encryption) => Encoder::encrypted(out, encryption, &[])?,
-                None if is_plain => Encoder::Plain(out),
-                None => Encoder::compressed(out)?,
-            };
+            let mut keys = Vec::new();
+            if encryption.with_keys {
+                let read = ClusterKeys::read(files.dir(), |name| files.read(name));
+                keys = read.map_err(std::io::Error::other)?.encode();
+            }
+            let mut encoder = Encoder::encrypted(out, &encryption, &keys)?;
             encode_checkpoint(&header, &store).try_for_each(|record| encoder.push(&record))?;
             encoder.finish()
         };
         let name = self.name(now, EXTENSION);
         self.schedule.target.put(&name, write).await?;
         tracing::info!(name, place = %self.schedule.target, "took a snapshot");
-        let (path, record) = (self.data.join(LAST), self.record(now));
+
+        let path = self.files.dir().join(LAST);
         let recorded = blocking(move || write_private(&path, record.as_bytes()).map_err(io_error(&path))).await;
         if let Err(error) = recorded {
             tracing::warn!(%error, "cannot record the snapshot, so the next start takes another");
         }
         self.failure.lock().clear();
         *self.last_good.lock() = Some(now);
+        Ok(())
+    }
+
+    /// Notes whether the snapshots share the server's disk, and checks that it has room then.
+    async fn check_disk(&self, state_bytes: u64) -> Result<(), BackupError> {
+        let Target::Directory(dir) = self.schedule.target.clone() else {
+            return Ok(());
+        };
+        let (place, own) = (dir.clone(), self.files.dir().to_owned());
+        let is_shared = blocking(move || Ok(share_disk(&place, &own))).await?;
+        self.is_on_own_disk.store(is_shared, Ordering::Relaxed);
+
+        if is_shared {
+            blocking(move || check_room(&dir, state_bytes)).await?;
+        }
         Ok(())
     }
 
@@ -234,22 +297,12 @@ impl Snapshots {
     }
 
     fn name(&self, time: Timestamp, extension: &str) -> String {
-        let suffix = if self.is_plain.load(Ordering::Relaxed) {
-            ""
-        } else {
-            &self.suffix
-        };
-        self.name_with(time, suffix, extension)
+        format!("{}{}{}.{extension}", self.prefix, time.strftime(TIME), self.suffix)
     }
 
-    fn name_with(&self, time: Timestamp, suffix: &str, extension: &str) -> String {
-        format!("{}{}{suffix}.{extension}", self.prefix, time.strftime(TIME))
-    }
-
-    /// Returns the content of [`LAST`] for a snapshot with the current settings.
-    fn record(&self, time: Timestamp) -> String {
-        let settings = self.schedule.encryption.as_ref().map(Encryption::settings);
-        format!("{} {}\n", self.name(time, EXTENSION), settings.unwrap_or_default())
+    /// Returns the content of [`LAST`] for a snapshot.
+    fn record(&self, time: Timestamp, encryption: &Encryption) -> String {
+        format!("{} {}\n", self.name(time, EXTENSION), encryption.settings())
     }
 
     /// Returns the times and names of this server's files with an extension, oldest first.
@@ -257,9 +310,7 @@ impl Snapshots {
         let with_time = |name: String| {
             let (time, _) = name.strip_prefix(&self.prefix)?.split_once(['.', '-'])?;
             let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
-            // The files with this server's name are its own under either default.
-            let own = self.name_with(time, &self.suffix, extension);
-            (name == own || name == self.name(time, extension)).then_some((time, name))
+            (name == self.name(time, extension)).then_some((time, name))
         };
         let files = self.schedule.target.list(&self.prefix).await?;
         let mut own = Vec::from_iter(files.into_iter().filter_map(|file| with_time(file.name)));
@@ -280,7 +331,13 @@ impl Snapshots {
         }
         ScheduledSnapshots {
             location: self.schedule.target.to_string(),
-            encrypted: self.schedule.encryption.is_some(),
+            encrypted: true,
+            key_file: self
+                .schedule
+                .key_file()
+                .map(|path| path.display().to_string())
+                .unwrap_or_default(),
+            on_own_disk: self.is_on_own_disk.load(Ordering::Relaxed),
             interval_seconds,
             age_seconds: last_good.map(age),
             failure,

@@ -236,8 +236,8 @@ impl Admission {
                 write_pair(&own, pair).map_err(io_error(&own))?;
             }
             Secret::Server(key_pem, shared) => {
-                pki::Authority::adopt(server, &self.ca_pem, key_pem)?;
-                sampan_auth::keys::store_shared_keys(server, shared).map_err(io_error(server))?;
+                let authority = pki::Authority::adopt(server, &self.ca_pem, key_pem)?;
+                sampan_auth::keys::store_shared_keys(authority.files(), shared).map_err(io_error(server))?;
                 pki::Generation::write(server, self.generation).map_err(io_error(server))?;
             }
         }

@@ -1,7 +1,7 @@
 //! Opens a server's directory: checks that its files belong together, and has damaged ones repaired.
 use super::{ServerConfig, certificate::require_authority, own_id, repair};
 use crate::{StartError, membership::FIRST_MEMBER};
-use sampan_auth::keys::DiskKeys;
+use sampan_auth::keys::{DiskKeys, ENCRYPTED_LEVEL};
 use sampan_replica::{Damage, Lock, OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
 use sampan_state::features::Feature;
 use sampan_tls::files::{read_small, write_private};
@@ -57,6 +57,10 @@ pub async fn open(
         DiskKeys::open(&own.dir, config.encryption_key_file.as_deref(), encrypts_new)?
     };
     own.keys = keys.in_use().clone();
+    if !own.joins && !holds_state(&own.dir) && config.build.level >= ENCRYPTED_LEVEL {
+        // The keys of a new cluster are never on the disk in plain.
+        keys.files().begin_encryption();
+    }
     // Builds that keep no watermark record no members either.
     let has_lost_watermark = repair::has_had_state(&own.dir) && !own.has_watermark();
     repair::resume(config, &mut own).await?;

@@ -181,7 +181,7 @@ impl PendingRepair {
             damage,
         } = self;
         require_authority(&own.dir)?;
-        let authority = Authority::open(&own.dir, "")?;
+        let authority = Authority::open_in(&sampan_auth::keys::KeyFiles::new(&own.dir, own.keys.clone()), "")?;
         let credentials = Credentials::new(&authority.ca_pem(), &authority.issue_recovery()?)?;
         let next = own.dir.join(NEXT_ID);
         let failed = |source| StartError::io(&next, source);

@@ -242,7 +242,6 @@ impl Parts<'_> {
             replica: self.replica.clone(),
             keys: self.keys.clone(),
             authority: self.authority.clone(),
-            dir: self.config.data.clone(),
             credentials: self.certificate.credentials.clone(),
             renewer: self.certificate.renewer.clone(),
         }
@@ -258,6 +257,7 @@ impl Parts<'_> {
 
     fn trust(&self) -> TrustService {
         TrustService {
+            cluster: self.peers.own().cluster.clone(),
             replica: self.replica.clone(),
             authority: self.authority.clone(),
             credentials: self.certificate.credentials.clone(),
@@ -267,10 +267,11 @@ impl Parts<'_> {
     }
 
     fn cluster(&self) -> Cluster {
-        let ServerConfig { data, cluster_name, .. } = self.config;
-        let snapshots = |schedule| Snapshots::new(schedule, data.clone(), cluster_name, self.peers.own());
+        let (files, cluster_name) = (self.authority.files(), &self.config.cluster_name);
+        let snapshots = |schedule| Snapshots::new(schedule, files.clone(), cluster_name, self.peers.own());
         Cluster {
             replica: self.replica.clone(),
+            key_files: files.clone(),
             status: Arc::new(ServerStatus {
                 cluster_name: self.config.cluster_name.clone(),
                 replica: self.replica.clone(),

@@ -7,6 +7,7 @@ use crate::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sampan_api::{
+    Operation, Write,
     rpc::{self, cluster_client::ClusterClient, keys_client::KeysClient},
     service_account::{NAME_ANNOTATION, SECRET_TYPE},
 };
@@ -194,7 +195,14 @@ async fn token_in_secret(bench: &TestServer, other_than: &str) -> String {
 
 #[tokio::test]
 async fn tokens_of_earlier_keys_last_for_the_grace_period() {
-    let mut bench = TestServer::start_as(of_level_11).await;
+    let mut bench = TestServer::start().await;
+    // In a cluster from before 0.4, the authority's key signs the tokens.
+    let keyless = Operation::MergeStatus(json!({"status": {"tokenKeys": null, "keys": null}}));
+    let keyless = Write::new(sampan_state::features::key(), keyless);
+    let replica = bench.server.as_ref().unwrap().replica();
+    replica.commit_one(keyless.into()).await.unwrap();
+    bench.restart().await.unwrap();
+
     let mut role = binding("ClusterRoleBinding", "view", "system:serviceaccount:default:robot");
     role["metadata"]["name"] = "robot".into();
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": SECRET_TYPE,
@@ -224,5 +232,29 @@ async fn tokens_of_earlier_keys_last_for_the_grace_period() {
     bench.restart().await.unwrap();
     bearer(&bench, &lost).await.unwrap_err();
     bearer(&bench, &token_in_secret(&bench, "").await).await.unwrap();
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn the_keys_of_the_cluster_are_encrypted_once_no_server_can_go_back() {
+    let of_last_release = |dir: &Path| {
+        let mut config = with_key_file(dir);
+        config.build.level = sampan_auth::keys::ENCRYPTED_LEVEL - 1;
+        config
+    };
+    let mut bench = TestServer::start_as(of_last_release).await;
+    let dir = bench.dir.path().join("server");
+    let are_plain = || ["ca.key", "keys.json"].map(|name| fs::read(dir.join(name)).unwrap().is_ascii());
+    until(&bench, is_done).await;
+    assert_eq!(are_plain(), [true, true]);
+
+    bench.restart_as(with_key_file).await.unwrap();
+    test_support::until_async!(are_plain() == [false, false], within std::time::Duration::from_secs(30), every 20 ms, "plain");
+
+    encrypt(&bench, true).await;
+    until(&bench, is_done).await;
+    bench.restart_as(with_key_file).await.unwrap();
+    bench.objects().create(account("robot")).await.unwrap();
+    token(&mut bench.objects(), "robot", json!({})).await.unwrap();
     bench.stop().await;
 }

@@ -187,7 +187,7 @@ async fn idle_streams_end_with_the_role_that_allowed_them() {
     let own = watch(bob(), &[]).await;
     let as_other = watch(bob(), &[("impersonate-user", "anna"), ("impersonate-group", MASTERS)]).await;
     let as_admin = TrustClient::new(bob())
-        .follow(rpc::FollowTrustRequest {})
+        .follow(rpc::FollowTrustRequest::default())
         .await
         .unwrap();
     grant(

@@ -9,16 +9,17 @@ use sampan_tls::{
     files::{keep_stored, read_small},
 };
 use std::{path::Path, sync::Arc, time::Duration};
-use tonic::Code;
+use tokio::sync::watch;
 
 const FILE: &str = "revocations.json";
 const MAX_FILE: u64 = 64 << 20;
 
+/// The revocations as the servers have signed them. A cluster that is restored from an older snapshot gets them back.
+const SIGNED_FILE: &str = "revocations.signed";
+const MAX_SIGNED_FILE: u64 = 2 << 20;
+
 /// Longest delay before the stream is opened again. Meanwhile the node learns of no revocation.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// Delay before a server that is too old for the call is asked again.
-const LONG_DELAY: Duration = Duration::from_secs(5);
 
 /// Returns the revocations in the node's data directory.
 pub fn stored_revocations(data: &Path) -> Revocations {
@@ -32,13 +33,18 @@ pub fn stored_revocations(data: &Path) -> Revocations {
 
 /// Runs for as long as the future is polled.
 pub async fn follow_trust(node: Arc<Node>) {
+    let path = node.config.data.join(SIGNED_FILE);
+    let stored = read_small(&path, MAX_SIGNED_FILE).ok().flatten().unwrap_or_default();
+    let signed = watch::Sender::new(stored.clone());
+    let storing_signed = keep_stored(path, stored, signed.subscribe(), || signed.borrow().clone());
+
     let following = async {
         let mut retry = Backoff::default();
         retry.limit(MAX_RETRY_DELAY);
         loop {
             // The heartbeats notice a server that cannot serve, and change the connection.
             let connection = node.plane.reachable_connection().await;
-            if let Err(error) = node.plane.on_connection(connection, follow(&node)).await {
+            if let Err(error) = node.plane.on_connection(connection, follow(&node, &signed)).await {
                 tracing::debug!(%error, "the updates of trust were interrupted");
             }
             retry.wait().await;
@@ -47,6 +53,7 @@ pub async fn follow_trust(node: Arc<Node>) {
     let (config, credentials) = (&node.config, &node.credentials);
     let json = || serde_json::json!(*credentials.revocations().borrow()).to_string();
     let revocations = keep_stored(config.data.join(FILE), json(), credentials.revocations(), json);
+    let revocations = futures::future::join(revocations, storing_signed);
     let pem = || credentials.authority_pem();
     let store = |path| keep_stored(path, pem(), credentials.pairs(), pem);
     let authorities = OptionFuture::from(config.authority_file.clone().map(store));
@@ -54,18 +61,15 @@ pub async fn follow_trust(node: Arc<Node>) {
     join4(revocations, authorities, defaults::store(config), following).await;
 }
 
-async fn follow(node: &Node) -> Result<(), ApiError> {
-    let response = node.plane.trust().follow(rpc::FollowTrustRequest {}).await;
-    if response
-        .as_ref()
-        .is_err_and(|status| status.code() == Code::Unimplemented)
-    {
-        // Only the servers before 0.4 lack the call.
-        defaults::set(&node.config, Defaults::of_version("0.3"));
-        tokio::time::sleep(LONG_DELAY).await;
-    }
-    let mut updates = response?.into_inner();
+async fn follow(node: &Node, signed: &watch::Sender<String>) -> Result<(), ApiError> {
+    let signed_revocations = signed.borrow().clone();
+    let request = rpc::FollowTrustRequest { signed_revocations };
+    let mut updates = node.plane.trust().follow(request).await?.into_inner();
+
     while let Some(update) = updates.message().await? {
+        if !update.signed_revocations.is_empty() {
+            signed.send_replace(update.signed_revocations.clone());
+        }
         apply(node, update);
     }
     Ok(())

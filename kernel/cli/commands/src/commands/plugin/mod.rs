@@ -206,7 +206,7 @@ pub async fn run(args: PluginArgs, global: &Global) -> Result<ExitCode> {
     match args.verb {
         Verb::New(args) => project::run(&args)?,
         Verb::Test(args) => test_command::run(&args)?,
-        Verb::Replay(args) => return replay::run(&args),
+        Verb::Replay(args) => return replay::run(&args, crate::snapshot_args::user_key_dir().as_deref()),
         Verb::Record(args) => record::run(args, &global.session()?).await?,
         Verb::Push(args) => registry::push(args).await?,
         Verb::Activate { args, plan: true, .. } => {

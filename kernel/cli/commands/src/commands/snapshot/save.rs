@@ -8,7 +8,7 @@ use sampan_output::{
     terminal,
 };
 use sampan_session::{Session, atomic_file::AtomicFile};
-use sampan_snapshot_file::{ChecksumVerifier, Encoder, Encryption, Recipient, S3Args};
+use sampan_snapshot_file::{ChecksumVerifier, Encoder, Encryption, KEY_FILE, Recipient, S3Args};
 use std::{
     io::{IsTerminal, Write},
     path::{Path, PathBuf},
@@ -38,15 +38,82 @@ pub struct SaveArgs {
     /// Encrypt with the passphrase in this file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["recipient", "recipients_file"])]
     passphrase_file: Option<PathBuf>,
-    /// Leave the cluster's keys out of an encrypted snapshot
+    /// Add the cluster's keys, so that nodes and contexts outlast a restore [default: with a recipient or a passphrase]
+    #[arg(long, conflicts_with = "without_keys")]
+    with_keys: bool,
+    /// Leave the cluster's keys out
     #[arg(long)]
     without_keys: bool,
+    /// Write readable Secrets, for a program that encrypts the snapshot itself
+    #[arg(long, conflicts_with_all = ["recipient", "recipients_file", "passphrase_file", "with_keys"])]
+    unencrypted: bool,
     #[command(flatten)]
     s3: S3Args,
 }
 
+/// The keys that open a snapshot.
+enum Protection {
+    Named(Encryption),
+    /// The user's own key, and those of the server's scheduled snapshots. So the loss of one machine loses no backup.
+    OwnKeys {
+        with_keys: bool,
+    },
+    Unencrypted,
+}
+
+impl Protection {
+    fn with_keys(&self) -> bool {
+        match self {
+            Protection::Named(encryption) => encryption.with_keys,
+            Protection::OwnKeys { with_keys } => *with_keys,
+            Protection::Unencrypted => false,
+        }
+    }
+
+    fn encryption(self, of_server: &[String]) -> Result<Option<Encryption>> {
+        Ok(match self {
+            Protection::Named(encryption) => Some(encryption),
+            Protection::OwnKeys { with_keys } => Some(Encryption::new(own_recipients(of_server)?, with_keys)),
+            Protection::Unencrypted => None,
+        })
+    }
+}
+
+/// Returns the user's and the server's public keys, and tells the user which key to keep.
+fn own_recipients(of_server: &[String]) -> Result<Vec<Recipient>> {
+    const OF_SERVER: &str = "the key of the server's scheduled snapshots (see `sampan status`)";
+    let mut recipients = Vec::from_iter(of_server.iter().filter_map(|text| text.parse::<Recipient>().ok()));
+    let own = || -> Result<(Recipient, PathBuf)> {
+        let path = snapshot_args::user_key_dir()
+            .context("no home directory is known")?
+            .join(KEY_FILE);
+        Ok((Recipient::of_own_key(&path)?, path))
+    };
+
+    match own() {
+        Ok((own, path)) => {
+            recipients.retain(|one| !one.is_post_quantum());
+            let other = if recipients.is_empty() {
+                String::new()
+            } else {
+                format!(", or {OF_SERVER}")
+            };
+            terminal::note(&format!(
+                "a restore needs the key {}{other}: keep a copy on another machine",
+                path.display()
+            ));
+            recipients.push(own);
+        }
+        Err(error) if recipients.is_empty() => {
+            return Err(error.context("there is no key for the snapshot: give --recipient or --passphrase-file"));
+        }
+        Err(error) => terminal::warn(&format!("a restore needs {OF_SERVER}, since you have none: {error:#}")),
+    }
+    Ok(recipients)
+}
+
 impl SaveArgs {
-    fn encryption(&self) -> Result<Option<Encryption>> {
+    fn protection(&self) -> Result<Protection> {
         let mut recipients = self.recipient.clone();
         for path in &self.recipients_file {
             recipients.extend(Recipient::read_all(path)?);
@@ -54,13 +121,21 @@ impl SaveArgs {
         if let Some(path) = &self.passphrase_file {
             recipients.push(Recipient::of_passphrase_file(path)?);
         }
-        Ok(Encryption::new(recipients, !self.without_keys))
+
+        Ok(if self.unencrypted {
+            Protection::Unencrypted
+        } else if recipients.is_empty() {
+            Protection::OwnKeys {
+                with_keys: self.with_keys,
+            }
+        } else {
+            Protection::Named(Encryption::new(recipients, !self.without_keys))
+        })
     }
 }
 
 pub async fn run(args: &SaveArgs, session: &Session) -> Result<()> {
-    let encryption = args.encryption()?;
-    let (encryption, shown) = (encryption.as_ref(), args.file.display());
+    let (protection, shown) = (args.protection()?, args.file.display());
     if args.file == Path::new("-") {
         let mut out = std::io::stdout();
         ensure!(
@@ -68,7 +143,7 @@ pub async fn run(args: &SaveArgs, session: &Session) -> Result<()> {
             "refusing to write a binary snapshot to a terminal: specify a file, or use a pipe as in `sampan snapshot \
              save - | …`"
         );
-        terminal::note(&receive(session, encryption, &mut out).await?);
+        terminal::note(&receive(session, protection, &mut out).await?);
     } else if let Some((client, name)) = snapshot_args::object(&args.file, &args.s3)? {
         let is_taken = !args.force && client.list(&name).await?.iter().any(|file| file.name == name);
         ensure!(
@@ -76,7 +151,7 @@ pub async fn run(args: &SaveArgs, session: &Session) -> Result<()> {
             "{shown} already exists: choose another name, or overwrite it with --force"
         );
         let mut content = Vec::new();
-        let summary = receive(session, encryption, &mut content).await?;
+        let summary = receive(session, protection, &mut content).await?;
         let spinner = progress::spinner(&format!("uploading {}", size(content.len() as u64)));
         let stored = client.put(&name, content).await;
         spinner.finish_and_clear();
@@ -85,24 +160,18 @@ pub async fn run(args: &SaveArgs, session: &Session) -> Result<()> {
     } else {
         let mut temporary = AtomicFile::begin(&args.file, ".snapshot-", args.force)?;
         let summary = tokio::select! {
-            summary = receive(session, encryption, temporary.file()) => summary?,
+            summary = receive(session, protection, temporary.file()) => summary?,
             _ = tokio::signal::ctrl_c() => bail!("interrupted: no file written"),
         };
         temporary.keep()?;
         println!("{shown}: {summary}");
     }
-    if encryption.is_none() {
-        terminal::warn(
-            "the snapshot is not encrypted: its Secrets are readable, and it lacks the cluster's keys. Give --recipient or \
-             --passphrase-file",
-        );
-    }
     Ok(())
 }
 
 /// Writes the snapshot that the server streams, verifies its checksum, and returns a line about it.
-async fn receive(session: &Session, encryption: Option<&Encryption>, out: &mut dyn Write) -> Result<String> {
-    let with_keys = encryption.is_some_and(|encryption| encryption.with_keys);
+async fn receive(session: &Session, protection: Protection, out: &mut dyn Write) -> Result<String> {
+    let with_keys = protection.with_keys();
     let request = rpc::SnapshotRequest { with_keys };
     let mut stream = session.once(session.cluster().snapshot(request)).await?;
     let first = next(&mut stream, session)
@@ -111,7 +180,9 @@ async fn receive(session: &Session, encryption: Option<&Encryption>, out: &mut d
     if with_keys && first.keys.is_empty() {
         bail!("the server is too old to send the cluster's keys: upgrade it, or add --without-keys");
     }
-    let mut encoder = match encryption {
+
+    let encryption = protection.encryption(&first.recipients)?;
+    let mut encoder = match &encryption {
         Some(encryption) => Encoder::encrypted(out, encryption, &first.keys).context(CANNOT_WRITE)?,
         None => Encoder::Plain(out),
     };
@@ -128,8 +199,8 @@ async fn receive(session: &Session, encryption: Option<&Encryption>, out: &mut d
     encoder.finish().context(CANNOT_WRITE)?;
     let form = match encryption {
         Some(_) if with_keys => " before compression, encrypted, with the cluster's keys",
-        Some(_) => " before compression, encrypted",
-        None => "",
+        Some(_) => " before compression, encrypted, without the cluster's keys",
+        None => ", not encrypted",
     };
     Ok(format!(
         "revision {} of {}, {}{form}",

@@ -40,8 +40,21 @@ data-dir: /srv/sampan
 #[test]
 fn the_command_line_overrides_keys() {
     let file = file("name: a\nquota: 1Gi\ninsecure-registry: [a:5000]\n").unwrap();
-    let given = matches("up --name b --insecure-registry b:5000");
-    assert_eq!(file.flags_besides(&given).collect::<Vec<_>>(), ["--quota=1Gi"]);
+    let data = tempfile::tempdir().unwrap();
+    let given = matches(&format!(
+        "up --name b --insecure-registry b:5000 --data-dir {}",
+        data.path().display()
+    ));
+    let stored = crate::up::StoredFlags::of(&given, &BTreeSet::new(), Some(&file)).unwrap();
+    assert_eq!(stored.flags().collect::<Vec<_>>(), ["--quota=1Gi"]);
+}
+
+#[test]
+fn removed_flags_are_ignored_and_leave_the_file_with_the_ended_ones() {
+    let old = file("strict-validation: true\nname: a\ningress-defaults: ingress-nginx\nquota: 1Gi\n").unwrap();
+    assert_means(&old, "up --name a --quota 1Gi");
+    let new = old.edited(Map::new(), &BTreeSet::from(["quota".to_owned()])).unwrap();
+    assert_eq!(new.text(), "name: a\n");
 }
 
 #[test]

@@ -30,11 +30,7 @@ pub async fn forward(
         _ => "exec",
     };
     service.check_pod(who, Verb::Create, (&start.namespace, &start.pod), subresource)?;
-    audit::note_session(
-        &start,
-        subresource,
-        sampan_state::features::defaults(&service.replica.snapshot()),
-    );
+    audit::note_session(&start, subresource);
     service.admission.allow_session(who, &start).await?;
     let mut node = service.nodes.node_of_pod(&start.namespace, &start.pod)?;
     // The node ends the session when the request stream ends. That stream ends when the client fails or the responses are

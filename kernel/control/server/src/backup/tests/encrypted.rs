@@ -18,7 +18,7 @@ pub(super) fn new_key(path: &Path) -> Recipient {
 
 fn encrypt(plain: &[u8], recipient: Recipient, keys: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut encoder = Encoder::encrypted(&mut out, &Encryption::new(vec![recipient], true).unwrap(), keys).unwrap();
+    let mut encoder = Encoder::encrypted(&mut out, &Encryption::new(vec![recipient], true), keys).unwrap();
     encoder.push(plain).unwrap();
     encoder.finish().unwrap();
     out
@@ -167,6 +167,8 @@ fn the_keys_of_a_cluster_include_the_shared_keys() {
     for name in ["ca.crt", "ca.key", sampan_auth::keys::SHARED_KEYS_FILE] {
         fs::write(server.path().join(name), "key").unwrap();
     }
-    let keys = String::from_utf8(ClusterKeys::read(server.path()).unwrap().encode()).unwrap();
+    let files = sampan_auth::keys::KeyFiles::open(server.path(), None).unwrap();
+    let keys = ClusterKeys::read(server.path(), |name| files.read(name)).unwrap();
+    let keys = String::from_utf8(keys.encode()).unwrap();
     assert!(keys.contains(sampan_auth::keys::SHARED_KEYS_FILE), "{keys}");
 }

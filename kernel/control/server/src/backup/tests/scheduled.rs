@@ -1,6 +1,6 @@
 //! Scheduled snapshots are due at full intervals, are kept by count, and report their failures.
 use super::*;
-use crate::backup::schedule::{SnapshotSchedule, Snapshots, add_metrics, next_due};
+use crate::backup::schedule::{Recipients, SnapshotSchedule, Snapshots, add_metrics, next_due};
 use jiff::Timestamp;
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
@@ -9,12 +9,15 @@ fn time(text: &str) -> Timestamp {
     format!("2020-11-{text}Z").parse().unwrap()
 }
 
-fn snapshots(dir: &Path, data: &Path, encryption: Option<Encryption>) -> Arc<Snapshots> {
+fn snapshots(dir: &Path, data: &Path, recipient: Option<Recipient>) -> Arc<Snapshots> {
     let schedule = SnapshotSchedule {
         every: Duration::from_secs(365 * 86_400),
         keep: 2,
         target: Target::Directory(dir.to_owned()),
-        encryption,
+        recipients: recipient.map_or(Recipients::OwnKey(data.join(KEY_FILE)), |one| {
+            Recipients::Named(vec![one])
+        }),
+        with_keys: false,
     };
     let own = peers::LocalMember {
         cluster: "lab-1".to_owned(),
@@ -22,7 +25,12 @@ fn snapshots(dir: &Path, data: &Path, encryption: Option<Encryption>) -> Arc<Sna
         member: 1,
         address: String::new(),
     };
-    Snapshots::new(schedule, data.to_owned(), "lab", &own)
+    Snapshots::new(
+        schedule,
+        sampan_auth::keys::KeyFiles::open(data, None).unwrap(),
+        "lab",
+        &own,
+    )
 }
 
 #[test]
@@ -61,19 +69,12 @@ async fn the_newest_are_kept_and_other_files_are_left_alone() {
         snapshots.remove_old(now).await.unwrap();
     }
     for path in [7, 1].map(|minute| dir.path().join(format!("lab-20201125T060{minute}00Z-1-s1.snap"))) {
-        assert_eq!(inspect(&path).unwrap().cluster, "lab-1");
-        zstd::decode_all(&fs::read(path).unwrap()[..]).unwrap();
+        assert!(matches!(inspect(&path), Err(BackupError::NoIdentity(_))));
+        let own = Identities::found_in([data.path().join(KEY_FILE)]);
+        assert_eq!(SnapshotFile::open(&path, &own).unwrap().contents.cluster, "lab-1");
     }
     assert!(others.iter().all(|name| dir.path().join(name).exists()));
     assert_eq!(fs::read_dir(&dir).unwrap().count(), others.len() + 2);
-
-    let keep = crate::cluster_object::choose_defaults(&replica.snapshot(), &[], &["snapshot-files".to_owned()]);
-    replica.commit_one(keep.unwrap().into()).await.unwrap();
-    snapshots.take(&replica, time("25T06:09:00")).await.unwrap();
-    snapshots.remove_old(time("25T06:09:00")).await.unwrap();
-    let plain = dir.path().join("lab-20201125T060900Z.snap");
-    assert!(inspect(&plain).is_ok() && zstd::decode_all(&fs::read(plain).unwrap()[..]).is_err());
-    assert!(!dir.path().join(others[1]).exists(), "0.3 has removed its older files");
     replica.shutdown().await;
 }
 
@@ -106,7 +107,7 @@ async fn a_failure_is_reported_until_a_retry_succeeds_and_the_age_outlives_a_res
 async fn a_start_with_a_new_recipient_takes_a_snapshot() {
     let data = tempfile::tempdir().unwrap();
     let replica = ReplicaHandle::open(&ReplicaConfig::first_member(data.path(), "lab-1")).unwrap();
-    let to_new_key = || Encryption::new(vec![super::encrypted::new_key(&data.path().join("key"))], false);
+    let to_new_key = || Some(super::encrypted::new_key(&data.path().join("key")));
     for before in [None, to_new_key()] {
         let dir = tempfile::tempdir().unwrap();
         let earlier = Timestamp::now() - Duration::from_secs(2);

@@ -1,0 +1,263 @@
+//! The flags of the last start, which hold until the operator gives another value or names them in `--unset`.
+//!
+//! Every flag of `up` is remembered unless this file lists it, so a new flag cannot be dropped by a restart. A key of a
+//! configuration file ends when a start reads a file without it.
+use super::{
+    config_file::{self, ConfigFile},
+    data_dir, encryption_key, removed_flags,
+    saved_flags::SavedFlags,
+};
+use anyhow::{Result, bail, ensure};
+use clap::ArgMatches;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::{
+    collections::BTreeSet,
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
+
+/// The flags that concern only one process.
+const OF_ONE_START: [&str; 4] = ["config", "data-dir", "stop-pods", "verbose"];
+
+/// The flags whose values the cluster stores, or a field of [`SavedFlags`]. Only another value ends them.
+const STORED_ELSEWHERE: [&str; 14] = [
+    "advertise",
+    "agent-port",
+    "cluster-cidr",
+    "cluster-name",
+    "ingress-addresses",
+    "kube-api",
+    "kubelet-dir",
+    "listen",
+    "log-dir",
+    "max-pods",
+    "name",
+    "pod-cidr",
+    "service-cidr",
+    "store-secrets",
+];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Remembered {
+    /// The flags as the keys of a configuration file, with absolute paths.
+    pub(crate) values: Map<String, Value>,
+    /// The keys that came from such a file.
+    pub(crate) from_file: BTreeSet<String>,
+}
+
+/// The flags that a command line gets from its configuration file and from the last start.
+pub struct StoredFlags {
+    of_file: Vec<String>,
+    of_last_start: Vec<String>,
+    /// The keys that still hold, of `Remembered::values`.
+    pub(crate) kept: Map<String, Value>,
+    from_file: BTreeSet<String>,
+}
+
+fn is_remembered(key: &str) -> bool {
+    !OF_ONE_START.contains(&key) && !STORED_ELSEWHERE.contains(&key)
+}
+
+/// Returns the keys that a command line ends, with `--unset KEY` or `--KEY=false`. The parser drops the latter, so `words` is the
+/// line as it was typed.
+///
+/// # Errors
+/// If `--unset` names no remembered flag.
+pub fn ended_keys(given: &ArgMatches, words: &[OsString]) -> Result<BTreeSet<String>> {
+    let mut ended = BTreeSet::new();
+    for name in given.get_many::<String>("unset").into_iter().flatten() {
+        let key = name.trim_start_matches('-');
+        ensure!(config_file::is_key(key), "--unset: `sampan up` has no setting --{key}");
+        ensure!(is_remembered(key), "--unset cannot end --{key}: give it another value");
+        ended.insert(key.to_owned());
+    }
+
+    let turned_off = words
+        .iter()
+        .filter_map(|word| word.to_str()?.strip_prefix("--")?.strip_suffix("=false"));
+    ended.extend(turned_off.filter(|key| is_remembered(key)).map(str::to_owned));
+    Ok(ended)
+}
+
+impl StoredFlags {
+    /// Finds the flags that a command line neither gives nor ends.
+    ///
+    /// # Errors
+    /// If the saved flags cannot be read, or lack the value of a flag that the last start had.
+    pub fn of(given: &ArgMatches, ended: &BTreeSet<String>, file: Option<&ConfigFile>) -> Result<Self> {
+        let named_dir = given.get_one::<PathBuf>("data_dir").cloned();
+        let data = data_dir::data_dir(named_dir.or(file.and_then(ConfigFile::data_dir)).as_deref())?;
+        let saved = SavedFlags::load(&data)?.unwrap_or_default();
+
+        let on_line = config_file::keys_of(given)?;
+        let is_open = |key: &str| !on_line.contains_key(key) && !ended.contains(key);
+        let in_file = |key: &str| file.is_some_and(|file| file.has(key));
+        match check_repeated(&saved.protections, |key| is_open(key) && !in_file(key)) {
+            // The operator may have removed the key, and a service must survive its upgrade.
+            Err(error) if file.is_some() => sampan_output::terminal::warn(&error.to_string()),
+            checked => checked?,
+        }
+
+        let Remembered {
+            mut values,
+            mut from_file,
+        } = saved.remembered.unwrap_or_default();
+        values.retain(|key, _| {
+            let has_left_file = file.is_some() && from_file.contains(key);
+            let is_replaced = key == encryption_key::FLAG && encryption_key::has_credential();
+            let is_over = has_left_file || is_replaced || removed_flags::replacement(key).is_some();
+            is_open(key) && !in_file(key) && !is_over
+        });
+        from_file.retain(|key| values.contains_key(key));
+
+        let mut of_file = Vec::new();
+        for (key, flags) in file.iter().flat_map(|file| file.keys()).filter(|(key, _)| is_open(key)) {
+            of_file.extend_from_slice(flags);
+            from_file.insert(key.clone());
+        }
+        Ok(StoredFlags {
+            of_file,
+            of_last_start: config_file::flags_of_keys(&values)?,
+            kept: values,
+            from_file,
+        })
+    }
+
+    pub fn flags(&self) -> impl Iterator<Item = &String> {
+        self.of_file.iter().chain(&self.of_last_start)
+    }
+
+    /// Returns a line that names the flags from the last start, if there are any. Their values may be secret.
+    pub fn note(&self) -> Option<String> {
+        let names = Vec::from_iter(self.kept.keys().map(|key| format!("--{key}")));
+        (!names.is_empty()).then(|| format!("as at the last start: {} (`--unset FLAG` ends one)", names.join(" ")))
+    }
+
+    /// Returns what the next start gets. `all` is the command line with [`StoredFlags::flags`].
+    ///
+    /// # Errors
+    /// If a value is not UTF-8.
+    pub fn for_next_start(mut self, all: &ArgMatches) -> Result<Remembered> {
+        let mut values = config_file::keys_of(all)?;
+        values.retain(|key, _| is_remembered(key));
+        self.from_file.retain(|key| values.contains_key(key));
+        Ok(Remembered {
+            values,
+            from_file: self.from_file,
+        })
+    }
+}
+
+/// Refuses a start that would drop a flag of which version 0.5 has saved only the name.
+fn check_repeated(names: &[String], is_open: impl Fn(&str) -> bool) -> Result<()> {
+    let keys = names.iter().map(|name| name.trim_start_matches('-'));
+    let missing = Vec::from_iter(keys.filter(|key| is_open(key) && removed_flags::replacement(key).is_none()));
+    if !missing.is_empty() {
+        bail!(
+            "the last start had --{}, and this one does not: give each once more, and it is remembered, or end it with \
+             `--unset FLAG`",
+            missing.join(", --")
+        );
+    }
+    Ok(())
+}
+
+/// Makes a configuration file the source of all remembered flags, once `install` has written them there.
+///
+/// # Errors
+/// If the saved flags cannot be read or written.
+pub fn leave_to_file(data: &Path) -> Result<()> {
+    let Some(mut saved) = SavedFlags::load(data)? else {
+        return Ok(());
+    };
+    if let Some(remembered) = &mut saved.remembered {
+        remembered.from_file = remembered.values.keys().cloned().collect();
+    }
+    saved.save(data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::up::{Settings, config_file::Flags};
+    use clap::{CommandFactory, FromArgMatches};
+    use std::fs;
+
+    /// Returns the settings of a start, and saves its flags.
+    fn start(data: &Path, line: &str, file: Option<&str>) -> Result<Settings> {
+        let line = format!("up --name n1 --data-dir {} {line}", data.display());
+        let mut words = Vec::from_iter(line.split_whitespace().map(OsString::from));
+        let file = file.map(|text| ConfigFile::parse(&data.join("config.yaml"), text.to_owned()).unwrap());
+        let given = Flags::command().try_get_matches_from(&words)?;
+        let stored = StoredFlags::of(&given, &ended_keys(&given, &words)?, file.as_ref())?;
+
+        words.extend(stored.flags().map(OsString::from));
+        let all = Flags::command().try_get_matches_from(&words)?;
+        let mut args = Flags::from_arg_matches(&all)?.up;
+        args.remembered = Some(stored.for_next_start(&all)?);
+        let settings = args.settings()?;
+        settings.save_flags();
+        Ok(settings)
+    }
+
+    #[test]
+    fn a_plain_start_has_the_settings_of_the_last_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let flags = "--ingress-trusted-proxies 10.0.0.0/8,192.0.2.0/24 --ingress-http 0 --ingress-access-log /a.log \
+            --audit-log /audit.log --audit-log-maxage 3 --snapshot-every 1h --eviction-hard= --rootless --ids-per-pod 131072 \
+            --oidc-issuer-url https://id.test --oidc-client-id c --shutdown-grace-period-by-pod-priority=-5=1s,0=2s";
+        let first = start(dir.path(), flags, None).unwrap();
+        for _ in 0..2 {
+            assert_eq!(
+                format!("{:?}", start(dir.path(), "", None).unwrap()),
+                format!("{first:?}")
+            );
+        }
+
+        let ending = "--ingress-http 80 --snapshot-every off --unset ingress-trusted-proxies,ingress-access-log";
+        for line in [ending, ""] {
+            let next = start(dir.path(), line, None).unwrap();
+            assert!(next.trusted_proxies.is_empty() && next.access_log.is_none() && next.snapshots.is_none());
+            assert!(next.ingress_ports.0 == 80 && next.audit.is_some());
+        }
+        for wrong in ["--unset audit-lgo", "--unset listen"] {
+            assert!(start(dir.path(), wrong, None).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_file_ends_only_the_keys_that_it_had() {
+        let dir = tempfile::tempdir().unwrap();
+        let logs = |line, file| {
+            let settings = start(dir.path(), line, file).unwrap();
+            (settings.audit.is_some(), settings.access_log.is_some())
+        };
+        assert_eq!(logs("--audit-log /a", Some("ingress-access-log: /b")), (true, true));
+        assert_eq!(logs("", None), (true, true));
+        assert_eq!(logs("", Some("")), (true, false));
+
+        leave_to_file(dir.path()).unwrap();
+        assert_eq!(logs("", Some("")), (false, false));
+    }
+
+    #[test]
+    fn a_flag_whose_value_was_not_saved_must_be_given_or_ended() {
+        let dir = tempfile::tempdir().unwrap();
+        let saved = r#"{"protections": ["--audit-log", "--ingress-defaults", "--plugin-key"]}"#;
+        fs::write(dir.path().join("flags.json"), saved).unwrap();
+
+        let error = start(dir.path(), "", None).unwrap_err().to_string();
+        assert!(error.contains("had --audit-log, --plugin-key, and"), "{error}");
+        start(dir.path(), "--audit-log /a --unset plugin-key", None).unwrap();
+        assert!(start(dir.path(), "", None).unwrap().audit.is_some());
+    }
+
+    #[test]
+    fn the_exceptions_are_flags() {
+        for key in OF_ONE_START.into_iter().chain(STORED_ELSEWHERE) {
+            assert!(config_file::is_key(key), "{key}");
+        }
+    }
+}
