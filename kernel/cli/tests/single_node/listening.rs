@@ -199,6 +199,10 @@ fn play(mut machine: Machine) {
     let backend = serve();
     // A load balancer and an external address, both at the machine's address. The Service's other port is redirected.
     balanced(&machine, "balanced", 7443, backend);
+    machine.ok(&format!(
+        "annotate namespace default sampan.dev/allowed-external-ips={}",
+        ip(0)
+    ));
     let external = json!({"externalIPs": [ip(0)], "ports": [{"port": 7443}, {"port": 7500}]});
     apply(&machine, "external", external, backend);
     until("the other port is served", &machine, || is_served(7500));

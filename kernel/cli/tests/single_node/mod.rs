@@ -34,6 +34,7 @@ mod scale_to_zero;
 mod sessions;
 mod stored_volumes;
 mod systemd;
+mod tenants;
 mod toolchains;
 mod volume_backups;
 mod volume_files;

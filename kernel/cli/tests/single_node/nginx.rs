@@ -92,6 +92,8 @@ fn the_nginx_deployment_of_the_tutorials_works() {
     let after = all_answer(&cluster, 2, "Welcome to nginx!");
     assert!(before.is_disjoint(&after), "{before:?} {after:?}");
 
+    super::tenants::another_namespace_needs_consent(&cluster);
+
     cluster.note();
     busybox_says_hello(&cluster, host);
     missing_images_are_reported(&cluster, host);

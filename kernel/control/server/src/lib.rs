@@ -9,6 +9,7 @@ mod error;
 mod history;
 mod loops;
 mod membership;
+mod migrations;
 mod node_clients;
 mod planning;
 mod plugin_source;

@@ -7,7 +7,10 @@ mod routing;
 
 pub use bounds::Bounds;
 pub(crate) use check::check;
-pub use network_annotations::ingress::may_be_backend;
+pub use network_annotations::{
+    backends::{ServiceName, is_public_port},
+    ingress::may_be_backend,
+};
 pub use routing::Routing;
 
 use bindings::sampan::ingress::types;

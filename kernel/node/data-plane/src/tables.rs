@@ -76,6 +76,8 @@ tables! {
     Pools "pools": String => Pool;
     /// The addresses of all nodes, if backends outside the cluster are refused.
     InsideBackends "inside-backends": () => BTreeSet<IpAddr>;
+    /// The addresses of nodes and Services beyond the cluster's ranges.
+    ClusterAddresses "cluster-addresses": () => BTreeSet<IpAddr>;
     /// With a socket of another listener than that for Ingresses.
     ListenerSockets "listener-sockets": (SocketAddr, Protocol) => ListenerSocket;
     Routes "routes": RouteKey => Box<Route>;

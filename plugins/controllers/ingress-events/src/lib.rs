@@ -1,19 +1,20 @@
 //! The controller `ingress-events`: records warning events for Ingresses whose class, annotations, certificates or Services cannot be used.
 //!
 //! Every node serves all Ingresses, so the leader reports once for all. The plugins on the nodes decide how requests are served.
-mod bypasses;
 mod conflicts;
 mod endpoints;
 mod problem;
 mod problems;
+mod reach;
 mod settings;
 
-use bypasses::Bypasses;
 use conflicts::Conflicts;
+use network_annotations::hosts::{Claims, Hosts, Id};
 use problem::Problem;
 use problems::{CLASSES, Certificates};
+use reach::{GRANTS, Reach};
 use sampan_sdk::controller::{
-    Access, Controller, Description, Key, Plan, Predicate, Query, Snapshot, Watch, description,
+    Access, Controller, Description, Key, Object, Plan, Predicate, Query, Snapshot, Watch, description,
 };
 use std::{
     cell::RefCell,
@@ -24,9 +25,6 @@ const INGRESSES: &str = "ingresses.networking.k8s.io";
 
 /// The resource of the keys that check an Ingress, or without a name all of a namespace. Other keys only start the delay.
 const CHECKS: &str = "checks";
-
-/// The resource of the keys that compare the paths of a host, once for many changes.
-const HOSTS: &str = "hosts";
 
 /// Delay before a check: an Ingress, its Service and its Secret are usually created together, in any order.
 const DEBOUNCE_MS: u64 = 1000;
@@ -47,7 +45,9 @@ pub struct IngressEvents {
     /// A fresh instance, like a new leader, reports the persisting problems again.
     checked: RefCell<BTreeMap<Key, Checked>>,
     conflicts: RefCell<Conflicts>,
-    bypasses: RefCell<Bypasses>,
+    hosts: RefCell<Hosts>,
+    /// For each namespace, the checks of other namespaces that have read its Services and grants since these last changed.
+    readers: RefCell<BTreeMap<String, BTreeSet<Key>>>,
     /// The checks of canaries, which depend on the other Ingresses of their namespace.
     canaries: RefCell<BTreeSet<Key>>,
 }
@@ -64,9 +64,17 @@ impl Controller for IngressEvents {
     }
 
     fn watches() -> Vec<Watch> {
-        [INGRESSES, CLASSES, "secrets", "services", endpoints::SLICES]
-            .map(Watch::For)
-            .into()
+        [
+            INGRESSES,
+            CLASSES,
+            "secrets",
+            "services",
+            endpoints::SLICES,
+            GRANTS,
+            "namespaces",
+        ]
+        .map(Watch::For)
+        .into()
     }
 
     fn predicates() -> Vec<Predicate> {
@@ -75,7 +83,7 @@ impl Controller for IngressEvents {
 
     fn access() -> Option<Access> {
         Some(Access {
-            reads: &[],
+            reads: &["nodes"],
             writes: &[],
         })
     }
@@ -95,11 +103,6 @@ impl Controller for IngressEvents {
                 }
             }
             CHECKS => self.check(&mut plan, key, snapshot, now_ms),
-            HOSTS => {
-                for changed in self.bypasses.borrow_mut().check(&key.name) {
-                    plan.requeue_after(&changed, 0);
-                }
-            }
             INGRESSES => {
                 plan.requeue_after(&Key::new(CHECKS, &key.namespace, &key.name), DEBOUNCE_MS);
                 for canary in self
@@ -119,13 +122,34 @@ impl Controller for IngressEvents {
                     plan.requeue_after(&Key::new(CHECKS, &namespace, ""), DEBOUNCE_MS);
                 }
             }
-            _ => plan.requeue_after(&Key::new(CHECKS, &key.namespace, ""), DEBOUNCE_MS),
+            "namespaces" => plan.requeue_after(&Key::new(CHECKS, &key.name, ""), DEBOUNCE_MS),
+            _ => {
+                plan.requeue_after(&Key::new(CHECKS, &key.namespace, ""), DEBOUNCE_MS);
+                for reader in self.readers.borrow_mut().remove(&key.namespace).unwrap_or_default() {
+                    plan.requeue_after(&reader, DEBOUNCE_MS);
+                }
+            }
         }
         Ok(plan)
     }
 }
 
 impl IngressEvents {
+    fn unreachable(&self, key: &Key, ingress: &Object, snapshot: &dyn Snapshot) -> Vec<Problem> {
+        let reach = Reach::new(snapshot);
+        let problems = reach.problems(ingress);
+
+        let others = reach.namespaces.into_inner().into_iter();
+        for namespace in others.filter(|namespace| *namespace != key.namespace) {
+            self.readers
+                .borrow_mut()
+                .entry(namespace)
+                .or_default()
+                .insert(key.clone());
+        }
+        problems
+    }
+
     fn check(&self, plan: &mut Plan, key: &Key, snapshot: &dyn Snapshot, now_ms: u64) {
         let mut all = self.checked.borrow_mut();
         let ingress = snapshot.get(&Key::new(INGRESSES, &key.namespace, &key.name));
@@ -143,10 +167,12 @@ impl IngressEvents {
         for other in conflicts.set(key, ingress.as_ref().filter(|_| has_routes)) {
             plan.requeue_after(&other, 0);
         }
-        let mut bypasses = self.bypasses.borrow_mut();
-        for host in bypasses.set(key, ingress.as_ref().filter(|_| has_routes)) {
-            plan.requeue_after(&Key::new(HOSTS, "", &host), DEBOUNCE_MS);
+        let (id, mut hosts) = (Id::new(&key.namespace, &key.name), self.hosts.borrow_mut());
+        let served = ingress.as_ref().filter(|_| class == Ok(true));
+        for other in hosts.set(&id, served.map(|one| Claims::of(&one.json))) {
+            plan.requeue_after(&Key::new(CHECKS, &other.namespace, &other.name), 0);
         }
+        let unreachable = served.map(|one| self.unreachable(key, one, snapshot));
         let Some(ingress) = ingress else {
             all.remove(key);
             return;
@@ -163,8 +189,12 @@ impl IngressEvents {
             },
             Err(problem) => (vec![problem], None),
         };
-        problems.extend(conflicts.of(key));
-        problems.extend(bypasses.of(key));
+        let foreign = hosts.refusals(&id).next().map(|message| Problem {
+            reason: "HostNotOwned",
+            message,
+        });
+        problems.extend(foreign.or_else(|| conflicts.of(key)));
+        problems.extend(unreachable.into_iter().flatten());
         // `sampan status` counts a warning until this event repeats its message.
         for resolved in reported.keys().filter(|problem| !problems.contains(problem)) {
             plan.normal(&ingress, "Resolved", format!("no longer true: {}", resolved.message));
@@ -253,43 +283,71 @@ mod tests {
         );
     }
 
+    fn within(namespace: &str, mut one: Object) -> Object {
+        one.json["metadata"]["namespace"] = json!(namespace);
+        Object::new(Key::new(&one.key.resource, namespace, &one.key.name), 1, one.json)
+    }
+
     #[test]
-    fn a_pattern_that_may_bypass_a_restriction_is_reported() {
-        let named = |name, path: &str, (key, value): (&str, &str)| {
-            let rule = json!({"host": "h", "http": {"paths": [{"path": path}]}});
-            let mut one = object(INGRESSES, name, json!({"rules": [rule]}));
-            for (key, value) in [("use-regex", "true"), (key, value)] {
-                one.json["metadata"]["annotations"][format!("nginx.ingress.kubernetes.io/{key}")] = json!(value);
-            }
-            one
+    fn the_host_of_another_namespace_is_reported() {
+        let named = |namespace| {
+            within(
+                namespace,
+                object(INGRESSES, "web", json!({"rules": [{"host": "shop.test"}]})),
+            )
         };
-        let (open, ranges) = (("use-regex", "true"), ("whitelist-source-range", "10.0.0.0/8"));
-        let (login, wide) = (("auth-url", "http://login.example/"), "/api/([a-zA-Z0-9_-]+)(.*)");
-        for (restricted, pattern, access, is_reported) in [
-            ("/api/(admin|root)", wide, ranges, true),
-            ("/(api|v1)/admin", wide, ranges, true),
-            ("/(api|v1)/admin", wide, open, true),
-            ("/api/admin", wide, ("auth-url", "http://other.example/"), true),
-            ("/(api|v1)/admin", wide, login, false),
-            ("/(api|v1)/admin", "/api/(.*)", open, false),
-            ("/api/(admin|root)", wide, open, false),
-            ("/api/admin", wide, ranges, false),
-            ("/v1/(admin|root)", wide, ranges, false),
-            ("/(.*)", "/public/(.*)", open, false),
+        let (controller, mut objects) = (IngressEvents::default(), [named("bank"), named("default")]);
+        let check_owner = |objects: &[Object]| {
+            let snapshot = FakeSnapshot::new(objects.to_vec());
+            controller
+                .reconcile(&Key::new(CHECKS, "bank", "web"), &snapshot, 0)
+                .unwrap()
+        };
+        assert!(check_owner(&objects).events.is_empty());
+        let found = events(&controller, &objects, 0).concat();
+        assert!(
+            found.starts_with("HostNotOwned: the host shop.test belongs to the namespace bank"),
+            "{found}"
+        );
+
+        objects[0].json["metadata"]["annotations"] = json!({network_annotations::hosts::SHARE_HOSTS: "default"});
+        assert_eq!(
+            check_owner(&objects).wake_ups,
+            [(Key::new(CHECKS, "default", "web"), 0)]
+        );
+        assert!(events(&controller, &objects, 1).concat().starts_with("Resolved"));
+    }
+
+    #[test]
+    fn a_backend_of_another_namespace_is_reported_with_its_remedy() {
+        let mut node = within("", object("nodes", "n1", json!({"podCIDRs": ["10.42.0.0/24"]})));
+        node.json["status"] = json!({"addresses": [{"address": "192.0.2.1"}]});
+        let ledger = within(
+            "bank",
+            object("services", "ledger", json!({"clusterIPs": ["10.43.0.9"]})),
+        );
+        let consent = "sampan annotate -n bank service ledger ingress.sampan.dev/share-service-with=default";
+        for (name, expected) in [
+            ("ledger.bank.svc.cluster.local", Some(consent)),
+            ("10.43.0.9", Some(consent)),
+            ("10.42.0.7", Some("no Service selects")),
+            ("192.0.2.1", Some("sampan label namespace default")),
+            ("198.51.100.9", None),
+            ("nas.test", None),
         ] {
-            let controller = IngressEvents::default();
-            let mut objects = [named("a", pattern, access), named("b", restricted, login)];
-            let found = events(&controller, &objects, 0);
+            let door = object("services", "web", json!({"type": "ExternalName", "externalName": name}));
+            let objects = [
+                ingress("sampan", &json!({"number": 80})),
+                door,
+                ledger.clone(),
+                node.clone(),
+            ];
+            let found = events(&IngressEvents::default(), &objects, 0);
+            let found = found.iter().find(|event| event.starts_with("BackendForbidden"));
             assert_eq!(
-                found.len(),
-                usize::from(is_reported),
-                "{restricted} {pattern}: {found:?}"
-            );
-            assert!(found.iter().all(|one| one.contains("default/a goes before")));
-            objects[0] = named("a", pattern, login);
-            assert_eq!(
-                events(&controller, &objects, 1).concat().starts_with("Resolved"),
-                is_reported
+                found.map(|event| event.contains(expected.unwrap())),
+                expected.map(|_| true),
+                "{name}: {found:?}"
             );
         }
     }

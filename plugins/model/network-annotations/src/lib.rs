@@ -8,8 +8,10 @@
 //! assert_eq!(ingress::meaning("nginx.ingress.kubernetes.io/auth-type", "basic"), Meaning::Restriction);
 //! assert_eq!(ingress::meaning("cert-manager.io/issuer", "ca"), Meaning::Accepted);
 //! ```
-pub mod bypasses;
+pub mod backends;
 pub mod certificates;
+pub mod external_ips;
+pub mod hosts;
 pub mod ingress;
 pub mod nginx;
 pub mod service;

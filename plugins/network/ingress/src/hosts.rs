@@ -66,10 +66,15 @@ fn wider(host: &HostName) -> impl Iterator<Item = HostName> {
     wildcard_of(host).into_iter().chain([HostName::Any])
 }
 
-/// Returns the Secrets for a host that only the rules of Ingresses name: those for its wildcard, those of these Ingresses, and
-/// the defaults. The plugin cannot read certificates, so it leaves the choice to the proxy.
+/// Returns the Secrets for a host that only the rules of Ingresses name: those of their namespaces for its wildcard, those of
+/// these Ingresses, and then those of all for the wildcard and for any host. The plugin cannot read certificates, so it leaves the choice to the proxy.
 fn of_unlisted(host: &HostName, served: &Served) -> Vec<Reference> {
+    let wildcard = wildcard_of(host);
     let own = served.by_unlisted_host.of(host).flat_map(|ingress| {
+        let mut entries = ingress.certificates.iter();
+        if let Some((_, name)) = entries.find(|(listed, _)| Some(listed) == wildcard.as_ref()) {
+            return vec![ingress.secret(name)];
+        }
         let (general, specific): (Vec<_>, Vec<_>) = ingress
             .certificates
             .iter()
@@ -77,14 +82,20 @@ fn of_unlisted(host: &HostName, served: &Served) -> Vec<Reference> {
         general
             .into_iter()
             .chain(specific)
-            .map(move |(_, name)| ingress.secret(name))
+            .map(|(_, name)| ingress.secret(name))
+            .collect()
     });
     let own = distinct(own, MAX_UNLISTED_SECRETS);
-    if own.is_empty() {
-        return own;
+
+    let of_wildcard = wildcard.map(|wildcard| secrets(&wildcard, served)).unwrap_or_default();
+    let is_near = |secret: &Reference| own.iter().any(|one| one.namespace == secret.namespace);
+    let (near, far): (Vec<_>, Vec<_>) = of_wildcard.into_iter().partition(is_near);
+    // The entry of the wildcard does as well.
+    if own.is_empty() || (far.is_empty() && own.iter().all(|one| near.contains(one))) {
+        return Vec::new();
     }
-    let of_wildcard = wildcard_of(host).map(|wildcard| secrets(&wildcard, served));
-    let all = [of_wildcard.unwrap_or_default(), own, secrets(&HostName::Any, served)];
+
+    let all = [near, own, far, secrets(&HostName::Any, served)];
     distinct(all.into_iter().flatten(), usize::MAX)
 }
 

@@ -1,6 +1,7 @@
 //! An Ingress with its annotations read and its paths converted.
 use crate::pools::PoolKey;
 use network_annotations::{
+    hosts::{CHALLENGE_PATH, Claims, Id, SHARE_HOSTS, Use},
     ingress::{
         FILTER, MAX_PATH_BYTES, MERGEABLE, has_operators, is_host_name, is_rewrite, literal_prefix, needs_https,
     },
@@ -13,8 +14,7 @@ use sampan_sdk::{
 };
 use std::collections::BTreeSet;
 
-/// The beginnings of the path and of the Service with which cert-manager answers an HTTP-01 challenge.
-const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
+/// The beginning of the name of the Service with which cert-manager answers an HTTP-01 challenge.
 const CHALLENGE_SERVICE: &str = "cm-acme-http-solver-";
 
 pub struct Parsed {
@@ -31,8 +31,10 @@ pub struct Parsed {
     pub hosts: BTreeSet<HostName>,
     /// Hosts with the names of their Secrets.
     pub certificates: Vec<(HostName, String)>,
-    /// The hosts of its rules that no entry of `spec.tls` names, if it has Secrets. One of these may be valid for them.
+    /// The hosts of its rules that no entry of `spec.tls` names exactly, if it has Secrets. One of these may be valid for them.
     pub unlisted_hosts: Vec<HostName>,
+    /// The hosts that it names, and that belong to another namespace.
+    pub refused: BTreeSet<HostName>,
     pub rules: Vec<Rule>,
 }
 
@@ -105,6 +107,7 @@ impl Parsed {
                 .filter_map(|(host, secret)| Some((host_name(host)?, secret.to_owned())))
                 .collect(),
             unlisted_hosts: Vec::new(),
+            refused: BTreeSet::new(),
             rules: Vec::new(),
         };
         let unlisted = parsed.hosts.iter().filter(|host| parsed.is_unlisted(host));
@@ -116,12 +119,46 @@ impl Parsed {
         parsed
     }
 
+    /// Returns the hosts that it asks for.
+    pub fn claims(&self, ingress: &Ingress) -> Claims {
+        let (metadata, spec) = (&ingress.metadata, &ingress.spec);
+        let shared_with = metadata.annotations.get(SHARE_HOSTS).map(String::as_str);
+        let id = Id::new(&self.name.namespace, &self.name.name);
+        let mut claims = Claims::new(id, &metadata.creation_timestamp, shared_with);
+
+        for rule in &spec.rules {
+            let paths = rule.http.paths.iter().map(|path| path.path.as_str());
+            claims.add_rule(&rule.host, paths, spec.default_backend.is_some());
+        }
+        for (host, _) in ingress.tls() {
+            claims.add(host, Use::Certificate);
+        }
+        for host in self.hosts.iter().filter_map(|host| self.redirected_to(host)) {
+            claims.add(&text_of(&host), Use::Redirect);
+        }
+        claims
+    }
+
+    /// Removes all that it says about some hosts.
+    pub fn without(mut self, refused: BTreeSet<HostName>) -> Self {
+        self.hosts.retain(|host| !refused.contains(host));
+        self.unlisted_hosts.retain(|host| !refused.contains(host));
+        self.rules.retain(|rule| !refused.contains(&rule.host));
+        Parsed { refused, ..self }
+    }
+
+    /// Returns the name with `www.` added or removed, if it is redirected to this host.
+    pub fn redirected_to(&self, host: &HostName) -> Option<HostName> {
+        let (true, HostName::Exact(name)) = (self.settings.redirects_www, host) else {
+            return None;
+        };
+        let other = host_name(name.strip_prefix("www.").unwrap_or(&format!("www.{name}")));
+        other.filter(|other| !self.hosts.contains(other) && !self.refused.contains(other))
+    }
+
     fn is_unlisted(&self, host: &HostName) -> bool {
-        let wildcard = wildcard_of(host);
         let mut listed = self.certificates.iter().map(|(listed, _)| listed);
-        *host != HostName::Any
-            && !self.certificates.is_empty()
-            && !listed.any(|one| one == host || Some(one) == wildcard.as_ref())
+        *host != HostName::Any && !self.certificates.is_empty() && !listed.any(|one| one == host)
     }
 
     fn rules_of(&self, ingress: &Ingress) -> Vec<Rule> {
@@ -131,7 +168,7 @@ impl Parsed {
             rules.extend(paths.filter_map(|path| self.rule(host_name(&rule.host)?, path)));
         }
         if let Some(backend) = &ingress.spec.default_backend {
-            rules.extend(self.hosts.union(&[HostName::Any].into()).map(|host| Rule {
+            rules.extend(self.hosts.iter().map(|host| Rule {
                 host: host.clone(),
                 text: String::new(),
                 literal_bytes: 0,
@@ -220,6 +257,15 @@ pub fn host_name(text: &str) -> Option<HostName> {
         _ if text.is_empty() => Some(HostName::Any),
         Some(domain) => name(domain).map(HostName::Wildcard),
         None => name(text).map(HostName::Exact),
+    }
+}
+
+/// The inverse of [`host_name`].
+pub fn text_of(host: &HostName) -> String {
+    match host {
+        HostName::Exact(name) => name.clone(),
+        HostName::Wildcard(domain) | HostName::Suffix(domain) => format!("*.{domain}"),
+        HostName::Any => String::new(),
     }
 }
 

@@ -5,12 +5,13 @@ use network_annotations::{
 };
 use sampan_sdk::{
     ingress_02::{
-        Address, Authority, Backend, BackendTls, DnsBackend, NamespacedName, Pool, Protocol, Reference,
+        Address, Authority, Backend, BackendTls, DnsBackend, NamespacedName, Pool, Protocol, Range, Reference,
         ServerValidation, View, address,
     },
     network::{Endpoints, Family, IngressBackend, ServicePort, TrafficPolicy, Transport},
 };
 use std::{
+    collections::BTreeSet,
     fmt,
     net::{IpAddr, Ipv4Addr},
 };
@@ -19,7 +20,7 @@ use std::{
 pub const H2C: &str = "kubernetes.io/h2c";
 
 /// The kernel's limit of backends per pool.
-const MAX_BACKENDS: usize = 10_000;
+pub const MAX_BACKENDS: usize = 10_000;
 
 /// A way in which Ingresses use a port of a Service. It is displayed as the name of its pool.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,14 +138,54 @@ fn is_allowed(backend: &Backend) -> bool {
     backend.port != 0 && may_be_backend(backend.address.into())
 }
 
+/// Returns the name of the pool at which the Ingresses of a namespace ask a login server.
+pub fn of_login(namespace: &str, url: &str) -> String {
+    format!("{url} for {namespace}")
+}
+
+/// Returns the namespace in the name of a pool, and its Service unless it is that of a login.
+pub fn user_of(pool: &str) -> (&str, Option<&str>) {
+    match pool.split(':').next().and_then(|service| service.split_once('/')) {
+        Some((namespace, service)) => (namespace, Some(service)),
+        None => (pool.rsplit_once(" for ").unwrap_or_default().1, None),
+    }
+}
+
+/// Returns whether an address is a node's, or one that a pod or a Service may get.
+pub fn is_in_cluster(address: Address, view: &View) -> bool {
+    let mut ranges = view.service_ranges.iter().chain(&view.pod_ranges);
+    view.is_within_nodes(address) || ranges.any(|range| range.contains(address)) || IpAddr::from(address).is_loopback()
+}
+
+/// Returns the address of IPv4 that a node has among its pods.
+pub fn gateway(pod_ranges: &[Range]) -> Option<Address> {
+    pod_ranges.iter().find_map(|range| match range.address {
+        Address::V4(base) => base.checked_add(1).map(Address::V4),
+        Address::V6(_) => None,
+    })
+}
+
+/// Returns the ready endpoints of a headless Service, all with the same port.
+pub fn addresses(service: &NamespacedName, port: u16, view: &View) -> Vec<Backend> {
+    let endpoints = view.slices_of(service).flat_map(|slice| &slice.endpoints);
+    let ready = endpoints.filter(|endpoint| endpoint.conditions.is_ready());
+    let mut addresses = BTreeSet::from_iter(ready.filter_map(|endpoint| address(endpoint.addresses.first()?)));
+    if addresses.iter().any(|one| one.family() == Family::V4) {
+        addresses.retain(|one| one.family() == Family::V4);
+    }
+
+    let backends = addresses.into_iter().map(|address| Backend {
+        address,
+        port,
+        weight: 1,
+    });
+    backends.filter(is_allowed).collect()
+}
+
 /// A pod with `hostNetwork` on a node at 127.0.0.1 is reached at the gateway of the node's pods, as by its Service. So a program
 /// that listens only on the loopback stays out of reach.
 fn reachable(address: Address, is_local: bool, view: &View) -> Address {
-    let gateway = view.pod_ranges.iter().find_map(|range| match range.address {
-        Address::V4(base) => base.checked_add(1).map(Address::V4),
-        Address::V6(_) => None,
-    });
-    gateway
+    gateway(&view.pod_ranges)
         .filter(|_| is_local && IpAddr::from(address) == Ipv4Addr::LOCALHOST)
         .unwrap_or(address)
 }

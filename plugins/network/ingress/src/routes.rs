@@ -4,7 +4,8 @@
 use crate::{
     access::{self, Closure},
     actions, canaries,
-    parsed::{Kind, Parsed, Rule, all_paths, host_name},
+    parsed::{Kind, Parsed, Rule, all_paths, text_of},
+    pools,
     served::Served,
 };
 use network_annotations::ingress::{any_case_regex, literal_prefix, prefix_regex};
@@ -25,10 +26,9 @@ enum Stage {
     Exact,
     Prefix,
     Default,
-    /// The default backend for all hosts of an Ingress that names some.
-    ForeignDefault,
     /// Requests that would otherwise reach the rules of wider hosts.
     Rest,
+    NotFound,
 }
 
 /// Builds the entries of one Ingress for one host.
@@ -65,11 +65,16 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
         let covered = affecting
             .iter()
             .flat_map(|one| one.covered_prefixes(host).into_iter().map(|prefix| (prefix, *one)));
-        let (access, pool) = if closure.is_none() {
+        let (mut access, mut pool) = if closure.is_none() {
             access::of(ingress, host, &affecting)
         } else {
             Default::default()
         };
+        // Each namespace needs the consent of a login server.
+        if let Some((login, pool)) = access.external.as_mut().zip(pool.as_mut()) {
+            pool.name = pools::of_login(&name.namespace, &pool.name);
+            login.pool.clone_from(&pool.name);
+        }
         entries.extend(pool.map(Entry::Pool));
         let mut builder = Builder {
             ingress,
@@ -99,6 +104,30 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
         }
     }
     entries
+}
+
+/// Returns the route that keeps the requests for a host from the rules of wider hosts, unless its owner trusts those.
+pub fn not_found(host: &HostName, served: &Served) -> Option<Route> {
+    let name = text_of(host);
+    let owner = &served.owners.owner(&name)?.id;
+    let owner = served
+        .ingresses
+        .get(&NamespacedName::new(&owner.namespace, &owner.name))?;
+
+    let with_routes = served.by_host.of(host).filter(|one| one.settings.canary.is_none());
+    let mut rules = with_routes.flat_map(|one| &one.rules);
+    if rules.any(|rule| rule.host == *host && rule.path == all_paths()) || served.owners.falls_to_wildcard(&name) {
+        return None;
+    }
+
+    Some(Route {
+        order: vec![Stage::NotFound as u64],
+        ..blank(owner, host, "not found", no_match())
+    })
+}
+
+fn no_match() -> Action {
+    Action::respond(404, "no Ingress rule matches this host and path")
 }
 
 /// Returns a route for all paths and clients, which goes before every stage.
@@ -183,11 +212,7 @@ impl Builder<'_> {
     }
 
     fn rule(&mut self, id: &str, rule: &Rule) {
-        let is_for_all = *self.host == HostName::Any;
         let stage = match (rule.kind, &rule.path) {
-            (Kind::Default, _) if is_for_all && self.ingress.hosts.iter().any(|host| host != self.host) => {
-                Stage::ForeignDefault
-            }
             (Kind::Default, _) => Stage::Default,
             (_, Path::Exact(_)) => Stage::Exact,
             _ => Stage::Prefix,
@@ -197,9 +222,6 @@ impl Builder<'_> {
             // It goes after all paths of that length. The patterns that are moved there keep their order.
             route.order.splice(1..1, [longest_first(shadowed), u64::MAX]);
         }
-        // The rules of wider hosts must not bypass the restrictions of a default backend.
-        let is_open = self.closure.is_none() && self.access == Access::default();
-        route.fallback = rule.kind == Kind::Default && (is_open || is_for_all);
         route.access = self.access.clone();
         if self.closure.is_some() || !self.obey_covered(&mut route, rule) {
             return self.add(route);
@@ -316,7 +338,7 @@ impl Builder<'_> {
         }
         if self.ingress.settings.access.clients.is_some() && *self.host != HostName::Any {
             self.add(Route {
-                action: Action::respond(404, "no Ingress rule matches this host and path"),
+                action: no_match(),
                 ..self.route("rest", Stage::Rest, 0, all_paths())
             });
         }
@@ -330,16 +352,13 @@ impl Builder<'_> {
             actions::redirect_to(&mut route, 302, path);
             self.add(route);
         }
-        if let (true, HostName::Exact(name)) = (settings.redirects_www, self.host)
-            && let Some(other) = host_name(name.strip_prefix("www.").unwrap_or(&format!("www.{name}")))
-            && !self.ingress.hosts.contains(&other)
-        {
+        if let Some(other) = self.ingress.redirected_to(self.host) {
             let mut route = self.route("www", Stage::Rest, 0, all_paths());
             route.key.host = other;
             route.action = Action::Redirect(Redirect {
                 status: 308,
                 scheme: None,
-                host: Some(name.clone()),
+                host: Some(text_of(self.host)),
                 port: None,
                 path: None,
             });

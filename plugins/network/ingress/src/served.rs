@@ -2,9 +2,10 @@
 use crate::{
     Key, access,
     classes::is_ours,
-    parsed::{Parsed, wildcard_of},
+    parsed::{Parsed, host_name, text_of, wildcard_of},
     pools::PoolKey,
 };
+use network_annotations::hosts::{Hosts, Id};
 use sampan_sdk::{
     ingress_02::{Change, HostName, NamespacedName, View},
     network::Service,
@@ -48,6 +49,7 @@ impl<K: Ord + Clone> Index<K> {
 #[derive(Default)]
 pub struct Served {
     pub ingresses: BTreeMap<NamespacedName, Rc<Parsed>>,
+    pub owners: Hosts,
     pub by_certificate: Index<HostName>,
     pub by_unlisted_host: Index<HostName>,
     /// Those that [affect](Parsed::affects) each host.
@@ -56,7 +58,7 @@ pub struct Served {
     /// sort depends on the other.
     pub restricted: Index<HostName>,
     pub anonymous_patterns: Index<HostName>,
-    by_host: Index<HostName>,
+    pub by_host: Index<HostName>,
     by_pool: Index<PoolKey>,
     /// Canaries and Ingresses with passthrough: the keys of others return their pools.
     by_service: Index<NamespacedName>,
@@ -103,14 +105,33 @@ impl Served {
         pools.take_while(move |pool| pool.service == *service)
     }
 
+    /// Reads an Ingress, and those that gain or lose a host by it.
     fn read(&mut self, name: &NamespacedName, view: &View, keys: &mut BTreeSet<Key>) {
+        let ingress = view.ingresses.get(name).filter(|ingress| is_ours(ingress, view));
+        let parsed = ingress.map(|ingress| Parsed::new(name, ingress));
+        let claims = parsed
+            .as_ref()
+            .zip(ingress)
+            .map(|(parsed, ingress)| parsed.claims(ingress));
+
+        let changed = self.owners.set(&Id::new(&name.namespace, &name.name), claims.clone());
+        let hosts = claims.iter().flat_map(|claims| claims.hosts.keys());
+        let refused = hosts.filter(|host| self.owners.refusal(&name.namespace, host).is_some());
+        let refused = refused.filter_map(|host| host_name(host)).collect();
+        self.replace(name, parsed.map(|parsed| parsed.without(refused)), view, keys);
+
+        for other in changed {
+            self.read(&NamespacedName::new(&other.namespace, &other.name), view, keys);
+        }
+    }
+
+    fn replace(&mut self, name: &NamespacedName, after: Option<Parsed>, view: &View, keys: &mut BTreeSet<Key>) {
         if let Some(before) = self.ingresses.remove(name) {
             self.index(&before, false);
             self.index_access(&before, None, keys);
             self.touch(&before, keys);
         }
-        if let Some(ingress) = view.ingresses.get(name).filter(|ingress| is_ours(ingress, view)) {
-            let after = Rc::new(Parsed::new(name, ingress));
+        if let Some(after) = after.map(Rc::new) {
             self.index(&after, true);
             self.index_access(&after, after.settings.canary.is_none().then_some(view), keys);
             self.touch(&after, keys);
@@ -119,7 +140,11 @@ impl Served {
     }
 
     fn index(&mut self, ingress: &Rc<Parsed>, is_present: bool) {
-        for (host, _) in &ingress.certificates {
+        for (host, _) in ingress
+            .certificates
+            .iter()
+            .filter(|(host, _)| !ingress.refused.contains(host))
+        {
             self.by_certificate.set(host, ingress, is_present);
         }
         for host in &ingress.unlisted_hosts {
@@ -156,22 +181,27 @@ impl Served {
         keys.insert(Key::Ingress(ingress.name.clone()));
         keys.extend(ingress.rules.iter().map(|rule| Key::Service(rule.pool.service.clone())));
         for host in ingress.hosts.iter().filter(|host| ingress.affects(host)) {
-            self.touch_host(host, keys);
             keys.extend(self.by_host.of(host).map(|other| Key::Ingress(other.name.clone())));
         }
         let listed = ingress.certificates.iter().map(|(host, _)| host);
-        for host in listed.chain(&ingress.unlisted_hosts) {
+        // Rules without a host concern no other host.
+        let named = ingress
+            .hosts
+            .iter()
+            .filter(|host| **host != HostName::Any || ingress.affects(host));
+        for host in listed.chain(named).chain(&ingress.refused) {
             self.touch_host(host, keys);
         }
     }
 
-    /// A host that is unlisted, or validates clients, also has the certificates of wider hosts. Such hosts are added only with
-    /// the first touch of a wider one, since each that comes later adds itself.
+    /// A host that is unlisted, or validates clients, also has the certificates of wider hosts, and any host may fall to its
+    /// wildcard. Such hosts are added only with the first touch of a wider one, since each that comes later adds itself.
     fn touch_host(&self, host: &HostName, keys: &mut BTreeSet<Key>) {
         if keys.insert(Key::Host(host.clone())) && !matches!(host, HostName::Exact(_)) {
             let others = self.affecting.0.keys().chain(self.by_unlisted_host.0.keys());
             let narrower = others.filter(|other| *host == HostName::Any || wildcard_of(other).as_ref() == Some(host));
             keys.extend(narrower.cloned().map(Key::Host));
+            keys.extend(self.owners.below(&text_of(host)).filter_map(host_name).map(Key::Host));
         }
     }
 

@@ -49,6 +49,10 @@ class Input:
 
 def add_namespace(server: Server, name: str) -> None:
     server.require("POST", "/api/v1/namespaces", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+    # Sampan refuses the externalIPs that a namespace is not allowed.
+    allowed = {"sampan.dev/allowed-external-ips": "0.0.0.0/0,::/0"}
+    patch = [{"op": "add", "path": "/metadata/annotations", "value": allowed}]
+    server.require("PATCH", f"/api/v1/namespaces/{name}", patch)
     # No controller runs beside kube-apiserver, which admits no pod without its account.
     account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
     server.require("POST", f"/api/v1/namespaces/{name}/serviceaccounts", account)

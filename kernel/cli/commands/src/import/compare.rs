@@ -1,5 +1,6 @@
 //! Compares an object of an import with the one that the cluster has under its name.
 use super::item::Item;
+use network_annotations::external_ips;
 use sampan_kinds::{admission, schema};
 use serde_json::{Map, Value};
 
@@ -42,8 +43,13 @@ pub fn is_same(item: &Item, stored: &Value) -> bool {
         wanted = document.to_value();
     }
     let labels = wanted["metadata"].take()["labels"].take();
+    let allowed = item.annotation(external_ips::ALLOWED);
     match item.kind() {
-        "Namespace" => covers(&stored["metadata"]["labels"], &labels),
+        "Namespace" => {
+            let has_addresses =
+                allowed.is_empty() || stored["metadata"]["annotations"][external_ips::ALLOWED].is_string();
+            has_addresses && covers(&stored["metadata"]["labels"], &labels)
+        }
         // A further rule would allow more.
         "NetworkPolicy" => stored["spec"] == wanted["spec"],
         // A claim may have grown.

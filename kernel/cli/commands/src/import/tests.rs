@@ -343,3 +343,27 @@ fn the_pieces_of_an_export_have_its_objects() {
         );
     }
 }
+
+#[test]
+fn shared_hosts_and_external_addresses_stay_allowed() {
+    let ingress = |namespace: &str| {
+        format!(
+            "{{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {{name: web, namespace: {namespace},
+  annotations: {{nginx.ingress.kubernetes.io/auth-url: 'http://login.auth.svc/'}}}}, spec: {{rules: [{{host: shop.test}}]}}}}"
+        )
+    };
+    let service =
+        "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {externalIPs: [192.0.2.7], ports: [{port: 80}]}}";
+    let plan = of(&[NODE, &ingress("shop"), &ingress("blog"), service]);
+
+    let shared = |id| item(&plan, id).annotation("ingress.sampan.dev/share-hosts-with");
+    assert_eq!(
+        ["ingress/shop/web", "ingress/blog/web"].map(shared),
+        ["blog/shop.test", "shop/shop.test"]
+    );
+    assert_eq!(
+        item(&plan, "namespace/default").annotation("sampan.dev/allowed-external-ips"),
+        "192.0.2.7"
+    );
+    assert!(report_text(&plan, true).contains("share-service-with=shop"));
+}

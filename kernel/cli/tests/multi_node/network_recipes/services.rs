@@ -65,6 +65,10 @@ pub async fn external_addresses_take_no_port_of_another_machine(group: &Group, p
     let (server, node): (IpAddr, _) = (ip(0).parse().unwrap(), places[&("node", 4)].1);
     let agent = object(group, "node/n4")["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64();
     let agent = u16::try_from(agent.unwrap()).unwrap();
+    group.ok(
+        0,
+        &format!("annotate namespace default sampan.dev/allowed-external-ips={server},{node}"),
+    );
     let ports = [81, 6443, agent].map(|port| format!("{{name: p{port}, port: {port}, targetPort: 8080}}"));
     let spec = format!(
         "{{selector: {{app: web, node: n3}}, externalIPs: [{server}, {node}], ports: [{}]}}",

@@ -1,5 +1,4 @@
 //! Warnings about well-known annotations, which count as fields. Annotations that other programs read on their own get none.
-mod bypasses;
 mod known;
 #[cfg(test)]
 mod tests;
@@ -9,9 +8,9 @@ pub use unenforced::of_cni_policy;
 
 use crate::{Document, FieldValue, pod::template_path};
 use known::{ANY, APPARMOR, OF_INTERFACE, OWN, POD_SECURITY, RESTRICTING, WITHOUT_EFFECT};
-use network_annotations::{Meaning, ingress, nginx, service};
+use network_annotations::{Meaning, backends, ingress, nginx, service};
 use sampan_api::{
-    Selection,
+    Key, Selection,
     kinds::nearest,
     meta::{LAST_APPLIED, Meta},
     pod_model::well_known,
@@ -38,7 +37,7 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
     let of_mesh = |key: &str, value: &str| no_effect(&unenforced::of_mesh(key, value, state)?);
     let is_served = kind == "Ingress" && may_be_served(object, state);
     let problems = if is_served {
-        warnings.extend(bypasses::warning(object, state));
+        warnings.extend(foreign_services(object, state));
         settings(&object.metadata, &object["spec"]).problems
     } else {
         Vec::new()
@@ -185,7 +184,7 @@ fn of_pod(spec: &Value, key: &str) -> Option<String> {
     no_effect("the pod has no container of this name").filter(|_| !exists)
 }
 
-fn classes(state: &Snapshot) -> Vec<ingress::Class> {
+pub(crate) fn classes(state: &Snapshot) -> Vec<ingress::Class> {
     let selection = Selection::of("ingressclasses.networking.k8s.io");
     let classes = state.list(&selection).map(|(_, class)| {
         let meta = &class.metadata;
@@ -203,6 +202,21 @@ fn may_be_served(object: &Document, state: &Snapshot) -> bool {
         object["spec"]["ingressClassName"].as_str().or(annotated),
         &classes(state),
     ) != Some(false)
+}
+
+/// Returns a warning for each Service of another namespace that an Ingress leads to without its consent.
+fn foreign_services(ingress: &Document, state: &Snapshot) -> Vec<String> {
+    let service = |namespace: &str, name: &str| {
+        Some(Document::from(&*state.get(&Key::new("services", namespace, name))?).to_value())
+    };
+    let grants = |namespace: &str| {
+        let selection = Selection::within("referencegrants.gateway.networking.k8s.io", namespace);
+        state
+            .list(&selection)
+            .map(|(_, grant)| grant.field_value("spec"))
+            .collect()
+    };
+    backends::refusals(&ingress.to_value(), &service, &grants)
 }
 
 fn settings(meta: &Meta, spec: &Value) -> nginx::Settings {

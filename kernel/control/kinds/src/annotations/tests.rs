@@ -234,41 +234,19 @@ fn an_account_may_restrict_the_secrets_of_its_pods() {
 }
 
 #[test]
-fn either_ingress_of_a_bypass_gets_a_warning() {
-    let ingress = |name: &str, host: &str, path: &str, mut annotations: Value| {
-        annotations["nginx.ingress.kubernetes.io/use-regex"] = "true".into();
-        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
-        let path = json!({"path": path, "pathType": "ImplementationSpecific", "backend": backend});
-        let mut ingress = manifest(
-            "Ingress",
-            annotations,
-            json!({"rules": [{"host": host, "http": {"paths": [path]}}]}),
-        );
-        ingress["metadata"]["name"] = name.into();
-        ingress
-    };
-    let empty = || with(cluster(), manifest("Namespace", json!({}), json!({})));
-    let login = || json!({"nginx.ingress.kubernetes.io/auth-url": "http://login"});
-    let admin = ingress("admin", "shop.example", "/(api|v1)/admin", login());
-    let open = |host, annotations| ingress("api", host, "/api/([a-z0-9]+)(.*)", annotations);
-    for (first, second) in [
-        (admin.clone(), open("shop.example", json!({}))),
-        (open("shop.example", json!({})), admin.clone()),
-    ] {
-        assert_eq!(warned(first.clone(), &with(empty(), first.clone())), "");
-        let warning = warned(second, &with(empty(), first));
-        let words = "shop.example/(api|v1)/admin of the Ingress default/admin may be served without its restrictions, by the \
-                     pattern /api/([a-z0-9]+)(.*) of the Ingress default/api";
-        assert!(warning.contains(words), "{warning}");
-    }
-    let mut foreign = open("shop.example", json!({}));
-    foreign["metadata"]["namespace"] = "other".into();
-    let warning = warned(foreign, &with(empty(), admin.clone()));
-    assert!(
-        warning.contains("of another namespace") && !warning.contains("admin"),
-        "{warning}"
+fn a_login_server_of_another_namespace_gets_a_warning_until_it_consents() {
+    let login = json!({"nginx.ingress.kubernetes.io/auth-url": "http://default.default.svc.cluster.local/check"});
+    let mut ingress = manifest("Ingress", login, json!({}));
+    ingress["metadata"]["namespace"] = "shop".into();
+    let state = with(cluster(), manifest("Namespace", json!({}), json!({})));
+
+    let warning = warned(ingress.clone(), &state);
+    let remedy = "sampan annotate -n default service default ingress.sampan.dev/share-service-with=shop";
+    assert!(warning.contains(remedy), "{warning}");
+
+    let consent = json!({"ingress.sampan.dev/share-service-with": "shop"});
+    assert_eq!(
+        warned(ingress, &with(state, manifest("Service", consent, json!({})))),
+        ""
     );
-    for harmless in [open("other.example", json!({})), open("shop.example", login())] {
-        assert_eq!(warned(harmless, &with(empty(), admin.clone())), "");
-    }
 }

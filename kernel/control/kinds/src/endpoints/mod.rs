@@ -1,4 +1,6 @@
 //! Endpoints and EndpointSlices. Loopback addresses are accepted, since pods of a node without root have them.
+mod managed;
+
 use crate::{
     Causes, Document, FieldValue, Strategy, formats,
     names::{bad_dns_label, is_dns_label},
@@ -37,6 +39,9 @@ pub(crate) const ENDPOINTS: Strategy = Strategy {
 
 pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
     kinds: &["EndpointSlice"],
+    // Plans pass neither of these steps.
+    initialize_status: Some(|_, slice, _, _| managed::disown(slice)),
+    keep_protected: managed::keep_protected,
     validate_manifest: validate_slice,
     validate_strictly: validate_addresses,
     warn: warn_of_family,

@@ -1,4 +1,5 @@
 //! Ingresses and IngressClasses.
+pub(crate) mod hosts;
 #[cfg(test)]
 mod tests;
 mod validation;
@@ -48,7 +49,7 @@ pub(crate) const INGRESS_CLASS: Strategy = Strategy {
     ..Strategy::DEFAULT
 };
 
-/// Gives a new Ingress without a class the default one.
+/// Gives a new Ingress without a class the default one, and checks its hosts.
 fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     if request.stored.is_none()
         && next["spec"]["ingressClassName"].is_null()
@@ -57,7 +58,7 @@ fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     {
         next.set_in_spec("ingressClassName", class.into());
     }
-    Ok(())
+    hosts::admit(request, next)
 }
 
 /// Returns the first hosts. If more rules follow, adds the number of rules beyond these.

@@ -24,6 +24,7 @@ pub fn was_taken(error: &ApiError) -> bool {
 }
 
 pub fn admit(request: &Request<'_>, service: &mut Document) -> Result<(), ApiError> {
+    super::external_ips::admit(request, service)?;
     let ranges = ServiceRanges::of(request.state);
     complete(service, request.stored, request.state, &ranges)
 }

@@ -2,6 +2,7 @@
 mod addresses;
 mod admission;
 pub mod endpoints;
+mod external_ips;
 mod health_check;
 mod ip_families;
 mod validation;

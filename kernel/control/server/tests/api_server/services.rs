@@ -155,6 +155,15 @@ async fn a_change_of_type_removes_the_fields_of_the_former_type() {
         .unwrap_err();
     assert_eq!(error.causes[0].field, "spec.externalTrafficPolicy", "{error}");
     let outer = json!({"spec": {"externalTrafficPolicy": "Local", "externalIPs": ["192.0.2.7"]}});
+    let error = client
+        .patch("services", "a", PatchType::Merge, outer.clone())
+        .await
+        .unwrap_err();
+    assert_eq!(error.causes[0].field, "spec.externalIPs", "{error}");
+    let annotations = json!({"sampan.dev/allowed-external-ips": "192.0.2.0/24"});
+    let namespace =
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default", "annotations": annotations}});
+    client.apply(namespace).await.unwrap();
     let outer = written(&client.patch("services", "a", PatchType::Merge, outer).await.unwrap());
     assert_eq!(outer["spec"]["externalTrafficPolicy"], "Local");
 }

@@ -66,7 +66,9 @@ pub fn failed_filter(failed: &Failed) -> Response<Body> {
 /// Returns the response to a request that no backend has answered.
 pub fn unanswered(error: ForwardError) -> Response<Body> {
     let status = match error {
-        ForwardError::NoBackend | ForwardError::Unresolved | ForwardError::Outside => StatusCode::SERVICE_UNAVAILABLE,
+        ForwardError::NoBackend | ForwardError::Unresolved | ForwardError::Outside | ForwardError::Inside => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         ForwardError::Incomplete => StatusCode::BAD_REQUEST,
         ForwardError::Loop => StatusCode::LOOP_DETECTED,
         ForwardError::Late => StatusCode::GATEWAY_TIMEOUT,

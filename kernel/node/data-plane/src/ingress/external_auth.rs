@@ -88,6 +88,9 @@ fn cause(error: ForwardError) -> &'static str {
         ForwardError::Forbidden | ForwardError::Outside => {
             "has an address that the proxy may not connect to, such as a loopback one"
         }
+        ForwardError::Inside => {
+            "has a name that leads to a pod, a Service or a node: name its Service, as in login.auth.svc"
+        }
         ForwardError::Unreached => "accepts no connections",
         ForwardError::Handshake => "failed the TLS handshake",
         ForwardError::Broken | ForwardError::Incomplete => "closed the connection without a valid answer",

@@ -1,6 +1,6 @@
 //! Sends a request to the backends of its pool, and again where that is safe.
 //!
-//! Keeps the invariant I1 of `docs/internals/networking.md`.
+//! Keeps the invariants I1 and I11 of `docs/internals/networking.md`.
 use super::{
     activity::ActivityTimer,
     backend_tls,
@@ -17,6 +17,7 @@ use super::{
 use crate::{Subject, held::HeldServices};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use hyper::body::Body as _;
+use sampan_node_plugins::ingress::is_public_port;
 use sampan_wasm::BoxError;
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
@@ -72,7 +73,7 @@ impl Proxy {
     ) -> Result<(Response<Body>, SocketAddr), ForwardError> {
         let backends = self.backends(routing, pool).await?;
         let mut backends = if how.is_login {
-            backends.in_order(&routing.avoided, how.preferred, &|_| true)
+            self.reachable_in_order(routing, &backends, how.preferred, true)?
         } else {
             self.allowed_in_order(routing, pool, &backends, how.preferred)?
         };
@@ -147,13 +148,34 @@ impl Proxy {
         preferred: Option<SocketAddr>,
     ) -> Result<VecDeque<&'a Upstream>, ForwardError> {
         let Some(nodes) = &routing.only_nodes else {
-            return Ok(backends.in_order(&routing.avoided, preferred, &|_| true));
+            return self.reachable_in_order(routing, backends, preferred, false);
         };
         let is_by_name = routing.pools.get(pool).is_some_and(|pool| pool.dns.is_some());
         let is_inside =
             |one: &Upstream| !is_by_name && (self.is_in_cluster_ranges(one) || nodes.contains(&one.address.ip()));
         let order = backends.in_order(&routing.avoided, preferred, &is_inside);
         (!order.is_empty()).then_some(order).ok_or(ForwardError::Outside)
+    }
+
+    /// Orders a pool's backends, without those at which a name from outside leads into the cluster.
+    fn reachable_in_order<'a>(
+        &self,
+        routing: &RoutingState,
+        backends: &'a Backends,
+        preferred: Option<SocketAddr>,
+        is_login: bool,
+    ) -> Result<VecDeque<&'a Upstream>, ForwardError> {
+        if !backends.is_outside_name {
+            return Ok(backends.in_order(&routing.avoided, preferred, &|_| true));
+        }
+
+        let is_allowed = |one: &Upstream| {
+            let port = one.address.port();
+            let is_public = is_login && (is_public_port(port) || Some(port) == self.https_port);
+            !self.is_in_cluster_ranges(one) && (is_public || !routing.cluster_addresses.contains(&one.address.ip()))
+        };
+        let order = backends.in_order(&routing.avoided, preferred, &is_allowed);
+        (!order.is_empty()).then_some(order).ok_or(ForwardError::Inside)
     }
 
     fn count_failure(&self, pool: &str, backend: &Upstream, cause: &str) {

@@ -14,6 +14,10 @@ pub enum ForwardError {
         "the backend of this path is outside the cluster, which is allowed after `sampan defaults adopt outside-backends`"
     )]
     Outside,
+    #[error(
+        "the name of this path's backend leads to a pod, a Service or a node: name its Service, as in web.shop.svc"
+    )]
+    Inside,
     #[error("no endpoint of this path's Service accepts connections")]
     Unreached,
     #[error("the TLS handshake with the backend failed")]

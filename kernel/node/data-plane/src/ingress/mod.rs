@@ -156,6 +156,11 @@ impl Ingress {
         self.update(|next| next.only_nodes = nodes.map(Arc::new));
     }
 
+    /// Sets the addresses of nodes and Services, to which no name from outside may lead.
+    pub fn set_cluster_addresses(&mut self, addresses: std::collections::BTreeSet<IpAddr>) {
+        self.update(|next| next.cluster_addresses = Arc::new(addresses));
+    }
+
     /// Returns the routes and backends that keep failing.
     pub fn lasting_failures(&self, now: std::time::Instant) -> Vec<crate::LastingFailure> {
         self.proxy.failures.lasting(now)

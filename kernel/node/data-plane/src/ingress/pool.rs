@@ -4,7 +4,7 @@
 use super::{upstream::Upstream, weights::Turn};
 use crate::{AvoidedAddresses, Reachability, dns::Resolver};
 use parking_lot::RwLock;
-use sampan_node_plugins::ingress::{BackendTls, DnsBackend, Pool, Protocol};
+use sampan_node_plugins::ingress::{BackendTls, DnsBackend, Pool, Protocol, ServiceName};
 use std::{
     collections::{HashMap, VecDeque},
     net::{IpAddr, SocketAddr},
@@ -36,6 +36,8 @@ pub struct Backends {
     turn: Turn,
     /// The pool's name has an address that no backend may have.
     pub has_forbidden: bool,
+    /// They are the addresses of a name that is not a Service's, so no plugin knows whose they are.
+    pub is_outside_name: bool,
 }
 
 impl BackendPool {
@@ -72,6 +74,10 @@ impl BackendPool {
             list,
             turn: Turn::default(),
             has_forbidden,
+            is_outside_name: self
+                .dns
+                .as_ref()
+                .is_some_and(|dns| ServiceName::parse(&dns.name).is_none()),
         });
     }
 

@@ -19,6 +19,8 @@ pub struct RoutingState {
     pub avoided: Arc<AvoidedAddresses>,
     /// The addresses of the nodes, if backends outside the cluster are refused.
     pub only_nodes: Option<Arc<BTreeSet<IpAddr>>>,
+    /// The addresses of nodes and Services beyond the cluster's ranges.
+    pub cluster_addresses: Arc<BTreeSet<IpAddr>>,
     pub pools: imbl::HashMap<String, Arc<BackendPool>>,
 }
 

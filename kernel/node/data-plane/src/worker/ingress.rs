@@ -68,6 +68,9 @@ impl IngressService {
         for ((), nodes) in changes.values::<tables::InsideBackends>() {
             self.ingress.set_only_nodes(nodes);
         }
+        for ((), addresses) in changes.values::<tables::ClusterAddresses>() {
+            self.ingress.set_cluster_addresses(addresses.unwrap_or_default());
+        }
         for (slot, filter) in changes.of::<Filters>() {
             // The machine code of a later version may be of no use here. Clients then reconnect to the successor.
             if !self.filters.set(&slot, filter) && is_retired {

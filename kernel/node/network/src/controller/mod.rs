@@ -1,6 +1,7 @@
 //! The network controller: a single thread that receives the control plane's objects and the node's pods, runs the
 //! plugins, and applies their plans.
 mod away_peers;
+mod cluster_addresses;
 mod direct_routes;
 mod host_port_conflicts;
 mod limits;
@@ -153,6 +154,8 @@ pub struct NetworkController {
     pub derived: DerivedObjects,
     pub announced: AnnouncedAddresses,
     pub ingress_routes: IngressRoutes,
+    /// The last row of that name that the data plane got.
+    pub cluster_addresses: Option<BTreeSet<IpAddr>>,
     pub ingress_listeners: IngressListeners,
     pub gateway_sockets: GatewaySockets,
     pub ingress_ports: IngressPorts,

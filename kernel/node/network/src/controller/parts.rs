@@ -92,6 +92,7 @@ impl ControllerParts<'_> {
             ingresses: restored.ingresses,
             ipam: self.ipam,
             ingress_routes: IngressRoutes::new(config, plane, data_plane),
+            cluster_addresses: None,
             ingress_listeners,
             node_address: node_address.clone(),
             machine: MachineAddresses::follow(move || drop(changed.send(ControllerEvent::MachineAddresses))),

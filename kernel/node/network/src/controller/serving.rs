@@ -103,6 +103,7 @@ impl NetworkController {
         if !self.adopting && !self.inherits && !self.host_network.is_rootless {
             self.node_ports.publish(are_known, &mut self.changes);
         }
+        self.share_cluster_addresses();
         self.data_plane.commit(std::mem::take(&mut self.changes));
         self.ingress_routes.want_credentials(self.cluster_bounds.ingress());
         self.filter_plugins.committed();

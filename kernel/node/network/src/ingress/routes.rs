@@ -27,6 +27,8 @@ pub struct IngressRoutes {
     pub loopback_alias: Option<IpAddr>,
     /// The entries that need the ports for Ingresses.
     served: BTreeMap<EntryKey, HostName>,
+    /// The pools whose backends the proxy resolves.
+    named: BTreeSet<EntryKey>,
     /// No list is empty.
     sources: BTreeMap<EntryKey, Vec<CredentialSource>>,
     /// `wanted` must be computed again.
@@ -52,6 +54,11 @@ impl IngressRoutes {
         !self.served.is_empty()
     }
 
+    /// Returns whether the proxy resolves the name of any backend.
+    pub fn has_names(&self) -> bool {
+        !self.named.is_empty()
+    }
+
     pub fn hosts(&self) -> BTreeSet<&HostName> {
         self.served.values().collect()
     }
@@ -61,7 +68,7 @@ impl IngressRoutes {
         changes.clear::<Pools>();
         changes.clear::<Hosts>();
         changes.clear::<Routes>();
-        (self.listeners, self.served, self.sources) = Default::default();
+        (self.listeners, self.served, self.named, self.sources) = Default::default();
         self.is_stale = true;
         for entry in entries {
             self.change(entry.key(), Some(entry), changes);
@@ -88,6 +95,10 @@ impl IngressRoutes {
                 self.served.insert(key.clone(), host.key.name.clone())
             }
             _ => self.served.remove(&key),
+        };
+        match entry {
+            Some(Entry::Pool(Pool { dns: Some(_), .. })) => self.named.insert(key.clone()),
+            _ => self.named.remove(&key),
         };
         let named = entry.map(sources::named_by).unwrap_or_default();
         self.is_stale |= self.sources.remove(&key).unwrap_or_default() != named;

@@ -161,6 +161,7 @@ async fn no_name_leads_to_the_loopback() {
 #[tokio::test]
 async fn a_name_is_resolved_again_and_each_answer_is_checked() {
     let (backend, mut own) = (Backend::named_at("127.0.0.2:0".parse().unwrap(), "web").await, config());
+    own.cluster_ranges.clear();
     // In this test one address of the loopback stands for a machine beside the cluster.
     own.may_be_backend = |address| address == IpAddr::from([127, 0, 0, 2]);
     let answers = [
@@ -179,6 +180,29 @@ async fn a_name_is_resolved_again_and_each_answer_is_checked() {
     };
     test_support::until_async!(fails().await, within TEST_TIMEOUT, every 100 ms, "the first answer stays");
     assert!(last.1.contains("may not connect"), "{last:?}");
+}
+
+#[tokio::test]
+async fn only_the_name_of_a_service_leads_into_the_cluster() {
+    let backend = Backend::named("web").await;
+    let address = backend.address.ip();
+    let resolving = |mut own: IngressConfig| {
+        own.may_be_backend = |_| true;
+        own.resolver = Arc::new(move |_| Box::pin(async move { Some(vec![address]) }));
+        own
+    };
+
+    let among_pods = start(resolving(config()), named("alias.test", &backend));
+    let mut at_node = start(resolving(patient()), named("alias.test", &backend));
+    at_node.proxy.set_cluster_addresses([address].into());
+    for ingress in [among_pods, at_node] {
+        let (status, words) = get(&ingress, "a", "/").await;
+        assert!(status == 503 && words.contains("name its Service"), "{status} {words}");
+    }
+    assert_eq!(backend.connections(), 0);
+
+    let of_service = start(resolving(config()), named("web-0.web.shop.svc", &backend));
+    assert_eq!(get(&of_service, "a", "/").await.0, 200);
 }
 
 #[tokio::test]

@@ -85,12 +85,15 @@ fn the_default_backend_answers_what_nothing_matches() {
             one("a.example", "/any"),
         ]
     };
-    assert_eq!(asked(&routing), ["x", "default-a", "default-b", "default-all", "any"]);
-    // If no Ingress is only a default for all hosts, that of the oldest is used.
+    assert_eq!(
+        asked(&routing),
+        ["x", "default-a", "default-b", "default-all", "default-a"]
+    );
+    // A default backend serves only the hosts of its Ingress.
     routing.delete("Ingress", "default", "all");
-    assert_eq!(asked(&routing), ["x", "default-a", "default-b", "default-b", "any"]);
+    assert_eq!(asked(&routing), ["x", "default-a", "default-b", "none", "default-a"]);
     routing.delete("Ingress", "default", "b");
-    assert_eq!(asked(&routing), ["x", "default-a", "default-a", "default-a", "any"]);
+    assert_eq!(asked(&routing), ["x", "default-a", "none", "none", "default-a"]);
 }
 
 #[test]

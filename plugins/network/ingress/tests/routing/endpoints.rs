@@ -57,7 +57,7 @@ fn a_pod_at_the_nodes_loopback_address_is_reached_at_the_gateway() {
 fn an_external_name_needs_no_ports() {
     for (name, dns, addresses) in [
         ("nas.test.", Some("nas.test"), 0),
-        ("198.51.100.9", None, 1),
+        ("198.51.100.9", Some("198.51.100.9"), 0),
         ("127.0.0.1", None, 0),
     ] {
         let mut alias = service("web", &json!([]));

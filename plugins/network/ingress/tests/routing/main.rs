@@ -4,6 +4,7 @@ mod classes;
 mod documented;
 mod endpoints;
 mod gateways;
+mod namespaces;
 mod random;
 
 use ingress::Ingress;
@@ -59,7 +60,8 @@ fn slice(name: &str, service: &str, addresses: &[&str]) -> Value {
         .map(|address| json!({"addresses": [address], "conditions": {"ready": true}}))
         .collect();
     json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-        "metadata": {"name": name, "namespace": "default", "labels": {"kubernetes.io/service-name": service}},
+        "metadata": {"name": name, "namespace": "default", "labels": {"kubernetes.io/service-name": service,
+            "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io"}},
         "endpoints": endpoints, "ports": [{"name": "http", "protocol": "TCP", "port": 8080}]})
 }
 
@@ -147,7 +149,11 @@ fn service_for(routing: &Routing<Ingress>, name: &str, path: &str) -> String {
         return "none".to_owned();
     };
     if let Action::Respond(response) = &route.action {
-        return response.status.to_string();
+        return if response.status == 404 {
+            "none".to_owned()
+        } else {
+            response.status.to_string()
+        };
     }
     let pool = forward(&route).targets[0].pool.as_ref().unwrap();
     pool.trim_start_matches("default/").trim_end_matches(":80").to_owned()

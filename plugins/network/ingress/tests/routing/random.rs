@@ -2,7 +2,7 @@
 use super::*;
 use sampan_sdk::{serde_json::Map, testing::Rng};
 
-const HOSTS: &[&str] = &["", "a.x", "b.x", "*.x", "*.a.x", "x", "c.a.x"];
+const HOSTS: &[&str] = &["", "a.x", "b.x", "*.x", "*.a.x", "x", "c.a.x", "www.x"];
 const PATHS: &[&str] = &["/", "/a", "/a/", "/a/b", "/a/b/", "/ab", "/a/b/c"];
 const ASKED: &[&str] = &["/", "/a", "/a/", "/a/b", "/a/b/", "/a/b/c/d", "/ab", "/b", "/abc"];
 
@@ -13,6 +13,9 @@ const ANNOTATIONS: &[&str] = &[
     "canary=true canary-weight=5",
     "auth-tls-secret=ca",
     "use-regex=true",
+    "from-to-www-redirect=true",
+    "auth-url=http://s1.default.svc/",
+    "ingress.sampan.dev/share-hosts-with=*",
     "ssl-passthrough=true",
     "nginx.org/mergeable-ingress-type=master ssl-redirect=true",
 ];
@@ -46,13 +49,16 @@ fn as_documented(all: &[Said], name: &str, asked: &str) -> String {
         let parts = text.split('/').filter(|part| !part.is_empty());
         parts.map(str::to_owned).collect()
     };
+    let is_named = all
+        .iter()
+        .any(|said| !said.host.is_empty() && host_matches(said.host, name));
     let matches = all.iter().filter(|said| {
         let path = if said.exact {
             said.path == asked
         } else {
             elements(asked).starts_with(&elements(said.path))
         };
-        host_matches(said.host, name) && path
+        host_matches(said.host, name) && path && !(said.host.is_empty() && is_named)
     });
     let best = matches.min_by_key(|said| {
         let host = match said.host {
@@ -126,9 +132,9 @@ fn changes_add_up_to_the_whole() {
     let mut rng = Rng::new(2);
     let mut routing = routing(&[]);
     let mut there = Map::new();
-    for step in 0..600 {
+    for step in 0..1500 {
         let number = rng.below(4);
-        let (kind, object) = match rng.below(10) {
+        let (kind, mut object) = match rng.below(10) {
             0..4 => ("Ingress", random_ingress(&mut rng, &format!("i{number}"))),
             4..6 => {
                 let ports = json!([{"name": rng.one(&["http", "web"]), "port": rng.one(&[80, 81])}]);
@@ -144,10 +150,11 @@ fn changes_add_up_to_the_whole() {
                 let all = ["10.244.1.1", "10.244.2.1", "10.244.3.1", "192.0.2.3", "8.8.8.8"];
                 let some: Vec<&str> = (0..rng.below(4)).map(|_| rng.one(&all)).collect();
                 // A slice may move to another Service.
-                (
-                    "EndpointSlice",
-                    slice(&format!("slice{}", rng.below(5)), &format!("s{number}"), &some),
-                )
+                let mut slice = slice(&format!("slice{}", rng.below(5)), &format!("s{number}"), &some);
+                if rng.chance(40) {
+                    slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] = json!("a-user");
+                }
+                ("EndpointSlice", slice)
             }
             8 => {
                 let controller = rng.one(&["sampan.dev/ingress", "example.com/other"]);
@@ -161,9 +168,12 @@ fn changes_add_up_to_the_whole() {
             }
             _ => ("Node", network_node("third", "10.244.3.0/24", "192.0.2.3")),
         };
+        if object["metadata"]["namespace"].is_string() && rng.chance(35) {
+            object["metadata"]["namespace"] = json!("other");
+        }
         let own = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-        let known = format!("{kind} {own}");
+        let known = format!("{kind} {namespace} {own}");
         if there.contains_key(&known) && rng.chance(30) {
             there.remove(&known);
             routing.delete(kind, &namespace, &own);

@@ -10,6 +10,7 @@ mod ingress;
 mod nodes;
 mod policies;
 mod ranges;
+mod sharing;
 mod storage;
 mod system;
 
@@ -35,6 +36,7 @@ pub fn plan(mut objects: Vec<Value>, options: Options) -> Result<Plan> {
         ranges::find,
         ingress::apply,
         balancers::apply,
+        sharing::apply,
         dns::apply,
         policies::apply,
         storage::apply,

@@ -2,6 +2,7 @@
 //!
 //! Keeps the invariant I4 of `docs/internals/networking.md`.
 mod hosts;
+mod overlaps;
 mod paths;
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,7 @@ use http::request::Parts;
 use imbl::OrdMap;
 use paths::PathIndex;
 use sampan_metrics::Exposition;
-use sampan_node_plugins::ingress::{HostKey, Pool, Route, RouteKey, VirtualHost};
+use sampan_node_plugins::ingress::{Action, HostKey, Pool, Route, RouteKey, VirtualHost};
 use std::{net::IpAddr, sync::Arc};
 
 /// A new value of a row; None: removed.
@@ -87,7 +88,7 @@ impl Table {
 
     /// Returns the route of a request.
     pub fn lookup(&self, group: &str, host: &str, head: &Parts) -> Option<Lookup<'_>> {
-        let find = |path: &str| self.first(group, host, |paths| paths.find(path, head));
+        let find = |path: &str| self.first(group, host, |paths| overlaps::find(paths, path, head));
         let route = find(head.uri.path())?;
         let mut lookup = Lookup {
             route,
@@ -99,7 +100,10 @@ impl Table {
         let own = spellings
             .iter()
             .find(|path| find(path).is_some_and(|found| Arc::ptr_eq(found, route)));
-        let others = spellings.iter().filter_map(|path| find(path));
+        // A route that answers 404 protects nothing.
+        let is_rule =
+            |route: &&Arc<CompiledRoute>| !matches!(&route.entry.action, Action::Respond(fixed) if fixed.status == 404);
+        let others = spellings.iter().filter_map(|path| find(path)).filter(is_rule);
         for other in others.filter(|other| own.is_none_or(|path| !other.matcher.matches(path, head))) {
             lookup.https_only |= other.entry.access.https_only;
             lookup.is_ambiguous |= !route.is_as_restricted_as(other);

@@ -1,0 +1,259 @@
+//! Decides which namespaces may receive the requests for a host.
+//!
+//! A host belongs to the namespace of its oldest Ingress, which may share it with others. The owner of a wildcard decides about the
+//! names below it that no older Ingress has. Rules without a host belong to nobody.
+//!
+//! Keeps the invariant I10 of `docs/internals/networking.md`.
+//!
+//! ```
+//! use network_annotations::hosts::{Claims, Hosts};
+//! use serde_json::json;
+//!
+//! let ingress = |namespace: &str, created: &str| Claims::of(&json!({
+//!     "metadata": {"namespace": namespace, "name": "web", "creationTimestamp": created},
+//!     "spec": {"rules": [{"host": "shop.example"}]},
+//! }));
+//! let hosts = Hosts::from_iter([ingress("shop", "2026-01-01T00:00:00Z"), ingress("blog", "2026-02-01T00:00:00Z")]);
+//! assert!(hosts.refusal("shop", "shop.example").is_none());
+//! assert_eq!(hosts.refusal("blog", "shop.example").unwrap().id.namespace, "shop");
+//! ```
+mod claims;
+mod sharing;
+#[cfg(test)]
+mod tests;
+
+pub use claims::{CHALLENGE_PATH, Claims, Id, Use};
+pub use sharing::annotations_that_keep_sharing;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
+
+/// The annotation by which an Ingress shares its hosts. Each item is a namespace or `*`, and may end in `/HOST`.
+pub const SHARE_HOSTS: &str = "ingress.sampan.dev/share-hosts-with";
+
+/// Times have whole seconds. Of Ingresses that are applied together, one that shares its hosts is meant to own them.
+type Rank = (u64, bool, Id);
+
+/// The name after the first label, and the whole name. So a wildcard sorts beside the names that it covers.
+type HostKey = (String, String);
+
+#[derive(Default)]
+struct Host {
+    /// The Ingresses with [`Use::Rules`].
+    candidates: BTreeMap<Rank, Rc<Claims>>,
+    /// The namespaces that have any use for the host.
+    users: BTreeMap<String, User>,
+}
+
+#[derive(Default)]
+struct User {
+    ingresses: BTreeSet<String>,
+    is_refused: bool,
+}
+
+/// The hosts of all Ingresses that Sampan serves.
+#[derive(Default)]
+pub struct Hosts {
+    ingresses: BTreeMap<Id, Rc<Claims>>,
+    hosts: BTreeMap<HostKey, Host>,
+}
+
+fn key_of(host: &str) -> HostKey {
+    let domain = host.split_once('.').map_or("", |(_, domain)| domain);
+    (domain.to_owned(), host.to_owned())
+}
+
+/// Returns the wildcard that covers an exact name.
+pub fn wildcard_of(host: &str) -> Option<String> {
+    let (label, domain) = host.split_once('.')?;
+    (label != "*").then(|| format!("*.{domain}"))
+}
+
+impl FromIterator<Claims> for Hosts {
+    fn from_iter<T: IntoIterator<Item = Claims>>(all: T) -> Self {
+        let mut hosts = Hosts::default();
+        for claims in all {
+            hosts.set(&claims.id.clone(), Some(claims));
+        }
+        hosts
+    }
+}
+
+impl Hosts {
+    /// Sets or removes an Ingress. Returns the other Ingresses that gain or lose a host by that.
+    pub fn set(&mut self, id: &Id, claims: Option<Claims>) -> BTreeSet<Id> {
+        if self.ingresses.get(id).map(Rc::as_ref) == claims.as_ref() {
+            return BTreeSet::new();
+        }
+
+        let (before, after) = (self.ingresses.remove(id), claims.map(Rc::new));
+        before.iter().for_each(|claims| self.remove(claims));
+        after.iter().for_each(|claims| self.insert(claims));
+
+        let mut changed = BTreeSet::new();
+        for (host, usage) in before.iter().chain(&after).flat_map(|claims| &claims.hosts) {
+            if *usage == Use::Rules {
+                let covered = Vec::from_iter(self.below(host).map(str::to_owned));
+                for host in covered.iter().chain([host]) {
+                    let users = self.host(host).into_iter().flat_map(|host| host.users.keys());
+                    for namespace in Vec::from_iter(users.cloned()) {
+                        self.judge(&namespace, host, &mut changed);
+                    }
+                }
+            } else {
+                self.judge(&id.namespace, host, &mut changed);
+            }
+        }
+        changed.remove(id);
+        changed
+    }
+
+    /// Returns the Ingress that keeps a namespace from using a host.
+    pub fn refusal(&self, namespace: &str, host: &str) -> Option<&Claims> {
+        match self.owner(host) {
+            Some(owner) => (!self.admits(owner, host, namespace, host)).then_some(owner),
+            None => self.wildcard_refusal(namespace, host),
+        }
+    }
+
+    /// Returns the oldest Ingress with rules for a host, among those that an older wildcard does not keep out.
+    pub fn owner(&self, host: &str) -> Option<&Claims> {
+        let mut candidates = self.host(host)?.candidates.values().map(Rc::as_ref);
+        candidates.find(|one| {
+            let wildcard = self.wildcard_refusal(&one.id.namespace, host);
+            wildcard.is_none_or(|wildcard| wildcard.created >= one.created)
+        })
+    }
+
+    /// Returns whether the rules of a host's wildcard may have the requests that match none of its own.
+    pub fn falls_to_wildcard(&self, host: &str) -> bool {
+        let Some(wildcard) = wildcard_of(host).filter(|wildcard| self.owner(wildcard).is_some()) else {
+            return false;
+        };
+        let candidates = self.host(&wildcard).into_iter().flat_map(|all| all.candidates.values());
+        candidates
+            .map(|one| one.id.namespace.as_str())
+            .filter(|namespace| self.refusal(namespace, &wildcard).is_none())
+            .all(|namespace| self.refusal(namespace, host).is_none())
+    }
+
+    /// Returns the names in use that a wildcard covers; none for another host.
+    pub fn below<'a>(&'a self, wildcard: &'a str) -> impl Iterator<Item = &'a str> {
+        let of_domain = |domain: &'a str| {
+            let keys = self
+                .hosts
+                .range((domain.to_owned(), String::new())..)
+                .map(|(key, _)| key);
+            keys.take_while(move |(own, _)| own == domain)
+        };
+        let keys = wildcard.strip_prefix("*.").into_iter().flat_map(of_domain);
+        keys.map(|(_, host)| host.as_str())
+            .filter(move |host| *host != wildcard)
+    }
+
+    /// Returns a message for each host that a served Ingress names in vain. A redirect and the certificate for
+    /// a wildcard are left out, since the Ingress works without them.
+    pub fn refusals<'a>(&'a self, id: &'a Id) -> impl Iterator<Item = String> {
+        let hosts = self.ingresses.get(id).into_iter().flat_map(|claims| &claims.hosts);
+        let needed = hosts.filter(|(host, usage)| match usage {
+            Use::Certificate => !host.starts_with('*'),
+            other => **other != Use::Redirect,
+        });
+        needed.filter_map(|(host, _)| Some(self.refusal(&id.namespace, host)?.refusal_of(&id.namespace, host)))
+    }
+
+    /// Checks the hosts that a write adds to an Ingress. The hosts have the stored form of that Ingress.
+    ///
+    /// # Errors
+    /// A message, if the Ingress would not get such a host, or would take one from another namespace because it is older.
+    pub fn check(mut self, next: Claims) -> Result<(), String> {
+        let (id, mut kept) = (next.id.clone(), next.clone());
+        let stored = self.ingresses.get(&id);
+        kept.hosts
+            .retain(|host, usage| stored.and_then(|stored| stored.hosts.get(host)) >= Some(usage));
+
+        let added = next.hosts.iter().filter(|(host, _)| !kept.hosts.contains_key(*host));
+        for (host, _) in added.filter(|(_, usage)| **usage >= Use::Challenges) {
+            if let Some(owner) = self.refusal(&id.namespace, host) {
+                return Err(owner.refusal_of(&id.namespace, host));
+            }
+        }
+
+        self.set(&id, Some(kept));
+        let changed = self.set(&id, Some(next));
+        let loser = changed.iter().find_map(|other| {
+            let mut hosts = self.ingresses.get(other)?.hosts.iter();
+            let (host, _) =
+                hosts.find(|(host, usage)| **usage == Use::Rules && self.refusal(&other.namespace, host).is_some())?;
+            Some((other, host))
+        });
+        loser.map_or(Ok(()), |(Id { namespace, .. }, host)| {
+            Err(format!(
+                "by its age this Ingress would take the host {host} from the namespace {namespace}: give it the annotation \
+                 {SHARE_HOSTS}: {namespace}/{host}, or put the rule into a new Ingress"
+            ))
+        })
+    }
+
+    fn host(&self, name: &str) -> Option<&Host> {
+        self.hosts.get(&key_of(name))
+    }
+
+    fn wildcard_refusal(&self, namespace: &str, host: &str) -> Option<&Claims> {
+        let wildcard = wildcard_of(host)?;
+        let owner = self.owner(&wildcard)?;
+        (!self.admits(owner, &wildcard, namespace, host)).then_some(owner)
+    }
+
+    /// Any Ingress that the owner's namespace has for the owned name can share it.
+    fn admits(&self, owner: &Claims, owned: &str, namespace: &str, host: &str) -> bool {
+        let mut candidates = self.host(owned).into_iter().flat_map(|all| all.candidates.values());
+        owner.id.namespace == namespace
+            || candidates.any(|one| one.id.namespace == owner.id.namespace && one.shares(namespace, host, owned))
+    }
+
+    /// Adds the Ingresses of a namespace to `changed` if the decision about their host is another one now.
+    fn judge(&mut self, namespace: &str, host: &str, changed: &mut BTreeSet<Id>) {
+        let is_refused = self.refusal(namespace, host).is_some();
+        let host = self.hosts.get_mut(&key_of(host));
+        if let Some(user) = host.and_then(|host| host.users.get_mut(namespace))
+            && std::mem::replace(&mut user.is_refused, is_refused) != is_refused
+        {
+            changed.extend(user.ingresses.iter().map(|name| Id::new(namespace, name)));
+        }
+    }
+
+    fn insert(&mut self, claims: &Rc<Claims>) {
+        for (name, usage) in &claims.hosts {
+            let host = self.hosts.entry(key_of(name)).or_default();
+            let user = host.users.entry(claims.id.namespace.clone()).or_default();
+            user.ingresses.insert(claims.id.name.clone());
+            if *usage == Use::Rules {
+                host.candidates.insert(rank(claims), claims.clone());
+            }
+        }
+        self.ingresses.insert(claims.id.clone(), claims.clone());
+    }
+
+    fn remove(&mut self, claims: &Claims) {
+        let Id { namespace, name } = &claims.id;
+        for key in claims.hosts.keys().map(|host| key_of(host)) {
+            let Some(host) = self.hosts.get_mut(&key) else { continue };
+            host.candidates.remove(&rank(claims));
+
+            let user = host.users.get_mut(namespace);
+            if user.is_some_and(|user| user.ingresses.remove(name) && user.ingresses.is_empty()) {
+                host.users.remove(namespace);
+            }
+            if host.users.is_empty() {
+                self.hosts.remove(&key);
+            }
+        }
+    }
+}
+
+fn rank(claims: &Claims) -> Rank {
+    (claims.created, claims.shared_with.is_empty(), claims.id.clone())
+}

@@ -1,0 +1,137 @@
+//! The hosts that one Ingress asks for, and those with whom it shares them.
+use super::SHARE_HOSTS;
+use crate::{ingress::literal_prefix, list};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// The beginning of the paths at which an ACME client answers HTTP-01 challenges.
+pub const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
+
+/// Names an Ingress.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Id {
+    pub namespace: String,
+    pub name: String,
+}
+
+impl Id {
+    pub fn new(namespace: &str, name: &str) -> Self {
+        Id {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+}
+
+/// What an Ingress does with a host; the greatest use counts. Each needs the owner's consent, and only rules make an owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Use {
+    /// It redirects from this name to one of its hosts.
+    Redirect,
+    Certificate,
+    /// It has only paths for challenges.
+    Challenges,
+    Rules,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Claims {
+    pub id: Id,
+    /// The digits of the time, which sort as it does.
+    pub created: u64,
+    /// The items of [`SHARE_HOSTS`].
+    pub shared_with: Vec<String>,
+    /// A wildcard begins with `*.`.
+    pub hosts: BTreeMap<String, Use>,
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+impl Claims {
+    /// `created` is a `creationTimestamp`, and `shared_with` the value of [`SHARE_HOSTS`].
+    pub fn new(id: Id, created: &str, shared_with: Option<&str>) -> Self {
+        let digits = String::from_iter(created.chars().filter(char::is_ascii_digit));
+        Claims {
+            id,
+            created: digits.parse().unwrap_or(0),
+            shared_with: list(shared_with.unwrap_or_default()).map(str::to_owned).collect(),
+            hosts: BTreeMap::new(),
+        }
+    }
+
+    /// Reads an Ingress in JSON.
+    pub fn of(ingress: &Value) -> Self {
+        Self::of_metadata(&ingress["metadata"]).with_spec(&ingress["spec"])
+    }
+
+    /// Reads a Certificate of cert-manager, whose solver has an Ingress only during a challenge.
+    pub fn of_certificate(certificate: &Value) -> Self {
+        let (mut claims, spec) = (Self::of_metadata(&certificate["metadata"]), &certificate["spec"]);
+        // No Ingress has such a name.
+        claims.id.name.insert_str(0, "certificate/");
+
+        let names = items(&spec["dnsNames"]).chain([&spec["commonName"]]).map(text);
+        // A wildcard is proved by DNS.
+        for host in names.filter(|host| !host.starts_with('*')) {
+            claims.add(host, Use::Challenges);
+        }
+        claims
+    }
+
+    fn of_metadata(metadata: &Value) -> Self {
+        let id = Id::new(text(&metadata["namespace"]), text(&metadata["name"]));
+        let shared_with = metadata["annotations"][SHARE_HOSTS].as_str();
+        Claims::new(id, text(&metadata["creationTimestamp"]), shared_with)
+    }
+
+    /// Adds the hosts of a spec in JSON.
+    #[must_use]
+    pub fn with_spec(mut self, spec: &Value) -> Self {
+        for rule in items(&spec["rules"]) {
+            let paths = items(&rule["http"]["paths"]).map(|path| text(&path["path"]));
+            self.add_rule(text(&rule["host"]), paths, spec["defaultBackend"].is_object());
+        }
+        let entries = items(&spec["tls"]).filter(|entry| !text(&entry["secretName"]).is_empty());
+        for host in entries.flat_map(|entry| items(&entry["hosts"])) {
+            self.add(text(host), Use::Certificate);
+        }
+        self
+    }
+
+    pub fn add_rule<'a>(&mut self, host: &str, paths: impl Iterator<Item = &'a str>, has_default_backend: bool) {
+        let is_for_challenges = |path| format!("{}/", literal_prefix(path)).starts_with(CHALLENGE_PATH);
+        let mut paths = paths.peekable();
+        let is_solver = !has_default_backend && paths.peek().is_some() && paths.all(is_for_challenges);
+        self.add(host, if is_solver { Use::Challenges } else { Use::Rules });
+    }
+
+    pub fn add(&mut self, host: &str, usage: Use) {
+        if !host.is_empty() {
+            let known = self.hosts.entry(host.to_owned()).or_insert(usage);
+            *known = usage.max(*known);
+        }
+    }
+
+    /// Returns whether it shares a host with a namespace. `owned` is that host or its wildcard.
+    pub(super) fn shares(&self, namespace: &str, host: &str, owned: &str) -> bool {
+        self.shared_with.iter().any(|item| {
+            let (guest, limit) = item.split_once('/').unwrap_or((item, host));
+            [namespace, "*"].contains(&guest) && [host, owned].contains(&limit)
+        })
+    }
+
+    /// Returns the cause and the remedy, if this Ingress keeps a namespace from a host.
+    pub(super) fn refusal_of(&self, guest: &str, host: &str) -> String {
+        let Id { namespace, name } = &self.id;
+        format!(
+            "the host {host} belongs to the namespace {namespace}, which can share it: add {guest}/{host} to the annotation \
+             {SHARE_HOSTS} of its Ingress {name}"
+        )
+    }
+}
