@@ -8,9 +8,6 @@ use std::{collections::BTreeSet, net::IpAddr};
 /// The type of the condition. Its message is the addresses, separated by commas.
 pub const CONDITION: &str = "sampan.dev/CordonedAddresses";
 
-/// All versions before 0.4 report this number.
-const RUNTIME_BEFORE_0_4: &str = "sampan://0.1.0";
-
 /// The addresses of the nodes that serve a Service or an Ingress.
 #[derive(Default)]
 pub struct NodeAddresses {
@@ -23,10 +20,7 @@ pub struct NodeAddresses {
 impl NodeAddresses {
     pub fn insert(&mut self, node: &Object, address: IpAddr) {
         self.all.insert(address);
-        // An agent before 0.4 does not read the condition, and would stop serving its address.
-        let runtime = node.status()["nodeInfo"]["containerRuntimeVersion"].as_str();
-        let is_older = runtime.is_some_and(|text| text.starts_with(RUNTIME_BEFORE_0_4));
-        if node.spec()["unschedulable"] != true || is_older {
+        if node.spec()["unschedulable"] != true {
             self.schedulable.insert(address);
         }
     }

@@ -11,7 +11,7 @@ use super::{
 use crate::{datapath::Listener, json_file};
 use sampan_api::defaults::CURRENT;
 use sampan_node_plugins::{
-    ingress::{self, v1},
+    ingress,
     network::{Entry, EntryKey, Op},
     planner::{IngressPlugin, NetworkPlugin},
     tables::{Slots, TableEntry},
@@ -36,9 +36,6 @@ struct PersistedNetwork {
     version: u32,
     /// By slot.
     datapaths: BTreeMap<String, Vec<Entry>>,
-    /// The routes of an agent before 0.4.
-    #[serde(default, skip_serializing)]
-    routings: BTreeMap<String, Vec<v1::Entry>>,
     /// The overlay's port, by node.
     ports: BTreeMap<String, u16>,
     #[serde(default)]
@@ -49,7 +46,7 @@ struct PersistedNetwork {
     routes: Option<BTreeMap<String, Vec<ingress::Entry>>>,
     #[serde(default)]
     isolation: StoredIsolation,
-    /// Only [`stored_version`] reads this.
+    /// An agent of 0.5 needs this after a rollback, or it takes the node for one of 0.4.
     #[serde(default)]
     is_after_0_4: bool,
 }
@@ -106,17 +103,6 @@ fn journal_of(path: &Path) -> PathBuf {
     path.with_extension("journal")
 }
 
-/// Converts the routes that an agent before 0.4 has stored for a slot. Their restrictions are unknown, so they only keep the ports.
-fn unavailable((slot, entries): (String, Vec<v1::Entry>)) -> (String, Vec<ingress::Entry>) {
-    let mut entries = v1::converted(entries, &[]);
-    for entry in &mut entries {
-        if let ingress::Entry::Route(route) = entry {
-            route.action = ingress::Action::respond(503, "this node has not read the Ingresses since its upgrade");
-        }
-    }
-    (slot, entries)
-}
-
 fn read(path: &Path) -> io::Result<Restored> {
     let mut file: PersistedNetwork = json_file::read(path)?;
     if file.version != VERSION {
@@ -131,12 +117,8 @@ fn read(path: &Path) -> io::Result<Restored> {
     }
     Ok(Restored {
         slots: journal::replay(file.datapaths, datapath),
-        knows_routes: file.routes.is_some() || !file.routings.is_empty(),
-        ingresses: journal::replay(
-            file.routes
-                .unwrap_or_else(|| file.routings.into_iter().map(unavailable).collect()),
-            routing,
-        ),
+        knows_routes: file.routes.is_some(),
+        ingresses: journal::replay(file.routes.unwrap_or_default(), routing),
         peers: Peers::resuming(file.ports),
         reserved: file.reserved,
         isolation: file.isolation,
@@ -253,7 +235,7 @@ impl NetworkPersister {
         }
         for op in routing {
             let key = ingress::Entry::key_of(op);
-            // The journal suffices until it is full. A new file would hold up the next changes, and no older agent reads its routes.
+            // The journal suffices until it is full. A new file would hold up the next changes.
             self.unsaved.urgency = self.unsaved.urgency.max(match key {
                 ingress::EntryKey::Pool(_) => Urgency::Written,
                 _ => Urgency::Synced,
@@ -325,7 +307,6 @@ impl NetworkPersister {
         let persisted = PersistedNetwork {
             version: VERSION,
             datapaths: datapaths.collect(),
-            routings: BTreeMap::new(),
             routes: self.knows_routes.then(|| routings.collect()),
             ports: state.peers.ports().clone(),
             reserved,

@@ -142,17 +142,3 @@ fn the_file_of_an_older_agent_is_read() {
     let restored = read(&node.persister.path).unwrap();
     assert!(restored.peers.ports().len() == 1 && restored.reserved.ingress.is_none() && !restored.knows_routes);
 }
-
-#[test]
-fn the_routes_of_a_released_agent_wait_for_their_restrictions() {
-    let node = Node::new();
-    let host = json!({"Host": {"host": {"Exact": "shop"}, "routes": [], "otherwise": "web"}});
-    let file = json!({"version": 1, "datapaths": {}, "ports": {}, "routings": {"ingress": [host]}});
-    fs::write(&node.persister.path, file.to_string()).unwrap();
-    let slots = read(&node.persister.path).unwrap().ingresses;
-    let entries = Vec::from_iter(slots.sums().flat_map(|(_, routing)| routing.entries()));
-    let [ingress::Entry::Route(route)] = entries[..] else {
-        panic!("{entries:?}")
-    };
-    assert!(matches!(&route.action, ingress::Action::Respond(response) if response.status == 503));
-}
