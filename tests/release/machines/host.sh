@@ -10,7 +10,7 @@ case_ufw() {
     await in_pod store 'timeout 4 nc $KUBERNETES_SERVICE_HOST 443 -e true'
     await in_pod store 'nslookup kubernetes.default.svc.cluster.local'
     note "a pod reaches the Kubernetes API and DNS"
-    expect "doctor" "$(guest "sampan doctor --listen $guest_address:7443" | grep -A1 firewall)" '*6443*10250*'
+    expect "doctor" "$(guest "sampan doctor --listen $guest_address:7443" | grep -A1 firewall)" '*6443*10250*--ctorigdstport PORT*'
 }
 
 case_resolv_conf() {

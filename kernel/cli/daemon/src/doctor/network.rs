@@ -72,7 +72,7 @@ pub fn nft(root: bool) -> Finding {
     }
 }
 
-/// Checks Linux's table of tracked connections. It belongs to the whole machine, so a node does not change its size.
+/// Checks Linux's table of tracked connections. A node enlarges it only from the machine's first network namespace.
 pub fn tracking() -> Finding {
     let read = |name: &str| {
         kernel_text(&format!("/proc/sys/net/netfilter/nf_conntrack_{name}"))?
@@ -132,6 +132,16 @@ fn of_firewalls(found: &[Firewall], port: u16) -> Finding {
     if found.iter().any(|firewall| firewall.is_input) {
         remedies.push(&ports);
     }
+
+    let openings = Vec::from_iter(found.iter().filter_map(|firewall| firewall.opening.as_deref()));
+    let services = format!(
+        "open each PORT of a load balancer, a Gateway, a node port or a host port that other machines shall reach: {}",
+        openings.join(" && ")
+    );
+    if !openings.is_empty() {
+        remedies.push(&services);
+    }
+
     Finding::warn(
         check,
         format!("drops packets by default: {}", chains.join(", ")),
@@ -211,6 +221,7 @@ mod tests {
                     family: "ip",
                     is_input,
                     remedy,
+                    opening: Some("a command for PORT".to_owned()),
                 }],
                 8443,
             )
@@ -222,5 +233,6 @@ mod tests {
             }
         }
         assert!(!remedy(false, None).contains("/tcp"));
+        assert!(remedy(false, None).ends_with("shall reach: a command for PORT"));
     }
 }

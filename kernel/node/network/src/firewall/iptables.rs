@@ -82,6 +82,15 @@ impl Chain {
         self.has_drop_policy || self.reachable().len() < self.rules.len()
     }
 
+    pub fn is_input(&self) -> bool {
+        self.name.chain == "INPUT"
+    }
+
+    /// Returns whether Docker has its rules in the chain, and no rule drops all packets. Docker sets only the policy.
+    pub fn is_dockers(&self) -> bool {
+        self.reachable().len() == self.rules.len() && self.rules.iter().any(|rule| rule == "-j DOCKER-USER")
+    }
+
     /// Returns the rules before the first that drops all packets.
     fn reachable(&self) -> &[String] {
         let drops_all = |rule: &String| rule == "-j DROP" || rule.starts_with("-j REJECT");
@@ -89,15 +98,18 @@ impl Chain {
     }
 
     /// Describes the chain, with what the administrator must do about it.
-    pub fn firewall(&self, remedy: Option<String>) -> Firewall {
+    pub fn firewall(&self, remedy: Option<String>, closes_services: bool) -> Firewall {
+        let ChainName { program, chain } = self.name;
+        let opening = format!("{program} -I {chain} -p tcp -m conntrack --ctstate DNAT --ctorigdstport PORT -j ACCEPT");
         Firewall {
+            opening: closes_services.then_some(opening),
             chain: self.to_string(),
             family: if self.name.program.starts_with("ip6") {
                 "ip6"
             } else {
                 "ip"
             },
-            is_input: self.name.chain == "INPUT",
+            is_input: self.is_input(),
             remedy,
         }
     }

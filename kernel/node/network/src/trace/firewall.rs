@@ -122,6 +122,7 @@ mod tests {
             family: "ip",
             is_input: true,
             remedy: None,
+            opening: None,
         };
         assert_eq!(path(&firewall, SERVICE, 443), ["service", "node"]);
         assert_eq!(path(&firewall, NODE, 53), ["node"]);

@@ -59,7 +59,7 @@ fn the_node_opens_iptables_for_its_pods_and_removes_its_rules() {
         assert_eq!(ask(pod, other, 8080).0, "pod3");
         assert_eq!(ask(pod, OUTSIDE, 8080).0, "outside");
         assert_eq!(ask_udp(pod, GATEWAY, 53).0, "dns");
-        assert_eq!(ask(&lab.outside, NODE, NODE_PORT).0, "pod3");
+        refusal(&lab.outside, NODE, NODE_PORT);
         // Only pods reach the port on the host, and only through its Service.
         assert_eq!(ask(pod, SERVICE, 80).0, "host");
         for (from, to, port) in [(pod, NODE.to_string(), 8080), (&lab.outside, SERVICE.to_owned(), 80)] {
@@ -76,9 +76,56 @@ fn the_node_opens_iptables_for_its_pods_and_removes_its_rules() {
 }
 
 #[test]
+fn services_stay_closed_until_the_administrator_opens_them_unless_only_docker_drops() {
+    or_skip!();
+    if !test_support::programs::have(&["iptables-nft"]) {
+        return;
+    }
+    let mut lab = Lab::of(1);
+    lab.set(&entries([node_port(
+        Protocol::Tcp,
+        pool(&[lab.pods[0].address()]),
+        None,
+    )]));
+    let run = |line: &str| {
+        let arguments = line.trim_start_matches("iptables-nft ").split(' ');
+        let status = lab
+            .node
+            .within(|| test_support::programs::command("iptables-nft").args(arguments).status());
+        assert!(status.unwrap().success(), "{line}");
+    };
+    let allow = || {
+        lab.node
+            .within(|| HostFirewall::new("sp", "overlay0", false).allow().to_vec())
+    };
+
+    ["-N DOCKER-USER", "-A FORWARD -j DOCKER-USER", "-P FORWARD DROP"]
+        .into_iter()
+        .for_each(run);
+    assert_eq!(allow()[0].opening, None);
+    let mut before = Connection::open(&lab.outside, (NODE, NODE_PORT).into(), TIMEOUT).unwrap();
+
+    run("-P INPUT DROP");
+    let found = allow();
+    refusal(&lab.outside, NODE, NODE_PORT);
+    assert!(before.is_alive());
+
+    for firewall in found {
+        run(&firewall.opening.unwrap().replace("PORT", &NODE_PORT.to_string()));
+    }
+    allow();
+    assert_eq!(ask(&lab.outside, NODE, NODE_PORT).0, "pod2");
+}
+
+#[test]
 fn tables_of_other_programs_are_reported_with_a_remedy_that_works() {
     or_skip!();
-    let lab = Lab::of(2);
+    let mut lab = Lab::of(2);
+    lab.set(&entries([node_port(
+        Protocol::Tcp,
+        pool(&[lab.pods[1].address()]),
+        None,
+    )]));
     let table = |name: &str, end: &str| {
         format!("table inet {name} {{ chain passing {{ type filter hook forward priority 0; {end}; }}; }}")
     };
@@ -91,6 +138,13 @@ fn tables_of_other_programs_are_reported_with_a_remedy_that_works() {
     let command = own.remedy.as_ref().unwrap().split('\'').nth(1).unwrap();
     lab.node.nft(&[&command.replace("CIDR", "10.42.0.0/16")]);
     assert_eq!(ask(&lab.pods[0].namespace, lab.pods[1].address(), 8080).0, "pod3");
+    assert_eq!(ask(&lab.pods[0].namespace, OUTSIDE, 8080).0, "outside");
+
+    assert_silent(&lab.outside, NODE, NODE_PORT);
+    let opening = own.opening.as_ref().unwrap().split('\'').nth(1).unwrap();
+    lab.node.nft(&[&opening.replace("PORT", &NODE_PORT.to_string())]);
+    assert_eq!(ask(&lab.outside, NODE, NODE_PORT).0, "pod3");
+
     lab.node
         .nft(&[&table("firewalld", "reject with icmpx admin-prohibited")]);
     assert!(format!("{:?}", lab.node.within(firewall::find)).contains("firewall-cmd"));
