@@ -17,6 +17,7 @@ mod failures;
 mod frame;
 pub mod held;
 pub mod ingress;
+pub mod node_sockets;
 mod ports;
 mod process;
 mod report;

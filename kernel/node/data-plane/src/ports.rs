@@ -1,7 +1,7 @@
 //! Serves the node ports that the kernel's datapath cannot: it passes connections to loopback addresses on, and answers
 //! the health checks of load balancers with the status, headers and body of kube-proxy.
 use crate::{
-    Changes, sockets,
+    Changes, node_sockets, sockets,
     tables::{self, PortTarget},
 };
 use futures::FutureExt;
@@ -86,7 +86,7 @@ async fn serve(listener: TcpListener, target: PortTarget, tasks: TaskTracker) {
 }
 
 async fn forward(mut client: TcpStream, to: SocketAddr) -> io::Result<()> {
-    let mut backend = TcpStream::connect(to).await?;
+    let mut backend = node_sockets::tcp(to).await?;
     client.set_nodelay(true)?;
     backend.set_nodelay(true)?;
     copy_bidirectional(&mut client, &mut backend).await.map(drop)

@@ -46,7 +46,7 @@ pub fn underlay_mtu() -> u16 {
 
 /// Returns the name of the interface of the node whose directory is `owner`.
 pub fn interface_name(owner: &str) -> String {
-    interfaces::owned_name("so", owner, "overlay")
+    interfaces::owned_name(interfaces::OVERLAY_PREFIX, owner, "overlay")
 }
 
 /// Gives the data plane the overlay's certificate, the authorities and the revocations, and their changes until the handle is

@@ -9,6 +9,7 @@ mod limits;
 mod nodes;
 mod peers;
 mod ports;
+mod proxies;
 mod rules;
 mod sets;
 
@@ -17,12 +18,17 @@ use sampan_sdk::network::{
     Change, Description, Entry, Namespace, NamespacedName, Network, NetworkPolicy as Object, Node, Pair, Pod, PodKey,
     PodRules, Table, View, description,
 };
-use std::{cell::RefCell, collections::BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 #[derive(Default)]
 pub struct NetworkPolicy {
     /// The policies that select a pod of this node. A change of a peer concerns no other.
     in_use: RefCell<BTreeSet<NamespacedName>>,
+    /// The ports of each node's proxy, as the entries have them.
+    proxy_ports: RefCell<BTreeMap<NamespacedName, Vec<u16>>>,
 }
 
 /// The unit that entries are computed for.
@@ -61,9 +67,7 @@ impl Network for NetworkPolicy {
             }
             Change::Pod(pair) => by_pod(pair, in_use, view, keys),
             Change::Namespace(pair) => by_namespace(pair, in_use, view, keys),
-            Change::Node(pair) if pair.before.map(Node::address_ranges) != pair.after.map(Node::address_ranges) => {
-                keys.extend(in_use.iter().cloned().map(Key::Peers));
-            }
+            Change::Node(pair) => self.by_node(pair, in_use, view, keys),
             _ => {}
         }
     }
@@ -84,6 +88,24 @@ impl Network for NetworkPolicy {
                 Some(pod) if is_subject(view, pod) => of_pod(name, pod, view).into_iter().collect(),
                 _ => Vec::new(),
             },
+        }
+    }
+}
+
+impl NetworkPolicy {
+    fn by_node(&self, pair: &Pair<'_, Node>, in_use: &BTreeSet<NamespacedName>, view: &View, keys: &mut BTreeSet<Key>) {
+        let (mut known, ports) = (self.proxy_ports.borrow_mut(), view.ingress_ports(pair.name));
+        let has_other_ports = known.remove(pair.name).unwrap_or_default() != ports;
+        known.extend((!ports.is_empty()).then(|| (pair.name.clone(), ports.to_vec())));
+
+        if has_other_ports || pair.before.map(Node::address_ranges) != pair.after.map(Node::address_ranges) {
+            keys.extend(in_use.iter().cloned().map(Key::Peers));
+        }
+        if has_other_ports {
+            let policies = in_use.iter().filter_map(|name| view.policies.get_key_value(name));
+            for (name, policy) in policies.filter(|(_, policy)| isolates(policy, Direction::Egress)) {
+                keys.extend(selected(view, name, policy).map(|pod| Key::Pod(pod.clone())));
+            }
         }
     }
 }
@@ -124,8 +146,8 @@ fn by_namespace(pair: &Pair<'_, Namespace>, in_use: &BTreeSet<NamespacedName>, v
             .flat_map(|rule| &rule.peers);
         if peers.any(|peer| peer.namespace_selector.is_some()) {
             named_by(name, policy, view, keys);
-            // A policy that now selects DNS, or no longer does, has other rules for its pods, not only other sets.
-            if pair.name.name == dns::NAMESPACE {
+            // A policy that now selects DNS or the proxies, or no longer does, has other rules for its pods, not only other sets.
+            if [dns::NAMESPACE, ingress_nginx::INGRESS_NAMESPACE].contains(&pair.name.name.as_str()) {
                 keys.extend(selected(view, name, policy).map(|pod| Key::Pod(pod.clone())));
             }
         }
@@ -189,7 +211,7 @@ fn of_pod(name: &NamespacedName, pod: &Pod, view: &View) -> Option<Entry> {
             .filter(|(_, policy)| isolates(policy, direction))
             .peekable();
         isolating.peek()?;
-        let to_node = (direction == Direction::Egress).then(nodes::egress_rules);
+        let to_node = (direction == Direction::Egress).then(|| nodes::egress_rules(view));
         Some(
             isolating
                 .flat_map(|(policy, object)| rules::of(policy, object, direction, pod, view))

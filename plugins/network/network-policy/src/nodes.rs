@@ -1,24 +1,9 @@
-//! Nodes as peers: a pod always reaches its own node, and the nodes' proxies stand for the pods of ingress-nginx.
-use crate::{
-    dns,
-    ingress_nginx::{INGRESS_NAMESPACE, POD_LABELS, labels},
-    peers,
-};
-use sampan_sdk::network::{Entry, NamespacedName, PolicyRule, Ports, Protocol, Range, Rule, View};
+//! A pod always reaches its own node, except for DNS and the proxy: a policy must allow these, as in clusters where they are pods.
+use crate::{dns, peers, proxies::GATEWAY_PORTS};
+use sampan_sdk::network::{Entry, NamespacedName, Ports, Protocol, Range, Rule, View};
 
 /// The name of the set with this node's own addresses.
 const SET: &str = "node";
-
-/// Returns the source addresses of all nodes' proxies, if an ingress rule selects the pods of ingress-nginx.
-pub fn proxies(policy: &NamespacedName, rule: &PolicyRule, view: &View) -> Vec<Range> {
-    if !peers::selects(policy, rule, INGRESS_NAMESPACE, &labels(&POD_LABELS), view) {
-        return Vec::new();
-    }
-    view.nodes
-        .values()
-        .flat_map(|node| dns::addresses(&node.pod_ranges()))
-        .collect()
-}
 
 /// Returns the sets that [`egress_rules`] refer to.
 pub fn sets(view: &View) -> [Entry; 2] {
@@ -30,13 +15,41 @@ pub fn sets(view: &View) -> [Entry; 2] {
     ]
 }
 
-/// Returns the rules that let a pod reach its node, except for DNS. A policy must allow DNS, as in clusters where pods serve it.
-pub fn egress_rules() -> [Rule; 2] {
-    let around_dns =
-        |protocol| [(0, dns::PORT - 1), (dns::PORT + 1, u16::MAX)].map(|(first, last)| Ports { protocol, first, last });
-    let ports = [Protocol::Tcp, Protocol::Udp].map(around_dns).concat();
-    [(SET, None), (dns::SET, Some(ports))].map(|(set, ports)| Rule {
+/// Returns the rules that let a pod reach its node.
+pub fn egress_rules(view: &View) -> [Rule; 2] {
+    let ingress = view.ingress_ports(&NamespacedName::new("", &view.node));
+    let ingress = Vec::from_iter(ingress.iter().map(|port| (*port, *port)));
+
+    // Only a rule without ports also allows ICMP.
+    let at_own_addresses = (!ingress.is_empty()).then(|| {
+        let others = [Protocol::Udp, Protocol::Sctp].map(|protocol| all_except(protocol, Vec::new()));
+        [all_except(Protocol::Tcp, ingress.clone()), others.concat()].concat()
+    });
+
+    let served = vec![(dns::PORT, dns::PORT), GATEWAY_PORTS];
+    let tcp = all_except(Protocol::Tcp, [served.clone(), ingress].concat());
+    let towards_pods = [tcp, all_except(Protocol::Udp, served)].concat();
+
+    [(SET, at_own_addresses), (dns::SET, Some(towards_pods))].map(|(set, ports)| Rule {
         peers: Some(set.to_owned()),
         ports,
     })
+}
+
+/// Returns the ports of a protocol outside of these ranges.
+fn all_except(protocol: Protocol, mut closed: Vec<(u16, u16)>) -> Vec<Ports> {
+    closed.sort_unstable();
+    let (mut open, mut next) = (Vec::new(), Some(0));
+    for (from, to) in closed {
+        let Some(first) = next else { break };
+        if first < from {
+            let last = from - 1;
+            open.push(Ports { protocol, first, last });
+        }
+        next = to.checked_add(1).map(|after| after.max(first));
+    }
+
+    let last = u16::MAX;
+    open.extend(next.map(|first| Ports { protocol, first, last }));
+    open
 }

@@ -6,8 +6,8 @@ use crate::{
 };
 use sampan_sdk::{
     network::{
-        Entry, IpBlock, Labels, NamespacedName, NetworkPolicy, PeerSet, Pod, PolicyPeer, PolicyRule, Range, View,
-        dedup_ranges, range,
+        Address, Entry, IpBlock, Labels, NamespacedName, NetworkPolicy, PeerSet, Pod, PolicyPeer, PolicyRule, Range,
+        View, dedup_ranges, range,
     },
     pod_model::well_known::NAMESPACE_NAME as NAME_LABEL,
 };
@@ -53,20 +53,21 @@ pub fn set(name: String, members: Vec<Range>) -> Entry {
     Entry::Peers(PeerSet { name, members })
 }
 
+/// Returns the ranges of a rule's blocks.
+fn blocks(rule: &PolicyRule) -> impl Iterator<Item = Range> {
+    let blocks = rule.peers.iter().filter_map(|peer| peer.ip_block.as_ref());
+    blocks.flat_map(ranges)
+}
+
 /// Returns the addresses of a rule's peers.
 pub fn members(policy: &NamespacedName, rule: &PolicyRule, view: &View) -> Vec<Range> {
-    let blocks = rule
-        .peers
-        .iter()
-        .filter_map(|peer| peer.ip_block.as_ref())
-        .flat_map(ranges);
     let pods = pods(policy, rule, view)
         .flat_map(|(_, pod)| pod.addresses())
         .map(Range::from);
-    blocks.chain(pods).collect()
+    blocks(rule).chain(pods).collect()
 }
 
-/// Returns the addresses of a rule's pods, grouped by the number that each has for a named port.
+/// Returns the addresses of the pods that a rule selects or has in its blocks, grouped by the number that each has for a named port.
 pub fn by_number(
     policy: &NamespacedName,
     rule: &PolicyRule,
@@ -74,12 +75,21 @@ pub fn by_number(
     view: &View,
 ) -> BTreeMap<u16, Vec<Range>> {
     let mut found: BTreeMap<u16, Vec<Range>> = BTreeMap::new();
-    for (_, pod) in pods(policy, rule, view) {
+    let mut add = |pod: &Pod, addresses: Vec<Address>| {
         for number in pod.ports_named(port.name, port.protocol) {
-            found
-                .entry(number)
-                .or_default()
-                .extend(pod.addresses().into_iter().map(Range::from));
+            let members = addresses.iter().copied().map(Range::from);
+            found.entry(number).or_default().extend(members);
+        }
+    };
+    pods(policy, rule, view).for_each(|(_, pod)| add(pod, pod.addresses()));
+
+    let blocks = Vec::from_iter(blocks(rule));
+    let candidates = (!blocks.is_empty()).then(|| view.pods.values()).into_iter().flatten();
+    for pod in candidates.filter(|pod| pod.is_networked()) {
+        let mut addresses = pod.addresses();
+        addresses.retain(|address| blocks.iter().any(|block| block.contains(*address)));
+        if !addresses.is_empty() {
+            add(pod, addresses);
         }
     }
     found
@@ -134,7 +144,8 @@ pub fn may_be_named(
 ) -> bool {
     let mut rules = object.spec.ingress.iter().chain(&object.spec.egress);
     rules.any(|rule| {
-        let everybody = rule.peers.is_empty() && ports::named(rule).next().is_some();
+        let is_unselected = rule.peers.is_empty() || rule.peers.iter().any(|peer| peer.ip_block.is_some());
+        let everybody = is_unselected && ports::named(rule).next().is_some();
         let mut peers = rule.peers.iter();
         everybody || peers.any(|peer| names(policy, peer, &name.namespace, &pod.metadata.labels, view))
     })

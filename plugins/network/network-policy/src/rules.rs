@@ -3,6 +3,7 @@ use crate::{
     dns,
     peers::{self, Direction},
     ports::{named, numbered},
+    proxies,
 };
 use sampan_sdk::network::{NamespacedName, NetworkPolicy, Pod, PolicyRule, Ports, Rule, View};
 
@@ -16,6 +17,7 @@ pub fn of(policy: &NamespacedName, object: &NetworkPolicy, direction: Direction,
         rules.extend(one(policy, number, rule, direction, pod, view));
         if direction == Direction::Egress {
             rules.extend(dns::rule(policy, rule, view));
+            rules.extend(proxies::egress_rules(policy, rule, view));
         }
     }
     rules

@@ -2,7 +2,7 @@
 use crate::{
     isolates, nodes,
     peers::{Direction, by_number, members, name_of, name_of_port, set},
-    ports,
+    ports, proxies,
 };
 use sampan_sdk::network::{Entry, NamespacedName, NetworkPolicy, View};
 
@@ -16,6 +16,8 @@ pub fn of(policy: &NamespacedName, object: &NetworkPolicy, view: &View) -> Vec<E
         for (number, rule) in direction.rules(object).iter().enumerate() {
             let name = name_of(policy, direction, number);
             if direction == Direction::Egress {
+                let of_proxies = proxies::destinations(policy, rule, view).into_iter();
+                sets.extend(of_proxies.map(|(port, members)| set(proxies::set_name(port), members)));
                 for port in ports::named(rule) {
                     let by_number = by_number(policy, rule, &port, view);
                     let set = |(number, members)| set(name_of_port(&name, &port, number), members);
@@ -25,7 +27,7 @@ pub fn of(policy: &NamespacedName, object: &NetworkPolicy, view: &View) -> Vec<E
             if !rule.peers.is_empty() {
                 let mut members = members(policy, rule, view);
                 if direction == Direction::Ingress {
-                    members.extend(nodes::proxies(policy, rule, view));
+                    members.extend(proxies::sources(policy, rule, view));
                 }
                 sets.push(set(name, members));
             }

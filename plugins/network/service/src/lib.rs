@@ -4,7 +4,7 @@
 //! It follows the documentation of kube-proxy: <https://kubernetes.io/docs/reference/networking/virtual-ips/>.
 mod distribution;
 
-use network_annotations::service::{MAX_SOURCE_RANGES, SOURCE_RANGES};
+use network_annotations::service::{MAX_SOURCE_RANGES, PROXY, PROXY_GATEWAY, SOURCE_RANGES};
 use sampan_sdk::network::{
     Address, Backend, Change, Description, Destination, Endpoints, Entry, Fallback, Family, Frontend, FrontendKey,
     NamespacedName, Network, Pool, Range, Scope, Service as Object, ServicePort, Table, TrafficPolicy, View,
@@ -141,8 +141,9 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
         // `externalTrafficPolicy` applies only to clients outside of the cluster. Others are balanced over all
         // endpoints.
         let here = local_outside.then(|| pool(&endpoints, TrafficPolicy::Local, view));
+        let side_sources = side_sources(service);
         let external = service.external_addresses().into_iter().filter(of_family);
-        let external = external.map(|one| (at(one), port.port, Scope::External, Vec::new()));
+        let external = external.map(|one| (at(one), port.port, Scope::External, side_sources.clone()));
         let mut meant_for_outside: Vec<_> = external.collect();
         let balanced = service.spec.kind == "LoadBalancer";
         if balanced {
@@ -151,7 +152,7 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
             meant_for_outside.extend(addresses.map(|one| (at(one), port.port, Scope::LoadBalancer, sources.clone())));
         }
         if (balanced || service.spec.kind == "NodePort") && port.node_port != 0 {
-            meant_for_outside.push((Destination::Node(family), port.node_port, Scope::NodePort, Vec::new()));
+            meant_for_outside.push((Destination::Node(family), port.node_port, Scope::NodePort, side_sources));
         }
         for (destination, number, scope, sources) in meant_for_outside {
             entries.push(frontend(destination, number, scope, &sources, &anywhere, here.as_ref()));
@@ -221,6 +222,17 @@ fn sources(service: &Object) -> Vec<Range> {
         return range("255.255.255.255/32").into_iter().collect();
     }
     read
+}
+
+/// Returns the ranges that may connect to the node ports and the `externalIPs`. Kubernetes leaves these open, but a Gateway cannot
+/// do without its node ports.
+fn side_sources(service: &Object) -> Vec<Range> {
+    let is_gateway = service
+        .metadata
+        .annotations
+        .get(PROXY)
+        .is_some_and(|kind| kind == PROXY_GATEWAY);
+    if is_gateway { sources(service) } else { Vec::new() }
 }
 
 sampan_sdk::export_network!(Service);

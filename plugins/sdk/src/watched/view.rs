@@ -106,6 +106,8 @@ pub struct View {
     /// The zones that each address is hinted for, by slice.
     zone_hints: BTreeMap<NamespacedName, BTreeMap<Address, Vec<String>>>,
     external_names: BTreeMap<NamespacedName, String>,
+    /// The ports at which each node serves Ingresses.
+    ingress_ports: BTreeMap<NamespacedName, Vec<u16>>,
     /// The Ingresses that have rules for a host, and those that refer to a Service.
     ingresses_by_host: Index<String>,
     ingresses_by_service: Index<NamespacedName>,
@@ -141,6 +143,11 @@ impl View {
     /// Returns a Service's `spec.externalName`, which is empty if it has none.
     pub fn external_name(&self, service: &NamespacedName) -> &str {
         self.external_names.get(service).map_or("", String::as_str)
+    }
+
+    /// Returns the TCP ports at which a node's proxy serves Ingresses.
+    pub fn ingress_ports(&self, node: &NamespacedName) -> &[u16] {
+        self.ingress_ports.get(node).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the pods of a namespace.
@@ -228,6 +235,7 @@ impl View {
         }
         match resource.as_str() {
             "nodes" => {
+                set(&mut self.ingress_ports, name, json.and_then(ingress_ports));
                 let before = swap(&mut self.nodes, name, json);
                 self.index_node(before.as_ref(), name);
                 let after = self.nodes.get(name);
@@ -352,6 +360,15 @@ fn set<T>(map: &mut BTreeMap<NamespacedName, T>, name: &NamespacedName, value: O
 fn external_name(json: &str) -> Option<String> {
     let service: Value = json.contains("externalName").then_some(json).and_then(read)?;
     service["spec"]["externalName"].as_str().map(str::to_owned)
+}
+
+fn ingress_ports(json: &str) -> Option<Vec<u16>> {
+    let node: Value = json.contains(r#""ingress""#).then_some(json).and_then(read)?;
+    let ports = node["status"]["daemonEndpoints"]["ports"].as_array()?.iter();
+    let numbers = ports
+        .filter(|one| one["name"] == "ingress")
+        .map(|one| one["port"].as_u64());
+    Some(numbers.filter_map(|number| number?.try_into().ok()).collect())
 }
 
 fn zone_hints(json: &str) -> Option<BTreeMap<Address, Vec<String>>> {

@@ -20,7 +20,7 @@ const HOST_PORT: u16 = 7000;
 
 /// Connections to a web server, and from one.
 const INCOMING: &str = "friend friend:5000 foreign monitor node-port ingress from-node";
-const OUTGOING: &str = "to-friend to-foreign to-dns to-outside to-node";
+const OUTGOING: &str = "to-friend to-foreign to-dns to-outside to-node to-proxy";
 
 /// Rules, and the connections of their direction that they allow.
 const INGRESS: [(&str, &str); 11] = [
@@ -57,17 +57,24 @@ const INGRESS: [(&str, &str); 11] = [
         "ingress from-node",
     ),
 ];
-const EGRESS: [(&str, &str); 5] = [
+const EGRESS: [(&str, &str); 6] = [
     ("", "to-node"),
     (
         "{to: [{namespaceSelector: {}, podSelector: {matchLabels: {k8s-app: kube-dns}}}], ports: [{port: 53}]}",
         "to-dns to-node",
     ),
     ("{to: [{podSelector: {}}]}", "to-friend to-node"),
-    ("{to: [{namespaceSelector: {}}]}", "to-friend to-foreign to-dns to-node"),
+    (
+        "{to: [{namespaceSelector: {}}]}",
+        "to-friend to-foreign to-dns to-node to-proxy",
+    ),
     (
         "{to: [{ipBlock: {cidr: 0.0.0.0/0, except: [10.42.0.0/16]}}]}",
-        "to-outside to-node",
+        "to-outside to-node to-proxy",
+    ),
+    (
+        "{to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: ingress-nginx}}}], ports: [{port: 80}]}",
+        "to-node to-proxy",
     ),
 ];
 
@@ -82,13 +89,13 @@ fn probe(places: &Places, name: &'static str, host: usize, other: usize) -> Opti
             ("outside", other),
             at(("node", other), 30_000 + u16::try_from(host).unwrap()),
         ),
-        // The proxy of the pod's own node is `from-node`.
-        "ingress" if host != other => (("outside", other), at(("node", other), 80)),
+        "ingress" => (("outside", other), at(("node", other), 80)),
         "to-friend" => (web, at(("friend", other), 8080)),
         "to-foreign" => (web, at(("foreign", other), 8080)),
         _ if host != other => return None,
         "from-node" => (("node", host), at(web, 8080)),
         "to-node" => (web, at(("node", host), HOST_PORT)),
+        "to-proxy" => (web, at(("node", host), 80)),
         "to-outside" => (web, at(("outside", host), HOST_PORT)),
         "to-dns" => {
             let IpAddr::V4(pod) = places[&web].1 else {

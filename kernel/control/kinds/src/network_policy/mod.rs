@@ -107,15 +107,6 @@ fn warn(policy: &Document, warnings: &mut Vec<String>) {
             }
         }
     }
-    for (at, rule) in policy["spec"]["egress"].indexed() {
-        let has_name = rule["ports"].items().iter().any(|port| port["port"].is_string());
-        if has_name && rule["to"].items().iter().any(|peer| !peer["ipBlock"].is_null()) {
-            warnings.push(format!(
-                "spec.egress[{at}]: a named port allows nothing in an ipBlock: give the port's number, or select the pods with a \
-                 namespaceSelector"
-            ));
-        }
-    }
     let mut check_host_bits =
         |field: String, text: &Value| warnings.extend(address_ranges::warning(field, text.text()));
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
@@ -209,7 +200,7 @@ mod tests {
                 "spec": {"podSelector": {}, "egress": [rule]}});
             manifest(policy.to_string().as_bytes()).unwrap().1
         };
-        assert!(warnings("web".into())[0].starts_with("spec.egress[0]: a named port"));
+        assert!(warnings("web".into()).is_empty());
         assert!(warnings(80.into()).is_empty());
     }
 

@@ -11,7 +11,7 @@ use super::{
         expression::{Meta, STATE_INVALID},
     },
     registers::{FAMILIES, PacketRegisters, SCRATCH, bits, named, rule, verdict},
-    rules::{answers_pass, is_hairpin, neighbours},
+    rules::{ASSIGNED, answers_pass, is_hairpin, neighbours},
     settings::{Settings, octets},
 };
 use sampan_node_plugins::network::Family;
@@ -25,6 +25,13 @@ pub(super) const ALLOWING: &str = "allowing";
 
 pub(super) fn allowing() -> Vec<Vec<Expression>> {
     vec![set_checked(true)]
+}
+
+/// The chain that gives a packet to the ingress rules of its receiver.
+pub(super) const RECEIVING: &str = "receiving";
+
+pub(super) fn receiving() -> Vec<Vec<Expression>> {
+    FAMILIES.map(|family| rules_of("rules-in", family)).into()
 }
 
 fn rules_of(map: &str, family: Family) -> Vec<Expression> {
@@ -68,7 +75,7 @@ fn beginning(hook: Hook, settings: &Settings) -> Vec<Vec<Expression>> {
     for (pods, set) in settings
         .pod_ranges
         .iter()
-        .flat_map(|pods| [(pods, "own"), (pods, "cluster")])
+        .flat_map(|pods| [(pods, "own"), (pods, ASSIGNED), (pods, "cluster")])
     {
         let is_emptied = vec![
             Expression::Value(Register(0), octets(pods.address)),
@@ -108,7 +115,7 @@ pub(super) fn forwarding(settings: &Settings) -> Vec<Vec<Expression>> {
     rules.extend(FAMILIES.map(|family| rule([is_hairpin(family), verdict(Verdict::Accept)])));
     rules.extend(egress(settings));
     // These come last, since they accept a packet.
-    rules.extend(FAMILIES.map(|family| rules_of("rules-in", family)));
+    rules.extend(receiving());
     let to_pod = is_pod(Meta::OutputName, settings);
     rules.push(rule([to_pod, vec![Expression::Counter], verdict(Verdict::Drop)]));
     rules
@@ -122,4 +129,12 @@ pub(super) fn entering(settings: &Settings) -> Vec<Vec<Expression>> {
     rules.extend(FAMILIES.into_iter().flat_map(drop_invalid));
     rules.extend(egress(settings));
     rules
+}
+
+/// Checks the packets of the node's proxy to the node's pods. All other programs of the node reach its pods, as probes must.
+pub(super) fn proxying(settings: &Settings) -> Vec<Vec<Expression>> {
+    let check = rule([set_checked(true), verdict(Verdict::Jump(RECEIVING.to_owned()))]);
+    let drop = rule([vec![Expression::Counter], verdict(Verdict::Drop)]);
+    let [checking, dropping] = [check, drop].map(|rest| at_pods(Hook::Output, settings, &rest));
+    [vec![answers_pass()], checking, dropping].concat()
 }

@@ -7,6 +7,7 @@
 //! Keeps the invariant N26 of `docs/internals/networking.md`.
 use super::{
     nft::{Batch, Expression, Hook, HookPoint, Register, Socket, Verdict, expression::Meta},
+    proxy,
     registers::{SCRATCH, bits, number, rule, verdict},
     rules::answers_pass,
     settings::Settings,
@@ -28,14 +29,15 @@ pub(super) fn is_pod(end: Meta, settings: &Settings) -> Vec<Expression> {
     ]
 }
 
-/// Returns a rule for each of the interfaces of a packet at a hook that can be a pod's.
+/// Returns a rule for each way in which a packet at a hook can be subject to the policies of a pod.
 pub(super) fn at_pods(hook: Hook, settings: &Settings, rest: &[Expression]) -> Vec<Vec<Expression>> {
-    let ends: &[Meta] = match hook {
-        Hook::Forward => &[Meta::InputName, Meta::OutputName],
-        _ => &[Meta::InputName],
+    let by = |end| is_pod(end, settings);
+    let matches = match hook {
+        Hook::Forward => vec![by(Meta::InputName), by(Meta::OutputName)],
+        Hook::Output => settings.pod_ranges.iter().map(proxy::is_sent_to).collect(),
+        _ => vec![by(Meta::InputName)],
     };
-    let one = |end: &Meta| rule([is_pod(end.clone(), settings), rest.to_vec()]);
-    ends.iter().map(one).collect()
+    matches.into_iter().map(|one| rule([one, rest.to_vec()])).collect()
 }
 
 /// Sets or clears the mark with which a packet passes the guard.
@@ -69,7 +71,11 @@ pub fn create_guard(settings: &Settings) -> io::Result<OwnedFd> {
         rules.iter().for_each(|rule| batch.rule(name, rule));
     };
     let (drop, unmark) = (drop_unchecked(), rule([has_mark(true), set_checked(false)]));
-    for (name, hook) in [("forwarding", Hook::Forward), ("entering", Hook::Input)] {
+    for (name, hook) in [
+        ("forwarding", Hook::Forward),
+        ("entering", Hook::Input),
+        ("proxying", Hook::Output),
+    ] {
         let dropping = [vec![answers_pass()], at_pods(hook, settings, &drop)].concat();
         chain(name, hook, POLICY_PRIORITY + 1, false, dropping);
         // A packet to a pod of another node on this machine must keep the mark until it has passed both guards.

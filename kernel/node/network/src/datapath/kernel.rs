@@ -9,6 +9,7 @@ use super::{
     replacement,
     routes::{Routes, Undo},
     state::{Changed, State},
+    tracking_size,
 };
 use imbl::OrdSet;
 use sampan_node_plugins::{
@@ -286,6 +287,7 @@ impl KernelDatapath {
         match self.submit_whole(&changes, replaces) {
             Ok(bytes) => {
                 half_closed::raise_timeout();
+                tracking_size::raise();
                 self.take(next, changes);
                 Ok(ChangeResult { bytes, repaired: false })
             }

@@ -1,12 +1,12 @@
 //! The static part of the table: its sets, and its chains with their hooks.
 use super::{
     changes::Changes,
-    enforcing::{self, ALLOWING, UNRESTRICTED},
+    enforcing::{self, ALLOWING, RECEIVING, UNRESTRICTED},
     guard::POLICY_PRIORITY,
     intervals,
     nft::{Element, Hook, HookPoint, SetKind, Verdict, set::*},
     registers::{FAMILIES, PacketRegisters, named, no_priority, number, rule, verdict},
-    rules,
+    rules::{self, ASSIGNED},
     settings::Settings,
     silent::{self, SILENT},
 };
@@ -95,7 +95,7 @@ pub(super) fn ranges(name: String, family: Family) -> SetKind {
 
 fn sets_of(family: Family, keys: &'static KeyTypes) -> Vec<SetKind> {
     let of = |name, key, holds| kind(named(name, family), key, holds);
-    let mut sets: Vec<SetKind> = ["own", "cluster"]
+    let mut sets: Vec<SetKind> = ["own", ASSIGNED, "cluster"]
         .map(|name| ranges(named(name, family), family))
         .into();
     sets.extend([
@@ -141,6 +141,7 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
         rules::spoofing(settings)?,
     );
     changes.chain("spoofing-pods", None, rules::spoofing_pods());
+    changes.chain("spoofing-nodes", None, rules::spoofing_nodes(settings)?);
     changes.chain(
         "refusing",
         point(Hook::Prerouting, -145, false),
@@ -160,17 +161,7 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
         point(Hook::Output, -100, true),
         rules::by_origin("balance", false),
     );
-    changes.chain(
-        "forwarding",
-        point(Hook::Forward, POLICY_PRIORITY, false),
-        enforcing::forwarding(settings),
-    );
-    changes.chain(
-        "entering",
-        point(Hook::Input, POLICY_PRIORITY, false),
-        enforcing::entering(settings),
-    );
-    changes.chain(ALLOWING, None, enforcing::allowing());
+    policies(settings, changes);
     let leaving = [vec![silent::dropping(Family::V6)], rules::leaving(settings)?].concat();
     changes.chain("leaving", point(Hook::Postrouting, 100, true), leaving);
     changes.chain("rejecting", None, rules::reject());
@@ -194,6 +185,24 @@ pub(super) fn begin(settings: &Settings, changes: &mut Changes) -> Result<(), su
     }
     without_backend(changes);
     Ok(())
+}
+
+/// Adds the chains that lead connections to the policies of pods.
+fn policies(settings: &Settings, changes: &mut Changes) {
+    for (name, hook, rules) in [
+        ("forwarding", Hook::Forward, enforcing::forwarding(settings)),
+        ("entering", Hook::Input, enforcing::entering(settings)),
+        ("proxying", Hook::Output, enforcing::proxying(settings)),
+    ] {
+        let point = HookPoint {
+            hook,
+            priority: POLICY_PRIORITY,
+            is_nat: false,
+        };
+        changes.chain(name, Some(point), rules);
+    }
+    changes.chain(ALLOWING, None, enforcing::allowing());
+    changes.chain(RECEIVING, None, enforcing::receiving());
 }
 
 pub(super) fn elements(ranges: &[Range], family: Family) -> Vec<Element> {

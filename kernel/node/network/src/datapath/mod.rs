@@ -37,6 +37,7 @@ mod nft;
 mod places;
 mod pods;
 mod policies;
+mod proxy;
 mod registers;
 mod replacement;
 mod routes;
@@ -46,6 +47,7 @@ mod services;
 mod settings;
 mod silent;
 mod state;
+mod tracking_size;
 
 pub use error::DatapathError;
 pub use guard::create_guard;

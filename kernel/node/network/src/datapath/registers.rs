@@ -71,6 +71,14 @@ impl PacketRegisters {
         }
     }
 
+    /// Loads the hop limit, which IPv4 calls the time to live, into [`SCRATCH`].
+    pub(super) fn load_hop_limit(self) -> Expression {
+        match self.0 {
+            Family::V4 => Expression::Payload(Layer::Network, 8, 1, SCRATCH),
+            Family::V6 => Expression::Payload(Layer::Network, 7, 1, SCRATCH),
+        }
+    }
+
     /// Loads the key of a frontend: the packet's destination, or the same port at any address of the node.
     pub(super) fn load_frontend(self, at_node: bool) -> Vec<Expression> {
         let destination = if at_node {

@@ -1,12 +1,17 @@
 //! The static rules, which do not depend on entries.
 //!
-//! Keeps the invariant N7 of `docs/internals/networking.md`.
+//! Keeps the invariants N7 and N31 of `docs/internals/networking.md`.
 use super::{
     nft::{Expression, Register, Verdict, expression::*},
     registers::{FAMILIES, MASQUERADE_MARK, PacketRegisters, SCRATCH, act, bits, goto, named, number, rule, verdict},
     settings::{InvalidInterface, Settings, interface, octets},
 };
+use crate::interfaces::{OVERLAY_PREFIX, POD_PREFIX};
 use sampan_node_plugins::network::{Family, Range};
+
+/// The sets, one for each family, of the ranges that nodes have for their pods. The rest of the cluster's range may belong to a
+/// network outside, even to that of this machine.
+pub(super) const ASSIGNED: &str = "assigned";
 
 const ICMP_V6: u8 = 58;
 
@@ -17,33 +22,50 @@ pub(super) fn answers_pass() -> Vec<Expression> {
     rule([known, verdict(Verdict::Accept)])
 }
 
-/// Checks source addresses: packets from a pod must have one of its addresses, and packets from elsewhere must not have
-/// an address of this node's pods.
+/// Matches the packets from the interface with this name, or with this prefix if the name has no terminating zero.
+fn arrives_by(name: Vec<u8>) -> Vec<Expression> {
+    vec![
+        Expression::Meta(Meta::InputName, Register(0)),
+        Expression::Equal(Register(0), name),
+    ]
+}
+
+/// Matches the packets whose source is in a set.
+fn has_source_in(set: &str, family: Family) -> Vec<Expression> {
+    let registers = PacketRegisters(family);
+    let is_member = Expression::In(named(set, family), registers.source());
+    rule([registers.is_family(), vec![registers.load_source(), is_member]])
+}
+
+/// Checks source addresses: packets from a pod must have one of its addresses, and other packets may have the address of a
+/// pod only if they come from its node.
 pub(super) fn spoofing(settings: &Settings) -> Result<Vec<Vec<Expression>>, InvalidInterface> {
-    let from = |name: Vec<u8>| {
-        vec![
-            Expression::Meta(Meta::InputName, Register(0)),
-            Expression::Equal(Register(0), name),
-        ]
-    };
     let prefix = settings.pod_interface_prefix.as_bytes().to_vec();
     let mut rules = vec![
-        rule([from(prefix), goto("spoofing-pods".to_owned())]),
-        rule([from(interface("lo")?), verdict(Verdict::Accept)]),
+        rule([arrives_by(prefix), goto("spoofing-pods".to_owned())]),
+        rule([arrives_by(interface("lo")?), verdict(Verdict::Accept)]),
     ];
-    for family in FAMILIES {
-        let registers = PacketRegisters(family);
-        let own = vec![
-            registers.load_source(),
-            Expression::In(named("own", family), registers.source()),
-        ];
-        rules.push(rule([
-            registers.is_family(),
-            own,
-            vec![Expression::Counter],
-            verdict(Verdict::Drop),
-        ]));
+    rules.extend(FAMILIES.map(|family| rule([has_source_in(ASSIGNED, family), goto("spoofing-nodes".to_owned())])));
+    Ok(rules)
+}
+
+/// Checks the packets that have the address of a pod, and come from no pod of this node.
+pub(super) fn spoofing_nodes(settings: &Settings) -> Result<Vec<Vec<Expression>>, InvalidInterface> {
+    let drop = || vec![Expression::Counter, Expression::Verdict(Verdict::Drop)];
+    let mut rules = Vec::from(FAMILIES.map(|family| rule([has_source_in("own", family), drop()])));
+
+    // The overlay has checked the source. Other nodes in this network namespace check that of their own interfaces.
+    for prefix in [OVERLAY_PREFIX, POD_PREFIX] {
+        rules.push(rule([arrives_by(prefix.into()), verdict(Verdict::Accept)]));
     }
+
+    // Only IPv4 takes direct routes.
+    for name in &settings.direct_interfaces {
+        let is_v4 = PacketRegisters(Family::V4).is_family();
+        rules.push(rule([is_v4, arrives_by(interface(name)?), verdict(Verdict::Accept)]));
+    }
+
+    rules.push(drop());
     Ok(rules)
 }
 
@@ -106,11 +128,7 @@ pub(super) fn by_origin(what: &str, from_elsewhere: bool) -> Vec<Vec<Expression>
         let registers = PacketRegisters(family);
         let inside = goto(named(&format!("{what}-inside"), family));
         if from_elsewhere {
-            let of_pod = vec![
-                registers.load_source(),
-                Expression::In(named("cluster", family), registers.source()),
-            ];
-            rules.push(rule([registers.is_family(), of_pod, inside]));
+            rules.push(rule([has_source_in(ASSIGNED, family), inside]));
             let outside = goto(named(&format!("{what}-outside"), family));
             rules.push(rule([registers.is_family(), outside]));
         } else {
@@ -133,9 +151,7 @@ pub(super) fn refuse(side: &str, family: Family) -> Vec<Vec<Expression>> {
     let mut rules = Vec::new();
     for at_node in [false, true] {
         let local = if at_node { is_local() } else { Vec::new() };
-        if side == "outside" {
-            rules.push(rule([local.clone(), look("sourced", at_node), act("source-lists")]));
-        }
+        rules.push(rule([local.clone(), look("sourced", at_node), act("source-lists")]));
         rules.push(rule([local, look(side, at_node), act("refusals")]));
         if !at_node {
             rules.push(rule([look(side, false), verdict(Verdict::Accept)]));

@@ -27,14 +27,10 @@ const LIFETIME_SECONDS: u32 = 3;
 /// Returns the rule that takes the worker's signals.
 pub(super) fn recording(family: Family) -> Vec<Expression> {
     let registers = PacketRegisters(family);
-    let hop_limit = match family {
-        Family::V4 => 8,
-        Family::V6 => 7,
-    };
     let is_signal = vec![
         Expression::Meta(Meta::User, SCRATCH),
         Expression::Equal(SCRATCH, number(signals::USER)),
-        Expression::Payload(Layer::Network, hop_limit, 1, SCRATCH),
+        registers.load_hop_limit(),
         Expression::Equal(SCRATCH, vec![signals::HOP_LIMIT]),
         Expression::Meta(Meta::Protocol, SCRATCH),
         Expression::Equal(SCRATCH, vec![UDP]),

@@ -9,6 +9,7 @@ use super::{
     pods::{self, Pods},
     policies::{InvalidRules, Policies},
     registers::{FAMILIES, named},
+    rules::ASSIGNED,
     services::Frontends,
     settings::Settings,
 };
@@ -40,10 +41,16 @@ fn unfit((key, why): InvalidRules) -> DatapathError {
 }
 
 impl State {
-    /// Returns the address ranges of the cluster's pods.
-    fn cluster(&self, settings: &Settings, family: Family) -> Intervals {
-        let known = settings.pod_ranges.iter().chain(&settings.cluster_ranges);
-        intervals::joined(known.chain(&self.routes), family)
+    /// Returns the sets that depend on the routes, each with its family and its ranges.
+    fn pod_ranges(&self, settings: &Settings) -> Vec<(String, Family, Intervals)> {
+        let mut sets = Vec::new();
+        for (name, further) in [(ASSIGNED, &[][..]), ("cluster", &settings.cluster_ranges[..])] {
+            for family in FAMILIES {
+                let ranges = settings.pod_ranges.iter().chain(further).chain(&self.routes);
+                sets.push((named(name, family), family, intervals::joined(ranges, family)));
+            }
+        }
+        sets
     }
 
     /// Returns the empty state, and the changes that create its table.
@@ -51,9 +58,8 @@ impl State {
         let (state, mut changes) = (State::default(), Changes::default());
         changes.left.any = true;
         layout::begin(settings, &mut changes)?;
-        for family in FAMILIES {
-            let (_, elements) = intervals::changes(&Vec::new(), &state.cluster(settings, family), family);
-            changes.add_all(&named("cluster", family), elements);
+        for (set, family, ranges) in state.pod_ranges(settings) {
+            changes.add_all(&set, intervals::changes(&Vec::new(), &ranges, family).1);
         }
         Ok((state, changes))
     }
@@ -71,13 +77,12 @@ impl State {
     }
 
     fn change_routes(&mut self, routes: OrdSet<Range>, settings: &Settings, changes: &mut Changes) {
-        let before = FAMILIES.map(|family| self.cluster(settings, family));
+        let before = self.pod_ranges(settings);
         self.routes = routes;
         self.routed = self.routes.clone().union(self.further.ranges());
         changes.clear_origin();
-        for (family, before) in FAMILIES.into_iter().zip(before) {
-            let set = named("cluster", family);
-            let (gone, fresh) = intervals::changes(&before, &self.cluster(settings, family), family);
+        for ((set, family, ranges), (_, _, before)) in self.pod_ranges(settings).into_iter().zip(before) {
+            let (gone, fresh) = intervals::changes(&before, &ranges, family);
             changes.remove_all(&set, gone);
             changes.add_all(&set, fresh);
         }

@@ -9,6 +9,7 @@ use super::{
 use crate::health::HealthReporter;
 use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, ipproto, sendto, socket_with};
 use sampan_netlink::Netlink;
+use socket2::SockRef;
 use std::{
     collections::BTreeMap,
     io,
@@ -141,14 +142,8 @@ impl Probing {
         };
         let number = rand::random();
         let is_lost = peer.awaited.replace(number).is_some();
-        let packet = probe_packet(self.gateway, &peer.path, number);
         // A probe that cannot be sent counts as lost.
-        let _ = sendto(
-            &self.raw,
-            &packet,
-            SendFlags::DONTROUTE,
-            &SocketAddrV4::new(peer.path.next_hop, 0),
-        );
+        let _ = send_probe(&self.raw, self.gateway, &peer.path, number);
         if is_lost {
             self.add_outcome(address, false);
         }
@@ -224,6 +219,14 @@ impl Peer {
     }
 }
 
+/// Sends a probe by the interface that the path's route would use. Linux may prefer another that is in the same subnet.
+fn send_probe(raw: &OwnedFd, source: Ipv4Addr, path: &Path, number: [u8; 8]) -> io::Result<()> {
+    SockRef::from(raw).bind_device(Some(path.link.interface.as_bytes()))?;
+    let (packet, next_hop) = (probe_packet(source, path, number), SocketAddrV4::new(path.next_hop, 0));
+    sendto(raw, &packet, SendFlags::DONTROUTE, &next_hop)?;
+    Ok(())
+}
+
 /// Returns an IPv4 packet that must not be fragmented. Linux adds the header's checksum, and UDP needs none.
 fn probe_packet(source: Ipv4Addr, path: &Path, number: [u8; 8]) -> Vec<u8> {
     let length = u16::try_from(path.link.mtu).unwrap_or(u16::MAX).max(68);
@@ -243,4 +246,61 @@ fn probe_packet(source: Ipv4Addr, path: &Path, number: [u8; 8]) -> Vec<u8> {
     .concat();
     packet.resize(length.into(), 0);
     packet
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{direct::paths::Link, testing::in_namespace};
+
+    fn ip(arguments: &str) -> String {
+        let output = test_support::programs::command("ip")
+            .args(arguments.split(' '))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "ip {arguments}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[test]
+    fn a_probe_leaves_by_the_link_of_its_route_even_if_linux_prefers_another() {
+        if !test_support::programs::have(&["ip"]) {
+            return;
+        }
+        in_namespace(|| {
+            for (name, address, metric) in [("dead", "192.0.2.21", 600), ("preferred", "192.0.2.11", 100)] {
+                ip(&format!("link add {name} type veth peer name {name}-end"));
+                ip(&format!("addr add {address}/24 dev {name} metric {metric}"));
+                ip(&format!("link set dev {name}-end up"));
+                ip(&format!("link set dev {name} up"));
+            }
+            let link = Link {
+                address: "192.0.2.21/24".parse().unwrap(),
+                index: 0,
+                interface: "dead".to_owned(),
+                mtu: 1500,
+            };
+            let path = Path {
+                node: "b".to_owned(),
+                range: "10.42.2.0/24".parse().unwrap(),
+                next_hop: [192, 0, 2, 12].into(),
+                link,
+            };
+
+            let raw = socket_with(
+                AddressFamily::INET,
+                SocketType::RAW,
+                SocketFlags::CLOEXEC,
+                Some(ipproto::RAW),
+            );
+            send_probe(&raw.unwrap(), [10, 42, 1, 1].into(), &path, [0; 8]).unwrap();
+
+            // Linux asks for the next hop on the link that it sends by.
+            let asked = ip("-4 neighbour show");
+            assert!(
+                asked.contains("192.0.2.12 dev dead") && !asked.contains("preferred"),
+                "{asked}"
+            );
+        });
+    }
 }

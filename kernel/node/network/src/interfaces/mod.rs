@@ -26,4 +26,5 @@ pub use overlap::{OverlapError, check_overlap as check_host_overlap, check_servi
 pub(crate) use restore::restore;
 pub use shared::SharedVethPair;
 pub(crate) use veth::interface_name;
+pub(crate) use veth::{OVERLAY_PREFIX, POD_PREFIX};
 pub use veth::{VethPair, mtu, owned_name, pod_prefix, sweep};

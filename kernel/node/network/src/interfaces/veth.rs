@@ -39,6 +39,10 @@ pub struct VethPair {
     pub bandwidth: Bandwidth,
 }
 
+/// The beginnings of the names of all nodes' interfaces to pods, and to the overlay.
+pub const POD_PREFIX: &str = "sp";
+pub const OVERLAY_PREFIX: &str = "so";
+
 /// Returns the name of a resource that belongs to a node: a prefix, and a hash of 12 hexadecimal digits.
 pub fn owned_name(prefix: &str, owner: &str, of: &str) -> String {
     format!("{prefix}{}", hex(hash((owner, of, "name")), 6))
@@ -47,7 +51,7 @@ pub fn owned_name(prefix: &str, owner: &str, of: &str) -> String {
 /// Returns the common prefix of a node's pod interfaces: `sp` and a hash of the node. Other nodes on this machine most
 /// likely have another one.
 pub fn pod_prefix(owner: &str) -> String {
-    format!("sp{}", hex(hash((owner, "pods")), 2))
+    format!("{POD_PREFIX}{}", hex(hash((owner, "pods")), 2))
 }
 
 /// Returns the name of the node's end of the pair of a pod or a keeper.

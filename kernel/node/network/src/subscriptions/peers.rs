@@ -173,9 +173,11 @@ fn policy(object: &Object) -> Option<Policy> {
     let sources = spec["ingress"].items().iter().flat_map(|rule| rule["from"].items());
     let destinations = spec["egress"].items().iter().flat_map(|rule| rule["to"].items());
     let mut peers = Vec::from_iter(sources.chain(destinations).filter_map(peer));
-    // The destination gives a named port its number, so such a rule without peers depends on all pods.
+    // The destination gives a named port its number, so such a rule depends on all pods unless only selectors name its peers.
     let names_all = |rule: &Value| {
-        rule["to"].items().is_empty() && rule["ports"].items().iter().any(|port| port["port"].is_string())
+        let peers = rule["to"].items();
+        let is_unselected = peers.is_empty() || peers.iter().any(|peer| !peer["ipBlock"].is_null());
+        is_unselected && rule["ports"].items().iter().any(|port| port["port"].is_string())
     };
     if spec["egress"].items().iter().any(names_all) {
         peers.push(Peer {
@@ -221,5 +223,19 @@ mod tests {
             index.take(POLICIES, &WatchEvent::Applied(Box::new(policy)))
         };
         assert_eq!(["a", "own", "b", "c"].map(select), [false, true, true, false]);
+    }
+
+    #[test]
+    fn a_named_port_in_a_block_needs_all_pods() {
+        let selections = |port: Value| {
+            let mut index = PeerIndex::default();
+            index.take(PODS, &WatchEvent::Applied(Box::default()));
+            let rule = json!({"to": [{"ipBlock": {"cidr": "10.42.0.0/16"}}], "ports": [{"port": port}]});
+            let policy = Object::default().with_field("spec", &json!({"egress": [rule]}));
+            index.take(POLICIES, &WatchEvent::Applied(Box::new(policy)));
+            Vec::from_iter(index.selections())
+        };
+        assert_eq!(selections(json!("http")), [PeerSelection::new("", "")]);
+        assert_eq!(selections(json!(80)), []);
     }
 }

@@ -155,6 +155,16 @@ impl TraceContext<'_> {
     }
 
     fn by_service(&self, packet: Packet, frontend: &Frontend, steps: &mut Vec<TraceStep>) {
+        let is_source = |range: &Range| range.contains(packet.source.into());
+        if !frontend.sources.is_empty() && !frontend.sources.iter().any(is_source) {
+            let text = format!(
+                "the source ranges of {} do not include {}",
+                named(frontend),
+                packet.source
+            );
+            return steps.push(step("service", text, Verdict::Stops, None));
+        }
+
         let Pool { backends, otherwise } = &frontend.inside;
         let taking: Vec<&Backend> = backends.iter().filter(|backend| backend.weight > 0).collect();
         if taking.is_empty() {

@@ -1,5 +1,7 @@
 //! Packets with spoofed source addresses.
 use crate::datapath::{entries::*, lab::*, traffic::*};
+use sampan_node_plugins::network::{Entry, Route};
+use std::net::IpAddr;
 
 #[test]
 fn a_pod_speaks_only_with_its_own_address() {
@@ -48,4 +50,36 @@ fn a_packet_from_outside_with_a_local_pods_source_is_dropped() {
         .ip(&format!("route replace 10.42.1.0/24 via {NODE} src {OUTSIDE}"));
     assert_eq!(ask_udp(&lab.outside, lab.pods[0].address(), 8080).1, OUTSIDE);
     lab.set(&entries([tcp(pool(&[lab.pods[0].address()]))]));
+}
+
+#[test]
+fn the_address_of_another_nodes_pod_counts_only_on_a_trusted_link() {
+    or_skip!();
+    let mut lab = Lab::of(1);
+    lab.servers.start(&lab.node, "node", 9090);
+    let route = [Entry::Route(Route {
+        range: range("10.42.2.0/24"),
+        peer: "b".to_owned(),
+        via: "b".to_owned(),
+        underlay: IpAddr::from([192, 0, 2, 2]).into(),
+    })];
+    lab.set(&route);
+    let send_from = |lab: &Lab, source: &str| {
+        lab.outside.ip(&format!("addr replace {source}/32 dev eth0"));
+        lab.outside
+            .ip(&format!("route replace default via {NODE} src {source}"));
+    };
+
+    // No node has this part of the cluster's range, so it may be the network of the administrator.
+    send_from(&lab, "10.42.7.5");
+    assert_eq!(ask_udp(&lab.outside, lab.pods[0].address(), 8080).0, "pod2");
+
+    send_from(&lab, "10.42.2.5");
+    assert_silent_udp(&lab.outside, lab.pods[0].address(), 8080);
+    assert_silent_udp(&lab.outside, GATEWAY, 9090);
+
+    lab.act(|datapath| datapath.set_direct_interfaces(vec!["out0".to_owned()]));
+    let pods = lab.links();
+    lab.act(|datapath| datapath.replace_with(&route, &pods)).unwrap();
+    assert_eq!(ask_udp(&lab.outside, lab.pods[0].address(), 8080).0, "pod2");
 }

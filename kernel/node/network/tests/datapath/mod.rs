@@ -12,6 +12,7 @@ mod leaving;
 mod listening;
 mod masquerade;
 mod policies;
+mod proxying;
 mod refusing;
 mod serving;
 mod sharing;

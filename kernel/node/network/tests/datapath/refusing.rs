@@ -65,7 +65,7 @@ fn further_cluster_ips_are_routed_and_refuse_other_ports() {
 }
 
 #[test]
-fn only_sources_may_connect_from_outside() {
+fn only_sources_may_connect() {
     or_skip!();
     let mut lab = Lab::of(2);
     lab.outside.ip("addr add 192.0.2.77/24 dev eth0");
@@ -89,9 +89,13 @@ fn only_sources_may_connect_from_outside() {
     assert_eq!(ask(&lab.outside, address, 80).1, OUTSIDE);
     lab.set(&entries([balanced(&["192.0.2.64/26", "198.51.100.0/24"])]));
     assert_silent(&lab.outside, address, 80);
-    // Clients inside the cluster are always allowed, and other frontends are not affected.
-    assert_eq!(ask(&lab.pods[0].namespace, address, 80).0, "pod3");
+    // The ranges hold for pods and for the node too, and other frontends are not affected.
+    assert_silent(&lab.pods[0].namespace, address, 80);
+    assert_silent(&lab.node, address, 80);
     assert_eq!(ask(&lab.outside, "203.0.113.6", 80).0, "pod3");
+    lab.set(&entries([balanced(&["10.42.1.0/24", "192.0.2.1/32"])]));
+    assert_eq!(ask(&lab.pods[0].namespace, address, 80).0, "pod3");
+    assert_eq!(ask(&lab.node, address, 80).0, "pod3");
     lab.set(&entries([balanced(&["192.0.2.0/24"])]));
     assert_eq!(ask(&lab.outside, address, 80).1, OUTSIDE);
     lab.set(&entries([balanced(&["2001:db8::/32"])]));
@@ -101,4 +105,20 @@ fn only_sources_may_connect_from_outside() {
     if let Some(listing) = lab.listing() {
         assert!(!listing.contains("sources4"), "{listing}");
     }
+}
+
+#[test]
+fn sources_hold_at_a_node_port_whatever_address_a_machine_has() {
+    or_skip!();
+    let mut lab = Lab::of(1);
+    let restricted = Frontend {
+        sources: vec![host(OUTSIDE.into())],
+        ..node_port(Protocol::Tcp, pool(&[lab.pods[0].address()]), None)
+    };
+    lab.set(&entries([restricted]));
+    assert_eq!(ask(&lab.outside, NODE, NODE_PORT).0, "pod2");
+
+    lab.outside.ip("addr add 10.42.7.5/32 dev eth0");
+    lab.outside.ip(&format!("route add {NODE}/32 dev eth0 src 10.42.7.5"));
+    assert_silent(&lab.outside, NODE, NODE_PORT);
 }

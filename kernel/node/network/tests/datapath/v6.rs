@@ -1,5 +1,5 @@
 //! Tests of the datapath with IPv6.
-use crate::datapath::{entries::*, lab::*, silent::signal, traffic::*};
+use crate::datapath::{entries::*, lab::*, proxying::proxy_reaches, silent::signal, traffic::*};
 use sampan_data_plane::signals;
 use sampan_node_plugins::network::{Destination, Fallback, Family, Frontend, FrontendKey, Pool, Protocol, Scope};
 use std::{fs, net::IpAddr};
@@ -184,4 +184,15 @@ fn guards_by_ipv6() {
     pod.namespace.ip("addr add fd42:1::77/128 dev eth0 nodad");
     lab.node.ip(&format!("route add fd42:1::77/128 dev {wire}"));
     assert_silent_udp(&pod.namespace, OUTSIDE_V6, 8080);
+}
+
+#[test]
+fn policies_hold_for_the_proxy_by_ipv6() {
+    or_skip!();
+    let mut lab = dual(2);
+    lab.set(&[rules(&lab.pods[0].key, Some(Vec::new()), None)]);
+    for pod in &lab.pods {
+        ask(&lab.node, v6(pod), 8080);
+    }
+    assert!(!proxy_reaches(&lab, v6(&lab.pods[0]), 8080) && proxy_reaches(&lab, v6(&lab.pods[1]), 8080));
 }

@@ -2,6 +2,7 @@
 //! evaluates the original objects by Kubernetes' documentation.
 mod documented;
 mod limits;
+mod proxies;
 mod random;
 
 use network_policy::NetworkPolicy;
@@ -305,6 +306,30 @@ fn rules_for_the_pods_of_dns_allow_the_nodes_own() {
         assert_eq!(allowed, expected, "{spec}: {entries:?}");
         assert!(is_allowed("TCP", 80), "the node itself: {spec}: {entries:?}");
     }
+}
+
+#[test]
+fn a_named_port_is_that_of_the_pods_in_a_block() {
+    let block = json!({"ipBlock": {"cidr": "10.0.0.0/24", "except": ["10.0.0.4/32"]}});
+    let spec = json!({"podSelector": {}, "egress": [{"to": [block], "ports": [{"port": "web"}]}]});
+    let mut objects = vec![
+        pod("red", "p", &json!({}), "here", "10.0.0.1", 80),
+        policy("red", "n", &spec),
+    ];
+    let mut datapath = Datapath::<NetworkPolicy>::new("here", &Value::Null);
+    datapath.apply(&objects);
+
+    for (name, ip, port) in [
+        ("a", "10.0.0.2", 80),
+        ("b", "10.0.0.3", 8080),
+        ("c", "10.0.0.4", 80),
+        ("d", "10.0.1.2", 80),
+    ] {
+        objects.push(pod("green", name, &json!({}), "there", ip, port));
+        datapath.apply(&objects[objects.len() - 1..]);
+        compare(&datapath, &objects);
+    }
+    datapath.assert_matches_fresh_instance();
 }
 
 /// Invalid values must not allow anything.

@@ -243,6 +243,29 @@ fn load_balancers_have_addresses_and_let_some_in() {
 }
 
 #[test]
+fn the_ranges_of_a_gateway_hold_at_its_node_port() {
+    let restricted = |annotations: Value| {
+        let mut edge = service(
+            "edge",
+            &json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["198.51.100.0/24"],
+                "ports": [{"name": "http", "port": 80, "nodePort": 30_080}]}),
+        );
+        edge["metadata"]["annotations"] = annotations;
+        edge["status"] = json!({"loadBalancer": {"ingress": [{"ip": "203.0.113.5"}]}});
+        let restricted = frontends(&datapath(&[edge]))
+            .into_iter()
+            .filter(|one| !one.sources.is_empty());
+        Vec::from_iter(restricted.map(|one| format!("{:?}", one.scope)))
+    };
+    assert_eq!(restricted(json!({})).len(), 1);
+    let of_gateway = restricted(json!({"sampan.dev/proxy": "gateway"}));
+    assert!(
+        of_gateway.len() == 2 && of_gateway.iter().any(|scope| scope.ends_with("NodePort")),
+        "{of_gateway:?}"
+    );
+}
+
+#[test]
 fn some_services_have_no_frontends() {
     for spec in [
         json!({"clusterIP": "None", "clusterIPs": ["None"]}),

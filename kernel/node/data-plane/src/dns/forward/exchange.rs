@@ -1,18 +1,15 @@
 //! A query to one upstream server: by UDP from a random port, and by TCP if the answer is truncated.
 use super::NameServer;
-use crate::dns::{
-    message::{Question, ask, parse_response},
-    metrics::{DnsCounter, DnsMetrics},
+use crate::{
+    dns::{
+        message::{Question, ask, parse_response},
+        metrics::{DnsCounter, DnsMetrics},
+    },
+    node_sockets,
 };
 use hickory_proto::op::Message;
-use std::{
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpStream, UdpSocket},
-};
+use std::{io, net::SocketAddr};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Maximum size of a UDP answer: larger than requested, to detect servers that ignore the request.
 const MAX_PACKET: usize = 4096;
@@ -42,13 +39,7 @@ fn query(question: &Question) -> io::Result<(u16, Vec<u8>)> {
 
 /// Returns `None` if the answer is truncated.
 async fn udp(server: SocketAddr, question: &Question, metrics: &DnsMetrics) -> io::Result<Option<(Message, usize)>> {
-    // The kernel chooses a random port, and accepts packets only from the connected server.
-    let any = match server {
-        SocketAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        SocketAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-    };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    socket.connect(server).await?;
+    let socket = node_sockets::udp(server).await?;
     let (id, packet) = query(question)?;
     socket.send(&packet).await?;
     let mut buffer = vec![0; MAX_PACKET + 1];
@@ -70,7 +61,7 @@ async fn udp(server: SocketAddr, question: &Question, metrics: &DnsMetrics) -> i
 }
 
 async fn tcp(server: SocketAddr, question: &Question) -> io::Result<(Message, usize)> {
-    let mut stream = TcpStream::connect(server).await?;
+    let mut stream = node_sockets::tcp(server).await?;
     let (id, packet) = query(question)?;
     let length = u16::try_from(packet.len()).map_err(io::Error::other)?;
     let framed = [&length.to_be_bytes()[..], &packet].concat();
