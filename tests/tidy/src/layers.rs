@@ -10,12 +10,13 @@ const MODEL: &str = "/plugins/model/";
 pub const CLIENT: &str = "sampan-client-binary";
 
 /// Crates that every crate may import.
-const LIBRARIES: &str = "atomic-file heap http metrics mount-table tasks traces";
+const LIBRARIES: &str = "atomic-file corefile heap http metrics mount-table tasks traces";
 
 /// Each crate with the crates that it may import, without the prefix `sampan-`. A crate imports only from rows above it.
 #[rustfmt::skip]
 const IMPORTS: &[(&str, &str)] = &[
     ("atomic-file", ""),
+    ("corefile",    ""),
     ("heap",        ""),
     ("mount-table", ""),
     ("metrics",     ""),

@@ -55,7 +55,12 @@ data:
   hosts: |
     192.0.2.7 nas.example
     mistake
-  aliases: shop.example web.default.svc.cluster.local
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: coredns-custom, namespace: kube-system}
+data:
+  shop.override: rewrite name shop.example web.default.svc.cluster.local
 "#;
 
 /// Denies the clients everything.
@@ -270,7 +275,7 @@ fn glibc_and_musl_resolve_names_of_services_and_pods() {
         }
         group.ok(0, "delete deployment web client");
         group.ok(0, "delete service web each");
-        group.ok(0, "delete configmap kube-dns -n kube-system");
+        group.ok(0, "delete configmap kube-dns coredns-custom -n kube-system");
         ended(group).await;
     });
 }

@@ -155,7 +155,8 @@ impl PreparedNetwork {
         data_plane
             .start_access_log(access_log)
             .map_err(NetworkError::AccessLog)?;
-        let names = DnsNames::start(data_plane, config.data.join("dns.json"));
+        let gateway = (!config.is_rootless).then(|| self.range.gateway().v4);
+        let names = DnsNames::start(data_plane, config.data.join("dns.json"), gateway);
         forward_reports(data_plane, self.health.clone(), writer.failures.clone(), inputs.clone());
         data_plane.start()?;
         let subscribers = WatchSubscribers::new(&config.name, events, names, self.host_network.gateways());

@@ -25,7 +25,9 @@ pub fn simulate(plane: &ControlPlane, node: &str) -> watch::Receiver<ReadyUids> 
         subscriptions.want(resource);
     }
     let (revisions, mut dns_settings) = mpsc::channel(1);
-    spawn_loop(watch_revisions(plane.clone(), config_map::selection(), revisions));
+    for selection in config_map::selections() {
+        spawn_loop(watch_revisions(plane.clone(), selection, revisions.clone()));
+    }
     spawn_loop(async move {
         while dns_settings.recv().await.is_some() {}
         drop(subscriptions);

@@ -1,9 +1,8 @@
-//! Tests of the rules, from objects to the plan, and of the two parsers.
+//! Tests of the rules, from objects to the plan, and of the parser.
 use super::{
     Keep, Options, Plan, export,
     item::{Fate, Item},
     plan, report_text,
-    rules::corefile::{self, Directive},
 };
 use sampan_manifests::manifest;
 use serde_json::{Value, json};
@@ -289,34 +288,6 @@ fn the_report_names_the_settings_of_well_known_programs() {
     ] {
         let report = report_text(&of(&[object]), false);
         assert!(report.contains(advice), "{report}");
-    }
-}
-
-fn directives(random: &mut Random, depth: usize, text: &mut String) -> Vec<Directive> {
-    let one = |_| {
-        let words = Vec::from_iter(
-            (0..=random.index(3)).map(|_| random.pick(&["forward", ".", "\"a { # b\"", "{$X}", "é"]).to_owned()),
-        );
-        text.push_str(&words.join(random.pick(&[" ", "\t "])));
-        let mut block = Vec::new();
-        if depth < 3 && random.chance(1, 2) {
-            text.push_str(" {\n");
-            block = directives(random, depth + 1, text);
-            text.push('}');
-        }
-        text.push_str(random.pick(&["\n", "\r\n", " # }\n\n"]));
-        Directive { words, block }
-    };
-    (0..3).map(one).collect()
-}
-
-#[test]
-fn a_corefile_is_read_as_it_was_written() {
-    for seed in 1..200 {
-        let (mut random, mut text) = (Random::new(seed), String::new());
-        let written = directives(&mut random, 0, &mut text);
-        assert_eq!(corefile::parse(&text), Some(written), "{text}");
-        assert_eq!(corefile::parse(&format!("{text}{}", random.pick(&["}", "a {"]))), None);
     }
 }
 

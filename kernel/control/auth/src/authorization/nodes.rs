@@ -13,7 +13,7 @@ enum ObjectScope {
     All,
     /// All, while a plugin of the network that is not built in may watch them.
     ForPlugins,
-    /// The ConfigMap with the settings of DNS.
+    /// The ConfigMaps with the settings of DNS.
     DnsSettings,
     /// The Node and the CSINode of its own name.
     OwnNode,
@@ -148,7 +148,10 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
     match which {
         ObjectScope::All => true,
         ObjectScope::ForPlugins => widened_at(&key.resource, state).is_some(),
-        ObjectScope::DnsSettings => (&*key.namespace, &*key.name) == ("kube-system", "kube-dns"),
+        ObjectScope::DnsSettings => {
+            *key.namespace == *sampan_corefile::NAMESPACE
+                && (*key.name == *"kube-dns" || sampan_corefile::CONFIG_MAPS.contains(&&*key.name))
+        }
         ObjectScope::OwnNode => *key.name == *node,
         // A pod that no longer exists is reported as not found.
         ObjectScope::OwnPods => state.get(key).is_none_or(|pod| bound_to(&pod, node)),

@@ -56,8 +56,8 @@ impl Writer {
         add_new(warnings, annotations::warnings(next, &state));
         add_new(warnings, Vec::from_iter(limit_warning(next)));
         add_new(warnings, Vec::from_iter(pod::missing_class_warning(next, &state)));
-        add_new(warnings, Vec::from_iter(coredns_warning(key)));
         add_new(warnings, Vec::from_iter(plugin_warning(key, next)));
+        super::coredns::check(key, None, next)?;
         Ok(key.sibling(&next.metadata.name))
     }
 
@@ -110,8 +110,8 @@ impl Writer {
             add_new(warnings, annotations::update_warnings(stored, next));
             add_new(warnings, Vec::from_iter(limit_warning(next)));
             add_new(warnings, Vec::from_iter(pod::missing_class_warning(next, state)));
-            add_new(warnings, Vec::from_iter(coredns_warning(request.key)));
             add_new(warnings, Vec::from_iter(plugin_warning(request.key, next)));
+            super::coredns::check(request.key, Some(stored), next)?;
         }
         add_new(warnings, Vec::from_iter(warning(next)));
         Ok(())
@@ -138,14 +138,6 @@ fn has_long_list(value: &Value) -> bool {
 
 fn plugin_warning(key: &Key, object: &Document) -> Option<String> {
     (key.resource == plugin::RESOURCE).then(|| plugin::node_reads::warning(&object.to_object()))?
-}
-
-/// In other clusters these ConfigMaps have the settings of DNS.
-fn coredns_warning(key: &Key) -> Option<String> {
-    const WARNING: &str = "the cluster's DNS is not CoreDNS, and does not read this ConfigMap: set hosts, aliases, \
-        stubDomains or upstreamNameservers in the ConfigMap kube-dns";
-    let is_system_map = key.resource == "configmaps" && *key.namespace == *"kube-system";
-    (is_system_map && ["coredns", "coredns-custom"].contains(&&*key.name)).then(|| WARNING.to_owned())
 }
 
 /// Adds warnings that an earlier attempt of the write has not added.

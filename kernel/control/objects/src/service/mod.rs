@@ -4,6 +4,7 @@ mod apply;
 mod chain;
 mod change;
 mod commit;
+mod coredns;
 mod custom;
 mod delete;
 mod discovery;

@@ -50,13 +50,21 @@ async fn they_are_there_from_the_start_and_come_back() {
 }
 
 #[tokio::test]
-async fn a_config_map_for_coredns_gets_a_warning() {
+async fn a_config_map_for_coredns_has_only_lines_that_nodes_follow() {
     let server = TestServer::start().await;
     let mut client = server.objects();
-    for (namespace, count) in [("kube-system", 1), ("default", 0)] {
+    let map = |namespace: &str, line: &str| {
         let metadata = json!({"name": "coredns-custom", "namespace": namespace});
-        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
-        assert_eq!(client.create(map).await.unwrap().warnings.len(), count, "{namespace}");
+        let data = json!({"corp.server": format!("corp.test:53 {{\n{line}\n}}")});
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
+    };
+
+    for line in ["forward . tls://192.0.2.53", "acl"] {
+        let refusal = format!("{:?}", client.create(map("kube-system", line)).await.unwrap_err());
+        assert!(refusal.contains(line) && refusal.contains("kube-dns"), "{refusal}");
+    }
+    for accepted in [map("kube-system", "forward . 192.0.2.53"), map("default", "acl")] {
+        assert!(client.create(accepted).await.unwrap().warnings.is_empty());
     }
     server.stop().await;
 }

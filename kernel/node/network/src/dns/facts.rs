@@ -3,7 +3,7 @@ use crate::objects::endpoints;
 use k8s_openapi::api::{core::v1::ServiceSpec, discovery::v1::EndpointPort};
 use sampan_api::{ApiError, Object, json::FieldValue};
 use sampan_data_plane::dns::zone::{Endpoint, NodeFacts, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Reads only the spec, since the API accepts any conditions in the status.
 pub fn of_service(service: &Object) -> Result<ServiceFacts, ApiError> {
@@ -92,4 +92,21 @@ pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
         ports: ports.collect(),
         endpoints: endpoints.collect(),
     }))
+}
+
+/// Replaces the loopback addresses of a slice, at which a client would reach itself. A pod with `hostNetwork` has 127.0.0.1 on a node
+/// with that address, and pods reach it at their gateway. They reach no other such endpoint.
+pub fn without_loopback(mut slice: SliceFacts, gateway: Ipv4Addr) -> SliceFacts {
+    let (localhost, gateway) = (IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(gateway));
+    for endpoint in &mut slice.endpoints {
+        for address in endpoint.addresses.iter_mut().filter(|address| **address == localhost) {
+            *address = gateway;
+            if endpoint.label == dashed(&localhost) {
+                endpoint.label = dashed(&gateway);
+            }
+        }
+        endpoint.addresses.retain(|address| !address.is_loopback());
+    }
+    slice.endpoints.retain(|endpoint| !endpoint.addresses.is_empty());
+    slice
 }

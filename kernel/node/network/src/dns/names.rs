@@ -9,7 +9,12 @@ use sampan_data_plane::{
     tables::{DnsForwarding, DnsNodes, DnsRecords, DnsServiceAddresses, Services, Slices},
 };
 use sampan_tasks::supervision::spawn_loop;
-use std::{collections::HashSet, net::IpAddr, path::PathBuf, sync::Arc};
+use std::{
+    collections::HashSet,
+    net::{IpAddr, Ipv4Addr},
+    path::PathBuf,
+    sync::Arc,
+};
 use tokio_util::task::AbortOnDropHandle;
 
 /// The namespace and the name of an object.
@@ -17,17 +22,20 @@ type RowKey = (String, String);
 
 pub struct DnsNames {
     data_plane: DataPlane,
+    /// The node's address towards its pods. None: its pods are at the loopback.
+    gateway: Option<Ipv4Addr>,
     file: Arc<NameFile>,
     _storing: AbortOnDropHandle<()>,
 }
 
 impl DnsNames {
     /// Starts with the names of the file, unless the data plane has some. Must be called within a tokio runtime. Blocks.
-    pub fn start(data_plane: &DataPlane, file: PathBuf) -> Self {
+    pub fn start(data_plane: &DataPlane, file: PathBuf, gateway: Option<Ipv4Addr>) -> Self {
         let file = Arc::new(NameFile::open(file, data_plane));
         DnsNames {
             data_plane: data_plane.clone(),
             _storing: AbortOnDropHandle::new(spawn_loop(file.clone().keep())),
+            gateway,
             file,
         }
     }
@@ -57,22 +65,37 @@ impl DnsNames {
             endpoints::RESOURCE => {
                 let mut outdated = Vec::new();
                 let compare = |key: &RowKey, next: Option<&SliceFacts>| outdated.extend(self.losing_names(key, next));
-                self.apply::<Slices>(events, facts::of_slice, |facts| &facts.uid, compare);
+                let reachable = |slice| match self.gateway {
+                    Some(gateway) => facts::without_loopback(slice, gateway),
+                    None => slice,
+                };
+                self.apply::<Slices>(
+                    events,
+                    |one| Ok(facts::of_slice(one)?.map(reachable)),
+                    |facts| &facts.uid,
+                    compare,
+                );
                 self.file.outdate(outdated);
             }
             _ => {}
         }
     }
 
-    /// Applies the ConfigMap with the settings, or its absence. Returns a warning about its mistakes.
-    pub fn configure(&self, map: Option<&Object>) -> Option<String> {
+    /// Applies the ConfigMaps with the settings, of which earlier ones take precedence. Returns the warning of each about its mistakes.
+    pub fn configure(&self, maps: &[&Object]) -> Vec<Option<String>> {
         let (before, own) = (self.row::<DnsForwarding>(), self.row::<DnsServiceAddresses>());
-        let settings = map.map(|map| Settings::read(map, &before, &own)).unwrap_or_default();
+        let (mut settings, mut warnings) = (Settings::default(), Vec::new());
+        for map in maps {
+            let read = Settings::read(map, &before, &own);
+            warnings.push(read.warning());
+            settings.extend(read);
+        }
+
         let mut changes = Changes::default();
         changes.set::<DnsRecords>(&(), unless_default(&settings.records));
         changes.set::<DnsForwarding>(&(), unless_default(&settings.forwarding));
         self.commit(changes);
-        settings.warning()
+        warnings
     }
 
     /// Writes the file now, if it may name one of these addresses for an earlier pod. Blocks.
@@ -90,7 +113,7 @@ impl DnsNames {
     fn apply<T: Table<Key = RowKey>>(
         &self,
         events: &[WatchEvent],
-        facts_of: fn(&Object) -> Result<Option<T::Value>, ApiError>,
+        facts_of: impl Fn(&Object) -> Result<Option<T::Value>, ApiError>,
         uid_of: fn(&T::Value) -> &String,
         mut before_change: impl FnMut(&RowKey, Option<&T::Value>),
     ) {

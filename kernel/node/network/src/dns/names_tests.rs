@@ -8,7 +8,7 @@ use std::{collections::HashSet, fs, path::Path};
 /// Returns the names of a machine that has just started. Nothing is written in the background while a test does not yield.
 fn boot(dir: &Path) -> DnsNames {
     let data_plane = DataPlane::attach(dir, None, DataPlaneSettings::default());
-    DnsNames::start(&data_plane, dir.join("dns.json"))
+    DnsNames::start(&data_plane, dir.join("dns.json"), Some([10, 42, 0, 1].into()))
 }
 
 fn applied(object: &Value) -> [WatchEvent; 1] {
@@ -43,10 +43,7 @@ async fn nodes_and_settings_survive_a_start_without_servers() {
     let (file, names) = (dir.path().join("dns.json"), boot(dir.path()));
     names.take("nodes", &node("2026-01-01T00:00:00Z"));
     let data = json!({"hosts": "192.0.2.7 nas", "upstreamNameservers": "[\"192.0.2.53\"]"});
-    assert_eq!(
-        names.configure(Some(&Object::default().with_field("data", &data))),
-        None
-    );
+    assert_eq!(names.configure(&[&Object::default().with_field("data", &data)]), [None]);
     persist::write(&file, &names.data_plane).unwrap();
 
     let names = boot(dir.path());
@@ -58,7 +55,7 @@ async fn nodes_and_settings_survive_a_start_without_servers() {
     names.take("nodes", &node("2026-01-01T00:05:00Z"));
     assert!(!names.file.take_change(), "a heartbeat is no change");
     names.take("nodes", &[WatchEvent::Synced(HashSet::new())]);
-    names.configure(None);
+    names.configure(&[]);
     assert!(names.file.take_change());
     assert!(rows.is_empty::<DnsNodes>() && rows.is_empty::<DnsRecords>() && rows.is_empty::<DnsForwarding>());
 }
@@ -94,4 +91,52 @@ async fn no_stored_name_leads_to_the_next_pod_with_an_address() {
     fs::remove_file(&file).unwrap();
     names.store_if_outdated([of_db].into_iter());
     assert!(!file.exists(), "it is written once");
+}
+
+#[tokio::test]
+async fn the_config_maps_of_coredns_add_to_the_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let names = boot(dir.path());
+    let map = |name: &str, data: Value| {
+        let mut map = Object::default().with_field("data", &data);
+        map.metadata.name = name.to_owned();
+        map
+    };
+    let own = map("kube-dns", json!({"hosts": "192.0.2.7 nas"}));
+    let custom = json!({"corp.server": "corp.test:53 {\n forward . 192.0.2.9:5353\n}",
+        "more.override": "hosts {\n 192.0.2.8 nas printer\n}\nrewrite name shop.test web.prod.svc.cluster.local"});
+    let stored = json!({"Corefile": ".:53 {\n forward . 192.0.2.53\n template IN A\n}"});
+
+    let warnings = names.configure(&[&own, &map("coredns-custom", custom), &map("coredns", stored)]);
+
+    assert!(
+        matches!(&warnings[..], [None, None, Some(one)] if one.contains("template IN A")),
+        "{warnings:?}"
+    );
+    assert_eq!(
+        json!(names.row::<DnsForwarding>()),
+        json!({"stub_domains": {"corp.test": ["192.0.2.9:5353"]}, "upstream": ["192.0.2.53"]})
+    );
+    assert_eq!(
+        json!(names.row::<DnsRecords>()),
+        json!({"hosts": [["nas", "192.0.2.7"], ["printer", "192.0.2.8"]], "aliases": {"shop.test": "web.prod.svc.cluster.local"}})
+    );
+}
+
+#[tokio::test]
+async fn no_name_leads_a_pod_to_its_own_loopback() {
+    let dir = tempfile::tempdir().unwrap();
+    let names = boot(dir.path());
+    let endpoints = |address: [u8; 4]| {
+        serve(&names, "exporter", "None", Some(address.into()));
+        names.data_plane.rows::<Slices>().remove(0).1.value.endpoints
+    };
+
+    let at_gateway = Endpoint {
+        label: "10-42-0-1".to_owned(),
+        addresses: vec![[10, 42, 0, 1].into()],
+        ready: true,
+    };
+    assert_eq!(endpoints([127, 0, 0, 1]), [at_gateway]);
+    assert_eq!(endpoints([127, 42, 0, 2]), []);
 }

@@ -1,7 +1,8 @@
 //! Reads the cluster's settings of DNS from the keys of a ConfigMap. `stubDomains` and `upstreamNameservers` are those of
-//! kube-dns.
+//! kube-dns. The ConfigMaps of CoreDNS are translated into these keys.
 use super::CLUSTER_DOMAIN;
 use sampan_api::{Object, json::FieldValue};
+use sampan_corefile::{CONFIG_MAPS, Translation};
 use sampan_data_plane::dns::{Forwarding, NameServer, zone::RecordFacts};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,7 +40,13 @@ impl Settings {
     /// Reads a ConfigMap. A list without a valid server keeps those of `before`, so that a mistake does not send private
     /// names to public servers. `own` are addresses that lead to the node's DNS server.
     pub fn read(map: &Object, before: &Forwarding, own: &[SocketAddr]) -> Self {
-        let (data, mut settings) = (map.field_value("data"), Settings::default());
+        let (mut data, mut settings) = (map.field_value("data"), Settings::default());
+        let is_of_coredns = CONFIG_MAPS.contains(&map.metadata.name.as_str());
+        let translation = is_of_coredns.then(|| Translation::of(&data));
+        if let Some(translation) = &translation {
+            data = translation.data().into();
+        }
+
         let text = |key: &str| data[key].text().trim_start_matches('\u{feff}');
         for (key, _) in data.entries() {
             if ![HOSTS, ALIASES, STUB_DOMAINS, UPSTREAM].contains(&key.as_str()) {
@@ -54,7 +61,29 @@ impl Settings {
         settings.read_upstream(text(UPSTREAM).trim(), before, own);
         settings.read_hosts(text(HOSTS));
         settings.read_aliases(text(ALIASES));
+
+        for line in translation.iter().flat_map(Translation::unsupported) {
+            settings.report("data", line, "has no equivalent in the cluster's DNS");
+        }
         settings
+    }
+
+    /// Adds the names and name servers of another ConfigMap for which this one has none.
+    pub fn extend(&mut self, mut other: Settings) {
+        let records = &mut self.records;
+        let hosts = records.hosts.iter().map(|(name, _)| name);
+        let known = BTreeSet::from_iter(hosts.chain(records.aliases.keys()).cloned());
+        other.records.hosts.retain(|(name, _)| !known.contains(name));
+        other.records.aliases.retain(|name, _| !known.contains(name));
+        records.hosts.extend(other.records.hosts);
+        records.aliases.extend(other.records.aliases);
+
+        for (domain, servers) in other.forwarding.stub_domains {
+            self.forwarding.stub_domains.entry(domain).or_insert(servers);
+        }
+        if self.forwarding.upstream.is_empty() {
+            self.forwarding.upstream = other.forwarding.upstream;
+        }
     }
 
     /// Describes the parts that have no effect.

@@ -47,7 +47,7 @@ impl Node {
     fn start(file: &Path) -> Self {
         let data_plane = TestDataPlane::start();
         Node {
-            names: DnsNames::start(&data_plane, file.to_owned()),
+            names: DnsNames::start(&data_plane, file.to_owned(), None),
             server: listen_at(&data_plane, [127, 0, 0, 1]),
             data_plane,
         }
@@ -152,7 +152,7 @@ async fn a_new_agent_prefers_the_names_of_the_data_plane_to_its_file() {
     );
     persist::write(&outdated, &node.data_plane).unwrap();
     node.apply(service("web", json!({"clusterIP": "10.96.0.12"})));
-    node.names = DnsNames::start(&node.data_plane, outdated);
+    node.names = DnsNames::start(&node.data_plane, outdated, None);
     assert_eq!(node.ask("web"), ["10.96.0.12"]);
 }
 

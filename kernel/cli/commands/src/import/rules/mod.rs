@@ -4,7 +4,6 @@ mod balancers;
 mod check;
 mod clean;
 mod components;
-pub(super) mod corefile;
 mod dns;
 mod ingress;
 mod nodes;

@@ -58,3 +58,37 @@ pub fn parse(text: &str) -> Option<Vec<Directive>> {
     }
     open.is_empty().then_some(current.block)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use test_support::seeded::Random;
+
+    fn directives(random: &mut Random, depth: usize, text: &mut String) -> Vec<Directive> {
+        let one = |_| {
+            let words = Vec::from_iter(
+                (0..=random.index(3)).map(|_| random.pick(&["forward", ".", "\"a { # b\"", "{$X}", "é"]).to_owned()),
+            );
+            text.push_str(&words.join(random.pick(&[" ", "\t "])));
+            let mut block = Vec::new();
+            if depth < 3 && random.chance(1, 2) {
+                text.push_str(" {\n");
+                block = directives(random, depth + 1, text);
+                text.push('}');
+            }
+            text.push_str(random.pick(&["\n", "\r\n", " # }\n\n"]));
+            Directive { words, block }
+        };
+        (0..3).map(one).collect()
+    }
+
+    #[test]
+    fn a_corefile_is_read_as_it_was_written() {
+        for seed in 1..200 {
+            let (mut random, mut text) = (Random::new(seed), String::new());
+            let written = directives(&mut random, 0, &mut text);
+            assert_eq!(parse(&text), Some(written), "{text}");
+            assert_eq!(parse(&format!("{text}{}", random.pick(&["}", "a {"]))), None);
+        }
+    }
+}
