@@ -121,6 +121,7 @@ static KINDS: &[KindInfo] = kinds! {
     "resource.k8s.io/v1" "ResourceClaimTemplate" "resourceclaimtemplates.resource.k8s.io" "resourceclaimtemplates" "resourceclaimtemplate" [] true 10 [];
     "resource.k8s.io/v1" "ResourceSlice" "resourceslices.resource.k8s.io" "resourceslices" "resourceslice" [] false 10 [];
     "sampan.dev/v1" "PodSecurityConfiguration" "podsecurityconfigurations.sampan.dev" "podsecurityconfigurations" "podsecurityconfiguration" [] false 12 [];
+    "sampan.dev/v1" "NetworkConfiguration" "networkconfigurations.sampan.dev" "networkconfigurations" "networkconfiguration" [] false 14 [];
     "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false 1 [];
     "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false 1 [];
     "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false 1 [];
@@ -237,6 +238,7 @@ mod tests {
             names,
             [
                 "PodSecurityConfiguration",
+                "NetworkConfiguration",
                 "Plugin",
                 "Member",
                 "Cluster",

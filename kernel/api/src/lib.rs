@@ -16,6 +16,7 @@ pub mod fields;
 pub mod framing;
 pub mod image;
 pub mod ingress_annotations;
+pub mod ingress_limits;
 pub mod ingress_references;
 pub mod json;
 pub mod key;

@@ -7,6 +7,12 @@ pub const KUBERNETES_MINOR: &str = "37";
 /// The number of the release.
 pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
 
+/// The earliest release whose servers and agents can be in a cluster with this build, as its major and minor number.
+pub const OLDEST_PEER: (u32, u32) = (0, 5);
+
+/// The feature level of that release.
+pub const OLDEST_PEER_LEVEL: u32 = 13;
+
 /// False for a build without `--release`, which is several times slower.
 pub const IS_OPTIMISED: bool = !cfg!(debug_assertions);
 

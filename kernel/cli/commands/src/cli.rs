@@ -138,8 +138,8 @@ pub enum Command {
     ClusterInfo(commands::cluster_info::ClusterInfoArgs),
     /// Display the status of the cluster and its servers
     Status(commands::status::StatusArgs),
-    /// Show the defaults that the cluster keeps from an earlier version, and adopt the newer ones
-    Defaults(commands::defaults::DefaultsArgs),
+    /// Show what an upgrade to this version would change in the cluster, and the steps to take
+    Upgrade(commands::upgrade::UpgradeArgs),
     /// Modify the config file: clusters, users and contexts
     Config(commands::config::ConfigArgs),
     /// Print the client and server version
@@ -247,7 +247,7 @@ pub fn log(verbose: u8, server: bool) {
 async fn dispatch(command: Command, global: &Global, binary: &dyn Binary) -> Result<ExitCode> {
     let done = |result: Result<()>| result.map(|()| ExitCode::SUCCESS);
     match command {
-        Command::Defaults(args) => done(commands::defaults::run(args, &global.session()?).await),
+        Command::Upgrade(args) => commands::upgrade::run(args, global).await,
         Command::SecretsEncrypt(args) => done(commands::secrets_encrypt::run(args, &global.session()?).await),
         Command::Token(args) => done(commands::token::run(args, &global.session()?).await),
         Command::Member(args) => done(member(args, global).await),

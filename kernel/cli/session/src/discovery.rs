@@ -40,15 +40,7 @@ fn discover(request: rpc::DiscoverRequest) -> Result<Vec<rpc::Kind>> {
     };
     let call = async move {
         let session = Session::open(&access, timeout)?;
-        let discover = || async {
-            match session.objects().discover(request.clone()).await {
-                // A server without this call has no custom kinds.
-                Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    Ok(tonic::Response::new(Default::default()))
-                }
-                answer => answer,
-            }
-        };
+        let discover = || async { session.objects().discover(request.clone()).await };
         let kinds = session.retry(discover).await?.kinds;
         Ok(kinds.into_iter().filter(|kind| kind.custom).collect())
     };

@@ -55,11 +55,10 @@ impl Global {
     /// Opens a session with the cluster that the flags select. Warns if the context's certificate expires soon.
     ///
     /// # Errors
-    /// As [`Global::access`], if the context's certificates are invalid, or if a server is too old for `--as`.
+    /// As [`Global::access`], or if the context's certificates are invalid.
     pub fn session(&self) -> Result<Session> {
         let access = self.access()?;
         let mut session = Session::open(&access, self.request_timeout)?;
-        self.impersonation.check_servers(&access, self.request_timeout)?;
         session.impersonation = self.impersonation.clone();
         if let Some(warning) = session.certificate().warning(jiff::Timestamp::now()) {
             terminal::warn(&warning);

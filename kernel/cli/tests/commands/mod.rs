@@ -30,6 +30,7 @@ pub mod repository_manifests;
 mod several_contexts;
 mod snapshots;
 mod stored_data;
+mod upgrades;
 mod volume_backups;
 mod write_commands;
 mod writers;

@@ -27,6 +27,8 @@ const LEFT_OUT: [(&str, &str); 14] = [
     ("tests/release/peers/differences.yaml", "reason: "),
     // Its level would apply to the other manifests.
     ("docs/reference/admission.md", "kind: PodSecurityConfiguration"),
+    // `described.yaml` has the only object of this kind.
+    ("docs/reference/ingress.md", "kind: NetworkConfiguration"),
     // Its kind needs a controller. `gatekeeper.rs` applies it.
     ("docs/reference/gatekeeper.md", "\nkind: NeedsLabel"),
     // Its kinds need their definitions. `data_plane/gateway.rs` applies them.

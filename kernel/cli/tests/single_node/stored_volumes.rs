@@ -1,4 +1,4 @@
-//! Test that the pods of a data directory of format 2 or 3 start again and find the data of their volumes. volumes.txt has the
+//! Test that the pods of a data directory of format 2, 3 or 5 start again and find the data of their volumes. volumes.txt has the
 //! line that each pod wrote at its first start; a pod with an empty volume writes another.
 use harness::{
     cluster::Cluster,
@@ -17,6 +17,11 @@ fn volumes_of_format_2_keep_their_data() {
 #[test]
 fn volumes_of_format_3_keep_their_data() {
     keep_their_data("format-3", "bb:1");
+}
+
+#[test]
+fn volumes_of_format_5_keep_their_data() {
+    keep_their_data("format-5", "busybox:1.37");
 }
 
 fn keep_their_data(format: &'static str, image: &'static str) {

@@ -47,6 +47,7 @@ mod lease;
 mod limit_range;
 mod metrics;
 pub mod namespace;
+pub mod network_configuration;
 mod network_policy;
 pub mod node;
 pub mod persistent_volume;

@@ -51,6 +51,7 @@ pub static STRATEGIES: &[&Strategy] = &[
     &crate::admission_policy::MUTATING_POLICY,
     &crate::admission_policy::VALIDATING_POLICY,
     &crate::admission_policy::POLICY_BINDING,
+    &crate::network_configuration::CONFIGURATION,
     &crate::plugin::PLUGIN,
     &crate::cluster::CLUSTER,
     &crate::revocation::REVOCATION,

@@ -1,36 +1,24 @@
 //! The plugins built into the binary: installs them in a new cluster, and updates them once all servers run the same build,
 //! since any of them may become the leader, and its feature level is in force.
 pub mod components;
-mod configuration;
 
-use crate::{cluster_object::Build, new_object};
+use crate::{cluster_object::Build, migrations::plugin_configuration, new_object};
 use bytes::Bytes;
 use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write,
-    plugin::{self, BuiltinPlugin, Mode, PluginSpec, PluginStatus, World},
+    plugin::{self, BuiltinPlugin, Mode, PluginSpec, PluginStatus},
     time::Timestamp,
 };
-use sampan_kinds::agent_level::require_on_nodes;
 use sampan_plugin_host::{BUILTIN, DefaultPlugin, EventRecorder};
 use sampan_replica::{ReplicaHandle, leads, peers};
 use sampan_sandbox::{PluginEngine, Precompiled};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// While an agent is older, the intervals of the check and of the event. Nodes change too often to be watched for this.
-const AGENT_INTERVAL: Duration = Duration::from_secs(5);
-const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Returns the default plugins of the slots that are never empty.
 pub fn defaults(builtins: &[BuiltinPlugin]) -> Vec<DefaultPlugin> {
@@ -44,10 +32,10 @@ pub fn defaults(builtins: &[BuiltinPlugin]) -> Vec<DefaultPlugin> {
 /// still start or join then, and would misread what they ask, such as conditions on fields.
 pub fn stored_at(level: u32, build: &Build, builtins: &[BuiltinPlugin]) -> Vec<BuiltinPlugin> {
     if level < build.level {
-        return Vec::new();
+        Vec::new()
+    } else {
+        builtins.to_vec()
     }
-    let is_stored = |builtin: &&BuiltinPlugin| level >= Feature::DefaultPlugins.level() || !builtin.is_default;
-    builtins.iter().filter(is_stored).copied().collect()
 }
 
 /// Returns the digests of the plugins, in order.
@@ -91,24 +79,15 @@ fn outdated(
     for (builtin, digest) in builtins.iter().zip(digests) {
         let key = Key::new(plugin::RESOURCE, "", builtin.name);
         let plan = match state.get(&key) {
-            None if builtin.needs_ingress && older_agent(state).is_some() => None,
             None => {
                 let object = new_plugin(builtin, digest, mode_in(state, builtin))?;
                 Some(Plan::from(Write::new(key, Operation::Create(object))))
             }
-            Some(_) if builtin.world == World::Ingress && older_agent(state).is_some() => None,
             Some(stored) => newer(&key, &stored, builtin, digest),
         };
         outdated.extend(plan.map(|plan| (*builtin, plan)));
     }
     Ok(outdated)
-}
-
-/// Names an agent that could not load this build's ingress plugin. All nodes keep the stored one until there is none.
-fn older_agent(state: &Snapshot) -> Option<String> {
-    let what = "the version of this plugin with Gateways and ingress-nginx's annotations";
-    let refusal = require_on_nodes(state, Feature::IngressRoutes, what).err()?;
-    features::enabled(state, Feature::IngressRoutes).then_some(refusal.message)
 }
 
 /// Returns the stored configuration of a plugin; null if it has none.
@@ -127,7 +106,6 @@ pub async fn keep(
     closing: CancellationToken,
 ) {
     let mut leadership = replica.leadership();
-    let mut warned_at: Option<Instant> = None;
     let work = async {
         while let Some(term) = leads(&mut leadership).await {
             let state = replica.snapshot();
@@ -142,15 +120,7 @@ pub async fn keep(
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
-            let older = older_agent(&state);
-            if let Some(message) = &older
-                && warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
-            {
-                events.warning(&Key::new(plugin::RESOURCE, "", "ingress"), "OlderAgent", message);
-                warned_at = Some(Instant::now());
-            }
             tokio::select! {
-                () = tokio::time::sleep(AGENT_INTERVAL), if older.is_some() => {}
                 () = replica.changed_since(state, &[peers::RESOURCE, features::RESOURCE]) => {}
                 gone = leadership.changed() => if gone.is_err() { return },
             }
@@ -179,10 +149,6 @@ async fn renew(
     let state = replica.snapshot();
     if outdated(&state, builtins, &digests)?.is_empty() {
         return Ok(());
-    }
-    // Until their feature level is in force, a server of an older build could still join, and could not read them.
-    for builtin in builtins {
-        features::require_world(&state, builtin.world)?;
     }
     upload(replica, builtins, &digests).await?;
     let state = replica.snapshot();
@@ -221,10 +187,10 @@ async fn correct_configuration(
         return Ok(None);
     }
     let engine = engine.clone();
-    let tested = sampan_tasks::spawn_blocking(move || configuration::correct(&engine, &builtin, &config)).await;
+    let tested = sampan_tasks::spawn_blocking(move || plugin_configuration::correct(&engine, &builtin, &config)).await;
     let tested =
         tested.map_err(|error| ApiError::internal(format!("{} could not be tested: {error}", builtin.name)))?;
-    let Some(configuration::Correction { patch, message }) = tested? else {
+    let Some(plugin_configuration::Correction { patch, message }) = tested? else {
         return Ok(None);
     };
     let key = Key::new(plugin::RESOURCE, "", builtin.name);
@@ -334,25 +300,6 @@ mod tests {
             (sampan_admission::POD_SECURITY_SLOT, true)
         );
         assert_eq!(declared("volume-shared").unwrap().grants, [plugin::mounts::NFS]);
-    }
-
-    #[test]
-    fn the_ingress_plugin_is_updated_once_no_agent_is_older() {
-        let builtins = ["ingress", "service"].map(|name| declared(name).unwrap());
-        for (agent, expected) in [("sampan://0.1.0+level.11", 1), ("sampan://0.4.0+level.12", 2)] {
-            let status = json!({"nodeInfo": {"containerRuntimeVersion": agent}});
-            let node = new_object("nodes", "n1").unwrap().with_field("status", &status);
-            let cluster = new_object(features::RESOURCE, &features::key().name).unwrap();
-            let cluster = cluster.with_field("status", &json!({"level": 12}));
-            let stored = builtins.map(|builtin| new_plugin(&builtin, "", Mode::Active).unwrap());
-            let mut state = Snapshot::default();
-            for object in [cluster, node].into_iter().chain(stored) {
-                let create = Write::new(object.key().unwrap(), Operation::Create(object));
-                state = state.after(&create.into(), 0).unwrap();
-            }
-            let digests = ["new".to_owned(), "new".to_owned()];
-            assert_eq!(plans(&state, &builtins, &digests).unwrap().len(), expected);
-        }
     }
 
     /// In a cluster of a build without `scheduler`, the active plugin stays active.

@@ -6,6 +6,7 @@ pub mod cluster_object;
 mod conditions;
 mod controller_api;
 mod error;
+mod first_classes;
 mod history;
 mod loops;
 mod membership;
@@ -18,7 +19,6 @@ mod pod_metrics;
 mod server;
 mod service_addresses;
 mod signing_requests;
-mod storage_classes;
 mod transport_threads;
 mod volume_topology;
 

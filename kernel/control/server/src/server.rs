@@ -22,8 +22,9 @@ use crate::{
     builtins,
     controller_api::ControllerApi,
     history::History,
-    loops::{flow_control, identity_lease, kept_objects, kube_dns, quota_status, storage_migration, system_objects},
+    loops::{flow_control, identity_lease, kept_objects, kube_dns, quota_status, system_objects},
     membership::{self, pod_range, removal},
+    migrations,
     node_clients::NodeClients,
     plugin_supervisor::Policies,
     signing_requests,
@@ -33,7 +34,7 @@ use address::{advertised, bind, duplicate, listen_error};
 use bootstrap::bootstrap;
 use certificate::OwnCertificate;
 use sampan_admission::Admission;
-use sampan_api::{Reason, dual_stack::ClusterRanges};
+use sampan_api::{Reason, dual_stack::ClusterRanges, version::OLDEST_PEER_LEVEL};
 use sampan_auth::{
     audit::{AuditConfig, AuditLog},
     authentication::{AccountTokens, Authenticator},
@@ -129,6 +130,8 @@ impl Server {
         post: &OnceLock<Arc<Peers>>,
     ) -> Result<Self, StartError> {
         check_build(&config, &replica)?;
+        // No writer checks the features of lower levels, and the state machine enforces them only from their level on.
+        replica.hold_writes_below(OLDEST_PEER_LEVEL.min(config.build.level));
         let port = listen(config.listen).await?;
         let authority =
             Arc::new(Authority::open_in(disk.files(), &config.cluster_name)?.with_lifetimes(config.lifetimes));
@@ -424,7 +427,7 @@ fn spawn_background_tasks(parts: &Parts<'_>) -> Vec<JoinHandle<()>> {
         spawn_loop(parts.encryption.clone().keep(closing())),
         spawn_loop(membership::availability::run(replica(), closing())),
         spawn_loop(repair::record_members(replica(), own, config.data.clone(), closing())),
-        spawn_loop(storage_migration::run(replica(), closing())),
+        spawn_loop(migrations::object_defaults::run(replica(), closing())),
         spawn_loop(builtins::keep(
             replica(),
             config.builtin_plugins.clone(),

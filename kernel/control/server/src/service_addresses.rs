@@ -7,7 +7,6 @@ use sampan_kinds::service_cidr::{ADDRESSES, CIDRS, DEFAULT_CIDR, spec_for};
 use sampan_state::{
     Snapshot,
     claims::{self, Claim},
-    features::{self, Feature},
     ranges,
 };
 use serde_json::json;
@@ -18,7 +17,7 @@ use serde_json::json;
 /// None that a user could cause.
 pub fn default_cidr(state: &Snapshot) -> Result<Option<Plan>, ApiError> {
     let key = Key::new(CIDRS, "", DEFAULT_CIDR);
-    if !features::enabled(state, Feature::ServiceRanges) || state.get(&key).is_some() {
+    if state.get(&key).is_some() {
         return Ok(None);
     }
     let ready = Condition {

@@ -233,7 +233,7 @@ impl WebhookClient {
         match &target.route {
             Route::Host(host, port) | Route::Endpoint(host, port) => {
                 let proxies = match target.route {
-                    Route::Host(..) => Proxies::for_cluster_services(),
+                    Route::Host(..) => Proxies::from_env(),
                     _ => Proxies::default(),
                 };
                 let stream = proxies.connect(host, *port).await;

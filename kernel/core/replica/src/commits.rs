@@ -32,6 +32,7 @@ impl ReplicaHandle {
         if plans.is_empty() {
             return Ok(Vec::new());
         }
+        self.check_write_hold(&plans)?;
         self.send_and_wait(|reply| Request::commit(plans, Some(term), reply))
             .await
     }
@@ -45,6 +46,7 @@ impl ReplicaHandle {
         if plans.is_empty() {
             return Ok(Vec::new());
         }
+        self.check_write_hold(&plans)?;
         if idempotency_key.len() > MAX_KEY_BYTES {
             let message = format!(
                 "an idempotency key has at most {MAX_KEY_BYTES} bytes, this one has {}",
@@ -188,6 +190,7 @@ impl ReplicaHandle {
         if plans.is_empty() {
             return Ok(Vec::new());
         }
+        self.check_write_hold(&plans)?;
         let (reply, receiver) = oneshot::channel();
         let request = Request::Commit {
             plans,

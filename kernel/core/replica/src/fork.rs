@@ -44,6 +44,7 @@ impl ReplicaHandle {
                 slow_disk: Weak::new(),
                 snapshots: self.snapshots.clone(),
                 keys: Default::default(),
+                needed_level: Arc::default(),
             },
             events: Arc::default(),
         };

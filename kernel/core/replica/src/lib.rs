@@ -28,6 +28,7 @@ mod timeouts;
 mod timing;
 mod watermark;
 mod write_ahead_log;
+mod write_hold;
 
 pub use changes::{Changes, IDLE_WAKE_UPS};
 pub use checkpoints::{save as write_encoded_checkpoint, write as write_checkpoint};
@@ -42,6 +43,7 @@ pub use snapshot_chunks::stream as state_chunks;
 pub use timing::{MAX_CLOCK_SKEW_MS, StateClock};
 #[cfg(fuzzing)]
 pub use write_ahead_log::fuzz::log_records;
+pub use write_hold::has_cluster;
 
 use bytes::Bytes;
 use deliveries::{Deliveries, Delivery};
@@ -207,6 +209,8 @@ pub struct ReplicaHandle {
     /// The directory of checkpoints.
     snapshots: Arc<Path>,
     keys: EncryptionKeys,
+    /// The feature level that writes wait for; 0 if they do not.
+    needed_level: Arc<std::sync::atomic::AtomicU32>,
 }
 
 impl ReplicaHandle {
@@ -252,6 +256,7 @@ impl ReplicaHandle {
             slow_disk: Arc::downgrade(&driver.slow_disk),
             snapshots: driver.snapshots.as_path().into(),
             keys: driver.config.keys.clone(),
+            needed_level: Arc::default(),
         };
         (handle, receiver, publisher)
     }

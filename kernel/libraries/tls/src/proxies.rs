@@ -12,15 +12,7 @@ use hyper_util::{
     rt::TokioIo,
 };
 use rustls_pki_types::ServerName;
-use std::{
-    error::Error,
-    fmt, io,
-    net::IpAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{error::Error, fmt, io, net::IpAddr, sync::Arc};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -32,9 +24,6 @@ use tower::Service;
 pub trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
-
-/// Like the variables, this setting belongs to the whole process.
-static IS_ONLY_FOR_IMAGES: AtomicBool = AtomicBool::new(false);
 
 /// The values of the proxy variables. By default none is set.
 #[derive(Clone, Default)]
@@ -57,24 +46,6 @@ impl Proxies {
 
     pub fn from_env() -> Self {
         Self::from_variables(|name| std::env::var(name).ok())
-    }
-
-    /// Limits the variables of a server or node to registries with TLS, as version 0.3 did, or ends that.
-    pub fn set_only_for_images(is_limited: bool) {
-        IS_ONLY_FOR_IMAGES.store(is_limited, Ordering::Relaxed);
-    }
-
-    pub fn are_only_for_images() -> bool {
-        IS_ONLY_FOR_IMAGES.load(Ordering::Relaxed)
-    }
-
-    /// Returns the variables for calls to webhooks and to the OIDC provider.
-    pub fn for_cluster_services() -> Self {
-        if Self::are_only_for_images() {
-            Self::default()
-        } else {
-            Self::from_env()
-        }
     }
 
     pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Self {

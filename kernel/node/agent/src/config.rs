@@ -87,6 +87,8 @@ pub struct AgentConfig {
     pub ingress_ranges: Vec<IpNet>,
     /// The older defaults that the cluster keeps. The agent updates them, and clones share them.
     pub defaults: watch::Sender<Defaults>,
+    /// The limits that the cluster sets for Ingresses. The agent updates them, and clones share them.
+    pub ingress_limits: watch::Sender<sampan_api::ingress_limits::IngressLimits>,
     pub registration: Registration,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
@@ -173,6 +175,7 @@ impl AgentConfig {
             ingress: IngressAddresses::default(),
             ingress_ranges: Vec::new(),
             defaults: watch::Sender::default(),
+            ingress_limits: watch::Sender::default(),
             registration: Registration::default(),
             trusted_proxies: Vec::new(),
             proxy_protocol_senders: Vec::new(),
@@ -256,7 +259,7 @@ impl AgentConfig {
             overlay: self.overlay,
             ingress: self.ingress.clone(),
             ingress_ranges: self.ingress_ranges.clone(),
-            defaults: self.defaults.subscribe(),
+            ingress_limits: self.ingress_limits.subscribe(),
             is_rootless: self.rootless,
             trusted_proxies: self.trusted_proxies.clone(),
             proxy_protocol_senders: self.proxy_protocol_senders.clone(),

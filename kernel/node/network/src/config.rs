@@ -1,7 +1,7 @@
 //! Configuration of a node's network.
 use crate::NetworkError;
 use ipnet::IpNet;
-use sampan_api::{defaults::Defaults, dual_stack::ClusterRanges};
+use sampan_api::{dual_stack::ClusterRanges, ingress_limits::IngressLimits};
 use sampan_data_plane::{DataPlane, Program};
 use sampan_sandbox::Compiler;
 use std::{net::SocketAddr, path::PathBuf};
@@ -26,8 +26,8 @@ pub struct NetworkConfig {
     pub ingress: IngressAddresses,
     /// The ingress also listens at the machine's other addresses in these ranges; without any, at all.
     pub ingress_ranges: Vec<IpNet>,
-    /// The older defaults that the cluster keeps.
-    pub defaults: watch::Receiver<Defaults>,
+    /// The limits that the cluster sets for Ingresses.
+    pub ingress_limits: watch::Receiver<IngressLimits>,
     /// Only the ingress runs, for pods at addresses of the loopback.
     pub is_rootless: bool,
     /// Proxies in front of the ingress, which may name the client of a request.

@@ -179,7 +179,7 @@ impl PreparedNetwork {
             ipam: ipam.clone(),
             dns_names,
         };
-        forward_changes(config.defaults.clone(), ControllerEvent::Defaults, inputs.clone());
+        forward_changes(config.ingress_limits.clone(), ControllerEvent::Limits, inputs.clone());
         let controller = parts.assemble(self.host_network, informers, (inputs.clone(), receiver));
         forward_changes(node_address.changes(), ControllerEvent::Moved, inputs.clone());
         Ok(Network {

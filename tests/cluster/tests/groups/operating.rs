@@ -1,16 +1,16 @@
 //! Tests of operating a group: upgrades, removed servers, standbys, and many machines that join at once.
 use cluster::{TIMEOUT, group::Group};
 use sampan_api::{
-    Key,
+    Key, Operation, Plan, Write,
     dual_stack::ClusterRanges,
     plugin::{self, BuiltinPlugin, Mode, World},
     rpc::{
-        PluginChunk, PluginHeader, PromoteMemberRequest, StatusRequest, cluster_client::ClusterClient,
-        plugins_client::PluginsClient,
+        CreateRequest, PromoteMemberRequest, StatusRequest, cluster_client::ClusterClient,
+        objects_client::ObjectsClient,
     },
 };
-use sampan_server::{cluster_object::Build, enroll::enrolled};
-use sampan_state::features::{self, Feature};
+use sampan_server::{Quorum, cluster_object::Build, enroll::enrolled};
+use sampan_state::features::{self, LEVEL};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -26,9 +26,9 @@ fn build(level: u32) -> Build {
     }
 }
 
-/// Returns the servers' answers whether a feature is enabled.
+/// Returns the servers' answers whether this build's level is in force.
 fn open(group: &Group) -> BTreeSet<bool> {
-    let enabled = |server: &sampan_server::Server| features::enabled(&server.replica().snapshot(), Feature::Standbys);
+    let enabled = |server: &sampan_server::Server| features::in_force(&server.replica().snapshot()) == LEVEL;
     group.servers().map(enabled).collect()
 }
 
@@ -48,20 +48,18 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_feature_is_enabled_after_the_last_upgrade_and_then_refuses_old_builds() {
-    let mut group = Group::of_build(3, build(1)).await;
+    let mut group = Group::of_build(3, build(LEVEL - 1)).await;
     let token = group.token("server", true).await;
     for number in 0..3 {
         assert_eq!(open(&group), BTreeSet::from([false]), "before s{number}");
-        let closed = group.refusal_as(&token, true, build(2)).await;
-        assert!(closed.contains("level 2, but level 1 is in force"), "{closed}");
-        group.change_build(number, build(2)).await.expect("it starts");
+        group.change_build(number, build(LEVEL)).await.expect("it starts");
         // Every server knows of the upgrade by then, and could have raised the level too early.
         group
             .until("the upgrade is known", |group| {
                 let name = sampan_api::Key::new("members.sampan.dev", "", &format!("s{number}"));
                 let level = |server: &sampan_server::Server| {
                     let state = server.replica().snapshot();
-                    state.get(&name).is_some_and(|member| Build::of(&member).level == 2)
+                    state.get(&name).is_some_and(|member| Build::of(&member).level == LEVEL)
                 };
                 group.servers().all(level)
             })
@@ -74,37 +72,40 @@ async fn a_feature_is_enabled_after_the_last_upgrade_and_then_refuses_old_builds
         .status(StatusRequest::default())
         .await;
     let status = status.expect("a status").into_inner();
-    assert_eq!(status.level, 2);
+    assert_eq!(status.level, LEVEL);
     assert!(
         status
             .members
             .iter()
-            .all(|member| (member.level, &*member.version) == (2, "0.2.0"))
+            .all(|member| (member.level, &member.version) == (LEVEL, &build(LEVEL).version))
     );
 
     // An older build may not join, and nothing is written.
     let revision = group.server(0).replica().snapshot().revision();
-    let refused = group.refusal_as(&token, false, build(1)).await;
-    assert!(
-        refused.contains("features up to level 1, and level 2 is in force"),
-        "{refused}"
-    );
+    let refused = group.refusal_as(&token, false, build(LEVEL - 1)).await;
+    assert!(refused.contains(&format!("and level {LEVEL} is in force")), "{refused}");
     assert_eq!(group.server(0).replica().snapshot().revision(), revision);
 
     // A server with an older build does not start, and changes nothing. The current level is saved in a file for that.
     let noted = group.dir(2).join("server/level");
-    test_support::until_async!(fs::read_to_string(&noted).unwrap_or_default() == "2",
+    test_support::until_async!(fs::read_to_string(&noted).unwrap_or_default() == LEVEL.to_string(),
         within TIMEOUT, every 20 ms, "the level is not saved");
     group.kill(2).await;
     let before = files(&group.dir(2).join("server"));
-    let refused = group.change_build(2, build(1)).await.expect_err("it is too old");
+    let refused = group
+        .change_build(2, build(LEVEL - 1))
+        .await
+        .expect_err("it is too old");
     assert!(refused.contains("install a newer sampan"), "{refused}");
     assert_eq!(files(&group.dir(2).join("server")), before);
     // Without the file it reads the level from its state.
     fs::remove_file(&noted).expect("it is removed");
-    let refused = group.change_build(2, build(1)).await.expect_err("it is too old");
+    let refused = group
+        .change_build(2, build(LEVEL - 1))
+        .await
+        .expect_err("it is too old");
     assert!(refused.contains("install a newer sampan"), "{refused}");
-    group.change_build(2, build(2)).await.expect("it starts");
+    group.change_build(2, build(LEVEL)).await.expect("it starts");
     group.end().await;
 }
 
@@ -129,12 +130,12 @@ async fn newer_built_in_plugins_are_installed_after_the_last_upgrade() {
         let digest = plugin.field_value("spec")["digest"].as_str()?.to_owned();
         state.blob(&digest)
     };
-    let mut group = Group::of_build(3, build(2)).await;
+    let mut group = Group::of_build(3, build(LEVEL)).await;
     let mut last = None;
     for (version, which) in [("0.3.0", 0), ("0.4.0", 1)] {
         let newer = Build {
             version: version.to_owned(),
-            level: 2,
+            level: LEVEL,
         };
         for number in 0..3 {
             assert!(in_force(&group) == last, "{version} before s{number}");
@@ -150,59 +151,59 @@ async fn newer_built_in_plugins_are_installed_after_the_last_upgrade() {
     group.end().await;
 }
 
-/// Loads an `ipam` plugin as a user does.
-async fn load_addresses(group: &Group) -> Result<(), String> {
-    let bytes = sampan_builtin::component(sampan_builtin::PLUGINS, "ipam").expect("a plugin");
-    let piece = PluginChunk {
-        header: Some(PluginHeader {
-            name: "by-hand".to_owned(),
-            ..PluginHeader::default()
-        }),
-        data: bytes.into(),
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_an_earlier_level_takes_no_writes_until_all_servers_have_started() {
+    let mut group = Group::of_build(3, build(LEVEL - 1)).await;
+    group.kill(2).await;
+    let lower = |key| {
+        Write::new(
+            key,
+            Operation::MergeStatus(serde_json::json!({"status": {"level": 11}})),
+        )
     };
-    let mut client = PluginsClient::new(group.channel(0));
-    let loaded = client.load(futures::stream::iter([piece])).await;
-    loaded.map(drop).map_err(|status| status.message().to_owned())
+    let writes = [features::key(), Key::new("members.sampan.dev", "", "s2")]
+        .map(lower)
+        .into();
+    let lowered = group.server(0).replica().commit_one(Plan { writes }).await;
+    lowered.expect("it commits");
+
+    // A majority of the servers returns with this build.
+    group.kill(1).await;
+    for number in 0..2 {
+        group.change_build(number, Build::this()).await.expect("it starts");
+    }
+    let is_held = |server: &sampan_server::Server| matches!(server.quorum(), Quorum::Migrating(_));
+    group
+        .until("the servers wait", |group| group.servers().all(is_held))
+        .await;
+    for number in 0..2 {
+        let refused = create_namespace(&group, number)
+            .await
+            .expect_err("the level is too low");
+        assert!(refused.message().contains("has the feature level 11"), "{refused}");
+    }
+
+    group.change_build(2, Build::this()).await.expect("it starts");
+    group
+        .until("the level has risen", |group| open(group) == BTreeSet::from([true]))
+        .await;
+    create_namespace(&group, 1).await.expect("it is created");
+    // A cluster of level 11 has kept all older defaults.
+    let configuration = Key::new("networkconfigurations.sampan.dev", "", "default");
+    let stored = group.server(1).replica().snapshot().get(&configuration);
+    assert_eq!(stored.expect("it exists").field_value("ingressAddresses"), "Node");
+    group.end().await;
 }
 
-/// Until the level of its world is enabled, a server that cannot read the plugin could still join.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_plugin_of_a_new_world_is_refused_before_its_level_is_enabled() {
-    let carried = || {
-        vec![BuiltinPlugin {
-            name: "addresses",
-            world: World::Ipam,
-            slot: plugin::IPAM,
-            bytes: sampan_builtin::component(sampan_builtin::PLUGINS, "ipam").expect("a plugin"),
-            mode: Mode::Standby,
-            ..BuiltinPlugin::default()
-        }]
+async fn create_namespace(group: &Group, number: usize) -> Result<(), tonic::Status> {
+    let request = CreateRequest {
+        json: cluster::group::namespace("shop").to_value().to_string().into(),
+        ..CreateRequest::default()
     };
-    let is_there = |group: &Group| {
-        let state = group.servers().next().expect("a server").replica().snapshot();
-        state.get(&Key::new(plugin::RESOURCE, "", "addresses")).is_some()
-    };
-    let level = World::Ipam.level();
-    let mut group = Group::of_build(3, build(level - 1)).await;
-    for (version, level, comes) in [("0.7.0", level - 1, false), ("0.8.0", level, true)] {
-        let newer = Build {
-            version: version.to_owned(),
-            level,
-        };
-        for number in 0..3 {
-            let changed = group.change_build_with(number, newer.clone(), carried()).await;
-            changed.expect("it starts");
-        }
-        if comes {
-            group.until("the plugin is installed", |group| is_there(group)).await
-        } else {
-            tokio::time::sleep(Duration::from_secs(3)).await
-        }
-        assert_eq!(is_there(&group), comes, "{version}");
-        let loaded = load_addresses(&group).await;
-        assert_eq!(loaded.is_ok(), comes, "{version}: {loaded:?}");
-    }
-    group.end().await;
+    ObjectsClient::new(group.channel(number))
+        .create(request)
+        .await
+        .map(drop)
 }
 
 /// Waits until a server answers all requests with its removal, and returns the message.
@@ -333,8 +334,7 @@ async fn nodes_of_a_dual_stack_cluster_have_a_range_of_each_family() {
     }
     let full = group.refusal(&token, "node", "d").await;
     assert!(full.contains("10.50.0.0/16,fd42::/62 are in use"), "{full}");
-    // Builds without dual-stack support may not join.
-    let old = group.refusal_of_node(&token, build(4)).await;
-    assert!(old.contains("features up to level 4"), "{old}");
+    let old = group.refusal_of_node(&token, build(12)).await;
+    assert!(old.contains("is older than 0.5"), "{old}");
     group.end().await;
 }

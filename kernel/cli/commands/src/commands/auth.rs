@@ -3,7 +3,7 @@ use crate::{commands::version::print, targets};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use sampan_api::{
-    Key, Reason,
+    Key,
     rbac::{ALL, ResourceAction},
     rpc,
 };
@@ -14,7 +14,7 @@ use sampan_output::{
     formats::Format,
     terminal,
 };
-use sampan_session::{Session, failure};
+use sampan_session::Session;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
@@ -88,15 +88,8 @@ async fn review(review: &Value, session: &Session) -> Result<Value> {
 }
 
 async fn whoami(output: Option<&Format>, session: &Session) -> Result<()> {
-    let mut value = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
-    match review(&value, session).await {
-        // An older server has no reviews, and knows users only by their certificates.
-        Err(error) if failure::reason(&error) == Some(Reason::BadRequest) && error.to_string().contains("no kind") => {
-            let certificate = &session.certificate().certificate;
-            value["status"] = json!({"userInfo": {"username": certificate.user, "groups": certificate.groups}});
-        }
-        answer => value = answer?,
-    }
+    let question = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
+    let value = review(&question, session).await?;
     print(output, &value, || {
         let user = &value["status"]["userInfo"];
         let mut table = Table::new(["ATTRIBUTE", "VALUE"]);

@@ -197,8 +197,7 @@ async fn join(args: JoinArgs, hub: Hub, global: &Global) -> Result<()> {
     let image = sampan_oci::artifact::builtin_name(sampan_addons::WORKER_IMAGE);
     let loaded = load_component(&image, sampan_addons::FEDERATION_WORKER, &session).await;
     loaded.context("cannot load the worker's image")?;
-    let level = session.status().await?.level;
-    hub.join(&member, &cluster, &image, level, args.timeout).await?;
+    hub.join(&member, &cluster, &image, args.timeout).await?;
     println!("managedcluster.federation.sampan/{name} joined");
     Ok(())
 }

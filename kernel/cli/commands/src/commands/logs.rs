@@ -11,8 +11,8 @@ use anyhow::{Result, bail};
 use clap::Args;
 use futures::future::join_all;
 use jiff::Timestamp;
-use lines::{LogWriter, SinceFilter};
-use sampan_api::{log_filter::LogFilter, rpc};
+use lines::LogWriter;
+use sampan_api::rpc;
 use sampan_manifests::doc::{Doc, list, text};
 use sampan_output::terminal;
 use sampan_printers::age;
@@ -27,9 +27,6 @@ const EXAMPLES: &str = "Examples:
   sampan logs job/primes
   sampan logs web-0 -c sidecar --previous --timestamps --since=5m
   sampan logs web-0 --since-time=2026-03-01T12:00:00Z";
-
-/// The most by which the clocks of this machine and of a node may differ for `--since-time`. Seconds.
-const MAX_CLOCK_DIFFERENCE: u64 = 60;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -215,33 +212,19 @@ async fn read(args: &LogsArgs, source: &Source, prefix: bool, session: &Session)
             .filter(|_| !source.is_later)
             .and_then(|lines| u32::try_from(lines).ok()),
         previous: source.run.as_ref().map_or(args.previous, |run| run.is_previous),
-        timestamps: args.timestamps || args.since_time.is_some(),
-        since_seconds: if source.is_later && args.since.is_some() {
-            0
-        } else {
-            args.since_seconds(Timestamp::now())
-        },
-        // Older nodes ignore this field, so `SinceFilter` filters on the client.
-        since_time: None,
+        timestamps: args.timestamps,
+        since_seconds: if source.is_later { 0 } else { args.since_seconds() },
+        since_time: args.since_time.map(Timestamp::as_second),
         grep: args.grep.clone().unwrap_or_default(),
         container_id: source.run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
     };
-    // Older servers and nodes ignore `grep`.
-    let mut filter = LogFilter::new(&request.grep, request.timestamps);
     let mut stream = session.logs(request).await?;
     let label = prefix.then(|| format!("[{}] ", source.label(args)));
     let prefix = terminal::context_prefix() + label.as_deref().unwrap_or_default();
     let prefix = (!prefix.is_empty()).then_some(prefix);
-    let since = args.since_time.map(|since| SinceFilter::new(since, args.timestamps));
-    let mut lines = LogWriter::new(prefix, since);
+    let mut lines = LogWriter::new(prefix);
     while let Some(chunk) = stream.next().await? {
-        match &mut filter {
-            Some(filter) => lines.write(&filter.push(&chunk))?,
-            None => lines.write(&chunk)?,
-        }
-    }
-    if let Some(filter) = filter {
-        lines.write(&filter.end())?;
+        lines.write(&chunk)?;
     }
     lines.end()
 }
@@ -292,40 +275,8 @@ impl LogsArgs {
     }
 
     /// Returns how far back a node reads its log; 0 stands for all of it.
-    fn since_seconds(&self, now: Timestamp) -> u32 {
-        let seconds = match (self.since, self.since_time) {
-            (Some(since), _) => since.as_secs().max(1),
-            // The node counts from its own clock, so it sends more, and `SinceFilter` leaves out the rest.
-            (None, Some(time)) => {
-                let elapsed = u64::try_from(now.duration_since(time).as_secs()).unwrap_or_default();
-                elapsed + MAX_CLOCK_DIFFERENCE
-            }
-            (None, None) => 0,
-        };
+    fn since_seconds(&self) -> u32 {
+        let seconds = self.since.map_or(0, |since| since.as_secs().max(1));
         u32::try_from(seconds).unwrap_or(u32::MAX)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::cli::{Cli, Command};
-    use clap::Parser;
-
-    #[test]
-    fn a_node_whose_clock_is_ahead_sends_enough() {
-        let now = "2026-03-01T12:00:00Z".parse().unwrap();
-        let seconds = |flag: &str| {
-            let cli = Cli::try_parse_from(["sampan", "logs", "web", flag]).unwrap_or_else(|error| panic!("{error}"));
-            match cli.command {
-                Command::Logs(args) => args.print.since_seconds(now),
-                other => panic!("{other:?}"),
-            }
-        };
-        assert_eq!(seconds("--timestamps"), 0);
-        assert_eq!(seconds("--since=500ms"), 1);
-        assert_eq!(seconds("--since=5m"), 300);
-        assert_eq!(seconds("--since-time=2026-03-01T12:59:00+01:00"), 60 + 60);
-        assert_eq!(seconds("--since-time=2026-03-01T13:00:00Z"), 60);
-        assert_eq!(seconds("--since-time=0001-01-01T00:00:00Z"), u32::MAX);
     }
 }

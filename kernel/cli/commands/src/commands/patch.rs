@@ -62,7 +62,6 @@ pub async fn run(args: PatchArgs, session: &Session) -> Result<()> {
         let request = rpc::PatchRequest {
             r#type: kind.into(),
             patch: patch.clone().into(),
-            // Older servers know only this form of the status.
             status: args.subresource.as_deref() == Some("status"),
             subresource: args
                 .subresource

@@ -55,7 +55,6 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         "objects": found.objects, "logBytes": found.log_bytes,
         "raft": {"term": found.raft_term, "index": found.raft_index, "leader": found.leader},
         "features": {"level": found.level, "next": next, "behind": behind(&found.members)},
-        "keptDefaults": found.kept_defaults.as_ref().map(|kept| &kept.names),
         "members": found.members.iter().map(to_json).collect::<Vec<_>>(),
         "time": time, "clockWarnings": clocks,
         "nodes": {"ready": ready, "all": nodes}, "unencryptedPeers": direct.unencrypted,
@@ -90,7 +89,6 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
             size(found.log_bytes),
             found.raft_index,
         );
-        text.extend(kept_defaults(&found));
         text.extend(time.iter().map(|time| format!("Time:\t{time}\n")));
         text.extend(clocks.iter().flatten().map(|warning| format!("Clock:\t{warning}\n")));
         text.extend(
@@ -104,11 +102,6 @@ pub async fn run(args: &StatusArgs, session: &Session) -> Result<()> {
         text.extend(health.iter().map(health_lines));
         format!("{}\n{}", tabwriter::align(&text, 2), table(&found.members, true))
     })
-}
-
-fn kept_defaults(found: &rpc::StatusResponse) -> Option<String> {
-    let count = found.kept_defaults.as_ref()?.names.len();
-    (count > 0).then(|| format!("Defaults:\t{count} kept from an earlier version: see `sampan defaults`\n"))
 }
 
 /// Returns a stale read, since the status must also be available without a leader.
@@ -206,7 +199,7 @@ fn summarize(found: &rpc::StatusResponse, nodes: String, clocks: Option<Vec<Stri
 }
 
 /// Returns the cluster's time, and warnings about its last jump and about clocks that differ from it. `own_ms` is this
-/// machine's clock. Older servers send no time.
+/// machine's clock.
 fn time(found: &rpc::StatusResponse, own_ms: i64) -> Option<(String, Vec<String>)> {
     let time_ms = found.time_ms?;
     let span = |millis: i64| age::human(millis.saturating_abs().saturating_add(500) / 1000);

@@ -90,13 +90,9 @@ pub async fn run(args: TokenArgs, session: &Session) -> Result<()> {
                 ttl_seconds: u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX),
                 single_use,
                 description,
-                node: node.clone().unwrap_or_default(),
+                node: node.unwrap_or_default(),
             };
             let made = session.once(session.membership().create_token(request)).await?;
-            if let (Some(node), Some(stored)) = (node, &made.object) {
-                let is_bound = stored.object()?.field_value("spec")["nodeName"] == node;
-                anyhow::ensure!(is_bound, "the server is too old for --node: upgrade it");
-            }
             println!("{}", made.token);
             Ok(())
         }

@@ -74,17 +74,8 @@ pub async fn version(args: &VersionArgs, global: &Global) -> Result<()> {
 
 async fn server_version(global: &Global) -> Result<String> {
     let session = global.session()?;
-    let ask = || async {
-        match session.cluster().version(rpc::VersionRequest {}).await {
-            // An older server tells only administrators.
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                let answer = session.cluster().status(rpc::StatusRequest::default()).await;
-                answer.map(|answer| answer.map(|status| status.version))
-            }
-            answer => answer.map(|answer| answer.map(|answer| answer.version)),
-        }
-    };
-    let version: String = session.retry(ask).await?;
+    let ask = || async { session.cluster().version(rpc::VersionRequest {}).await };
+    let version = session.retry(ask).await?.version;
     Ok(if version.starts_with('v') {
         version
     } else {

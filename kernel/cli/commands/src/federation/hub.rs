@@ -21,9 +21,6 @@ const DEFINITIONS: &str = include_str!("definitions.yaml");
 
 const DEFAULT_PERIOD_SECONDS: u64 = 5;
 
-/// The feature level from which servers give a worker the Works of its own member.
-const SEPARATE_WORKS_LEVEL: u32 = 12;
-
 /// The time that the controller gets to act on a change that was made just before a `leave`.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
@@ -205,18 +202,11 @@ impl Hub {
     }
 
     /// Gives the hub an account in the member, stores the result of [`Hub::prepare`], and waits until a worker of `image`
-    /// reaches the member. `level` is the hub's feature level.
+    /// reaches the member.
     ///
     /// # Errors
     /// If a cluster refuses an object, or the member is not ready in time.
-    pub async fn join(
-        &self,
-        member: &Client,
-        prepared: &Prepared,
-        image: &str,
-        level: u32,
-        timeout: Duration,
-    ) -> Result<()> {
+    pub async fn join(&self, member: &Client, prepared: &Prepared, image: &str, timeout: Duration) -> Result<()> {
         let Prepared { cluster, proxy } = prepared;
         self.client.apply(&objects::namespace(NAMESPACE)).await?;
         let spec = ClusterSpec::of(cluster)?;
@@ -227,10 +217,7 @@ impl Hub {
             Some(_) => self.client.merge(&path, cluster).await?,
             None => self.client.post(&clusters(), cluster).await?,
         };
-        if level < SEPARATE_WORKS_LEVEL {
-            terminal::warn("the worker may read and write the Works of all members: upgrade the hub, and join again");
-        }
-        for object in objects::worker_account(&stored, level >= SEPARATE_WORKS_LEVEL) {
+        for object in objects::worker_account(&stored) {
             self.client.apply(&object).await?;
         }
         // This comes late, so that a join that is refused leaves the worker a valid token.

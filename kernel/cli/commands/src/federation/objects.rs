@@ -63,15 +63,11 @@ pub fn hub_account(name: &str, local: Vec<Value>, global: Vec<Value>) -> [Value;
     [account, local, global, of_local, of_global]
 }
 
-/// Returns the account of the worker for a stored ManagedCluster. Servers that `separate_works` give it those of its member.
-pub fn worker_account(cluster: &Value, separate_works: bool) -> [Value; 5] {
+/// Returns the account of the worker for a stored ManagedCluster. The servers give it the Works of its member.
+pub fn worker_account(cluster: &Value) -> [Value; 5] {
     let member = text(&cluster["metadata"]["name"]);
     let name = worker_name(member);
-    let mut local = vec![rule_for("", "secrets", &name, "patch")];
-    if !separate_works {
-        local.push(rule(GROUP, &["works"], &["get", "list", "watch", "patch"]));
-        local.push(rule(GROUP, &["works/status"], &["patch"]));
-    }
+    let local = vec![rule_for("", "secrets", &name, "patch")];
     let global = vec![
         rule_for(GROUP, "managedclusters", member, "get"),
         rule_for(GROUP, "managedclusters/status", member, "patch"),

@@ -32,6 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(120);
 
 const JSON: &str = "application/json";
+const FLAGS: &str = "application/json;g=config.k8s.io;v=v1beta1;as=Flagz";
 
 /// The error for a `Retry-After` that the client does not wait for.
 #[derive(Debug, thiserror::Error)]
@@ -143,6 +144,12 @@ impl Client {
         }
     }
 
+    /// Reads the flags of the server, by their names.
+    pub(crate) async fn flags(&self) -> Result<Value> {
+        let page = self.call(Method::GET, "/flagz", FLAGS, None).await?;
+        Ok(page.context("the server has no /flagz")?["flags"].take())
+    }
+
     /// Reads an object; `None` if it does not exist.
     pub(crate) async fn find(&self, path: &str) -> Result<Option<Value>> {
         self.call(Method::GET, path, JSON, None).await
@@ -237,7 +244,8 @@ impl Client {
     }
 
     async fn exchange(&self, method: Method, url: Url, media_type: &str, body: Option<&Value>) -> Result<Response> {
-        let mut request = self.http.request(method, url).header(header::ACCEPT, JSON);
+        let accepted = if body.is_some() { JSON } else { media_type };
+        let mut request = self.http.request(method, url).header(header::ACCEPT, accepted);
         if let Some(body) = body {
             request = request.header(header::CONTENT_TYPE, media_type).body(body.to_string());
         }

@@ -336,9 +336,9 @@ impl Cluster {
         ))
     }
 
-    /// A node that has just joined knows the cluster's defaults only once it is ready.
+    /// A node that has just joined knows the cluster's limits only once it is ready.
     pub(super) fn describe_ingress(&self) -> Option<String> {
-        Some(self.ingress.as_ref()?.describe(self.agent.as_ref()?.defaults()))
+        Some(self.ingress.as_ref()?.describe(self.agent.as_ref()?.ingress_limits()))
     }
 
     /// Stops the agent and the server. Pods keep running unless `stop_pods` is set.

@@ -1,7 +1,7 @@
 //! Parses `--ingress-addresses`, compares it with the machine's addresses, and says where Ingresses answer.
 use anyhow::{Context, Result};
 use sampan_agent::AgentConfig;
-use sampan_api::defaults::{Defaults, Setting};
+use sampan_api::ingress_limits::IngressLimits;
 use sampan_network::dns::IpNet;
 use std::net::IpAddr;
 
@@ -14,14 +14,14 @@ pub struct IngressPlaces {
 }
 
 impl IngressPlaces {
-    pub fn describe(&self, defaults: Defaults) -> String {
+    pub fn describe(&self, limits: IngressLimits) -> String {
         let (host, others) = match (self.has_ranges, self.is_rootless) {
             (true, _) => (
                 "ADDRESS",
                 ", for the node's address and those within --ingress-addresses",
             ),
             (false, true) => ("localhost", ""),
-            _ if defaults.keeps(Setting::IngressAddresses) => ("localhost", ", and at the node's address"),
+            _ if limits.has_only_node_address => ("localhost", ", and at the node's address"),
             _ => ("localhost", ", and at this machine's other addresses"),
         };
         let urls = Vec::from_iter(

@@ -25,6 +25,7 @@ pub async fn wait_for_quorum(server: &Server) -> Result<()> {
             Quorum::Reached => return Ok(()),
             Quorum::Impossible(why) => bail!(why),
             Quorum::Missing(missing) => missing.to_string(),
+            Quorum::Migrating(why) => why,
         };
         let has_changed = missing != status && began.elapsed() > ELECTION_TIMEOUT;
         if has_changed {

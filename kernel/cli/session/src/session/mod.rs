@@ -8,6 +8,7 @@ mod log_stream;
 mod pages;
 mod polling;
 mod retry;
+mod server_version;
 mod watch_event;
 mod watcher;
 mod writer;
@@ -74,6 +75,8 @@ pub struct Session {
     timeout: Duration,
     /// When the current server was last seen to have a leader.
     leader_seen: Arc<Mutex<Option<Instant>>>,
+    /// Set once a server has told its version.
+    version_refusal: Arc<tokio::sync::OnceCell<Option<String>>>,
 }
 
 /// Objects, and the revision of the list.
@@ -118,6 +121,7 @@ impl Session {
             impersonation: Impersonation::default(),
             timeout,
             leader_seen: Arc::default(),
+            version_refusal: Arc::default(),
         })
     }
 
@@ -216,7 +220,7 @@ impl Session {
             // The revision of the pages has been compacted meanwhile. This cannot happen to a single page with all
             // objects.
             Err(error) if failure::reason(&error) == Some(Reason::Expired) => self.list_by(selection, 0).await,
-            // An older server lacks the kind, so it has no such objects. `get all` and `--prune` list it anyway.
+            // A server of the last release may lack the kind, so it has no such objects. `get all` and `--prune` list it anyway.
             Err(error) if failure::is_not_found(&error) && kinds::of_resource(&selection.resource).is_some() => {
                 Ok(Listing::default())
             }

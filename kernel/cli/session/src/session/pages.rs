@@ -1,15 +1,15 @@
-//! Reads the pages of a list from one stream, or with a call for each page if there is no stream.
+//! Reads the pages of a list from one stream, or with a call for each page after the stream has failed.
 use super::Session;
 use anyhow::Result;
 use sampan_api::rpc::{ListRequest, ListResponse};
-use tonic::{Code, Response, Streaming};
+use tonic::{Response, Streaming};
 
 /// A list that is being read. It must be read without pauses: unread pages fill the connection's flow control window.
 pub struct Pages<'a> {
     session: &'a Session,
     /// The request for the next page; `None` after the last.
     request: Option<ListRequest>,
-    /// `None` if the server is too old for `ListPages`, or the stream has failed.
+    /// `None` if the stream has failed.
     stream: Option<Streaming<ListResponse>>,
 }
 
@@ -19,15 +19,10 @@ impl Session {
     /// # Errors
     /// As [`Session::once`].
     pub async fn pages(&self, request: ListRequest) -> Result<Pages<'_>> {
-        let open = || async {
-            match self.objects().list_pages(request.clone()).await {
-                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                opened => Ok(opened?.map(Some)),
-            }
-        };
+        let open = || async { self.objects().list_pages(request.clone()).await };
         Ok(Pages {
             session: self,
-            stream: self.retry(open).await?,
+            stream: Some(self.retry(open).await?),
             request: Some(request),
         })
     }

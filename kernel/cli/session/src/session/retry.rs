@@ -2,7 +2,7 @@
 //! call, unless it could take effect twice.
 use super::{Session, connect};
 use crate::failure::{self, Unreachable, UnusableServer};
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use sampan_api::{Key, Reason, rpc};
 use std::{
     future::Future,
@@ -48,12 +48,21 @@ impl Session {
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, FailedCall> {
-        let failed = match tokio::time::timeout(self.timeout, call).await {
-            Ok(Ok(response)) => return Ok(response.into_inner()),
-            Ok(Err(status)) => FailedCall {
+        let checked = async {
+            let unsent = |error| FailedCall { error, was_sent: false };
+            let refusal = self.version_refusal().await;
+            if let Some(refusal) = refusal.map_err(|status| unsent(self.error(status)))? {
+                return Err(unsent(anyhow!("{refusal}")));
+            }
+
+            call.await.map_err(|status| FailedCall {
                 was_sent: connect::may_have_been_sent(&status),
                 error: self.error(status),
-            },
+            })
+        };
+        let failed = match tokio::time::timeout(self.timeout, checked).await {
+            Ok(Ok(response)) => return Ok(response.into_inner()),
+            Ok(Err(failed)) => failed,
             Err(_) => FailedCall {
                 error: UnusableServer(format!(
                     "timed out: no response from {} within {:?} (--request-timeout)",
@@ -86,10 +95,10 @@ impl Session {
         self.repeat(true, call).await
     }
 
-    /// Waits until a server responds, even with an error.
+    /// Waits until a server responds.
     ///
     /// # Errors
-    /// If no server can be reached, or accepts the certificate.
+    /// If no server can be reached or accepts the certificate, or if the server is too old.
     pub async fn reach(&self) -> Result<()> {
         let request = rpc::DiscoverRequest {
             api_version: "v1".to_owned(),

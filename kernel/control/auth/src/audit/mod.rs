@@ -261,8 +261,9 @@ impl<'a> Recording<'a> {
 
 impl Drop for Recording<'_> {
     fn drop(&mut self) {
-        // The write that follows has its own lines.
-        if self.code == Code::Ok && self.call.path == "/sampan.v1.Objects/Authorize" {
+        // These only precede another call, which has its own lines.
+        let preliminary = ["/sampan.v1.Objects/Authorize", "/sampan.v1.Cluster/Version"];
+        if self.code == Code::Ok && preliminary.contains(&&*self.call.path) {
             return;
         }
         let user = self.call.user.as_ref();

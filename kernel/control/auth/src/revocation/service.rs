@@ -9,6 +9,7 @@ use crate::{
 use futures::{StreamExt, stream};
 use sampan_api::{
     ApiError,
+    ingress_limits::{self, IngressLimits},
     rpc::{self, revoke_request::Target},
 };
 use sampan_replica::{ReplicaHandle, peers};
@@ -37,23 +38,25 @@ pub struct TrustService {
     pub serving: CancellationToken,
     /// Notified by [`TrustService::follow_cluster_object`].
     pub cluster_object: watch::Sender<()>,
+    /// Reads the limits that agents get.
+    pub ingress_limits: fn(&Snapshot) -> IngressLimits,
 }
 
 impl TrustService {
-    /// Tells the streams of each new key of tokens, and of changed defaults. They do not follow the Cluster object themselves,
+    /// Tells the streams of each new key of tokens, and of changed limits. They do not follow the Cluster object themselves,
     /// since each join changes it.
     pub async fn follow_cluster_object(self) {
         let following = async {
             let mut known = None;
             loop {
                 let state = self.replica.snapshot();
-                let (key, defaults) = (signing_id(&state), features::defaults(&state));
-                let next = Some((key, defaults));
+                let next = Some((signing_id(&state), (self.ingress_limits)(&state)));
                 if known != next {
                     known = next;
                     self.cluster_object.send_replace(());
                 }
-                self.replica.changed_since(state, &[features::RESOURCE]).await;
+                let resources = [features::RESOURCE, ingress_limits::RESOURCE];
+                self.replica.changed_since(state, &resources).await;
             }
         };
         self.serving.run_until_cancelled(following).await;
@@ -165,7 +168,7 @@ impl TrustService {
             signed_revocations: restored::sign(&self.authority, &self.cluster, in_force.all()),
             token_key: signing_id(&state),
             kept_defaults: Some(rpc::KeptDefaults {
-                names: features::defaults(&state).names(),
+                names: (self.ingress_limits)(&state).names(),
             }),
         }
     }

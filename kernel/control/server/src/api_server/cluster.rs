@@ -1,6 +1,6 @@
-//! The gRPC service for the cluster's status, metrics, snapshots and defaults.
+//! The gRPC service for the cluster's status, metrics and snapshots.
 use super::{RpcResult, caller, snapshot, status::ServerStatus};
-use crate::{ResponseStream, backup::ClusterKeys, builtins::components, cluster_object};
+use crate::{ResponseStream, backup::ClusterKeys, builtins::components};
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::{
     authentication::{ANONYMOUS, AccountTokens},
@@ -53,26 +53,6 @@ impl rpc::cluster_server::Cluster for Cluster {
         }?;
         let json = document?.to_string().into();
         Ok(Response::new(rpc::TokenIssuerResponse { json }))
-    }
-
-    async fn set_defaults(&self, request: Request<rpc::SetDefaultsRequest>) -> RpcResult<rpc::SetDefaultsResponse> {
-        let (who, rpc::SetDefaultsRequest { adopt, keep }) = (caller(&request)?, request.get_ref());
-        authorization::check_admin(&who, "change the cluster's defaults")?;
-        let write = cluster_object::choose_defaults(&self.replica.snapshot(), adopt, keep)?;
-        for (key, names) in [
-            ("sampan.dev/adopted-defaults", adopt),
-            ("sampan.dev/kept-defaults", keep),
-        ] {
-            sampan_auth::audit::annotate(key, &names.join(","));
-        }
-        self.replica.commit_one(write.into()).await?;
-        tracing::info!(
-            user = who.user,
-            ?adopt,
-            ?keep,
-            "a user has changed the cluster's defaults"
-        );
-        Ok(Response::new(rpc::SetDefaultsResponse {}))
     }
 
     type SnapshotStream = ResponseStream<rpc::SnapshotPiece>;

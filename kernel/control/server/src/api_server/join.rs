@@ -8,21 +8,13 @@ use crate::{
     new_object,
     token::{self, Role, Token},
 };
-use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Reason, Write,
-    dual_stack::{ClusterRanges, DualStackRange},
-    is_name, rpc,
-};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, dual_stack::DualStackRange, is_name, rpc};
 use sampan_auth::revocation;
 use sampan_replica::{
     clock::now_millis,
     peers::{self, Peer, is_better, members},
 };
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-    ranges,
-};
+use sampan_state::{Snapshot, features, ranges};
 use serde_json::json;
 use std::{
     net::IpAddr,
@@ -92,6 +84,7 @@ impl Membership {
             version: request.version.clone(),
             level: request.level.max(1),
         };
+        build.check_supported()?;
         Ok(JoinAttempt {
             request,
             token,
@@ -115,10 +108,6 @@ impl Membership {
             // The node of a server has further rights, also while its object is deleted.
             if attempt.role == Role::Node && sampan_auth::authorization::runs_agent(name, &state) == Some(true) {
                 return Err(explained(ApiError::already_exists(&Key::new("nodes", "", name)), name));
-            }
-            if !sampan_kinds::service_cidr::is_served_at(attempt.build.level, &state) {
-                let message = attempt.build.too_old(Feature::FurtherServiceRanges.level());
-                return Err(ApiError::new(Reason::Invalid, message));
             }
             let (machine, welcome) = match attempt.role {
                 Role::Node => self.node(attempt, &state).await?,
@@ -147,13 +136,6 @@ impl Membership {
         let request = attempt.request;
         let cert_pem = self.sign_node(request)?;
         let cluster = ranges::of(state);
-        if cluster != ClusterRanges::default() && attempt.build.level < Feature::Ranges.level() {
-            // An older build would assume that the cluster has the default ranges.
-            return Err(ApiError::new(
-                Reason::Invalid,
-                attempt.build.too_old(Feature::Ranges.level()),
-            ));
-        }
         sampan_kinds::agent_level::admit_agent(attempt.build.level, state)?;
         if let Some(node) = state.get(&Key::new("nodes", "", &request.name)) {
             return self.returning_node(attempt, &node, state).await;
@@ -206,9 +188,6 @@ impl Membership {
         let request = attempt.request;
         attempt.build.check(state)?;
         sampan_auth::rotation::check_server_join(state, &self.authority)?;
-        if request.standby {
-            features::require(state, Feature::Standbys)?;
-        }
         let (host, port) = request.address.rsplit_once(':').unwrap_or_default();
         if host.is_empty() || port.parse::<u16>().map_or(true, |port| port == 0) {
             let message = format!(

@@ -57,7 +57,7 @@ impl ServerStatus {
             time_ms: Some(self.replica.now_millis()),
             time_jump: self.replica.clock.jump(),
             kept_defaults: Some(sampan_api::rpc::KeptDefaults {
-                names: features::defaults(&state).names(),
+                names: crate::migrations::kept_defaults::names(&state),
             }),
             silent_nodes: if status.leader == status.member {
                 self.liveness.silent_nodes()
@@ -150,8 +150,6 @@ fn merged(own: u64, here: &StatusResponse, answers: &[(u64, Result<StatusRespons
         .unwrap_or(here)
         .clone();
     all.server.clone_from(&here.server);
-    // The leader may be of a version that does not report them.
-    all.kept_defaults = all.kept_defaults.or_else(|| here.kept_defaults.clone());
     all.members.sort_by(|one, other| one.name.cmp(&other.name));
     for member in &mut all.members {
         match status_of(member.id) {

@@ -8,10 +8,7 @@ use sampan_replica::{
     ReplicaHandle,
     leader_loop::{Changed, LeaderLoop},
 };
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
@@ -110,9 +107,6 @@ fn dangling(schema: &Value, level_exists: impl FnOnce(&str) -> bool) -> Conditio
 /// # Errors
 /// None that a user could cause.
 pub fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError> {
-    if !features::enabled(state, Feature::FlowControl) {
-        return Ok(Vec::new());
-    }
     let mut writes = Vec::new();
     for (resource, defaults) in [(LEVELS, levels()), (SCHEMAS, schemas().into())] {
         for (name, spec) in defaults {

@@ -17,10 +17,7 @@ use sampan_replica::{
     ReplicaHandle, clock,
     leader_loop::{Changed, LeaderLoop},
 };
-use sampan_state::{
-    Event, Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Event, Snapshot, features};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -84,9 +81,6 @@ fn is_for_token(secret: &Object) -> bool {
 /// # Errors
 /// If no token can be signed.
 pub fn plans(tokens: &AccountTokens, state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError> {
-    if !features::enabled(state, Feature::Access) {
-        return Ok(Vec::new());
-    }
     // A rotation changes it, and then writes its next step to the Cluster object, which runs this loop.
     let pem = tokens.authority().ca_pem();
     // The state may lack the system namespaces: the first start creates them just before these objects.

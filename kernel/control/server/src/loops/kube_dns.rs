@@ -1,53 +1,31 @@
 //! Keeps the Service `kube-dns`. It has no endpoints in the cluster: each node leads it to its own DNS server.
 use crate::service_addresses::missing_addresses;
-use sampan_api::{
-    ApiError, Key, Object, Operation, Plan, Selection, Write, json::FieldValue, runtime_class::level_of_runtime,
-};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Write};
 use sampan_objects::admit_controller_plan;
 use sampan_replica::leader_loop::{Changed, LeaderLoop};
-use sampan_state::{Event, Snapshot, claims::Claim, features, ranges};
+use sampan_state::{Snapshot, claims::Claim, ranges};
 use serde_json::json;
 use std::{net::Ipv4Addr, time::Duration};
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kube-dns";
 
-/// Agents from this feature level on serve the Service. An older one would answer the name with an address that it refuses.
-const LEVEL: u32 = 12;
-
 pub const LOOP: LeaderLoop = LeaderLoop {
     name: "kube-dns",
-    resources: &["services", "nodes", features::RESOURCE],
-    is_relevant,
+    resources: &["services"],
+    is_relevant: |event| *event.key.name == *NAME,
     // `replace --force` can delete the Service and create its own meanwhile.
     debounce: Duration::from_millis(500),
     plans,
 };
 
-fn is_relevant(event: &Event) -> bool {
-    match &*event.key.resource {
-        "services" => *event.key.name == *NAME,
-        // An older agent may have been upgraded or removed.
-        "nodes" => is_older(event.previous.as_deref().unwrap_or(&event.object)),
-        _ => true,
-    }
-}
-
-fn is_older(node: &Object) -> bool {
-    let status = node.field_value("status");
-    level_of_runtime(status["nodeInfo"]["containerRuntimeVersion"].text()).is_some_and(|level| level < LEVEL)
-}
-
-/// Returns the plan that creates the Service, if it is missing and all nodes can serve it.
+/// Returns the plan that creates the Service, if it is missing.
 ///
 /// # Errors
 /// If no address is free.
 pub fn plans(state: &Snapshot, _: &Changed) -> Result<Vec<Plan>, ApiError> {
-    let (key, nodes) = (Key::new("services", NAMESPACE, NAME), Selection::of("nodes"));
-    if features::in_force(state) < LEVEL
-        || state.get(&key).is_some()
-        || state.list(&nodes).any(|(_, node)| is_older(&node))
-    {
+    let key = Key::new("services", NAMESPACE, NAME);
+    if state.get(&key).is_some() {
         return Ok(Vec::new());
     }
     let port = |name: &str, protocol: &str| json!({"name": name, "port": 53, "protocol": protocol});
@@ -76,6 +54,7 @@ pub fn plans(state: &Snapshot, _: &Changed) -> Result<Vec<Plan>, ApiError> {
 mod tests {
     use super::*;
     use crate::cluster_object::{self, Build};
+    use sampan_api::json::FieldValue;
     use sampan_state::{Command, Store};
     use serde_json::Value;
 
@@ -103,16 +82,6 @@ mod tests {
         assert!(plans(&state, &Changed::All).unwrap().is_empty());
         let service = state.get(&Key::new("services", NAMESPACE, NAME))?;
         Some(service.field_value("spec")["clusterIP"].text().to_owned())
-    }
-
-    #[test]
-    fn it_waits_for_older_agents() {
-        let node = |version: &str| {
-            json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
-                "status": {"nodeInfo": {"containerRuntimeVersion": version}}})
-        };
-        assert_eq!(address_beside(&node("sampan://0.3.0+level.11")), None);
-        assert_eq!(address_beside(&node("sampan://0.4.0+level.12")).unwrap(), "10.96.0.10");
     }
 
     #[test]

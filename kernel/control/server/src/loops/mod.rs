@@ -5,5 +5,4 @@ pub mod kept_objects;
 pub mod kube_dns;
 pub mod quota_status;
 pub mod retention;
-pub mod storage_migration;
 pub mod system_objects;

@@ -2,10 +2,7 @@
 //! names. Those are left by upgrades of the built-in plugins, failed loads, and deletions of Plugin objects.
 use sampan_objects::Reader;
 use sampan_replica::ReplicaHandle;
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
@@ -55,9 +52,6 @@ struct UnusedBlobs(HashMap<String, u32>);
 impl UnusedBlobs {
     /// Returns the digests of the blobs to remove.
     fn check(&mut self, state: &Snapshot) -> Vec<String> {
-        if !features::enabled(state, Feature::Retention) {
-            return Vec::new();
-        }
         let used = state.plugin_digests();
         let unused = state.blobs().filter(|digest| !used.contains(*digest));
         let count = |digest: &String| self.0.get(digest).map_or(1, |checks| checks.saturating_add(1));

@@ -15,12 +15,7 @@ use sampan_replica::{
     leader_loop::{Changed, LeaderLoop},
     peers,
 };
-use sampan_state::{
-    Event, Snapshot,
-    claims::Claim,
-    features::{self, Feature},
-    ranges,
-};
+use sampan_state::{Event, Snapshot, claims::Claim, features, ranges};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -65,9 +60,6 @@ fn is_relevant(event: &Event) -> bool {
 /// # Errors
 /// None that a user could cause.
 pub fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError> {
-    if !features::enabled(state, Feature::SystemObjects) {
-        return Ok(Vec::new());
-    }
     let mut writes = Vec::new();
     for name in namespace::OF_KUBERNETES {
         let key = Key::new("namespaces", "", name);
@@ -89,9 +81,7 @@ pub fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError>
         match service(state) {
             Ok(write) => {
                 // With its IPAddress, a new cluster needs no further write.
-                if let (Operation::Create(service), true) =
-                    (&write.operation, features::enabled(state, Feature::ServiceRanges))
-                {
+                if let Operation::Create(service) = &write.operation {
                     writes.extend(crate::service_addresses::missing_addresses(&write.key, service, state)?);
                 }
                 writes.push(write);
@@ -149,7 +139,7 @@ fn account(namespace: &str) -> Result<Write, ApiError> {
 
 fn dormant_class(state: &Snapshot) -> Result<Option<Write>, ApiError> {
     let key = Key::new(runtime_class::RESOURCE, "", dormant::HANDLER);
-    if !features::enabled(state, Feature::DormantPods) || state.get(&key).is_some() {
+    if state.get(&key).is_some() {
         return Ok(None);
     }
     let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": dormant::HANDLER},

@@ -14,8 +14,8 @@ pub mod returning;
 pub mod status;
 pub mod token;
 
-use crate::cluster_object;
-use sampan_api::ApiError;
+use crate::migrations;
+use sampan_api::{ApiError, Reason};
 use sampan_replica::{
     ReplicaHandle, ReplicaStatus,
     peers::{Peer, members},
@@ -39,6 +39,9 @@ const JOIN_DELAY: Duration = Duration::from_millis(10);
 
 /// Delay between other steps.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Delay after the state machine has refused a migration.
+const REFUSED_DELAY: Duration = Duration::from_secs(1);
 
 /// The next step towards the members in the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,7 +145,7 @@ pub async fn keep(replica: ReplicaHandle, peers: Arc<sampan_replica::peers::Peer
 
 /// Raises the feature level if all members have reached a higher one. Returns false if that must be retried.
 async fn raise(replica: &ReplicaHandle, state: &Snapshot, term: u64) -> bool {
-    let raised = match cluster_object::raise(state) {
+    let raised = match migrations::raise(state) {
         Ok(None) => return true,
         Ok(Some(plan)) => replica.commit_in(term, vec![plan]).await.and_then(|mut results| {
             let result = results.pop();
@@ -155,8 +158,14 @@ async fn raise(replica: &ReplicaHandle, state: &Snapshot, term: u64) -> bool {
             level = features::in_force(&replica.snapshot()),
             "raised the feature level"
         ),
-        // Usually a write came in between; it is retried.
-        Err(error) => tracing::debug!(%error, "cannot raise the feature level now"),
+        // A write came in between, or the leader has changed.
+        Err(error) if matches!(error.reason, Reason::Conflict | Reason::Unavailable) => {
+            tracing::debug!(%error, "cannot raise the feature level now");
+        }
+        Err(error) => {
+            tracing::warn!(%error, "cannot raise the feature level: trying again in {REFUSED_DELAY:?}");
+            tokio::time::sleep(REFUSED_DELAY).await;
+        }
     }
     raised.is_ok()
 }

@@ -1,11 +1,13 @@
 //! Creates the first objects of a cluster: namespaces, the first member, the Cluster object, PriorityClasses and built-in
-//! plugins.
+//! plugins. The only server of an older cluster first migrates its state.
 use crate::{
     ServerConfig,
     api_server::{aggregation, spec_of},
-    builtins, cluster_object,
+    builtins,
+    cluster_object::{self, Build},
+    first_classes,
     loops::{flow_control, kept_objects, kube_dns, system_objects},
-    new_object,
+    migrations, new_object,
 };
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, dual_stack};
 use sampan_auth::{authentication::AccountTokens, authorization::roles, keys::SharedKeys};
@@ -15,7 +17,7 @@ use sampan_replica::{
     leader_loop::Changed,
     peers::{self, LocalMember, members},
 };
-use sampan_state::{Snapshot, features};
+use sampan_state::features;
 use serde_json::json;
 use std::time::Duration;
 
@@ -35,6 +37,12 @@ pub async fn bootstrap(
 ) -> Result<(), ApiError> {
     let precompiled = config.compiler.precompiled();
     let is_new = replica.snapshot().revision() == 0;
+    // A repair that has saved nothing leaves such a state, too.
+    let is_blank = !sampan_replica::has_cluster(&replica.snapshot());
+    if !is_blank {
+        migrate(replica, config, own).await?;
+    }
+
     let level = if is_new {
         config.build.level
     } else {
@@ -54,34 +62,11 @@ pub async fn bootstrap(
             plans.push(Plan::from(Write::new(key, Operation::Create(namespace::new(name)))));
         }
     }
-    if members(&state).is_empty() {
-        let mut spec = match dual_stack::of_node(&config.pod_cidr) {
-            Ok(range) => spec_of(range),
-            Err(_) => json!({}),
-        };
-        spec["id"] = own.member.into();
-        spec["address"] = own.address.clone().into();
-        let mut status = config.build.status();
-        status["runsAgent"] = config.runs_agent.into();
-        let member = new_object(peers::RESOURCE, &config.name)?
-            .with_field("spec", &spec)
-            .with_field("status", &status);
-        let key = Key::new(peers::RESOURCE, "", &config.name);
-        plans.push(Plan::from(Write::new(key, Operation::Create(member))));
-    }
-    if state.get(&features::key()).is_none() && members(&state).is_empty() {
-        plans.push(Plan::from(cluster_object::first(
-            &config.build,
-            &config.ranges.unwrap_or_default(),
-        )?));
-        plans.extend(system_classes(&state, config.build.level)?);
-        plans.extend(
-            crate::storage_classes::first(0, config.build.level)?
-                .into_iter()
-                .map(Plan::from),
-        );
-    } else {
-        plans.extend(system_classes(&state, features::in_force(&state))?);
+    plans.extend(first_classes::of_priority(&state)?.into_iter().map(Plan::from));
+    if is_blank {
+        plans.push(first_member(config, own)?.into());
+        plans.push(cluster_object::first(&config.build, &config.ranges.unwrap_or_default())?.into());
+        plans.extend(first_classes::of_storage()?.into_iter().map(Plan::from));
     }
     plans.extend(builtins::plans(&state, &plugins, &digests)?);
     for result in replica.commit(plans).await? {
@@ -95,6 +80,45 @@ pub async fn bootstrap(
         tracing::warn!(%error, "cannot create the key of tokens: run `sampan token rotate-key`");
     }
     create_system_objects(replica, tokens).await
+}
+
+/// Reports this server's build, and raises the level if no other member is older.
+async fn migrate(replica: &ReplicaHandle, config: &ServerConfig, own: &LocalMember) -> Result<(), ApiError> {
+    let state = replica.snapshot();
+    let report = match peers::member(&state, own.member) {
+        // A restored state has no members.
+        None if members(&state).is_empty() => Some(first_member(config, own)?),
+        Some((key, stored)) if Build::of(&stored) != config.build => {
+            let patch = json!({"status": config.build.status()});
+            Some(Write::new(key, Operation::MergeStatus(patch)))
+        }
+        _ => None,
+    };
+
+    // The server must start without these writes, as at its quota. The leader's loops repeat them.
+    let mut results = replica.commit(report.into_iter().map(Plan::from).collect()).await?;
+    let raise = migrations::raise(&replica.snapshot())?;
+    results.extend(replica.commit(raise.into_iter().collect()).await?);
+    for error in results.into_iter().filter_map(Result::err) {
+        tracing::debug!(%error, "cannot raise the feature level at the start");
+    }
+    Ok(())
+}
+
+fn first_member(config: &ServerConfig, own: &LocalMember) -> Result<Write, ApiError> {
+    let mut spec = match dual_stack::of_node(&config.pod_cidr) {
+        Ok(range) => spec_of(range),
+        Err(_) => json!({}),
+    };
+    spec["id"] = own.member.into();
+    spec["address"] = own.address.clone().into();
+    let mut status = config.build.status();
+    status["runsAgent"] = config.runs_agent.into();
+    let member = new_object(peers::RESOURCE, &config.name)?
+        .with_field("spec", &spec)
+        .with_field("status", &status);
+    let key = Key::new(peers::RESOURCE, "", &config.name);
+    Ok(Write::new(key, Operation::Create(member)))
 }
 
 async fn create_system_objects(replica: &ReplicaHandle, tokens: &AccountTokens) -> Result<(), ApiError> {
@@ -124,10 +148,4 @@ pub async fn wait_for_state(replica: &ReplicaHandle) {
     if tokio::time::timeout(STATE_TIMEOUT, arriving).await.is_err() {
         tracing::warn!("no cluster state received yet: the leader sends it, once there is one");
     }
-}
-
-/// Returns one plan for each class, so that a class that exists by now does not fail the others.
-fn system_classes(state: &Snapshot, level: u32) -> Result<Vec<Plan>, ApiError> {
-    let writes = cluster_object::system_classes(state, level)?;
-    Ok(writes.into_iter().map(Plan::from).collect())
 }

@@ -3,7 +3,6 @@ use super::{ServerConfig, certificate::require_authority, own_id, repair};
 use crate::{StartError, membership::FIRST_MEMBER};
 use sampan_auth::keys::{DiskKeys, ENCRYPTED_LEVEL};
 use sampan_replica::{Damage, Lock, OpenError, ReplicaConfig, ReplicaHandle, holds_state, peers::Peers};
-use sampan_state::features::Feature;
 use sampan_tls::files::{read_small, write_private};
 use std::{
     path::Path,
@@ -53,8 +52,7 @@ pub async fn open(
     }
     let keys = {
         let _lock = Lock::take(&own.dir)?;
-        let encrypts_new = config.build.level >= Feature::Keys.level();
-        DiskKeys::open(&own.dir, config.encryption_key_file.as_deref(), encrypts_new)?
+        DiskKeys::open(&own.dir, config.encryption_key_file.as_deref(), true)?
     };
     own.keys = keys.in_use().clone();
     if !own.joins && !holds_state(&own.dir) && config.build.level >= ENCRYPTED_LEVEL {

@@ -18,6 +18,8 @@ pub enum Quorum {
     Reached,
     /// More servers are needed.
     Missing(MissingVoters),
+    /// The data is too old for writes until the other servers have reported their builds; with what to do.
+    Migrating(String),
     /// This server can never reach a majority; the reason, and what to do.
     Impossible(String),
 }
@@ -121,7 +123,10 @@ impl Server {
         // The address of a voter may be unknown.
         let voters = status.voters.iter().filter(|id| **id != status.member).count();
         let others = voters.max(known.len());
-        Quorum::of(&status, has_state, others, unreachable(known, &self.peers))
+        match Quorum::of(&status, has_state, others, unreachable(known, &self.peers)) {
+            Quorum::Reached => self.replica.write_hold().map_or(Quorum::Reached, Quorum::Migrating),
+            other => other,
+        }
     }
 }
 

@@ -1,9 +1,6 @@
 //! Tests of the slots that are never empty, with the controller `restart-on-change`, and of when built-in plugins are stored.
 use crate::test_server::{TestServer, config, config_map, config_with, deployment};
-use sampan_api::{
-    Reason,
-    rpc::{self, plugins_client::PluginsClient},
-};
+use sampan_api::rpc::{self, plugins_client::PluginsClient};
 use sampan_state::features;
 use serde_json::json;
 
@@ -19,46 +16,29 @@ async fn roll_out(server: &TestServer, generation: u32) {
 }
 
 #[tokio::test]
-async fn a_default_plugin_decides_before_its_object_exists_and_after_its_removal() {
-    let mut server = TestServer::start_as(|dir| {
-        let mut config = config_with(PLUGIN, dir);
-        config.build.level = 10;
-        config
-    })
-    .await;
+async fn a_default_plugin_decides_also_after_its_removal() {
+    let server = TestServer::start_as(|dir| config_with(PLUGIN, dir)).await;
     let mut web = deployment("web", 1, "web:1");
     web["metadata"]["annotations"] = json!({"sampan.dev/restart-on-change": "true"});
     web["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "conf"}}]);
     server.objects().apply(web).await.unwrap();
     roll_out(&server, 2).await;
-    // A leader of level 10 would run the plugin beside its native loop.
-    let missing = server.objects().get("plugins.sampan.dev", PLUGIN).await.unwrap_err();
-    assert_eq!(missing.reason, Reason::NotFound);
-
-    server.restart_as(|dir| config_with(PLUGIN, dir)).await.unwrap();
-    server
-        .objects()
-        .until("plugins.sampan.dev", PLUGIN, |plugin| {
-            plugin["spec"]["mode"] == "Active"
-        })
-        .await;
-    roll_out(&server, 3).await;
 
     let removal = rpc::RemovePluginRequest {
         name: PLUGIN.to_owned(),
         force: true,
     };
     PluginsClient::new(server.admin()).remove(removal).await.unwrap();
-    roll_out(&server, 4).await;
+    roll_out(&server, 3).await;
     server.stop().await;
 }
 
-/// A server of level 10 would run the binder, find no pod by a field, and let a claim in use go.
+/// A server of the level before could misread what they ask for.
 #[tokio::test]
 async fn the_plugins_of_a_build_are_stored_only_after_its_level_is_in_force() {
     let mut server = TestServer::start_as(|dir| {
         let mut older = config(dir);
-        older.build.level = 10;
+        older.build.level -= 1;
         older
     })
     .await;

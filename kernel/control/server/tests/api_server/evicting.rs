@@ -1,9 +1,7 @@
 //! Tests of PriorityClasses, and of evictions limited by PodDisruptionBudgets.
-use crate::test_server::{Client, TestServer, config, json_of, key, pod_on, written};
+use crate::test_server::{Client, TestServer, json_of, key, pod_on, written};
 use sampan_api::{ApiError, Reason, rpc};
-use sampan_server::{Server, cluster_object::Build};
 use serde_json::{Value, json};
-use std::time::Duration;
 
 const CLASSES: &str = "priorityclasses.scheduling.k8s.io";
 const BUDGETS: &str = "poddisruptionbudgets.policy";
@@ -227,32 +225,5 @@ async fn a_pod_whose_eviction_disrupts_nothing_is_evicted() {
     client.delete(BUDGETS, "second").await.unwrap();
     evict(&client, "ready").await.unwrap();
     assert_eq!(evict(&client, "nobody").await.unwrap_err().reason, Reason::NotFound);
-    bench.stop().await;
-}
-
-#[tokio::test]
-async fn a_cluster_that_is_upgraded_gets_the_classes_of_the_system() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut older = config(dir.path());
-    older.build = Build {
-        version: "0.0.9".to_owned(),
-        level: 3,
-    };
-    let server = Server::start(older).await.unwrap();
-    let mut bench = TestServer {
-        server: Some(server),
-        dir,
-    };
-    let group = json!({"apiVersion": "scheduling.x-k8s.io/v1alpha1", "kind": "PodGroup", "metadata": {"name": "g"}});
-    for object in [class("a", 1, false), group] {
-        let error = bench.objects().create(object).await.unwrap_err();
-        assert!(error.message.contains("needs the features of level 4"), "{error}");
-    }
-    let missing = bench.objects().get(CLASSES, "system-node-critical").await.unwrap_err();
-    assert_eq!(missing.reason, Reason::NotFound);
-    bench.restart().await.unwrap();
-    test_support::until_async!(bench.objects().get(CLASSES, "system-node-critical").await.is_ok(),
-        within Duration::from_secs(30), every 20 ms, "the classes of the system never come");
-    bench.objects().create(class("a", 1, false)).await.unwrap();
     bench.stop().await;
 }

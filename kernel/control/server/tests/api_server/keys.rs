@@ -21,10 +21,18 @@ use std::{
 
 const MARKER: &str = "a-marker-in-a-secret";
 
-fn of_level_11(dir: &Path) -> ServerConfig {
-    let mut config = config(dir);
-    config.build.level = 11;
-    config
+/// Starts a server on a state that has no key for its files or for tokens, as one of a version before 0.4.
+async fn without_keys() -> TestServer {
+    let dir = tempfile::tempdir().unwrap();
+    let files = sampan_replica::ReplicaConfig::first_member(&dir.path().join("server"), "test");
+    let replica = sampan_replica::ReplicaHandle::open(&files).unwrap();
+    let namespace = sampan_kinds::namespace::new("default");
+    let create = sampan_api::Write::new(namespace.key().unwrap(), sampan_api::Operation::Create(namespace));
+    replica.commit_one(create.into()).await.unwrap();
+    replica.shutdown().await;
+
+    let server = Some(sampan_server::Server::start(config(dir.path())).await.unwrap());
+    TestServer { server, dir }
 }
 
 fn with_key_file(dir: &Path) -> ServerConfig {
@@ -84,7 +92,7 @@ async fn encrypt(bench: &TestServer, rotate: bool) {
 
 #[tokio::test]
 async fn an_upgraded_server_is_encrypted_on_request_across_a_restart() {
-    let mut bench = TestServer::start_as(of_level_11).await;
+    let mut bench = without_keys().await;
     write_marker(&bench).await;
     bench.restart().await.unwrap();
     assert_eq!(until(&bench, is_done).await["key"], "none");

@@ -23,6 +23,7 @@ mod ingresses;
 mod keys;
 mod kinds;
 mod malformed_requests;
+mod migrations;
 mod node_rights;
 mod nodes;
 mod objects;

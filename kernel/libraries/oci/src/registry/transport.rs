@@ -51,9 +51,6 @@ pub(super) async fn client(options: &PullOptions) -> Result<Client> {
 }
 
 fn proxy_for(proxies: &Proxies, url: &Url) -> Option<Proxy> {
-    if url.scheme() != "https" && Proxies::are_only_for_images() {
-        return None;
-    }
     proxies.choose(url.scheme() == "https", url.host_str()?, url.port_or_known_default()?)
 }
 

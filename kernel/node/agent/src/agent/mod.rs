@@ -5,10 +5,10 @@ mod admission;
 mod adopt;
 mod allocation;
 mod container_spec;
-mod defaults;
 mod devices;
 mod directory;
 mod dormant;
+mod ingress_limits;
 mod pinning;
 mod pod_controller;
 mod pod_entry;
@@ -259,7 +259,7 @@ impl Agent {
         let (listener, serves) = listen(config.listen).await?;
         let metrics = OptionFuture::from(config.metrics.map(listen)).await.transpose()?;
         let credentials = initial_credentials(&config)?;
-        defaults::restore(&config);
+        ingress_limits::restore(&config);
         let plane = ControlPlane::new(&config.server, credentials.clone())?;
         if !config.control_plane {
             plane.servers().start_anywhere();
@@ -343,9 +343,9 @@ impl Agent {
         &self.node.credentials
     }
 
-    /// Returns the older defaults that the node keeps, as far as it knows.
-    pub fn defaults(&self) -> sampan_api::defaults::Defaults {
-        *self.node.config.defaults.borrow()
+    /// Returns the limits that the cluster sets for Ingresses, as far as the node knows.
+    pub fn ingress_limits(&self) -> sampan_api::ingress_limits::IngressLimits {
+        *self.node.config.ingress_limits.borrow()
     }
 
     /// Returns the node's image store.

@@ -1,8 +1,8 @@
-//! Follows what the servers trust and which defaults they keep, and stores both for a start without servers.
-use super::defaults;
+//! Follows what the servers trust and their limits for Ingresses, and stores both for a start without servers.
+use super::ingress_limits;
 use crate::node::{Node, event::AgentEvent};
 use futures::future::{OptionFuture, join4};
-use sampan_api::{ApiError, defaults::Defaults, rpc};
+use sampan_api::{ApiError, ingress_limits::IngressLimits, rpc};
 use sampan_client::Backoff;
 use sampan_tls::{
     Revocation, Revocations,
@@ -58,7 +58,7 @@ pub async fn follow_trust(node: Arc<Node>) {
     let store = |path| keep_stored(path, pem(), credentials.pairs(), pem);
     let authorities = OptionFuture::from(config.authority_file.clone().map(store));
     // Side by side, so that a stalled disk delays no revocation.
-    join4(revocations, authorities, defaults::store(config), following).await;
+    join4(revocations, authorities, ingress_limits::store(config), following).await;
 }
 
 async fn follow(node: &Node, signed: &watch::Sender<String>) -> Result<(), ApiError> {
@@ -76,8 +76,8 @@ async fn follow(node: &Node, signed: &watch::Sender<String>) -> Result<(), ApiEr
 }
 
 fn apply(node: &Node, update: rpc::TrustUpdate) {
-    let known = *node.config.defaults.borrow();
-    defaults::set(&node.config, kept_after(&update, known));
+    let limits = update.kept_defaults.unwrap_or_default().names;
+    ingress_limits::set(&node.config, IngressLimits::of_names(&limits));
     let revocations = update.revocations.into_iter().map(|one| Revocation {
         user: one.user,
         generation: one.generation,
@@ -92,28 +92,5 @@ fn apply(node: &Node, update: rpc::TrustUpdate) {
     node.credentials.close_refused();
     if is_new {
         let _ = node.inputs.send(AgentEvent::TrustChanged);
-    }
-}
-
-/// A server of 0.4 does not know what the cluster keeps, so the node keeps all that it has.
-fn kept_after(update: &rpc::TrustUpdate, known: Defaults) -> Defaults {
-    match &update.kept_defaults {
-        Some(kept) => Defaults::of_names(&kept.names),
-        None => known.union(Defaults::of_version("0.4")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_server_that_knows_the_defaults_ends_older_ones() {
-        let [oldest, older] = ["0.3", "0.4"].map(Defaults::of_version);
-        let mut update = rpc::TrustUpdate::default();
-        assert_eq!(kept_after(&update, oldest), oldest);
-        assert_eq!(kept_after(&update, Defaults::default()), older);
-        update.kept_defaults = Some(rpc::KeptDefaults::default());
-        assert_eq!(kept_after(&update, oldest), Defaults::default());
     }
 }

@@ -11,7 +11,7 @@ pub enum ForwardError {
     )]
     Forbidden,
     #[error(
-        "the backend of this path is outside the cluster, which is allowed after `sampan defaults adopt outside-backends`"
+        "the backend of this path is outside the cluster, which the NetworkConfiguration forbids with `ingressBackends: Cluster`"
     )]
     Outside,
     #[error(

@@ -1,15 +1,11 @@
 //! Adds what differs on each node to the node's own copy of the objects, so that every network plugin, also an older one,
-//! serves it: the proxy as the endpoint of its Services, and the addresses at which NAT delivers to a load balancer. It also
-//! removes an annotation that the cluster's defaults ignore.
+//! serves it: the proxy as the endpoint of its Services, and the addresses at which NAT delivers to a load balancer.
 use crate::{
     IngressAddresses,
     objects::{endpoints, kube_dns::NodeEndpoint},
 };
-use network_annotations::{
-    ingress::{self, NGINX_SSL_REDIRECT},
-    service::{PROXY, PROXY_GATEWAY, PROXY_INGRESS},
-};
-use sampan_api::{Key, Object, ingress_references::INGRESSES, json::FieldValue};
+use network_annotations::service::{PROXY, PROXY_GATEWAY, PROXY_INGRESS};
+use sampan_api::{Key, Object, json::FieldValue};
 use sampan_client::WatchEvent;
 use sampan_node_plugins::{ObjectChange, ObjectIndex};
 use serde_json::{Value, json};
@@ -27,10 +23,6 @@ pub struct DerivedObjects {
     balancers: BTreeMap<Key, Option<Box<Object>>>,
     /// Pairs of an address that this node shows, and one at which its packets may arrive.
     translations: Vec<(IpAddr, IpAddr)>,
-    /// The Ingresses with [`NGINX_SSL_REDIRECT`] and without TLS, as the servers have them.
-    redirecting: BTreeMap<Key, Box<Object>>,
-    /// The annotation does not apply to those.
-    needs_tls: bool,
 }
 
 impl DerivedObjects {
@@ -44,8 +36,6 @@ impl DerivedObjects {
             proxied: BTreeSet::new(),
             balancers: BTreeMap::new(),
             translations: Vec::new(),
-            redirecting: BTreeMap::new(),
-            needs_tls: false,
         }
     }
 
@@ -75,30 +65,8 @@ impl DerivedObjects {
                 self.balancers.insert(key.clone(), original);
             }
         }
-        for ObjectChange { key, object } in changes.iter().filter(|_| resource == INGRESSES) {
-            self.redirecting.remove(key);
-            if let Some(ingress) = object.as_ref().filter(|ingress| redirects_without_tls(ingress)) {
-                self.redirecting.insert(key.clone(), ingress.clone());
-                derived.extend(objects.take(resource, self.by_defaults(ingress)));
-            }
-        }
         changes.extend(derived);
         changes
-    }
-
-    /// Sets whether ingress-nginx's `ssl-redirect` needs `spec.tls`. Returns the changes of the objects.
-    pub fn set_needs_tls(&mut self, needs_tls: bool, objects: &mut ObjectIndex) -> Vec<ObjectChange> {
-        self.needs_tls = needs_tls;
-        let ingresses = self.redirecting.values().map(|ingress| self.by_defaults(ingress));
-        ingresses.flat_map(|ingress| objects.take(INGRESSES, ingress)).collect()
-    }
-
-    fn by_defaults(&self, ingress: &Object) -> WatchEvent {
-        let mut ingress = Box::new(ingress.clone());
-        if self.needs_tls {
-            ingress.metadata.annotations.remove(NGINX_SSL_REDIRECT);
-        }
-        WatchEvent::Applied(ingress)
     }
 
     /// Follows the addresses of this node's object and of the machine. Returns the changes of the objects.
@@ -156,11 +124,6 @@ impl DerivedObjects {
         }
         WatchEvent::Applied(service)
     }
-}
-
-fn redirects_without_tls(ingress: &Object) -> bool {
-    let value = ingress.metadata.annotations.get(NGINX_SSL_REDIRECT);
-    value.is_some_and(|value| ingress::redirects_without_tls(value, &ingress.field_value("spec")))
 }
 
 fn parsed<'a>(texts: impl Iterator<Item = &'a Value>) -> BTreeSet<IpAddr> {

@@ -14,7 +14,7 @@ pub struct FurtherAddresses {
     allowed: Vec<IpNet>,
     /// If the operator has named no ranges: the addresses that are left while `is_limited` is set, besides the loopback.
     gateways: Option<Vec<IpAddr>>,
-    /// The cluster keeps the default of 0.3, which listened only at the node's address.
+    /// The cluster's NetworkConfiguration has `ingressAddresses: Node`.
     pub is_limited: bool,
     addresses: Vec<IpAddr>,
     /// These are not tried again, or the ingress would take the port while its program restarts.

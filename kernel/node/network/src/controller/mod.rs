@@ -4,8 +4,8 @@ mod away_peers;
 mod cluster_addresses;
 mod direct_routes;
 mod host_port_conflicts;
+mod ingress_limits;
 mod limits;
-mod older_defaults;
 mod pacing;
 mod parts;
 mod repairing;
@@ -40,7 +40,7 @@ use host_port_conflicts::HostPortConflicts;
 use limits::ReachedLimits;
 use pacing::Pacing;
 pub use parts::ControllerParts;
-use sampan_api::{defaults::Defaults, ingress_references, plugin::World};
+use sampan_api::{ingress_limits::IngressLimits, ingress_references, plugin::World};
 use sampan_client::BatchWriter;
 use sampan_data_plane::{AvoidedAddresses, Changes, DataPlane, Event, tables::StartingPods};
 use sampan_node_plugins::{
@@ -111,8 +111,8 @@ pub enum ControllerEvent {
     Moved(IpAddr),
     /// An interface of the machine has gained or lost an address.
     MachineAddresses,
-    /// The cluster keeps these older defaults now.
-    Defaults(Defaults),
+    /// The cluster sets these limits for Ingresses now.
+    Limits(IngressLimits),
     /// Another program may have changed this part of the network.
     Tampered(Suspect),
     /// Other nodes must take the announced addresses. The sender learns whether there are any.
@@ -134,7 +134,7 @@ pub type Inspection = Box<dyn FnOnce(&NetworkController) + Send>;
 
 pub struct NetworkController {
     pub me: Identity,
-    pub defaults: Defaults,
+    pub ingress_limits: IngressLimits,
     /// The ranges of all pods of the cluster.
     pub cluster: Vec<Range>,
     pub inputs: Receiver<ControllerEvent>,
@@ -198,7 +198,7 @@ impl NetworkController {
     /// Starts the thread, which runs until it receives [`ControllerEvent::Stop`], or all senders are dropped.
     pub fn spawn(mut self) -> io::Result<JoinHandle<()>> {
         self.informers.narrow(&mut self.objects);
-        self.set_defaults(self.defaults);
+        self.set_ingress_limits(self.ingress_limits);
         self.share_name_servers();
         // The node's first report must list the stored ports of the ingress, or a waiting load balancer would get them.
         self.serve_ingresses(&[]);
@@ -345,7 +345,7 @@ impl NetworkController {
                 self.find_trusted_links();
                 self.follow_addresses();
             }
-            ControllerEvent::Defaults(defaults) => self.set_defaults(defaults),
+            ControllerEvent::Limits(limits) => self.set_ingress_limits(limits),
             ControllerEvent::Tampered(Suspect::Pods) => self.host_network.repair(Suspect::Pods),
             ControllerEvent::Tampered(part) => self.tampering.suspect(part),
             ControllerEvent::Leave(answer) => drop(answer.send(self.announced.leave())),

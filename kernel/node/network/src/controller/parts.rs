@@ -73,7 +73,7 @@ impl ControllerParts<'_> {
         ingress_listeners.further = FurtherAddresses::new(config, range);
         NetworkController {
             me: identity(config, range),
-            defaults: *config.defaults.borrow(),
+            ingress_limits: *config.ingress_limits.borrow(),
             inherits,
             cluster: ranges_of(config.ranges.pods),
             inputs: receiver,

@@ -76,10 +76,7 @@ pub async fn context(global: &Global) -> Result<()> {
     };
     let answer = session.retry(|| async { session.certificates().renew(asked.clone()).await });
     let answer = answer.await?;
-    // Servers of earlier versions send none.
-    if !answer.ca_pem.is_empty() {
-        access.ca_pem = answer.ca_pem;
-    }
+    access.ca_pem = answer.ca_pem;
     keep(global, &access, &request.answered(answer.cert_pem))
 }
 

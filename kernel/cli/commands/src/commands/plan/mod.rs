@@ -28,7 +28,7 @@ The exit code is 0 without harm, 2 with harm, and 1 after an error.";
 pub const HELP: &str = "Change nothing, and show what the cluster would do; the exit code is 2 if that is harmful";
 
 /// The exit code of a plan with a harmful effect.
-const HARMFUL: u8 = 2;
+pub const HARMFUL: u8 = 2;
 
 /// A server lets a plan wait 25 s for its turn, and then gives it 30 s.
 const TIMEOUT: Duration = Duration::from_secs(70);

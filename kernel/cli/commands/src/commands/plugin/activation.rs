@@ -89,13 +89,7 @@ async fn until_nodes_switch(plugin: &Doc, session: &Session, pending: &mut Strin
         name: name.to_owned(),
         revision: plugin.revision(),
     };
-    let list = || async {
-        match session.plugins().list_activations(request.clone()).await {
-            // An older server cannot ask its nodes.
-            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(rpc::NodeActivations::default().into()),
-            result => result,
-        }
-    };
+    let list = || async { session.plugins().list_activations(request.clone()).await };
     let mut interval = MIN_POLL_INTERVAL;
     loop {
         let nodes = session.retry(list).await?.nodes;
@@ -131,7 +125,7 @@ fn names(nodes: &[NodeActivation], state: Activation) -> Option<String> {
 }
 
 /// Returns whether the servers use a plugin that was activated. Without the condition `Active` this is not known, and
-/// counts as true: plugins that run on nodes get it later, and older servers do not report it.
+/// counts as true: plugins that run on nodes get it later.
 fn decides(plugin: &Doc) -> Result<bool> {
     let name = plugin.name();
     if plugin.text("/spec/mode") != "Active" || plugin.value["spec"]["rolledBack"] == true {

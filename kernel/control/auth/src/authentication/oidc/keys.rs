@@ -162,7 +162,7 @@ async fn get(tls: &Arc<ClientConfig>, url: &str) -> Result<Value, FetchError> {
         return Err(format!("{url} is no https URL").into());
     }
     let mut get = Get::new(url, &[("accept", "application/json")], Policy::Https, MAX_REDIRECTS);
-    let response = get.fetch(&Proxies::for_cluster_services(), tls).await?;
+    let response = get.fetch(&Proxies::from_env(), tls).await?;
     if response.status().is_redirection() {
         return Err(format!("{} redirects to no https URL", get.url()).into());
     }

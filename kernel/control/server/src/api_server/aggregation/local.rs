@@ -4,10 +4,7 @@ use crate::{conditions::Condition, new_object};
 use sampan_api::{ApiError, Operation, Plan, Selection, Write, definition, plan::Deletion};
 use sampan_objects::api_services::built_in;
 use sampan_replica::leader_loop::LeaderLoop;
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, features};
 use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -43,9 +40,6 @@ fn served(state: &Snapshot) -> BTreeMap<String, (u32, &'static str)> {
 /// # Errors
 /// None that a user could cause.
 pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
-    if !features::enabled(state, Feature::Aggregation) {
-        return Ok(Vec::new());
-    }
     let available = Condition {
         kind: AVAILABLE,
         holds: true,

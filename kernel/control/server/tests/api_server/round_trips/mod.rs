@@ -205,8 +205,8 @@ async fn random_objects_of_all_kinds_are_readable_and_written_back_unchanged() {
     for kind in kinds::all()
         .iter()
         .filter(is_stored)
-        // It cannot have an object for each seed.
-        .filter(|kind| kind.kind != "PodSecurityConfiguration")
+        // They cannot have an object for each seed.
+        .filter(|kind| !["PodSecurityConfiguration", "NetworkConfiguration"].contains(&kind.kind))
         .filter(|kind| !OF_SERVERS.contains(&kind.kind))
     {
         for seed in 1..=rounds() {

@@ -1,6 +1,6 @@
 //! Installs the controller `volume-backup` with its kinds, and follows its work.
 use crate::embedded_controller::EmbeddedController;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use indicatif::ProgressBar;
 use sampan_api::{Key, rpc::Selection};
 use sampan_manifests::{
@@ -17,9 +17,6 @@ static CONTROLLER: EmbeddedController = EmbeddedController {
     component: sampan_addons::BACKUP_CONTROLLER,
     grants: &[],
 };
-
-/// The feature level from which controllers can apply manifests.
-const LEVEL: u32 = 13;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -44,11 +41,6 @@ pub async fn install(session: &Session) -> Result<()> {
         }
         plugins => plugins?,
     };
-    let level = session.status().await?.level;
-    ensure!(
-        level >= LEVEL,
-        "backups of volumes need the feature level {LEVEL}, and the cluster has {level}: upgrade all servers"
-    );
     for definition in definitions {
         session.apply(&definition.value, WriteOptions::default()).await?;
     }

@@ -1,16 +1,14 @@
-//! Storage migration: adds the defaults that servers store now to the objects of older servers.
+//! Adds the defaults that servers store now to the objects of older servers.
 //!
 //! To the controller of a Deployment, a template with defaults is another one than the same without them, and it would
 //! replace all pods. So a Deployment gets its defaults in one plan with its ReplicaSets, and until then the API server keeps
 //! the form of their templates. Policies decide all the while, and an object that cannot be written stays as it is.
 use crate::cluster_object;
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, kinds};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Selection, Write, kinds, version::OLDEST_PEER_LEVEL};
 use sampan_kinds::schema;
 use sampan_replica::{ReplicaHandle, leads};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, features};
+use serde_json::json;
 use std::{collections::BTreeSet, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -30,10 +28,10 @@ async fn migrate(replica: &ReplicaHandle) {
     let mut leadership = replica.leadership();
     while let Some(term) = leads(&mut leadership).await {
         let state = replica.snapshot();
-        if cluster_object::has_defaults(&state) {
+        if has_defaults(&state) {
             return;
         }
-        if !features::enabled(&state, Feature::Defaults) {
+        if features::in_force(&state) < OLDEST_PEER_LEVEL {
             replica.changed_since(state, &[features::RESOURCE]).await;
             continue;
         }
@@ -45,6 +43,11 @@ async fn migrate(replica: &ReplicaHandle) {
             }
         }
     }
+}
+
+fn has_defaults(state: &Snapshot) -> bool {
+    let cluster = state.get(&features::key());
+    cluster.is_some_and(|cluster| cluster.field_value("status")[cluster_object::HAS_DEFAULTS] == true)
 }
 
 /// Completes all stored objects, one by one so that other writes do not wait, and notes that in the state.
@@ -67,7 +70,8 @@ async fn complete_all(replica: &ReplicaHandle, term: u64) -> Result<(), ApiError
             }
         }
         if !is_outdated {
-            let note = Plan::from(cluster_object::note_defaults(&replica.snapshot())?);
+            let done = json!({cluster_object::HAS_DEFAULTS: true});
+            let note = Plan::from(cluster_object::set_status(&replica.snapshot(), &done)?);
             let noted = replica.commit_in(term, vec![note]).await?;
             return noted.into_iter().try_for_each(|result| result.map(drop));
         }
@@ -130,7 +134,7 @@ mod tests {
     use sampan_api::MAX_OBJECT_BYTES;
     use sampan_kinds::namespace;
     use sampan_replica::ReplicaConfig;
-    use serde_json::{Value, json};
+    use serde_json::Value;
     use std::sync::Arc;
 
     /// A replica that leads, with the namespace `default`.
@@ -186,7 +190,7 @@ mod tests {
         /// Migrates the state when the feature level rises, and returns the Deployment and its ReplicaSet.
         async fn migrate(&self) -> [Arc<Object>; 2] {
             let cluster = json!({"apiVersion": "sampan.dev/v1", "kind": "Cluster", "metadata": {"name": "cluster"},
-                "status": {"level": Feature::Defaults.level() - 1}});
+                "status": {"level": 6}});
             self.create(Object::from_value(&cluster).unwrap()).await;
             let raising = async {
                 let status = json!({"status": {"level": features::LEVEL}});
@@ -196,7 +200,7 @@ mod tests {
             let migrating = tokio::time::timeout(Duration::from_secs(30), migrate(&self.replica));
             let (migrated, ()) = tokio::join!(migrating, raising);
             migrated.expect("it does not end");
-            assert!(cluster_object::has_defaults(&self.replica.snapshot()));
+            assert!(has_defaults(&self.replica.snapshot()));
             [self.get(DEPLOYMENTS, "a"), self.get(REPLICA_SETS, "a-1")]
         }
     }

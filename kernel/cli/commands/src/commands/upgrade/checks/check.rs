@@ -1,0 +1,81 @@
+//! A row of the tables, and the ways in which its function finds objects.
+use crate::commands::upgrade::inventory::Inventory;
+use label_selector::Selector;
+use sampan_api::{Key, runtime_class::level_of_runtime};
+use sampan_manifests::doc::{Doc, list};
+use serde::Deserialize;
+use serde_json::Value;
+
+pub const INGRESSES: &str = sampan_api::ingress_references::INGRESSES;
+pub const POLICIES: &str = "networkpolicies.networking.k8s.io";
+
+/// A change of this version.
+pub struct Check {
+    /// A word for programs.
+    pub name: &'static str,
+    /// Without the step, the objects stop working, or access to them widens.
+    pub is_harmful: bool,
+    pub change: &'static str,
+    pub step: &'static str,
+    pub find: fn(&Inventory) -> Vec<Finding>,
+}
+
+/// An object that a change concerns.
+pub struct Finding {
+    pub key: Key,
+    /// The part of the object that is concerned. It may be empty.
+    pub detail: String,
+}
+
+/// Returns the objects for which `detail` has one.
+pub fn described<'a>(
+    objects: impl Iterator<Item = &'a Doc>,
+    detail: impl Fn(&'a Doc) -> Option<String>,
+) -> Vec<Finding> {
+    let finding = |object: &'a Doc| {
+        let (detail, key) = (detail(object)?, object.key());
+        Some(Finding { key, detail })
+    };
+    objects.filter_map(finding).collect()
+}
+
+/// Returns the objects that meet a condition.
+pub fn those<'a>(objects: impl Iterator<Item = &'a Doc>, holds: impl Fn(&'a Doc) -> bool) -> Vec<Finding> {
+    described(objects, |object| holds(object).then(String::new))
+}
+
+/// Returns the Cluster object, for a change that concerns no other.
+pub fn cluster() -> Finding {
+    Finding {
+        key: Key::new("clusters.sampan.dev", "", "cluster"),
+        detail: String::new(),
+    }
+}
+
+/// Sorts and joins texts, each once. `None` if there are none.
+pub fn joined<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> Option<String> {
+    let texts = std::collections::BTreeSet::from_iter(texts.into_iter().map(|text| text.as_ref().to_owned()));
+    (!texts.is_empty()).then(|| Vec::from_iter(texts).join(", "))
+}
+
+/// Returns whether a label selector matches an object. One that is absent or cannot be read matches all.
+pub fn selects(selector: &Value, object: &Doc) -> bool {
+    let labels = object.at("/metadata/labels");
+    let selector = Selector::deserialize(selector).ok();
+    selector.is_none_or(|selector| selector.matches(|key| labels[key].as_str()))
+}
+
+/// Returns the texts in a list of an object.
+pub fn texts<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    list(value, pointer).iter().filter_map(Value::as_str)
+}
+
+pub fn unfinished_pods(inventory: &Inventory) -> impl Iterator<Item = &Doc> {
+    let pods = inventory.all("pods");
+    pods.filter(|pod| !sampan_api::pod_model::is_finished(pod.text("/status/phase")))
+}
+
+/// Returns the feature level of a node's agent; `None` if no agent has registered the node.
+pub fn agent_level(node: &Doc) -> Option<u32> {
+    level_of_runtime(node.text("/status/nodeInfo/containerRuntimeVersion"))
+}

@@ -1,0 +1,95 @@
+//! Changes for the plugins of users.
+use super::check::{Check, Finding, described, joined, texts, those};
+use crate::commands::upgrade::inventory::{Inventory, is_builtin};
+use sampan_api::plugin::RESOURCE;
+use sampan_manifests::doc::Doc;
+
+const SCHEDULER: &str = "sampan:scheduler/policy@0.1.0";
+const INGRESS: &str = "sampan:ingress/policy@0.1.0";
+
+pub const CHECKS: &[Check] = &[
+    Check {
+        name: "OldScheduler",
+        is_harmful: true,
+        change: "Schedulers of the contract 0.1 will not run. The built-in scheduler will take over, without their rules.",
+        step: "Port them to sampan_sdk::scheduler, and run `sampan plugin load --replace`.",
+        find: |all| {
+            those(plugins(all), |plugin| {
+                is_active(plugin) && exports(all, plugin, SCHEDULER)
+            })
+        },
+    },
+    Check {
+        name: "OldIngressPlugin",
+        is_harmful: true,
+        change: "Ingress plugins of the contract 0.1 will not run. Ingresses will answer 503 until another plugin is active.",
+        step: "Port them to sampan_sdk::ingress_02, and run `sampan plugin load --replace`. Or activate the plugin ingress.",
+        find: |all| {
+            those(plugins(all), |plugin| {
+                is_active(plugin) && exports(all, plugin, INGRESS)
+            })
+        },
+    },
+    Check {
+        name: "OldInactivePlugin",
+        is_harmful: false,
+        change: "Plugins of the contracts 0.1 of schedulers and Ingresses will stay stored, but cannot be activated.",
+        step: "Port them, or run `sampan plugin remove`.",
+        find: |all| {
+            let is_old = |plugin: &Doc| exports(all, plugin, SCHEDULER) || exports(all, plugin, INGRESS);
+            those(plugins(all), |plugin| !is_active(plugin) && is_old(plugin))
+        },
+    },
+    Check {
+        name: "OwnEndpointsPlugin",
+        is_harmful: false,
+        change: "The servers will no longer adapt EndpointSlices for the plugin endpoints of 0.1.",
+        step: "If this plugin is a copy of that one, run `sampan plugin activate endpoints`.",
+        find: |all| {
+            those(plugins(all), |plugin| {
+                is_active(plugin) && plugin.text("/spec/slot") == "endpoints"
+            })
+        },
+    },
+    Check {
+        name: "FailedAdmissionPlugin",
+        is_harmful: false,
+        change: "An admission plugin that cannot be loaded will refuse writes. These have failed, and may have checked none since.",
+        step: "Mend and activate them, and check the stored objects with `sampan plugin audit`.",
+        find: |all| {
+            let has_failed = |plugin: &Doc| plugin.text("/status/phase") == "Failed";
+            those(all.all(RESOURCE), |plugin| {
+                plugin.text("/spec/world") == "admission" && has_failed(plugin)
+            })
+        },
+    },
+    Check {
+        name: "WildcardGrants",
+        is_harmful: false,
+        change: "A new controller without grants will have no rights. Stored ones keep theirs, and these may reach everything.",
+        step: "Name the grants that these plugins need in their manifests.",
+        find: wildcard_grants,
+    },
+];
+
+fn plugins(inventory: &Inventory) -> impl Iterator<Item = &Doc> {
+    inventory.all(RESOURCE).filter(|plugin| !is_builtin(plugin))
+}
+
+fn is_active(plugin: &Doc) -> bool {
+    plugin.text("/spec/mode") == "Active" && plugin.at("/spec/rolledBack") != true
+}
+
+fn exports(inventory: &Inventory, plugin: &Doc, interface: &str) -> bool {
+    let mut exports = inventory.exports.get(plugin.name()).into_iter().flatten();
+    exports.any(|export| export == interface)
+}
+
+fn wildcard_grants(inventory: &Inventory) -> Vec<Finding> {
+    let controllers = plugins(inventory).filter(|plugin| plugin.text("/spec/world") == "controller");
+    described(controllers, |plugin| {
+        let mut grants = texts(&plugin.value, "/spec/grants").peekable();
+        let without_any = grants.peek().is_none().then_some("read:*, write:*");
+        joined(grants.filter(|grant| grant.ends_with(":*")).chain(without_any))
+    })
+}
