@@ -369,9 +369,12 @@ async def rotate_token_key(trial: Trial) -> None:
     def tokens() -> dict[str, str]:
         found = {}
         for host in trial.cluster.hosts:
-            for path in host.inside(host.data / "node/pods").glob("*/volumes/*/token"):
+            node = host.inside(host.data / "node")
+            # Pods that version 0.5 has started have theirs on the disk.
+            on_disk = (path for path in node.glob("pods/*/volumes/*/token") if not path.parent.is_symlink())
+            for path in [*node.glob("memory/*/*/token"), *on_disk]:
                 with contextlib.suppress(FileNotFoundError):
-                    found[path.read_text()] = f"pod {path.parts[-4]} on {host.name}"
+                    found[path.read_text()] = f"pod {path.relative_to(node).parts[1]} on {host.name}"
         return found
 
     async def outdated() -> list[str]:

@@ -10,6 +10,7 @@ use harness::{
 };
 use serde_json::json;
 use std::{
+    collections::BTreeSet,
     io::{self, BufRead, BufReader, Write},
     net::TcpStream,
     sync::{
@@ -64,6 +65,36 @@ fn forward(group: &Group, host: usize, registry: &str, requests: &Arc<AtomicUsiz
     });
 }
 
+/// Builds an image under the name of another in the registry, and removes it again.
+async fn a_built_name_means_one_image(group: &Group, name: &str, hosts: &[usize]) {
+    let image_ids = |app: &str| {
+        let ids = format!("get pods -l app={app} -o jsonpath={{..imageID}}");
+        BTreeSet::from_iter(group.ok(0, &ids).split_whitespace().map(str::to_owned))
+    };
+    let root = group.dir.path().join("busybox");
+    group.ok(0, &format!("image build {} -t {name} --cmd sh", root.display()));
+    let nodes = group.ok(0, "get pods -l app=pulled -o jsonpath={..nodeName}");
+    let nodes = Vec::from_iter(nodes.split_whitespace());
+    // This leaves the node with another image than the record's, as a missed build does.
+    group.ok(0, &format!("image pull {name} --always --node {}", nodes[0]));
+    run_everywhere(group, "rebuilt", name, hosts.len()).await;
+    assert_eq!(image_ids("rebuilt").len(), 1, "{:?}", image_ids("rebuilt"));
+    assert_ne!(image_ids("rebuilt"), image_ids("pulled"));
+
+    group.ok(0, "delete daemonset built pulled rebuilt");
+    ended_on(group, hosts).await;
+    for node in &nodes {
+        let remove = format!("image rm {name} --node {node}");
+        until(group, "the image is removed", || group.run(0, &remove).err.is_empty()).await;
+    }
+    group.ok(0, &format!("run lost --image {name} --restart Never -- true"));
+    let cause = || group.ok(0, "get pod lost -o jsonpath={..waiting.message}");
+    until(group, "the pod waits", || cause().contains("was built or loaded as")).await;
+
+    group.ok(0, "delete pod lost");
+    group.run(0, &format!("image rm {name}"));
+}
+
 #[test]
 fn nodes_get_built_and_pulled_images_from_each_other() {
     if !have(&TOOLS) {
@@ -87,8 +118,7 @@ fn nodes_get_built_and_pulled_images_from_each_other() {
         run_everywhere(group, "pulled", "127.0.0.1:5000/busybox:2", hosts.len()).await;
         assert_eq!(requests.load(SeqCst), 2, "one node asks for the config and the layer");
 
-        group.ok(0, "delete daemonset built pulled");
-        ended_on(group, &hosts).await;
+        a_built_name_means_one_image(group, "127.0.0.1:5000/busybox:2", &hosts).await;
         let records = || group.ok(0, "get configmaps -n kube-system -l sampan.dev/loaded-image -o name");
         assert_eq!(records().lines().count(), 1);
         until(group, "the image is removed", || {

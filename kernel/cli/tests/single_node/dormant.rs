@@ -24,9 +24,11 @@ fn template(name: &str, user: u32) -> Value {
     let probe = json!({"httpGet": {"port": 8080}, "periodSeconds": 1, "timeoutSeconds": 30});
     let container = json!({"name": "app", "image": "service:1", "readinessProbe": probe, "livenessProbe": probe,
         "resources": {"limits": {"memory": "64Mi"}}, "volumeMounts": [{"name": "secret", "mountPath": "/secret"}]});
-    json!({"metadata": {"name": name, "labels": {"app": name}, "annotations": {"wasm.sampan.dev/idle-seconds": "1"}},
+    let annotations = json!({"wasm.sampan.dev/idle-seconds": "1", "wasm.sampan.dev/key-value-volume": "store"});
+    let volumes = json!([{"name": "secret", "secret": {"secretName": "word"}}, {"name": "store", "emptyDir": {}}]);
+    json!({"metadata": {"name": name, "labels": {"app": name}, "annotations": annotations},
         "spec": {"runtimeClassName": "wasm-dormant", "securityContext": {"runAsUser": user}, "containers": [container],
-            "terminationGracePeriodSeconds": 4, "volumes": [{"name": "secret", "secret": {"secretName": "word"}}]}})
+            "terminationGracePeriodSeconds": 4, "volumes": volumes}})
 }
 
 fn pod(name: &str, user: u32) -> Value {

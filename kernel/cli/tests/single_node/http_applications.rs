@@ -154,7 +154,10 @@ fn publish_for_spin(cluster: &Cluster, registry: &Registry, component: &Path) ->
 /// Checks that an application gets the path and the body of requests in both versions of HTTP, and that its output is
 /// the pod's log. Returns its URL.
 fn serves(cluster: &Cluster, name: &str, image: &str) -> String {
-    apply(cluster, server(name, image));
+    let mut pod = server(name, image);
+    pod["metadata"]["annotations"] = json!({"wasm.sampan.dev/key-value-volume": "store"});
+    pod["spec"]["volumes"] = json!([{"name": "store", "emptyDir": {}}]);
+    apply(cluster, pod);
     let url = format!("http://{}:8080", ready(cluster, name));
     for version in ["--http1.1", "--http2-prior-knowledge"] {
         let body = request(&format!("{url}/api/echo"), &[version, "--data-binary", "ahoy"]);

@@ -187,8 +187,10 @@ fn lifecycle(cluster: &Cluster) {
         ),
     ];
     let spec = json!({"os": {"name": "linux"}, "initContainers": [server], "containers": containers,
-        "hostAliases": [{"ip": "127.0.0.1", "hostnames": ["alias.test"]}]});
-    apply(cluster, one_shot_pod("lifecycle", spec));
+        "hostAliases": [{"ip": "127.0.0.1", "hostnames": ["alias.test"]}], "volumes": [{"name": "store", "emptyDir": {}}]});
+    let mut pod = one_shot_pod("lifecycle", spec);
+    pod["metadata"]["annotations"] = json!({"wasm.sampan.dev/key-value-volume": "store"});
+    apply(cluster, pod);
 
     assert_eq!(until_ended(cluster, "lifecycle", "terminated")["exitCode"], 143);
     assert_eq!(until_ended(cluster, "lifecycle", "killed")["exitCode"], 137);

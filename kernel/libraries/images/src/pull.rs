@@ -121,8 +121,8 @@ impl Store {
         pull.run(&registry, &failures).await
     }
 
-    /// Copies an image that was built or loaded on other nodes, and stores it as loaded. The caller vouches that the name
-    /// refers to `top`, whose manifest for this node is `manifest`.
+    /// Copies an image that was built or loaded on other nodes, and stores it as loaded, in place of the name's image.
+    /// The caller vouches that the name refers to `top`, whose manifest for this node is `manifest`.
     ///
     /// # Errors
     /// [`ImageError::NotFound`] with the failure of each peer, [`ImageError::WrongPlatform`], [`ImageError::NoSpace`].
@@ -174,6 +174,7 @@ impl Pull<'_> {
             bytes,
             manifest,
         } = selected;
+        let before = self.store.resolve(self.reference);
         let mut lease = self.store.lease();
         lease.add(descriptor.digest);
         for blob in manifest.blobs() {
@@ -207,6 +208,7 @@ impl Pull<'_> {
                 // A load during the copy has brought a newer image.
                 None => store
                     .resolve(&name)
+                    .filter(|now| Some(now) != before.as_ref())
                     .map_or_else(|| store.adopt(&name, top, &descriptor), Ok),
             }
         });

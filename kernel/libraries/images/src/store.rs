@@ -246,6 +246,20 @@ impl Store {
         .await
     }
 
+    /// Moves a present image to another name of its repository, in place of that name's image.
+    ///
+    /// # Errors
+    /// If the index cannot be written.
+    pub async fn rename(&self, mut image: Image, to: &Reference) -> Result<Image> {
+        let (inner, former) = (self.inner.clone(), std::mem::replace(&mut image.name, to.to_string()));
+        blocking(move || {
+            let mut names = inner.names.lock();
+            names.put(image.clone())?;
+            names.remove(&former).map(|()| image)
+        })
+        .await
+    }
+
     /// Creates a lease, which protects its digests from collection.
     pub(crate) fn lease(&self) -> Lease {
         Lease::new(self.inner.clone())

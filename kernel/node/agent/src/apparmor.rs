@@ -40,14 +40,6 @@ pub struct AppArmor {
     has_loaded: Mutex<bool>,
 }
 
-/// The AppArmor profile of a container.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Confinement {
-    pub profile: Option<String>,
-    /// Why the container has no profile, if its owner would expect one.
-    pub warning: Option<String>,
-}
-
 impl Default for AppArmor {
     fn default() -> Self {
         AppArmor::below(Path::new("/"))
@@ -87,41 +79,24 @@ impl AppArmor {
     /// Returns a container's profile, which is loaded then. Blocks.
     ///
     /// # Errors
-    /// If the container asks for a profile of the node that is not loaded, or for the default one and its load fails.
-    pub(crate) fn confinement(&self, request: &AppArmorRequest) -> Result<Confinement, ConfigError> {
-        let without = |warning| Ok(Confinement { profile: None, warning });
-        let with = |name: &str| {
-            Ok(Confinement {
-                profile: Some(name.to_owned()),
-                warning: None,
-            })
-        };
-        let is_explicit = match request {
-            AppArmorRequest::Unconfined => return without(None),
-            AppArmorRequest::Localhost(name) if self.is_loaded(name) => return with(name),
-            AppArmorRequest::Localhost(name) => return Err(self.not_loaded(name)),
-            AppArmorRequest::RuntimeDefault => true,
-            AppArmorRequest::Unspecified => false,
-        };
-        let why = match self.support() {
-            Support::Parser(parser) => match self.load_default(&parser) {
-                Ok(()) => return with(DEFAULT_PROFILE),
-                Err(error) if is_explicit => return Err(ConfigError::config(format!("{error}: see `sampan doctor`"))),
-                Err(error) => error.to_string(),
+    /// If the profile cannot be had. Only a container that names none runs without one, on a node that loads no profiles.
+    pub(crate) fn profile(&self, request: &AppArmorRequest) -> Result<Option<String>, ConfigError> {
+        let refused =
+            |name: &str, why: &str| ConfigError::config(format!("cannot apply the AppArmor profile \"{name}\": {why}"));
+        match (request, self.support()) {
+            (AppArmorRequest::Unconfined, _) => Ok(None),
+            (AppArmorRequest::Localhost(name), _) if self.is_loaded(name) => Ok(Some(name.clone())),
+            (AppArmorRequest::Localhost(name), _) => Err(refused(
+                name,
+                "it is not loaded on this node; load it with apparmor_parser",
+            )),
+            (_, Support::Parser(parser)) => match self.load_default(&parser) {
+                Ok(()) => Ok(Some(DEFAULT_PROFILE.to_owned())),
+                Err(error) => Err(refused(DEFAULT_PROFILE, &format!("{error}: see `sampan doctor`"))),
             },
-            _ if !is_explicit => return without(None),
-            Support::NoParser => "apparmor_parser is not installed on this node".to_owned(),
-            Support::Disabled | Support::Hidden => "AppArmor is not available on this node".to_owned(),
-        };
-        without(Some(format!("the container runs without an AppArmor profile: {why}")))
-    }
-
-    fn not_loaded(&self, name: &str) -> ConfigError {
-        let why = match self.support() {
-            Support::Disabled | Support::Hidden => "AppArmor is not available on this node; choose another node",
-            Support::NoParser | Support::Parser(_) => "it is not loaded on this node; load it with apparmor_parser",
-        };
-        ConfigError::config(format!("cannot apply the AppArmor profile \"{name}\": {why}"))
+            (AppArmorRequest::Unspecified, _) => Ok(None),
+            (AppArmorRequest::RuntimeDefault, _) => Err(refused(DEFAULT_PROFILE, "this node loads no profiles")),
+        }
     }
 
     fn is_loaded(&self, name: &str) -> bool {
@@ -202,10 +177,10 @@ mod tests {
         root
     }
 
-    /// Returns the profile, the warning or the error.
+    /// Returns the profile or the error.
     fn outcome(apparmor: &AppArmor, request: &AppArmorRequest) -> String {
-        match apparmor.confinement(request) {
-            Ok(confinement) => confinement.profile.or(confinement.warning).unwrap_or_default(),
+        match apparmor.profile(request) {
+            Ok(profile) => profile.unwrap_or_default(),
             Err(error) => format!("refused: {error}"),
         }
     }
@@ -234,20 +209,20 @@ mod tests {
         let of = |root: &Path, name: &str| outcome(&AppArmor::below(root), &Localhost(name.to_owned()));
         assert_eq!(of(root.path(), "our web"), "our web");
         assert!(of(root.path(), "our").starts_with("refused: cannot apply the AppArmor profile \"our\": it is not"));
-        assert!(of(&root.path().join("other"), "our web").contains("AppArmor is not available"));
+        assert!(of(&root.path().join("other"), "our web").starts_with("refused: "));
     }
 
     #[test]
-    fn a_container_that_asks_for_the_default_learns_why_it_has_none() {
+    fn no_container_runs_without_the_profile_that_it_should_have() {
         let root = enabled();
         let both = |root: &Path| [Unspecified, RuntimeDefault].map(|asked| outcome(&AppArmor::below(root), &asked));
         let [silent, asking] = both(&root.path().join("other"));
-        assert!(silent.is_empty() && asking.ends_with("AppArmor is not available on this node"));
+        assert!(silent.is_empty() && asking.starts_with("refused: "));
         let [silent, asking] = both(root.path());
-        assert!(silent.is_empty() && asking.contains("apparmor_parser is not installed"));
+        assert!(silent.is_empty() && asking.starts_with("refused: "));
         install_parser(root.path(), "echo no permission >&2; exit 1");
-        let [silent, asking] = both(root.path());
-        assert!(silent.starts_with("the container runs without") && silent.ends_with("no permission"));
-        assert!(asking.starts_with("refused: ") && asking.contains("no permission"));
+        for outcome in both(root.path()) {
+            assert!(outcome.starts_with("refused: ") && outcome.contains("no permission"));
+        }
     }
 }

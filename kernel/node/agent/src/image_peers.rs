@@ -1,14 +1,13 @@
 //! Finds the nodes that have an image, and connects to their agents.
 use futures::{StreamExt, TryStreamExt, stream};
 use sampan_api::{
-    defaults::{Defaults, Setting},
+    ApiError,
     rpc::{self, blobs_client::BlobsClient},
 };
 use sampan_client::ControlPlane;
-use sampan_images::{Chunks, Digest, Peer, Reference};
+use sampan_images::{Chunks, Digest, Image, Peer, Reference};
 use sampan_tls::{Credentials, Tcp, grpc};
 use std::{sync::Arc, time::Duration};
-use tokio::sync::watch;
 use tonic::{Status, transport::Endpoint};
 
 /// A pull waits this long for a server, and for a peer behind a firewall.
@@ -22,7 +21,21 @@ const STREAM_WINDOW: u32 = 4 << 20;
 pub struct ImagePeers {
     pub plane: ControlPlane,
     pub credentials: Arc<Credentials>,
-    pub defaults: watch::Receiver<Defaults>,
+}
+
+/// What the name of a built or loaded image means in the cluster.
+pub struct Record {
+    /// The manifest, or the index from which it was selected.
+    pub digest: Digest,
+    pub manifest: Digest,
+    /// The nodes that may have it.
+    pub peers: Vec<Peer>,
+}
+
+impl Record {
+    pub fn matches(&self, image: &Image) -> bool {
+        image.digest == self.digest || image.manifest == self.manifest
+    }
 }
 
 impl ImagePeers {
@@ -33,32 +46,44 @@ impl ImagePeers {
             manifest: manifest.to_string(),
             ..Default::default()
         };
-        self.find(request).await.map(|(_, peers)| peers).unwrap_or_default()
+        let found = self.find(request).await;
+        let found = found.inspect_err(|error| tracing::debug!(%error, "cannot find the nodes with an image"));
+        found.map(|(_, peers)| peers).unwrap_or_default()
     }
 
-    /// Returns the digests of the image that was loaded under a name, and the peers for it.
-    pub async fn of_loaded(&self, image: &str, reference: &Reference) -> Option<([Digest; 2], Vec<Peer>)> {
+    /// Returns the record of a name, if an image was built or loaded under it.
+    ///
+    /// # Errors
+    /// If no server tells.
+    pub async fn record(&self, image: &str, reference: &Reference) -> Result<Option<Record>, ApiError> {
         let request = rpc::FindImageRequest {
             image: image.to_owned(),
             loaded_name: reference.familiar(),
             ..Default::default()
         };
-        let (loaded, peers) = self.find(request).await?;
-        let loaded = loaded?;
-        Some(([loaded.digest.parse().ok()?, loaded.manifest.parse().ok()?], peers))
+        let (Some(loaded), peers) = self.find(request).await? else {
+            return Ok(None);
+        };
+
+        let (Ok(digest), Ok(manifest)) = (loaded.digest.parse(), loaded.manifest.parse()) else {
+            return Err(ApiError::bad_request("its record in kube-system has an invalid digest"));
+        };
+        Ok(Some(Record {
+            digest,
+            manifest,
+            peers,
+        }))
     }
 
-    async fn find(&self, request: rpc::FindImageRequest) -> Option<(Option<rpc::LoadedImage>, Vec<Peer>)> {
-        if self.defaults.borrow().keeps(Setting::ImageSharing) {
-            return None;
-        }
+    async fn find(&self, request: rpc::FindImageRequest) -> Result<(Option<rpc::LoadedImage>, Vec<Peer>), ApiError> {
         let (image, mut sources) = (request.image.clone(), self.plane.image_sources());
         let found = tokio::time::timeout(FIND_TIMEOUT, sources.find(request)).await;
-        let found = found.unwrap_or_else(|_| Err(Status::deadline_exceeded("no server answers")));
-        let found = found.inspect_err(|status| tracing::debug!(image, %status, "cannot find the nodes with an image"));
-        let found = found.ok()?.into_inner();
+        let found = found
+            .map_err(|_| ApiError::unavailable("no server answers"))??
+            .into_inner();
+
         let peers = found.peers.into_iter().filter_map(|peer| self.connect(peer, &image));
-        Some((found.loaded, peers.collect()))
+        Ok((found.loaded, peers.collect()))
     }
 
     fn connect(&self, peer: rpc::ImagePeer, image: &str) -> Option<Peer> {

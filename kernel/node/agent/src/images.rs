@@ -1,4 +1,7 @@
-//! Provides images for containers: pull policy, credentials, and which pod uses which image.
+//! Provides images for containers: pulls, unpacking, compilation, and which pod uses which image.
+mod loads;
+mod source;
+
 use crate::{
     compiled_images::{CannotRun, Compilation, CompiledImages},
     config::AgentConfig,
@@ -7,6 +10,7 @@ use crate::{
     reconcile,
 };
 use futures::FutureExt;
+use loads::Loads;
 use parking_lot::Mutex;
 use sampan_client::ControlPlane;
 use sampan_images::{
@@ -16,7 +20,6 @@ use sampan_tls::Credentials;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::Instant,
 };
 
 /// The node's images. Clones share them.
@@ -27,6 +30,7 @@ pub struct Images {
     verification: Arc<Verification>,
     pub compiled: CompiledImages,
     pub pinned: Arc<PinnedCode>,
+    pub loads: Arc<Loads>,
     /// Manifests whose images are already unpacked.
     ready: Arc<Mutex<HashSet<Digest>>>,
     rootless: bool,
@@ -52,6 +56,8 @@ pub struct PullRights {
     pub auths: Vec<Auth>,
     /// True if the pod has had the present image, and keeps it without credentials.
     pub has_had_image: bool,
+    /// True if the pod has had an image of this name, and so needs neither a server nor a registry to start again.
+    pub is_restart: bool,
 }
 
 /// Why an image is unavailable, with Kubernetes' reason.
@@ -95,6 +101,7 @@ impl Images {
             verification: Arc::new(config.image_verification.clone()),
             compiled: CompiledImages::new(config),
             pinned: Arc::new(PinnedCode::new(&config.cache)),
+            loads: Arc::default(),
             ready: Arc::default(),
             rootless: config.rootless,
             peers: None,
@@ -104,19 +111,16 @@ impl Images {
     }
 
     /// Lets the pulls for pods fetch from other nodes.
-    pub fn with_peers(self, config: &AgentConfig, plane: &ControlPlane, credentials: &Arc<Credentials>) -> Self {
+    pub fn with_peers(self, plane: &ControlPlane, credentials: &Arc<Credentials>) -> Self {
         let peers = Some(ImagePeers {
             plane: plane.clone(),
             credentials: credentials.clone(),
-            defaults: config.defaults.subscribe(),
         });
         Images { peers, ..self }
     }
 
-    /// Ensures that an image is present. With the policy `Always` the registry is contacted. If it cannot be reached
-    /// and the image is present, that one is used, with a warning, so that pods can start on a node without a
-    /// connection, and from images that were loaded and not pulled. An image that only other pods' credentials
-    /// have pulled counts as absent. `pulling` is called before a registry is contacted.
+    /// Ensures that the image which a name means is present, and that the pod may use it. `pulling` is called before a registry is
+    /// contacted.
     ///
     /// # Errors
     /// If the image is unavailable.
@@ -132,72 +136,20 @@ impl Images {
             .map_err(|error: ImageError| ImagePullError::new("InvalidImageName", &error))?;
         let provided = self.store.provide_builtin(&reference, self.builtin).await;
         let warning = provided.map_err(|error| ImagePullError::new("ErrImagePull", &error))?;
-        let copied = Box::pin(self.copy_loaded(name, &reference)).await;
-        let copy = copied.as_ref().ok().copied().flatten();
-        let ensured = self.ensure_present(name, &reference, policy, rights, pulling).await;
-        let mut ensured = ensured.map_err(|mut error| {
-            error.message.extend(copied.err().map(|failure| format!("; {failure}")));
-            error
-        })?;
-        (ensured.warning, ensured.pulled) = (warning.or(ensured.warning), ensured.pulled.or(copy));
+
+        let request = source::Request {
+            images: self,
+            name,
+            reference: &reference,
+            policy,
+            rights,
+        };
+        let mut ensured = request.ensure(pulling).await?;
+        ensured.warning = warning.or(ensured.warning);
+
         let ready = self.unpack(&reference).await;
         ready.map_err(|error| ImagePullError::new("ErrImagePull", &error))?;
         Ok(ensured)
-    }
-
-    /// Fetches an absent image from other nodes if it was loaded into the cluster. Returns the milliseconds and bytes of that.
-    async fn copy_loaded(&self, name: &str, reference: &Reference) -> Result<Option<(u64, u64)>, ImageError> {
-        let begun = Instant::now();
-        if let Some(peers) = &self.peers
-            && self.store.resolve(reference).is_none()
-            && let Some((digests, peers)) = peers.of_loaded(name, reference).await
-        {
-            let image = self
-                .store
-                .copy_from_peers(reference, digests, peers, !self.rootless)
-                .await?;
-            return Ok(Some((millis_since(begun), image.size)));
-        }
-        Ok(None)
-    }
-
-    async fn ensure_present(
-        &self,
-        name: &str,
-        reference: &Reference,
-        policy: &str,
-        rights: PullRights,
-        pulling: impl FnOnce() + Send,
-    ) -> Result<PresentImage, ImagePullError> {
-        // The images that the binary carries have no registry to ask.
-        let is_builtin = self
-            .builtin
-            .iter()
-            .any(|(repository, _)| *repository == reference.name());
-        let present = self.store.resolve(reference).filter(|image| {
-            rights.has_had_image || is_builtin || self.store.admits(reference, image, &rights.auths, &self.verification)
-        });
-        match (policy, &present) {
-            ("Never", None) => {
-                let message = format!("Container image \"{name}\" is not present with pull policy of Never");
-                return Err(ImagePullError::new("ErrImageNeverPull", &message));
-            }
-            ("Never" | "IfNotPresent", Some(image)) => return Ok(ensured(reference, image, None)),
-            _ => pulling(),
-        }
-        let begun = Instant::now();
-        match (self.pull(name, reference, rights.auths).await, &present) {
-            (Ok(image), _) => Ok(ensured(reference, &image, Some((millis_since(begun), image.size)))),
-            (Err(error @ ImageError::Unreachable { .. }), Some(image)) => {
-                let warning =
-                    format!("{error}; using the image that is already present, although its pull policy is Always");
-                Ok(PresentImage {
-                    warning: Some(warning),
-                    ..ensured(reference, image, None)
-                })
-            }
-            (Err(error), _) => Err(ImagePullError::new("ErrImagePull", &error)),
-        }
     }
 
     /// Pulls with each of the credentials in turn, and then with the node's own.
@@ -341,10 +293,6 @@ impl Images {
     }
 }
 
-fn millis_since(begun: Instant) -> u64 {
-    u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX)
-}
-
 fn ensured(reference: &Reference, image: &Image, pulled: Option<(u64, u64)>) -> PresentImage {
     let id = format!("{}@{}", reference.name(), image.digest);
     PresentImage {
@@ -369,7 +317,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_image_that_is_here_does_where_no_registry_answers() {
+    async fn a_built_image_does_where_no_registry_answers() {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (dir, images) = images();
         let path = dir.path().join("empty.wasm");
@@ -397,6 +345,37 @@ mod tests {
             .await
             .unwrap_err();
         assert_eq!(missing.reason, "ErrImagePull");
+    }
+
+    #[tokio::test]
+    async fn a_pulled_image_stands_in_for_its_registry_only_at_a_restart_or_by_its_digest() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let (dir, images) = images();
+        let (path, name) = (dir.path().join("empty.wasm"), "localhost:1/hello:latest");
+        std::fs::write(&path, b"\0asm\x0d\0\x01\0").unwrap();
+        let source = sampan_images::BuildSource::Wasm { path };
+        let built = images
+            .store
+            .build(&"localhost:1/hello:built".parse().unwrap(), source)
+            .await;
+        let mut image = built.unwrap();
+        image.pulled = true;
+        let image = images.store.rename(image, &name.parse().unwrap()).await.unwrap();
+
+        let ensure = async |name: &str, is_restart| {
+            let rights = PullRights {
+                is_restart,
+                ..PullRights::default()
+            };
+            images.ensure(name, "Always", rights, || {}).await
+        };
+        let error = ensure(name, false).await.unwrap_err();
+        assert_eq!(error.reason, "ErrImagePull");
+        assert!(error.message.contains("cannot reach registry"), "{error:?}");
+        ensure(name, true).await.unwrap();
+        ensure(&format!("localhost:1/hello@{}", image.digest), false)
+            .await
+            .unwrap();
     }
 
     #[tokio::test]

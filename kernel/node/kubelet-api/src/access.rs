@@ -2,7 +2,6 @@
 use crate::{Node, authorization, response::Refusal};
 use http::{StatusCode, header::AUTHORIZATION, request::Parts};
 use parking_lot::Mutex;
-use sampan_api::defaults::Setting;
 use sampan_tls::{Certificate, Validity};
 use serde_json::{Value, json};
 use std::{
@@ -59,7 +58,7 @@ impl Grants {
         if matches!(&credential, Credential::Certificate { groups, .. } if authorization::are_masters(groups)) {
             return Ok(());
         }
-        let key = (credential, subresources(node, request.uri.path()));
+        let key = (credential, subresources(request.uri.path()));
         let age = self.recent.lock().get(&key).map(Instant::elapsed);
         match age.filter(|age| *age < MAX_AGE) {
             None => self.renew(node, key).await,
@@ -111,28 +110,8 @@ fn credential(request: &Parts) -> Option<Credential> {
     is_valid.then(|| Credential::Token(token.to_owned()))
 }
 
-/// Returns whether a path has logs, and the right `nodes/proxy` does not cover those.
-fn is_beyond_proxy(node: &Node, path: &str) -> bool {
-    matches!(path.split('/').nth(1), Some("logs" | "containerLogs"))
-        && node.defaults.borrow().keeps(Setting::NodeProxyLogs)
-}
-
-/// Checks a request that a server has passed on for the right `nodes/proxy`.
-///
-/// # Errors
-/// 403 for logs, while the cluster keeps the older default.
-pub fn check_proxied(node: &Node, path: &str) -> Result<(), Refusal> {
-    if !is_beyond_proxy(node, path) {
-        return Ok(());
-    }
-    let message = "this cluster keeps a default of 0.3, in which the node proxy reads no logs: use `sampan logs`, or run \
-                   `sampan defaults adopt node-proxy-logs`";
-    Err((StatusCode::FORBIDDEN, message.to_owned()))
-}
-
-fn subresources(node: &Node, path: &str) -> Subresources {
+fn subresources(path: &str) -> Subresources {
     match path.split('/').nth(1) {
-        _ if is_beyond_proxy(node, path) => &["log"],
         Some("metrics") => &["metrics"],
         Some("stats") => &["stats"],
         Some("logs") => &["log"],
@@ -187,7 +166,7 @@ async fn review(node: &Node, api_version: &str, kind: &str, spec: Value) -> Resu
         Err(error) => {
             // The client is not known yet, so only the log has the reason.
             tracing::info!(%error, kind, "the servers do not review a request to the node");
-            let message = "the servers do not review this request: they are unreachable, or of an older version";
+            let message = "the servers do not review this request: they are unreachable";
             Err((StatusCode::SERVICE_UNAVAILABLE, message.to_owned()))
         }
     }

@@ -92,10 +92,7 @@ impl KubeletApi {
         let service = service_fn(move |request: Request<Incoming>| {
             let (own, request) = (self.clone(), request.into_parts().0);
             async move {
-                let answer = match access::check_proxied(&own.node, request.uri.path()) {
-                    Ok(()) => own.answer(&request).await,
-                    Err(refusal) => Err(refusal),
-                };
+                let answer = own.answer(&request).await;
                 Ok::<_, Infallible>(answer.unwrap_or_else(refused))
             }
         });

@@ -1,6 +1,5 @@
 //! The node and its pods, as the agent describes them to the pages. Times are Unix times in milliseconds.
 use k8s_openapi::api::core::v1 as core;
-use sampan_api::defaults::Defaults;
 use sampan_api::{ApiError, rpc};
 use sampan_client::ControlPlane;
 use sampan_shim::{CgroupMeter, CgroupUsage};
@@ -11,7 +10,6 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::sync::watch;
 
 pub struct Node {
     pub name: String,
@@ -21,7 +19,6 @@ pub struct Node {
     pub settings: Vec<Setting>,
     pub started: Instant,
     pub is_rootless: bool,
-    pub defaults: watch::Receiver<Defaults>,
     pub milli_cpu: u64,
     /// In bytes.
     pub memory: u64,

@@ -1,4 +1,4 @@
-//! Facts about the machine: its boot, and the OOM scores that it allows.
+//! Facts about the machine: its boot, SELinux, and the OOM scores that it allows.
 use std::fs;
 
 /// Returns the id of the current boot.
@@ -7,6 +7,11 @@ pub fn boot_id() -> String {
         .unwrap_or_default()
         .trim()
         .to_owned()
+}
+
+/// Returns whether SELinux denies what its policy forbids.
+pub fn enforces_selinux() -> bool {
+    fs::read("/sys/fs/selinux/enforce").is_ok_and(|mode| mode.starts_with(b"1"))
 }
 
 /// Returns the lowest `oom_score_adj` that this process may set on its children: its own, unless it may lower it.

@@ -147,6 +147,16 @@ fn write_spec(dir: &Path, spec: &PodSpec) -> io::Result<()> {
     fs::write(dir.join("pod.json"), serde_json::to_vec(spec)?)
 }
 
+/// The message for a pod whose shim [`is_outdated`].
+pub const OUTDATED: &str = "the pod was started by a version of Sampan before 0.5, whose shim may ignore restrictions, probes \
+    and hooks: delete the pod, so that it is created again";
+
+/// Returns whether the shim of `dir` is older than version 0.5, whose specs all have the field `userNamespace`.
+pub fn is_outdated(dir: &Path) -> bool {
+    let text = fs::read(dir.join("pod.json")).unwrap_or_default();
+    serde_json::from_slice::<serde_json::Value>(&text).is_ok_and(|spec| spec.get("userNamespace").is_none())
+}
+
 /// Returns the shim of `dir` if it is alive.
 pub fn alive(dir: &Path) -> Option<ShimInfo> {
     let text = fs::read(dir.join("shim.json")).ok()?;
@@ -158,6 +168,19 @@ pub fn alive(dir: &Path) -> Option<ShimInfo> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_shim_from_before_user_namespaces_is_outdated() {
+        let dir = tempfile::tempdir().unwrap();
+        write_spec(dir.path(), &PodSpec::default()).unwrap();
+        assert!(!is_outdated(dir.path()));
+        fs::write(
+            dir.path().join("pod.json"),
+            r#"{"hostname": "web", "namespaces": true}"#,
+        )
+        .unwrap();
+        assert!(is_outdated(dir.path()));
+    }
 
     #[tokio::test]
     async fn a_shim_is_executed_if_no_template_answers() {

@@ -16,7 +16,7 @@ mod template;
 pub use connection::{CallError, ShimEvent};
 pub use keeper::Keeper;
 pub use keepers::Keepers;
-pub use launch::{LaunchError, alive, launch, launch_keeper};
+pub use launch::{LaunchError, OUTDATED, alive, is_outdated, launch, launch_keeper};
 pub use proc_net::{accepted_connections, read_proc_net};
 pub use session::{Session, SessionControl, SessionEvents};
 pub use shim_client::ShimClient;

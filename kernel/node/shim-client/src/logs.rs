@@ -3,7 +3,6 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use sampan_api::{ApiError, log_filter::LogFilter};
 use std::{
-    cmp::Reverse,
     collections::VecDeque,
     fs::{self, File},
     io::{self, BufRead, BufReader, Read},
@@ -186,9 +185,8 @@ fn files(path: &Path) -> io::Result<Vec<File>> {
     let entries = path.parent().and_then(|dir| fs::read_dir(dir).ok());
     let beside = entries.into_iter().flatten().flatten().map(|entry| entry.path());
     let mut rotated: Vec<_> = beside.filter(|file| file.file_stem() == path.file_name()).collect();
-    // The suffix is a time. Shims of earlier versions count instead, from 1 for the newest.
-    let number = |file: &Path| file.extension()?.to_str()?.parse::<u32>().ok();
-    rotated.sort_by_cached_key(|file| (Reverse(number(file)), file.clone()));
+    // The suffix is a time.
+    rotated.sort();
     let mut files = Vec::new();
     for file in rotated {
         let Some(file) = open(&file)? else { continue };
@@ -278,8 +276,12 @@ mod tests {
     fn rotated_files_are_one_log() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("0.log");
-        fs::write(dir.path().join("0.log.2"), line(1, "F", "one")).unwrap();
-        fs::write(dir.path().join("0.log.1"), line(2, "P", "tw") + &line(2, "F", "o")).unwrap();
+        fs::write(dir.path().join("0.log.20260301-120001"), line(1, "F", "one")).unwrap();
+        fs::write(
+            dir.path().join("0.log.20260301-120002"),
+            line(2, "P", "tw") + &line(2, "F", "o"),
+        )
+        .unwrap();
         fs::write(&path, line(3, "F", "three") + &line(4, "F", "")).unwrap();
         assert_eq!(read(&path, LogOptions::default()), "one\ntwo\nthree\n\n");
         assert_eq!(

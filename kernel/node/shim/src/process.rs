@@ -1,8 +1,5 @@
-//! Reads `/proc`: the start times of processes, which identify them since pids are reused, and their processor time.
-use std::{fs, io, os::fd::OwnedFd, path::Path};
-
-/// Length of the kernel's unit of time in `/proc` (`USER_HZ`), in microseconds.
-const TICK_MICROS: u64 = 10_000;
+//! Reads `/proc`: the start times of processes, which identify them since pids are reused.
+use std::{fs, io, os::fd::OwnedFd};
 
 /// Returns the start time of a process in ticks since boot, and whether it is alive, that is, not a zombie. Returns
 /// `None` if there is no such process.
@@ -10,21 +7,9 @@ pub fn start_ticks(pid: i32) -> Option<(u64, bool)> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// Returns the processor time of a process and of its children that have ended, in microseconds. Returns `None` if
-/// there is no such process.
-pub fn cpu_micros(pid: i32) -> Option<u64> {
-    parse_times(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-}
-
 /// Opens a namespace of a process, such as `pid`.
 pub fn namespace(process: &str, kind: &str) -> io::Result<OwnedFd> {
     Ok(fs::File::open(format!("/proc/{process}/ns/{kind}"))?.into())
-}
-
-/// Returns the parent of a process. `proc` is the mount point of procfs.
-pub fn parent(proc: &Path, pid: i32) -> Option<i32> {
-    let stat = fs::read_to_string(proc.join(format!("{pid}/stat"))).ok()?;
-    stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()
 }
 
 /// Returns the address and the length of this process's arguments in its memory: fields 48 and 49 of its `stat`.
@@ -51,13 +36,6 @@ fn parse_stat(stat: &str) -> Option<(u64, bool)> {
     Some((ticks, !matches!(state, "Z" | "X")))
 }
 
-/// Parses the times in `/proc/<pid>/stat`: user and system, of the process and of its ended children.
-fn parse_times(stat: &str) -> Option<u64> {
-    let fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11).take(4);
-    let ticks: Vec<u64> = fields.map_while(|field| field.parse().ok()).collect();
-    (ticks.len() == 4).then(|| ticks.iter().sum::<u64>() * TICK_MICROS)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,8 +46,6 @@ mod tests {
         assert_eq!(parse_stat(stat), Some((4242, true)));
         assert_eq!(parse_stat(&stat.replace(") S", ") Z")), Some((4242, false)));
         assert_eq!(parse_stat("7 (a"), None);
-        assert_eq!(parse_times(stat), Some((5 + 6 + 7 + 8) * TICK_MICROS));
-        assert_eq!(parse_times("7 (a) S 1"), None);
     }
 
     #[test]

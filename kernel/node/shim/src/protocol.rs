@@ -17,8 +17,7 @@ pub const MAX_EXEC_OUTPUT: usize = 10 << 10;
 /// Most layers of a root filesystem: the options of their mount must fit into one memory page.
 pub const MAX_LAYERS: usize = 200;
 
-/// Directory in `DIR` at which the shim mounts the pod's shared memory: the source for bind mounts at `/dev/shm`. Older
-/// shims do not create it.
+/// Directory in `DIR` at which the shim mounts the pod's shared memory: the source for bind mounts at `/dev/shm`.
 pub const SHARED_MEMORY_DIR: &str = "dev.shm";
 
 /// The exit code of a container that could not be started.
@@ -116,9 +115,9 @@ pub struct ContainerSpec {
     pub stop_order: u32,
     /// Mounts besides `/proc`, `/sys` and `/dev`, in this order.
     pub mounts: Vec<Mount>,
-    /// Devices of the node besides those that every container has. Older shims ignore them.
+    /// Devices of the node besides those that every container has.
     pub devices: Vec<Device>,
-    /// The hooks of its devices, for [`Rootfs::Overlay`]. Older shims ignore them.
+    /// The hooks of its devices, for [`Rootfs::Overlay`].
     pub hooks: Option<Hooks>,
     /// The image's `VOLUME`s by their path in the container, each with a directory of the node that the shim may create
     /// for it. They stay writable in a read-only root, and all other mounts cover them.
@@ -198,14 +197,14 @@ pub struct Mount {
     /// Mount read-only.
     #[serde(default)]
     pub readonly: bool,
-    /// Leave the mounts below the source out of `readonly`. Older shims do not.
+    /// Leave the mounts below the source out of `readonly`.
     #[serde(default)]
     pub writable_submounts: bool,
     /// Directory above the source of a bind mount, in which containers may write. No link in it leads outside. None:
     /// the source is a plain path of the node.
     #[serde(default)]
     pub within: Option<PathBuf>,
-    /// Which later mounts below a bind mount are passed on. Older shims take the default.
+    /// Which later mounts below a bind mount are passed on.
     #[serde(default)]
     pub propagation: Propagation,
 }
@@ -261,13 +260,13 @@ pub struct Limits {
     pub cpu_shares: Option<u64>,
     /// Memory in bytes.
     pub memory: Option<u64>,
-    /// Swap in bytes, with version 2. Otherwise, and with older shims, a container has none if its memory is limited.
+    /// Swap in bytes, with version 2. Otherwise a container has none if its memory is limited.
     pub swap: Option<u64>,
-    /// Older shims ignore it.
+    /// The CPUs and memory nodes that it may use.
     pub cpuset: Option<Cpuset>,
     /// Number of processes and threads.
     pub pids: Option<u64>,
-    /// Bytes of huge pages, by the size of a page. Older shims ignore them.
+    /// Bytes of huge pages, by the size of a page.
     pub huge_pages: BTreeMap<u64, u64>,
 }
 

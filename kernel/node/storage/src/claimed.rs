@@ -52,6 +52,15 @@ impl ClaimedVolume {
         Self::read(&file(dir, name)?)
     }
 
+    /// Returns whether each pod with this claim has to run on this node.
+    pub fn ties_to_node(&self) -> bool {
+        match self.local {
+            Some(LocalMount::Driver { .. }) => true,
+            Some(LocalMount::Path { has_node_affinity, .. }) => has_node_affinity,
+            None => false,
+        }
+    }
+
     fn read(file: &Path) -> io::Result<Self> {
         Ok(serde_json::from_slice(&fs::read(file)?)?)
     }

@@ -7,7 +7,12 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum LocalMount {
     /// A path of the node, with its type as in a `hostPath`.
-    Path { kind: Option<String> },
+    Path {
+        kind: Option<String>,
+        /// Without one, every node has its own files at the path.
+        #[serde(default)]
+        has_node_affinity: bool,
+    },
     /// A volume of the store, with the plans of its driver.
     Driver { flags: Vec<StoredFlag>, has_overlay: bool },
 }

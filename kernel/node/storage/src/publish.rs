@@ -235,7 +235,14 @@ impl Storage {
                 });
                 let source = local.or(spec.host_path.clone()).unwrap_or_default();
                 let path = host_path(name, &source).map_err(|error| StorageError::Refused(error.to_string()))?;
-                (path, Some(LocalMount::Path { kind: source.type_ }))
+                let (kind, has_node_affinity) = (source.type_, spec.node_affinity.is_some());
+                (
+                    path,
+                    Some(LocalMount::Path {
+                        kind,
+                        has_node_affinity,
+                    }),
+                )
             }
         };
         let record = ClaimedVolume {

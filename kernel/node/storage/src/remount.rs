@@ -26,7 +26,7 @@ impl Store {
         };
         let (flags, has_overlay) = match &record.local {
             Some(LocalMount::Driver { flags, has_overlay }) => (flags, *has_overlay),
-            Some(LocalMount::Path { kind }) => {
+            Some(LocalMount::Path { kind, .. }) => {
                 let source = HostPathVolumeSource {
                     path: record.path.to_string_lossy().into_owned(),
                     type_: kind.clone(),
@@ -94,12 +94,17 @@ mod tests {
         assert!(!store.remount(&dir, "data", "uid", None).unwrap());
         let of_driver = || Some(LocalMount::of_driver(&[MountFlag::Noexec], false));
         assert!(remount(&files, of_driver()).unwrap());
+        assert!(ClaimedVolume::find(&dir, "data").unwrap().ties_to_node());
         assert!(remount(&files, None).unwrap(), "the record of an older agent");
         assert!(!remount(Path::new("/elsewhere"), None).unwrap());
+        assert!(!ClaimedVolume::find(&dir, "data").unwrap().ties_to_node());
 
         let of_node = || {
             let kind = Some("Directory".to_owned());
-            Some(LocalMount::Path { kind })
+            Some(LocalMount::Path {
+                kind,
+                has_node_affinity: true,
+            })
         };
         assert!(remount(&files, of_node()).unwrap());
         fs::remove_dir_all(data.path().join("volumes/pv")).unwrap();

@@ -14,6 +14,10 @@ const MAX_RESULT_BYTES: usize = 16 << 20;
 /// Approximate number of keys in a page of a list.
 const PAGE_KEYS: usize = 1000;
 
+/// How a pod gets a store.
+pub const KEY_VALUE_ADVICE: &str = "name a volume in the annotation wasm.sampan.dev/key-value-volume, a claim to keep the data \
+    or an emptyDir to lose it with the pod, or name Redis in wasm.sampan.dev/key-value-secret";
+
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("no such store")]
@@ -73,7 +77,7 @@ impl Buckets {
         if name.len() > MAX_NAME_BYTES || !name.bytes().all(is_part) {
             return Err(Error::NoSuchStore);
         }
-        let missing = || Error::Other("the pod has no key-value store".to_owned());
+        let missing = || Error::Other(format!("the pod has no key-value store: {KEY_VALUE_ADVICE}"));
         Ok(Bucket {
             backend: self.backend.clone().ok_or_else(missing)?,
             name: name.into(),

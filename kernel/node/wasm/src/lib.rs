@@ -16,6 +16,7 @@ pub use sampan_wasm_host::{
     BoxError, DURATION_BOUNDS, Dormant, ExitStatus, Failed, Filter, FilterBody, FilterLimits, KeyValueSpec, Kind,
     Mount, Pool, Program, Proxies, RequestCounts, RequestOrigin, Route, Spare, Subscription, Timing, Upstream,
     WorkloadError, WorkloadSpec,
+    key_value::KEY_VALUE_ADVICE,
     sqlite::{Migration, SqliteSpec},
     time_commands,
 };

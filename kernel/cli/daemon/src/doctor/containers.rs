@@ -135,9 +135,10 @@ pub fn apparmor(root: bool) -> Finding {
         Support::NoParser => unconfined("enabled, without apparmor_parser", "install the package apparmor"),
         Support::Parser(parser) => match apparmor.check_default(&parser) {
             Ok(()) => Finding::ok(check, format!("enabled: containers get the profile {DEFAULT_PROFILE}")),
-            Err(error) => unconfined(
-                &error.to_string(),
-                "repair the package apparmor; until then, containers that ask for RuntimeDefault do not start",
+            Err(error) => Finding::warn(
+                check,
+                error.to_string(),
+                "repair the package apparmor; until then, only containers of the type Unconfined start",
             ),
         },
     }

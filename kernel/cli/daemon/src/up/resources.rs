@@ -74,7 +74,6 @@ impl ResourceArgs {
             kube_reserved: self.kube_reserved.into_iter().collect(),
             cpu_period: self.cpu_cfs_quota_period,
             swap: self.swap_behavior.unwrap_or_default(),
-            is_swap_chosen: self.swap_behavior.is_some(),
         };
         ensure!(
             config.policies.reserved_memory.len() == count,

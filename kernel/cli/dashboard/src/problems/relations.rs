@@ -138,7 +138,7 @@ impl<'a> Relations<'a> {
             .rootless
             .filter(|_| facts.object.api_version == "networking.k8s.io/v1" && facts.object.kind == "NetworkPolicy")
         {
-            let message = format!("it restricts no pod on the node {node}, which runs without root");
+            let message = format!("the pods that it restricts do not run on the node {node}, which runs without root");
             return Some(Problem::wrong("NotEnforced", &message));
         }
         match &facts.detail {

@@ -17,6 +17,7 @@ pub const OWN: &[(&str, &str)] = &[
     ("sampan.dev/addresses", "Service"),
     ("sampan.dev/holds-pods", "Plugin"),
     ("sampan.dev/ip-address", "Pod"),
+    ("sampan.dev/start-without-servers", "Pod"),
     (well_known::PROXY, "Service"),
     (well_known::RESTART_ON_CHANGE, "Deployment, StatefulSet, DaemonSet"),
     (well_known::SAMPLE_SECONDS, "HorizontalPodAutoscaler"),

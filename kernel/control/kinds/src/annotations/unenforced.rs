@@ -64,8 +64,8 @@ pub fn of_policy(object: &Document, state: &Snapshot) -> Option<String> {
         .filter(|(_, node)| node.metadata.annotations.contains_key(NODE_ANNOTATION));
     let (_, node) = agents.find(|(_, node)| !node.may_mention("spec", "podCIDR"))?;
     Some(format!(
-        "the policy restricts no pod on the node {}, which runs without root: run it as root, or set the annotation \
-         wasm.sampan.dev/allowed-hosts on the pods",
+        "the pods that the policy restricts do not run on the node {}, which runs without root: run it as root, or set \
+         the annotation wasm.sampan.dev/allowed-hosts on the pods instead",
         node.metadata.name
     ))
 }

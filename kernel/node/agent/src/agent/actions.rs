@@ -10,13 +10,13 @@ use crate::{
     node::Node,
     probing::{self, hooks},
     reconcile::{
-        Action, Deletion, Desired, Hook, Index, Millis, PodEvent, ProbeKind, ProbeResult, Report, StopCause,
+        Action, Deletion, Desired, Hook, Image, Index, Millis, PodEvent, ProbeKind, ProbeResult, Report, StopCause,
         pull_policy,
     },
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::Container;
-use sampan_images::{ImageConfig, Prepared, Store};
+use sampan_images::{ImageConfig, Prepared, Reference, Store};
 use sampan_shim::{Event, Phase, Reason, Request};
 use sampan_tasks::supervision::spawn_loop;
 use std::{fs, io, path::Path, sync::Arc, time::Instant};
@@ -36,7 +36,8 @@ pub fn perform(node: &Arc<Node>, entry: &PodEntry, action: Action) {
         Action::EnsureImage { index } => {
             let (reason, message) = ("ErrImagePull", PANICKED.to_owned());
             let failed = Report::ImageFailed { index, reason, message };
-            spawn_or_report(node.clone(), entry, failed, ensure_image(node, desired, index));
+            let last = entry.actual.containers[index].image.clone();
+            spawn_or_report(node.clone(), entry, failed, ensure_image(node, desired, index, last));
         }
         Action::CreateSandbox => spawn(sandbox::create(node, desired)),
         Action::RemoveSandbox => spawn(sandbox::remove(node, desired, link)),
@@ -145,14 +146,16 @@ pub fn loss_of(desired: &Desired, event: &runtime::ShimEvent) -> Option<Report> 
     })
 }
 
-async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index) {
+/// `last` is the image that the container has had before, if any.
+async fn ensure_image(node: Arc<Node>, desired: Desired, index: Index, last: Image) {
     let Some(container) = desired.container(index) else {
         return;
     };
     let image = container.image.clone().unwrap_or_default();
+    let is_restart = !last.id.is_empty() && image.parse().is_ok_and(|name: Reference| name.familiar() == last.name);
     let pulling = || node.report(&desired.uid, Report::Pulling { index });
     let begun = Instant::now();
-    let ensured = pulls::ensure(&node, &desired, &image, pull_policy(container), pulling).await;
+    let ensured = pulls::ensure(&node, &desired, &image, pull_policy(container), is_restart, pulling).await;
     node.counters.operation("pull_image", begun, ensured.is_ok());
     match ensured {
         Ok(ensured) => {

@@ -1,21 +1,22 @@
 //! Adopts the pods of an earlier agent when the agent starts.
 //!
-//! Keeps the invariant N1 of `docs/internals/node.md`.
-use super::{actions, addresses, directory, dormant, pinning, pod_entry::PodEntry, sandbox, shim_process};
+//! Keeps the invariants N1 and N42 of `docs/internals/node.md`.
+use super::{actions, addresses, dormant, pinning, pod_entry::PodEntry, sandbox, shim_process};
 use crate::{
     node::{Node, ipam_pod, record::PodRecord},
-    reconcile::{Desired, RestoredContainer, restore},
+    pod::sources::volumes_of,
+    reconcile::{Desired, Hold, RestoredContainer, must_run_once, restore},
     runtime,
 };
 use sampan_api::key::is_uid;
 use sampan_network::interfaces;
 use sampan_shim::ContainerState;
+use sampan_storage::ClaimedVolume;
 use std::{collections::HashMap, fs, sync::Arc};
 use tracing::Instrument;
 
 /// Returns the pods that have a directory. Invalid and incomplete directories are removed.
 pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
-    move_processes(node).await;
     let mut pods = HashMap::new();
     let entries = fs::read_dir(node.config.pods_dir()).into_iter().flatten().flatten();
     let uids = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -57,23 +58,6 @@ pub async fn adopt(node: &Arc<Node>) -> HashMap<String, PodEntry> {
     pods
 }
 
-/// Moves the processes that pods need out of the cgroup of an earlier agent, if that has not done so.
-async fn move_processes(node: &Arc<Node>) {
-    let node = node.clone();
-    let work = move || {
-        let dirs = directory::pod_dirs(&node.config).into_iter();
-        let shims = dirs.filter_map(|dir| runtime::alive(&dir.join("shim")));
-        let shims: Vec<i32> = shims.map(|shim| shim.pid).collect();
-        if shims.is_empty() {
-            return Ok(());
-        }
-        node.runtime_cgroup.adopt(&shims, sampan_storage::FUSE_VARIABLE)
-    };
-    if let Ok(Err(error)) = sampan_tasks::spawn_blocking(work).await {
-        tracing::warn!(%error, "pods end with the agent's unit, unless KillMode=process");
-    }
-}
-
 async fn adopt_one(node: &Arc<Node>, uid: &str, desired: Desired, manifests: &[String]) -> PodEntry {
     let status = desired.pod.status.clone().unwrap_or_default();
     let shim_dir = node.shim_dir(uid);
@@ -104,7 +88,27 @@ async fn adopt_one(node: &Arc<Node>, uid: &str, desired: Desired, manifests: &[S
         }
     }
     tracing::info!(uid, alive = link.is_some(), "adopted a pod");
-    PodEntry::new(desired, actual, link)
+    if link.is_some() && runtime::is_outdated(&shim_dir) {
+        node.warn(uid, None, "OutdatedShim", runtime::OUTDATED.to_owned());
+    }
+
+    let may_be_replaced = link.is_none() && actual.stop.is_none() && may_be_replaced(node, &desired);
+    if may_be_replaced {
+        tracing::info!("the pod waits for a server, since another node may run its replacement");
+    }
+    PodEntry {
+        needs_server: may_be_replaced || Hold::is_in(&status),
+        ..PodEntry::new(desired, actual, link)
+    }
+}
+
+/// Returns whether a pod must not run twice, and its replacement could run on another node.
+fn may_be_replaced(node: &Node, desired: &Desired) -> bool {
+    let dir = node.volumes_dir(&desired.uid);
+    // The replacement of a pod with an ephemeral volume gets a new one.
+    let mut claims = volumes_of(&desired.pod).filter(|volume| volume.persistent_volume_claim.is_some());
+    must_run_once(&desired.pod)
+        && !claims.any(|volume| ClaimedVolume::find(&dir, &volume.name).is_ok_and(|record| record.ties_to_node()))
 }
 
 pub fn survivors(desired: &Desired, states: &[ContainerState]) -> Vec<RestoredContainer> {

@@ -307,7 +307,7 @@ pub fn shim_limits(limits: &Limits) -> sampan_shim::Limits {
         cpu_period: limits.milli_cpu.map(|_| period),
         cpu_shares: Some(limits::cpu_shares(limits.requested_milli_cpu)),
         memory: limits.memory,
-        swap: (!limits.is_swap_unlimited).then_some(limits.swap),
+        swap: Some(limits.swap),
         ..sampan_shim::Limits::default()
     }
 }

@@ -1,6 +1,6 @@
 //! The node's data directory: creates it, locks it for one agent, and removes remains after all pods have been stopped.
 use super::StartError;
-use crate::{config::AgentConfig, logs::layout};
+use crate::{config::AgentConfig, logs::layout, pod::volumes};
 use sampan_images::{ImageError, Store};
 use sampan_network::interfaces::PodCidr;
 use sampan_storage::FUSE_VARIABLE;
@@ -97,7 +97,8 @@ pub fn pod_dirs(config: &AgentConfig) -> Vec<PathBuf> {
 pub fn clear(config: &AgentConfig) {
     for dir in pod_dirs(config) {
         // It is empty, or about to be emptied by the task that removes the pod.
-        let _ = sampan_mount_table::unmount_below(&dir)
+        let _ = volumes::remove(&dir.join("volumes"))
+            .and_then(|()| sampan_mount_table::unmount_below(&dir))
             .and_then(|()| layout::remove(&dir.join(layout::LINK)))
             .and_then(|()| fs::remove_dir_all(&dir));
     }

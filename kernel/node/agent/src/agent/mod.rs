@@ -14,6 +14,7 @@ mod pod_controller;
 mod pod_entry;
 mod pod_trace;
 mod pod_watch;
+mod policy_watch;
 mod preemption;
 mod pulls;
 mod removal;
@@ -211,7 +212,7 @@ async fn assemble(
     let node = Node {
         is_simulated: false,
         keepers: Keepers::find(config.keepers_dir()).await,
-        images: Images::new(store, &config).with_peers(&config, &plane, &credentials),
+        images: Images::new(store, &config).with_peers(&plane, &credentials),
         token_key: Default::default(),
         devices: devices::of_node(&config, &identity),
         pinning,
@@ -316,6 +317,11 @@ impl Agent {
             spawn_loop(monitor_disk(node.config.data.clone(), node.identity.readiness.clone())),
             spawn_loop(rootless_ingress::serve(node.clone())),
         ]);
+        tasks.extend(
+            node.config
+                .rootless
+                .then(|| spawn_loop(policy_watch::follow(node.clone()))),
+        );
         Agent {
             node,
             serves,

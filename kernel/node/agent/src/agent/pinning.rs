@@ -130,7 +130,7 @@ pub fn before_start(node: &Node, desired: &Desired, container: &str) -> io::Resu
     Ok(Some(pinning.cpuset(&desired.uid, container)))
 }
 
-/// Sets the cpuset again: the shared pool may have changed during the start, and older shims ignore it.
+/// Sets the cpuset again: the shared pool may have changed during the start.
 pub fn after_start(node: &Node, uid: &str) {
     let Some(pinning) = node.pinning.clone() else { return };
     let (keeper, uid) = (node.keepers.of(uid).map(|keeper| keeper.id.clone()), uid.to_owned());

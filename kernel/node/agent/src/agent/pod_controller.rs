@@ -10,7 +10,10 @@ use super::{
 use crate::{
     clock::{self, Offsets},
     node::{Node, event::AgentEvent, record::PodRecord, view::PodView},
-    reconcile::{self, Action, Actual, Deletion, Desired, Millis, PodEvent, Report, Role, Sandbox, State, StopCause},
+    pod::network_policies::{self, Policy},
+    reconcile::{
+        self, Action, Actual, Deletion, Desired, Hold, Millis, PodEvent, Report, Role, Sandbox, State, StopCause,
+    },
     runtime::{self, ShimClient},
 };
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
@@ -42,7 +45,9 @@ pub struct PodController {
     offsets: Offsets,
     /// True once the servers have listed all pods of this node.
     is_synced: bool,
-    /// New pods that wait for that, since the list tells which CPUs are free.
+    /// The NetworkPolicies that this node cannot enforce. `None` until a server has listed them.
+    unenforced: Option<Vec<Policy>>,
+    /// New pods that wait for the list of pods, since the list tells which CPUs are free.
     unadmitted: HashMap<String, Pod>,
     /// Whether the node stops all its pods.
     is_shutting_down: bool,
@@ -54,6 +59,7 @@ impl PodController {
     pub fn new(node: Arc<Node>, inputs: mpsc::UnboundedReceiver<AgentEvent>, pods: HashMap<String, PodEntry>) -> Self {
         PodController {
             offsets: node.clock.offsets(),
+            unenforced: (!node.config.rootless || node.is_simulated).then(Vec::new),
             node,
             inputs,
             pods,
@@ -72,8 +78,7 @@ impl PodController {
 
     /// Runs until all senders of inputs are gone.
     pub async fn run(mut self) {
-        let all: Vec<String> = self.pods.keys().cloned().collect();
-        all.iter().for_each(|uid| self.sync_pod(uid));
+        self.sync_all();
         self.node.stored_objects.remove_unused();
         loop {
             let now = self.node.clock.now();
@@ -108,8 +113,7 @@ impl PodController {
         let offsets = self.node.clock.offsets();
         if std::mem::replace(&mut self.offsets, offsets) != offsets {
             self.pods.values_mut().for_each(|entry| entry.actual.volumes.expedite());
-            let all: Vec<String> = self.pods.keys().cloned().collect();
-            all.iter().for_each(|uid| self.sync_pod(uid));
+            self.sync_all();
         }
     }
 
@@ -128,6 +132,10 @@ impl PodController {
                 let before = std::mem::replace(&mut self.endpoints, endpoints);
                 let changed = before.differences(&self.endpoints);
                 changed.iter().for_each(|uid| self.sync_pod(uid));
+            }
+            AgentEvent::Policies(policies) => {
+                self.unenforced = Some(policies);
+                self.sync_all();
             }
             AgentEvent::SourceChanged(key) => {
                 for uid in self.sources.pods_of(&key) {
@@ -218,7 +226,7 @@ impl PodController {
             None => {
                 // The pod may have run here before, if the node's directory was lost or its pods were stopped with it.
                 let status = desired.pod.status.as_ref().filter(|status| status.start_time.is_some());
-                let entry = if let Some(status) = status {
+                let mut entry = if let Some(status) = status {
                     let granted = allocation::last_granted(&desired, status);
                     let actual = reconcile::restore(&granted, status, Vec::new(), false, now);
                     let mut entry = PodEntry::new(granted, actual, None);
@@ -240,6 +248,7 @@ impl PodController {
                         ..PodEntry::new(desired, actual, None)
                     }
                 };
+                entry.needs_server = self.unenforced.is_none();
                 self.pods.insert(uid.clone(), entry);
             }
         }
@@ -332,7 +341,7 @@ impl PodController {
             if !uids.contains(&uid) {
                 self.gone(&uid);
             } else if let Some(entry) = self.pods.get_mut(&uid)
-                && entry.desired.pod.status != entry.shown
+                && (entry.desired.pod.status != entry.shown || entry.needs_server)
             {
                 // A status that was sent while the control plane was unreachable may be lost.
                 entry.shown = None;
@@ -412,8 +421,30 @@ impl PodController {
         }
     }
 
+    fn sync_all(&mut self) {
+        let all: Vec<String> = self.pods.keys().cloned().collect();
+        all.iter().for_each(|uid| self.sync_pod(uid));
+    }
+
+    /// Decides whether a pod must not run for now.
+    fn update_hold(&mut self, uid: &str) {
+        let Some(entry) = self.pods.get_mut(uid) else { return };
+        let hold = match self
+            .unenforced
+            .as_ref()
+            .filter(|_| self.is_synced || !entry.needs_server)
+        {
+            Some(policies) => network_policies::restricting(policies, &entry.desired.pod)
+                .map(|name| Hold::NetworkPolicy(name.to_owned())),
+            None => entry.needs_server.then_some(Hold::Server),
+        };
+        let event = entry.actual.set_hold(hold);
+        self.perform(uid, Vec::from_iter(event.map(Action::Event)));
+    }
+
     /// Reconciles one pod, and reports its status.
     fn sync_pod(&mut self, uid: &str) {
+        self.update_hold(uid);
         let now = self.node.clock.now();
         let Some(entry) = self.pods.get_mut(uid) else { return };
         let _span = entry.span.clone().entered();
@@ -483,6 +514,9 @@ impl PodController {
     /// Sends the pod's status if it changed.
     fn show(&mut self, uid: &str, now: Millis) {
         let Some(entry) = self.pods.get_mut(uid) else { return };
+        if entry.actual.awaited_replacement(now).is_some() {
+            return;
+        }
         let desired = &entry.desired;
         let mut status = reconcile::status(desired, &mut entry.actual, &self.node.node_address.texts(), now);
         devices::add_health(&self.node, desired, &mut status);

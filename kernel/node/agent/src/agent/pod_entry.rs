@@ -18,6 +18,8 @@ pub struct PodEntry {
     pub shown: Option<PodStatus>,
     /// The pod was adopted and has not been ready since, so Services may avoid it.
     pub may_be_avoided: bool,
+    /// The pod must not run before a server has listed the node's pods, and the policies that the node cannot enforce.
+    pub needs_server: bool,
     /// Entered for all work on the pod, and inherited by its tasks.
     pub(super) span: tracing::Span,
     pub(super) trace: PodTrace,
@@ -38,6 +40,7 @@ impl PodEntry {
             link,
             shown: None,
             may_be_avoided: false,
+            needs_server: false,
             wake_at: None,
             fails_at: None,
             cpu_shares: None,

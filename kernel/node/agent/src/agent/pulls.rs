@@ -6,16 +6,17 @@ use crate::{
     pod::sources::{SourceNames, volumes_of},
     reconcile::Desired,
 };
-use k8s_openapi::api::core::v1::ServiceAccountTokenProjection;
+use k8s_openapi::api::core::v1::{ContainerStatus, ServiceAccountTokenProjection};
 use sampan_api::{ApiError, Key};
 use sampan_images::{Auth, PodAccount, Reference};
 
-/// Ensures that an image is present, and that the pod may use it.
+/// Ensures that an image is present, and that the pod may use it. With `is_restart`, the pod has had an image of this name.
 pub async fn ensure(
     node: &Node,
     desired: &Desired,
     image: &str,
     policy: &str,
+    is_restart: bool,
     pulling: impl FnOnce() + Send,
 ) -> Result<PresentImage, ImagePullError> {
     let PullSecrets {
@@ -26,7 +27,11 @@ pub async fn ensure(
         auths.extend(account_auths(node, desired, &reference).await);
     }
     let has_had_image = has_had(node, desired, image);
-    let rights = |auths| PullRights { auths, has_had_image };
+    let rights = |auths| PullRights {
+        auths,
+        has_had_image,
+        is_restart: is_restart || has_had_image,
+    };
     let ensured = node.images.ensure(image, policy, rights(auths), pulling).await;
     if ensured.is_err()
         && is_unanswered
@@ -40,17 +45,27 @@ pub async fn ensure(
     ensured
 }
 
+/// Returns whether a container of the pod has run, so that the pod has had the images of its volumes.
+pub fn has_run(desired: &Desired) -> bool {
+    statuses(desired).any(|container| container.container_id.is_some())
+}
+
+fn statuses(desired: &Desired) -> impl Iterator<Item = &ContainerStatus> {
+    desired.pod.status.iter().flat_map(|status| {
+        let (init, main) = (&status.init_container_statuses, &status.container_statuses);
+        init.iter().chain(main).flatten()
+    })
+}
+
 /// Returns whether a pod has had the present image of this name. Its status has no ids of volumes, which count once a
 /// container has run.
 fn has_had(node: &Node, desired: &Desired, name: &str) -> bool {
-    let (Some(status), Some(id)) = (&desired.pod.status, node.images.id(name)) else {
+    let Some(id) = node.images.id(name) else {
         return false;
     };
     let mut volumes = volumes_of(&desired.pod).filter_map(|volume| volume.image.as_ref());
     let is_volume = volumes.any(|source| source.reference.as_deref() == Some(name));
-    let (init, main) = (&status.init_container_statuses, &status.container_statuses);
-    let mut containers = init.iter().chain(main).flatten();
-    containers.any(|container| container.image_id == id || (is_volume && container.container_id.is_some()))
+    statuses(desired).any(|container| container.image_id == id) || (is_volume && has_run(desired))
 }
 
 /// Returns a source of credentials for each audience that the image's providers want a token for.

@@ -7,6 +7,7 @@ use super::{
     shim_process::{SHUTDOWN_TIMEOUT, connect, end_shim, leave_unit},
     tokens, user_namespace,
     volumes::ImageLayers,
+    wasm,
 };
 use crate::{
     node::{Node, event::AgentEvent, record::PodRecord},
@@ -252,6 +253,10 @@ fn prepare_dir(node: &Node, desired: &Desired, addresses: interfaces::Addresses)
         ..PodRecord::default()
     };
     record.write_first(&dir)?;
+
+    let memory = volumes::memory::place(&node.config.data, &desired.uid, node.config.rootless);
+    volumes::set_up_confidential(&desired.pod, &node.volumes_dir(&desired.uid), &memory)?;
+    wasm::remove_specs_on_disk(node, desired)?;
     dns::write_files(&desired.pod, addresses, &node.dns, &node.etc_dir(&desired.uid))
 }
 

@@ -7,7 +7,7 @@ use crate::{
     node::{Node, objects::SourceError},
     pod::{ConfigError, ephemeral, security, sources::SourceNames},
     reconcile::{Desired, Index, Report},
-    runtime::{CallError, ShimClient},
+    runtime::{CallError, OUTDATED, ShimClient},
 };
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
@@ -242,9 +242,7 @@ fn failure(name: &str, error: CallError) -> StartFailure {
     match error {
         CallError::Refused(error) if error.kind == ErrorKind::StartFailed => StartFailure::NotStarted(error.message),
         CallError::Refused(error) if error.kind == ErrorKind::Unsupported => {
-            let message =
-                "the pod was started by a Sampan without ephemeral containers or seccomp profiles: replace the pod";
-            StartFailure::NotStarted(message.to_owned())
+            StartFailure::NotStarted(OUTDATED.to_owned())
         }
         error => not_created(format!("container {name}: {error}")).into(),
     }

@@ -1,5 +1,5 @@
 //! Fetches the tokens of ServiceAccounts for a pod's volumes. The file in the volume says itself when it must be replaced.
-//! It is the only copy on the node, unless the volume is in memory and would lose it at a reboot.
+//! It is the only copy on the node, unless `--store-secrets` keeps one on the disk for a start without servers.
 use crate::{
     node::Node,
     pod::{
@@ -14,6 +14,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, ServiceAccountTokenProjection, Volume};
 use sampan_api::{ApiError, Reason, key::is_uid, service_account};
 use sampan_atomic_file::Fsync;
+use sampan_client::is_unanswered;
 use serde_json::Value;
 use std::{
     collections::BTreeMap,
@@ -85,7 +86,7 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
     for volume in volumes_of(&pod) {
         let all = projections(volume).filter_map(|part| part.service_account_token.as_ref());
         for (number, wanted) in all.enumerate() {
-            let copy = copy_of(&dir, volume, number);
+            let copy = copy_of(node, &dir, volume, number).await;
             let kept = volumes::file_in(&dir, &volume.name, &wanted.path).and_then(|path| read(&path, node));
             let kept = kept.or_else(|| read(copy.as_deref()?, node));
             let fetched = match &kept {
@@ -103,7 +104,7 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
                         format!("cannot fetch a token: {error}"),
                     ));
                 }
-                // The account declines the volume, or the servers are too old for tokens.
+                // The account declines the volume.
                 (Err(error), None) if volume.name == IMPLICIT_VOLUME && starts && !may_pass(&error) => {
                     tokens.pod = desired.pod.clone();
                     None
@@ -124,13 +125,22 @@ pub async fn fetch(node: &Node, desired: &Desired, starts: bool) -> Result<Token
     Ok(tokens)
 }
 
-/// Returns the file for the copy of a token, if its volume is in memory. Names of volumes have no dots.
-fn copy_of(dir: &Path, volume: &Volume, number: usize) -> Option<PathBuf> {
+/// Returns the file for the copy of a token, if the node stores Secrets. Otherwise removes it. Names of volumes have no dots.
+async fn copy_of(node: &Node, dir: &Path, volume: &Volume, number: usize) -> Option<PathBuf> {
     let name = &volume.name;
-    (volumes::has_secret(volume) && is_uid(name)).then(|| dir.join(format!("{name}.token-{number}")))
+    let file = is_uid(name).then(|| dir.join(format!("{name}.token-{number}")))?;
+    if node.config.stores_secrets {
+        return Some(file);
+    }
+    if file.exists()
+        && let Err(error) = tokio::fs::remove_file(&file).await
+    {
+        tracing::warn!(file = %file.display(), %error, "cannot remove the copy of a token");
+    }
+    None
 }
 
-/// Only a start without servers needs the copy, so a failure is only logged.
+/// Only a start without servers needs the copy, so it is not synced, and a failure is only logged.
 async fn write_copy(path: PathBuf, token: String) {
     let work = move || {
         if std::fs::read_to_string(&path).is_ok_and(|copy| copy == token) {
@@ -138,7 +148,7 @@ async fn write_copy(path: PathBuf, token: String) {
         }
         let mut file = sampan_atomic_file::create_in(path.parent().unwrap_or(&path), ".token-")?;
         file.write_all(token.as_bytes())?;
-        sampan_atomic_file::commit(file, &path, Fsync::FileAndDirectory).map(drop)
+        sampan_atomic_file::commit(file, &path, Fsync::Nothing).map(drop)
     };
     if let Ok(Err(error)) = sampan_tasks::spawn_blocking(work).await {
         tracing::debug!(%error, "cannot store the copy of a token");
@@ -165,16 +175,12 @@ pub async fn prefetch(node: &Node, desired: &Desired, ips: Vec<String>) -> Optio
     };
     tokens.add_to(&mut sources, node);
     let (facts, dir) = (node.facts(ips), node.volumes_dir(&desired.uid));
-    let work = move || {
-        // The directory may exist already. After any other error the update below fails.
-        let _ = std::fs::create_dir(&dir);
-        volumes::update(&tokens.pod, &facts, &sources, &dir)
-    };
+    let work = move || volumes::update(&tokens.pod, &facts, &sources, &dir);
     sampan_tasks::spawn_blocking(work).await.ok()?.ok()
 }
 
 fn may_pass(error: &ApiError) -> bool {
-    matches!(error.reason, Reason::Unavailable | Reason::Timeout | Reason::NotFound)
+    is_unanswered(error) || error.reason == Reason::NotFound
 }
 
 #[derive(Debug, PartialEq, Eq)]

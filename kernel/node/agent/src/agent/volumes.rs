@@ -36,7 +36,7 @@ pub async fn mount_images(node: &Node, desired: &Desired) -> Result<ImageLayers,
             .pull_policy
             .as_deref()
             .unwrap_or_else(|| default_pull_policy(image));
-        let present = pulls::ensure(node, desired, image, policy, || {}).await;
+        let present = pulls::ensure(node, desired, image, policy, pulls::has_run(desired), || {}).await;
         present.map_err(|error| failed(format!("{}: {}", error.reason, error.message)))?;
         let prepared = node.images.prepare(image, &desired.uid).await;
         let Prepared::Container { lowers, .. } = prepared.map_err(|error| failed(error.to_string()))? else {
@@ -103,14 +103,7 @@ pub async fn measure(node: Arc<Node>, desired: Desired) {
     };
     let measuring = node.clone();
     let measured = spawn_blocking(move || {
-        if !measuring
-            .config
-            .defaults
-            .borrow()
-            .keeps(sampan_api::defaults::Setting::DeletedFiles)
-        {
-            dirs.held = measuring.held_files(&desired.uid);
-        }
+        dirs.held = measuring.held_files(&desired.uid);
         storage::excess(&desired.pod, &dirs)
     });
     let measured = measured.await;

@@ -12,6 +12,7 @@ use crate::{
         spin,
         volumes::{self, VolumePaths},
     },
+    reconcile::Desired,
 };
 use k8s_openapi::api::core::v1::Container;
 use sampan_atomic_file::{Fsync, ignoring};
@@ -24,7 +25,7 @@ use std::{
     fs,
     io::{self, Read},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    os::unix::fs::{DirBuilderExt, chown},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
@@ -76,11 +77,6 @@ impl Runner<'_> {
         } = self.builder;
         pod::wasm::check(&desired.pod, container)?;
         let security = security::settings(&desired.pod, container)?;
-        if security.seccomp_profile.is_some() {
-            let message =
-                "cannot apply a seccomp profile to a Wasm workload: give the container the type RuntimeDefault";
-            return Err(ConfigError::config(message));
-        }
         let (user, home) = self.user(&security)?;
         let file = spec_file(node, &desired.uid, &container.name);
         let failed = |error: io::Error| not_created(format!("{}: {error}", file.display()));
@@ -100,8 +96,8 @@ impl Runner<'_> {
             let message = "the environment, arguments, routes and migrations of a Wasm container are larger than 4 MiB";
             return Err(ConfigError::config(message));
         }
-        // The file has Secrets, and gets the mode 0600.
-        sampan_atomic_file::write(&file, &file.with_extension("new"), &text, Fsync::Nothing).map_err(failed)?;
+        volumes::memory::restore(&node.volumes_dir(&desired.uid)).map_err(failed)?;
+        sampan_atomic_file::write(&file, &file.with_extension("json.new"), &text, Fsync::Nothing).map_err(failed)?;
         let mut capabilities = pod::wasm::capabilities(&security);
         // The runner opens the node's files as root. Then it becomes the container's user, and loses all capabilities.
         capabilities.extend(workload.user.map(|_| "CAP_SETUID".to_owned()));
@@ -294,18 +290,18 @@ impl Runner<'_> {
         }
         workload.sqlite = pod::wasm::sqlite(&settings, self.places, &workload.routes)?;
         workload.allowed_hosts = settings.allowed_hosts;
-        workload.key_value = Some(match &settings.key_value {
-            Some(source) => pod::wasm::key_value(source, self.places, &builder.sources)?,
-            None => {
-                // The store's file has the mode 0600, so only containers of one user can share it.
-                let name = format!("key-value.{}", workload.user.unwrap_or_default());
-                let dir = builder.node.wasm_dir(&builder.desired.uid).join(name);
-                let made = create_within_pod(&dir).and_then(|()| chown(&dir, workload.user, None));
-                made.map_err(|error| not_created(format!("{}: {error}", dir.display())))?;
-                KeyValueSpec::Directory(dir)
-            }
-        });
+        workload.key_value = match (&settings.key_value, self.former_store(workload)) {
+            (None, Some(former)) => Some(former),
+            (source, _) => pod::wasm::key_value(source.as_ref(), self.places, &builder.sources, &workload.routes)?,
+        };
         Ok(())
+    }
+
+    /// Returns the store that version 0.5 has given the pod in its directory. Its data stays for as long as the pod.
+    fn former_store(&self, workload: &WorkloadSpec) -> Option<KeyValueSpec> {
+        let name = format!("key-value.{}", workload.user.unwrap_or_default());
+        let dir = self.builder.node.wasm_dir(&self.builder.desired.uid).join(name);
+        dir.is_dir().then_some(KeyValueSpec::Directory(dir))
     }
 }
 
@@ -330,9 +326,20 @@ fn spin_port(variables: &BTreeMap<String, String>, rootless: bool) -> u16 {
     port.unwrap_or(if rootless { DEFAULT_PORT } else { SPIN_PORT })
 }
 
-/// Returns the path of the runner's configuration, which only Wasm containers have.
+/// Returns the path of the runner's configuration, which only Wasm containers have. It has Secrets, and so is in memory.
 pub fn spec_file(node: &Node, uid: &str, container: &str) -> PathBuf {
-    node.wasm_dir(uid).join(format!("{container}.json"))
+    let dir = volumes::memory::path(&node.volumes_dir(uid)).unwrap_or_else(|| node.wasm_dir(uid));
+    dir.join(format!("{container}.json"))
+}
+
+/// Removes the configurations that a sandbox of version 0.5 has left. Blocks.
+pub fn remove_specs_on_disk(node: &Node, desired: &Desired) -> io::Result<()> {
+    let dir = node.wasm_dir(&desired.uid);
+    let mut files = desired
+        .containers
+        .iter()
+        .map(|spec| dir.join(format!("{}.json", spec.name)));
+    files.try_for_each(|file| ignoring(io::ErrorKind::NotFound, fs::remove_file(file)))
 }
 
 /// Returns the limits of the runner's cgroup.

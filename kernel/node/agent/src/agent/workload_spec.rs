@@ -4,10 +4,12 @@ use super::{
     wasm::{Runner, WasmImage},
 };
 use crate::{
+    apparmor::Support,
+    host,
     pod::{
         ConfigError, env,
-        security::{self, AppArmorRequest},
-        spin, volumes,
+        restrictions::{self, Restriction},
+        security, spin, volumes,
     },
     reconcile::Role,
 };
@@ -25,6 +27,7 @@ impl ContainerSpecBuilder {
         let node = &self.node;
         let is_wasm = self.wasm_kind.is_some();
         crate::pod::runtime_class::check_image(&self.desired.pod, &self.container.name, self.wasm_kind)?;
+        restrictions::check(&self.desired.pod, &self.container, |one| self.enforces(one))?;
         let places = volumes::set_up(&self.desired.pod, &self.facts, &self.sources, &self.volumes_dir()?)?;
         let variables = env::variables(&self.desired.pod, &self.container, &self.facts, &self.sources, &places)?;
         let limits = node.limits(&self.desired, &self.container)?;
@@ -87,25 +90,27 @@ impl ContainerSpecBuilder {
         runner.spec(base)
     }
 
+    /// Returns whether this node enforces a restriction for this container.
+    fn enforces(&self, restriction: Restriction) -> bool {
+        let (is_wasm, apparmor) = (self.wasm_kind.is_some(), || self.node.apparmor.support());
+        match restriction {
+            // The default confinement of Wasm is its sandbox.
+            Restriction::DefaultAppArmorProfile => is_wasm || matches!(apparmor(), Support::Parser(_)),
+            Restriction::OwnAppArmorProfile => !is_wasm && matches!(apparmor(), Support::Parser(_) | Support::NoParser),
+            Restriction::OwnSeccompProfile => !is_wasm,
+            // As in Kubernetes, a label means nothing where SELinux denies nothing.
+            Restriction::SeLinuxLabel => !host::enforces_selinux(),
+            Restriction::Sysctls | Restriction::Bandwidth => !self.node.config.rootless,
+        }
+    }
+
     /// Returns the container's AppArmor profile. The Wasm runner is a program of the node, and has none.
     fn apparmor_profile(&self, is_wasm: bool) -> Result<Option<String>, ConfigError> {
+        if is_wasm {
+            return Ok(None);
+        }
         let request = security::apparmor(&self.desired.pod, &self.container)?;
-        match request {
-            AppArmorRequest::Localhost(name) if is_wasm => {
-                return Err(ConfigError::config(format!(
-                    "cannot apply the AppArmor profile \"{name}\" to a Wasm workload: give the container the type \
-                     RuntimeDefault"
-                )));
-            }
-            _ if is_wasm => return Ok(None),
-            _ => {}
-        }
-        let confinement = self.node.apparmor.confinement(&request)?;
-        if let Some(message) = confinement.warning {
-            let index = self.desired.index_of(&self.container.name);
-            self.node.warn(&self.desired.uid, index, "Degraded", message);
-        }
-        Ok(confinement.profile)
+        self.node.apparmor.profile(&request)
     }
 
     /// Returns the container's place when the shim stops the pod: sidecars follow the others, in reverse order.

@@ -4,7 +4,7 @@
 //! the same node, and only the overlay accepts it.
 use crate::config::AgentConfig;
 use jiff::Timestamp;
-use sampan_api::{ApiError, defaults::CURRENT, failures::Failure, rpc};
+use sampan_api::{ApiError, failures::Failure, rpc};
 use sampan_client::{Backoff, ControlPlane, FailureSource, Failures};
 use sampan_tls::{
     Certificate, Credentials, KeyPair, Request,
@@ -17,7 +17,6 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 const FILE: &str = "overlay.pem";
 
@@ -26,8 +25,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest delay between two requests while the node has no usable certificate.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Delay before a server that is too old for the call is asked again.
-const OLD_SERVER_DELAY: Duration = Duration::from_secs(10);
+/// Delay before a request that would have the same result at once.
+const LONG_DELAY: Duration = Duration::from_secs(10);
 
 /// Time after which failing requests are a failure of the node.
 const FAILURE_TIME: Duration = Duration::from_secs(10);
@@ -40,23 +39,13 @@ pub fn restore_overlay_pair(data: &Path, credentials: &Credentials) {
         Ok(Some(pair)) => Certificate::of_pem(&pair.cert_pem)
             .is_ok_and(|own| own.user == credentials.certificate().user && issuer(&own, credentials).is_some())
             .then_some(pair),
-        Ok(None) => without_file(data, credentials),
-        Err(_) => None,
+        Ok(None) if data.join("network.json").exists() => {
+            tracing::warn!("{FILE} is missing: an overlay that does not run yet waits for a server");
+            None
+        }
+        Ok(None) | Err(_) => None,
     };
     credentials.overlay_pair.send_replace(pair);
-}
-
-fn without_file(data: &Path, credentials: &Credentials) -> Option<KeyPair> {
-    if sampan_network::stored_version(data)? == CURRENT {
-        tracing::warn!("{FILE} is missing: an overlay that does not run yet waits for a server");
-        return None;
-    }
-    // The data plane of the earlier version has had the node's key, and an upgrade must not stop its overlay.
-    tracing::warn!("the data plane keeps the node's key until an upgraded server issues one for the overlay");
-    let own = credentials.pairs().borrow().clone();
-    // The network's next write hides the version.
-    store(data, &own);
-    Some(own)
 }
 
 /// Returns the trusted authority that has issued a certificate.
@@ -103,34 +92,24 @@ pub async fn keep_overlay_certificate(
             lasting(answer.as_ref().err(), &mut failing_since),
         );
         match answer {
-            Ok(Some(pair)) => {
+            Ok(pair) => {
                 replace(&config.data, &credentials, pair).await;
                 current = in_use(&credentials);
                 // With a wrong clock each new certificate is due at once.
                 if current.as_ref().is_some_and(|own| own.is_due(Timestamp::now())) {
-                    let _ = timeout(OLD_SERVER_DELAY, changes.changed()).await;
+                    let _ = timeout(LONG_DELAY, changes.changed()).await;
                 }
                 continue;
             }
-            // Such a server would give any certificate of this node all its rights.
-            Ok(None) => {
-                let own = credentials.pairs().borrow().clone();
-                if credentials.overlay_pair.borrow().as_ref() != Some(&own) {
-                    tracing::warn!("the data plane gets the node's key, since the server is too old to issue another");
-                    replace(&config.data, &credentials, own).await;
-                }
-                let _ = timeout(OLD_SERVER_DELAY, changes.changed()).await;
-                continue;
-            }
-            Err(error) if error.is_revoked() => sleep(OLD_SERVER_DELAY).await,
+            Err(error) if error.is_revoked() => sleep(LONG_DELAY).await,
             Err(error) => tracing::debug!(%error, "cannot get a certificate for the overlay"),
         }
         retry.wait().await;
     }
 }
 
-/// Returns a new key with its certificate; `None` if the server is too old to issue one.
-async fn request(plane: &ControlPlane, credentials: &Credentials) -> Result<Option<KeyPair>, ApiError> {
+/// Returns a new key with its certificate.
+async fn request(plane: &ControlPlane, credentials: &Credentials) -> Result<KeyPair, ApiError> {
     let unusable = |error: sampan_tls::CredentialsError| ApiError::internal(error.to_string());
     plane.reachable_connection().await;
     let asking = Request::new().map_err(unusable)?;
@@ -139,14 +118,11 @@ async fn request(plane: &ControlPlane, credentials: &Credentials) -> Result<Opti
         addresses: Vec::new(),
     };
     let answer = timeout(REQUEST_TIMEOUT, plane.certificates().renew_for_overlay(request)).await;
-    match answer.map_err(|_| ApiError::unavailable("no server has answered in time"))? {
-        Err(status) if status.code() == Code::Unimplemented => Ok(None),
-        answer => {
-            let pair = asking.answered(answer?.into_inner().cert_pem);
-            credentials.check(&pair).map_err(unusable)?;
-            Ok(Some(pair))
-        }
-    }
+    let answer = answer.map_err(|_| ApiError::unavailable("no server has answered in time"))??;
+
+    let pair = asking.answered(answer.into_inner().cert_pem);
+    credentials.check(&pair).map_err(unusable)?;
+    Ok(pair)
 }
 
 /// Returns the failure for the node's status, once the requests have failed for some time.

@@ -1,5 +1,6 @@
 //! Events that the parts of the agent send to its main loop.
 use crate::{
+    pod::network_policies::Policy,
     reconcile::{Actual, Desired, Report, StopCause},
     runtime::{self, ShimClient},
 };
@@ -29,6 +30,8 @@ pub enum AgentEvent {
     },
     /// The uids of the node's pods that EndpointSlices list as ready.
     Endpoints(ReadyUids),
+    /// All NetworkPolicies, on a node that cannot enforce them.
+    Policies(Vec<Policy>),
     /// A ConfigMap or Secret that pods name has changed.
     SourceChanged(Key),
     /// The key of tokens or the authorities have changed.

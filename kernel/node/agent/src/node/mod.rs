@@ -118,7 +118,7 @@ impl Node {
         self.wasm_dir(uid).join(format!("{container}.requests"))
     }
 
-    /// Returns the directory with the settings and the key-value stores of a pod's Wasm containers.
+    /// Returns the directory with the counts of a pod's Wasm servers.
     pub fn wasm_dir(&self, uid: &str) -> PathBuf {
         self.pod_dir(uid).join("wasm")
     }

@@ -12,7 +12,6 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::Container;
 use parking_lot::Mutex;
-use sampan_api::defaults::Setting;
 use sampan_atomic_file::Fsync;
 use sampan_devices::topology::{Allocation, Allocator, Machine, PolicyError, ids};
 use sampan_shim::Cpuset;
@@ -172,9 +171,6 @@ impl Node {
                 .filter(|_| self.allocation(&desired.uid, &container.name).cpus.is_empty()),
             cpu_period: config.cpu_period,
             swap: config.swap_limit(&desired.pod, container, memory, self.identity.swap),
-            is_swap_unlimited: own.memory.is_none()
-                && !config.is_swap_chosen
-                && self.config.defaults.borrow().keeps(Setting::Swap),
             ..own
         })
     }

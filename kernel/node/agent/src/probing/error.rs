@@ -1,5 +1,5 @@
 //! Failures of probes and hooks, with the kubelet's messages.
-use crate::runtime::CallError;
+use crate::runtime::{CallError, OUTDATED};
 use std::{error::Error, io};
 
 #[derive(Debug, thiserror::Error)]
@@ -10,6 +10,8 @@ pub enum ProbeError {
     NoPort(String),
     #[error("the pod's shim {0}")]
     Shim(&'static str),
+    #[error("{}", OUTDATED)]
+    OutdatedShim,
     #[error(transparent)]
     ShimCall(#[from] CallError),
     #[error("dial tcp {0}: {1}")]

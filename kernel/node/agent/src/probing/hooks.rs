@@ -31,9 +31,9 @@ pub async fn run(
     if let Some(action) = &handler.exec {
         let args = action.command.clone().unwrap_or_default();
         let result = run_command(&container.name, args, shim, HOOK_TIMEOUT).await?;
-        return match result.filter(|result| result.exit_code != 0) {
-            None => Ok(()),
-            Some(failed) => Err(HookError::Exited(failed)),
+        return match result.exit_code {
+            0 => Ok(()),
+            _ => Err(HookError::Exited(result)),
         };
     }
     if let Some(action) = &handler.http_get {

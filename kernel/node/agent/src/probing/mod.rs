@@ -64,25 +64,23 @@ async fn exec(action: &ExecAction, container: &Container, shim: Option<&ShimClie
     let args: Vec<String> = command.map(|argument| expand(argument, &variables)).collect();
     let line = args.join(" ");
     match run_command(&container.name, args, shim, limit).await {
-        Ok(None) => ProbeResult::Success,
-        Ok(Some(result)) if result.timed_out => ProbeResult::Failure(format!(
+        Ok(result) if result.timed_out => ProbeResult::Failure(format!(
             "command timed out: \"{line}\" timed out after {}s",
             limit.as_secs()
         )),
-        Ok(Some(result)) if result.exit_code == 0 => ProbeResult::Success,
-        Ok(Some(result)) => ProbeResult::Failure(result.output),
+        Ok(result) if result.exit_code == 0 => ProbeResult::Success,
+        Ok(result) => ProbeResult::Failure(result.output),
         Err(error) => ProbeResult::Unknown(error.to_string()),
     }
 }
 
-/// Runs a command in a container, and returns its result. Returns `None` if the pod runs since a version whose shim
-/// cannot do this. Agents ignored such probes and hooks then, and the pod must not fail because of them now.
+/// Runs a command in a container, and returns its result.
 async fn run_command(
     container: &str,
     args: Vec<String>,
     shim: Option<&ShimClient>,
     limit: Duration,
-) -> Result<Option<ExecResult>, ProbeError> {
+) -> Result<ExecResult, ProbeError> {
     let shim = shim.ok_or(ProbeError::Shim("is not connected"))?;
     let request = Request::ExecSync(ExecSync {
         container: container.to_owned(),
@@ -90,8 +88,8 @@ async fn run_command(
         timeout: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX),
     });
     match timeout(limit + SHIM_TIMEOUT, shim.call(request)).await {
-        Ok(Ok(Reply::ExecSync(result))) => Ok(Some(result)),
-        Ok(Err(CallError::Refused(error))) if error.kind == ErrorKind::Unsupported => Ok(None),
+        Ok(Ok(Reply::ExecSync(result))) => Ok(result),
+        Ok(Err(CallError::Refused(error))) if error.kind == ErrorKind::Unsupported => Err(ProbeError::OutdatedShim),
         Ok(Ok(_)) => Err(ProbeError::Shim("sent an unexpected reply")),
         Ok(Err(error)) => Err(error.into()),
         Err(_) => Err(ProbeError::Shim("does not answer")),

@@ -250,16 +250,16 @@ async fn former_shim(dir: &std::path::Path) -> ShimClient {
 }
 
 #[tokio::test]
-async fn a_pod_from_before_an_upgrade_does_not_fail_by_its_commands() {
+async fn a_command_that_an_outdated_shim_cannot_run_is_no_success() {
     let dir = tempfile::tempdir().unwrap();
     let shim = former_shim(dir.path()).await;
     let (probe, container) = read(json!({"exec": {"command": ["true"]}}));
     let result = super::probe(&probe, &container, "", Some(&shim)).await;
-    assert_eq!(result, ProbeResult::Success);
+    assert_eq!(result, ProbeResult::Unknown(crate::runtime::OUTDATED.to_owned()));
     let hook = serde_json::from_value(json!({"exec": {"command": ["true"]}})).unwrap();
     assert!(matches!(
         super::hooks::run(&hook, &container, "", Some(&shim)).await,
-        Ok(())
+        Err(super::hooks::HookError::Action(super::ProbeError::OutdatedShim))
     ));
 }
 

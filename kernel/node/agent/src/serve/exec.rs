@@ -81,9 +81,7 @@ async fn open(node: &Node, start: &rpc::ExecStart) -> Result<Session, ApiError> 
             ErrorKind::Conflict => ApiError::new(Reason::Conflict, error.message),
             ErrorKind::Invalid | ErrorKind::StartFailed => ApiError::bad_request(error.message),
             ErrorKind::System => ApiError::internal(error.message),
-            ErrorKind::Unsupported => ApiError::bad_request(format!(
-                "pod {pod} was started by a version of Sampan without exec and attach: replace the pod"
-            )),
+            ErrorKind::Unsupported => ApiError::bad_request(crate::runtime::OUTDATED),
         },
     })
 }

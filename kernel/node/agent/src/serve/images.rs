@@ -117,6 +117,7 @@ pub async fn load(
     if length == 0 {
         return Err(ApiError::bad_request("the archive is empty").into());
     }
+    let _load = node.images.loads.begin();
     let images = node
         .images
         .store

@@ -21,7 +21,6 @@ use std::{
 
 pub fn api(node: &Arc<Node>) -> Arc<KubeletApi> {
     KubeletApi::new(kubelet::Node {
-        defaults: node.config.defaults.subscribe(),
         name: node.config.name.clone(),
         data: node.config.data.clone(),
         log_dir: node.config.log_dir.clone(),

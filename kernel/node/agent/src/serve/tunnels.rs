@@ -9,7 +9,6 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::task::JoinSet;
-use tonic::Code;
 
 /// Open tunnels. A server uses one, and a further one while sessions last from before its certificate was renewed.
 const MAX_TUNNELS: usize = 32;
@@ -19,9 +18,6 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// A stream of requests that has lasted this long resets the delay.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
-
-/// Delay before a server that is too old for tunnels is asked again.
-const OLD_SERVER_DELAY: Duration = Duration::from_secs(30);
 
 /// Opens the tunnels that servers request, for as long as the future is polled.
 pub async fn offer_tunnels(node: &Node) {
@@ -45,14 +41,7 @@ pub async fn offer_tunnels(node: &Node) {
 /// Follows the requests at the node's current server, until that ends them.
 async fn follow(node: &Node, open: &mut JoinSet<()>) -> Result<(), ApiError> {
     let response = node.plane.tunnels().follow(rpc::FollowTunnelsRequest {}).await;
-    let mut requests = match response {
-        Ok(response) => response.into_inner(),
-        Err(status) if status.code() == Code::Unimplemented => {
-            tokio::time::sleep(OLD_SERVER_DELAY).await;
-            return Ok(());
-        }
-        Err(status) => return Err(status.into()),
-    };
+    let mut requests = response?.into_inner();
     while let Some(request) = requests.message().await? {
         while open.try_join_next().is_some() {}
         if open.len() < MAX_TUNNELS {

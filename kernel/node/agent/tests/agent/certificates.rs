@@ -20,7 +20,7 @@ impl rpc::certificates_server::Certificates for Issuing {
     }
 
     async fn renew_for_overlay(&self, _: Request<rpc::RenewRequest>) -> Result<Response<rpc::RenewResponse>, Status> {
-        Err(Status::unimplemented("as a server of 0.4"))
+        Err(Status::unimplemented("not of this test"))
     }
 
     async fn rotate_authority(

@@ -1,5 +1,6 @@
 //! A fake control plane that keeps objects in a map, and serves the part of the protocol that agents use, over TLS.
 use crate::certificates::Issuing;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType, IsCa, Issuer, KeyPair, SanType,
 };
@@ -84,6 +85,8 @@ struct State {
     objects: BTreeMap<Key, Object>,
     history: Vec<(u64, rpc::EventType, Key, Object)>,
     node_writes: usize,
+    /// The record of a built image.
+    loaded: Option<rpc::LoadedImage>,
     /// Times at which pods were first seen in a phase.
     phases: BTreeMap<(String, String), Instant>,
 }
@@ -145,6 +148,7 @@ impl FakeControlPlane {
             .add_service(rpc::certificates_server::CertificatesServer::new(Issuing(
                 self.authority.clone(),
             )))
+            .add_service(rpc::image_sources_server::ImageSourcesServer::new(service.clone()))
             .add_service(rpc::nodes_server::NodesServer::new(service));
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -273,6 +277,11 @@ impl FakeControlPlane {
             .phases
             .get(&(pod.to_owned(), phase.to_owned()))
             .copied()
+    }
+
+    /// Records an image as built, on no node that can be reached.
+    pub fn record_image(&self, loaded: rpc::LoadedImage) {
+        self.state.lock().unwrap().loaded = Some(loaded);
     }
 
     /// Returns the number of writes to Nodes, also of those that changed nothing.
@@ -515,8 +524,20 @@ impl rpc::objects_server::Objects for Service {
         Err(Status::unimplemented("not of this test"))
     }
 
-    async fn create(&self, _: Request<rpc::CreateRequest>) -> Result<Response<rpc::WriteResponse>, Status> {
-        Err(Status::unimplemented("not of this test"))
+    /// Only the ServiceAccount `reader` gets tokens.
+    async fn create(&self, request: Request<rpc::CreateRequest>) -> Result<Response<rpc::WriteResponse>, Status> {
+        let key = request.into_inner().key.as_ref().map(Key::from);
+        let key = key.filter(|key| &*key.name == "reader");
+        let key = key.ok_or_else(|| ApiError::bad_request("not of this test"))?;
+
+        let claims = serde_json::json!({"iat": now() / 1000, "exp": now() / 1000 + 3600});
+        let token = format!("e30.{}.{}", URL_SAFE_NO_PAD.encode(claims.to_string()), "A".repeat(86));
+        let answer = serde_json::json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
+            "metadata": {"name": "reader"}, "status": {"token": token}});
+        Ok(Response::new(rpc::WriteResponse {
+            object: Some(rpc::Object::new(&key, &Object::from_value(&answer)?)),
+            ..Default::default()
+        }))
     }
 
     async fn replace(&self, _: Request<rpc::ReplaceRequest>) -> Result<Response<rpc::WriteResponse>, Status> {
@@ -546,6 +567,23 @@ impl rpc::objects_server::Objects for Service {
     }
 
     async fn delete(&self, _: Request<rpc::DeleteRequest>) -> Result<Response<rpc::WriteResponse>, Status> {
+        Err(Status::unimplemented("not of this test"))
+    }
+}
+
+impl rpc::image_sources_server::ImageSources for Service {
+    async fn find(&self, request: Request<rpc::FindImageRequest>) -> Result<Response<rpc::FindImageResponse>, Status> {
+        let loaded = self.state.lock().unwrap().loaded.clone();
+        Ok(Response::new(rpc::FindImageResponse {
+            loaded: loaded.filter(|loaded| loaded.name == request.get_ref().loaded_name),
+            peers: Vec::new(),
+        }))
+    }
+
+    async fn authorize(
+        &self,
+        _: Request<rpc::AuthorizeImageRequest>,
+    ) -> Result<Response<rpc::AuthorizeImageResponse>, Status> {
         Err(Status::unimplemented("not of this test"))
     }
 }

@@ -117,12 +117,23 @@ async fn without_root_wasm_runs_on_the_loopback_and_containers_are_refused() {
         "{variables:?}"
     );
 
-    let file = format!("pods/{}/wasm/main.json", pod["metadata"]["uid"].as_str().unwrap());
+    let file = format!(
+        "pods/{}/volumes/in.memory/main.json",
+        pod["metadata"]["uid"].as_str().unwrap()
+    );
     let mode = std::fs::metadata(bench.config.data.join(file))
         .unwrap()
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
+    assert_eq!(
+        crate::secrets::files_with(&bench.pod_dir(pod["metadata"]["uid"].as_str().unwrap()), "A=1"),
+        [""; 0]
+    );
+    assert!(
+        spec["keyValue"].is_null(),
+        "no store that a rollout would erase: {spec}"
+    );
 
     bench.create_script("native", "Always", SLEEP);
     let refused = bench.plane.until("pods", "native", |pod| {

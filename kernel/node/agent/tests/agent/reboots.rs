@@ -20,6 +20,7 @@ fn lose_power(bench: &TestNode, uid: &str) {
     rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
     test_support::until!(!info.is_alive(), within Duration::from_secs(120), every 5 ms, "the shim does not end");
     sampan_shim::sweep_cgroups(&format!("{}/{uid}", bench.config.cgroup)).unwrap();
+    let _ = rustix::mount::unmount(bench.config.data.join("memory"), rustix::mount::UnmountFlags::DETACH);
     for volume in fs::read_dir(dir.join("volumes")).into_iter().flatten().flatten() {
         let _ = rustix::mount::unmount(volume.path(), rustix::mount::UnmountFlags::DETACH);
     }
@@ -130,11 +131,19 @@ async fn printed(bench: &TestNode, pod: &Value, attempt: u32) -> [String; 3] {
 }
 
 /// Cuts the power of a node, and starts it again without waiting for a server.
-async fn reboot(bench: &mut TestNode, pods: &[&Value]) {
+pub async fn reboot(bench: &mut TestNode, pods: &[&Value]) {
+    cut_power(bench, pods).await;
+    boot(bench).await;
+}
+
+pub async fn cut_power(bench: &mut TestNode, pods: &[&Value]) {
     bench.agent.take().unwrap().shutdown(false).await;
     for pod in pods {
         lose_power(bench, pod["metadata"]["uid"].as_str().unwrap());
     }
+}
+
+pub async fn boot(bench: &mut TestNode) {
     // The image now counts as pulled with a Secret that no pod has.
     let index = bench.config.data.join("images/index.json");
     let mut names: Value = serde_json::from_slice(&fs::read(&index).unwrap()).unwrap();

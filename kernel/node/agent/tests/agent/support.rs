@@ -269,6 +269,7 @@ impl Drop for TestNode {
                 let _ = rustix::mount::unmount(volume.path(), rustix::mount::UnmountFlags::DETACH);
             }
         }
+        let _ = rustix::mount::unmount(self.config.data.join("memory"), rustix::mount::UnmountFlags::DETACH);
         for hierarchy in fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten() {
             let _ = fs::remove_dir(hierarchy.path().join(&self.config.cgroup));
         }
@@ -279,6 +280,11 @@ impl Drop for TestNode {
 /// Returns a container of the busybox image that runs a shell script.
 pub fn container(name: &str, script: &str) -> Value {
     json!({"name": name, "image": "busybox:1", "command": ["/bin/sh", "-c", script]})
+}
+
+/// Returns why the first container of a pod waits.
+pub fn waiting(pod: &Value) -> &Value {
+    &pod["status"]["containerStatuses"][0]["state"]["waiting"]
 }
 
 /// A script that sleeps, and exits immediately on SIGTERM.

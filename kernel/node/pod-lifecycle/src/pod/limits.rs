@@ -24,8 +24,6 @@ pub struct Limits {
     pub memory: Option<u64>,
     /// Swap in bytes.
     pub swap: u64,
-    /// `swap` does not apply.
-    pub is_swap_unlimited: bool,
     /// The period of the CPU limit in microseconds, if the node has set one.
     pub cpu_period: Option<u64>,
     /// Order in which processes are killed when the node is out of memory: -1000 (last) to 1000 (first).

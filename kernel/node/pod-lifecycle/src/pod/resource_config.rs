@@ -29,8 +29,6 @@ pub struct ResourceConfig {
     /// The period of CPU limits in microseconds. `None`: the kernel's.
     pub cpu_period: Option<u64>,
     pub swap: SwapBehavior,
-    /// The operator has chosen `swap`, so the cluster's default does not apply.
-    pub is_swap_chosen: bool,
 }
 
 /// Returns the resource for `memory` or a name of huge pages.

@@ -2,12 +2,15 @@
 mod atomic;
 mod files;
 pub mod image;
+pub mod memory;
 mod mounts;
 
 pub use mounts::{mounts, sub_path};
 
 use super::{
-    ConfigError, DownwardApiContext, Sources, huge_pages,
+    ConfigError, DownwardApiContext, Sources,
+    api_access::IMPLICIT_VOLUME,
+    huge_pages,
     limits::pod_limits,
     sources::{projections, volumes_of},
 };
@@ -30,7 +33,7 @@ pub fn is_from_api(volume: &core::Volume) -> bool {
 
 /// Returns whether a volume has files of ConfigMaps or the downward API, and neither a Secret nor a token.
 pub fn is_plain_config(volume: &core::Volume) -> bool {
-    is_from_api(volume) && !has_secret(volume) && projections(volume).all(|part| part.service_account_token.is_none())
+    is_from_api(volume) && !is_confidential(volume)
 }
 
 /// Returns whether an `emptyDir` is on disk, and not in memory.
@@ -93,7 +96,7 @@ pub fn update(pod: &Pod, facts: &DownwardApiContext, sources: &Sources, dir: &Pa
     let mut updated = Ok(());
     for volume in volumes_of(pod).filter(|volume| is_from_api(volume)) {
         let files = files_of(pod, facts, sources, volume);
-        updated = updated.and(files.and_then(|files| write_files(pod, dir, &volume.name, &files)));
+        updated = updated.and(files.and_then(|files| write_files(pod, dir, volume, &files)));
     }
     updated
 }
@@ -112,7 +115,7 @@ fn cannot_lock(dir: &Path, error: &io::Error) -> ConfigError {
     }
 }
 
-/// Sets up volumes in memory, which must be mounted before the pod's shim has its own mount namespace.
+/// Sets up each `emptyDir` in memory, which must be mounted before the pod's shim has its own mount namespace.
 ///
 /// # Errors
 /// Those of [`set_up`].
@@ -120,32 +123,32 @@ pub fn set_up_memory(pod: &Pod, facts: &DownwardApiContext, dir: &Path) -> Resul
     for volume in volumes_of(pod).filter(|volume| in_memory(volume)) {
         set_up_one(pod, facts, &Sources::default(), dir, volume)?;
     }
-    for volume in volumes_of(pod).filter(|volume| has_secret(volume)) {
-        if let Some(name) = relative(&volume.name) {
-            mount_for_secrets(&dir.join(name)).map_err(|error| ConfigError::mount(&volume.name, error))?;
-        }
-    }
     Ok(())
 }
 
-/// Returns whether a volume has files of a Secret. It is then in memory, if the node has root.
-pub fn has_secret(volume: &core::Volume) -> bool {
-    volume.secret.is_some() || projections(volume).any(|part| part.secret.is_some())
+/// Creates `dir`, and the pod's directory in memory at `place`, before the pod's shim has its own mount namespace. Blocks.
+///
+/// # Errors
+/// If either cannot be created.
+pub fn set_up_confidential(pod: &Pod, dir: &Path, place: &Path) -> io::Result<()> {
+    sampan_atomic_file::ignoring(io::ErrorKind::AlreadyExists, fs::create_dir(dir))?;
+
+    // A sandbox of version 0.5 has left its tokens on the disk.
+    let names = volumes_of(pod).filter(|volume| is_confidential(volume));
+    let names = names.map(|volume| volume.name.as_str()).chain([IMPLICIT_VOLUME]);
+    for former in names.filter_map(relative).map(|name| dir.join(name)) {
+        if former.is_dir() && !former.is_symlink() && !is_mounted(&former) {
+            sampan_mount_table::unmount_below(&former)?;
+            fs::remove_dir_all(&former)?;
+        }
+    }
+    memory::create(dir, place)
 }
 
-/// Mounts a tmpfs, so that no Secret is written to the node's disk.
-fn mount_for_secrets(place: &Path) -> io::Result<()> {
-    if place.exists() {
-        if is_mounted(place) {
-            return Ok(());
-        }
-        // An older agent may have written the files there.
-        fs::remove_dir_all(place)?;
-    }
-    fs::create_dir_all(place)?;
-    let options = memory_options(None, 0o755, None);
-    // Linux knows `noswap` since 6.4.
-    mount_memory(place, format!("{options},noswap")).or_else(|_| mount_memory(place, options))
+/// Returns whether a volume has files of a Secret, or a token.
+fn is_confidential(volume: &core::Volume) -> bool {
+    let mut parts = projections(volume);
+    volume.secret.is_some() || parts.any(|part| part.secret.is_some() || part.service_account_token.is_some())
 }
 
 /// Returns the group of the volumes' files, `fsGroup`.
@@ -189,7 +192,7 @@ fn set_up_one(
     match files_of(pod, facts, sources, volume) {
         // A container can start again after an object was deleted, with its last files.
         Err(_) if atomic::has_files(&place) => {}
-        files => write_files(pod, dir, name, &files?)?,
+        files => write_files(pod, dir, volume, &files?)?,
     }
     Ok(place)
 }
@@ -211,8 +214,13 @@ fn files_of(
     files.ok_or_else(|| ConfigError::mount(name, format!("{}: use {SUPPORTED}", kind(volume))))
 }
 
-fn write_files(pod: &Pod, dir: &Path, name: &str, files: &files::Files) -> Result<(), ConfigError> {
-    atomic::write(&place_of(dir, name)?, files, group(pod)).map_err(|error| ConfigError::mount(name, error))
+fn write_files(pod: &Pod, dir: &Path, volume: &core::Volume, files: &files::Files) -> Result<(), ConfigError> {
+    let (name, place) = (&volume.name, place_of(dir, &volume.name)?);
+    let failed = |error| ConfigError::mount(name, error);
+    if is_confidential(volume) {
+        memory::add_volume(dir, name).map_err(failed)?;
+    }
+    atomic::write(&place, files, group(pod)).map_err(failed)
 }
 
 const SUPPORTED: &str = "emptyDir, hostPath, configMap, secret, downwardAPI, projected, image, csi, nfs or a claim";
@@ -338,6 +346,7 @@ pub fn remove(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         locked => locked?,
     };
+    memory::remove(dir)?;
     sampan_mount_table::unmount_below(dir)?;
     fs::remove_dir_all(dir)
 }

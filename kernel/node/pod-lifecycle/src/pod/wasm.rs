@@ -3,7 +3,7 @@
 use super::{ConfigError, Sources, ephemeral, security::SecuritySettings, volumes::VolumePaths};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use sampan_api::wasm_annotations::{KeyValueSource, SQLITE_VOLUME, WasmSettings};
-use sampan_wasm::{KeyValueSpec, Migration, Route, SqliteSpec};
+use sampan_wasm::{KEY_VALUE_ADVICE, KeyValueSpec, Migration, Route, SqliteSpec};
 use std::path::PathBuf;
 
 /// The capabilities that affect the calls of WASI.
@@ -17,7 +17,7 @@ const CAPABILITIES: [&str; 4] = [
 /// Reads the pod's annotations.
 ///
 /// # Errors
-/// If one is invalid, which a server of an older release does not notice.
+/// If one is invalid.
 pub fn settings(pod: &Pod) -> Result<WasmSettings, ConfigError> {
     let annotations = pod.metadata.annotations.iter().flatten();
     WasmSettings::parse(annotations.map(|(name, text)| (name.as_str(), text.as_str())))
@@ -160,16 +160,22 @@ pub fn sqlite(
 /// Returns the key-value store that an annotation names.
 ///
 /// # Errors
-/// If the volume or the Secret is missing or unfit. The message never has the URL.
+/// If the volume or the Secret is missing or unfit, or a component has a store and the pod names none. The message never has the
+/// URL.
 pub fn key_value(
-    source: &KeyValueSource,
+    source: Option<&KeyValueSource>,
     places: &VolumePaths,
     sources: &Sources,
-) -> Result<KeyValueSpec, ConfigError> {
+    routes: &[Route],
+) -> Result<Option<KeyValueSpec>, ConfigError> {
     let unfit = |what: String| ConfigError::config(format!("the key-value store needs {what}"));
     match source {
-        KeyValueSource::Volume(name) => writable(name, places).map(KeyValueSpec::Directory).map_err(unfit),
-        KeyValueSource::Secret { name, key } => {
+        None => match routes.iter().find(|route| !route.key_value_stores.is_empty()) {
+            Some(Route { id, .. }) => Err(unfit(format!("a place for the component {id:?}: {KEY_VALUE_ADVICE}"))),
+            None => Ok(None),
+        },
+        Some(KeyValueSource::Volume(name)) => Ok(Some(KeyValueSpec::Directory(writable(name, places).map_err(unfit)?))),
+        Some(KeyValueSource::Secret { name, key }) => {
             let value = sources.secret(name, None)?.and_then(|mut data| data.remove(key));
             let value = value.ok_or_else(|| sources.no_key("Secret", name, key))?;
             let text = String::from_utf8_lossy(&value).trim().to_owned();
@@ -179,7 +185,7 @@ pub fn key_value(
                     "a URL such as redis://:PASSWORD@HOST:6379 in the key {key} of the Secret \"{name}\""
                 )));
             }
-            Ok(KeyValueSpec::Redis(text))
+            Ok(Some(KeyValueSpec::Redis(text)))
         }
     }
 }
@@ -205,6 +211,18 @@ mod tests {
         };
         let error = sqlite(&WasmSettings::default(), &VolumePaths::new(), &[route]).unwrap_err();
         assert!(error.message.contains(SQLITE_VOLUME), "{error}");
+    }
+
+    #[test]
+    fn a_pod_has_only_the_store_that_it_names() {
+        let of = |routes: &[Route]| key_value(None, &VolumePaths::new(), &Sources::default(), routes);
+        assert_eq!(of(&[Route::default()]), Ok(None));
+        let route = Route {
+            key_value_stores: vec!["default".to_owned()],
+            ..Route::default()
+        };
+        let error = of(&[route]).unwrap_err();
+        assert!(error.message.contains("key-value-volume"), "{error}");
     }
 
     #[test]
@@ -262,9 +280,14 @@ mod tests {
             .insert("s".into(), serde_json::from_value(secret).unwrap());
         let of = |name: &str, key: &str| {
             let (name, key) = (name.to_owned(), key.to_owned());
-            key_value(&KeyValueSource::Secret { name, key }, &VolumePaths::new(), &sources)
+            key_value(
+                Some(&KeyValueSource::Secret { name, key }),
+                &VolumePaths::new(),
+                &sources,
+                &[],
+            )
         };
-        assert!(matches!(of("s", "url"), Ok(KeyValueSpec::Redis(url)) if url == "redis://cache:6379"));
+        assert!(matches!(of("s", "url"), Ok(Some(KeyValueSpec::Redis(url))) if url == "redis://cache:6379"));
         for (name, key, words) in [
             ("s", "bad", "a URL such as"),
             ("s", "x", "key x"),

@@ -32,6 +32,8 @@ pub struct Actual {
     pub is_infeasible: bool,
     /// The node's limit of the delay before a restart.
     pub max_restart_delay: Option<Millis>,
+    /// Set while the pod must not run.
+    pub hold: Option<Hold>,
     /// Set while the pod is being stopped.
     pub stop: Option<Stop>,
     /// The final result. Phase, reason and message no longer change.
@@ -47,6 +49,15 @@ pub struct Actual {
     pub storage: Periodic,
     /// Converts these times for the status.
     pub wall: WallTime,
+}
+
+/// Why a pod must not run for now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// Only a server can tell whether the pod may still run.
+    Server,
+    /// The NetworkPolicy of this name restricts the pod, and the node cannot enforce it.
+    NetworkPolicy(String),
 }
 
 /// A pod's place among the endpoints of Services.
@@ -156,6 +167,8 @@ pub struct Container {
     pub stopping: Stopping,
     /// It is being stopped, and starts again whatever its exit code.
     pub is_replaced: bool,
+    /// After such a stop, the time until which the pod's status waits for the next run.
+    pub replaced_by: Millis,
     pub resize: Resize,
     pub probes: BTreeMap<ProbeKind, Probing>,
     /// Whether its startup probe has succeeded, or it has none.
@@ -354,6 +367,23 @@ impl Actual {
         self.containers[index].backoff.until(finished_at).min(latest)
     }
 
+    /// Returns the time until which the status waits for a container that is being replaced. A quick replacement then is one status,
+    /// from the old run to the new one.
+    pub fn awaited_replacement(&self, now: Millis) -> Option<Millis> {
+        let is_awaited = |container: &&Container| match &container.state {
+            State::Waiting(waiting) | State::Starting(waiting) => waiting.reason.is_empty(),
+            State::Running { .. } | State::Terminated(_) => false,
+        };
+        let times = self
+            .containers
+            .iter()
+            .filter(is_awaited)
+            .map(|container| container.replaced_by);
+        times
+            .max()
+            .filter(|at| now < *at && self.stop.is_none() && self.hold.is_none())
+    }
+
     /// Returns the time since which a resize is pending.
     pub fn pending_since(&self) -> Option<Millis> {
         self.conditions.get(super::size::PENDING).map(|(_, since)| *since)
@@ -370,6 +400,7 @@ impl Container {
     pub fn end(&mut self, ended: Terminated) {
         self.state = State::Terminated(ended);
         self.kill_at = None;
+        self.replaced_by = 0;
         self.stopping = Stopping::default();
         self.probes.clear();
         self.ready = false;

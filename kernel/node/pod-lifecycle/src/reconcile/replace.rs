@@ -1,14 +1,18 @@
 //! Replaces the containers whose image is changed in the pod's spec, as the kubelet does.
 use super::{Actual, Backoff, Desired, Millis, Pull, ReconcileOutcome, Role, State, stop};
 
-/// Lets the containers start again that were stopped for a new image or size.
-pub(super) fn resume(actual: &mut Actual) {
+/// Longest time for which a pod stays ready between two runs of a container that is replaced.
+const STATUS_DELAY: Millis = 1_000;
+
+/// Lets the containers start again that were stopped for a new image or size, or for a hold.
+pub(super) fn resume(actual: &mut Actual, now: Millis) {
     for container in actual.containers.iter_mut().filter(|_| actual.stop.is_none()) {
         if let State::Terminated(ended) = &container.state
             && std::mem::take(&mut container.is_replaced)
         {
             container.last = Some(ended.clone());
             container.state = State::default();
+            container.replaced_by = now + STATUS_DELAY;
         }
     }
 }

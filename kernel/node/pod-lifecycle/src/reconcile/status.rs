@@ -152,6 +152,13 @@ fn volume_mounts(desired: &Desired, container: &str) -> Option<Vec<core::VolumeM
 }
 
 fn waiting(desired: &Desired, actual: &Actual, spec: &ContainerSpec, waiting: &Waiting) -> core::ContainerStateWaiting {
+    if let Some(hold) = &actual.hold {
+        return core::ContainerStateWaiting {
+            reason: Some(hold.reason().to_owned()),
+            message: Some(hold.message()),
+        };
+    }
+
     let has_init = desired.containers.iter().any(|c| c.role.is_init());
     let (reason, message) = match waiting.reason.as_str() {
         "" if spec.role == Role::Main && has_init && !actual.initialized => ("PodInitializing", actual.trouble.clone()),

@@ -15,10 +15,13 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
         return step;
     }
     stop::notice(desired, actual, now, &mut step);
-    replace::resume(actual);
+    replace::resume(actual, now);
     finish(desired, actual, now);
     let is_restarting = restart_rules::restart_all(desired, actual, now, &mut step);
-    if actual.stop.is_none() && actual.terminal.is_none() && !is_restarting {
+    let is_wanted = actual.stop.is_none() && actual.terminal.is_none() && !is_restarting;
+    if is_wanted && actual.hold.is_some() {
+        hold_back(desired, actual, now, &mut step);
+    } else if is_wanted {
         create_sandbox(actual, now, &mut step);
         replace::follow_images(desired, actual, now, &mut step);
         images(desired, actual, now, &mut step);
@@ -35,7 +38,32 @@ pub fn reconcile(desired: &Desired, actual: &mut Actual, now: Millis) -> Reconci
         periodic::update_volumes(desired, actual, now, &mut step);
     }
     stop::advance(desired, actual, now, &mut step);
+    if let Some(at) = actual.awaited_replacement(now) {
+        step.wake(at);
+    }
     step
+}
+
+/// Stops the containers of a pod that must not run, and lets those wait that will run again.
+fn hold_back(desired: &Desired, actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {
+    for (index, spec) in desired.containers.iter().enumerate() {
+        let container = &mut actual.containers[index];
+        match &container.state {
+            State::Running { .. } => {
+                container.is_replaced = true;
+                let (kill_at, why) = (
+                    now.saturating_add(desired.grace),
+                    format!("Stopping container {}", spec.name),
+                );
+                stop::stop_one(desired, actual, index, kill_at, now, why, step);
+            }
+            State::Terminated(ended) if restarts(spec, ended) == RestartDecision::Run => {
+                container.last = Some(ended.clone());
+                container.state = State::default();
+            }
+            _ => {}
+        }
+    }
 }
 
 fn create_sandbox(actual: &mut Actual, now: Millis, step: &mut ReconcileOutcome) {

@@ -5,9 +5,8 @@
 //!
 //! Keeps the invariant N1 of `docs/internals/node.md`.
 use super::detect::{is_removed, processes};
-use crate::{error::reason, process, sys};
+use crate::{error::reason, sys};
 use std::{
-    collections::BTreeSet,
     fs::{self, File},
     io::{self, Write},
     path::{Path, PathBuf},
@@ -18,9 +17,6 @@ use std::{
 
 /// Name of the cgroup beside those of the pods. No uid has an underscore.
 const NAME: &str = "_runtime";
-
-/// Most searches for processes that were forked while their parents were moved.
-const MAX_SEARCHES: usize = 16;
 
 /// Time in which the kernel releases a cgroup whose last process has ended.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
@@ -106,31 +102,6 @@ impl RuntimeCgroup {
         Ok(())
     }
 
-    /// Moves what an earlier agent has left in its cgroup: these shims with their descendants, and the processes that
-    /// have this environment variable.
-    ///
-    /// # Errors
-    /// As [`RuntimeCgroup::add`].
-    pub fn adopt(&self, shims: &[i32], variable: &str) -> io::Result<()> {
-        for hierarchy in &self.hierarchies {
-            let owners = shims.iter().map(i32::to_string).chain(["self".to_owned()]);
-            let sources: BTreeSet<PathBuf> = owners.filter_map(|owner| self.source(hierarchy, &owner)).collect();
-            let mut moved = BTreeSet::<i32>::new();
-            for _ in 0..MAX_SEARCHES {
-                let members = sources.iter().flat_map(|source| processes(source));
-                let wanted = |pid: &i32| self.descends(*pid, shims) || self.has_variable(*pid, variable);
-                let found: Vec<i32> = members.filter(|pid| !moved.contains(pid) && wanted(pid)).collect();
-                if found.is_empty() {
-                    break;
-                }
-                found.iter().try_for_each(|pid| self.move_into(hierarchy, *pid))?;
-                moved.extend(found);
-            }
-        }
-        // The shims go last: after a crash the next agent searches the cgroups that they are in.
-        shims.iter().try_for_each(|shim| self.add(*shim))
-    }
-
     /// Waits until no process in the cgroup has this environment variable, or for `timeout`.
     pub fn wait_for_end(&self, variable: &str, timeout: Duration) {
         let begun = Instant::now();
@@ -200,13 +171,6 @@ impl RuntimeCgroup {
             let message = format!("cannot use the cgroup {}: {}", dir.display(), reason(&error));
             io::Error::new(error.kind(), message)
         })
-    }
-
-    fn descends(&self, pid: i32, from: &[i32]) -> bool {
-        let parent = |pid: &i32| process::parent(&self.proc, *pid);
-        // The bound ends a cycle, which reused pids could form.
-        let mut ancestors = std::iter::successors(parent(&pid), parent).take(1024);
-        ancestors.any(|ancestor| from.contains(&ancestor))
     }
 
     fn has_variable(&self, pid: i32, name: &str) -> bool {
@@ -279,11 +243,9 @@ mod tests {
             file.write_all(text.as_bytes()).unwrap();
         }
 
-        fn process(&self, pid: &str, parent: i32, cgroup: &str, environment: &str) {
+        fn process(&self, pid: &str, cgroup: &str) {
             let lines = format!("2:memory:/other\n1:name=systemd:{cgroup}\n0::{cgroup}\n");
             self.append(&format!("proc/{pid}/cgroup"), &lines);
-            self.append(&format!("proc/{pid}/stat"), &format!("{pid} (a) b) S {parent} 1"));
-            self.append(&format!("proc/{pid}/environ"), environment);
             for hierarchy in ["systemd", "unified"] {
                 self.append(&format!("{hierarchy}{cgroup}/cgroup.procs"), &format!("{pid}\n"));
             }
@@ -302,8 +264,8 @@ mod tests {
     fn a_shim_leaves_a_unit_but_not_the_root_cgroup() {
         for (root, unit) in [("/", UNIT), ("/docker/1", "/docker/1/sampan.service")] {
             let host = Host::new(root);
-            host.process("10", 1, unit, "");
-            host.process("11", 1, root, "");
+            host.process("10", unit);
+            host.process("11", root);
             for pid in [10, 11, 12] {
                 host.cgroup().add(pid).unwrap();
             }
@@ -312,24 +274,9 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_agent_left_is_moved_and_nothing_else() {
-        let host = Host::new("/");
-        host.process("self", 1, UNIT, "");
-        host.process("10", 1, "/user.slice/session-1.scope", "");
-        host.process("11", 10, "/user.slice/session-1.scope", "");
-        host.process("12", 11, "/user.slice/session-1.scope", "");
-        host.process("13", 1, "/user.slice/session-1.scope", "");
-        host.process("14", 10, "/sampan/uid/web", "");
-        host.process("20", 1, UNIT, "PATH=/bin\0VOLUME=v\0");
-        host.process("21", 1, UNIT, "NO_VOLUME=v\0");
-        host.cgroup().adopt(&[10], "VOLUME").unwrap();
-        assert_eq!(host.moved(), [[20, 11, 12, 10], [20, 11, 12, 10]]);
-    }
-
-    #[test]
     fn a_program_enters_before_it_runs() {
         let host = Host::new("/");
-        host.process("self", 1, UNIT, "");
+        host.process("self", UNIT);
         let mut command = Command::new("cat");
         command.arg(host.0.path().join("unified/sampan/_runtime/cgroup.procs"));
         host.cgroup().add_at_spawn(&mut command).unwrap();

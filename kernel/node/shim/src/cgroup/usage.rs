@@ -1,16 +1,11 @@
 //! Reads the processor time, the memory and the disks that a cgroup uses.
 use super::{Hierarchy, counter_files::CounterFiles, detect::Mounted};
-use crate::process;
-use std::{
-    fs,
-    path::Path,
-    sync::{Arc, LazyLock, OnceLock},
-};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 /// Resources that the processes of a cgroup use. None: this host does not measure it, or the cgroup does not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Processor time since the cgroup was created, in microseconds. A sum over processes can be less than before.
+    /// Processor time since the cgroup was created, in microseconds.
     pub cpu_micros: Option<u64>,
     /// Memory without inactive file caches, in bytes. Kubernetes calls it the working set.
     pub memory: Option<u64>,
@@ -172,15 +167,7 @@ fn cpu_micros(files: &CounterFiles, mount: &Mounted, name: &str) -> Option<u64> 
         return files.fields(&dir.join("cpu.stat"), ["usage_usec"])[0];
     }
     let nanos = files.number(&dir.join("cpuacct.usage"));
-    nanos.map(|nanos| nanos / 1000).or_else(|| of_processes(&dir))
-}
-
-/// Returns the processor time of the processes in a cgroup. Some hosts have the controller `cpuacct` in a hierarchy of
-/// its own, where the containers of an older shim have no cgroup.
-fn of_processes(dir: &Path) -> Option<u64> {
-    let processes = fs::read_to_string(dir.join("cgroup.procs")).ok()?;
-    let pids = processes.lines().filter_map(|pid| pid.parse::<i32>().ok());
-    Some(pids.filter_map(process::cpu_micros).sum())
+    nanos.map(|nanos| nanos / 1000)
 }
 
 /// Returns the fields about memory.
@@ -231,6 +218,7 @@ fn disk(line: &str) -> Option<DiskTraffic> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::{fs, path::Path};
 
     fn mounted(path: &Path, controllers: &[&'static str], v2: bool) -> Mounted {
         Mounted {
@@ -273,8 +261,6 @@ mod tests {
         assert_eq!(of(first(), "pod"), (Some(7000), Some(6000)));
         fs::remove_file(dir.path().join("pod/cpuacct.usage")).unwrap();
         assert_eq!(of(first(), "pod").0, None);
-        write("cgroup.procs", &format!("{}\n0\n", std::process::id()));
-        assert!(of(first(), "pod").0.is_some());
         assert_eq!(of(Vec::new(), "pod"), (None, None));
     }
 

@@ -1,4 +1,4 @@
-//! Records what the name of a loaded image refers to, so that a node which missed the load need not believe another node.
+//! Records what the name of a loaded image refers to, so that the name means the same on a node which missed the load.
 //! Each record is a ConfigMap in `kube-system`.
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rpc::LoadedImage};
 use sampan_auth::authorization::runs_agent;
@@ -74,6 +74,18 @@ pub async fn record(replica: &ReplicaHandle, answers: &[NodeImages]) -> Result<V
         };
     }
     Ok(unrecorded)
+}
+
+/// Removes the records that a load on a single node contradicts, which would make that node undo it. Returns their names.
+pub async fn forget_others(replica: &ReplicaHandle, answers: &[NodeImages]) -> Result<Vec<String>, ApiError> {
+    let (state, mut forgotten) = (replica.snapshot(), Vec::new());
+    for image in answers.iter().flat_map(|(_, images)| images) {
+        if find(&image.name, &state).is_some_and(|(recorded, _)| recorded.digest != image.digest) {
+            forget(replica, &image.name).await?;
+            forgotten.push(image.name.clone());
+        }
+    }
+    Ok(forgotten)
 }
 
 pub async fn forget(replica: &ReplicaHandle, image: &str) -> Result<(), ApiError> {

@@ -9,12 +9,11 @@ use crate::node_clients::{address, is_ready};
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Reason,
-    defaults::{Defaults, Setting},
     rpc::{self, image_sources_client::ImageSourcesClient},
 };
 use sampan_auth::pki::Identity;
 use sampan_replica::{ReplicaHandle, peers::Peers};
-use sampan_state::{Snapshot, features};
+use sampan_state::Snapshot;
 use serde_json::Value;
 use std::sync::Arc;
 use tonic::{Request, Response};
@@ -30,7 +29,7 @@ const MAX_DIGEST: usize = 71;
 pub struct ImageSources {
     replica: ReplicaHandle,
     peers: Arc<Peers>,
-    /// Only the leader's is used, so that all nodes of a rollout learn of each other.
+    /// For pulls only the leader's is used, so that all nodes of a rollout learn of each other.
     tracker: Mutex<Tracker>,
 }
 
@@ -48,7 +47,7 @@ impl ImageSources {
     async fn check(&self, node: &str, image: &str) -> Result<Snapshot, ApiError> {
         let has_pod = |state: &Snapshot| {
             let mut pods = state.pods_on(node).filter_map(|key| state.get(key));
-            pods.any(|pod| names_image(&pod, image))
+            pods.any(|pod| pod.may_mention("spec", image) && names_image(&pod, image))
         };
         let mut state = self.replica.snapshot();
         if !has_pod(&state) {
@@ -59,10 +58,6 @@ impl ImageSources {
                 let message = format!("no pod of node \"{node}\" has the image {image:?}");
                 return Err(ApiError::new(Reason::Forbidden, message));
             }
-        }
-        if Defaults::of_cluster(state.get(&features::key()).as_deref()).keeps(Setting::ImageSharing) {
-            let message = "nodes exchange no images, since the cluster keeps the older default image-sharing";
-            return Err(ApiError::new(Reason::Forbidden, message));
         }
         Ok(state)
     }
@@ -101,7 +96,8 @@ impl rpc::image_sources_server::ImageSources for ImageSources {
         if who.server().is_none() {
             calling_node(&who)?.clone_into(&mut request.node);
             let leader = self.replica.status().leader;
-            if leader != self.peers.own().member {
+            // The start of each pod asks for a record, which must neither load the leader nor wait for its election.
+            if !request.manifest.is_empty() && leader != self.peers.own().member {
                 return ImageSourcesClient::new(self.peers.channel(leader).await?)
                     .find(request)
                     .await;

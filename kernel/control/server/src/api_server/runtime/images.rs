@@ -208,26 +208,27 @@ pub async fn load(
         match answer {
             Ok((node, answer)) => {
                 images.extend(answer.images);
-                // An older agent names no digests.
-                vouched.extend((is_for_all && !answer.loaded.is_empty()).then_some((node, answer.loaded)));
+                vouched.push((node, answer.loaded));
             }
             Err(failure) => failed.push(failure),
         }
     }
-    let unrecorded = match loaded::record(&clients.replica, &vouched).await {
-        Ok(names) if names.is_empty() || vouched.len() == 1 => None,
-        Ok(names) => Some(format!("the nodes have loaded different variants of {}", names[0])),
-        Err(error) => Some(error.message),
+    // Nodes follow the record, so a load fails with it.
+    let unrecorded = if is_for_all {
+        let mut names = loaded::record(&clients.replica, &vouched).await?;
+        names.pop().filter(|_| vouched.len() > 1)
+    } else {
+        loaded::forget_others(&clients.replica, &vouched).await?.pop()
     };
     if !failed.is_empty() {
         return Err(targets.error(&failed).into());
     }
     let (images, loaded) = (images.into_iter().collect(), Vec::new());
     let mut response = targets.respond(rpc::LoadImageResponse { images, loaded });
-    if let Some(reason) = unrecorded {
+    if let Some(name) = unrecorded {
         warn(
             &mut response,
-            &format!("a node that joins later needs a load of its own: {reason}"),
+            &format!("the nodes have different variants of {name}, so a node that was away needs a load of its own"),
         );
     }
     Ok(response)
@@ -265,8 +266,7 @@ pub async fn remove(
     }
     if request.node.is_empty() && failed.is_empty() {
         for image in BTreeSet::from_iter(total.removed.iter().chain([&request.image])) {
-            // Without a node that has the image, a record that stays leads to the registry.
-            let _ = loaded::forget(&clients.replica, image).await;
+            loaded::forget(&clients.replica, image).await?;
         }
     }
     match missing {

@@ -1,5 +1,6 @@
 //! Tests of a pod's life step by step. The test plays the drivers.
 mod endpoints;
+mod holding;
 mod hooks;
 mod lifecycle;
 mod periodic;

@@ -53,3 +53,30 @@ fn an_init_container_runs_to_its_end() {
     assert_eq!(set_image(&mut fixture, "init:2"), []);
     assert_eq!(fixture.exit(0, 0), [Action::Start { index: 1, attempt: 0 }]);
 }
+
+#[test]
+fn the_status_waits_only_for_a_quick_replacement() {
+    let replaced = || {
+        let mut fixture = Fixture::new(simple("Always"));
+        fixture.settle();
+        set_image(&mut fixture, "web:2");
+        fixture.exit(0, 0);
+        fixture
+    };
+    let waits = |fixture: &Fixture| fixture.actual.awaited_replacement(fixture.now).is_some();
+
+    let mut quick = replaced();
+    quick.report(quick.image(0));
+    assert!(waits(&quick));
+    quick.settle_start(0);
+    assert!(!waits(&quick) && quick.condition("Ready"));
+
+    let mut slow = replaced();
+    slow.after(slow.wake_at.unwrap() - slow.now);
+    assert!(!waits(&slow) && !slow.condition("Ready"));
+
+    let mut failed = replaced();
+    let (index, reason, message) = (0, "ErrImagePull", String::new());
+    failed.report(Report::ImageFailed { index, reason, message });
+    assert!(!waits(&failed));
+}
