@@ -68,7 +68,9 @@ fn of_ingress(namespace: &str, ingress: &Object, spec: &Value) -> Vec<(Key, Cont
         Some("auth-map") => Content::Passwords,
         _ => Content::PasswordFile,
     };
+    let login_authority = ingress.metadata.annotations.get("ingress.sampan.dev/login-ca-secret");
     let annotated = [
+        (login_authority.map(|value| value.trim()), Content::Authority),
         (annotation("auth-secret"), passwords),
         (annotation("auth-tls-secret"), Content::Authority),
         (annotation("proxy-ssl-secret"), Content::Authority),

@@ -13,6 +13,7 @@ mod document;
 mod formats;
 pub mod go_types;
 mod names;
+pub mod nginx_settings;
 pub mod owners;
 pub mod schema;
 mod strategy;

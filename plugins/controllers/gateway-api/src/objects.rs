@@ -1,5 +1,5 @@
 //! Reads the snapshot of one call.
-use gateway_model::{Cluster, LISTENER_SETS, items, parents};
+use gateway_model::{Cluster, LISTENER_SETS, annotations, backends, items, parents, text};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Query, Snapshot},
@@ -68,9 +68,14 @@ impl Cluster for Objects<'_> {
             .collect()
     }
 
-    fn has_port(&self, service: &Key, port: u16, is_udp: bool) -> bool {
-        self.get(service)
-            .is_some_and(|service| port_of(&service, port, is_udp).is_some())
+    fn service_port(&self, service: &Key, port: u16, is_udp: bool) -> Option<backends::Port> {
+        let service = self.get(service)?;
+        let port = port_of(&service, port, is_udp)?;
+        Some(backends::Port {
+            name: text(&port["name"]).to_owned(),
+            app_protocol: text(&port["appProtocol"]).to_owned(),
+            restriction: annotations::restriction_of_backend(network_annotations::of(&service.json)),
+        })
     }
 
     fn certificate_problem(&self, key: &Key) -> Option<String> {

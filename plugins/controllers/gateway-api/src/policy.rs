@@ -5,8 +5,8 @@ use crate::{
     route, triggers,
 };
 use gateway_model::{
-    CONTROLLER, Cluster, GROUP, HTTP_ROUTES, Problem, TCP_ROUTES, TLS_POLICIES, UDP_ROUTES, backends, items,
-    parents::Parent, tls,
+    CONTROLLER, Cluster, GROUP, GRPC_ROUTES, HTTP_ROUTES, Problem, TCP_ROUTES, TLS_POLICIES, UDP_ROUTES, backends,
+    items, parents::Parent, tls,
 };
 use sampan_sdk::{
     Value,
@@ -39,6 +39,7 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
     if policy.is_none() || !plan.writes.is_empty() {
         triggers::all(plan, TLS_POLICIES);
         triggers::all(plan, HTTP_ROUTES);
+        triggers::all(plan, GRPC_ROUTES);
     }
 }
 

@@ -1,16 +1,14 @@
 //! Writes the status of a route, and counts the routes of listeners.
 use crate::{
     conditions::{Conditions, own_entries, replace_entries},
-    objects::{Objects, port_of},
+    objects::Objects,
     triggers::{self, COUNT},
     warnings,
 };
 use gateway_model::{
-    CONTROLLER, Cluster, GATEWAYS, HTTP_ROUTES, LISTENER_SETS, Problem, TLS_POLICIES,
-    backends::{self, Backend, Traffic},
-    items,
+    CONTROLLER, Cluster, GATEWAYS, LISTENER_SETS, TLS_POLICIES, items,
     parents::{self, Parent},
-    routes, text, tls,
+    routes, text,
 };
 use sampan_sdk::{
     Value,
@@ -29,13 +27,12 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         return triggers::all(plan, &format!("{LISTENER_SETS}{COUNT}"));
     };
     warnings::warn_later(plan, &route, objects);
-    let (mut entries, unencrypted) = (Vec::new(), unencrypted_backend(&route, objects));
+    let mut entries = Vec::new();
     for resolved in routes::resolve(&route, objects) {
         let before = own_entries(&route, "parents").find(|entry| entry["parentRef"] == *resolved.reference);
         let mut conditions = Conditions::new(&route, before.unwrap_or(&Value::Null), objects);
         conditions.unless("Accepted", resolved.refusal.as_ref());
-        let of_protocol = unencrypted.as_ref().filter(|_| resolved.refusal.is_none());
-        conditions.unless("ResolvedRefs", resolved.unresolved.as_ref().or(of_protocol));
+        conditions.unless("ResolvedRefs", resolved.unresolved.as_ref());
         conditions.only_with("PartiallyInvalid", resolved.partially_invalid.as_ref());
         entries
             .push(json!({"parentRef": resolved.reference, "controllerName": CONTROLLER, "conditions": conditions.all}));
@@ -45,25 +42,6 @@ pub fn reconcile(plan: &mut Plan, key: &Key, objects: &Objects<'_>) {
         triggers::count(plan, &parent, objects);
     }
     replace_entries(plan, &route, "parents", entries, MAX_PARENTS);
-}
-
-/// Returns a problem if a backend of an HTTPRoute expects WebSockets over TLS, and no policy gives it TLS. Its requests are
-/// still sent, since a port may have the wrong `appProtocol`.
-fn unencrypted_backend(route: &Object, objects: &Objects<'_>) -> Option<Problem> {
-    let mut references = backends::references(route).filter(|_| route.key.resource == HTTP_ROUTES);
-    references.find_map(|reference| {
-        let Backend { service, port, .. } = Backend::named(route, &reference, Traffic::Http);
-        let object = objects.get(&service)?;
-        let entry = port_of(&object, port, false).filter(|entry| entry["appProtocol"] == "kubernetes.io/wss")?;
-        let has_policy = |section: &str| tls::policy_for(&service, section, objects).is_some();
-        (!has_policy(text(&entry["name"])) && !has_policy("")).then(|| {
-            let message = format!(
-                "port {port} of Service {} has the appProtocol kubernetes.io/wss, but gets no TLS: add a BackendTLSPolicy",
-                service.name
-            );
-            Problem::new("UnsupportedProtocol", &message)
-        })
-    })
 }
 
 /// Returns the parents that have accepted a route, each with its reference.

@@ -308,6 +308,20 @@ fn a_backend_for_websockets_over_tls_needs_a_policy() {
 }
 
 #[test]
+fn a_restriction_for_ingresses_is_reported_where_it_stands() {
+    for (object, expected) in [
+        ("HTTPRoute a/r", "!Accepted:UnsupportedValue"),
+        ("Service a/web", "!ResolvedRefs:UnsupportedValue"),
+    ] {
+        let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
+        cluster.spec("HTTPRoute a/r", route());
+        let annotations = json!({"nginx.ingress.kubernetes.io/auth-url": "http://login"});
+        cluster.patch(object, json!({"metadata": {"annotations": annotations}}));
+        assert_eq!(cluster.problems("HTTPRoute a/r", "/parents/0"), expected);
+    }
+}
+
+#[test]
 fn rules_that_cannot_be_served_are_reported() {
     let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
     let filter =
@@ -492,11 +506,6 @@ fn ignored_annotations_and_misspelt_parents_get_a_warning() {
         (EDGE, ranges("10.0.0.1/32, fd00::/64, fd00::1/128"), ""),
         (EDGE, annotated("metallb.io/loadBalancerIPs"), "AnnotationIgnored"),
         (EDGE, annotated("cert-manager.io/cluster-issuer"), ""),
-        (
-            web,
-            annotated("nginx.ingress.kubernetes.io/auth-url"),
-            "AnnotationIgnored",
-        ),
         (web, parent(GROUP, "gateway"), "ParentMissing"),
         (web, parent("gateway.k8s.io", "Gateway"), "ParentMissing"),
         (web, parent("", "Service"), ""),

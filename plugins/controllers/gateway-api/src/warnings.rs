@@ -5,7 +5,7 @@ use gateway_model::{
     parents::{self, Parent},
     text,
 };
-use network_annotations::{Meaning, ingress, service};
+use network_annotations::service;
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan},
@@ -54,18 +54,13 @@ fn missing_parent(object: &Object, reference: &Value, objects: &Objects<'_>) -> 
 }
 
 fn ignored_annotation(object: &Object, objects: &Objects<'_>) -> Option<Warning> {
-    let message = network_annotations::of(&object.json).find_map(|(key, value)| {
-        let is_for_service = service::is_honoured(key) || service::meaning(key, value) == Meaning::Restriction;
-        let remedy = match ingress::meaning(key, value) {
-            _ if is_for_service && annotations::for_service(object)[key] == value => return None,
-            _ if is_for_service => annotations::MOVE_TO_INFRASTRUCTURE,
-            Meaning::Restriction => {
-                "access is not restricted. Use an Ingress, or an ExtensionRef in the filters of each rule"
-            }
-            _ => return None,
-        };
-        Some(format!("{key} has no effect in metadata.annotations: {remedy}"))
-    })?;
+    let is_misplaced =
+        |(key, value): &(&str, &str)| service::is_honoured(key) && annotations::for_service(object)[*key] != *value;
+    let (key, _) = network_annotations::of(&object.json).find(is_misplaced)?;
+    let message = format!(
+        "{key} has no effect in metadata.annotations: {}",
+        annotations::MOVE_TO_INFRASTRUCTURE
+    );
     let mut candidates = parents::of_route(object).chain([object.key.clone()]);
     let is_served = candidates.any(|key| Parent::get(&key, objects).is_some());
     is_served.then_some(("AnnotationIgnored", message))

@@ -3,17 +3,33 @@ use crate::{Problem, text};
 use network_annotations::{
     Meaning,
     ingress::{self, FILTER},
-    service::{MAX_SOURCE_RANGES, SOURCE_RANGES},
+    nginx::REQUEST_BUFFERING,
+    service::{self, MAX_SOURCE_RANGES, SOURCE_RANGES},
 };
 use sampan_sdk::{Value, controller::Object, pod_model::cidr};
 
-/// The annotations that refuse an object if its metadata has them, each with the remedy.
-pub const REFUSED: [(&str, &str); 2] = [
-    (FILTER, "replace it with an ExtensionRef in the filters of each rule"),
-    (SOURCE_RANGES, MOVE_TO_INFRASTRUCTURE),
-];
-
 pub const MOVE_TO_INFRASTRUCTURE: &str = "move it to spec.infrastructure.annotations of the Gateway";
+
+/// Returns whether an annotation may restrict access to an Ingress, known to Sampan or not.
+fn restricts_ingress(key: &str, value: &str) -> bool {
+    (key == FILTER && !value.is_empty()) || ingress::meaning(key, value) == Meaning::Restriction
+}
+
+/// Returns whether an annotation may restrict access to a load balancer.
+fn restricts_service(key: &str, value: &str) -> bool {
+    (key == SOURCE_RANGES && !value.is_empty()) || service::meaning(key, value) == Meaning::Restriction
+}
+
+/// Returns whether an annotation in the metadata of an object changes how that is served.
+pub fn has_effect(key: &str, value: &str) -> bool {
+    key == REQUEST_BUFFERING || restricts_ingress(key, value) || restricts_service(key, value)
+}
+
+/// Returns the key of a restriction among the annotations of a backend's Service.
+pub fn restriction_of_backend<'a>(mut annotations: impl Iterator<Item = (&'a str, &'a str)>) -> Option<String> {
+    let (key, _) = annotations.find(|(key, value)| ingress::meaning(key, value) == Meaning::Restriction)?;
+    Some(key.to_owned())
+}
 
 /// Returns the annotations that a Gateway gives its Service.
 pub fn for_service(object: &Object) -> &Value {
@@ -24,12 +40,16 @@ pub fn for_service(object: &Object) -> &Value {
 pub(crate) fn check(object: &Object) -> Result<(), Problem> {
     let refuse = |message: String| Err(Problem::new("UnsupportedValue", &message));
     let ranges = text(&for_service(object)[SOURCE_RANGES]);
-    for (key, remedy) in REFUSED {
-        let value = object.annotation(key).unwrap_or_default();
-        // A chart may write the ranges to both places.
-        if !value.is_empty() && (key, value) != (SOURCE_RANGES, ranges) {
-            return refuse(format!("{key} is not enforced in metadata.annotations: {remedy}"));
-        }
+    for (key, value) in network_annotations::of(&object.json) {
+        let remedy = if restricts_ingress(key, value) {
+            "use an Ingress, replace it with an ExtensionRef in the filters of each rule, or remove it to admit everyone"
+        } else if restricts_service(key, value) && for_service(object)[key] != value {
+            // A chart may write it to both places.
+            MOVE_TO_INFRASTRUCTURE
+        } else {
+            continue;
+        };
+        return refuse(format!("{key} is not enforced in metadata.annotations: {remedy}"));
     }
     for (key, value) in for_service(object).as_object().into_iter().flatten() {
         if key == FILTER || ingress::meaning(key, text(value)) == Meaning::Restriction {

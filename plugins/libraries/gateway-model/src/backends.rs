@@ -7,6 +7,7 @@ use sampan_sdk::{
     controller::{Key, Object},
     ingress_02::BackendTls,
 };
+use std::rc::Rc;
 
 /// The traffic that a route sends to a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +41,14 @@ pub struct Backend {
     pub traffic: Traffic,
 }
 
+/// The facts about a port of a Service that decide whether a route may use it.
+pub struct Port {
+    pub name: String,
+    pub app_protocol: String,
+    /// The [key](crate::annotations::restriction_of_backend) of a restriction on its Service.
+    pub restriction: Option<String>,
+}
+
 /// Returns the references of a route to backends and mirrors. The rule of an unreadable one is refused.
 pub fn references(route: &Object) -> impl Iterator<Item = ObjectRef<'_>> {
     let all = items(&route.spec()["rules"]).iter().flat_map(|rule| {
@@ -66,7 +75,7 @@ impl Backend {
     }
 
     /// # Errors
-    /// If the route may not use the Service, or the port does not exist.
+    /// If the route may not use the Service, the port does not exist, or it asks for a protection that the proxy would not give.
     pub fn resolve(
         route: &Object,
         reference: &ObjectRef<'_>,
@@ -75,12 +84,40 @@ impl Backend {
     ) -> Result<Self, Problem> {
         let service = references::follow(route, reference, "Service", "InvalidKind", cluster)?;
         let (port, is_udp) = (reference.port.unwrap_or_default(), traffic == Traffic::Udp);
-        if cluster.has_port(&service, port, is_udp) {
-            return Ok(Backend { service, port, traffic });
+        let Some(facts) = cluster.service_port(&service, port, is_udp) else {
+            let (Key { namespace, name, .. }, protocol) = (service, if is_udp { "UDP" } else { "TCP" });
+            let message = format!("Service {namespace}/{name} does not exist, or has no port {port}/{protocol}");
+            return Err(Problem::new("BackendNotFound", &message));
+        };
+        let backend = Backend { service, port, traffic };
+        backend.check_protections(&facts, cluster)?;
+        Ok(backend)
+    }
+
+    fn check_protections(&self, facts: &Port, cluster: &dyn Cluster) -> Result<(), Problem> {
+        let (name, port) = (&self.service.name, self.port);
+        if let Some(key) = &facts.restriction {
+            let message = format!(
+                "Service {name} has the annotation {key}, which may restrict access and is not enforced: replace it with \
+                 an ExtensionRef in the filters of the rule, or remove it to admit everyone"
+            );
+            return Err(Problem::new("UnsupportedValue", &message));
         }
-        let (Key { namespace, name, .. }, protocol) = (service, if is_udp { "UDP" } else { "TCP" });
-        let message = format!("Service {namespace}/{name} does not exist, or has no port {port}/{protocol}");
-        Err(Problem::new("BackendNotFound", &message))
+
+        let is_http = matches!(self.traffic, Traffic::Http | Traffic::Grpc);
+        if is_http && facts.app_protocol == "kubernetes.io/wss" && self.policy(&facts.name, cluster).is_none() {
+            let message = format!(
+                "port {port} of Service {name} has the appProtocol kubernetes.io/wss, and needs TLS: add a BackendTLSPolicy"
+            );
+            return Err(Problem::new("UnsupportedProtocol", &message));
+        }
+        Ok(())
+    }
+
+    /// Returns its BackendTLSPolicy. One for the port goes before one for the whole Service.
+    fn policy(&self, port_name: &str, cluster: &dyn Cluster) -> Option<Rc<Object>> {
+        let mut sections = [port_name, ""].into_iter();
+        sections.find_map(|section| tls::policy_for(&self.service, section, cluster))
     }
 
     /// Returns the name of its pool. Gateways share a pool unless they have a client certificate.
@@ -93,13 +130,12 @@ impl Backend {
         }
     }
 
-    /// Returns how a Gateway encrypts its connections. A policy for the port goes before one for the whole Service.
+    /// Returns how a Gateway encrypts its connections.
     ///
     /// # Errors
     /// If the policy or the Gateway's certificate is invalid.
     pub fn tls(&self, port_name: &str, gateway: &Object, cluster: &dyn Cluster) -> Result<Option<BackendTls>, Problem> {
-        let mut sections = [port_name, ""].into_iter();
-        let policy = sections.find_map(|section| tls::policy_for(&self.service, section, cluster));
+        let policy = self.policy(port_name, cluster);
         let Some(policy) = policy.filter(|_| !matches!(self.traffic, Traffic::Tcp | Traffic::Udp)) else {
             return Ok(None);
         };

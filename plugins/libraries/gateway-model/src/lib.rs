@@ -57,7 +57,8 @@ pub trait Cluster {
     /// Returns the ListenerSets whose `parentRef` names a Gateway.
     fn listener_sets(&self, gateway: &Key) -> Vec<Rc<Object>>;
 
-    fn has_port(&self, service: &Key, port: u16, is_udp: bool) -> bool;
+    /// None: the Service does not exist, or has no such port.
+    fn service_port(&self, service: &Key, port: u16, is_udp: bool) -> Option<backends::Port>;
 
     /// Returns why the certificate of a Secret or a ConfigMap is unusable. A node's plugin sees neither, and its proxy admits
     /// nobody without them.

@@ -11,10 +11,11 @@ use crate::{
     parents::{self, Attachment, Parent},
     read, text,
 };
+use network_annotations::nginx;
 use sampan_sdk::{
     Value,
     controller::Object,
-    ingress_02::{Action, Forward, HostName, Mirror, Path, Route, RouteKey, Target},
+    ingress_02::{Action, Forward, HeaderChange, HostName, Mirror, Path, Route, RouteKey, Target},
 };
 
 /// Limit of the entries of a route, so that no single one exhausts the plugins of all nodes.
@@ -83,6 +84,11 @@ fn restricts_access(route: &Object, rule: &Value) -> bool {
     let mut filters = owners.flat_map(|owner| items(&owner["filters"]));
     filters.any(|filter| matches!(text(&filter["type"]), "ExtensionRef" | "ExternalAuth"))
         || annotations::check(route).is_err()
+}
+
+fn buffering(route: &Object) -> Option<HeaderChange> {
+    let name = nginx::buffering_header(route.annotation(nginx::REQUEST_BUFFERING)?)?;
+    Some(HeaderChange::Remove(name.to_owned()))
 }
 
 fn bytes_per_host(route: &Object) -> usize {
@@ -197,7 +203,7 @@ impl<'a> Rules<'a> {
             targets: targets.collect::<Result<_, _>>()?,
             host: own.host,
             path: own.path,
-            request_headers: own.request_headers,
+            request_headers: own.request_headers.into_iter().chain(buffering(self.route)).collect(),
             mirrors: own.mirrors.iter().filter_map(|one| self.mirror(one)).collect(),
             timeouts: filters::timeouts(&rule["timeouts"])?,
             retry: rule.get("retry").map(filters::retry).transpose()?,

@@ -1,5 +1,9 @@
 //! Converts the restrictions and limits of an Ingress to those of routes.
-use crate::{parsed::Parsed, pools};
+use crate::{
+    parsed::{Parsed, wildcard_of},
+    pools,
+    served::Served,
+};
 use network_annotations::{
     Meaning,
     ingress::{covers_hosts, meaning},
@@ -8,7 +12,7 @@ use network_annotations::{
 use sampan_sdk::{
     ingress_02::{
         Access, Address, Authority, BackendTls, BasicAuth, ClientCertificate, ExternalAuth, Header, HostName, Limits,
-        Pool, Range, Rate, View,
+        Pool, Range, Rate, ServerValidation, View,
     },
     network::Service,
 };
@@ -88,10 +92,17 @@ pub fn ranges(ingress: &Parsed) -> Access {
     }
 }
 
+/// Returns whether a host has TLS for an Ingress: by its own `spec.tls`, or because that of another names the host.
+fn has_tls(ingress: &Parsed, host: &HostName, served: &Served) -> bool {
+    let covering = [Some(host.clone()), wildcard_of(host), Some(HostName::Any)];
+    covering.iter().flatten().any(|one| ingress.tls_hosts.contains(one))
+        || (*host != HostName::Any && served.by_certificate.of(host).next().is_some())
+}
+
 /// Returns the checks for one host, and the pool of the authentication server. `affecting` are Ingresses of that host.
-pub fn of(ingress: &Parsed, host: &HostName, affecting: &[&Parsed]) -> (Access, Option<Pool>) {
+pub fn of(ingress: &Parsed, host: &HostName, affecting: &[&Parsed], served: &Served) -> (Access, Option<Pool>) {
     let own = &ingress.settings.access;
-    let (external, pool) = own.external.as_ref().map(|auth| external(auth, host)).unzip();
+    let (external, pool) = own.external.as_ref().map(|auth| external(ingress, auth, host)).unzip();
     let others = affecting
         .iter()
         .copied()
@@ -99,6 +110,7 @@ pub fn of(ingress: &Parsed, host: &HostName, affecting: &[&Parsed]) -> (Access, 
     let client_certificate = [ingress].into_iter().chain(others).find_map(client_certificate);
     let access = Access {
         https_only: ingress.https_only
+            || (!ingress.settings.options.allows_http && has_tls(ingress, host, served))
             || own.passthrough
             || client_certificate.as_ref().is_some_and(|one| one.required),
         client_certificate,
@@ -126,7 +138,7 @@ fn client_certificate(ingress: &Parsed) -> Option<ClientCertificate> {
     })
 }
 
-fn external(auth: &nginx::ExternalAuth, host: &HostName) -> (ExternalAuth, Pool) {
+fn external(ingress: &Parsed, auth: &nginx::ExternalAuth, host: &HostName) -> (ExternalAuth, Pool) {
     let url = &auth.url;
     let server = match (&url.host, host) {
         (Some(name), _) | (None, HostName::Exact(name)) => name,
@@ -135,10 +147,17 @@ fn external(auth: &nginx::ExternalAuth, host: &HostName) -> (ExternalAuth, Pool)
     };
     let (scheme, usual) = if url.is_https { ("https", 443) } else { ("http", 80) };
     let port = url.port.unwrap_or(usual);
-    let mut pool = pools::external(&format!("{scheme}://{server}:{port}"), server, port);
+    let secret = auth.ca_secret.as_deref().map(|name| ingress.secret(name));
+    // Ingresses share the pool of a server only if they trust the same authorities.
+    let trusted = secret.iter().map(|one| format!("+ca={}/{}", one.namespace, one.name));
+    let name = format!("{scheme}://{server}:{port}{}", String::from_iter(trusted));
+    let mut pool = pools::external(&name, server, port);
     pool.tls = url.is_https.then(|| BackendTls {
         server_name: pool.dns.as_ref().map(|dns| dns.name.clone()),
-        validation: None,
+        validation: Some(ServerValidation {
+            authorities: vec![secret.map_or(Authority::System, Authority::Secret)],
+            names: Vec::new(),
+        }),
         client_certificate: None,
     });
     let redirect = (

@@ -9,6 +9,10 @@ use sampan_sdk::ingress_02::{
 pub fn apply(route: &mut Route, ingress: &Parsed, rule: &Rule) {
     let settings = &ingress.settings;
     route.cors = settings.cors.as_ref().map(cors);
+    let strict = settings.options.strict_transport_security.iter();
+    route
+        .response_headers
+        .extend(strict.map(|value| set("strict-transport-security", value)));
     route.action = match (&settings.redirect, &settings.rewrite) {
         (Some(nginx::Redirect::Fixed(status, location)), _) => return redirect_to(route, *status, location),
         (Some(nginx::Redirect::Origin(status, url)), _) => redirect(*status, url, None),
@@ -19,7 +23,7 @@ pub fn apply(route: &mut Route, ingress: &Parsed, rule: &Rule) {
 
 pub fn redirect_to(route: &mut Route, status: u16, location: &str) {
     route.action = Action::respond(status, "");
-    route.response_headers = vec![set("location", location)];
+    route.response_headers.push(set("location", location));
 }
 
 fn set(name: &str, value: &str) -> HeaderChange {
@@ -53,15 +57,13 @@ fn forward(ingress: &Parsed, rule: &Rule) -> Forward {
         Path::Regex(_) => "/",
     };
     let prefix = settings.forwarded_prefix.iter();
-    let buffering = settings
-        .buffers_bodies
-        .map(|is_on| HeaderChange::Remove(if is_on { nginx::BUFFER_BODY } else { nginx::STREAM_BODY }.to_owned()));
+    let options = settings.options.headers();
     Forward {
         path,
         host: settings.upstream_host.clone(),
         request_headers: prefix
             .map(|prefix| set("x-forwarded-prefix", prefix))
-            .chain(buffering)
+            .chain(options.map(|name| HeaderChange::Remove(name.to_owned())))
             .collect(),
         timeouts: Timeouts {
             idle_ms: settings.timeout_seconds.map(|seconds| seconds.saturating_mul(1000)),

@@ -29,6 +29,8 @@ pub struct Parsed {
     pub is_master: bool,
     /// The hosts that it has rules for.
     pub hosts: BTreeSet<HostName>,
+    /// The hosts of `spec.tls`, also those without a Secret. An entry without hosts stands for any.
+    pub tls_hosts: BTreeSet<HostName>,
     /// Hosts with the names of their Secrets.
     pub certificates: Vec<(HostName, String)>,
     /// The hosts of its rules that no entry of `spec.tls` names exactly, if it has Secrets. One of these may be valid for them.
@@ -102,6 +104,7 @@ impl Parsed {
             prefix_rewrite: annotations.get(REWRITE).filter(|text| is_rewrite(text)).cloned(),
             is_master: annotations.get(MERGEABLE).is_some_and(|role| role == "master"),
             hosts: rules.hosts.iter().copied().filter_map(host_name).collect(),
+            tls_hosts: tls_hosts(ingress),
             certificates: ingress
                 .tls()
                 .filter_map(|(host, secret)| Some((host_name(host)?, secret.to_owned())))
@@ -248,6 +251,15 @@ impl Parsed {
             name: name.to_owned(),
         }
     }
+}
+
+fn tls_hosts(ingress: &Ingress) -> BTreeSet<HostName> {
+    let named = ingress.spec.tls.iter().flat_map(|tls| &tls.hosts).map(String::as_str);
+    // Charts write an empty entry for "no TLS".
+    let all = named
+        .filter(|host| !host.is_empty())
+        .chain(ingress.tls().map(|(host, _)| host));
+    all.filter_map(host_name).collect()
 }
 
 /// Parses the host of an Ingress; `None` if it is invalid.

@@ -66,7 +66,7 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
             .iter()
             .flat_map(|one| one.covered_prefixes(host).into_iter().map(|prefix| (prefix, *one)));
         let (mut access, mut pool) = if closure.is_none() {
-            access::of(ingress, host, &affecting)
+            access::of(ingress, host, &affecting, served)
         } else {
             Default::default()
         };

@@ -184,6 +184,12 @@ impl Served {
             keys.extend(self.by_host.of(host).map(|other| Key::Ingress(other.name.clone())));
         }
         let listed = ingress.certificates.iter().map(|(host, _)| host);
+        // The first certificate of a host turns the redirect of its other Ingresses on, and the last one off.
+        let secured = listed
+            .clone()
+            .filter(|host| self.by_certificate.of(host).nth(1).is_none());
+        let redirected = secured.flat_map(|host| self.by_host.of(host));
+        keys.extend(redirected.map(|other| Key::Ingress(other.name.clone())));
         // Rules without a host concern no other host.
         let named = ingress
             .hosts

@@ -204,7 +204,7 @@ fn the_settings_of_ingress_nginx_reach_each_ingress() {
         item(&plan, "ingressclass/nginx").text("/spec/controller"),
         "sampan.dev/ingress"
     );
-    assert!(report_text(&plan, false).contains("--ingress-defaults ingress-nginx") && !plan.is_holding());
+    assert!(plan.flags.is_empty() && !plan.is_holding());
     let login = "{global-auth-url: 'https://login.example.com'}";
     assert_eq!(held(&with(login, Vec::new())), ["ingress/default/web"]);
     let kept = with(login, vec![Keep::IngressNginx]);

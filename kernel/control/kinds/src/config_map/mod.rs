@@ -15,6 +15,7 @@ pub(crate) const CONFIG_MAP: Strategy = Strategy {
     validate_strictly: |_, map, causes| check_size(map, "data", "binaryData", causes),
     normalize: |map| join_lines(map, "binaryData"),
     check_immutable,
+    admit: crate::nginx_settings::admit_config_map,
     columns: &[
         NAME,
         standard("DATA", |o, _| {

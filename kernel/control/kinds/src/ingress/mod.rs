@@ -40,6 +40,7 @@ pub(crate) const INGRESS: Strategy = Strategy {
 pub(crate) const INGRESS_CLASS: Strategy = Strategy {
     kinds: &["IngressClass"],
     validate: validation::class,
+    admit: crate::nginx_settings::admit_class,
     columns: &[
         NAME,
         standard("CONTROLLER", |o, _| o["spec"]["controller"].text().to_owned()),
@@ -58,6 +59,7 @@ fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     {
         next.set_in_spec("ingressClassName", class.into());
     }
+    crate::nginx_settings::admit_ingress(request, next)?;
     hosts::admit(request, next)
 }
 

@@ -5,6 +5,9 @@ use super::{
 };
 use crate::ingress::may_be_backend;
 
+/// Names the Secret whose `ca.crt` verifies the server of `auth-url`, in place of the system's authorities.
+pub const LOGIN_CA_SECRET: &str = "ingress.sampan.dev/login-ca-secret";
+
 const ALLOW_LISTS: [&str; 2] = ["allowlist-source-range", "whitelist-source-range"];
 const LOGINS: [&str; 3] = ["auth-type", "auth-url", "auth-tls-secret"];
 
@@ -33,6 +36,8 @@ pub struct BasicAuth {
 #[derive(Debug, PartialEq)]
 pub struct ExternalAuth {
     pub url: Url,
+    /// It has the authorities of the server's certificate. None: those of the system.
+    pub ca_secret: Option<String>,
     pub method: Option<String>,
     pub sign_in: Option<String>,
     pub request_redirect: Option<String>,
@@ -153,8 +158,10 @@ impl ExternalAuth {
         );
         let parameter = reader.option("auth-signin-redirect-param", values::token);
         let sign_in = reader.option("auth-signin", values::template);
+        let namespace = reader.rules.namespace;
         Some(ExternalAuth {
             url,
+            ca_secret: reader.own_option(LOGIN_CA_SECRET, |text| values::secret(text, namespace)),
             always_set_cookie: reader.flag("auth-always-set-cookie"),
             method: reader.strict("auth-method", |text| values::token(&text.to_ascii_uppercase())),
             sign_in: sign_in.map(|url| with_return_url(url, parameter.as_deref().unwrap_or("rd"))),

@@ -3,23 +3,25 @@
 //!
 //! An annotation that nothing here reads has its [`meaning`](crate::ingress::meaning), so an unknown restriction closes the Ingress.
 mod access;
+pub mod config_map;
+mod options;
 mod reader;
 #[cfg(test)]
 mod tests;
 mod traffic;
 mod values;
 
-pub use access::{Access, BasicAuth, ClientCertificates, ExternalAuth, Limits, Verification};
+pub use access::{Access, BasicAuth, ClientCertificates, ExternalAuth, LOGIN_CA_SECRET, Limits, Verification};
+pub use options::{
+    ALLOW_HTTP, BUFFER_BODY, KEEP_UNDERSCORES, Options, REQUEST_BUFFERING, STREAM_BODY, STRICT_TRANSPORT_SECURITY,
+    UNDERSCORES, buffering_header,
+};
 pub use traffic::{Affinity, BackendTls, Canary, Cors, Redirect, Rewrite, Upstream};
 pub use values::{Range, Url, path_regex, regex};
 
 use reader::Reader;
 
 pub const PREFIX: &str = "nginx.ingress.kubernetes.io/";
-
-/// A route that removes a request header of one of these names has the proxy gather the bodies of its requests, or stream them.
-pub const BUFFER_BODY: &str = "x-sampan-buffer-body";
-pub const STREAM_BODY: &str = "x-sampan-stream-body";
 
 /// Limit of the annotations' bytes times the number of paths: each route has a copy of its settings.
 const MAX_BYTES: usize = 1 << 20;
@@ -47,8 +49,7 @@ pub struct Settings {
     /// The header `Host` for the backend.
     pub upstream_host: Option<String>,
     pub timeout_seconds: Option<u32>,
-    /// If true, the proxy buffers the body of each request. Without a value, the node's default applies.
-    pub buffers_bodies: Option<bool>,
+    pub options: Options,
     pub redirect: Option<Redirect>,
     /// The path that `/` is redirected to.
     pub app_root: Option<String>,
@@ -100,7 +101,7 @@ impl Settings {
             forwarded_prefix: reader.option("x-forwarded-prefix", values::path),
             upstream_host: reader.option("upstream-vhost", values::authority),
             timeout_seconds: traffic::timeout(reader),
-            buffers_bodies: reader.option("proxy-request-buffering", values::boolean),
+            options: Options::read(reader),
             redirect: Redirect::read(reader),
             app_root: reader.option("app-root", values::path).filter(|path| path != "/"),
             redirects_www: reader.flag("from-to-www-redirect"),
@@ -123,6 +124,7 @@ impl Settings {
         let users = self.access.basic.iter().map(|basic| &basic.secret);
         let clients = self.access.clients.iter().map(|clients| &clients.secret);
         let backends = self.upstream.tls.iter().flat_map(|tls| &tls.secret);
-        users.chain(clients).chain(backends)
+        let logins = self.access.external.iter().flat_map(|external| &external.ca_secret);
+        users.chain(clients).chain(backends).chain(logins)
     }
 }

@@ -100,6 +100,22 @@ impl<'a> Reader<'a> {
         parse(self.take(name)?).map_err(|why| self.ignore(name, &why)).ok()
     }
 
+    /// As `option`, for the whole key of one of Sampan's annotations.
+    pub fn own_option<T>(&mut self, key: &str, parse: impl FnOnce(&str) -> Parsed<T>) -> Option<T> {
+        let value = self
+            .others
+            .remove(key)
+            .map(str::trim)
+            .filter(|value| !value.is_empty())?;
+        parse(value).map_err(|why| self.add(key.to_owned(), false, why)).ok()
+    }
+
+    /// Returns the value of a whole key, and leaves it unread.
+    pub fn peek(&self, key: &str) -> Option<&'a str> {
+        let of_nginx = key.strip_prefix(PREFIX).and_then(|name| self.unread.get(name));
+        of_nginx.or(self.others.get(key)).copied()
+    }
+
     pub fn flag(&mut self, name: &str) -> bool {
         self.option(name, values::boolean).unwrap_or(false)
     }

@@ -1,9 +1,9 @@
 //! Computes the listeners and hosts of a Gateway, the entries of a route, and their pools.
-use super::{Gateways, Key, PoolKey};
+use super::{Gateways, Key, PoolKey, restriction_of};
 use crate::pools;
 use gateway_model::{
     Cluster, GATEWAYS, LISTENER_SETS,
-    backends::Traffic,
+    backends::{self, Traffic},
     listeners,
     parents::{self, Parent},
     routes,
@@ -125,7 +125,12 @@ impl Cluster for Objects<'_> {
             .collect()
     }
 
-    fn has_port(&self, service: &ObjectKey, port: u16, is_udp: bool) -> bool {
-        self.port(service, (port, is_udp)).is_some()
+    fn service_port(&self, service: &ObjectKey, port: u16, is_udp: bool) -> Option<backends::Port> {
+        let port = self.port(service, (port, is_udp))?;
+        Some(backends::Port {
+            name: port.name.clone(),
+            app_protocol: port.app_protocol.clone(),
+            restriction: restriction_of(self.view.services.get(&name_of(service))?),
+        })
     }
 }

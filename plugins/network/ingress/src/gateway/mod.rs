@@ -12,6 +12,7 @@ use sampan_sdk::{
     Value,
     controller::{Key as ObjectKey, Object},
     ingress_02::{Change, Delta},
+    network::Service,
     serde_json::{self, json},
 };
 use serde::Deserialize;
@@ -69,13 +70,18 @@ fn parse(key: &ObjectKey, json: &str) -> Option<Object> {
         "namespaces" => json!({"metadata": {"labels": metadata.labels}}),
         _ => json!({"kind": fields.kind, "metadata": {"creationTimestamp": metadata.creation_timestamp}}),
     };
-    for (name, _) in annotations::REFUSED {
-        if let Some(value) = metadata.annotations.get(name) {
+    for (name, value) in metadata.annotations.as_object().into_iter().flatten() {
+        if annotations::has_effect(name, text(value)) {
             json["metadata"]["annotations"][name] = value.clone();
         }
     }
     json["spec"] = fields.spec;
     Some(Object::new(key.clone(), 0, json))
+}
+
+fn restriction_of(service: &Service) -> Option<String> {
+    let all = service.metadata.annotations.iter();
+    annotations::restriction_of_backend(all.map(|(key, value)| (key.as_str(), value.as_str())))
 }
 
 fn pools_of(route: &Object) -> BTreeSet<PoolKey> {
@@ -186,7 +192,10 @@ impl Gateways {
         match key.resource.as_str() {
             "namespaces" | CLASSES => {}
             GRANTS => key.name.clear(),
-            TLS_POLICIES => tls::targets(object).for_each(|(service, _)| self.touch_pools(service, keys)),
+            TLS_POLICIES => tls::targets(object).for_each(|(service, _)| {
+                self.touch_routes(&service, keys);
+                self.touch_pools(service, keys);
+            }),
             LISTENER_SETS => parents::gateway_of(object)
                 .iter()
                 .for_each(|gateway| add_object(gateway, keys)),
@@ -195,6 +204,11 @@ impl Gateways {
         pools_of(object).into_iter().for_each(|pool| add_pool(pool, keys));
         self.dependents_of(&key)
             .for_each(|dependent| self.touch(dependent, keys));
+    }
+
+    fn touch_routes(&self, service: &ObjectKey, keys: &mut Keys) {
+        self.dependents_of(service)
+            .for_each(|route| add_object(&route.key, keys));
     }
 
     fn touch_pools(&self, service: ObjectKey, keys: &mut Keys) {
@@ -217,9 +231,10 @@ impl Gateways {
         match change {
             Change::Service(pair) => {
                 let service = ObjectKey::new("services", &pair.name.namespace, &pair.name.name);
-                if pair.before.map(|one| &one.spec.ports) != pair.after.map(|one| &one.spec.ports) {
-                    self.dependents_of(&service)
-                        .for_each(|route| add_object(&route.key, keys));
+                let [before, after] =
+                    [pair.before, pair.after].map(|one| one.map(|one| (&one.spec.ports, restriction_of(one))));
+                if before != after {
+                    self.touch_routes(&service, keys);
                 }
                 for gateway in self.in_namespace(GATEWAYS, &service.namespace) {
                     if parents::service_of(&gateway.key) == service {

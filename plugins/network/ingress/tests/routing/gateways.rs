@@ -1,8 +1,9 @@
 //! The entries for objects of the Gateway API.
 use gateway_model::{CONTROLLER, GROUP};
+use network_annotations::nginx::{REQUEST_BUFFERING, STREAM_BODY};
 use sampan_sdk::{
     Value,
-    ingress_02::{Action, Entry, HostName, Op, Path, Pool, Protocol, Route, TlsMode},
+    ingress_02::{Action, Entry, HeaderChange, HostName, Op, Path, Pool, Protocol, Route, TlsMode},
     serde_json::json,
     testing::{Rng, Routing02},
 };
@@ -270,6 +271,56 @@ fn restrictions_in_the_metadata_admit_nobody() {
     edge["metadata"]["annotations"] = json!({network_annotations::service::SOURCE_RANGES: "10.9.0.0/24"});
     node.apply(&[edge]);
     assert!(node.entries().iter().all(|entry| matches!(entry, Entry::Pool(_))));
+}
+
+fn answers_500(node: &Node) -> bool {
+    match &routes(node)[0].action {
+        Action::Forward(forward) => forward.targets[0].pool.is_none(),
+        other => matches!(other, Action::Respond(answer) if answer.status == 500),
+    }
+}
+
+#[test]
+fn a_restriction_for_ingresses_closes_a_route_or_its_backend() {
+    for (key, is_closed) in [
+        ("nginx.ingress.kubernetes.io/auth-type", true),
+        ("nginx.ingress.kubernetes.io/whitelist-source-range", true),
+        ("nginx.ingress.kubernetes.io/future-waf-rules", true),
+        ("konghq.com/plugins", true),
+        ("nginx.ingress.kubernetes.io/proxy-body-size", false),
+        ("external-dns.alpha.kubernetes.io/hostname", false),
+    ] {
+        let service = object("Service", "a/web", json!({"ports": [{"name": "web", "port": 80}]}));
+        for mut annotated in [route("HTTPRoute", "a/r", json!({})), service] {
+            let mut node = node(&[route("HTTPRoute", "a/r", json!({}))]);
+            annotated["metadata"]["annotations"] = json!({key: "x"});
+            node.apply(&[annotated]);
+            assert_eq!(answers_500(&node), is_closed, "{key}");
+        }
+    }
+}
+
+#[test]
+fn a_port_for_websockets_over_tls_gets_requests_only_with_a_policy() {
+    let port = json!({"name": "web", "port": 80, "appProtocol": "kubernetes.io/wss"});
+    let service = object("Service", "a/web", json!({"ports": [port]}));
+    let mut node = node(&[route("HTTPRoute", "a/r", json!({})), service]);
+    assert!(answers_500(&node));
+    node.apply(&[policy("all", "", "ConfigMap")]);
+    assert!(pool_of(&node, "HTTPRoute/a/r").unwrap().tls.is_some());
+    node.delete("BackendTLSPolicy", "a", "all");
+    assert!(answers_500(&node));
+}
+
+#[test]
+fn a_route_can_stream_its_bodies() {
+    let mut web = route("HTTPRoute", "a/r", json!({}));
+    web["metadata"]["annotations"] = json!({REQUEST_BUFFERING: "off"});
+    let found = routes(&node(&[web])).remove(0);
+    assert_eq!(
+        super::forward(&found).request_headers,
+        [HeaderChange::Remove(STREAM_BODY.to_owned())]
+    );
 }
 
 #[test]

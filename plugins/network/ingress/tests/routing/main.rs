@@ -4,6 +4,7 @@ mod classes;
 mod documented;
 mod endpoints;
 mod gateways;
+mod https;
 mod namespaces;
 mod random;
 

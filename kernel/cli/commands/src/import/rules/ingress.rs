@@ -4,39 +4,12 @@ use crate::import::{
     item::{Fate, Item, Mode},
     plan::{Plan, Section},
 };
+use network_annotations::nginx::config_map::{is_inherited, is_overridden, restricts};
 use sampan_manifests::doc::list;
 use serde_json::{Value, json};
 
 const NGINX: &str = "nginx.ingress.kubernetes.io";
 const CILIUM: &str = "Cilium";
-
-/// Keys of ingress-nginx' ConfigMap that an annotation of the same name replaces.
-const INHERITED: [&str; 10] = [
-    "ssl-redirect",
-    "force-ssl-redirect",
-    "proxy-body-size",
-    "proxy-read-timeout",
-    "proxy-send-timeout",
-    "proxy-connect-timeout",
-    "proxy-request-buffering",
-    "whitelist-source-range",
-    "allowlist-source-range",
-    "denylist-source-range",
-];
-
-/// Returns whether a key of ingress-nginx' ConfigMap can refuse requests.
-fn restricts(key: &str) -> bool {
-    [
-        "global-auth-url",
-        "enable-modsecurity",
-        "enable-owasp-modsecurity-crs",
-        "bind-address",
-        "plugins",
-    ]
-    .contains(&key)
-        || key.starts_with("block-")
-        || key.ends_with("-snippet")
-}
 
 fn component_of(controller: &str) -> Option<&'static str> {
     match controller {
@@ -202,10 +175,7 @@ fn carry_over(plan: &mut Plan, component: &str, of_component: &[usize], ingresse
 }
 
 fn nginx_defaults(plan: &mut Plan, of_component: &[usize], ingresses: &[usize]) {
-    plan.flags.push("--ingress-defaults ingress-nginx".to_owned());
-    let mut settings = Vec::from(
-        [("ssl-redirect", "true"), ("proxy-body-size", "1m")].map(|(key, value)| (key.to_owned(), value.to_owned())),
-    );
+    let mut settings = vec![("proxy-body-size".to_owned(), "1m".to_owned())];
     for at in of_component
         .iter()
         .copied()
@@ -216,12 +186,13 @@ fn nginx_defaults(plan: &mut Plan, of_component: &[usize], ingresses: &[usize]) 
         let data = data
             .iter()
             .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
-        let (inherited, others): (Vec<_>, Vec<_>) = data.partition(|(key, _)| INHERITED.contains(&key.as_str()));
+        let (inherited, others): (Vec<_>, Vec<_>) = data.partition(|(key, _)| is_inherited(key));
         settings.extend(inherited);
         let others = others.into_iter().filter(|(key, value)| {
-            !value.is_empty() && !(value == "false" && (restricts(key) || key.starts_with("allow-")))
+            !value.is_empty() && !(value == "false" && (restricts(key, "true") || key.starts_with("allow-")))
         });
-        let (restricting, rest): (Vec<_>, Vec<_>) = others.map(|(key, _)| key).partition(|key| restricts(key));
+        let (restricting, rest): (Vec<_>, Vec<_>) = others.partition(|(key, value)| restricts(key, value));
+        let [restricting, rest] = [restricting, rest].map(|all| Vec::from_iter(all.into_iter().map(|(key, _)| key)));
         if !restricting.is_empty() {
             let message = format!("ingress-nginx restricts all Ingresses with {}.", restricting.join(", "));
             plan.hold(
@@ -240,7 +211,7 @@ fn nginx_defaults(plan: &mut Plan, of_component: &[usize], ingresses: &[usize]) 
                 Section::Attention,
                 at,
                 &message,
-                "docs/reference/nginx.md says how Sampan's proxy behaves, and which flags change that.",
+                "docs/reference/nginx.md says how Sampan's proxy behaves, and which annotations change that.",
             );
         }
     }
@@ -249,12 +220,15 @@ fn nginx_defaults(plan: &mut Plan, of_component: &[usize], ingresses: &[usize]) 
         for (key, value) in settings.iter().rev() {
             let ingress = &mut plan.items[*at];
             let has = |key: &str| !ingress.annotation(&format!("{NGINX}/{key}")).is_empty();
-            let is_set = has(key)
-                || (["whitelist-source-range", "allowlist-source-range"].contains(&key.as_str())
-                    && (has("whitelist-source-range") || has("allowlist-source-range")));
-            if !is_set && (key != "ssl-redirect" || !ingress.list("/spec/tls").is_empty()) {
+            // Without `spec.tls`, only Sampan would redirect.
+            let is_without_tls = key == "ssl-redirect" && value != "false" && ingress.list("/spec/tls").is_empty();
+            if !is_overridden(key, has) && !is_without_tls {
                 ingress.annotate(&format!("{NGINX}/{key}"), value);
-                plan.translated(*at, "The Ingress gets annotations for what ingress-nginx set for all, such as the redirect to HTTPS and the limit of bodies.", "");
+                plan.translated(
+                    *at,
+                    "The Ingress gets annotations for what ingress-nginx set for all, such as the limit of bodies.",
+                    "",
+                );
             }
         }
     }
