@@ -110,7 +110,8 @@ spec: {clusterIP: 10.96.0.83, selector: {app: dormant}, ports: [{port: 8000, tar
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: web}
+# The clients use both HTTP and HTTPS.
+metadata: {name: web, annotations: {ingress.sampan.dev/ssl-redirect: "false"}}
 spec:
   tls: [{hosts: [web.test], secretName: web}]
   rules:

@@ -94,8 +94,6 @@ pub struct AgentConfig {
     pub trusted_proxies: Vec<IpNet>,
     /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
     pub proxy_protocol_senders: Vec<IpNet>,
-    /// Requests for Ingresses get the defaults of ingress-nginx.
-    pub has_nginx_defaults: bool,
     /// The file that the ingress appends a line to for each request.
     pub access_log: Option<PathBuf>,
     /// Loopback address that serves metrics for Prometheus. `None`: none are served.
@@ -179,7 +177,6 @@ impl AgentConfig {
             registration: Registration::default(),
             trusted_proxies: Vec::new(),
             proxy_protocol_senders: Vec::new(),
-            has_nginx_defaults: false,
             access_log: None,
             metrics: None,
             tracer: sampan_traces::Tracer::default(),
@@ -263,7 +260,6 @@ impl AgentConfig {
             is_rootless: self.rootless,
             trusted_proxies: self.trusted_proxies.clone(),
             proxy_protocol_senders: self.proxy_protocol_senders.clone(),
-            has_nginx_defaults: self.has_nginx_defaults,
             access_log: self.access_log.clone(),
             stores_secrets: self.stores_secrets,
         }

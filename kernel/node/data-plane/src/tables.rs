@@ -98,6 +98,8 @@ tables! {
     AgentHeartbeat "agent-heartbeat": () => u64;
     /// With the file that the ingress appends its requests to.
     AccessLog "access-log": () => ();
+    /// With the directory in which the ingress keeps large bodies of requests.
+    BodyDirectory "body-directory": () => ();
 }
 
 /// The settings of a node's data plane.
@@ -125,8 +127,6 @@ pub struct Settings {
     /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
     #[serde(with = "ranges_as_text")]
     pub proxy_protocol_senders: Vec<IpNet>,
-    /// Requests for Ingresses get the defaults of ingress-nginx.
-    pub has_nginx_defaults: bool,
 }
 
 /// All that a data plane was started with.

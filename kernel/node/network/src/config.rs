@@ -34,8 +34,6 @@ pub struct NetworkConfig {
     pub trusted_proxies: Vec<IpNet>,
     /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
     pub proxy_protocol_senders: Vec<IpNet>,
-    /// Requests for Ingresses get the defaults of ingress-nginx.
-    pub has_nginx_defaults: bool,
     /// The file that the ingress appends a line to for each request.
     pub access_log: Option<PathBuf>,
     /// If true, the node stores the certificates and keys of Ingresses on disk. It reads them when it starts and reaches

@@ -31,7 +31,6 @@ pub fn with_network(test: impl FnOnce(HostNetwork, HealthReporter, &DataPlane) +
             is_rootless: false,
             trusted_proxies: Vec::new(),
             proxy_protocol_senders: Vec::new(),
-            has_nginx_defaults: false,
             access_log: None,
             stores_secrets: false,
         };

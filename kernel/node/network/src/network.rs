@@ -155,6 +155,10 @@ impl PreparedNetwork {
         data_plane
             .start_access_log(access_log)
             .map_err(NetworkError::AccessLog)?;
+        // A node whose disk is full must still start.
+        if let Err(error) = data_plane.open_body_directory() {
+            tracing::warn!(%error, "large requests without a length get 507 until the next start: cannot create request-bodies");
+        }
         let gateway = (!config.is_rootless).then(|| self.range.gateway().v4);
         let names = DnsNames::start(data_plane, config.data.join("dns.json"), gateway);
         forward_reports(data_plane, self.health.clone(), writer.failures.clone(), inputs.clone());
@@ -211,7 +215,6 @@ pub fn settings(config: &NetworkConfig, range: PodCidr) -> Settings {
         https_port: config.ingress.https.first().map(SocketAddr::port),
         trusted_proxies: config.trusted_proxies.clone(),
         proxy_protocol_senders: config.proxy_protocol_senders.clone(),
-        has_nginx_defaults: config.has_nginx_defaults,
     }
 }
 

@@ -141,7 +141,8 @@ def manifests(directory: Path) -> list[dict[str, object]]:
         objects.append(one("v1", "Service", {"name": name}, spec={"ports": [{"port": 80}]}))
         objects.append(one("discovery.k8s.io/v1", "EndpointSlice", {"name": name, "labels": labels}, **endpoints))
     for number, rule in enumerate(RULES):
-        settings = {"proxy-body-size": "1m", "rewrite-target": rule.rewrite_target}
+        # With the redirect, most requests would reach no backend.
+        settings = {"proxy-body-size": "1m", "ssl-redirect": "false", "rewrite-target": rule.rewrite_target}
         annotations = {f"nginx.ingress.kubernetes.io/{name}": value for name, value in settings.items() if value}
         backend = {"service": {"name": rule.service, "port": {"number": 80}}}
         paths = [{"path": rule.path, "pathType": rule.path_type, "backend": backend}]
@@ -155,9 +156,7 @@ def manifests(directory: Path) -> list[dict[str, object]]:
 def start_sampan(processes: Processes, options: Options) -> None:
     """A rootless node leaves the machine's cgroups and mounts alone."""
     flags = f"up --rootless --name=node --data-dir=sampan --ingress-http={SAMPAN[0]} --ingress-https={SAMPAN[1]}"
-    processes.start(
-        options.binary, (flags if options.is_lenient else f"{flags} --ingress-defaults=ingress-nginx").split()
-    )
+    processes.start(options.binary, flags.split())
     objects = "\n---\n".join(map(json.dumps, manifests(processes.directory))).encode()
     apply: list[str | Path] = [options.binary, "apply", "-f", "-"]
     while (

@@ -27,9 +27,6 @@ pub const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 
 /// Minimum quota: the built-in plugins alone need almost this much. Bytes.
 const MIN_QUOTA: u64 = 64 << 20;
 
-/// The value of `--ingress-defaults` for the defaults of that controller.
-const NGINX: &str = "ingress-nginx";
-
 const EXAMPLES: &str = "Examples:
   sudo sampan up
   sampan up                                   # without root: Wasm workloads only
@@ -149,10 +146,6 @@ pub struct UpArgs {
     /// Addresses or ranges of load balancers whose connections to Ingresses begin with a header of the PROXY protocol
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = ingress_addresses::parse)]
     ingress_proxy_protocol: Vec<IpNet>,
-    /// Give Ingresses the defaults of this proxy; ingress-nginx buffers request bodies, sends HSTS and normalises paths
-    /// [default: sampan]
-    #[arg(long, value_name = "NAME", value_parser = ["sampan", NGINX])]
-    ingress_defaults: Option<String>,
     /// Append a line of JSON to this file for each request to an Ingress or a Gateway
     #[arg(long, value_name = "FILE")]
     ingress_access_log: Option<PathBuf>,
@@ -338,7 +331,6 @@ impl UpArgs {
             resources: self.resources.config()?,
             trusted_proxies: self.ingress_trusted_proxies,
             proxy_protocol_senders: self.ingress_proxy_protocol,
-            has_nginx_defaults: self.ingress_defaults.as_deref() == Some(NGINX),
             access_log: self.ingress_access_log,
             metrics: self.metrics,
             pressure,

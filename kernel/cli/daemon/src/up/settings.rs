@@ -83,8 +83,6 @@ pub struct Settings {
     pub trusted_proxies: Vec<IpNet>,
     /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
     pub proxy_protocol_senders: Vec<IpNet>,
-    /// Requests for Ingresses get the defaults of ingress-nginx.
-    pub has_nginx_defaults: bool,
     /// The file that the ingress appends a line to for each request.
     pub access_log: Option<PathBuf>,
     /// Address of the node's Prometheus metrics.
@@ -161,7 +159,6 @@ impl Settings {
             registration: Registration::default(),
             trusted_proxies: Vec::new(),
             proxy_protocol_senders: Vec::new(),
-            has_nginx_defaults: false,
             access_log: None,
             metrics: None,
             pressure: PressureConfig::default(),
@@ -308,7 +305,6 @@ impl Settings {
         config.cgroup.clone_from(&self.cgroup);
         config.trusted_proxies.clone_from(&self.trusted_proxies);
         config.proxy_protocol_senders.clone_from(&self.proxy_protocol_senders);
-        config.has_nginx_defaults = self.has_nginx_defaults;
         config.ingress_ranges.clone_from(&self.ingress_ranges);
         if self.rootless && self.ingress_ranges.is_empty() {
             config.ingress_ranges.push(IpAddr::from(Ipv4Addr::LOCALHOST).into());

@@ -6,9 +6,9 @@
 //! Keeps the invariant S15 of `docs/internals/state.md`.
 mod holding_schedulers;
 pub mod kept_defaults;
+mod nginx_settings;
 pub mod object_defaults;
 pub mod plugin_configuration;
-mod nginx_settings;
 mod shared_hosts;
 
 use crate::{
@@ -32,7 +32,8 @@ const MIGRATIONS: &[(u32, Migration)] = &[
     (11, holding_schedulers::writes),
     (13, kept_defaults::record_version),
     (14, kept_defaults::writes),
-    (14, nginx_settings::writes, shared_hosts::writes),
+    (14, shared_hosts::writes),
+    (14, nginx_settings::writes),
 ];
 
 /// Returns a plan that raises the level to the lowest one of all members, if that is higher, and migrates the state. It commits

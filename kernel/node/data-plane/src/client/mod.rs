@@ -1,6 +1,7 @@
 //! The agent's side of the data plane. It has a copy of all rows, so that it sends only what differs, and can start a
 //! data plane anew. `link` is the thread that reads the reports and reconnects.
 mod access_log;
+mod body_directory;
 mod connect;
 mod link;
 

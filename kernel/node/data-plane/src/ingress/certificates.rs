@@ -1,7 +1,12 @@
 //! Certificates and authorities, by the Secrets and ConfigMaps that contain them. Each handshake uses the current ones.
 //!
 //! Keeps the invariant I3 of `docs/internals/networking.md`.
-use rustls::{pki_types::CertificateDer, sign::CertifiedKey};
+use rustls::{
+    client::verify_server_name,
+    pki_types::{CertificateDer, ServerName},
+    server::ParsedCertificate,
+    sign::CertifiedKey,
+};
 use sampan_node_plugins::ingress::{Authority, Reference};
 use sampan_tls::KeyPair;
 use std::{
@@ -92,4 +97,11 @@ impl CertificateStore {
             .chain(secret.and_then(|secret| Some(self.keys.get(secret)?.0)))
             .sum()
     }
+}
+
+/// Returns whether a certificate has a host among its subject alternative names.
+pub fn names_host(key: &CertifiedKey, host: &str) -> bool {
+    let parsed = key.cert.first().and_then(|own| ParsedCertificate::try_from(own).ok());
+    let both = parsed.zip(ServerName::try_from(host).ok());
+    both.is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
 }

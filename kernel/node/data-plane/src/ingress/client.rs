@@ -37,6 +37,11 @@ pub struct ClientCertificate {
 }
 
 impl ClientInfo {
+    /// Returns whether it has connected to a port for Ingresses, and not to a Gateway.
+    pub(super) fn is_for_ingresses(&self) -> bool {
+        self.socket.listener.is_empty()
+    }
+
     /// Returns whether a handshake for this host would be made as the connection's was.
     pub(super) fn suits(&self, host: Option<&Arc<VirtualHost>>) -> bool {
         match host.and_then(|host| host.tls.as_ref()) {

@@ -51,6 +51,10 @@ pub struct IngressLimits {
     pub sessions: usize,
     /// Memory of all bodies of requests that are gathered, in bytes.
     pub body_buffers: usize,
+    /// Number of gathered bodies that are in files.
+    pub body_files: usize,
+    /// The bytes of the disk that these files leave free.
+    pub min_free_disk: u64,
 }
 
 impl Default for IngressLimits {
@@ -63,6 +67,9 @@ impl Default for IngressLimits {
             connections: (descriptors / 5).min(10_000) as usize,
             sessions: (descriptors / 10).min(4096) as usize,
             body_buffers: 128 << 20,
+            body_files: (descriptors / 20).min(1024) as usize,
+            // Twice the threshold at which a node evicts pods.
+            min_free_disk: 2 << 30,
         }
     }
 }
@@ -88,8 +95,6 @@ pub struct IngressConfig {
     pub trusted_proxies: Vec<IpNet>,
     /// Load balancers whose connections to the ports for Ingresses begin with a header of the PROXY protocol.
     pub proxy_protocol_senders: Vec<IpNet>,
-    /// Requests for Ingresses get the defaults of ingress-nginx.
-    pub has_nginx_defaults: bool,
 }
 
 impl Default for IngressConfig {
@@ -105,7 +110,6 @@ impl Default for IngressConfig {
             cluster_ranges: Vec::new(),
             trusted_proxies: Vec::new(),
             proxy_protocol_senders: Vec::new(),
-            has_nginx_defaults: false,
         }
     }
 }

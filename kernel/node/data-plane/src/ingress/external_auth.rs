@@ -1,12 +1,13 @@
 //! Asks an authentication server about a request, as nginx' `auth_request` does.
 use super::{
-    access::{RESERVED, remove_spellings},
+    access::RESERVED,
     body::Body,
     client::RequestContext,
     error_response::{redirect, text_response},
     forward::Forwarding,
     forward_error::ForwardError,
     headers::ProxyAuthorization,
+    spellings::remove_spellings,
     state::Proxy,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, uri::PathAndQuery};
@@ -92,7 +93,10 @@ fn cause(error: ForwardError) -> &'static str {
             "has a name that leads to a pod, a Service or a node: name its Service, as in login.auth.svc"
         }
         ForwardError::Unreached => "accepts no connections",
-        ForwardError::Handshake => "failed the TLS handshake",
+        ForwardError::Handshake => {
+            "failed the TLS handshake: if a private authority has signed its certificate, name that in the annotation \
+             ingress.sampan.dev/login-ca-secret"
+        }
         ForwardError::Broken | ForwardError::Incomplete => "closed the connection without a valid answer",
         ForwardError::Invalid(_) => "sent an invalid answer",
         ForwardError::Late => "did not answer in time",

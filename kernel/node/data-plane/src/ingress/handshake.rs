@@ -3,17 +3,16 @@
 //! Keeps the invariants I5 and I9 of `docs/internals/networking.md`.
 use super::{
     activity::TrackedStream,
-    certificates::{CertificateStore, Certificates, Version},
+    certificates::{CertificateStore, Certificates, Version, names_host},
     client::{ClientCertificate, ClientInfo},
 };
 use rustls::{
     DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig, SignatureScheme,
-    client::{danger::HandshakeSignatureValid, verify_server_name},
+    client::danger::HandshakeSignatureValid,
     crypto::{self, CryptoProvider},
-    pki_types::{CertificateDer, ServerName, UnixTime},
+    pki_types::{CertificateDer, UnixTime},
     server::{
-        Accepted, Acceptor, ClientHello, NoServerSessionStorage, ParsedCertificate, ServerSessionMemoryCache,
-        WebPkiClientVerifier,
+        Accepted, Acceptor, ClientHello, NoServerSessionStorage, ServerSessionMemoryCache, WebPkiClientVerifier,
         danger::{ClientCertVerified, ClientCertVerifier},
     },
     sign::{CertifiedKey, SingleCertAndKey},
@@ -109,15 +108,12 @@ impl Handshaker {
         secrets: &[Reference],
         hello: &ClientHello<'_>,
     ) -> Option<Arc<CertifiedKey>> {
-        let has_name = |key: &CertifiedKey| {
-            let parsed = ParsedCertificate::try_from(key.cert.first()?).ok()?;
-            verify_server_name(&parsed, &ServerName::try_from(hello.server_name()?).ok()?).ok()
-        };
+        let has_name = |key: &CertifiedKey| hello.server_name().is_some_and(|name| names_host(key, name));
         let keys = secrets.iter().filter_map(|secret| store.key(secret));
         let best = keys.min_by_key(|key| {
             (
                 key.key.choose_scheme(hello.signature_schemes()).is_none(),
-                has_name(key).is_none(),
+                !has_name(key),
             )
         });
         // While a Secret is unknown the handshake fails: clients then try another node, and warn of no certificate.

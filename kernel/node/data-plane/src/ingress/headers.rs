@@ -1,6 +1,7 @@
 //! Rewrites headers: removes those that are only for the next hop, and sets those that name the client.
 //!
 //! Keeps the invariant I4 of `docs/internals/networking.md`.
+use super::spellings;
 use http::{HeaderMap, HeaderName, HeaderValue, Version, header, request::Parts};
 use ipnet::IpNet;
 use std::{
@@ -13,6 +14,9 @@ const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto")
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
+/// The number of headers that the proxy adds to a request for an Ingress.
+const ADDED_HEADERS: usize = 8;
+
 /// Returns whether a header is only for the next hop (RFC 9110, 7.6.1). `te` and `trailer` are handled separately.
 pub fn is_hop_by_hop(name: &str) -> bool {
     matches!(
@@ -21,16 +25,19 @@ pub fn is_hop_by_hop(name: &str) -> bool {
     )
 }
 
-/// Returns whether a header names the client. Only the proxy sets such headers. Some servers treat `_` like `-`.
+/// Returns whether a header names the client. Only the proxy sets such headers.
 fn is_forwarding_header(name: &str) -> bool {
-    match name.as_bytes() {
-        [b'x', b'-' | b'_', rest @ ..] => {
-            matches!(rest, b"real-ip" | b"real_ip" | b"scheme")
-                || matches!(rest.strip_prefix(b"forwarded"), Some([b'-' | b'_', ..]))
-        }
-        [b's', b's', b'l', b'-' | b'_', rest @ ..] => matches!(rest.strip_prefix(b"client"), Some([b'-' | b'_', ..])),
-        name => name == b"forwarded",
-    }
+    matches!(name, "forwarded" | "x-real-ip" | "x-scheme")
+        || name.starts_with("x-forwarded-")
+        || name.starts_with("ssl-client-")
+}
+
+/// Returns whether the proxy removes or sets a header of each request, so that no other spelling of it may pass.
+fn is_reserved(name: &str) -> bool {
+    is_forwarding_header(name)
+        || is_hop_by_hop(name)
+        || name.starts_with("x-original-forwarded-")
+        || matches!(name, "content-length" | "proxy-authorization" | "http2-settings")
 }
 
 /// Returns the items in all values of a header.
@@ -73,10 +80,7 @@ fn end_hop(headers: &mut HeaderMap, is_other: impl Fn(&str) -> bool) {
             headers.remove(name);
         }
     }
-    let ends = |name: &&HeaderName| is_hop_by_hop(name.as_str()) || is_other(name.as_str());
-    for name in Vec::from_iter(headers.keys().filter(ends).cloned()) {
-        headers.remove(name);
-    }
+    spellings::remove_if(headers, |name| is_hop_by_hop(name) || is_other(name));
 }
 
 /// The client's `Proxy-Authorization`, as an extension of its request. Only an authentication server gets it.
@@ -96,8 +100,9 @@ fn end_hop_of_request(headers: &mut HeaderMap, is_trusted: bool) -> Option<Proxy
         "expect" | "te" | "http2-settings" => true,
         // CGI makes it the variable `HTTP_PROXY`.
         "proxy" => true,
-        // A proxy does not set the spellings with `_`, and may pass on those of its client.
-        _ => is_forwarding_header(name) && (!is_trusted || name.contains('_')),
+        // A trusted proxy does not set other spellings, and may pass on those of its client.
+        _ if spellings::is_unusual(name) => is_reserved(&spellings::usual(name)),
+        _ => !is_trusted && is_forwarding_header(name),
     });
     if takes_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
@@ -122,6 +127,7 @@ pub fn request(head: &mut Parts, sender: &HeaderValue, https: bool, is_trusted: 
     if let Some(authorization) = end_hop_of_request(headers, is_trusted) {
         head.extensions.insert(authorization);
     }
+    headers.reserve(ADDED_HEADERS);
     let hops = is_trusted.then(|| {
         let hops = headers.get_all(FORWARDED_FOR).iter().chain([sender]);
         HeaderValue::from_bytes(&Vec::from_iter(hops.map(HeaderValue::as_bytes)).join(&b", "[..])).ok()
@@ -261,6 +267,10 @@ mod tests {
             ("x-forwarded-for", "10.0.0.1"),
             ("x_forwarded_for", "10.0.0.1"),
             ("x-forwarded_proto", "http"),
+            ("x.forwarded.user", "root"),
+            ("ssl.client.verify", "SUCCESS"),
+            ("x~real+ip", "10.0.0.1"),
+            ("transfer_encoding", "chunked"),
             ("x-forwarded-prefix", "/admin"),
             ("x-real-ip", "10.0.0.1"),
         ]);

@@ -51,6 +51,7 @@ mod route_outcomes;
 mod routing;
 mod server;
 mod slots;
+mod spellings;
 mod state;
 mod table;
 mod threads;
@@ -159,6 +160,11 @@ impl Ingress {
     /// Sets the addresses of nodes and Services, to which no name from outside may lead.
     pub fn set_cluster_addresses(&mut self, addresses: std::collections::BTreeSet<IpAddr>) {
         self.update(|next| next.cluster_addresses = Arc::new(addresses));
+    }
+
+    /// Sets the directory for the bodies of requests that do not fit into memory. Without one, such requests get 507.
+    pub fn set_body_directory(&self, directory: Option<Arc<OwnedFd>>) {
+        self.proxy.body_buffers.set_directory(directory);
     }
 
     /// Returns the routes and backends that keep failing.

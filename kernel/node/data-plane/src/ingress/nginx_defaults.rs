@@ -1,18 +1,27 @@
-//! The steps that a node with `--ingress-defaults ingress-nginx` adds to the requests for Ingresses.
+//! The steps that only the requests for Ingresses have: applications and logins expect them of ingress-nginx.
 //!
 //! Keeps the invariant I4 of `docs/internals/networking.md`.
 use super::{
-    headers::names_https,
     route::Outcome,
+    spellings,
     table::{Lookup, Table},
 };
-use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, request::Parts};
-use sampan_node_plugins::ingress::TlsMode;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header, request::Parts};
+use sampan_node_plugins::ingress::{Reference, TlsMode};
 
 /// One year, also for the names below the host.
-const STRICT_TRANSPORT_SECURITY: &str = "max-age=31536000; includeSubDomains";
+const STRICT_TRANSPORT_SECURITY: HeaderValue = HeaderValue::from_static("max-age=31536000; includeSubDomains");
 
-/// Returns the route of a request for Ingresses, whose headers it has cleaned and completed.
+const SCHEME: HeaderName = HeaderName::from_static("x-scheme");
+const FORWARDED_SCHEME: HeaderName = HeaderName::from_static("x-forwarded-scheme");
+const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+
+/// A scheme with its port.
+const HTTP: [HeaderValue; 2] = [HeaderValue::from_static("http"), HeaderValue::from_static("80")];
+const HTTPS: [HeaderValue; 2] = [HeaderValue::from_static("https"), HeaderValue::from_static("443")];
+
+/// Returns the route of a request for Ingresses, and removes the headers that the route does not take.
 ///
 /// # Errors
 /// The status and the text of the proxy's own answer.
@@ -25,19 +34,26 @@ pub fn lookup<'a>(
     if head.method == Method::TRACE {
         return Err((StatusCode::METHOD_NOT_ALLOWED, "TRACE is not served"));
     }
-    remove_unusual_headers(&mut head.headers);
-    add_headers(&mut head.headers);
     let found = lookup_normalised(table, group, host, head);
     // A rule without a host takes the path only if it names more than `/`.
     let is_unclaimed = || found.as_ref().is_none_or(|one| one.route.matcher.start().len() <= 1);
     if head.uri.path() == "/healthz" && is_unclaimed() && !table.has_own_routes(group, host) {
         return Err((StatusCode::OK, ""));
     }
+
+    if let Some(found) = &found {
+        remove_unusual_headers(&mut head.headers, found.route.options.keeps_underscores);
+    }
     Ok(found)
 }
 
 /// Copies two headers of the sender to other names, before the proxy replaces them.
 pub fn copy_original_headers(headers: &mut HeaderMap) {
+    // Most requests have none of the four, and one pass costs less than the lookups.
+    let is_concerned = |name: &str| name.starts_with("x-forwarded-") || name.starts_with("x-original-");
+    if !headers.keys().map(HeaderName::as_str).any(is_concerned) {
+        return;
+    }
     for (name, copy) in [
         ("x-forwarded-for", "x-original-forwarded-for"),
         ("x-forwarded-host", "x-original-forwarded-host"),
@@ -52,31 +68,30 @@ pub fn copy_original_headers(headers: &mut HeaderMap) {
 }
 
 /// The port is the scheme's and not the listener's, since ingress-nginx names its pod's port, whichever port leads there.
-fn add_headers(headers: &mut HeaderMap) {
-    let (scheme, port) = if names_https(headers) {
-        ("https", "443")
-    } else {
-        ("http", "80")
-    };
-    headers.insert("x-scheme", HeaderValue::from_static(scheme));
-    headers.insert("x-forwarded-scheme", HeaderValue::from_static(scheme));
-    headers
-        .entry("x-forwarded-port")
-        .or_insert(HeaderValue::from_static(port));
-    if headers.get("x-request-id").is_none_or(HeaderValue::is_empty)
-        && let Ok(id) = HeaderValue::try_from(format!("{:032x}", rand::random::<u128>()))
-    {
-        headers.insert("x-request-id", id);
+pub fn add_headers(headers: &mut HeaderMap, is_https: bool) {
+    let [scheme, port] = if is_https { HTTPS } else { HTTP };
+    headers.insert(SCHEME, scheme.clone());
+    headers.insert(FORWARDED_SCHEME, scheme);
+    headers.entry(FORWARDED_PORT).or_insert(port);
+
+    let id = headers.entry(REQUEST_ID).or_insert_with(random_id);
+    if id.is_empty() {
+        *id = random_id();
     }
 }
 
-/// CGI and its relatives read `_` and `.` in a name as `-`, so such a header could pass for another.
-fn remove_unusual_headers(headers: &mut HeaderMap) {
-    let is_usual = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    let unusual = headers.keys().filter(|name| !name.as_str().bytes().all(is_usual));
-    for name in Vec::from_iter(unusual.cloned()) {
-        headers.remove(name);
-    }
+/// Returns 32 hexadecimal digits.
+fn random_id() -> HeaderValue {
+    let number: u128 = rand::random();
+    let digits: [u8; 32] = std::array::from_fn(|at| b"0123456789abcdef"[(number >> (4 * at)) as usize & 15]);
+    HeaderValue::from_bytes(&digits).unwrap_or(HeaderValue::from_static(""))
+}
+
+/// Such a header could pass for one that a program in front of the application sets.
+fn remove_unusual_headers(headers: &mut HeaderMap, keeps_underscores: bool) {
+    spellings::remove_if(headers, |name| {
+        spellings::is_unusual(name) && (!keeps_underscores || name.split('_').any(spellings::is_unusual))
+    });
 }
 
 /// Matches the normalised path. The backend gets the path as it was written, unless the route makes a new one from it.
@@ -105,7 +120,8 @@ fn lookup_normalised<'a>(table: &'a Table, group: &str, host: &str, head: &mut P
 /// Merges the slashes of the path, and decodes its unreserved characters (RFC 3986, 6.2.2.2). None: that changes nothing, or
 /// the path has a `%` that begins no escape, and from which decoding could make one.
 fn normalised(uri: &Uri) -> Option<Uri> {
-    if !uri.path().contains('%') && !uri.path().contains("//") {
+    let bytes = uri.path().as_bytes();
+    if !bytes.contains(&b'%') && !bytes.windows(2).any(|pair| pair == b"//") {
         return None;
     }
     let mut pieces = uri.path().split('%');
@@ -132,13 +148,18 @@ fn normalised(uri: &Uri) -> Option<Uri> {
 /// `Strict-Transport-Security` stays.
 pub fn finish_response(table: &Table, host: &str, is_https: bool, response: &mut HeaderMap) {
     response.remove(header::SERVER);
-    if !is_https {
-        return;
+    if is_https && !certificates(table, host).is_empty() {
+        response
+            .entry(header::STRICT_TRANSPORT_SECURITY)
+            .or_insert(STRICT_TRANSPORT_SECURITY);
     }
-    let tls = table.host("", host).and_then(|host| host.tls.as_ref());
-    if matches!(tls, Some(TlsMode::Https(termination)) if !termination.certificates.is_empty()) {
-        let value = HeaderValue::from_static(STRICT_TRANSPORT_SECURITY);
-        response.entry(header::STRICT_TRANSPORT_SECURITY).or_insert(value);
+}
+
+/// Returns the Secrets from which a host of Ingresses takes its certificate.
+pub fn certificates<'a>(table: &'a Table, host: &str) -> &'a [Reference] {
+    match table.host("", host).and_then(|host| host.tls.as_ref()) {
+        Some(TlsMode::Https(termination)) => &termination.certificates,
+        _ => &[],
     }
 }
 

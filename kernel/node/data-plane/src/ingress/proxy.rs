@@ -4,13 +4,17 @@
 use super::{
     affinity,
     body::Body,
+    body_buffers::GatherError,
+    certificates::names_host,
     client::{ClientInfo, RequestContext},
     error_response::{self, OwnResponse},
     forward::Forwarding,
     forward_error::ForwardError,
-    headers,
+    headers, http1,
     metrics::IngressCounter,
-    nginx_defaults, request_target,
+    nginx_defaults,
+    observed_body::observed,
+    request_target, retry,
     route::{CompiledRoute, Outcome, rewrite},
     route_outcomes::Pending,
     routing::RoutingState,
@@ -43,6 +47,22 @@ pub fn take(request: &mut Request<Body>) -> Request<Body> {
     std::mem::replace(request, Request::new(Body::empty()))
 }
 
+/// Converts the headers of a request to those for a backend, which routes match. Returns whether the client has used HTTPS.
+fn convert_headers(head: &mut Parts, client: &ClientInfo, named: Option<IpAddr>) -> bool {
+    if client.is_for_ingresses() {
+        nginx_defaults::copy_original_headers(&mut head.headers);
+    }
+    headers::request(head, &client.address_text, client.https, named.is_some());
+
+    let is_https = named.map_or(client.https, |_| headers::names_https(&head.headers));
+    if client.is_for_ingresses() {
+        let behind = named.filter(|named| *named != client.address);
+        headers::set_real_ip(&mut head.headers, &client.address_text, behind);
+        nginx_defaults::add_headers(&mut head.headers, is_https);
+    }
+    is_https
+}
+
 impl Proxy {
     /// Answers a request.
     pub async fn answer(self: &Arc<Self>, request: Request<Incoming>, client: &Arc<ClientInfo>) -> Response<Body> {
@@ -66,14 +86,14 @@ impl Proxy {
                     route,
                     started,
                 };
-                let mut response = if found.https_only && !context.is_https {
+                let mut response = if !context.is_https && (found.https_only || routed.has_login_for_https(&context)) {
                     routed.redirect_to_https(request.uri(), &context)
                 } else if route.cors.is_some() || route.guard.is_some() {
                     Box::pin(routed.with_cors(&mut request, &mut context)).await
                 } else {
                     routed.serve(&mut request, &mut context).await
                 };
-                if self.has_nginx_defaults_for(client) {
+                if client.is_for_ingresses() {
                     let host = context.request_target.host();
                     nginx_defaults::finish_response(&routing.table, host, client.https, response.headers_mut());
                 }
@@ -94,10 +114,6 @@ impl Proxy {
             error_response::convert_for_grpc(&mut response);
         }
         response
-    }
-
-    fn has_nginx_defaults_for(&self, client: &ClientInfo) -> bool {
-        self.has_nginx_defaults && client.socket.listener.is_empty()
     }
 
     /// Converts the head of a request to one for a backend, and finds its route. `named`: the client that a trusted proxy names.
@@ -121,15 +137,7 @@ impl Proxy {
             ));
         }
         request_target::to_origin_form(head);
-        if self.has_nginx_defaults_for(client) {
-            nginx_defaults::copy_original_headers(&mut head.headers);
-        }
-        // Routes match the headers that the backend gets.
-        headers::request(head, &client.address_text, client.https, named.is_some());
-        if client.socket.listener.is_empty() {
-            let behind = named.filter(|named| *named != client.address);
-            headers::set_real_ip(&mut head.headers, &client.address_text, behind);
-        }
+        let is_https = convert_headers(head, client, named);
         let (table, host) = (&routing.table, request_target.host());
         let group = table.group(&client.socket.listener, host);
         if group.is_some() && self.is_misdirected(routing, client, host) {
@@ -139,7 +147,7 @@ impl Proxy {
             ));
         }
         let found = match group {
-            Some(group) if self.has_nginx_defaults_for(client) => nginx_defaults::lookup(table, group, host, head)?,
+            Some(group) if client.is_for_ingresses() => nginx_defaults::lookup(table, group, host, head)?,
             group => group.and_then(|group| table.lookup(group, host, head)),
         };
         let Some(found) = found else {
@@ -159,7 +167,7 @@ impl Proxy {
             request_target,
             client: client.clone(),
             address: named.unwrap_or(client.address),
-            is_https: named.map_or(client.https, |_| headers::names_https(&head.headers)),
+            is_https,
             started: Instant::now(),
             backend: None,
         };
@@ -168,6 +176,20 @@ impl Proxy {
 }
 
 impl Routed<'_> {
+    /// Returns whether the route has a login, and a certificate names the request's host. A plugin cannot tell: it reads no
+    /// certificate, and a rule may be for many hosts.
+    fn has_login_for_https(self, context: &RequestContext) -> bool {
+        if !self.route.has_protected_login() || !context.client.is_for_ingresses() {
+            return false;
+        }
+        let (host, store) = (context.request_target.host(), self.proxy.certificates.current());
+        let secrets = nginx_defaults::certificates(&self.routing.table, host);
+        // A Secret that is not read yet may name the host.
+        secrets
+            .iter()
+            .any(|secret| !store.knows(secret) || store.key(secret).is_some_and(|key| names_host(&key, host)))
+    }
+
     /// With 308 a client keeps its method and body (RFC 9110, 15.4.9).
     fn redirect_to_https(self, uri: &Uri, context: &RequestContext) -> Response<Body> {
         let (status, authority) = (
@@ -217,6 +239,7 @@ impl Routed<'_> {
         let number = number.unwrap_or_else(|| self.route.choose());
         let target = self.route.target(number);
         context.backend = backend;
+        target.request_headers.remove_other_spellings(request.headers_mut());
         target.request_headers.apply(request.headers_mut());
         if let Some(path) = &target.path {
             match rewrite::uri(self.route, path, request.uri()) {
@@ -244,13 +267,10 @@ impl Routed<'_> {
         };
         let upgrade = std::mem::take(request.extensions_mut()).remove::<OnUpgrade>();
         let upgrade = upgrade.filter(|_| request.headers().contains_key(header::UPGRADE));
-        if !request.body().is_end_stream() && self.buffers_bodies(pool, context) {
-            let gathering = proxy
-                .body_buffers
-                .gather(request, context.address, proxy.timeouts.answer);
-            if let Err(refusal) = Box::pin(gathering).await {
-                return refusal;
-            }
+        if self.buffers_body(pool, request, context)
+            && let Err(refusal) = Box::pin(self.gather(request, context)).await
+        {
+            return refusal;
         }
         for mirror in route.forward().into_iter().flat_map(|forward| &forward.mirrors) {
             proxy.mirror(routing, mirror, request);
@@ -277,14 +297,33 @@ impl Routed<'_> {
     }
 
     /// A backend of HTTP/2 needs no length, and a stream of gRPC would wait for its response without end.
-    fn buffers_bodies(self, pool: &str, context: &RequestContext) -> bool {
-        let by_default = || self.proxy.has_nginx_defaults_for(&context.client);
-        self.route.buffers_bodies.unwrap_or_else(by_default)
-            && self
-                .routing
-                .pools
-                .get(pool)
-                .is_some_and(|pool| pool.protocol == Protocol::Http1)
+    fn buffers_body(self, pool: &str, request: &Request<Body>, context: &RequestContext) -> bool {
+        let by_default = || context.client.is_for_ingresses() || http1::length_of(request).is_none();
+        let protocol = || self.routing.pools.get(pool).map(|pool| pool.protocol);
+        !request.body().is_end_stream()
+            && self.route.options.buffers_bodies.unwrap_or_else(by_default)
+            && protocol() == Some(Protocol::Http1)
+    }
+
+    /// Receives the body of a request, within the route's timeout for the whole request.
+    async fn gather(self, request: &mut Request<Body>, context: &RequestContext) -> Result<(), Response<Body>> {
+        let timeouts = self.route.forward().map(|forward| &forward.timeouts);
+        let deadline = timeouts.and_then(|timeouts| retry::deadline(timeouts, context));
+        let (buffers, silence) = (&self.proxy.body_buffers, self.proxy.timeouts.answer);
+        let gathered = retry::until(deadline, buffers.gather(request, context.address, silence)).await;
+        gathered
+            .unwrap_or(Err(GatherError::Silent))
+            .map_err(GatherError::response)?;
+
+        // The client is silent while a backend reads a large body, and its connection must not count as idle.
+        if request.body().size_hint().exact().is_none() {
+            let (activity, body) = (context.client.activity.clone(), request.body_mut());
+            *body = observed(std::mem::replace(body, Body::empty()), move |body, cx| {
+                activity.moved();
+                body.poll_frame(cx)
+            });
+        }
+        Ok(())
     }
 
     /// Converts a backend's response to one for the client.
@@ -310,7 +349,7 @@ impl Routed<'_> {
         if context.backend.replace(backend) != Some(backend)
             && let Some(cookie) = self.route.forward().and_then(|forward| forward.affinity.as_ref())
         {
-            let is_secure = context.is_https && self.proxy.has_nginx_defaults_for(&context.client);
+            let is_secure = context.is_https && context.client.is_for_ingresses();
             affinity::set_cookie(cookie, backend, is_secure, response.headers_mut());
         }
         response

@@ -35,6 +35,11 @@ fn limit(milliseconds: Option<u32>) -> Option<Duration> {
     Some(Duration::from_millis(milliseconds?.into())).filter(|time| !time.is_zero())
 }
 
+/// Returns the end of the time for a whole request.
+pub fn deadline(timeouts: &Timeouts, context: &RequestContext) -> Option<Instant> {
+    limit(timeouts.request_ms).map(|time| context.started + time)
+}
+
 impl Proxy {
     /// Like [`Proxy::forward`], with the timeouts and retries of a route.
     pub async fn forward_with(
@@ -53,7 +58,7 @@ impl Proxy {
             preferred: context.backend,
             repeats: retry.is_none(),
         };
-        let deadline = limit(timeouts.request_ms).map(|time| context.started + time);
+        let deadline = deadline(timeouts, context);
         let attempt = |request| {
             let own = limit(timeouts.attempt_ms).map(|time| Instant::now() + time);
             self.attempt(routing, pool, request, &how, own.into_iter().chain(deadline).min())
@@ -122,7 +127,7 @@ impl Proxy {
     }
 }
 
-async fn until<F: Future>(deadline: Option<Instant>, future: F) -> Option<F::Output> {
+pub async fn until<F: Future>(deadline: Option<Instant>, future: F) -> Option<F::Output> {
     match deadline {
         Some(deadline) => timeout_at(deadline, future).await.ok(),
         None => Some(future.await),

@@ -42,7 +42,6 @@ impl IngressService {
             cluster_ranges: [&settings.own_ranges[..], &settings.cluster_ranges].concat(),
             trusted_proxies: settings.trusted_proxies.clone(),
             proxy_protocol_senders: settings.proxy_protocol_senders.clone(),
-            has_nginx_defaults: settings.has_nginx_defaults,
             https_port: settings.https_port,
             ..IngressConfig::default()
         });
@@ -64,6 +63,9 @@ impl IngressService {
         for ((), row) in changes.of::<tables::AccessLog>() {
             self.ingress
                 .set_access_log(row.and_then(|row| row.descriptor).as_deref());
+        }
+        for ((), row) in changes.of::<tables::BodyDirectory>() {
+            self.ingress.set_body_directory(row.and_then(|row| row.descriptor));
         }
         for ((), nodes) in changes.values::<tables::InsideBackends>() {
             self.ingress.set_only_nodes(nodes);

@@ -1,28 +1,46 @@
-//! The defaults of ingress-nginx, each beside those of Sampan, and the buffering of bodies that a route asks for.
+//! The defaults that Ingresses share with ingress-nginx, and those of them that Gateways have too.
 use crate::ingress::{
-    actions::{pool, route, send},
+    actions::{pool, route, send, serve},
     entries::{TestAuthority, handshake},
     fixtures::{Backend, Table, TestClient, TestIngress, config, full, get, raw, secret, start},
 };
 use http::{Request, Response};
-use network_annotations::nginx::{BUFFER_BODY, STREAM_BODY};
+use network_annotations::nginx::{ALLOW_HTTP, BUFFER_BODY, KEEP_UNDERSCORES, STREAM_BODY};
 use sampan_node_plugins::ingress::{
-    Action, Affinity, Entry, Forward, HeaderChange, HostKey, HostName, ListenerProtocol, PathRewrite, Protocol, Route,
-    Termination, TlsMode, VirtualHost,
+    Action, Affinity, BasicAuth, Entry, Forward, Header, HeaderChange, HostKey, HostName, ListenerProtocol,
+    PathRewrite, Protocol, Route, Termination, TlsMode, VirtualHost,
 };
+use std::{fs::File, net::SocketAddr, sync::Arc};
 
 const CHUNKED: &str = "transfer-encoding: chunked";
 const CHUNKS: &str = "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n";
 
-fn proxy(has_nginx_defaults: bool, routes: &[Route], others: &[Entry]) -> TestIngress {
-    let mut own = config();
-    own.has_nginx_defaults = has_nginx_defaults;
-    let routes = routes.iter().cloned().map(Entry::Route);
-    start(own, Table::of(routes.chain(others.iter().cloned())))
+/// Returns a proxy, its port for Ingresses, and that of a Gateway with the same routes.
+fn with_gateway(routes: impl IntoIterator<Item = Route>, web: &Backend) -> (TestIngress, [SocketAddr; 2]) {
+    let mut config = config();
+    (config.limits.body_buffers, config.limits.min_free_disk) = (1 << 20, 0);
+    let others = [pool("web", &[web]), virtual_host("gateway", HostName::Any, None)];
+    let mut ingress = start(config, Table::of(routes.into_iter().map(Entry::Route).chain(others)));
+    let gateway = ingress.listen_as("gateway", ListenerProtocol::Http);
+    let ports = [ingress.http_addresses()[0], gateway];
+    (ingress, ports)
+}
+
+async fn send_to(port: SocketAddr, start: &str, headers: &[&str], body: &str) -> String {
+    let headers = [headers, &["host: shop", "connection: close"]].concat().join("\r\n");
+    raw(port, &format!("{start} HTTP/1.1\r\n{headers}\r\n\r\n{body}")).await
 }
 
 fn removing(name: &'static str) -> impl FnOnce(&mut Forward) {
     move |to| to.request_headers.push(HeaderChange::Remove(name.to_owned()))
+}
+
+fn with_certificate(name: HostName) -> Entry {
+    let tls = TlsMode::Https(Termination {
+        certificates: vec![secret("shop")],
+        clients: None,
+    });
+    virtual_host("", name, Some(tls))
 }
 
 fn virtual_host(listener: &str, name: HostName, tls: Option<TlsMode>) -> Entry {
@@ -32,25 +50,57 @@ fn virtual_host(listener: &str, name: HostName, tls: Option<TlsMode>) -> Entry {
 }
 
 #[tokio::test]
-async fn a_chunked_body_gets_a_length_if_the_route_or_the_node_asks() {
+async fn a_chunked_body_gets_a_length_unless_its_route_streams() {
     let web = Backend::named("web").await;
-    let mut limited = route("/limited", removing(BUFFER_BODY));
+    let mut limited = route("/limited", |_| ());
     limited.limits.body_bytes = Some(4);
     let [on, off] = [("/on", BUFFER_BODY), ("/off", STREAM_BODY)].map(|(path, name)| route(path, removing(name)));
-    let routes = [route("/plain", |_| ()), on, off, limited];
-    for is_nginx in [false, true] {
-        let ingress = proxy(is_nginx, &routes, &[pool("web", &[&web])]);
-        for (start, has_length) in [("POST /plain", is_nginx), ("POST /on", true), ("POST /off", false)] {
-            let answer = send(&ingress, start, &[CHUNKED], CHUNKS).await;
+    let (_ingress, ports) = with_gateway([route("/plain", |_| ()), on, off, limited], &web);
+    for port in ports {
+        for (start, has_length) in [("POST /plain", true), ("POST /on", true), ("POST /off", false)] {
+            let answer = send_to(port, start, &[CHUNKED], CHUNKS).await;
             assert!(answer.ends_with("body: hello"), "{answer}");
             assert_eq!(answer.contains("content-length: 5\n"), has_length, "{answer}");
         }
         let before = web.requests();
-        let answer = send(&ingress, "POST /limited", &[CHUNKED], CHUNKS).await;
+        let answer = send_to(port, "POST /limited", &[CHUNKED], CHUNKS).await;
         assert!(
             answer.starts_with("HTTP/1.1 413") && web.requests() == before,
             "{answer}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_chunked_body_beyond_the_memory_arrives_whole_or_not_at_all() {
+    let web = Backend::named("web").await;
+    let (ingress, ports) = with_gateway([route("/", |_| ())], &web);
+    let body = String::from_iter((0..300_000).map(|number| format!("{number} ")));
+    let chunks = format!("{:x}\r\n{body}\r\n0\r\n\r\n", body.len());
+    let answer = send_to(ports[0], "PUT /", &[CHUNKED], &chunks).await;
+    assert!(
+        answer.starts_with("HTTP/1.1 507") && web.requests() == 0,
+        "{answer:.300}"
+    );
+
+    let directory = tempfile::tempdir().unwrap();
+    let descriptor = Arc::new(File::open(&directory).unwrap().into());
+    ingress.proxy.set_body_directory(Some(descriptor));
+    for port in ports {
+        let answer = send_to(port, "PUT /", &[CHUNKED], &chunks).await;
+        let (_, echo) = answer.split_once("web PUT /").unwrap();
+        let has_length = echo.contains(&format!("content-length: {}\n", body.len()));
+        assert!(has_length && echo.ends_with(&format!("body: {body}")), "{answer:.600}");
+    }
+}
+
+#[tokio::test]
+async fn a_long_upload_with_a_length_is_streamed() {
+    let web = Backend::answering(false, |_| async { Response::new(full("early")) }).await;
+    let (_ingress, ports) = with_gateway([route("/", |_| ())], &web);
+    for port in ports {
+        let answer = send_to(port, "PUT /", &["content-length: 100000000"], "first").await;
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     }
 }
 
@@ -61,7 +111,7 @@ async fn a_backend_of_http2_gets_a_request_before_its_body_ends() {
         unreachable!()
     };
     h2c.protocol = Protocol::Http2;
-    let ingress = proxy(true, &[route("/", |_| ())], &[Entry::Pool(h2c)]);
+    let ingress = serve([route("/", |_| ())], [Entry::Pool(h2c)]);
     let answer = send(&ingress, "POST /", &[CHUNKED], "1\r\na\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
@@ -69,24 +119,49 @@ async fn a_backend_of_http2_gets_a_request_before_its_body_ends() {
 #[tokio::test]
 async fn unusual_headers_and_trace_end_at_the_ports_for_ingresses() {
     let web = Backend::named("web").await;
-    let others = [pool("web", &[&web]), virtual_host("gateway", HostName::Any, None)];
-    for is_nginx in [false, true] {
-        let mut ingress = proxy(is_nginx, &[route("/", |_| ())], &others);
-        let answer = send(&ingress, "GET /", &["x_under: 1", "x-usual: 1"], "").await;
-        assert!(
-            answer.contains("x-usual") && answer.contains("x_under") != is_nginx,
-            "{answer}"
-        );
-        let answer = send(&ingress, "TRACE /", &[], "").await;
-        assert_eq!(answer.starts_with("HTTP/1.1 405"), is_nginx, "{answer}");
-        let gateway = ingress.listen_as("gateway", ListenerProtocol::Http);
-        let answer = raw(gateway, "TRACE / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
-        assert!(answer.contains("web TRACE /"), "{answer}");
+    let routes = [route("/plain", |_| ()), route("/kept", removing(KEEP_UNDERSCORES))];
+    let (_ingress, [ingresses, gateway]) = with_gateway(routes, &web);
+    let names = ["x-usual", "x_under", "x.dot", "x_forwarded_user", "ssl.client.verify"];
+    let sent = names.map(|name| format!("{name}: 1"));
+    for (port, start, passed) in [
+        (ingresses, "GET /plain", 1),
+        (ingresses, "GET /kept", 2),
+        (gateway, "GET /plain", 3),
+    ] {
+        let answer = send_to(port, start, &sent.each_ref().map(String::as_str), "").await;
+        let arrived = Vec::from_iter(names.into_iter().filter(|name| answer.contains(name)));
+        assert_eq!(arrived, names[..passed], "{answer}");
+    }
+    for (port, status) in [(ingresses, "HTTP/1.1 405"), (gateway, "HTTP/1.1 200")] {
+        let answer = send_to(port, "TRACE /plain", &[], "").await;
+        assert!(answer.starts_with(status), "{answer}");
     }
 }
 
 #[tokio::test]
-async fn a_backend_gets_the_headers_that_ingress_nginx_sets() {
+async fn a_header_that_a_route_removes_or_sets_passes_in_no_other_spelling() {
+    let web = Backend::named("web").await;
+    let (name, value) = ("X-Tenant".to_owned(), "own".to_owned());
+    let [role, under] = ["X-Role", "X_Group"].map(|name| HeaderChange::Remove(name.to_owned()));
+    let changes = vec![HeaderChange::Set(Header { name, value }), role, under];
+    let (_ingress, [_, gateway]) = with_gateway([route("/", |to| to.request_headers = changes)], &web);
+    let sent = [
+        "X_Role: forged",
+        "x.role: forged",
+        "x_tenant: forged",
+        "x_group: forged",
+        "x-group: kept",
+    ];
+    let answer = send_to(gateway, "GET /", &sent, "").await;
+    assert!(
+        answer.contains("x-tenant: own") && answer.contains("x-group: kept"),
+        "{answer}"
+    );
+    assert!(!answer.contains("forged"), "{answer}");
+}
+
+#[tokio::test]
+async fn a_backend_of_an_ingress_gets_the_headers_that_ingress_nginx_sets() {
     let web = Backend::named("web").await;
     let sent = [
         "x-forwarded-for: 192.0.2.1",
@@ -94,9 +169,9 @@ async fn a_backend_gets_the_headers_that_ingress_nginx_sets() {
         "x-forwarded-port: 1",
         "x-original-forwarded-host: other",
     ];
-    for is_nginx in [false, true] {
-        let ingress = proxy(is_nginx, &[route("/", |_| ())], &[pool("web", &[&web])]);
-        let answer = send(&ingress, "GET /", &sent, "").await;
+    let (_ingress, ports) = with_gateway([route("/", |_| ())], &web);
+    for (port, is_ingress) in ports.into_iter().zip([true, false]) {
+        let answer = send_to(port, "GET /", &sent, "").await;
         for line in [
             "x-original-forwarded-for: 192.0.2.1, 192.0.2.2\n",
             "x-forwarded-port: 80\n",
@@ -104,24 +179,24 @@ async fn a_backend_gets_the_headers_that_ingress_nginx_sets() {
             "x-scheme: http\n",
             "x-request-id: ",
         ] {
-            assert_eq!(answer.contains(line), is_nginx, "{answer}");
+            assert_eq!(answer.contains(line), is_ingress, "{answer}");
         }
-        assert_eq!(answer.contains("x-original-forwarded-host"), !is_nginx, "{answer}");
-        let answer = send(&ingress, "GET /", &["x-request-id: own"], "").await;
+        assert_eq!(answer.contains("x-original-forwarded-host"), !is_ingress, "{answer}");
+        let answer = send_to(port, "GET /", &["x-request-id: own"], "").await;
         assert!(answer.contains("x-request-id: own\n"), "{answer}");
     }
 }
 
 #[tokio::test]
-async fn a_response_does_not_name_the_software_of_its_backend() {
+async fn a_response_of_an_ingress_does_not_name_the_software_of_its_backend() {
     let web = Backend::answering(false, |_| async {
         Response::builder().header("server", "gunicorn").body(full("")).unwrap()
     })
     .await;
-    for is_nginx in [false, true] {
-        let ingress = proxy(is_nginx, &[route("/", |_| ())], &[pool("web", &[&web])]);
-        let answer = send(&ingress, "GET /", &[], "").await;
-        assert_eq!(answer.contains("gunicorn"), !is_nginx, "{answer}");
+    let (_ingress, ports) = with_gateway([route("/", |_| ())], &web);
+    for (port, is_named) in ports.into_iter().zip([false, true]) {
+        let answer = send_to(port, "GET /", &[], "").await;
+        assert_eq!(answer.contains("gunicorn"), is_named, "{answer}");
     }
 }
 
@@ -144,22 +219,20 @@ async fn a_normalised_path_chooses_the_route_and_bypasses_no_restriction() {
         ),
         ordered(2, route("/", |_| ())),
     ];
-    let pools = [pool("web", &[&web]), pool("api", &[&api])];
-    let (plain, nginx) = (proxy(false, &routes, &pools), proxy(true, &routes, &pools));
-    for (ingress, path, expected) in [
-        (&plain, "//api/x", "web GET //api/x"),
-        (&nginx, "//api/x", "api GET //api/x"),
-        (&nginx, "/%61pi/x?y", "api GET /%61pi/x?y"),
-        (&nginx, "//old/x?y", "web GET /new/x?y"),
-        (&nginx, "//admin", "closed"),
-        (
-            &nginx,
-            "/admin//public",
-            "the path is another spelling of a protected one",
-        ),
-        (&nginx, "/%2fadmin", "the path is another spelling of a protected one"),
+    let ingress = serve(routes, [pool("web", &[&web]), pool("api", &[&api])]);
+    for (path, expected) in [
+        ("//api/x", "api GET //api/x"),
+        ("/%61pi/x?y", "api GET /%61pi/x?y"),
+        ("//old/x?y", "web GET /new/x?y"),
+        ("//admin", "closed"),
+        ("/admin//public", "the path is another spelling of a protected one"),
+        ("/%2fadmin", "the path is another spelling of a protected one"),
     ] {
-        assert_eq!(get(ingress, "a", path).await.1.lines().next(), Some(expected), "{path}");
+        assert_eq!(
+            get(&ingress, "a", path).await.1.lines().next(),
+            Some(expected),
+            "{path}"
+        );
     }
 }
 
@@ -167,12 +240,12 @@ async fn a_normalised_path_chooses_the_route_and_bypasses_no_restriction() {
 async fn healthz_is_answered_for_hosts_without_rules() {
     let (web, mut own) = (Backend::named("web").await, route("/app", |_| ()));
     own.key.host = HostName::Exact("shop".into());
-    for (is_nginx, host, status) in [(false, "node", 404), (true, "node", 200), (true, "shop", 404)] {
-        let ingress = proxy(is_nginx, std::slice::from_ref(&own), &[]);
+    let ingress = serve([own], []);
+    for (host, status) in [("node", 200), ("shop", 404)] {
         assert_eq!(get(&ingress, host, "/healthz").await.0, status, "{host}");
     }
     for (path, requests) in [("/", 0), ("/healthz", 1)] {
-        let ingress = proxy(true, &[route(path, |_| ())], &[pool("web", &[&web])]);
+        let ingress = serve([route(path, |_| ())], [pool("web", &[&web])]);
         assert_eq!(
             (get(&ingress, "node", "/healthz").await.0, web.requests()),
             (200, requests)
@@ -185,36 +258,59 @@ async fn https_gets_strict_transport_security_and_a_secure_cookie() {
     let (web, authority) = (Backend::named("web").await, TestAuthority::new("test"));
     let (cookie, attributes) = ("sticky".to_owned(), "Path=/; HttpOnly".to_owned());
     let routes = [route("/", |to| to.affinity = Some(Affinity { cookie, attributes }))];
-    let tls = TlsMode::Https(Termination {
-        certificates: vec![secret("shop")],
-        clients: None,
-    });
-    let others = [
-        pool("web", &[&web]),
-        virtual_host("", HostName::Exact("shop".into()), Some(tls)),
-    ];
-    for is_nginx in [false, true] {
-        let ingress = proxy(is_nginx, &routes, &others);
-        ingress
-            .proxy
-            .set_certificate(secret("shop"), Some(&authority.issue("shop")));
-        let stream = handshake(ingress.https_addresses()[0], "shop", &authority.client(None)).await;
-        let request = Request::get("/").header("host", "shop").body(full("")).unwrap();
-        let response = TestClient::over(stream.unwrap(), false)
-            .await
-            .send(request)
-            .await
-            .unwrap();
-        let headers = response.headers();
-        assert_eq!(headers.contains_key("strict-transport-security"), is_nginx);
-        assert_eq!(
-            headers["set-cookie"].as_bytes().ends_with(b"; HttpOnly; Secure"),
-            is_nginx
-        );
-        let answer = send(&ingress, "GET /", &[], "").await;
-        assert!(
-            !answer.contains("strict-transport") && !answer.contains("Secure"),
-            "{answer}"
-        );
+    let ingress = serve(
+        routes,
+        [pool("web", &[&web]), with_certificate(HostName::Exact("shop".into()))],
+    );
+    ingress
+        .proxy
+        .set_certificate(secret("shop"), Some(&authority.issue("shop")));
+
+    let stream = handshake(ingress.https_addresses()[0], "shop", &authority.client(None)).await;
+    let request = Request::get("/").header("host", "shop").body(full("")).unwrap();
+    let response = TestClient::over(stream.unwrap(), false)
+        .await
+        .send(request)
+        .await
+        .unwrap();
+    assert!(response.headers().contains_key("strict-transport-security"));
+    assert!(
+        response.headers()["set-cookie"]
+            .as_bytes()
+            .ends_with(b"; HttpOnly; Secure")
+    );
+
+    let answer = send(&ingress, "GET /", &[], "").await;
+    assert!(
+        !answer.contains("strict-transport") && !answer.contains("Secure"),
+        "{answer}"
+    );
+}
+
+#[tokio::test]
+async fn no_password_is_asked_for_over_http_where_a_certificate_names_the_host() {
+    let web = Backend::named("web").await;
+    let mut logins = [route("/admin", |_| ()), route("/inside", removing(ALLOW_HTTP))];
+    for login in &mut logins {
+        login.access.basic = Some(BasicAuth {
+            realm: "staff".into(),
+            secret: secret("users"),
+            key_per_user: false,
+        });
+    }
+    let routes = logins.into_iter().chain([route("/open", |_| ())]);
+    let ingress = serve(routes, [pool("web", &[&web]), with_certificate(HostName::Any)]);
+    let users = [("anna".to_owned(), "{PLAIN}sesame".to_owned())];
+    ingress.proxy.set_users(secret("users"), false, Some(users.into()));
+    ingress
+        .proxy
+        .set_certificate(secret("shop"), Some(&TestAuthority::new("test").issue("shop")));
+    for (host, path, status) in [
+        ("shop", "/admin", 308),
+        ("other", "/admin", 401),
+        ("shop", "/inside", 401),
+        ("shop", "/open", 200),
+    ] {
+        assert_eq!(get(&ingress, host, path).await.0, status, "{host}{path}");
     }
 }

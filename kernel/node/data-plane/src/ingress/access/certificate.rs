@@ -1,10 +1,11 @@
 //! Checks the certificate of a client's connection, and describes it to the backend in ingress-nginx's headers.
-use super::{RESERVED, remove_spellings};
+use super::RESERVED;
 use crate::ingress::{
     body::Body,
     client::ClientInfo,
     error_response::{bad_request, redirect, text_response},
     expressions,
+    spellings::remove_spellings,
 };
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use pem::{EncodeConfig, LineEnding, Pem};

@@ -6,7 +6,6 @@ mod passwords;
 mod recent;
 
 use certificate::CertificateCheck;
-use http::HeaderMap;
 use ipnet::IpNet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use sampan_node_plugins::{
@@ -89,23 +88,6 @@ impl Guard {
 
     pub fn admits_address(&self, address: IpAddr) -> bool {
         !self.denied.contains(address) && self.allowed.as_ref().is_none_or(|allowed| allowed.contains(address))
-    }
-}
-
-/// Removes a header in all spellings that a backend may take for it: CGI and PHP read `_` and `.` as `-`.
-pub(super) fn remove_spellings(headers: &mut HeaderMap, name: &str) {
-    let plain = |byte: u8| {
-        if byte.is_ascii_alphanumeric() {
-            byte.to_ascii_lowercase()
-        } else {
-            b'-'
-        }
-    };
-    let same = headers
-        .keys()
-        .filter(|own| own.as_str().bytes().map(plain).eq(name.bytes().map(plain)));
-    for own in Vec::from_iter(same.cloned()) {
-        headers.remove(own);
     }
 }
 

@@ -1,234 +1,262 @@
 //! Gathers the body of a request before a backend gets it, so that the backend is told its length and waits for no slow client.
+//! CGI, WSGI and their relatives take a body without a length for an empty one, so such a body is never passed on in chunks.
 //!
 //! Keeps the invariant I5 of `docs/internals/networking.md`.
+mod budget;
+mod disk;
+mod memory;
+
 use super::{
+    IngressLimits,
     body::Body,
     error_response::{self, Throttled, text_response},
     forward_error::ForwardError,
+    http1,
     slots::client_of,
 };
+use budget::Budget;
 use bytes::Bytes;
+use disk::{BodyFile, Disk};
 use futures::{StreamExt, stream};
 use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
-use hyper::body::{Body as _, Frame};
+use hyper::body::Frame;
+use memory::Buffer;
 use parking_lot::Mutex;
-use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{io, mem, net::IpAddr, os::fd::OwnedFd, sync::Arc, time::Duration};
 use tokio::time::timeout;
-
-/// One client may have this part of the memory, so that its unfinished uploads keep no other client out.
-const SHARES: usize = 4;
 
 /// Of the memory, one body may have this part if its length is unknown, and this part if it is known. A backend can read a
 /// larger body of known length as it arrives.
 const UNKNOWN_SHARES: usize = 8;
 const KNOWN_SHARES: usize = 128;
 
-/// A gathered body is passed on in pieces of this size, because a connection copies each piece.
+/// A gathered body is written and passed on in pieces of this size, because a connection copies each piece.
 const PIECE: usize = 64 << 10;
 
-/// The memory of all gathered bodies.
+/// The memory and the files of all gathered bodies.
 pub struct BodyBuffers {
     /// In bytes.
-    limit: usize,
-    used: Mutex<Used>,
+    memory: Arc<Budget>,
+    files: Arc<Budget>,
+    min_free_disk: u64,
+    disk: Mutex<Option<Arc<Disk>>>,
 }
 
-#[derive(Default)]
-struct Used {
-    total: usize,
-    /// No number is 0.
-    by_client: HashMap<IpAddr, usize>,
+/// Why a body is not passed on.
+#[derive(Debug, thiserror::Error)]
+pub enum GatherError {
+    #[error("the body of the request did not arrive in time")]
+    Silent,
+    #[error("{}", ForwardError::Incomplete)]
+    Incomplete,
+    #[error("the proxy is receiving too many bodies without a length: try again, or send Content-Length")]
+    Busy,
+    #[error("the node's disk cannot hold a body without a length ({}): send Content-Length, or free the disk", .0.kind())]
+    Disk(#[from] io::Error),
 }
 
-/// Its memory counts towards the limit until it is dropped.
-struct Buffer {
-    bytes: Vec<u8>,
-    reserved: usize,
-    client: IpAddr,
-    buffers: Arc<BodyBuffers>,
+impl GatherError {
+    pub fn response(self) -> Response<Body> {
+        let answer = |status| text_response(status, &self.to_string());
+        match self {
+            GatherError::Silent => answer(StatusCode::REQUEST_TIMEOUT),
+            GatherError::Incomplete => error_response::unanswered(ForwardError::Incomplete),
+            GatherError::Disk(_) => answer(StatusCode::INSUFFICIENT_STORAGE),
+            GatherError::Busy => {
+                let mut response = answer(StatusCode::SERVICE_UNAVAILABLE);
+                response.headers_mut().insert(header::RETRY_AFTER, 1.into());
+                response.extensions_mut().insert(Throttled);
+                response
+            }
+        }
+    }
+}
+
+/// The body that a client is sending.
+struct Upload {
+    body: Body,
+    silence: Duration,
+}
+
+impl Upload {
+    /// Skips the trailers, for which a body with a length has no place.
+    async fn next(&mut self) -> Result<Option<Bytes>, GatherError> {
+        loop {
+            let frame = timeout(self.silence, self.body.frame()).await;
+            let Some(frame) = frame.map_err(|_| GatherError::Silent)? else {
+                return Ok(None);
+            };
+            if let Ok(piece) = frame.map_err(|_| GatherError::Incomplete)?.into_data() {
+                return Ok(Some(piece));
+            }
+        }
+    }
+
+    async fn write_to(mut self, mut file: BodyFile, first: &[u8]) -> Result<BodyFile, GatherError> {
+        let mut unwritten = first.to_vec();
+        while let Some(piece) = self.next().await? {
+            unwritten.extend_from_slice(&piece);
+            if unwritten.len() >= PIECE {
+                file = file.append(mem::take(&mut unwritten)).await?;
+            }
+        }
+        Ok(file.append(unwritten).await?)
+    }
 }
 
 impl BodyBuffers {
-    pub fn new(limit: usize) -> Arc<Self> {
-        let used = Mutex::default();
-        Arc::new(BodyBuffers { limit, used })
+    pub fn new(limits: &IngressLimits) -> Self {
+        BodyBuffers {
+            memory: Budget::new(limits.body_buffers),
+            files: Budget::new(limits.body_files),
+            min_free_disk: limits.min_free_disk,
+            disk: Mutex::default(),
+        }
     }
 
-    /// Replaces the body of a request. One that is too large is passed on as it arrives.
-    ///
-    /// # Errors
-    /// The response for a client whose body fails, is silent for too long, or has no length and finds no free memory.
+    pub fn set_directory(&self, directory: Option<Arc<OwnedFd>>) {
+        *self.disk.lock() = directory.map(|directory| Disk::new(directory, self.min_free_disk));
+    }
+
+    /// Replaces the body of a request. One with a length that does not fit into memory is passed on as it arrives.
     pub async fn gather(
-        self: &Arc<Self>,
+        &self,
         request: &mut Request<Body>,
         client: IpAddr,
         silence: Duration,
-    ) -> Result<(), Response<Body>> {
-        let known = request.body().size_hint().exact();
-        let max = self.limit / known.map_or(UNKNOWN_SHARES, |_| KNOWN_SHARES);
+    ) -> Result<(), GatherError> {
+        let known = http1::length_of(request);
+        let max = self.memory.limit / known.map_or(UNKNOWN_SHARES, |_| KNOWN_SHARES);
         if known.is_some_and(|length| length > max as u64) {
             return Ok(());
         }
-        let mut buffer = Buffer {
-            bytes: Vec::new(),
-            reserved: 0,
-            client: client_of(client),
-            buffers: self.clone(),
-        };
-        let mut body = std::mem::replace(request.body_mut(), Body::empty());
-        let late = |_| {
-            text_response(
-                StatusCode::REQUEST_TIMEOUT,
-                "the body of the request did not arrive in time",
-            )
-        };
-        while let Some(frame) = timeout(silence, body.frame()).await.map_err(late)? {
-            let frame = frame.map_err(|_| error_response::unanswered(ForwardError::Incomplete))?;
-            // A body with a length has no place for trailers.
-            let Ok(piece) = frame.into_data() else { continue };
-            let is_too_large = buffer.bytes.len() + piece.len() > max;
-            if !is_too_large && buffer.append(&piece, max) {
-                continue;
+
+        let client = client_of(client);
+        let mut buffer = Buffer::new(self.memory.reservation(client), max);
+        let body = mem::replace(request.body_mut(), Body::empty());
+        let mut upload = Upload { body, silence };
+        let overflow = loop {
+            match upload.next().await? {
+                Some(piece) if buffer.append(&piece) => {}
+                other => break other,
             }
-            // Some backends take a body without a length for an empty one, which must not depend on the node's load.
-            if !is_too_large && known.is_none() {
-                return Err(busy());
+        };
+
+        let (length, body) = match overflow {
+            None => (buffer.as_ref().len() as u64, buffer.into_body()),
+            Some(piece) if known.is_some() => {
+                let frames = buffer.pieces().chain([piece]).map(|piece| Ok(Frame::data(piece)));
+                let frames = stream::iter(frames).chain(BodyStream::new(upload.body));
+                *request.body_mut() = Body::filtered(StreamBody::new(frames).boxed_unsync());
+                return Ok(());
             }
-            let frames = buffer.pieces().chain([piece]).map(|piece| Ok(Frame::data(piece)));
-            let frames = stream::iter(frames).chain(BodyStream::new(body));
-            *request.body_mut() = Body::filtered(StreamBody::new(frames).boxed_unsync());
-            return Ok(());
-        }
-        let length = buffer.bytes.len();
+            Some(piece) => {
+                let file = self.create_file(client).await?.append(buffer).await?;
+                let file = Box::pin(upload.write_to(file, &piece)).await?;
+                (file.length(), file.into_body())
+            }
+        };
         request.headers_mut().insert(header::CONTENT_LENGTH, length.into());
         request.headers_mut().remove(header::TRAILER);
-        if length > 0 {
-            let frames = stream::iter(buffer.pieces().map(|piece| Ok(Frame::data(piece))));
-            *request.body_mut() = Body::filtered(StreamBody::new(frames).boxed_unsync());
-        }
+        *request.body_mut() = body;
         Ok(())
     }
 
-    fn reserve(&self, client: IpAddr, bytes: usize) -> bool {
-        let mut used = self.used.lock();
-        let own = used.by_client.get(&client).copied().unwrap_or(0) + bytes;
-        let has_room = own <= self.limit / SHARES && used.total + bytes <= self.limit;
-        if has_room {
-            used.total += bytes;
-            used.by_client.insert(client, own);
+    async fn create_file(&self, client: IpAddr) -> Result<BodyFile, GatherError> {
+        let mut descriptor = self.files.reservation(client);
+        if !descriptor.grow(1) {
+            return Err(GatherError::Busy);
         }
-        has_room
-    }
-}
-
-fn busy() -> Response<Body> {
-    let words = "the proxy has no memory left for the bodies of requests: try again, or send Content-Length";
-    let mut response = text_response(StatusCode::SERVICE_UNAVAILABLE, words);
-    response.headers_mut().insert(header::RETRY_AFTER, 1.into());
-    response.extensions_mut().insert(Throttled);
-    response
-}
-
-impl Buffer {
-    /// Returns false if there is no memory. The buffer doubles, up to `max` bytes.
-    fn append(&mut self, piece: &[u8], max: usize) -> bool {
-        let needed = self.bytes.len() + piece.len();
-        if needed > self.reserved {
-            let size = (2 * self.reserved).min(max).max(needed);
-            if !self.buffers.reserve(self.client, size - self.reserved) {
-                return false;
-            }
-            self.reserved = size;
-            self.bytes.reserve_exact(size - self.bytes.len());
-        }
-        self.bytes.extend_from_slice(piece);
-        true
-    }
-
-    /// The buffer is dropped with the last piece.
-    fn pieces(self) -> impl Iterator<Item = Bytes> {
-        let whole = Bytes::from_owner(self);
-        let starts = (0..whole.len()).step_by(PIECE);
-        starts.map(move |start| whole.slice(start..whole.len().min(start + PIECE)))
-    }
-}
-
-impl AsRef<[u8]> for Buffer {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Drop for Buffer {
-    fn drop(&mut self) {
-        let mut used = self.buffers.used.lock();
-        used.total -= self.reserved;
-        match used.by_client.get_mut(&self.client) {
-            Some(own) if *own > self.reserved => *own -= self.reserved,
-            _ => drop(used.by_client.remove(&self.client)),
-        }
+        let disk = self.disk.lock().clone();
+        let disk = disk.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
+        Ok(disk.create(descriptor).await?)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tempfile::TempDir;
 
     const LONG: Duration = Duration::from_secs(600);
 
+    /// One body may have 128 bytes of memory, and one client 256 bytes and a file.
+    fn buffers() -> (BodyBuffers, TempDir) {
+        let buffers = BodyBuffers::new(&IngressLimits {
+            body_buffers: 1024,
+            body_files: 4,
+            min_free_disk: 0,
+            ..IngressLimits::default()
+        });
+        let directory = tempfile::tempdir().unwrap();
+        buffers.set_directory(Some(Arc::new(std::fs::File::open(&directory).unwrap().into())));
+        (buffers, directory)
+    }
+
+    fn content(size: usize) -> Vec<u8> {
+        Vec::from_iter((0..size).map(|at| (at % 251) as u8))
+    }
+
     /// Returns a request whose body has no known length.
     fn chunked(size: usize) -> Request<Body> {
-        let frames = stream::iter((0..size).map(|_| Ok(Frame::data(Bytes::from("x")))));
+        let pieces = Vec::from_iter(content(size).chunks(32).map(Bytes::copy_from_slice));
+        let frames = stream::iter(pieces.into_iter().map(|piece| Ok(Frame::data(piece))));
         Request::new(Body::filtered(StreamBody::new(frames).boxed_unsync()))
     }
 
-    async fn size_of(request: Request<Body>) -> usize {
-        request.into_body().collect().await.unwrap().to_bytes().len()
+    async fn body_of(request: Request<Body>) -> Bytes {
+        request.into_body().collect().await.unwrap().to_bytes()
     }
 
     #[tokio::test]
-    async fn a_body_gets_a_length_unless_it_is_too_large() {
-        let buffers = BodyBuffers::new(1024);
-        for (size, has_length) in [(0, true), (128, true), (129, false), (5000, false)] {
+    async fn a_body_of_any_size_gets_its_length() {
+        let (buffers, _directory) = buffers();
+        for size in [0, 128, 129, PIECE, 3 * PIECE + 7] {
             let mut request = chunked(size);
             buffers.gather(&mut request, [192, 0, 2, 1].into(), LONG).await.unwrap();
-            let length = request.headers().get(header::CONTENT_LENGTH).cloned();
-            assert_eq!(length, has_length.then(|| size.into()));
-            assert_eq!(size_of(request).await, size);
+            assert_eq!(request.headers()[header::CONTENT_LENGTH], size.to_string());
+            assert!(body_of(request).await == content(size), "{size}");
         }
-        let used = buffers.used.lock();
-        assert!(used.total == 0 && used.by_client.is_empty());
+        assert!(buffers.memory.is_unused() && buffers.files.is_unused());
     }
 
     #[tokio::test]
-    async fn the_memory_has_a_limit_for_each_client_and_for_all() {
-        let buffers = BodyBuffers::new(1024);
+    async fn memory_and_files_have_a_limit_for_each_client_and_for_all() {
+        let (buffers, _directory) = buffers();
         let gather = async |client: u8, mut request| {
             let gathered = buffers.gather(&mut request, [192, 0, 2, client].into(), LONG).await;
-            gathered.map(|()| request).map_err(|refusal| refusal.status().as_u16())
+            gathered.map(|()| request).map_err(|error| error.response().status())
         };
         let mut held = Vec::new();
         for client in 1..=4 {
-            for _ in 0..2 {
+            for _ in 0..3 {
                 held.push(gather(client, chunked(128)).await.unwrap());
             }
             assert_eq!(gather(client, chunked(1)).await.unwrap_err(), 503);
         }
         assert_eq!(gather(5, chunked(1)).await.unwrap_err(), 503);
         let with_length = gather(5, Request::new(Body::of("abc"))).await.unwrap();
-        assert_eq!(size_of(with_length).await, 3);
+        assert_eq!(body_of(with_length).await, "abc");
         held.pop();
         assert!(gather(5, chunked(128)).await.is_ok());
     }
 
     #[tokio::test]
+    async fn a_large_body_is_refused_if_the_disk_fails() {
+        let (buffers, directory) = buffers();
+        directory.close().unwrap();
+        let gathered = buffers.gather(&mut chunked(129), [192, 0, 2, 1].into(), LONG).await;
+        assert_eq!(gathered.unwrap_err().response().status(), 507);
+    }
+
+    #[tokio::test]
     async fn a_silent_client_is_not_waited_for() {
         let mut request = Request::new(Body::filtered(StreamBody::new(stream::pending()).boxed_unsync()));
-        let buffers = BodyBuffers::new(1024);
+        let (buffers, _directory) = buffers();
         let gathered = buffers
             .gather(&mut request, [192, 0, 2, 1].into(), Duration::ZERO)
             .await;
-        assert_eq!(gathered.unwrap_err().status(), 408);
+        assert_eq!(gathered.unwrap_err().response().status(), 408);
     }
 }

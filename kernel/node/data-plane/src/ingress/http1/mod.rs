@@ -11,6 +11,8 @@ mod response;
 #[cfg(test)]
 mod tests;
 
+pub use request::length_of;
+
 use super::{
     body::Body,
     exchange::UpstreamError,

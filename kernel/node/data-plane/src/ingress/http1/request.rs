@@ -40,7 +40,8 @@ fn append_field(output: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
     }
 }
 
-fn length_of(request: &Request<Body>) -> Option<u64> {
+/// Returns the length of a request's body, if that is known.
+pub fn length_of(request: &Request<Body>) -> Option<u64> {
     let declared = || {
         request
             .headers()

@@ -1,6 +1,7 @@
 //! A route in the form that requests use: its texts are parsed once, and each action is a list of weighted targets.
 mod cors;
 mod matcher;
+mod options;
 pub mod rewrite;
 mod target;
 
@@ -10,7 +11,8 @@ use super::{access::Guard, route_metrics::RouteMetrics, weights::Turn};
 use crate::failures::{Outcomes, Subject};
 use cors::CorsPolicy;
 use matcher::Matcher;
-use sampan_node_plugins::ingress::{Access, Action, Forward, HeaderChange, Limits, Path, Route};
+use options::RouteOptions;
+use sampan_node_plugins::ingress::{Access, Action, Forward, Limits, Path, Route};
 use std::sync::Arc;
 
 pub struct CompiledRoute {
@@ -22,8 +24,7 @@ pub struct CompiledRoute {
     pub(super) outcomes: Arc<Outcomes>,
     /// At least one, each after the sum of the weights up to it.
     pub(super) targets: Vec<(u64, CompiledTarget)>,
-    /// If true, the proxy buffers the body of each request. Without a value, the node's default applies.
-    pub(super) buffers_bodies: Option<bool>,
+    pub(super) options: RouteOptions,
     turn: Turn,
 }
 
@@ -40,19 +41,6 @@ pub enum InvalidRoute {
     Status(u16),
     #[error("has no valid backend")]
     NoBackend,
-}
-
-/// The contract has no field for buffering, so a route asks for it by removing a header with one of these names. A proxy of an
-/// earlier version finds no such header, and streams the body.
-fn buffers_bodies(route: &Route) -> Option<bool> {
-    let Action::Forward(forward) = &route.action else {
-        return None;
-    };
-    forward.request_headers.iter().find_map(|change| match change {
-        HeaderChange::Remove(name) if name == "x-sampan-buffer-body" => Some(true),
-        HeaderChange::Remove(name) if name == "x-sampan-stream-body" => Some(false),
-        _ => None,
-    })
 }
 
 impl CompiledRoute {
@@ -72,7 +60,7 @@ impl CompiledRoute {
             metrics,
             outcomes: Arc::default(),
             targets,
-            buffers_bodies: buffers_bodies(&entry),
+            options: RouteOptions::of(&entry),
             turn: Turn::default(),
             entry,
         }
@@ -97,6 +85,12 @@ impl CompiledRoute {
             Action::Forward(forward) => Some(forward),
             _ => None,
         }
+    }
+
+    /// Returns whether it has a login that a host with a certificate asks for only over HTTPS.
+    pub(super) fn has_protected_login(&self) -> bool {
+        let access = &self.entry.access;
+        (access.basic.is_some() || access.external.is_some()) && !self.options.allows_http
     }
 
     /// Returns whether a request that this route passes on would also pass the other, apart from a redirect to HTTPS.

@@ -1,6 +1,6 @@
 //! The targets of a route: where a share of its requests goes, and how they and their responses are changed.
 use super::InvalidRoute;
-use crate::ingress::headers;
+use crate::ingress::{headers, spellings};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use sampan_node_plugins::ingress::{Action, Forward, HeaderChange, PathRewrite, Redirect, Route, Target};
 use std::ops::Range;
@@ -106,6 +106,20 @@ impl HeaderChanges {
     fn new(of_route: &[HeaderChange], of_target: &[HeaderChange]) -> Result<Self, InvalidRoute> {
         let changes = of_route.iter().chain(of_target).map(Change::new);
         changes.collect::<Result<_, _>>().map(HeaderChanges)
+    }
+
+    /// Removes what a backend could take for a header that these changes set or remove. Removing `X_Role` keeps `X-Role`.
+    pub fn remove_other_spellings(&self, headers: &mut HeaderMap) {
+        if self.0.is_empty() {
+            return;
+        }
+        spellings::remove_if(headers, |own| {
+            self.0.iter().any(|change| match change {
+                Change::Set(name, _) => own != name.as_str() && spellings::are_alike(own, name.as_str()),
+                Change::Remove(name) => spellings::are_alike(own, name.as_str()) && spellings::is_unusual(own),
+                Change::Add(..) => false,
+            })
+        });
     }
 
     pub fn apply(&self, headers: &mut HeaderMap) {
