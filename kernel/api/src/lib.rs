@@ -21,7 +21,6 @@ pub mod ingress_references;
 pub mod json;
 pub mod key;
 pub mod kinds;
-pub mod list_delta;
 pub mod local_call;
 #[cfg(feature = "rpc")]
 pub mod local_watch;
@@ -30,7 +29,6 @@ pub mod meta;
 pub mod object;
 pub mod plan;
 pub mod plugin;
-pub mod pod_needs;
 pub mod quantity;
 pub mod quota;
 pub mod ranges;

@@ -11,6 +11,9 @@ pub const HANDLER_ANNOTATION: &str = "sampan.dev/runtime-handler";
 const RUNTIME_PREFIX: &str = "sampan://";
 const LEVEL_INFIX: &str = "+level.";
 
+/// The header in which an agent's watches name its feature level.
+pub const LEVEL_HEADER: &str = "sampan-feature-level";
+
 /// Returns the `containerRuntimeVersion` of this build's nodes. It has the level, because every agent overwrites this field: an
 /// annotation would outlast a downgrade.
 pub fn runtime_version() -> String {

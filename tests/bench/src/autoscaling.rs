@@ -189,7 +189,7 @@ pub fn objects(name: &str, image: &str, address: &str, min: u32, mut size: Value
     let behavior = json!({"scaleUp": {"policies": [{"type": "Pods", "value": 3, "periodSeconds": 1}]},
         "scaleDown": {"stabilizationWindowSeconds": if min == 0 { 300 } else { 5 }}});
     let target = json!({"type": "AverageValue", "averageValue": if min == 0 { "1" } else { "10m" }});
-    let autoscaler = json!({"scaleTargetRef": {"kind": "Deployment", "name": name}, "minReplicas": min,
+    let autoscaler = json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}, "minReplicas": min,
         "maxReplicas": MAX_REPLICAS, "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": target}}],
         "behavior": behavior});
     [

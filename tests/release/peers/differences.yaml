@@ -1,10 +1,7 @@
 # The intended differences between Sampan and each peer. Beside its reason, an entry has a pattern for the report of a difference.
 
-# A report has OPA's result, Sampan's result, and the module. `spells` means that the results differ only in the text of numbers.
+# A report has OPA's result, Sampan's result, and the module. Results that differ only in the text of numbers are equal.
 opa:
-  - reason: Sampan prints a number in its shortest form with up to 17 digits. OPA keeps its text, or prints up to 20 digits.
-    spells: '.'
-
   - reason: A rule has several values in a part that OPA skips. Sampan evaluates that part and fails, which refuses the write.
     differs: '\nSampan has an error: .* has several values'
 
@@ -18,26 +15,33 @@ opa:
     differs: '\nSampan has [^\n]*%!(x\(float64|q\(int)='
 
 # `refuses` and `accepts` say what Sampan does. A report has the edit and, on a second line, the message of the server that refuses it.
+# Inputs with the mark `can_never_work` are left out of the share of equal verdicts, and counted beside it.
 kube-apiserver:
   - reason: Sampan does not support the field or the value, and refuses it instead of ignoring it.
-    refuses: 'is not supported|is empty: leave it out.*strict-validation|Recycle'
+    refuses: 'is not supported|is empty: leave it out|Recycle'
 
   - reason: No object can have the name or the kind that the reference gives.
+    can_never_work: true
     refuses: '(claimName|volumeName|dataSource(Ref)?(\.\w+)?|SecretRef\.name(space)?|scaleTargetRef\.(kind|apiVersion)): '
 
   - reason: The value is outside of what its field can mean, so it could never work.
+    can_never_work: true
     refuses: '(devicePath|medium|[nN]odePort|ports\[\d+\]\.port|localhostProfile|tolerance|revisionHistoryLimit|tls\[\d+\]\.hosts\[\d+\]): '
 
   - reason: The pods or claims that a controller makes of this template would be invalid.
+    can_never_work: true
     refuses: 'StatefulSet .*(hostname|subdomain|volumeClaimTemplates\[\d+\]\.metadata\.(labels|name)): '
 
   - reason: The limit or quota would have no effect, since nothing counts this resource there.
+    can_never_work: true
     refuses: '(LimitRange|ResourceQuota) .*(does not apply to|is not counted|is negative|is not one of Container)'
 
   - reason: Nodes measure only cpu and memory, and a target has only one of the amounts that its metric can use.
+    can_never_work: true
     refuses: 'HorizontalPodAutoscaler .*(is not one of cpu, memory|expected one of them)'
 
   - reason: A term without requirements matches no node, so no pod could use the volume.
+    can_never_work: true
     refuses: 'PersistentVolume .*nodeSelectorTerms\[\d+\]: '
 
   - reason: The rules of an init container need its own restart policy, as those of other containers do.
@@ -65,6 +69,12 @@ kube-apiserver:
 
   - reason: An empty reclaim policy gets the default, which the stored class has, too.
     accepts: 'update StorageClass \w+: reclaimPolicy = ""'
+
+  - reason: A connection wakes a workload without pods, so an autoscaler may go down to 0 with any metric.
+    accepts: 'HorizontalPodAutoscaler .*to support scaling to zero replicas'
+
+  - reason: A larger storage request in a claim template expands the claims.
+    accepts: 'update StatefulSet \w+: spec\.volumeClaimTemplates\[\d+\]\.spec\.resources\.requests'
 
   - reason: Bytes are a text in base64. Go also reads them from a list of numbers.
     refuses: '\[\] is not a string in base64'

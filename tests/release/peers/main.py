@@ -25,7 +25,6 @@ def arguments() -> tuple[list[str], Options]:
     parser.add_argument("--seed", type=int, default=1, help="chooses the inputs (default: 1)")
     parser.add_argument("--count", type=int, help="the number of inputs for each peer (default: a few thousand)")
     parser.add_argument("--binary", type=Path, default=ROOT / "target/debug/sampan", help="default: the debug build")
-    parser.add_argument("--lenient", action="store_true", help="start Sampan without the flags that follow the peer")
     parser.add_argument("--intended", action="store_true", help="print the intended differences, too")
     given = parser.parse_args()
     for peer in set(given.peers) - set(PEERS):
@@ -34,7 +33,7 @@ def arguments() -> tuple[list[str], Options]:
         parser.error(f"--count must be from 1 to {MAX_COUNT}")
     if not given.binary.is_file():
         parser.error(f"{given.binary} does not exist: run `cargo build`, or name a binary with --binary")
-    options = Options(given.seed, given.count, given.binary.resolve(), given.lenient, given.intended)
+    options = Options(given.seed, given.count, given.binary.resolve(), given.intended)
     return given.peers or list(PEERS), options
 
 

@@ -28,7 +28,6 @@ class Options:
     # None: each comparison takes its own default.
     count: int | None
     binary: Path
-    is_lenient: bool
     shows_intended: bool
 
 
@@ -40,13 +39,15 @@ class Differences:
         self.shows_intended = options.shows_intended
         self.reasons: Counter[str] = Counter()
 
-    def add(self, kind: str, report: str) -> None:
-        """An intended difference has a pattern for the report under the key `kind`."""
+    def add(self, kind: str, report: str) -> dict[str, object]:
+        """Returns the entry of an intended difference, which has a pattern for the report under the key `kind`."""
         fitting = (known for known in self.intended if kind in known and re.search(known[kind], report, re.DOTALL))
-        reason = next((known["reason"] for known in fitting), "")
+        entry: dict[str, object] = next(fitting, {})
+        reason = str(entry.get("reason", ""))
         self.reasons[reason] += 1
         if self.shows_intended or not reason:
             print(f"{report:.700}", flush=True)
+        return entry
 
     def finish(self, totals: str) -> int:
         """Prints the totals, and returns the number of differences without a reason."""

@@ -40,7 +40,7 @@ fn an_autoscaler_without_replicas_settles_before_its_first_interval() {
     server.ok("create deployment web --image=web --replicas=0");
     let autoscaler = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
         "metadata": {"name": "web", "annotations": {"sampan.dev/sample-seconds": "300"}},
-        "spec": {"scaleTargetRef": {"kind": "Deployment", "name": "web"}, "minReplicas": 0, "maxReplicas": 1}});
+        "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "minReplicas": 0, "maxReplicas": 1}});
     server.feed("apply -f -", &autoscaler.to_string());
     server.ok("wait hpa/web --for=condition=ScalingActive --timeout=90s");
 }
@@ -137,7 +137,7 @@ fn create(cluster: &Cluster) {
         json!({"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}});
     let ingress = json!({"rules": [{"host": "web.example", "http": {"paths": [path]}}]});
     let busy = json!({"metric": {"name": "busy"}, "target": {"type": "AverageValue", "averageValue": 1}});
-    let autoscaler = json!({"scaleTargetRef": {"kind": "Deployment", "name": "web"}, "minReplicas": 0, "maxReplicas": 2,
+    let autoscaler = json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "minReplicas": 0, "maxReplicas": 2,
         "metrics": [{"type": "Pods", "pods": busy}], "behavior": {"scaleDown": {"stabilizationWindowSeconds": 1}}});
     let items = [
         object("v1", "Pod", "client", pod(SLEEP)),

@@ -304,7 +304,7 @@ fn attributes(cluster: &Cluster) {
     assert!(changed.err.contains("name another class"), "{changed:?}");
 }
 
-/// A set's claims grow with their template, and a new template reaches its pods.
+/// A set's claims grow with their template, which keeps its name.
 fn stateful_set(cluster: &Cluster) {
     let set = |templates: &[(&str, &str)]| {
         let mounts: Vec<_> = templates
@@ -324,9 +324,11 @@ fn stateful_set(cluster: &Cluster) {
     apply(cluster, set(&[("data", "8Mi")]));
     until(cluster, "get pod set-0", "Running");
     cluster.ok("exec set-0 -- busybox touch /data/kept");
-    apply(cluster, set(&[("data", "24Mi"), ("logs", "8Mi")]));
+    let renamed = cluster.feed("apply -f -", &set(&[("other", "8Mi")]).to_string());
+    assert!(renamed.err.contains("--cascade=orphan"), "{renamed:?}");
+    apply(cluster, set(&[("data", "24Mi")]));
     until(cluster, "get pvc data-set-0", "24Mi");
-    until(cluster, "exec set-0 -- ls /data /logs", "kept");
+    until(cluster, "exec set-0 -- ls /data", "kept");
 }
 
 /// A full volume fails its owner alone, metrics show both, and a volume that is deleted under its claim stays.

@@ -9,10 +9,6 @@ use sampan_api::{
     is_name, kinds, storage,
 };
 use sampan_kinds::{schema::Path, validate};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
 use sampan_webhooks::ClientConfig;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,8 +26,8 @@ const LABEL_RULE: &str = "a DNS-1035 label must consist of lower case alphanumer
 /// Completes a definition and validates it, with the stored one if it is an update.
 ///
 /// # Errors
-/// `Invalid`, with each wrong field. `Conflict` for a strategy that some servers lack.
-pub fn admit(stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
+/// `Invalid`, with each wrong field.
+pub fn admit(stored: Option<&Object>, next: &mut Object) -> Result<(), ApiError> {
     let mut report = Report::default();
     let has_same_spec = |stored: &&Object| stored.fields.same(&next.fields, |name| name == "spec");
     let is_unchanged = stored.filter(has_same_spec).is_some();
@@ -45,12 +41,6 @@ pub fn admit(stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Re
         report.required("spec", "");
         return Err(validate::invalid(next, report.causes));
     };
-    if spec.conversion.strategy == "Plugin" {
-        features::require(state, Feature::ConversionPlugins)?;
-    }
-    if next.metadata.name == storage::SNAPSHOTS {
-        features::require(state, Feature::CsiSnapshots)?;
-    }
     if !is_unchanged {
         group(next, &spec, &mut report);
         names(&spec.names, &mut report);

@@ -1,4 +1,4 @@
-//! Warns of ambiguous ranges of addresses. Kubernetes refuses them, but manifests for earlier versions of Sampan have them.
+//! Warns of ambiguous ranges of addresses. Kubernetes refuses them only with the gate `StrictIPCIDRValidation`.
 use network_annotations::has_host_bits;
 use sampan_api::ranges;
 use std::fmt::Display;

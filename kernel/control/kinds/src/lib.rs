@@ -7,6 +7,7 @@ pub mod admission;
 pub mod agent_level;
 pub mod annotations;
 mod causes;
+pub mod client_rules;
 mod constraints;
 mod default_class;
 mod document;
@@ -17,7 +18,6 @@ pub mod nginx_settings;
 pub mod owners;
 pub mod schema;
 mod strategy;
-pub mod strict;
 mod table;
 #[cfg(test)]
 mod testing;

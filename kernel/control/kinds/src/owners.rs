@@ -1,5 +1,5 @@
 //! The rules that keep an object with its owners.
-use crate::{Causes, Document, causes::MAX_REPORTED};
+use crate::{Causes, Document};
 use sampan_api::{ApiError, Key, LabelSelector, Meta, OwnerReference, Reason, kinds};
 use sampan_state::Snapshot;
 
@@ -21,14 +21,6 @@ pub(crate) fn validate(meta: &Meta, causes: &mut Causes) {
             }
         }
     }
-}
-
-/// Warns of the references that Kubernetes refuses, but that endanger no object.
-pub(crate) fn warnings(meta: &Meta) -> impl Iterator<Item = String> {
-    let untyped = meta.owner_references.iter().filter(|owner| !has_type(owner));
-    untyped.take(MAX_REPORTED).map(|OwnerReference { name, .. }| {
-        format!("{FIELD}: \"{name:.128}\" lacks its apiVersion or kind, so this object stays when its owners are gone")
-    })
 }
 
 /// Checks that a mutation leaves a new object within the selector of its controller, which would otherwise release the object and
@@ -84,17 +76,6 @@ mod tests {
             validate::update(&wrong, &wrong).unwrap();
             validate::metadata_update(&wrong.to_object(), &wrong.to_object()).unwrap();
         }
-    }
-
-    #[test]
-    fn a_reference_without_a_type_gets_a_warning() {
-        let count = |without| {
-            validate::manifest(owned("ConfigMap", without).to_string().as_bytes())
-                .unwrap()
-                .1
-                .len()
-        };
-        assert_eq!(["", "apiVersion", "kind"].map(count), [0, 1, 1]);
     }
 
     #[test]

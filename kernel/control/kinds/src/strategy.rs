@@ -51,8 +51,8 @@ pub struct Strategy {
     pub validate: fn(&Document, &mut Causes),
     /// Checks the rules that the new objects of plans need not keep, since their templates may be older than these rules.
     pub validate_manifest: fn(&Document, &mut Causes),
-    /// Checks the rules that only Kubernetes has, for [`strict`](crate::strict). It also gets the stored object of an update.
-    pub validate_strictly: fn(Option<&Document>, &Document, &mut Causes),
+    /// Checks the [rules for clients](crate::client_rules). It also gets the stored object of an update.
+    pub validate_client: fn(Option<&Document>, &Document, &mut Causes),
     /// Rules between fields, by the name of their type. The schema has the constraints of single fields.
     pub type_rules: &'static [(&'static str, Scope, TypeRule)],
     /// Adds warnings about a valid manifest.
@@ -79,8 +79,6 @@ pub struct Strategy {
     pub history: Option<&'static str>,
     /// Compares the stored object with the next one. Both have their defaults. The schema marks the fields that never change.
     pub check_immutable: fn(&Document, &Document, &mut Causes),
-    /// As `check_immutable`, for the changes that only Kubernetes refuses.
-    pub check_change_strictly: Option<fn(&Document, &Document, &mut Causes)>,
     /// Checks a write against the stored object with its defaults.
     pub check_change: fn(&Request<'_>, &Document) -> Result<(), ApiError>,
     /// Completes and checks a valid object against the state, and against the stored object as it is.
@@ -111,7 +109,7 @@ impl Strategy {
         is_registered_by_agent: false,
         validate: |_, _| {},
         validate_manifest: |_, _| {},
-        validate_strictly: |_, _, _| {},
+        validate_client: |_, _, _| {},
         type_rules: &[],
         warn: |_, _| {},
         normalize: |_| {},
@@ -125,7 +123,6 @@ impl Strategy {
         rolls_out_template: false,
         history: None,
         check_immutable: |_, _, _| {},
-        check_change_strictly: None,
         check_change: |_, _| Ok(()),
         admit: |_, _| Ok(()),
         allocates: false,

@@ -1,7 +1,7 @@
 //! Validates an object of any kind: its types by the schema, its metadata, and the rules of its strategy.
 use crate::{
     Causes, Document, constraints, document, go_types,
-    names::{bad_name, bad_path_name, is_qualified_name},
+    names::{bad_name, bad_path_name},
     owners, schema, table,
     type_table::Scope,
 };
@@ -44,7 +44,6 @@ pub fn request(document: &Document, metadata: &Value, unknown: FieldValidation) 
     causes.conclude(document)?;
     let mut warnings = unknown_fields(document, report.unknown, unknown)?;
     warnings.extend(report.ignored);
-    warnings.extend(metadata_warnings(&document.metadata));
     (strategy.warn)(document, &mut warnings);
     Ok(warnings)
 }
@@ -169,17 +168,7 @@ pub fn unknown_in(
     }
     let mut warnings = unknown_fields(document, report.unknown, wanted)?;
     warnings.extend(report.ignored);
-    warnings.extend(metadata_warnings(&document.metadata));
     Ok(warnings)
-}
-
-/// Warns of the owners, and of the first label key, that only Kubernetes refuses.
-fn metadata_warnings(metadata: &Meta) -> impl Iterator<Item = String> {
-    let key = metadata.labels.keys().find(|key| !is_qualified_name(key));
-    let of_key = key.map(|key| {
-        format!("metadata.labels: Kubernetes refuses the key \"{key:.128}\": only a domain may come before its '/'")
-    });
-    owners::warnings(metadata).chain(of_key)
 }
 
 /// Ends a validation.

@@ -5,10 +5,7 @@ use sampan_printers::{
     columns::{Column, or_else, or_none, standard, wide},
     json::plain,
 };
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use serde_json::{Value, json};
 
 pub(crate) const ATTRIBUTES_CLASS: &str = "spec.volumeAttributesClassName";
@@ -81,14 +78,6 @@ pub(crate) fn modes(at: &str, spec: &Value, causes: &mut Causes) {
     }
 }
 
-/// Checks that no server would bind a new block volume or claim to a file system.
-pub(crate) fn admit_mode(object: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    if object["spec"]["volumeMode"] == "Block" {
-        features::require(state, Feature::BlockVolumes)?;
-    }
-    Ok(())
-}
-
 pub(crate) fn size(at: &str, resources: &Value, causes: &mut Causes) {
     if storage::bytes(resources).is_none_or(|bytes| bytes == 0) {
         causes.add(format!("{at}.storage"), "required: a size above 0, such as 10Gi");
@@ -150,11 +139,11 @@ pub(crate) fn conclude(
     mut causes: Causes,
 ) -> Result<(), ApiError> {
     let [old, new] = [stored, next].map(|object| object.metadata.annotations.get(storage::MOVE_TO));
-    if let Some(target) = new.filter(|_| old != new) {
-        features::require(state, Feature::VolumeMoves)?;
-        if let Some(message) = why_not_move(stored, target, state) {
-            causes.add(format!("metadata.annotations.{}", storage::MOVE_TO), message);
-        }
+    if let Some(message) = new
+        .filter(|_| old != new)
+        .and_then(|target| why_not_move(stored, target, state))
+    {
+        causes.add(format!("metadata.annotations.{}", storage::MOVE_TO), message);
     }
     causes.conclude(stored)
 }

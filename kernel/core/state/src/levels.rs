@@ -183,6 +183,10 @@ impl Feature {
     }
 }
 
+/// The feature level from which on each object that a plan changes gets a revision of its own. Builds below it give all of them
+/// one revision, so the replicas would diverge.
+pub const OWN_REVISIONS_LEVEL: u32 = 14;
+
 /// The feature level from which objects keep `metadata.managedFields`.
 pub const MANAGED_FIELDS_LEVEL: u32 = 8;
 

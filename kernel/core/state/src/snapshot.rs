@@ -8,7 +8,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, Vector};
 use sampan_api::{ApiError, Key, Object, Reason, Revision, Selection, definition, plugin, quantity::Resources};
 use sha2::{Digest, Sha256};
-use std::{collections::BTreeSet, ops::Bound, sync::Arc};
+use std::{cmp::Ordering, collections::BTreeSet, ops::Bound, sync::Arc};
 
 /// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,12 +22,20 @@ pub enum EventKind {
 #[derive(Clone, Debug)]
 pub struct Event {
     pub kind: EventKind,
+    /// The revision of the state after the plan, which all its events share.
     pub revision: Revision,
     pub key: Key,
     /// The object after the change; for a deletion its last state, with the revision of the deletion.
     pub object: Arc<Object>,
     pub previous: Option<Arc<Object>>,
     pub cause: Cause,
+}
+
+impl Event {
+    /// Returns the revision that the change has given its object. The last event of a plan has that of the state.
+    pub fn object_revision(&self) -> Revision {
+        self.object.metadata.resource_version
+    }
 }
 
 /// The time and the author of a change. No replicated decision reads them, and checkpoints do not keep them.
@@ -251,7 +259,7 @@ impl Snapshot {
         self.list(&plugins).filter_map(|(_, object)| digest(&object)).collect()
     }
 
-    /// Returns the change of an object at a revision, if it is kept.
+    /// Returns the change of an object by the plan that ends at a revision, if it is kept.
     pub fn event(&self, revision: Revision, key: &Key) -> Option<&Event> {
         // The events of one revision are sorted by key.
         let found = self
@@ -260,7 +268,7 @@ impl Snapshot {
         Some(&self.events[found.ok()?])
     }
 
-    /// Returns all events after a revision, in order.
+    /// Returns all events after a revision, in order. The revision may be that of an object in the middle of a plan.
     ///
     /// # Errors
     /// `Expired` if some of them were dropped.
@@ -272,18 +280,9 @@ impl Snapshot {
             );
             return Err(ApiError::new(Reason::Expired, message));
         }
-        let first = match self
-            .events
-            .binary_search_by(|event| event.revision.cmp(&(revision + 1)))
-        {
-            // Several events share a revision: go to the first of them.
-            Ok(found) => (0..=found)
-                .rev()
-                .take_while(|i| self.events[*i].revision > revision)
-                .last()
-                .unwrap_or(found),
-            Err(place) => place,
-        };
+        // No event compares as equal, so the search ends between the earlier events and the later ones.
+        let side = |event: &Arc<Event>| event.object_revision().cmp(&revision).then(Ordering::Less);
+        let (Ok(first) | Err(first)) = self.events.binary_search_by(side);
         Ok(self.events.focus().narrow(first..).into_iter().cloned().collect())
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     apply::{Changed, Draft},
     command::{Command, Committed},
     idempotency::IdempotencyCache,
-    levels::RETENTION_LEVEL,
+    levels::{OWN_REVISIONS_LEVEL, RETENTION_LEVEL},
     names,
     snapshot::{Cause, Event, EventKind, Snapshot},
 };
@@ -144,12 +144,15 @@ impl Store {
             keys.push(draft.write(write)?);
         }
         let changes: Vec<Changed> = draft.changes().collect();
+
+        // A client resumes its watch after the revision of an object, so no other object may have that one.
+        let step = u64::from(self.state.index.level >= u64::from(OWN_REVISIONS_LEVEL));
         if !changes.is_empty() {
-            self.state.revision = revision;
+            self.state.revision = revision + step * (changes.len() as u64 - 1);
         }
         let first = events.len();
-        for changed in changes {
-            let event = self.change(changed, revision, cause);
+        for (changed, number) in changes.into_iter().zip(0..) {
+            let event = self.change(changed, revision + step * number, cause);
             self.state.record(event.clone());
             events.push(event);
         }
@@ -167,7 +170,7 @@ impl Store {
         })
     }
 
-    /// Stores a change and returns its event.
+    /// Stores a change, which gives its object `revision`, and returns its event.
     fn change(&mut self, changed: Changed, revision: Revision, cause: &Cause) -> Arc<Event> {
         let Changed { key, before, after } = changed;
         let (kind, object) = match (after, &before) {
@@ -190,7 +193,7 @@ impl Store {
             .put(&key, (kind != EventKind::Deleted).then(|| object.clone()));
         Arc::new(Event {
             kind,
-            revision,
+            revision: self.state.revision,
             key,
             object,
             previous: before,

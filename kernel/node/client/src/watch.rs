@@ -1,6 +1,6 @@
 //! Watches objects of the control plane, and resumes after interruptions.
 use crate::{Backoff, ControlPlane, is_unanswered, patch_bases::PatchBases};
-use sampan_api::{ApiError, FEATURE_LEVEL, Object, Reason, pod_needs::LEVEL_HEADER, rpc, uid_digest::UidDigest};
+use sampan_api::{ApiError, FEATURE_LEVEL, Object, Reason, rpc, runtime_class::LEVEL_HEADER, uid_digest::UidDigest};
 use std::collections::HashSet;
 use tokio::sync::mpsc;
 use tonic::Streaming;

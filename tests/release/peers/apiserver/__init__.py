@@ -15,7 +15,7 @@ def compare(processes: Processes, options: Options) -> int:
     if not (PROGRAMS / "kube-apiserver").is_file():
         print(f"SKIPPED peers: needs kube-apiserver and etcd in {PROGRAMS}; .ci/packages installs them with micromamba")
         return 0
-    sampan = start_sampan(processes, options.binary, not options.is_lenient)
+    sampan = start_sampan(processes, options.binary)
     kubernetes = start_kubernetes(processes, PROGRAMS)
     differences = Differences("kube-apiserver", options)
     counts: Counter[str] = Counter()
@@ -31,11 +31,13 @@ def compare(processes: Processes, options: Options) -> int:
         counts["invalid"] += bool(theirs)
         if bool(theirs) != bool(ours):
             side = "accepts" if theirs else "refuses"
-            counts[side] += 1
-            differences.add(side, f"Sampan {side} {one}\n    {theirs or ours}")
-    equal = counts["all"] - counts["accepts"] - counts["refuses"]
+            known = differences.add(side, f"Sampan {side} {one}\n    {theirs or ours}")
+            counts["unworkable" if known.get("can_never_work") else side] += 1
+    compared = counts["all"] - counts["unworkable"]
+    equal = compared - counts["accepts"] - counts["refuses"]
     return differences.finish(
         f"kube-apiserver refuses {counts['invalid']} of {counts['all']} inputs. "
-        f"Equal verdicts: {100 * equal / counts['all']:.2f} %. "
+        f"Equal verdicts: {100 * equal / max(compared, 1):.2f} %, "
+        f"without {counts['unworkable']} values that can never work and that only Sampan refuses. "
         f"Sampan accepts {counts['accepts']} invalid ones, and refuses {counts['refuses']} valid ones."
     )

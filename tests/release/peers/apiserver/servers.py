@@ -101,10 +101,10 @@ def start_kubernetes(processes: Processes, programs: Path) -> Server:
     return server
 
 
-def start_sampan(processes: Processes, binary: Path, is_strict: bool) -> Server:
+def start_sampan(processes: Processes, binary: Path) -> Server:
     directory, port = processes.directory, free_port()
     flags = f"up --no-agent --data-dir=sampan --listen=127.0.0.1:{free_port()} --kube-api=127.0.0.1:{port}".split()
-    processes.start(binary, [*flags, "--strict-validation"] if is_strict else flags)
+    processes.start(binary, flags)
     export: list[str | Path] = [binary, "config", "kubeconfig"]
     while subprocess.run(export, env=processes.environment, capture_output=True, check=False).returncode:
         processes.pause("Sampan")

@@ -36,11 +36,10 @@ def compare(processes: Processes, options: Options) -> int:
     differences, equal = Differences("opa", options), 0
     print(f"input.parameters: {parameters}")
     for name, ours in plugin.results({name: modules[name] for name in expected}, failing):
-        if ours == expected[name] or (name in failing and ours.startswith(judge.FAILS)):
+        if respelled(ours) == respelled(expected[name]) or (name in failing and ours.startswith(judge.FAILS)):
             equal += 1
         else:
-            kind = "spells" if respelled(ours) == respelled(expected[name]) else "differs"
-            differences.add(kind, f"OPA has {expected[name]:.150}\nSampan has {ours:.150}\n{modules[name]}\n")
+            differences.add("differs", f"OPA has {expected[name]:.150}\nSampan has {ours:.150}\n{modules[name]}\n")
     return differences.finish(
         f"OPA accepts {len(expected)} of {count} modules, and fails on {len(failing)} of these. Equal results: {equal}."
     )

@@ -42,7 +42,7 @@ class Plugin:
         cache.mkdir(parents=True, exist_ok=True)
         (processes.directory / "sampan").mkdir()
         (processes.directory / "sampan/cache").symlink_to(cache)
-        self.server = start_sampan(processes, binary, is_strict=False)
+        self.server = start_sampan(processes, binary)
         install: list[str | Path] = [binary, "plugin", "install", package(), "--timeout=5m"]
         done = subprocess.run(install, env=processes.environment, capture_output=True, text=True, check=False)
         if done.returncode:

@@ -93,9 +93,6 @@ pub struct Spec {
     /// Flag of `sampan up` for every machine, as in --up-flag=--max-pods=500
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true, value_parser = up_flag)]
     pub up_flag: Vec<String>,
-    /// Refuse the objects that Kubernetes refuses, where the servers would otherwise warn
-    #[arg(long)]
-    pub strict_validation: bool,
     /// Run only the control plane and Wasm pods, on the loopback interface, even when started as root
     #[arg(long)]
     pub rootless: bool,

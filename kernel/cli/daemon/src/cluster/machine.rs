@@ -121,7 +121,6 @@ impl Machine {
             command.arg(format!("--ingress-http={}", self.address(HTTP_PORT).port()));
             command.arg(format!("--ingress-https={}", self.address(HTTPS_PORT).port()));
         }
-        command.args(record.spec.strict_validation.then_some("--strict-validation"));
         command.args(&record.spec.up_flag);
     }
 }

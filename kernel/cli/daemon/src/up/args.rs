@@ -191,9 +191,6 @@ pub struct UpArgs {
     /// Number of terminated pods above which the oldest are deleted; 0 keeps all
     #[arg(long, value_name = "COUNT", default_value_t = sampan_server::PodGcConfig::default().threshold)]
     terminated_pod_gc_threshold: usize,
-    /// Refuse the objects that Kubernetes refuses, where the server would otherwise warn
-    #[arg(long, overrides_with = "strict_validation")]
-    strict_validation: bool,
     /// Continue with this server alone, after the permanent loss of a majority of the servers (`up` only)
     #[arg(long)]
     pub(crate) force_new_cluster: bool,
@@ -343,7 +340,6 @@ impl UpArgs {
             quota_bytes: self.quota.unwrap_or(sampan_replica::DEFAULT_QUOTA),
             node_grace: Duration::from_secs(self.node_monitor_grace_period),
             terminated_pods: self.terminated_pod_gc_threshold,
-            strict_validation: self.strict_validation,
             shutdown_grace: self.shutdown.periods()?,
             snapshots,
             force_new_cluster: self.force_new_cluster,

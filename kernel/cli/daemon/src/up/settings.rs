@@ -97,8 +97,6 @@ pub struct Settings {
     pub node_grace: Duration,
     /// Number of terminated pods that are kept; 0 keeps all.
     pub terminated_pods: usize,
-    /// The server refuses each object that Kubernetes refuses. Without this, it accepts those that work, with a warning.
-    pub strict_validation: bool,
     /// Longest grace period of pods that are stopped with the node or with the host. It is short by default, for the
     /// temporary clusters of the demo and the benchmarks.
     pub shutdown_grace: ShutdownPeriods,
@@ -167,7 +165,6 @@ impl Settings {
             quota_bytes: sampan_replica::DEFAULT_QUOTA,
             node_grace: sampan_server::NODE_GRACE,
             terminated_pods: sampan_server::PodGcConfig::default().threshold,
-            strict_validation: false,
             shutdown_grace: Duration::from_secs(2).into(),
             snapshots: None,
             force_new_cluster: false,
@@ -214,7 +211,6 @@ impl Settings {
         config.quota_bytes = self.quota_bytes;
         config.node_grace = self.node_grace;
         config.pod_gc.threshold = self.terminated_pods;
-        config.strict_validation = self.strict_validation;
         config.snapshots.clone_from(&self.snapshots);
         config.advertise.clone_from(&self.advertise);
         config.runs_agent = self.agent;

@@ -1,7 +1,7 @@
 //! The problem that an object's own status shows.
 use super::{Level, Problem, TERMINATING, UNAVAILABLE};
 use sampan_api::{plugin::ROLLED_BACK, rpc};
-use sampan_kinds::{annotations::of_cni_policy, event::last_seen};
+use sampan_kinds::{client_rules::of_cni_policy, event::last_seen};
 use sampan_manifests::doc::{Doc, condition, is_true, list, number, text, texts};
 use serde_json::Value;
 

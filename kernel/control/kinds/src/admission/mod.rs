@@ -7,14 +7,9 @@ mod tests;
 pub use planned_pods::admit_planned_pod;
 pub use stored_form::{keep_stored_form, normalize_values};
 
-use crate::{
-    Causes, Document, Request, Strategy, constraints, go_types, pod, schema, table, type_table::Scope, validate,
-};
+use crate::{Causes, Document, Request, Strategy, constraints, go_types, pod, schema, table, validate};
 use sampan_api::{ApiError, DEFAULT_NAMESPACE, Key, KindInfo, Object, kinds, plan::Propagation};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, features};
 use serde_json::Value;
 
 /// Returns the strategy of an object. A custom kind may have the name of a built-in one.
@@ -80,7 +75,7 @@ pub fn check(
     (strategy.prepare)(request, next)?;
     let is_changed = stored.is_none_or(|stored| stored.differs_from(next));
     let mut completed = None;
-    if is_changed && features::enabled(state, Feature::Defaults) {
+    if is_changed {
         let given = (stored.is_none() && has_incomplete_deployment(key, next, state)).then(|| next.clone());
         schema::set_defaults(next);
         if let Some(given) = given.filter(|_| strategy.rolls_out_template) {
@@ -148,7 +143,7 @@ fn with_defaults(document: &Document) -> Document {
 fn check_immutable(stored: &Document, next: &Document) -> Result<(), ApiError> {
     let (strategy, mut causes) = (table::of(&stored.kind), Causes::default());
     (strategy.check_immutable)(stored, next, &mut causes);
-    constraints::check_change(stored, next, Scope::Always, &mut causes);
+    constraints::check_change(stored, next, &mut causes);
     causes.conclude(stored)
 }
 
@@ -177,9 +172,8 @@ fn keep_template(stored: &Document, completed: &Document, next: &mut Document) {
 /// with that pod, so it sees no change of resources.
 ///
 /// # Errors
-/// `Invalid`, with each field that a resize may not change in this way; `Forbidden` if the node is too small; as [`features::require`].
+/// `Invalid`, with each field that a resize may not change in this way; `Forbidden` if the node is too small.
 pub fn check_resize(stored: &Document, next: &mut Document, state: &Snapshot) -> Result<Document, ApiError> {
-    features::require(state, Feature::Resize)?;
     validate::update(stored, next)?;
     schema::set_defaults(next);
     pod::resize::check(&with_defaults(stored), next)?;

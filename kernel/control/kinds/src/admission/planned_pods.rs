@@ -2,7 +2,6 @@
 //! defaults: an equal one is neither parsed nor checked again.
 use crate::{Document, Request, pod, schema, validate};
 use sampan_api::ApiError;
-use sampan_state::features::{self, Feature};
 use serde_json::value::RawValue;
 use std::{cell::RefCell, collections::VecDeque};
 
@@ -16,8 +15,6 @@ const MAX_SPEC_BYTES: usize = 16 << 10;
 struct KnownSpec {
     given: Box<RawValue>,
     stored: Box<RawValue>,
-    /// True if it is stored with its defaults.
-    has_defaults: bool,
 }
 
 impl KnownSpec {
@@ -35,41 +32,37 @@ thread_local! {
 /// # Errors
 /// As [`validate::planned`], and the refusals of the pods' strategy.
 pub fn admit_planned_pod(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
-    complete(pod, features::enabled(request.state, Feature::Defaults))?;
+    complete(pod)?;
     (pod::POD.check_change)(request, pod)?;
     (pod::POD.admit)(request, pod)
 }
 
-fn complete(pod: &mut Document, has_defaults: bool) -> Result<(), ApiError> {
+fn complete(pod: &mut Document) -> Result<(), ApiError> {
     pod.remove("status");
     // Any other field is unknown, and removed where the defaults are added.
     if pod.has_only("spec")
-        && let Some(stored) = cached_spec(pod.raw("spec"), has_defaults)
+        && let Some(stored) = cached_spec(pod.raw("spec"))
     {
         pod.set_raw("spec", stored);
         return validate::planned_metadata(pod);
     }
     validate::planned(pod)?;
     let given = pod.raw("spec").map(ToOwned::to_owned);
-    if has_defaults {
-        schema::set_defaults(pod);
-    }
+    schema::set_defaults(pod);
     if let (Some(given), Some(stored)) = (given, pod.raw("spec")) {
         remember(KnownSpec {
             given,
             stored: stored.to_owned(),
-            has_defaults,
         });
     }
     Ok(())
 }
 
 /// Returns a known spec as it is stored.
-fn cached_spec(spec: Option<&RawValue>, has_defaults: bool) -> Option<Box<RawValue>> {
+fn cached_spec(spec: Option<&RawValue>) -> Option<Box<RawValue>> {
     let text = spec?.get();
     KNOWN.with_borrow(|known| {
-        let mut known = known.iter().filter(|known| known.has_defaults == has_defaults);
-        let found = known.find(|known| known.given.get() == text);
+        let found = known.iter().find(|known| known.given.get() == text);
         found.map(|known| known.stored.clone())
     })
 }

@@ -1,26 +1,14 @@
 //! Chooses the form in which the object of a call is stored, so that another spelling of the same object is no change. Plans
 //! are stored as they are written, since controllers compare their own JSON with the stored one.
 use super::{strategy_of, template};
-use crate::{Document, Request, go_types, validate};
+use crate::{Document, Request, go_types};
 use sampan_api::{Key, Object, Selection, pod_model::well_known};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
 use serde_json::Value;
 
 /// Removes the zeros that Kubernetes does not store, and gives unchanged fields their stored form. It precedes
 /// [`check`](super::check).
-pub fn normalize_values(state: &Snapshot, stored: Option<&Document>, next: &mut Document) {
-    // Older servers refuse a manifest that is only valid without its zeros, so they cannot bring those back.
-    let is_invalid = || {
-        stored
-            .map_or_else(|| validate::changed(next), |stored| validate::update(stored, next))
-            .is_err()
-    };
-    if features::enabled(state, Feature::OmittedZeros) || is_invalid() {
-        go_types::normalize(stored, next);
-    }
+pub fn normalize_values(stored: Option<&Document>, next: &mut Document) {
+    go_types::normalize(stored, next);
     if let Some(stored) = stored {
         go_types::keep_stored(stored, next);
     }

@@ -260,10 +260,14 @@ fn a_load_balancer_keeps_its_class() {
 }
 
 #[test]
-fn a_bound_pod_changes_little() {
+fn a_pod_changes_little() {
     let pod = |node: &str, image: &str, args: &str| json!({"spec": {"nodeName": node, "containers": [{"name": "a", "image": image, "args": [args]}]}});
     assert!(fields("Pod", &pod("n", "1", "x"), &pod("n", "2", "x")).is_empty());
-    assert!(fields("Pod", &pod("", "1", "x"), &pod("", "1", "y")).is_empty());
+    assert!(fields("Pod", &pod("", "1", "x"), &pod("", "2", "x")).is_empty());
+    assert_eq!(
+        fields("Pod", &pod("", "1", "x"), &pod("", "1", "y")),
+        ["spec.containers"]
+    );
     assert_eq!(
         fields("Pod", &pod("n", "1", "x"), &pod("n", "1", "y")),
         ["spec.containers"]
@@ -278,6 +282,46 @@ fn a_bound_pod_changes_little() {
         fields("Pod", &tolerant(json!([1])), &tolerant(json!([2]))),
         ["spec.tolerations"]
     );
+}
+
+#[test]
+fn a_pod_behind_a_gate_may_only_narrow_its_choice_of_nodes() {
+    let changed = |gates: &[&str], field: &str, value: Value| {
+        let stored =
+            json!({"spec": {"schedulingGates": gates, "nodeSelector": {"zone": "a"}, "containers": [{"name": "c"}]}});
+        let mut next = stored.clone();
+        next["spec"][field] = value;
+        fields("Pod", &stored, &next)
+    };
+    let narrower = json!({"zone": "a", "disk": "ssd"});
+    assert_eq!(changed(&["g"], "nodeSelector", narrower.clone()), [""; 0]);
+    assert_eq!(changed(&[], "nodeSelector", narrower), ["spec.nodeSelector"]);
+
+    let with_secret = json!([{"name": "c", "envFrom": [{"secretRef": {"name": "s"}}]}]);
+    let apart =
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]}});
+    for (field, value) in [
+        ("nodeSelector", json!({"zone": "b"})),
+        ("containers", with_secret),
+        ("hostPID", json!(true)),
+        ("affinity", apart),
+    ] {
+        assert_eq!(changed(&["g"], field, value), [format!("spec.{field}")]);
+    }
+}
+
+#[test]
+fn a_claim_template_may_only_grow() {
+    let set = |templates: &[(&str, &str)]| {
+        let template = |(name, size): &(&str, &str)| json!({"metadata": {"name": name}, "spec": {"resources": {"requests": {"storage": size}}}});
+        json!({"spec": {"volumeClaimTemplates": Vec::from_iter(templates.iter().map(template))}})
+    };
+    let changed = |next: &[(&str, &str)]| fields("StatefulSet", &set(&[("first", "2Gi")]), &set(next));
+    assert_eq!(changed(&[("first", "3Gi")]), [""; 0]);
+    let added = [("first", "2Gi"), ("second", "2Gi")];
+    for next in [&[("second", "2Gi")][..], &[("first", "1Gi")], &[], &added] {
+        assert_eq!(changed(next), ["spec.volumeClaimTemplates"], "{next:?}");
+    }
 }
 
 #[test]
@@ -313,7 +357,7 @@ fn an_object_marked_immutable_cannot_be_changed() {
 }
 
 #[test]
-fn the_wasm_settings_of_a_pod_need_their_level_and_are_immutable() {
+fn the_wasm_settings_of_a_pod_are_immutable() {
     let pod = |concurrency: &str| {
         let metadata = json!({"name": "a", "annotations": {"wasm.sampan.dev/concurrency": concurrency}});
         let spec = json!({"containers": [{"name": "c", "image": "c:1"}]});
@@ -326,8 +370,7 @@ fn the_wasm_settings_of_a_pod_need_their_level_and_are_immutable() {
         let mut next = pod(concurrency).unwrap().1;
         check(&testing::request(&key, stored, state), &mut next, |_| Ok(())).map_err(|error| error.to_string())
     };
-    let (old, state) = (Snapshot::default(), cluster());
-    assert!(checked(None, "1", &old).unwrap_err().contains("level 11"));
+    let state = cluster();
     checked(None, "1", &state).unwrap();
     checked(Some(&stored), "1", &state).unwrap();
     assert!(checked(Some(&stored), "2", &state).unwrap_err().contains("immutable"));

@@ -4,10 +4,10 @@ mod known;
 mod tests;
 mod unenforced;
 
-pub use unenforced::of_cni_policy;
+pub(crate) use known::POD_SECURITY;
 
 use crate::{Document, FieldValue, pod::template_path};
-use known::{ANY, APPARMOR, OF_INTERFACE, OWN, POD_SECURITY, RESTRICTING, WITHOUT_EFFECT};
+use known::{ANY, APPARMOR, OF_INTERFACE, OWN, RESTRICTING, WITHOUT_EFFECT};
 use network_annotations::{Meaning, backends, ingress, nginx, service};
 use sampan_api::{
     Key, Selection,
@@ -77,7 +77,8 @@ pub fn warnings(object: &Document, state: &Snapshot) -> Vec<String> {
         }
     }
     for key in object.metadata.labels.keys().filter(|_| kind == "Namespace") {
-        warnings.extend(of_namespace_label(key).map(|warning| format!("metadata.labels[{key}]: {warning}")));
+        warnings
+            .extend(misspelt_among(key, &[POD_SECURITY]).map(|warning| format!("metadata.labels[{key}]: {warning}")));
     }
     if warnings.len() > MAX_WARNINGS {
         warnings.sort_by_key(|warning| warning.contains(NO_EFFECT));
@@ -244,14 +245,6 @@ fn without_tls(spec: &Value, key: &str, value: &str) -> Option<String> {
     let warning = "HTTP is redirected although the Ingress has no spec.tls: add a certificate, name a load balancer \
                    that ends TLS in --ingress-trusted-proxies, or remove the annotation";
     applies.then(|| warning.to_owned())
-}
-
-fn of_namespace_label(key: &str) -> Option<String> {
-    let Some(name) = key.strip_prefix(POD_SECURITY) else {
-        return misspelt_among(key, &[POD_SECURITY]);
-    };
-    let is_known = ["enforce", "warn", "audit"].contains(&name.trim_end_matches("-version"));
-    no_effect("did you mean enforce, warn or audit, or one of these with -version?").filter(|_| !is_known)
 }
 
 fn of_service(spec: &Value, key: &str, value: &str, state: &Snapshot) -> Option<String> {

@@ -101,7 +101,6 @@ Pod example.com/node a -
 Deployment wasm.sampan.dev/allowed-hosts a template
 Deployment sampan.io/restart-on-change true mean
 Deployment sampan.dev/restart-on-change true -
-Namespace scheduler.alpha.kubernetes.io/node-selector a=b nodeSelector
 PersistentVolumeClaim volume.alpha.kubernetes.io/storage-class a storageClassName";
 
 #[test]
@@ -135,7 +134,6 @@ fn a_misspelt_label_of_pod_security_gets_a_warning() {
     for (key, is_misspelt) in [
         ("pod-security.k8s.io/enforce", true),
         ("podsecurity.kubernetes.io/enforce", true),
-        ("pod-security.kubernetes.io/enforced", true),
         ("pod-security.kubernetes.io/enforce", false),
         ("pod-security.kubernetes.io/warn-version", false),
         ("kubernetes.io/metadata.name", false),

@@ -13,15 +13,6 @@ const MESHES: &[(&str, &str)] = &[
     ("config.linkerd.io/", "linkerd.io"),
 ];
 
-/// The domains of the policies that only a CNI plugin enforces.
-const CNI_GROUPS: &[&str] = &[
-    "cilium.io",
-    "projectcalico.org",
-    "antrea.io",
-    "policy.networking.k8s.io",
-    "k8s.cni.cncf.io",
-];
-
 /// Returns why an annotation for a service mesh has no effect.
 pub fn of_mesh(key: &str, value: &str, state: &Snapshot) -> Option<String> {
     let (_, domain) = MESHES.iter().find(|(prefix, _)| key.starts_with(prefix))?;
@@ -39,23 +30,13 @@ pub fn of_mesh(key: &str, value: &str, state: &Snapshot) -> Option<String> {
         .then(|| format!("no webhook of {domain} is installed, so no proxy encrypts or restricts connections"))
 }
 
-/// Returns why the objects of a custom kind restrict nothing, if they are the policies of a CNI plugin.
-pub fn of_cni_policy(api_version: &str, kind: &str) -> Option<String> {
-    let (group, _) = api_version
-        .split_once('/')
-        .filter(|_| kind.ends_with("NetworkPolicy"))?;
-    let message =
-        || format!("a {kind} restricts nothing, because no CNI plugin runs: use a NetworkPolicy of networking.k8s.io");
-    CNI_GROUPS.iter().any(|domain| group.ends_with(domain)).then(message)
-}
-
 /// Returns a warning if an object is a policy for the network that some pods will not be subject to.
 pub fn of_policy(object: &Document, state: &Snapshot) -> Option<String> {
     if !object.kind.ends_with("NetworkPolicy") {
         return None;
     }
     if object.is_custom() {
-        return of_cni_policy(&object.api_version, &object.kind);
+        return crate::client_rules::of_cni_policy(&object.api_version, &object.kind);
     }
     // Of the nodes with an agent, only those without root have no range.
     let selection = Selection::of("nodes");

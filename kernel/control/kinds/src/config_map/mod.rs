@@ -12,7 +12,7 @@ const MAX_BYTES: usize = 1 << 20;
 pub(crate) const CONFIG_MAP: Strategy = Strategy {
     kinds: &["ConfigMap"],
     validate,
-    validate_strictly: |_, map, causes| check_size(map, "data", "binaryData", causes),
+    validate_client: |_, map, causes| check_size(map, "data", "binaryData", causes),
     normalize: |map| join_lines(map, "binaryData"),
     check_immutable,
     admit: crate::nginx_settings::admit_config_map,

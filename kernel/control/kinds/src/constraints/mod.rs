@@ -3,7 +3,7 @@ mod changes;
 #[cfg(test)]
 mod tests;
 
-pub use changes::{check_change, immutable_fields};
+pub use changes::check_change;
 
 use crate::{
     Causes, Document, FieldValue,
@@ -112,13 +112,13 @@ impl Pass {
                     let mut constraints = Vec::from_iter(own.map(|(_, constraint)| constraint));
                     let is_pointer = pointers.contains(&(of.name, field.name));
                     // An empty text gets the default here, but Kubernetes compares it with the values.
-                    let has_values = |(of, one): &(_, _)| *of != Scope::Strict && matches!(one, Constraint::OneOf(_));
-                    if scope == Scope::Strict && is_pointer && field.constraints.iter().any(has_values) {
+                    let has_values = |(of, one): &(_, _)| *of != Scope::Client && matches!(one, Constraint::OneOf(_));
+                    if scope == Scope::Client && is_pointer && field.constraints.iter().any(has_values) {
                         constraints.push(&Constraint::NotEmpty);
                     }
                     let is_entered = struct_in(&field.value).is_some_and(|at| types[at].has_checks())
                         && !constraints.iter().any(|one| matches!(one, Constraint::Unchecked));
-                    let is_refused = scope == Scope::Strict && matches!(field.support, Support::Refused { .. });
+                    let is_refused = scope == Scope::Client && matches!(field.support, Support::Refused { .. });
                     // Kubernetes drops the status of a manifest.
                     let is_status = field.name == "status" && field.value != FieldType::String;
                     (!is_status && (is_entered || is_refused || !constraints.is_empty())).then_some(CheckedField {
@@ -155,7 +155,7 @@ impl Pass {
                 _ => check_field(constraint, path, value, causes),
             }
         }
-        if self.scope == Scope::Strict && checked.is_pointer && matches!(field.support, Support::Refused { .. }) {
+        if self.scope == Scope::Client && checked.is_pointer && matches!(field.support, Support::Refused { .. }) {
             let is_empty = value.as_object().is_some_and(|fields| fields.is_empty());
             causes.add_if(is_empty, path, "is empty: leave it out");
         }

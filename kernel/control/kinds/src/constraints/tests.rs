@@ -113,62 +113,46 @@ fn a_scope_checks_only_its_own_constraints() {
         within(Scope::Manifest),
         ["imagePullPolicy", "livenessProbe.httpGet.port"]
     );
-    assert_eq!(within(Scope::Strict), ["livenessProbe.httpGet.scheme"]);
+    assert_eq!(within(Scope::Client), ["livenessProbe.httpGet.scheme"]);
 }
 
 #[test]
 fn an_empty_text_is_a_value_only_where_go_has_a_pointer() {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"nodeName": "", "runtimeClassName": ""}});
-    assert_eq!(wrong_fields(&pod, Scope::Strict), ["spec.runtimeClassName"]);
+    assert_eq!(wrong_fields(&pod, Scope::Client), ["spec.runtimeClassName"]);
     let spec = json!({"internalTrafficPolicy": "", "externalTrafficPolicy": ""});
     let service = json!({"apiVersion": "v1", "kind": "Service", "spec": spec});
-    assert_eq!(wrong_fields(&service, Scope::Strict), ["spec.internalTrafficPolicy"]);
+    assert_eq!(wrong_fields(&service, Scope::Client), ["spec.internalTrafficPolicy"]);
 }
 
 #[test]
 fn a_long_list_of_wrong_items_gets_a_short_report() {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"readinessGates": vec![json!({}); 100_000]}});
-    assert_eq!(wrong_fields(&pod, Scope::Strict).len(), crate::causes::MAX_REPORTED);
+    assert_eq!(wrong_fields(&pod, Scope::Client).len(), crate::causes::MAX_REPORTED);
 }
 
 #[test]
-fn a_change_of_a_marked_field_is_found_in_its_scope() {
-    let changed = |version: &str, kind: &str, path: &str, scope| {
+fn a_change_of_a_marked_field_is_found() {
+    let changed = |version: &str, kind: &str, path: &str| {
         let [stored, next] = ["a", "b"].map(|text| {
             let mut object = json!({"apiVersion": version, "kind": kind});
             *path.split('.').fold(&mut object, |above, name| &mut above[name]) = text.into();
             Document::from_value(object).unwrap()
         });
         let mut causes = Causes::default();
-        super::check_change(&stored, &next, scope, &mut causes);
+        super::check_change(&stored, &next, &mut causes);
         causes.0.iter().any(|cause| cause.field == path)
     };
-    assert!(changed(
-        "resource.k8s.io/v1",
-        "ResourceSlice",
-        "spec.pool.name",
-        Scope::Always
-    ));
-    assert!(changed(
-        "discovery.k8s.io/v1",
-        "EndpointSlice",
-        "addressType",
-        Scope::Strict
-    ));
-    assert!(!changed(
-        "discovery.k8s.io/v1",
-        "EndpointSlice",
-        "addressType",
-        Scope::Always
-    ));
+    assert!(changed("resource.k8s.io/v1", "ResourceSlice", "spec.pool.name"));
+    assert!(!changed("resource.k8s.io/v1", "ResourceSlice", "spec.pool.generation"));
 }
 
 #[test]
-fn strict_rules_see_an_object_before_its_defaults() {
+fn the_rules_for_clients_see_an_object_before_its_defaults() {
     let strategy = json!({"type": "Recreate", "rollingUpdate": {"maxSurge": "25%"}});
     let patched = json!({"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"strategy": strategy}});
-    assert!(wrong_fields(&patched, Scope::Strict).contains(&"spec.strategy.rollingUpdate".to_owned()));
+    assert!(wrong_fields(&patched, Scope::Client).contains(&"spec.strategy.rollingUpdate".to_owned()));
     let limits = json!([{"type": "PersistentVolumeClaim", "max": {"storage": null}}]);
     let range = json!({"apiVersion": "v1", "kind": "LimitRange", "spec": {"limits": limits}});
-    assert_eq!(wrong_fields(&range, Scope::Strict), [""; 0]);
+    assert_eq!(wrong_fields(&range, Scope::Client), [""; 0]);
 }

@@ -8,7 +8,7 @@ pub(crate) const CRON_JOB: Strategy = Strategy {
     kinds: &["CronJob"],
     validate,
     validate_manifest,
-    validate_strictly,
+    validate_client,
     columns: &[
         NAME,
         standard("SCHEDULE", |o, _| o["spec"]["schedule"].text().to_owned()),
@@ -65,7 +65,7 @@ fn validate_manifest(object: &Document, causes: &mut Causes) {
     workload::validate_template("spec.jobTemplate.spec.template", template, causes);
 }
 
-fn validate_strictly(_: Option<&Document>, object: &Document, causes: &mut Causes) {
+fn validate_client(_: Option<&Document>, object: &Document, causes: &mut Causes) {
     if let Some(zone) = object["spec"]["timeZone"].as_str()
         && let Some(known) = TimeZone::names().find(|known| known.eq_ignore_ascii_case(zone))
     {

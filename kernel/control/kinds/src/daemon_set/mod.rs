@@ -8,7 +8,7 @@ use sampan_printers::columns::{AGE, NAME, joined, standard};
 pub(crate) const DAEMON_SET: Strategy = Strategy {
     kinds: &["DaemonSet"],
     validate,
-    validate_strictly: workload::validate_without_deadline,
+    validate_client: workload::validate_without_deadline,
     defaults: &[("DaemonSetUpdateStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
     history: Some("controllerrevisions.apps"),

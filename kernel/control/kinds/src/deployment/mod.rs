@@ -9,9 +9,9 @@ const PROGRESS_DEADLINE_SECONDS: i64 = 600;
 pub(crate) const DEPLOYMENT: Strategy = Strategy {
     kinds: &["Deployment"],
     validate,
-    validate_strictly: workload::validate_without_deadline,
-    // An update that changes only the type keeps the stored `rollingUpdate`, which the defaults then remove.
-    type_rules: &[("DeploymentStrategy", Scope::Strict, |strategy, causes| {
+    validate_client,
+    // A patch of the type alone keeps the stored `rollingUpdate`, which the defaults would remove.
+    type_rules: &[("DeploymentStrategy", Scope::Client, |strategy, causes| {
         only_for_rolling_update("rollingUpdate", strategy, causes);
     })],
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
@@ -33,6 +33,12 @@ pub(crate) const DEPLOYMENT: Strategy = Strategy {
     ],
     ..workload::WORKLOAD
 };
+
+fn validate_client(stored: Option<&Document>, object: &Document, causes: &mut Causes) {
+    workload::validate_without_deadline(stored, object, causes);
+    let is_empty = crate::causes::is_empty_selector(&object["spec"]["selector"]);
+    causes.add_if(is_empty, "spec.selector", "is empty: name the labels of the pods");
+}
 
 fn only_for_rolling_update(field: &str, strategy: &Value, causes: &mut Causes) {
     let is_wrong = strategy["type"] == "Recreate" && !strategy["rollingUpdate"].is_null();

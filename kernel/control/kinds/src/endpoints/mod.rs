@@ -1,4 +1,4 @@
-//! Endpoints and EndpointSlices. Loopback addresses are accepted, since pods of a node without root have them.
+//! Endpoints and EndpointSlices. Only controllers may write loopback addresses, which the pods of a node without root have.
 mod managed;
 
 use crate::{
@@ -18,11 +18,11 @@ pub(crate) const ENDPOINTS: Strategy = Strategy {
     kinds: &["Endpoints"],
     validate,
     type_rules: &[
-        ("EndpointAddress", Scope::Strict, |address, causes| {
+        ("EndpointAddress", Scope::Client, |address, causes| {
             not_loopback("ip", address["ip"].text(), causes)
         }),
-        ("Endpoint", Scope::Strict, hints),
-        ("EndpointPort", Scope::Strict, |port, causes| {
+        ("Endpoint", Scope::Client, hints),
+        ("EndpointPort", Scope::Client, |port, causes| {
             let name = Some(port["name"].text()).filter(|name| !name.is_empty());
             causes.formats("name", &formats::DNS_LABEL, name);
         }),
@@ -43,8 +43,7 @@ pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
     initialize_status: Some(|_, slice, _, _| managed::disown(slice)),
     keep_protected: managed::keep_protected,
     validate_manifest: validate_slice,
-    validate_strictly: validate_addresses,
-    warn: warn_of_family,
+    validate_client: validate_addresses,
     columns: &[
         NAME,
         standard("ADDRESSTYPE", |o, _| o["addressType"].text().to_owned()),
@@ -100,18 +99,6 @@ fn validate_slice(slice: &Document, causes: &mut Causes) {
             );
         }
     }
-}
-
-/// Warns of the first address that is not of the slice's family. Kubernetes refuses it, but earlier versions accept it.
-fn warn_of_family(slice: &Document, warnings: &mut Vec<String>) {
-    let family = slice["addressType"].text();
-    let is_other = |ip: &IpAddr| family == if ip.is_ipv4() { "IPv6" } else { "IPv4" };
-    warnings.extend(slice["endpoints"].indexed().find_map(|(at, endpoint)| {
-        let ip = addresses(endpoint).filter_map(|ip| ip.parse().ok()).find(is_other)?;
-        Some(format!(
-            "endpoints[{at}].addresses: {ip} is not an {family} address: move it to a slice of its addressType"
-        ))
-    }));
 }
 
 fn address(field: impl Display, text: &str, endpoint: &Value, causes: &mut Causes) {
@@ -176,8 +163,13 @@ fn not_loopback(field: impl Display, text: &str, causes: &mut Causes) {
     causes.add_if(is_wrong, field, format_args!("{text} is an address of the loopback"));
 }
 
-fn validate_addresses(_: Option<&Document>, slice: &Document, causes: &mut Causes) {
+fn validate_addresses(stored: Option<&Document>, slice: &Document, causes: &mut Causes) {
     let family = slice["addressType"].text();
+    let stored_family = stored.and_then(|stored| stored["addressType"].as_str());
+    if stored_family.is_some_and(|stored| stored != family) {
+        causes.immutable("addressType", ": delete the object and create it again");
+    }
+
     for (at, endpoint) in slice["endpoints"].indexed() {
         let field = format_args!("endpoints[{at}].addresses");
         for text in endpoint["addresses"].strings() {
@@ -230,16 +222,6 @@ mod tests {
             wrong_fields(json!({"addresses": addresses, "ports": [{"port": 1}, {"name": "b", "port": 70_000}]})),
             ["subsets[0].ports[0].name", "subsets[0].ports[1].port"]
         );
-    }
-
-    #[test]
-    fn an_address_of_the_other_family_gets_a_warning() {
-        for (family, expected) in [("IPv4", "endpoints[1]"), ("IPv6", "endpoints[0]")] {
-            let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "db"},
-                "addressType": family, "endpoints": [{"addresses": ["192.0.2.1"]}, {"addresses": ["2001:db8::1"]}]});
-            let warnings = manifest(slice.to_string().as_bytes()).unwrap().1;
-            assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
-        }
     }
 
     #[test]

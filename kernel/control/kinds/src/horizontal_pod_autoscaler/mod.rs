@@ -4,19 +4,16 @@ mod validation;
 
 pub use validation::{SCALABLE, has_pods, is_custom, metric_source, sample_seconds};
 
-use crate::{Document, Request, Strategy, strategy::Defaults};
-use sampan_api::ApiError;
-use sampan_state::features::{self, Feature};
+use crate::{Strategy, strategy::Defaults};
 use serde_json::{Map, Value, json};
 
 pub(crate) const AUTOSCALER: Strategy = Strategy {
     kinds: &["HorizontalPodAutoscaler"],
     validate: validation::validate,
-    validate_strictly: validation::validate_strictly,
+    validate_client: validation::validate_client,
     warn: validation::warn,
     normalize: validation::normalize,
     defaults: &[("HorizontalPodAutoscalerBehavior", scaling_rules)],
-    admit,
     columns: columns::COLUMNS,
     ..Strategy::DEFAULT
 };
@@ -42,15 +39,4 @@ fn scaling_rules(behavior: &mut Map<String, Value>) -> Defaults {
         }
     }
     defaults
-}
-
-/// Checks that all servers can wake and scale the target.
-fn admit(request: &Request<'_>, autoscaler: &mut Document) -> Result<(), ApiError> {
-    let spec = &autoscaler["spec"];
-    if is_custom(&spec["scaleTargetRef"]) {
-        features::require(request.state, Feature::CustomScaleTargets)?;
-    } else if spec["minReplicas"] == 0 {
-        features::require(request.state, Feature::ScaleToZero)?;
-    }
-    Ok(())
 }

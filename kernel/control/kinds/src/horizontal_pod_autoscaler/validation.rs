@@ -233,7 +233,7 @@ pub fn normalize(object: &mut Document) {
     });
 }
 
-pub fn validate_strictly(_: Option<&Document>, object: &Document, causes: &mut Causes) {
+pub fn validate_client(_: Option<&Document>, object: &Document, causes: &mut Causes) {
     let spec = &object["spec"];
     let scaled = &spec["scaleTargetRef"];
     let lacks_group = !scaled["apiVersion"].text().contains('/') && scaled["kind"] != "ReplicationController";
@@ -241,13 +241,6 @@ pub fn validate_strictly(_: Option<&Document>, object: &Document, causes: &mut C
         lacks_group,
         "spec.scaleTargetRef.apiVersion",
         "required, with its group, as in apps/v1",
-    );
-    let mut kinds = spec["metrics"].items().iter().map(|metric| metric["type"].text());
-    let cannot_wake = spec["minReplicas"] == 0 && !kinds.any(|kind| matches!(kind, "Object" | "External"));
-    causes.add_if(
-        cannot_wake,
-        "spec.minReplicas",
-        "0 needs a metric of the type Object or External",
     );
     for direction in ["scaleUp", "scaleDown"] {
         let is_empty = spec["behavior"][direction]["policies"]

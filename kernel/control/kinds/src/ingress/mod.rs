@@ -17,10 +17,10 @@ pub(crate) const INGRESS: Strategy = Strategy {
     kinds: &["Ingress"],
     validate: validation::ingress,
     type_rules: &[
-        ("IngressBackend", Scope::Strict, |backend, causes| {
+        ("IngressBackend", Scope::Client, |backend, causes| {
             validation::reference("resource", backend, causes)
         }),
-        ("IngressClassSpec", Scope::Strict, |spec, causes| {
+        ("IngressClassSpec", Scope::Client, |spec, causes| {
             validation::reference("parameters", spec, causes)
         }),
     ],

@@ -12,7 +12,6 @@ use sampan_printers::{
     columns::{AGE, NAME, standard},
     json::{condition, is_true},
 };
-use sampan_state::features::{self, Feature};
 use serde_json::{Map, Value, json};
 
 /// Backoff limit of a Job that limits the failures of each index instead.
@@ -52,7 +51,7 @@ fn validate_manifest(job: &Document, causes: &mut Causes) {
 fn keep_selector(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     let (spec, stored) = (&next["spec"], request.stored);
     if spec["manualSelector"] == true {
-        return stored.map_or_else(|| features::require(request.state, Feature::JobSelectors), |_| Ok(()));
+        return Ok(());
     }
     let is_given = !spec["selector"].is_null() && spec["selector"] != json!({});
     // An update with another selector is refused later, since the field is immutable.

@@ -15,7 +15,7 @@ const MAX_AMOUNTS: usize = 256;
 pub(crate) const LIMIT_RANGE: Strategy = Strategy {
     kinds: &["LimitRange"],
     validate,
-    type_rules: &[("LimitRangeItem", Scope::Strict, bounds)],
+    type_rules: &[("LimitRangeItem", Scope::Client, bounds)],
     defaults: &[("LimitRangeItem", container_limits)],
     ..Strategy::DEFAULT
 };

@@ -2,14 +2,13 @@
 //!
 //! The state waits for `metadata.finalizers` alone. So a namespace has the finalizer `kubernetes` there, too, and the garbage
 //! collector removes it once the namespace is empty and `spec.finalizers` has no others.
-use crate::{Causes, Document, FieldValue, Request, Strategy, names::is_qualified_name};
-use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, pod_model::well_known};
+use crate::{Causes, Document, FieldValue, Strategy, names::is_qualified_name};
+use sampan_api::{ApiError, Key, Meta, Object, Operation, Reason, Write, pod_model::well_known};
 use sampan_printers::columns::{AGE, NAME, or_else, standard};
-use sampan_state::features::{self, Feature};
 use serde_json::{Value, json};
 
 /// Finalizer that keeps a namespace until its objects are deleted.
-pub(crate) const FINALIZER: &str = "kubernetes";
+pub const FINALIZER: &str = "kubernetes";
 
 /// The namespace of the cluster's own workloads.
 pub const SYSTEM_NAMESPACE: &str = "sampan-system";
@@ -36,7 +35,10 @@ pub(crate) const NAMESPACE: Strategy = Strategy {
     keep_protected: keep_finalizers,
     // The label with its name must stay.
     guards_metadata: |_, _| true,
-    admit,
+    admit: |_, namespace| {
+        label_with_name(namespace);
+        Ok(())
+    },
     check_deletion,
     before_deletion: |key| Some(terminating(key)),
     is_deleted_as_collection: false,
@@ -75,9 +77,8 @@ fn set_finalizers(namespace: &mut Document, finalizers: &[Value]) {
 
 /// Gives a new namespace its finalizer and its phase.
 fn prepare_creation(namespace: &mut Document) {
-    let held = &mut namespace.metadata.finalizers;
-    if !held.iter().any(|known| known == FINALIZER) {
-        held.push(FINALIZER.to_owned());
+    if !waits_for_objects(&namespace.metadata) {
+        namespace.metadata.finalizers.push(FINALIZER.to_owned());
     }
     let mut given = finalizers(namespace).to_vec();
     if !given.contains(&FINALIZER.into()) {
@@ -88,18 +89,18 @@ fn prepare_creation(namespace: &mut Document) {
     label_with_name(namespace);
 }
 
-/// Checks that the garbage collector of every server waits for the finalizers of a namespace.
-fn admit(request: &Request<'_>, namespace: &mut Document) -> Result<(), ApiError> {
-    label_with_name(namespace);
-    if finalizers(namespace).iter().all(|known| known == FINALIZER) {
-        return Ok(());
-    }
-    features::require(request.state, Feature::NamespaceFinalizers)
-}
-
-/// Undoes a change of `spec.finalizers`, which only the subresource `finalize` may make.
+/// Undoes a change of `spec.finalizers`, and the removal of `kubernetes` from the metadata. Only the subresource `finalize` ends
+/// the wait for the namespace's objects, which would otherwise show in the next namespace of this name.
 fn keep_finalizers(stored: &Document, next: &mut Document) {
     set_finalizers(next, finalizers(stored));
+    if waits_for_objects(&stored.metadata) && !waits_for_objects(&next.metadata) {
+        next.metadata.finalizers.push(FINALIZER.to_owned());
+    }
+}
+
+/// Returns whether the deletion of a namespace waits until it is empty.
+pub fn waits_for_objects(namespace: &Meta) -> bool {
+    namespace.finalizers.iter().any(|known| known == FINALIZER)
 }
 
 /// Takes the finalizers of a write to the subresource `finalize`. Without any, a deleted namespace goes even if it is not empty.

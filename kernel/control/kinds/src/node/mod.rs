@@ -12,7 +12,7 @@ pub(crate) const NODE: Strategy = Strategy {
     kinds: &["Node"],
     is_registered_by_agent: true,
     validate: |node, causes| validate_ranges(&node["spec"], causes),
-    check_change_strictly: Some(check_identity),
+    validate_client: check_identity,
     admit,
     columns: &[
         NAME,
@@ -168,7 +168,8 @@ fn or_unknown(text: &str) -> String {
     or_else(text, "<unknown>")
 }
 
-fn check_identity(stored: &Document, next: &Document, causes: &mut Causes) {
+fn check_identity(stored: Option<&Document>, next: &Document, causes: &mut Causes) {
+    let Some(stored) = stored else { return };
     for path in ["spec.externalID", "spec.podCIDR", "spec.providerID"] {
         let may_be_set = stored.at(path).text().is_empty() && path != "spec.externalID";
         if !may_be_set && stored.at(path).text() != next.at(path).text() {

@@ -2,12 +2,10 @@
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::{
-    Causes, Document, FieldValue, Request, Strategy, agent_level::require_on_nodes, pod::volumes::export, volume,
-};
+use crate::{Causes, Document, FieldValue, Request, Strategy, pod::volumes::export, volume};
 use sampan_api::{ApiError, Selection, plugin, storage};
 use sampan_printers::columns::{AGE, NAME, standard};
-use sampan_state::{Snapshot, features::Feature};
+use sampan_state::Snapshot;
 use serde_json::Value;
 
 const OPERATORS: [&str; 6] = ["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"];
@@ -24,7 +22,7 @@ const SECRETS: [&str; 5] = [
 pub(crate) const VOLUME: Strategy = Strategy {
     kinds: &["PersistentVolume"],
     validate,
-    validate_strictly: |_, volume, causes| {
+    validate_client: |_, volume, causes| {
         let has_others = volume["spec"]["capacity"].entries().count() > 1;
         causes.add_if(has_others, "spec.capacity", "can have only storage");
     },
@@ -146,10 +144,6 @@ fn prepare_creation(volume: &mut Document) {
 
 fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     let Some(stored) = request.stored else {
-        volume::admit_mode(next, request.state)?;
-        if next["spec"]["nfs"].is_object() {
-            require_on_nodes(request.state, Feature::NfsVolumes, "an nfs volume")?;
-        }
         return check_node_label(next, request.state);
     };
     let fixed: &[&str] = if is_agreed(stored, next) {

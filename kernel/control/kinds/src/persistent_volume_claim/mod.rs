@@ -2,10 +2,7 @@
 use crate::{Document, FieldValue, Request, Strategy, default_class, volume};
 use sampan_api::{ApiError, Key, Reason, storage};
 use sampan_printers::columns::{AGE, NAME, standard};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 
 pub(crate) const CLAIM: Strategy = Strategy {
     kinds: &["PersistentVolumeClaim"],
@@ -13,7 +10,7 @@ pub(crate) const CLAIM: Strategy = Strategy {
     prepare_creation: |claim| volume::prepare_creation(claim, "kubernetes.io/pvc-protection"),
     warn,
     prepare,
-    check_change_strictly: Some(|stored, next, causes| {
+    check_immutable: |stored, next, causes| {
         let [had, has] = [stored, next].map(|claim| {
             let resources = &claim["spec"]["resources"];
             let others = resources["requests"].entries().filter(|(name, _)| *name != "storage");
@@ -22,7 +19,7 @@ pub(crate) const CLAIM: Strategy = Strategy {
         if had != has {
             causes.immutable("spec.resources", ", apart from the requested storage");
         }
-    }),
+    },
     admit,
     columns: &[
         NAME,
@@ -56,7 +53,7 @@ fn prepare(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
         };
         if let Some(stored) = request.stored {
             next.set_in_spec(field, stored["spec"][field].clone());
-        } else if features::enabled(request.state, Feature::Populators) {
+        } else {
             let mut copy = given.clone();
             copy.remove("namespace");
             next.set_in_spec(field, copy.into());
@@ -69,14 +66,7 @@ fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     let state = request.state;
     let Some(stored) = request.stored else {
         set_default_class(next, state);
-        volume::admit_mode(next, state)?;
-        if storage::needs_populator(&next["spec"]["dataSourceRef"]) {
-            features::require(state, Feature::Populators)?;
-        }
-        return match next.at(volume::ATTRIBUTES_CLASS).text() {
-            "" => Ok(()),
-            _ => features::require(state, Feature::VolumeAttributes),
-        };
+        return Ok(());
     };
     let fixed = [
         "spec.accessModes",
@@ -127,8 +117,6 @@ fn why_not_modify(before: &Document, after: &Document, state: &Snapshot) -> Opti
         Some("can change only while the claim is bound to the volume of a driver")
     } else if new.is_empty() && !spec["volumeAttributesClassName"].text().is_empty() {
         Some("a volume keeps its parameters: name another class")
-    } else if !features::enabled(state, Feature::VolumeAttributes) {
-        Some("can change only after all servers have been upgraded")
     } else {
         None
     }

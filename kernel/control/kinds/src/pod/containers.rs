@@ -128,7 +128,7 @@ fn file_key_ref(at: &str, reference: &Value, spec: &Value, causes: &mut Causes) 
 
 #[cfg(test)]
 mod tests {
-    use crate::{agent_level::admit_pod, validate::manifest};
+    use crate::validate::manifest;
     use serde_json::{Value, json};
 
     /// Returns the wrong fields of a container, with their messages. `list` is the list that it is in.
@@ -290,16 +290,11 @@ mod tests {
             (file, "env[0].valueFrom.fileKeyRef.volumeName", "Not found"),
         ] {
             one("containers", &more, field, expected);
-            let pod =
-                json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"containers": [more]}});
-            let pod = crate::Document::from_value(pod).unwrap();
-            admit_pod(None, &pod, &crate::testing::cluster()).unwrap();
-            admit_pod(None, &pod, &sampan_state::Snapshot::default()).unwrap_err();
         }
     }
 
     #[test]
-    fn a_restart_policy_of_a_container_needs_servers_that_know_it() {
+    fn a_container_may_have_a_restart_policy() {
         for list in ["containers", "initContainers"] {
             assert_eq!(wrong(list, &json!({"restartPolicy": "Never"})), []);
             one(
@@ -309,15 +304,5 @@ mod tests {
                 "is not one of",
             );
         }
-        let admitted = |list: &str, policy: &str, state: &sampan_state::Snapshot| {
-            let mut spec = json!({"restartPolicy": "Never"});
-            spec[list] = json!([{"name": "c", "restartPolicy": policy}]);
-            let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec});
-            admit_pod(None, &crate::Document::from_value(pod).unwrap(), state).is_ok()
-        };
-        let older = sampan_state::Snapshot::default();
-        assert!(admitted("containers", "Always", &crate::testing::cluster()));
-        assert!(!admitted("containers", "Always", &older));
-        assert!(admitted("containers", "Never", &older) && admitted("initContainers", "Always", &older));
     }
 }

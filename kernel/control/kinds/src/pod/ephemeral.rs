@@ -2,7 +2,6 @@
 use super::containers;
 use crate::{Causes, Document, FieldValue, Request};
 use sampan_api::{ApiError, Key};
-use sampan_state::features::{self, Feature};
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 
@@ -40,13 +39,13 @@ pub(crate) fn validate(path: &str, spec: &Value, is_template: bool, causes: &mut
 /// Checks the ephemeral containers of a pod that is written.
 ///
 /// # Errors
-/// `Invalid` unless the stored ones come first, unchanged; as [`features::require`].
+/// `Invalid` unless the stored ones come first, unchanged.
 pub(crate) fn check(request: &Request<'_>, next: &Document) -> Result<(), ApiError> {
-    let Request { stored, state, .. } = *request;
+    let stored = request.stored;
     let (before, after) = (stored.map(listed).unwrap_or_default(), listed(next));
     let message = match stored {
         _ if before == after => return Ok(()),
-        Some(_) if after.starts_with(before) => return features::require(state, Feature::EphemeralContainers),
+        Some(_) if after.starts_with(before) => return Ok(()),
         Some(_) => "existing ephemeral containers may not be changed or removed: add another at the end",
         None => "cannot be set on create: add them with `sampan debug`",
     };

@@ -3,17 +3,10 @@ use crate::{Causes, Document, FieldValue};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
+/// Checks an update of a pod. Its spec is fixed from its creation on, since policies and webhooks that see only that creation
+/// rely on it. Only images, the deadline, further tolerations and, behind a scheduling gate, the choice of nodes may change.
 pub fn check(stored: &Document, next: &Document, causes: &mut Causes) {
-    let (before, after) = (&stored["spec"], &next["spec"]);
-    pod(before, after, causes);
-    // The Kubernetes API records managers. Clients of gRPC could always change a pod without a node.
-    if !is_bound(before) && !stored.metadata.managed_fields.is_empty() {
-        unbound_pod(before, after, causes);
-    }
-}
-
-/// Checks an update of a pod. Once it is bound, only images, the deadline and additional tolerations may change.
-fn pod(stored: &Value, next: &Value, causes: &mut Causes) {
+    let (stored, next) = (&stored["spec"], &next["spec"]);
     if stored["nodeName"] != next["nodeName"] {
         return causes.immutable("spec.nodeName", ": it is only set by a binding");
     }
@@ -38,35 +31,45 @@ fn pod(stored: &Value, next: &Value, causes: &mut Causes) {
     if next["schedulingGates"].items().iter().any(|gate| !were.contains(gate)) {
         causes.immutable("spec.schedulingGates", ": only deletion is allowed");
     }
-    if is_bound(stored) {
-        fixed_fields(stored, next, causes);
+
+    let deadline = |spec: &Value| spec["activeDeadlineSeconds"].as_i64().unwrap_or(i64::MAX);
+    let is_later = deadline(next) > deadline(stored);
+    causes.add_if(is_later, "spec.activeDeadlineSeconds", "can only become less");
+
+    check_tolerations(stored, next, causes);
+
+    let may_narrow = if were.is_empty() {
+        Vec::new()
+    } else {
+        narrowed_fields(stored, next)
+    };
+    let (stored, next) = (comparable(stored), comparable(next));
+    let names = stored.keys().chain(next.keys()).collect::<BTreeSet<_>>();
+    for name in names.into_iter().filter(|name| !may_narrow.contains(&name.as_str())) {
+        if stored.get(name).unwrap_or(&Value::Null) != next.get(name).unwrap_or(&Value::Null) {
+            causes.immutable(
+                format_args!("spec.{name}"),
+                ": only images, activeDeadlineSeconds and additional tolerations of a pod can change, and \
+                 resources through the subresource resize",
+            );
+        }
     }
 }
 
-/// Kubernetes fixes the spec when a pod is created. Only a pod with scheduling gates may narrow its choice of nodes.
-pub fn check_strictly(stored: &Document, next: &Document, causes: &mut Causes) {
-    let (before, mut after) = (&stored["spec"], next["spec"].clone());
-    let deadline = |spec: &Value| spec["activeDeadlineSeconds"].as_i64().unwrap_or(i64::MAX);
-    let is_later = deadline(&after) > deadline(before);
-    causes.add_if(is_later, "spec.activeDeadlineSeconds", "can only become less");
-    if is_bound(before) || !after.is_object() {
-        return;
-    }
-    if !before["schedulingGates"].items().is_empty() {
-        let mut selected = before["nodeSelector"].entries();
-        if selected.all(|(key, value)| after["nodeSelector"][key] == *value) {
-            after["nodeSelector"] = before["nodeSelector"].clone();
-        }
-        let [had, has] = [before, &after].map(|spec| &spec["affinity"]);
-        if is_narrower(had, has)
-            && ["podAffinity", "podAntiAffinity"]
-                .iter()
-                .all(|name| had[name] == has[name])
-        {
-            after["affinity"] = had.clone();
-        }
-    }
-    fixed_fields(before, &after, causes);
+/// Returns the fields that choose nodes, and in which `next` allows no node that `stored` excludes.
+fn narrowed_fields(stored: &Value, next: &Value) -> Vec<&'static str> {
+    let mut selected = stored["nodeSelector"].entries();
+    let keeps_selector = selected.all(|(key, value)| next["nodeSelector"][key] == *value);
+
+    let (had, has) = (&stored["affinity"], &next["affinity"]);
+    let of_pods = ["podAffinity", "podAntiAffinity"];
+    let keeps_affinity = is_narrower(had, has) && of_pods.iter().all(|name| had[name] == has[name]);
+
+    let fields = [
+        keeps_selector.then_some("nodeSelector"),
+        keeps_affinity.then_some("affinity"),
+    ];
+    fields.into_iter().flatten().collect()
 }
 
 /// Returns true if the terms of a required node affinity only get further requirements.
@@ -82,7 +85,7 @@ fn is_narrower(stored: &Value, next: &Value) -> bool {
     had.is_empty() || (had.len() == has.len() && had.iter().zip(has).all(is_kept))
 }
 
-fn fixed_fields(stored: &Value, next: &Value, causes: &mut Causes) {
+fn check_tolerations(stored: &Value, next: &Value, causes: &mut Causes) {
     let tolerations = |spec: &Value| {
         let mut list = spec["tolerations"].items().to_vec();
         for toleration in list.iter_mut().filter_map(Value::as_object_mut) {
@@ -96,39 +99,6 @@ fn fixed_fields(stored: &Value, next: &Value, causes: &mut Causes) {
             "spec.tolerations",
             ": tolerations can only be added, and only their tolerationSeconds can change",
         );
-    }
-    let (stored, next) = (comparable(stored), comparable(next));
-    let names = stored.keys().chain(next.keys()).collect::<BTreeSet<_>>();
-    for name in names {
-        if stored.get(name).unwrap_or(&Value::Null) != next.get(name).unwrap_or(&Value::Null) {
-            causes.immutable(
-                format_args!("spec.{name}"),
-                ": only images, activeDeadlineSeconds and additional tolerations of a pod can change, and \
-                 resources through the subresource resize",
-            );
-        }
-    }
-}
-
-fn is_bound(spec: &Value) -> bool {
-    !spec["nodeName"].text().is_empty()
-}
-
-/// Checks an update of a pod without a node, which may change all but its resources and those of its containers.
-fn unbound_pod(stored: &Value, next: &Value, causes: &mut Causes) {
-    if stored["resources"] != next["resources"] {
-        causes.immutable("spec.resources", ": use the subresource resize");
-    }
-    for list in ["containers", "initContainers"] {
-        let [before, after] = [stored, next].map(|spec| spec[list].items().iter());
-        for (at, (old, new)) in before.zip(after).enumerate() {
-            if old["name"] == new["name"] && old["resources"] != new["resources"] {
-                causes.immutable(
-                    format_args!("spec.{list}[{at}].resources"),
-                    ": use the subresource resize",
-                );
-            }
-        }
     }
 }
 

@@ -28,20 +28,14 @@ pub use resize::resized;
 pub use runtime_class::missing_class_warning;
 pub use service_account::{automounts, require_account};
 
-use crate::{Causes, Document, FieldValue, Request, Strategy, agent_level};
+use crate::{Causes, Document, FieldValue, Request, Strategy};
 use sampan_api::{
     ApiError, Key, Object, Reason, Selection,
-    defaults::Setting,
     plan::POLICY_ANNOTATION,
     pod_model::{conditions, qos::QosClass},
     runtime_class::HANDLER_ANNOTATION,
-    storage::PodClaim,
 };
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-    would_admit,
-};
+use sampan_state::{Snapshot, would_admit};
 use serde_json::{Value, json};
 
 pub(crate) const RESTART_POLICIES: &[&str] = &["Always", "OnFailure", "Never"];
@@ -51,7 +45,7 @@ pub(crate) const POD: Strategy = Strategy {
     is_labelled_by_template: true,
     validate: |pod, causes| validation::spec("spec", &pod["spec"], RESTART_POLICIES, causes),
     validate_manifest,
-    validate_strictly,
+    validate_client,
     type_rules: rules::BY_TYPE,
     keep_omitted: scheduling::keep_priority,
     guards_metadata: changes_fixed_annotations,
@@ -59,7 +53,6 @@ pub(crate) const POD: Strategy = Strategy {
     defaults: defaults::BY_TYPE,
     spec_defaults: defaults::complete_pod,
     check_immutable: immutable::check,
-    check_change_strictly: Some(immutable::check_strictly),
     check_change: ephemeral::check,
     admit,
     initialize_status: Some(initialize_status),
@@ -110,7 +103,7 @@ pub(crate) fn spec_of_manifest(path: &str, spec: &Value, is_template: bool, caus
     causes.optional_name(format_args!("{path}.runtimeClassName"), &spec["runtimeClassName"]);
 }
 
-fn validate_strictly(_: Option<&Document>, pod: &Document, causes: &mut Causes) {
+fn validate_client(_: Option<&Document>, pod: &Document, causes: &mut Causes) {
     let spec = &pod["spec"];
     rules::annotations(
         "metadata",
@@ -145,36 +138,15 @@ fn admit(request: &Request<'_>, pod: &mut Document) -> Result<(), ApiError> {
     wasm::admit(request, pod)?;
     if let Some(stored) = request.stored {
         runtime_class::keep_handler(stored, pod);
-        agent_level::admit_pod(Some(stored), pod, state)?;
         dormant::admit(request, pod)?;
         drop_shown_policy(stored, pod);
         return service_account::admit_update(key, stored, pod, state);
     }
     service_account::admit(key, pod, state)?;
     runtime_class::admit(key, pod, state)?;
-    agent_level::admit_pod(None, pod, state)?;
     dormant::admit(request, pod)?;
-    if let Err(refusal) = exclusive::admit(pod)
-        && !features::defaults(state).keeps(Setting::DeviceRequests)
-    {
-        return Err(refusal);
-    }
-    if features::enabled(state, Feature::MergedLabelKeys) {
-        label_keys::merge(pod);
-    }
-    // Only during an upgrade may a server lack a type of volume.
-    if !features::enabled(state, Feature::ImageVolumes) {
-        if !PodClaim::of(&pod.to_object()).is_empty() {
-            features::require(state, Feature::Storage)?;
-        }
-        if pod["spec"]["volumes"]
-            .items()
-            .iter()
-            .any(|volume| volume["image"].is_object())
-        {
-            features::require(state, Feature::ImageVolumes)?;
-        }
-    }
+    exclusive::admit(pod)?;
+    label_keys::merge(pod);
     Ok(())
 }
 

@@ -2,9 +2,9 @@
 //!
 //! The state checks the new amounts against the quotas and the LimitRanges when it applies the write. The node defers a resize
 //! until it has room.
-use crate::{Causes, Document, FieldValue, agent_level};
+use crate::{Causes, Document, FieldValue};
 use sampan_api::{ApiError, Key, pod_model::qos::QosClass, quantity};
-use sampan_state::{Snapshot, features::Feature};
+use sampan_state::Snapshot;
 use serde_json::Value;
 
 /// The lists whose containers can be resized.
@@ -93,28 +93,24 @@ pub fn check(stored: &Document, next: &Document) -> Result<(), ApiError> {
 /// Checks that the pod's node can ever grant a resize.
 ///
 /// # Errors
-/// `Forbidden` with the amounts; as [`agent_level::require_on_nodes`].
+/// `Forbidden` with the amounts.
 pub fn admit(stored: &Document, next: &Document, state: &Snapshot) -> Result<(), ApiError> {
-    agent_level::admit_pod(Some(stored), next, state)?;
     let node_name = next["spec"]["nodeName"].text();
     let Some(node) = state.get(&Key::new("nodes", "", node_name)) else {
         return Ok(());
     };
     let (before, after) = (stored.to_object().field("spec")?, next.to_object().field("spec")?);
-    let (status, used) = (node.field_value("status"), state.usage(node_name));
-    let is_older = agent_level::level(&node).is_some_and(|level| level < Feature::PodResources.level());
-    for (name, used) in [("cpu", used.milli_cpu), ("memory", used.memory)] {
+    let status = node.field_value("status");
+    for name in ["cpu", "memory"] {
         let [held, wanted] = [&before, &after].map(|spec| quantity::pod_request(spec, name));
         let has = quantity::amount(name, status["allocatable"][name].text()).unsigned_abs();
-        let why = if wanted > held.max(has) {
-            format!("node didn't have enough allocatable resources: {name}, requested: {wanted}, allocatable: {has}")
-        } else if is_older && wanted.saturating_sub(held) > has.saturating_sub(used) {
-            format!("node {node_name} has too little {name} free, and its agent cannot defer a resize: upgrade it")
-        } else {
-            continue;
-        };
-        let key = Key::new("pods", &stored.metadata.namespace, &stored.metadata.name);
-        return Err(super::forbidden(&key, next, &why));
+        if wanted > held.max(has) {
+            let why = format!(
+                "node didn't have enough allocatable resources: {name}, requested: {wanted}, allocatable: {has}"
+            );
+            let key = Key::new("pods", &stored.metadata.namespace, &stored.metadata.name);
+            return Err(super::forbidden(&key, next, &why));
+        }
     }
     Ok(())
 }

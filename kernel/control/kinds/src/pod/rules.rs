@@ -4,7 +4,7 @@ use crate::{
     Causes, FieldValue,
     formats::{self, is_native_resource},
     strategy::TypeRule,
-    type_table::Scope::{self, Manifest, Strict},
+    type_table::Scope::{self, Client, Manifest},
 };
 use sampan_api::quantity;
 use serde_json::Value;
@@ -23,7 +23,7 @@ pub const BY_TYPE: &[(&str, Scope, TypeRule)] = &[
     ("SecretVolumeSource", Manifest, |source, causes| {
         required_unless_optional(source, &["secretName"], causes);
     }),
-    ("PodTemplateSpec", Strict, |template, causes| {
+    ("PodTemplateSpec", Client, |template, causes| {
         let given = template["metadata"]["annotations"].entries();
         annotations(
             "metadata",
@@ -32,55 +32,55 @@ pub const BY_TYPE: &[(&str, Scope, TypeRule)] = &[
             causes,
         );
     }),
-    ("PodSpec", Strict, namespaces),
-    ("PodSpec", Strict, hooks),
-    ("PodSpec", Strict, |spec, causes| {
+    ("PodSpec", Client, namespaces),
+    ("PodSpec", Client, hooks),
+    ("PodSpec", Client, |spec, causes| {
         if spec["serviceAccountName"].text().is_empty() {
             causes.optional_name("serviceAccount", &spec["serviceAccount"]);
         }
     }),
-    ("PodSpec", Strict, |spec, causes| {
+    ("PodSpec", Client, |spec, causes| {
         let is_set = !spec["resources"]["claims"].is_null();
         causes.add_if(is_set, "resources.claims", "can be set only in a container");
     }),
-    ("Container", Strict, probes),
-    ("ResourceRequirements", Strict, amounts),
-    ("SecurityContext", Strict, administration),
-    ("AppArmorProfile", Strict, local_profile),
-    ("SeccompProfile", Strict, local_profile),
-    ("ResourceFieldSelector", Strict, divisor),
-    ("EnvFromSource", Strict, |source, causes| {
+    ("Container", Client, probes),
+    ("ResourceRequirements", Client, amounts),
+    ("SecurityContext", Client, administration),
+    ("AppArmorProfile", Client, local_profile),
+    ("SeccompProfile", Client, local_profile),
+    ("ResourceFieldSelector", Client, divisor),
+    ("EnvFromSource", Client, |source, causes| {
         let is_wrong = source["configMapRef"].is_null() == source["secretRef"].is_null();
         causes.add_if(is_wrong, "", "needs exactly one of configMapRef and secretRef");
     }),
-    ("DownwardAPIVolumeFile", Strict, fact),
-    ("EmptyDirVolumeSource", Strict, |source, causes| {
+    ("DownwardAPIVolumeFile", Client, fact),
+    ("EmptyDirVolumeSource", Client, |source, causes| {
         causes.amount("sizeLimit", &source["sizeLimit"])
     }),
-    ("CSIVolumeSource", Strict, |source, causes| {
+    ("CSIVolumeSource", Client, |source, causes| {
         let secret = &source["nodePublishSecretRef"];
         if !secret.is_null() {
             causes.required_name("nodePublishSecretRef.name", &secret["name"]);
         }
     }),
-    ("ProjectedVolumeSource", Strict, projected_paths),
-    ("PersistentVolumeClaimTemplate", Strict, |template, causes| {
+    ("ProjectedVolumeSource", Client, projected_paths),
+    ("PersistentVolumeClaimTemplate", Client, |template, causes| {
         for (name, value) in template["metadata"].entries() {
             let is_set = !value.is_null() && value != "";
             let is_wrong = is_set && !matches!(name.as_str(), "labels" | "annotations");
             causes.add_if(is_wrong, format_args!("metadata.{name}"), "cannot be set");
         }
     }),
-    ("TopologySpreadConstraint", Strict, |rule, causes| {
+    ("TopologySpreadConstraint", Client, |rule, causes| {
         let is_wrong = !rule["minDomains"].is_null() && rule["whenUnsatisfiable"] != "DoNotSchedule";
         causes.add_if(is_wrong, "minDomains", "needs whenUnsatisfiable: DoNotSchedule");
     }),
-    ("TopologySpreadConstraint", Strict, label_keys),
-    ("PodAffinityTerm", Strict, label_keys),
-    ("LabelSelectorRequirement", Strict, values_of_operator),
-    ("NodeSelectorRequirement", Strict, values_of_operator),
-    ("NodeSelectorTerm", Strict, node_fields),
-    ("NodeSelector", Strict, node_label_values),
+    ("TopologySpreadConstraint", Client, label_keys),
+    ("PodAffinityTerm", Client, label_keys),
+    ("LabelSelectorRequirement", Client, values_of_operator),
+    ("NodeSelectorRequirement", Client, values_of_operator),
+    ("NodeSelectorTerm", Client, node_fields),
+    ("NodeSelector", Client, node_label_values),
 ];
 
 fn escalation(context: &Value, causes: &mut Causes) {

@@ -4,10 +4,7 @@ use sampan_api::{
     ApiError, Key, quantity,
     runtime_class::{HANDLER_ANNOTATION, RESOURCE},
 };
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -23,7 +20,6 @@ pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiE
     let Some(name) = pod["spec"]["runtimeClassName"].as_str().filter(|name| !name.is_empty()) else {
         return Ok(());
     };
-    features::require(state, Feature::RuntimeClasses)?;
     let forbidden = |why: &str| super::forbidden(key, pod, why);
     let class = state.get(&Key::new(RESOURCE, "", name));
     let class = class.ok_or_else(|| forbidden(&format!("pod rejected: RuntimeClass \"{name}\" not found")))?;

@@ -9,10 +9,7 @@ use sampan_api::{
     pod_model::references,
     service_account::{self, DEFAULT_ACCOUNT, MOUNT_PATH, VOLUME_PREFIX},
 };
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
 use std::{cell::RefCell, sync::Arc};
@@ -66,7 +63,7 @@ pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiE
         (None, Some(false)) => change_spec(pod, |spec| spec[AUTOMOUNT] = false.into()),
         (None, _) if name.is_none() => {}
         // An older agent would not start the pod.
-        _ if !state.all_nodes_fetch_tokens() || !features::enabled(state, Feature::Access) => {}
+        _ if !state.all_nodes_fetch_tokens() => {}
         _ => add_volume(pod, name.unwrap_or(DEFAULT_ACCOUNT)),
     }
     Ok(())
@@ -134,7 +131,7 @@ pub fn require_account(
     }
     let given: AccountFields = pod.parts("spec");
     let name = given.service_account_name.unwrap_or_default();
-    if name.is_empty() || name == DEFAULT_ACCOUNT || !features::enabled(state, Feature::Access) {
+    if name.is_empty() || name == DEFAULT_ACCOUNT {
         return Ok(());
     }
     let namespace = &*key.namespace;

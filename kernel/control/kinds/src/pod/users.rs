@@ -41,8 +41,7 @@ fn volumes(at: &str, container: &Value, causes: &mut Causes) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Document, agent_level::admit_pod, testing, validate::manifest};
-    use sampan_api::{Key, Object, Operation, Plan, Write, kinds};
+    use crate::validate::manifest;
     use serde_json::json;
 
     fn pod(mut spec: Value, mut container: Value) -> Value {
@@ -75,18 +74,5 @@ mod tests {
             let fields = Vec::from_iter(causes.iter().filter_map(|cause| cause.field.rsplit('.').next()));
             assert_eq!(fields.join(" "), expected, "{pod}");
         }
-    }
-
-    #[test]
-    fn an_older_agent_gets_no_pod_whose_users_it_would_ignore() {
-        let status = json!({"nodeInfo": {"containerRuntimeVersion": "sampan://0.3.0+level.11"}});
-        let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "old").with_field("status", &status);
-        let create = Write::new(Key::new("nodes", "", "old"), Operation::Create(node));
-        let state = testing::cluster().after(&Plan::from(create), 0).unwrap();
-        let admits = |spec| admit_pod(None, &Document::from_value(pod(spec, json!({}))).unwrap(), &state).is_ok();
-        assert!(admits(json!({"hostUsers": true})) && !admits(json!({"hostUsers": false})));
-        assert!(!admits(
-            json!({"securityContext": {"supplementalGroupsPolicy": "Strict"}})
-        ));
     }
 }

@@ -196,8 +196,7 @@ pub fn claims(path: &str, spec: &Value, causes: &mut Causes) {
 
 #[cfg(test)]
 mod tests {
-    use crate::{Document, testing, validate::manifest};
-    use sampan_api::{Key, Object, Operation, Plan, Write, kinds};
+    use crate::validate::manifest;
     use serde_json::{Value, json};
 
     /// Returns the wrong fields of a pod with these volumes and mounts, with their messages.
@@ -273,23 +272,6 @@ mod tests {
             let field = format!("spec.volumes[1].{field}");
             one(&in_item(volume), &json!([]), field.trim_end_matches('.'), expected);
         }
-    }
-
-    #[test]
-    fn an_older_agent_keeps_newer_volumes_out() {
-        let status = json!({"nodeInfo": {"containerRuntimeVersion": "sampan://0.1.0+level.10"}});
-        let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "n1").with_field("status", &status);
-        let create = Write::new(Key::new("nodes", "", "n1"), Operation::Create(node));
-        let state = testing::cluster().after(&Plan::from(create), 0).unwrap();
-        let admitted = |spec: Value| {
-            let pod = Object::new(kinds::of_resource("pods").unwrap(), "default", "p").with_field("spec", &spec);
-            crate::agent_level::admit_pod(None, &Document::from(&pod), &state).is_ok()
-        };
-        let mounts = json!([{"mountPropagation": "Bidirectional"}]);
-        assert!(!admitted(json!({"initContainers": [{"volumeMounts": mounts}]})));
-        assert!(!admitted(json!({"containers": [{"volumeDevices": [{"name": "a"}]}]})));
-        assert!(!admitted(json!({"volumes": [{"nfs": {}}]})));
-        assert!(admitted(json!({"containers": [{"name": "nfs", "volumeDevices": []}]})));
     }
 
     #[test]

@@ -6,7 +6,7 @@ pub(crate) const REPLICA_SET: Strategy = Strategy {
     kinds: &["ReplicaSet"],
     is_labelled_by_template: true,
     validate: |set, causes| workload::set_of_pods(&set["spec"], causes),
-    validate_strictly: workload::validate_without_deadline,
+    validate_client: workload::validate_without_deadline,
     validate_manifest,
     rolls_out_template: true,
     columns: &[

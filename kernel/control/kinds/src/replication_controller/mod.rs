@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 pub(crate) const REPLICATION_CONTROLLER: Strategy = Strategy {
     kinds: &["ReplicationController"],
     validate,
-    validate_strictly: workload::validate_without_deadline,
+    validate_client: workload::validate_without_deadline,
     prepare_creation: workload::inherit_labels,
     defaults: &[("ReplicationControllerSpec", template_selector)],
     columns: &[

@@ -1,11 +1,10 @@
 //! ResourceQuotas. A name that nothing would count is refused. The state enforces them within a commit.
-use crate::{Causes, Document, FieldValue, Request, Strategy, limit_range::amounts, pod::rules::millis};
-use sampan_api::{ApiError, quota::Measure};
+use crate::{Causes, Document, FieldValue, Strategy, limit_range::amounts, pod::rules::millis};
+use sampan_api::quota::Measure;
 use sampan_printers::{
     columns::{AGE, NAME, standard},
     json::plain,
 };
-use sampan_state::features::{self, Feature};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -15,14 +14,13 @@ const OF_CLAIMS: &str = "VolumeAttributesClass";
 pub(crate) const RESOURCE_QUOTA: Strategy = Strategy {
     kinds: &["ResourceQuota"],
     validate,
-    validate_strictly,
-    check_change_strictly: Some(|stored, next, causes| {
+    validate_client,
+    check_immutable: |stored, next, causes| {
         let [had, has] = [stored, next].map(|quota| BTreeSet::from_iter(quota["spec"]["scopes"].strings()));
         if had != has {
             causes.immutable("spec.scopes", "");
         }
-    }),
-    admit,
+    },
     columns: &[
         NAME,
         standard("REQUEST", |o, _| usage(o, false)),
@@ -72,16 +70,6 @@ fn validate(object: &Document, causes: &mut Causes) {
     }
 }
 
-fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
-    let spec = &next["spec"];
-    let requirements = spec["scopeSelector"]["matchExpressions"].items().iter();
-    let mut scopes = requirements.map(|one| &one["scopeName"]).chain(spec["scopes"].items());
-    if scopes.any(|scope| scope == OF_CLAIMS) {
-        features::require(request.state, Feature::ClaimScopes)?;
-    }
-    Ok(())
-}
-
 /// Formats the amounts whose names begin with `limits.`, or all others: `pods: 2/10`.
 fn usage(quota: &Value, of_limits: bool) -> String {
     let amounts = quota["status"]["hard"]
@@ -92,7 +80,7 @@ fn usage(quota: &Value, of_limits: bool) -> String {
     Vec::from_iter(amounts).join(", ")
 }
 
-fn validate_strictly(_: Option<&Document>, quota: &Document, causes: &mut Causes) {
+fn validate_client(_: Option<&Document>, quota: &Document, causes: &mut Causes) {
     let spec = &quota["spec"];
     let selected = spec["scopeSelector"]["matchExpressions"]
         .items()

@@ -1,7 +1,8 @@
 //! Finds what Kubernetes refuses in selectors, and decides whether it does harm.
 //!
 //! A defect makes a selector match fewer or more objects than its author meant. The [`Purpose`] of the selector says which of the
-//! two lifts a restriction. Only such a defect is refused. The others get a warning, since manifests that work may have them.
+//! two lifts a restriction. Such a defect is refused with its harm, and is a problem of a stored object. The others get a warning
+//! here, and the [rules for clients](crate::client_rules) refuse those that Kubernetes refuses.
 #[cfg(test)]
 mod tests;
 

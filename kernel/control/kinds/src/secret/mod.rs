@@ -9,7 +9,7 @@ pub(crate) const SECRET: Strategy = Strategy {
     kinds: &["Secret"],
     is_confidential: true,
     validate,
-    validate_strictly,
+    validate_client,
     normalize,
     check_immutable: config_map::check_immutable,
     columns: &[
@@ -44,7 +44,7 @@ fn normalize(secret: &mut Document) {
 }
 
 /// Checks the size of a Secret, and that it has the keys of its type.
-fn validate_strictly(_: Option<&Document>, secret: &Document, causes: &mut Causes) {
+fn validate_client(_: Option<&Document>, secret: &Document, causes: &mut Causes) {
     config_map::check_size(secret, "stringData", "data", causes);
     let data = &secret["data"];
     let keys: &[&str] = match secret["type"].text() {

@@ -2,11 +2,7 @@
 use super::addresses::{ServiceRanges, daemon_ports};
 use crate::strategy::text;
 use sampan_api::{ApiError, Cause};
-use sampan_state::{
-    Snapshot,
-    claims::Claim,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, claims::Claim};
 use serde_json::{Map, Value};
 
 const FIELD: &str = "healthCheckNodePort";
@@ -57,10 +53,7 @@ pub fn assign(
     state: &Snapshot,
     ranges: &ServiceRanges,
 ) -> Result<(), ApiError> {
-    if spec.contains_key(FIELD) {
-        return features::require(state, Feature::Endpoints);
-    }
-    if is_needed(spec) && features::enabled(state, Feature::Endpoints) {
+    if is_needed(spec) && !spec.contains_key(FIELD) {
         let port = ranges.free_port("TCP", state, &own.into_iter().collect(), &daemon_ports(state))?;
         spec.insert(FIELD.to_owned(), port.into());
     }

@@ -23,7 +23,7 @@ pub(crate) const SERVICE: Strategy = Strategy {
     kinds: &["Service"],
     validate: validation::validate,
     validate_manifest: |service, causes| causes.add_if(service["spec"].is_null(), "spec.ports", "required"),
-    validate_strictly: validation::validate_strictly,
+    validate_client: validation::validate_client,
     warn: validation::warn,
     // Clients read this field without checking that it exists.
     prepare_creation: |object| object.set("status", json!({"loadBalancer": {}})),

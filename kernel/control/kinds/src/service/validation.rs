@@ -140,7 +140,7 @@ fn source_ranges<'a>(field: &str, found: impl Iterator<Item = &'a str>, causes: 
 }
 
 /// Checks the fields that only some types have. A change of the type may keep those of the former one, which admission removes.
-pub fn validate_strictly(stored: Option<&Document>, service: &Document, causes: &mut Causes) {
+pub fn validate_client(stored: Option<&Document>, service: &Document, causes: &mut Causes) {
     let (before, spec) = (stored.map_or(&Value::Null, |stored| &stored["spec"]), &service["spec"]);
     let is_set =
         |name: &&str| !spec[name].is_null() && spec[name] != serde_json::json!([]) && spec[name] != before[name];

@@ -1,5 +1,5 @@
 //! Checks ServiceCIDRs and IPAddresses against the addresses that the cluster has.
-use crate::{Document, FieldValue, Request, agent_level::require_on_nodes};
+use crate::{Document, FieldValue, Request};
 use sampan_api::{
     ApiError, Key, Selection,
     ranges::{IpNet, any, overlap},
@@ -7,7 +7,6 @@ use sampan_api::{
 use sampan_state::{
     Snapshot,
     claims::{self, Claim},
-    features::Feature,
     ranges,
 };
 use serde_json::{Value, json};
@@ -42,15 +41,6 @@ pub fn further_ranges(state: &Snapshot) -> Vec<IpNet> {
         }
     }
     found
-}
-
-/// Returns whether an agent of this feature level can serve the ranges of all ServiceCIDRs.
-pub fn is_served_at(level: u32, state: &Snapshot) -> bool {
-    let all = Selection::of(CIDRS);
-    level >= Feature::FurtherServiceRanges.level()
-        || state
-            .list(&all)
-            .all(|(_, cidr)| further(&cidr.field_value("spec"), state).is_empty())
 }
 
 fn further(spec: &Value, state: &Snapshot) -> Vec<IpNet> {
@@ -94,7 +84,6 @@ pub fn admit_ranges(request: &Request<'_>, cidr: &mut Document) -> Result<(), Ap
         if let Some(why) = why_unusable(range, state) {
             return Err(cidr.invalid("spec.cidrs", format!("{range} {why}: choose another range")));
         }
-        require_on_nodes(state, Feature::FurtherServiceRanges, "a further range of Services")?;
     }
     Ok(())
 }

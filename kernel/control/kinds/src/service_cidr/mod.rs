@@ -3,7 +3,7 @@ mod admission;
 #[cfg(test)]
 mod tests;
 
-pub use admission::{ADDRESSES, CIDRS, DEFAULT_CIDR, is_served_at, spec_for};
+pub use admission::{ADDRESSES, CIDRS, DEFAULT_CIDR, spec_for};
 pub(crate) use admission::{further_ranges, machine_addresses};
 
 use crate::{Causes, Document, FieldValue, Strategy};

@@ -1,5 +1,4 @@
 //! Tests of the admission of further ranges, and of their addresses.
-use super::is_served_at;
 use crate::{Document, admission, testing};
 use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
@@ -8,9 +7,9 @@ fn cidr(range: &str) -> Value {
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "more"}, "spec": {"cidrs": [range]}})
 }
 
-fn node(version: &str) -> Value {
+fn node() -> Value {
     json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
-        "status": {"addresses": [{"address": "192.0.2.1"}], "nodeInfo": {"containerRuntimeVersion": version}}})
+        "status": {"addresses": [{"address": "192.0.2.1"}]}})
 }
 
 fn admit(object: Value, state: &Snapshot) -> Result<Value, String> {
@@ -23,24 +22,19 @@ fn admit(object: Value, state: &Snapshot) -> Result<Value, String> {
 }
 
 #[test]
-fn a_range_takes_no_other_traffic_and_needs_new_agents() {
-    let state = testing::with(&testing::cluster(), &node("sampan://0.3.0+level.11"));
+fn a_range_takes_no_other_traffic() {
+    let state = testing::with(&testing::cluster(), &node());
     for (range, why) in [
         ("10.0.0.0/8", "the range of pods"),
         ("169.0.0.0/8", "reserved range 169.254.0.0/16"),
         ("192.0.2.0/28", "contains 192.0.2.1"),
         ("fd00:7::/112", "only has IPv4"),
         ("203.0.113.0/31", "has no address"),
-        ("203.0.113.0/24", "upgrade all nodes"),
     ] {
         let error = admit(cidr(range), &state).unwrap_err();
         assert!(error.contains(why), "{error}");
     }
-    assert!(is_served_at(
-        11,
-        &testing::with(&state, &admit(cidr("10.97.0.0/16"), &state).unwrap())
-    ));
-    assert!(!is_served_at(11, &testing::with(&state, &cidr("203.0.113.0/24"))));
+    admit(cidr("203.0.113.0/24"), &state).unwrap();
 }
 
 #[test]
@@ -49,7 +43,7 @@ fn a_full_range_continues_in_the_next_without_the_address_of_a_later_node() {
         "status": {"level": features::LEVEL, "ranges": {"services": "10.9.0.0/24"}}});
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}});
     let mut state = Snapshot::default();
-    for object in [cluster, namespace, cidr("192.0.2.0/30"), node("")] {
+    for object in [cluster, namespace, cidr("192.0.2.0/30"), node()] {
         state = testing::with(&state, &object);
     }
     let service = |number: usize, address: &str| {

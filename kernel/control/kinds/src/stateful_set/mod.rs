@@ -5,6 +5,7 @@ use crate::{
     pod, volume,
     workload::{self, ROLLING, rolling_amount},
 };
+use sampan_api::storage;
 use sampan_printers::columns::{AGE, NAME, standard};
 use serde_json::{Value, json};
 use std::{borrow::Cow, collections::BTreeSet};
@@ -15,21 +16,12 @@ const MAX_CLAIM_TEMPLATES: usize = 100;
 pub(crate) const STATEFUL_SET: Strategy = Strategy {
     kinds: &["StatefulSet"],
     validate,
-    validate_strictly: workload::validate_without_deadline,
+    validate_client: workload::validate_without_deadline,
     validate_manifest,
     defaults: &[("StatefulSetUpdateStrategy", workload::default_rolling_update)],
     rolls_out_template: true,
     history: Some("controllerrevisions.apps"),
     check_immutable,
-    check_change_strictly: Some(|stored, next, causes| {
-        let [had, has] = [stored, next].map(|set| {
-            let templates = set["spec"]["volumeClaimTemplates"].items().iter();
-            Vec::from_iter(templates.map(|template| [&template["metadata"], &template["spec"]]))
-        });
-        if had != has {
-            causes.immutable("spec.volumeClaimTemplates", "");
-        }
-    }),
     columns: &[
         NAME,
         standard("READY", |o, _| {
@@ -123,15 +115,24 @@ fn check_immutable(stored: &Document, next: &Document, causes: &mut Causes) {
             causes.immutable(format_args!("spec.{field}"), why);
         }
     }
-    let [had, has] = [stored, next].map(|spec| {
-        let templates = spec["volumeClaimTemplates"].items().iter();
-        Vec::from_iter(templates.map(|template| &template["metadata"]["name"]))
-    });
-    let has_partition = next["updateStrategy"]["rollingUpdate"]["partition"].as_i64() > Some(0);
-    if has_partition && had.iter().any(|name| !has.contains(name)) {
-        let why = ": pods below the partition may mount the removed template; set the partition to 0";
+
+    let [had, has] = [stored, next].map(|spec| spec["volumeClaimTemplates"].items());
+    if had.len() != has.len() || !had.iter().zip(has).all(|(old, new)| is_same_or_larger(old, new)) {
+        let why = ", apart from a larger requested storage: delete the set with --cascade=orphan, which keeps its pods and \
+                   claims, and create it again";
         causes.immutable("spec.volumeClaimTemplates", why);
     }
+}
+
+/// Returns whether a claim template is unchanged, or only requests more storage for the claims of new pods.
+fn is_same_or_larger(stored: &Value, next: &Value) -> bool {
+    let bytes = |template: &Value| storage::bytes(&template["spec"]["resources"]["requests"]);
+    let without_size = |template: &Value| {
+        let mut spec = template["spec"].clone();
+        spec.pointer_mut("/resources/requests/storage").map(Value::take);
+        spec
+    };
+    stored["metadata"] == next["metadata"] && bytes(stored) <= bytes(next) && without_size(stored) == without_size(next)
 }
 
 #[cfg(test)]

@@ -109,8 +109,8 @@ pub enum Scope {
     Always,
     /// Only those of calls, since controllers create objects from templates that may be older than the constraint.
     Manifest,
-    /// Those of calls to a server with `--strict-validation`. Other servers warn.
-    Strict,
+    /// Only those of calls, and only in the object as the client has sent it: the built-in controllers write such values.
+    Client,
 }
 
 /// A rule about the value of a field. README.md describes each.

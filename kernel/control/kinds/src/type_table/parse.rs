@@ -89,7 +89,7 @@ fn parse_scope(part: &'static str) -> Option<(Scope, &'static str)> {
     let scope = match name {
         "always" => Scope::Always,
         "manifest" => Scope::Manifest,
-        "strict" => Scope::Strict,
+        "client" => Scope::Client,
         _ => return None,
     };
     Some((scope, constraints))

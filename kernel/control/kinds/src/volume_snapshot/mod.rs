@@ -2,10 +2,7 @@
 use crate::{Causes, Document, FieldValue, Request, Strategy, volume};
 use sampan_api::{ApiError, Key, storage};
 use sampan_printers::columns::{AGE, NAME, standard};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 
 pub(crate) const SNAPSHOT: Strategy = Strategy {
     kinds: &["VolumeSnapshot"],
@@ -62,10 +59,6 @@ fn prepare_creation(snapshot: &mut Document) {
 }
 
 fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
-    let spec = &next["spec"];
-    if spec["volumeSnapshotClassName"].is_string() || spec["source"]["volumeSnapshotContentName"].is_string() {
-        features::require(request.state, Feature::CsiSnapshots)?;
-    }
     let Some(stored) = request.stored else { return Ok(()) };
     let mut causes = volume::changes(stored, next, &["spec.source"], &[]);
     volume::keep_node(stored, next, &mut causes);

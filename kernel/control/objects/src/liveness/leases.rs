@@ -3,10 +3,7 @@
 use super::NodeLiveness;
 use sampan_api::{Key, Object, Operation, Plan, Write};
 use sampan_kinds::namespace::LEASE_NAMESPACE;
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -52,9 +49,6 @@ impl NodeLiveness {
 
     /// Returns plans that create the Leases of nodes that have sent a heartbeat.
     pub(super) fn missing_leases(&self, nodes: &[(Key, Arc<Object>)], state: &Snapshot) -> Vec<Plan> {
-        if !features::enabled(state, Feature::SystemObjects) {
-            return Vec::new();
-        }
         let create = |(_, node): &(Key, Arc<Object>)| {
             let name = &node.metadata.name;
             let key = Some(key_of(name))

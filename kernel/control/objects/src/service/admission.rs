@@ -39,9 +39,9 @@ impl Manifest {
     }
 
     /// Turns the manifest into a new object.
-    pub fn prepare_creation(&mut self, state: &Snapshot) {
+    pub fn prepare_creation(&mut self) {
         admission::prepare_creation(&mut self.document);
-        admission::normalize_values(state, None, &mut self.document);
+        admission::normalize_values(None, &mut self.document);
     }
 }
 

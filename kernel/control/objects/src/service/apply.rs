@@ -67,11 +67,7 @@ impl Writer {
         let wanted = without_server_fields(&manifest.document).to_value();
         let lists = stored.kind_info().map_or(Lists::Atomic, Lists::of);
         let mut next = merged(lists, &wanted, &stored).ok()?;
-        admission::normalize_values(
-            &self.replica.shared_snapshot(),
-            Some(&Document::from(&*stored)),
-            &mut next,
-        );
+        admission::normalize_values(Some(&Document::from(&*stored)), &mut next);
         // kubectl spells the same manifest differently in the annotation.
         let content = |mut object: Object| {
             object.metadata.annotations.remove(LAST_APPLIED);
@@ -106,7 +102,7 @@ impl Writer {
         let metadata = &mut manifest.document.metadata;
         metadata.resource_version = 0;
         metadata.annotations.insert(LAST_APPLIED.to_owned(), wanted.to_string());
-        manifest.prepare_creation(&self.replica.shared_snapshot());
+        manifest.prepare_creation();
         self.create_object(who, manifest, dry_run).await
     }
 

@@ -6,8 +6,7 @@ use sampan_custom::KindVersion;
 use sampan_kinds::{
     Document,
     admission::{check_resize, keep_stored_form, normalize_values, warning},
-    annotations, pod,
-    strict::Findings,
+    annotations, client_rules, pod,
 };
 use sampan_sandbox::scheduler::MAX_SPREAD;
 use sampan_state::Snapshot;
@@ -15,13 +14,6 @@ use sampan_traces::Span;
 use serde_json::Value;
 
 impl Writer {
-    fn findings<'a>(&self, warnings: &'a mut Vec<String>) -> Findings<'a> {
-        Findings {
-            is_refused: self.strict_validation,
-            warnings,
-        }
-    }
-
     /// Admits the object of a call that creates it. Returns its key, since the chain may name it.
     pub(super) async fn admit_creation(
         &self,
@@ -39,7 +31,7 @@ impl Writer {
             state = self.replica.shared_snapshot();
             pod::require_account(key, next, &state, |_| false)?;
         }
-        self.findings(warnings).of_object(None, next)?;
+        client_rules::check(None, next)?;
         let check = |object: &mut Document| {
             (hooks::of(&request.key.resource).admit_call)(&request, object, &state)?;
             admission::check(request.key, None, object, &state)?;
@@ -72,10 +64,10 @@ impl Writer {
     ) -> Result<(), ApiError> {
         let _span = Span::in_scope("admission");
         if request.subresource.is_empty() {
-            self.findings(warnings).of_object(Some(stored), next)?;
+            add_new(warnings, client_rules::check(Some(stored), next)?);
         }
         let check = |object: &mut Document| {
-            normalize_values(state, Some(stored), object);
+            normalize_values(Some(stored), object);
             (hooks::of(&request.key.resource).admit_call)(&request, object, state)?;
             let resized = (request.subresource == "resize").then(|| check_resize(stored, object, state));
             let resized = resized.transpose()?;
@@ -105,7 +97,6 @@ impl Writer {
         };
         add_new(warnings, more);
         if request.subresource.is_empty() {
-            self.findings(warnings).of_change(stored, next)?;
             add_new(warnings, annotations::warnings(next, state));
             add_new(warnings, annotations::update_warnings(stored, next));
             add_new(warnings, Vec::from_iter(limit_warning(next)));

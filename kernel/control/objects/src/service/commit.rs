@@ -217,7 +217,9 @@ fn admit_plan(
         // The admission of plans skips some rules for pods. A user whose rights come from roles must not bypass those rules
         // with a plan.
         if matches!(&write.operation, Operation::Create(object) if object.kind_info().is_ok()) && has_only_roles() {
-            validate::manifest(json_of(message))?;
+            let (mut manifest, _) = validate::manifest(json_of(message))?;
+            sampan_kinds::admission::normalize(&mut manifest);
+            sampan_kinds::client_rules::check(None, &manifest)?;
         }
         authorization::check_planned(who, write, state)?;
     }

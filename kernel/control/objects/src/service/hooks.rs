@@ -94,7 +94,7 @@ pub fn of(resource: &str) -> &'static Hooks {
         },
         definition::RESOURCE => &Hooks {
             unknown_fields: Some(definitions::unknown_keys),
-            check: |_, stored, next, state| definitions::admit(stored, next, state),
+            check: |_, stored, next, _| definitions::admit(stored, next),
             ..DEFAULT
         },
         certificate_signing_request::RESOURCE => &Hooks {

@@ -110,8 +110,6 @@ pub struct Writer {
     /// Answers TokenRequests and TokenReviews.
     pub authenticator: Arc<Authenticator>,
     pub generation: Generation,
-    /// The server refuses each object that Kubernetes refuses. Without this, it accepts those that work, with a warning.
-    pub strict_validation: bool,
 }
 
 /// Maximum number of attempts for a change that conflicts with others. A follower loses most attempts to the leader's clients.
@@ -195,10 +193,8 @@ impl rpc::objects_server::Objects for Objects {
 
     async fn watch(&self, request: Request<rpc::WatchRequest>) -> RpcResult<Self::WatchStream> {
         let who = caller(&request)?;
-        let mut events = self.reader.watch(&who, request.get_ref()).await?;
-        if let Some(level) = older_agents::level(&who, &request) {
-            events = older_agents::reject_pods(events, level, self.reader.replica.clone());
-        }
+        older_agents::check(&who, &request)?;
+        let events = self.reader.watch(&who, request.get_ref()).await?;
         let Some(local) = request.extensions().get::<LocalWatch>() else {
             return Ok(Response::new(events));
         };

@@ -17,7 +17,6 @@ use sampan_auth::{
 use sampan_custom::objects as custom;
 use sampan_kinds::{Document, schema, validate};
 use sampan_patch::field_manager::Apply;
-use sampan_state::features::{self, Feature};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -26,7 +25,6 @@ const MAX_MANAGER_BYTES: usize = 128;
 
 impl Writer {
     pub(super) async fn server_side_apply(&self, who: &Identity, request: &rpc::ServerSideApplyRequest) -> Written {
-        features::require(&self.replica.shared_snapshot(), Feature::ManagedFields)?;
         let key = if request.subresource == "scale" {
             self.kinds.resolve_key(request.key.as_ref()).await?.0
         } else {
@@ -88,7 +86,6 @@ impl Writer {
             ..Change::new(key.clone(), Verb::Patch)
         };
         if !request.subresource.is_empty() {
-            features::require(&self.replica.shared_snapshot(), Feature::StatusManagers)?;
             let subresource = Some(Subresource::named(&request.subresource, &key, custom.as_ref())?);
             if subresource != Some(Subresource::Status) {
                 return Err(ApiError::bad_request(
@@ -114,7 +111,7 @@ impl Writer {
             let mut manifest = self
                 .read_manifest(&request.json, &key.namespace, rpc::FieldValidation::Strict)
                 .await?;
-            manifest.prepare_creation(&self.replica.shared_snapshot());
+            manifest.prepare_creation();
             manifest.document.metadata.managed_fields = apply.to(None)?.metadata.managed_fields;
             self.create_object(who, manifest, request.dry_run).await
         };
@@ -122,7 +119,6 @@ impl Writer {
     }
 
     async fn apply_scale(&self, who: &Identity, request: &rpc::ServerSideApplyRequest, scale: &Object) -> Written {
-        features::require(&self.replica.shared_snapshot(), Feature::StatusManagers)?;
         let (key, custom) = self.kinds.resolve_key(request.key.as_ref()).await?;
         let subresource = Subresource::named(&request.subresource, &key, custom.as_ref())?;
         let apply = Apply {

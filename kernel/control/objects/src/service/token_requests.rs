@@ -19,10 +19,7 @@ use sampan_auth::{
 };
 use sampan_kinds::{check_depth, pod, validate};
 use sampan_replica::clock;
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -155,7 +152,6 @@ fn objects_of(who: &Identity, key: &Key, spec: &TokenRequestSpec, state: &Snapsh
     } else {
         authorization::check_subresource(who, Verb::Create, key, "token", state)?;
     }
-    features::require(state, Feature::Access)?;
     let mut objects = Vec::from_iter(bound.transpose()?);
     if !pod_spec.is_null() {
         let name = pod_spec["serviceAccountName"].as_str().filter(|name| !name.is_empty());

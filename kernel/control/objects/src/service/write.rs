@@ -44,7 +44,7 @@ impl Writer {
             .read_manifest(&request.json, &request.default_namespace, request.field_validation())
             .await?;
         rights::authorize_creation(&self.replica, who, &manifest.key, &manifest.document)?;
-        manifest.prepare_creation(&self.replica.shared_snapshot());
+        manifest.prepare_creation();
         let document = &mut manifest.document;
         if !request.field_manager.is_empty() {
             let now = Timestamp::from_millis(self.replica.now_millis());

@@ -4,7 +4,7 @@ use super::{
     projection::Projection,
 };
 use bytes::Bytes;
-use sampan_api::{Object, Selection, list_delta, rpc::EventType};
+use sampan_api::{Object, Selection, rpc::EventType};
 use sampan_state::{Event, EventKind};
 use std::sync::Arc;
 
@@ -13,8 +13,6 @@ use std::sync::Arc;
 pub struct Filter {
     pub selection: Selection,
     pub projection: Projection,
-    /// The list that is sent as a difference; empty if there is none.
-    pub delta_field: String,
     /// True if the client takes a change as a patch. The projection then omits the revision.
     pub patches: bool,
     /// True if the objects of other nodes are reduced.
@@ -64,15 +62,11 @@ impl Filter {
             (Some(_), Some(object)) => (EventType::Modified, stored(object)),
             (Some(last), None) => (
                 EventType::Deleted,
-                items.get(&event.key, last, event.revision, &self.projection),
+                items.get(&event.key, last, event.object_revision(), &self.projection),
             ),
         };
         let is_partial = self.is_reduced || !self.projection.is_whole();
         let compared = before.filter(|_| is_partial && kind == EventType::Modified);
-        let both = before
-            .zip(after)
-            .filter(|_| !self.delta_field.is_empty() && !self.patches);
-        let delta = both.and_then(|(before, after)| list_delta::encode(before, after, &self.delta_field));
         let audience = compared.map_or(Audience::All, |before| self.audience(&stored(before), &item));
         let is_patched = self.patches && !self.is_reduced && kind == EventType::Modified && audience == Audience::All;
         Some(Change {
@@ -82,9 +76,7 @@ impl Filter {
                 .and_then(|before| item.patch_of(&stored(before))),
             event: event.clone(),
             kind,
-            item: delta.map_or(item, |delta| {
-                Item::new(event.key.clone(), Arc::new(delta), event.revision, &self.projection)
-            }),
+            item,
         })
     }
 

@@ -31,7 +31,7 @@ impl Unread {
     pub fn add<'a>(&mut self, changes: impl Iterator<Item = &'a Arc<Change>>, revision: Revision) {
         self.revision = revision;
         if self.bytes > MAX_BYTES {
-            self.dropped_after = self.changes.first().map(|first| first.event.revision - 1);
+            self.dropped_after = self.changes.first().map(|first| first.event.object_revision() - 1);
             (self.changes, self.bytes) = (Vec::new(), 0);
         }
         if self.dropped_after.is_none() {

@@ -82,7 +82,6 @@ impl Watches {
             selection: selection.clone(),
             projection: Projection::parse(&request.fields)?.omitting_revision(request.patches),
             patches: request.patches && conversion.is_none(),
-            delta_field: request.delta_field.clone(),
             has_digest: request.digest.is_some() && conversion.is_none(),
         });
         let is_stored = conversion.is_none();

@@ -20,7 +20,7 @@ pub struct Queued {
     pub revision: Revision,
     /// True if the client gets only the parts that the network needs.
     pub is_reduced: bool,
-    /// True if more events of this revision follow.
+    /// True if more events of the same plan follow.
     pub continues: bool,
 }
 

@@ -31,10 +31,9 @@ pub fn changes(
     digest: UidDigest,
     items: &Items,
 ) -> Result<Arc<[Arc<Change>]>, ApiError> {
-    // The client may lack the state on which a delta or a patch builds.
+    // The client may lack the state on which a patch builds.
     let filter = Filter {
         patches: false,
-        delta_field: String::new(),
         ..filter.clone()
     };
     let (mut changes, revision) = (Vec::new(), start.state.revision());
@@ -62,7 +61,11 @@ pub fn changes(
                 }));
             }
             (before, after) => {
-                changes.extend(before.and_then(|last| change(EventKind::Deleted, Some(last.clone()), last)));
+                if let Some(last) = before {
+                    let mut deleted = Object::clone(&last);
+                    deleted.metadata.resource_version = revision;
+                    changes.extend(change(EventKind::Deleted, Some(last), Arc::new(deleted)));
+                }
                 changes.extend(after.and_then(|new| change(EventKind::Added, None, new)));
             }
         }

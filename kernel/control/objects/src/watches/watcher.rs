@@ -190,6 +190,10 @@ impl Watcher {
             let mut event = self.queued(change.kind, change.item.clone(), revision);
             event.patch.clone_from(&change.patch);
             event.continues = changes.peek().is_some_and(|next| next.event.revision == revision);
+            // A patch has no other place for the revision of its object.
+            if event.patch.is_some() {
+                event.revision = change.event.object_revision();
+            }
             self.send(event, revision).await?;
         }
         Ok(())

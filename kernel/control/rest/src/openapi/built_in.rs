@@ -192,7 +192,7 @@ impl Definitions {
         }
         if self.version == Version::V3 && matches!(field.value, FieldType::String) {
             // A client that checks the values itself must not refuse more than the server does.
-            for (_, constraint) in field.constraints.iter().filter(|(scope, _)| *scope != Scope::Strict) {
+            for (_, constraint) in field.constraints.iter().filter(|(scope, _)| *scope != Scope::Client) {
                 match constraint {
                     Constraint::OneOf(values) => schema["enum"] = json!(values),
                     Constraint::EmptyOrOneOf(values) => schema["enum"] = values.iter().copied().chain([""]).collect(),

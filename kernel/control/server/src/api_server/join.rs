@@ -136,7 +136,6 @@ impl Membership {
         let request = attempt.request;
         let cert_pem = self.sign_node(request)?;
         let cluster = ranges::of(state);
-        sampan_kinds::agent_level::admit_agent(attempt.build.level, state)?;
         if let Some(node) = state.get(&Key::new("nodes", "", &request.name)) {
             return self.returning_node(attempt, &node, state).await;
         }

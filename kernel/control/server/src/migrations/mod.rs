@@ -6,6 +6,7 @@
 //! Keeps the invariant S15 of `docs/internals/state.md`.
 mod holding_schedulers;
 pub mod kept_defaults;
+mod namespace_finalizers;
 mod nginx_settings;
 pub mod object_defaults;
 pub mod plugin_configuration;
@@ -34,6 +35,7 @@ const MIGRATIONS: &[(u32, Migration)] = &[
     (14, kept_defaults::writes),
     (14, shared_hosts::writes),
     (14, nginx_settings::writes),
+    (14, namespace_finalizers::writes),
 ];
 
 /// Returns a plan that raises the level to the lowest one of all members, if that is higher, and migrates the state. It commits

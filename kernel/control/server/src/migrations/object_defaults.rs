@@ -220,10 +220,12 @@ mod tests {
         let [deployment, set] = leader.migrate().await;
         assert_eq!(template(&deployment)["spec"]["restartPolicy"], "Always");
         assert_eq!(template(&deployment), template(&set));
-        assert_eq!(
-            deployment.metadata.resource_version, set.metadata.resource_version,
-            "in one plan"
-        );
+        let events = leader
+            .replica
+            .snapshot()
+            .since(deployment.metadata.resource_version - 1)
+            .unwrap();
+        assert_eq!(events[0].revision, set.metadata.resource_version, "in one plan");
         let after = leader.replica.snapshot().get(&Key::new("nodes", "", "n")).unwrap();
         assert_eq!(after.metadata.resource_version, node.metadata.resource_version);
     }

@@ -28,7 +28,6 @@ pub struct Blueprint {
     pub plugin_source: Option<Arc<dyn PluginSource>>,
     pub authenticator: Arc<Authenticator>,
     pub generation: Generation,
-    pub strict_validation: bool,
 }
 
 /// A control plane on a fork.
@@ -82,7 +81,6 @@ impl Blueprint {
             }),
             authenticator: self.authenticator.clone(),
             generation: self.generation.clone(),
-            strict_validation: self.strict_validation,
         };
         Ok(ForkedServer {
             fork,

@@ -69,8 +69,6 @@ pub struct ServerConfig {
     /// Time for which events are kept.
     pub event_ttl: Duration,
     pub pod_gc: crate::PodGcConfig,
-    /// The server refuses each object that Kubernetes refuses. Without this, it accepts those that work, with a warning.
-    pub strict_validation: bool,
     /// Schedule of snapshots; none: only on request.
     pub snapshots: Option<SnapshotSchedule>,
     /// Version and feature level of this program.
@@ -121,7 +119,6 @@ impl ServerConfig {
             node_clock: None,
             event_ttl: Duration::from_secs(60 * 60),
             pod_gc: crate::PodGcConfig::default(),
-            strict_validation: false,
             snapshots: None,
             build: Build::this(),
             lifetimes: Lifetimes::default(),

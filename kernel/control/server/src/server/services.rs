@@ -96,7 +96,6 @@ impl Parts<'_> {
             plugin_source: self.config.plugin_source.clone(),
             authenticator: self.authenticator.clone(),
             generation: self.authority.generation.clone(),
-            strict_validation: self.config.strict_validation,
         };
         let planning = PlanningServer::new(Planning::new(blueprint, self.lifecycle.serving.clone()));
         Routes::new(HistoryServer::new(history))
@@ -227,7 +226,6 @@ impl Parts<'_> {
                 }),
                 authenticator: self.authenticator.clone(),
                 generation: self.authority.generation.clone(),
-                strict_validation: self.config.strict_validation,
             },
             discovery: Discovery {
                 replica: self.replica.clone(),

@@ -242,7 +242,8 @@ async fn an_agent_reads_the_certificates_that_ingresses_name() {
         ("other", "kubernetes.io/tls"),
         ("password", "Opaque"),
     ] {
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "type": kind});
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "type": kind,
+            "data": {"tls.crt": "", "tls.key": ""}});
         admin.create(secret).await.unwrap();
     }
     let mut agent = Client(ObjectsClient::new(bench.agent("n1")));

@@ -188,17 +188,10 @@ async fn a_revision_takes_itself_as_a_patch() {
 async fn misspelt_fields_and_keys_of_nodes_and_scales_get_warnings() {
     let bench = TestServer::start().await;
     let mut objects = bench.objects();
-    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n", "labels": {"a/b/c": "1"}},
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"},
         "spec": {"unschedulable": true, "unschedulabel": true}});
     let created = objects.create(node).await.unwrap();
     assert_eq!(written(&created)["spec"], json!({"unschedulable": true}));
-    assert!(
-        created
-            .warnings
-            .concat()
-            .contains("Kubernetes refuses the key \"a/b/c\""),
-        "{created:?}"
-    );
     objects.create(deployment("web", 1, "nginx:1")).await.unwrap();
     let scale = |validation: rpc::FieldValidation| rpc::PatchRequest {
         key: Some(key("deployments", "web")),

@@ -100,7 +100,7 @@ async fn invalid_families_and_addresses_are_reported_by_field() {
         (
             json!({"ipFamilies": ["IPv5"]}),
             "spec.ipFamilies[0]",
-            "expected IPv4 or IPv6",
+            "is not one of IPv4, IPv6",
         ),
         (
             json!({"ipFamilies": ["IPv4", "IPv4"]}),

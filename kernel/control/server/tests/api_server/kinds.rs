@@ -84,7 +84,8 @@ async fn pods_get_what_their_runtime_class_has() {
         let error = client
             .patch("pods", "direct", PatchType::Merge, json!({"spec": {field: null}}))
             .await;
-        assert!(wrong_fields(error.unwrap_err()).contains(field));
+        // Without its class, the pod would have an overhead of its own.
+        assert_eq!(wrong_fields(error.unwrap_err()), "spec.overhead", "{field}");
     }
     test.stop().await;
 }

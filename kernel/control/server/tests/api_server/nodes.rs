@@ -518,7 +518,7 @@ async fn the_ranges_of_nodes_pods_are_apart() {
         .patch("nodes", "b", rpc::PatchType::Merge, patch)
         .await
         .unwrap_err();
-    assert!(error.causes[0].message.contains("node \"a\""), "{error}");
+    assert!(error.causes[0].message.contains("immutable"), "{error}");
     // An unchanged range is not checked again.
     let label = json!({"metadata": {"labels": {"x": "y"}}});
     client.patch("nodes", "b", rpc::PatchType::Merge, label).await.unwrap();

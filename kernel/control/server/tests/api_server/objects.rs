@@ -337,3 +337,43 @@ async fn the_removal_of_the_last_finalizer_is_answered_with_its_own_object() {
     assert_eq!(metadata["uid"], deleting["metadata"]["uid"]);
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn only_finalize_ends_the_wait_for_the_objects_of_a_namespace() {
+    let bench = TestServer::start().await;
+    let mut client = bench.objects();
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "team"}});
+    client.create(namespace.clone()).await.unwrap();
+    let mut kept = config_map("c", "1");
+    kept["metadata"] = json!({"name": "c", "namespace": "team", "finalizers": ["example.com/keep"]});
+    client.create(kept).await.unwrap();
+
+    let replaced = client.replace(namespace).await.unwrap();
+    assert_eq!(written(&replaced)["metadata"]["finalizers"], json!(["kubernetes"]));
+
+    client.delete("namespaces", "team").await.unwrap();
+    let patch = json!({"metadata": {"finalizers": null}});
+    let patched = client
+        .patch("namespaces", "team", PatchType::Merge, patch)
+        .await
+        .unwrap();
+    assert_eq!(written(&patched)["metadata"]["finalizers"], json!(["kubernetes"]));
+    client.get("namespaces", "team").await.unwrap();
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn what_kubernetes_refuses_is_refused_and_the_own_objects_have_none_of_it() {
+    let bench = TestServer::start().await;
+    let mut client = bench.objects();
+    let half = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "half"}, "type": "kubernetes.io/tls",
+        "stringData": {"tls.crt": "a"}});
+    assert_eq!(client.create(half).await.unwrap_err().causes[0].field, "data[tls.key]");
+
+    client.until("services", "kubernetes", |_| true).await;
+    let (state, all) = (bench.server().replica().snapshot(), sampan_api::Selection::of("*"));
+    for (key, object) in state.list(&all) {
+        assert_eq!(sampan_kinds::client_rules::broken_by(&object), [], "{key}");
+    }
+    bench.stop().await;
+}

@@ -105,13 +105,16 @@ async fn a_resize_follows_the_rules_and_fits_node_quota_and_limit_range() {
 }
 
 #[tokio::test]
-async fn a_patch_changes_the_resources_of_a_pod_without_a_node() {
+async fn only_a_resize_changes_the_resources_of_a_pod_without_a_node() {
     let server = TestServer::start().await;
     let mut objects = server.objects();
-    objects.create(pod_on("p", "")).await.unwrap();
+    let mut pod = pod_on("p", "");
+    pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "1"}});
+    objects.create(pod).await.unwrap();
     let name = objects.get("pods", "p").await.unwrap()["spec"]["containers"][0]["name"].take();
     let spec = json!({"containers": [{"name": name, "resources": {"requests": {"cpu": "2"}}}]});
-    patch(&mut objects, "", spec).await.unwrap();
+    patch(&mut objects, "", spec.clone()).await.unwrap_err();
+    patch(&mut objects, "resize", spec).await.unwrap();
     let pod = objects.get("pods", "p").await.unwrap();
     assert_eq!(pod["spec"]["containers"][0]["resources"]["requests"]["cpu"], "2");
 }

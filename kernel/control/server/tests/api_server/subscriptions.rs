@@ -1,5 +1,5 @@
 //! Counts what the watches of a node's network receive.
-use crate::test_server::{TestServer, json_of, key, pod_on};
+use crate::test_server::{TestServer, key, pod_on};
 use sampan_api::{Key, Object, Operation, Write, rpc};
 use sampan_client::{ControlPlane, WatchEvent};
 use sampan_network::subscriptions::{Subscriptions, Update};
@@ -146,29 +146,18 @@ async fn only_the_changed_endpoints_of_a_slice_are_sent() {
     let request = rpc::WatchRequest {
         selection: Some(rpc::Selection::of(SLICES)),
         revision: server.server().replica().snapshot().revision(),
-        delta_field: "endpoints".to_owned(),
+        patches: true,
         ..Default::default()
     };
-    let with_patches = rpc::WatchRequest {
-        patches: true,
-        ..request.clone()
-    };
-    let mut sent = server.objects().0.watch(request).await.unwrap().into_inner();
-    let mut patched = server.objects().0.watch(with_patches).await.unwrap().into_inner();
+    let mut patched = server.objects().0.watch(request).await.unwrap().into_inner();
     for number in [100, 101] {
         endpoints.remove(40);
         endpoints.push(endpoint(number));
         write(&server, SLICES, "web", set(&endpoints)).await;
         assert_eq!(node.receives(&["web"]).await[0]["endpoints"], json!(endpoints));
     }
-    let first = loop {
-        if let Some(object) = sent.message().await.unwrap().unwrap().object {
-            break json_of(&object);
-        }
-    };
-    assert_eq!(first["endpoints"], json!([[0, 40], [41, 100], endpoint(100)]));
     let patch = patched.message().await.unwrap().unwrap().patch;
     assert!((12..150).contains(&patch.len()), "{}", patch.len());
-    drop((node, sent, patched));
+    drop((node, patched));
     server.stop().await;
 }

@@ -1,44 +1,11 @@
-//! Tests of the feature levels of volumes, of their metadata, and of the rights to their files.
-use crate::test_server::{TestServer, config, pod_on};
+//! Tests of the metadata of volumes, and of the rights to their files.
+use crate::test_server::TestServer;
 use sampan_api::{
     Key, Operation, Plan, Write,
     rpc::{self, volumes_client::VolumesClient},
     storage,
 };
-use sampan_server::{Server, cluster_object::Build};
 use serde_json::json;
-
-#[tokio::test]
-async fn pods_get_only_volumes_that_all_servers_understand() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut older = config(dir.path());
-    older.build = Build {
-        version: "0.0.9".to_owned(),
-        level: 7,
-    };
-    let server = TestServer {
-        server: Some(Server::start(older).await.unwrap()),
-        dir,
-    };
-    for (volume, expected) in [
-        (
-            json!({"name": "v", "persistentVolumeClaim": {"claimName": "c"}}),
-            "features of level 8",
-        ),
-        (
-            json!({"name": "v", "image": {"reference": "i:1"}}),
-            "features of level 9",
-        ),
-        (json!({"name": "v", "emptyDir": {}}), "created"),
-    ] {
-        let mut pod = pod_on("p", "n1");
-        pod["spec"]["volumes"] = json!([volume]);
-        let result = server.objects().create(pod).await;
-        let result = result.map_or_else(|error| error.message, |_| "created".to_owned());
-        assert!(result.contains(expected), "{result}");
-    }
-    server.stop().await;
-}
 
 #[tokio::test]
 async fn a_plan_cannot_give_a_volume_another_node() {

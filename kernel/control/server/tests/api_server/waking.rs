@@ -9,8 +9,7 @@ async fn a_node_wakes_only_a_target_that_is_scaled_to_zero() {
     let (mut objects, mut node) = (test.objects(), NodesClient::new(test.agent("n1")));
     for (name, min, before, after) in [("asleep", 0, 0, 1), ("paused", 1, 0, 0), ("awake", 0, 3, 3)] {
         objects.create(deployment(name, before, "i")).await.unwrap();
-        let spec =
-            json!({"scaleTargetRef": {"kind": "Deployment", "name": name}, "minReplicas": min, "maxReplicas": 5});
+        let spec = json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}, "minReplicas": min, "maxReplicas": 5});
         let autoscaler = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
             "metadata": {"name": name}, "spec": spec});
         objects.create(autoscaler).await.unwrap();

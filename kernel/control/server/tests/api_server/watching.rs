@@ -67,18 +67,21 @@ async fn begins_with_what_there_is_and_resumes_where_it_ended() {
 }
 
 #[tokio::test]
-async fn an_event_says_if_more_of_its_revision_follow() {
+async fn a_watch_resumes_in_the_middle_of_a_plan() {
     let bench = TestServer::start().await;
     let selection = rpc::Selection {
         field_selector: "metadata.name!=c".to_owned(),
         ..selection("secrets").unwrap()
     };
-    let request = rpc::WatchRequest {
-        selection: Some(selection),
-        revision: 0,
-        ..Default::default()
+    let watch_after = async |revision| {
+        let request = rpc::WatchRequest {
+            selection: Some(selection.clone()),
+            revision,
+            ..Default::default()
+        };
+        bench.objects().0.watch(request).await.unwrap().into_inner()
     };
-    let mut watch = bench.objects().0.watch(request).await.unwrap().into_inner();
+    let mut watch = watch_after(0).await;
     assert_eq!(next(&mut watch).await.r#type(), EventType::Bookmark);
     let create = |name: &str| {
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}});
@@ -92,9 +95,20 @@ async fn an_event_says_if_more_of_its_revision_follow() {
     let plans = [vec![create("a"), create("b"), create("c")], vec![create("d")]];
     let plans = plans.map(|writes| rpc::Plan { writes });
     bench.objects().commit(plans.into(), "").await.unwrap();
+    let mut objects = Vec::new();
     for continues in [true, false, false] {
-        assert_eq!(next(&mut watch).await.continues, continues);
+        let event = next(&mut watch).await;
+        assert_eq!(event.continues, continues);
+        objects.extend(event.object);
     }
+
+    // Kubernetes' clients know only the revision of the last object.
+    for pair in objects.windows(2) {
+        let first = next(&mut watch_after(pair[0].revision).await).await;
+        assert_eq!(first.object.as_ref(), Some(&pair[1]));
+    }
+    bench.objects().replace(json_of(&objects[0])).await.unwrap();
+    drop(watch);
     bench.stop().await;
 }
 

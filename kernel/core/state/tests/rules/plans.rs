@@ -38,6 +38,28 @@ fn the_plans_of_a_command_stand_alone() {
 }
 
 #[test]
+fn the_history_continues_after_each_object_of_a_plan() {
+    let writes = || Vec::from(["a", "b", "c"].map(|name| create(config(name, json!({})))));
+    let revisions = |committed: &sampan_state::Committed| {
+        let objects = committed.objects.iter().flatten();
+        Vec::from_iter(objects.map(|object| object.metadata.resource_version))
+    };
+
+    let mut world = World::at_level(14);
+    let committed = world.plan(writes()).unwrap();
+    assert_eq!((revisions(&committed), committed.revision), (vec![3, 4, 5], 5));
+    let state = world.store.snapshot();
+    for (after, expected) in [(2, "abc"), (3, "bc"), (4, "c"), (5, "")] {
+        let events = state.since(after).unwrap();
+        assert_eq!(String::from_iter(events.iter().map(|event| &*event.key.name)), expected);
+        assert!(events.iter().all(|event| event.revision == 5));
+    }
+
+    // An older log replays to the state that its servers had.
+    assert_eq!(revisions(&World::at_level(13).plan(writes()).unwrap()), [3, 3, 3]);
+}
+
+#[test]
 fn all_writes_of_a_plan_share_a_revision_and_see_each_other() {
     let mut world = World::new();
     let writes = vec![

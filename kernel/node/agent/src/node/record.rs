@@ -1,12 +1,9 @@
 //! Records of pods, which outlive the agent: the object with its last status.
-//!
-//! Keeps the invariant J4 of `docs/internals/node.md`.
 use k8s_openapi::api::core::v1::Pod;
-use sampan_api::pod_needs::{self, LEVEL_WITHOUT_HEADER};
 use sampan_atomic_file::{Fsync, NamedTempFile};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fs,
     io::{self, Read, Write},
     path::{Path, PathBuf},
@@ -65,22 +62,8 @@ impl PodRecord {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let name = format!("record.json.{}", NEXT.fetch_add(1, Ordering::Relaxed));
         let file = sampan_atomic_file::create(&dir.join(name))?;
-        file.as_file().write_all(self.to_json()?.as_bytes())?;
+        file.as_file().write_all(&serde_json::to_vec(self)?)?;
         Ok(file)
-    }
-
-    /// After a downgrade an agent would start the pod from its record, without the fields that it does not know. So such a pod
-    /// stands under a name that an older agent cannot read, which then removes it.
-    fn to_json(&self) -> serde_json::Result<String> {
-        let (text, spec) = (serde_json::to_string(self)?, serde_json::to_value(&self.pod.spec)?);
-        let need = pod_needs::highest(
-            self.pod.metadata.annotations.as_ref().unwrap_or(&BTreeMap::new()),
-            &spec,
-        );
-        Ok(match need.filter(|need| need.level > LEVEL_WITHOUT_HEADER) {
-            Some(need) => text.replacen("\"pod\"", &format!("\"podOfLevel{}\"", need.level), 1),
-            None => text,
-        })
     }
 
     /// Reads the record. Returns `None` if it is missing or invalid.

@@ -168,12 +168,11 @@ async fn a_pod_that_is_not_bound_cannot_be_made_privileged() {
     client.create(pod_on("p", "")).await.unwrap();
     let privileged = json!({"containers": [{"name": "a", "securityContext": {"privileged": true}}]});
     for spec in [privileged, json!({"hostPID": true})] {
-        assert_refused(
-            client
-                .patch("pods", "p", PatchType::Strategic, json!({"spec": spec}))
-                .await,
-            "violates PodSecurity",
-        );
+        let patched = client
+            .patch("pods", "p", PatchType::Strategic, json!({"spec": spec}))
+            .await;
+        let error = patched.unwrap_err();
+        assert!(error.to_string().contains("field is immutable"), "{error}");
     }
     server.stop().await;
 }

@@ -1,18 +1,22 @@
-//! Finds what Kubernetes refuses and Sampan accepts, since it works here. A server warns of it, or refuses it with
-//! `--strict-validation`.
+//! The rules for an object as a client sends it, before defaults hide its empty texts and mutations change it.
+//!
+//! The plans of controllers need not keep them: they copy stored templates, and list pods that have loopback addresses.
+mod restrictions;
 #[cfg(test)]
 mod tests;
+
+pub use restrictions::of_cni_policy;
 
 use crate::{
     Causes, Document,
     causes::MAX_REPORTED,
     constraints,
     formats::{self, Format},
-    go_types, schema, table,
+    table,
     type_table::Scope,
-    validate::unless_known,
+    validate::{self, unless_known},
 };
-use sampan_api::{ApiError, Cause, Meta, rbac};
+use sampan_api::{ApiError, Cause, Meta, Object, rbac};
 
 /// The finalizers that need no domain.
 const STANDARD_FINALIZERS: [&str; 3] = ["kubernetes", "orphan", "foregroundDeletion"];
@@ -35,74 +39,47 @@ const NAMED_ONCE: [&str; 11] = [
 /// Limit of an object's annotations in bytes.
 const MAX_ANNOTATION_BYTES: usize = 256 << 10;
 
-/// What a server does about the findings of a write.
-pub struct Findings<'a> {
-    pub is_refused: bool,
-    pub warnings: &'a mut Vec<String>,
+/// Checks the object of a creation or an update. Returns a warning for each mistake that the stored object has too.
+///
+/// # Errors
+/// `Invalid` with the other mistakes.
+pub fn check(stored: Option<&Document>, next: &Document) -> Result<Vec<String>, ApiError> {
+    restrictions::check_change(stored, next)?;
+    let Err(error) = in_object(stored, next).conclude(next) else {
+        return Ok(Vec::new());
+    };
+
+    let warning = |cause: &Cause| format!("{}: {}; a new object would be refused", cause.field, cause.message);
+    let warnings = error.causes.iter().map(warning).collect();
+    let known = stored.map_or(Ok(()), |stored| in_object(Some(stored), stored).conclude(stored));
+    unless_known(error, known).map(|()| warnings)
 }
 
-impl Findings<'_> {
-    /// Checks an object before it gets its defaults, which would hide empty texts.
-    ///
-    /// # Errors
-    /// `Invalid` if findings are refused, unless the stored object has them all.
-    pub fn of_object(&mut self, stored: Option<&Document>, next: &Document) -> Result<(), ApiError> {
-        let causes = in_object(stored, next);
-        if self.is_refused && !causes.0.is_empty() {
-            let known = stored.map_or(Ok(()), |stored| refusal(stored, in_object(Some(stored), stored).0));
-            refusal(next, causes.0.clone()).or_else(|error| unless_known(error, known))?;
-        }
-        causes.0.into_iter().for_each(|cause| self.warn(cause));
-        Ok(())
+/// Returns the mistakes for which a client could not create this stored object again. An object that a controller owns has none:
+/// they are those of its owner's template.
+pub fn broken_by(stored: &Object) -> Vec<Cause> {
+    if stored.metadata.controller().is_some() {
+        return Vec::new();
     }
 
-    /// Checks the change of an object that has passed admission.
-    ///
-    /// # Errors
-    /// `Invalid` if findings are refused.
-    pub fn of_change(&mut self, stored: &Document, next: &Document) -> Result<(), ApiError> {
-        let check = table::of(&next.kind).check_change_strictly;
-        let has_rules = check.is_some() || !constraints::immutable_fields(&next.kind, Scope::Strict).is_empty();
-        if !has_rules || next.is_custom() || !stored.differs_from(next) {
-            return Ok(());
-        }
-        // An object of an older server or of a plan may have zeros, and lack its defaults.
-        let ([mut before, mut after], mut causes) = ([stored.clone(), next.clone()], Causes::default());
-        for object in [&mut before, &mut after] {
-            go_types::normalize(None, object);
-            schema::set_defaults(object);
-        }
-        check.inspect(|check| check(&before, &after, &mut causes));
-        constraints::check_change(&before, &after, Scope::Strict, &mut causes);
-        if self.is_refused {
-            return refusal(next, causes.0);
-        }
-        causes.0.into_iter().for_each(|cause| self.warn(cause));
-        Ok(())
+    let object = Document::from(stored);
+    let mut causes = Causes::default();
+    if !object.is_custom() {
+        causes.0.extend(
+            validate::changed(&object)
+                .err()
+                .into_iter()
+                .flat_map(|error| error.causes),
+        );
     }
-
-    /// Adds a warning, or completes the one that explains the same field.
-    fn warn(&mut self, cause: Cause) {
-        const END: &str = "; Kubernetes refuses this";
-        let is_about_it = |warning: &&mut String| {
-            let rest = warning
-                .split_once(": ")
-                .and_then(|(field, _)| cause.field.strip_prefix(field));
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
-        };
-        match self.warnings.iter_mut().find(is_about_it) {
-            Some(warning) if warning.contains("Kubernetes refuses") => {}
-            Some(warning) => warning.push_str(END),
-            None => self.warnings.push(format!("{}: {}{END}", cause.field, cause.message)),
-        }
-    }
-}
-
-fn refusal(object: &Document, mut causes: Vec<Cause>) -> Result<(), ApiError> {
-    for cause in &mut causes {
-        cause.message.push_str(" (the server has --strict-validation)");
-    }
-    Causes(causes).conclude(object)
+    causes.0.extend(
+        restrictions::check_change(None, &object)
+            .err()
+            .into_iter()
+            .flat_map(|error| error.causes),
+    );
+    causes.0.extend(in_object(None, &object).0);
+    causes.0
 }
 
 fn in_object(stored: Option<&Document>, object: &Document) -> Causes {
@@ -111,8 +88,9 @@ fn in_object(stored: Option<&Document>, object: &Document) -> Causes {
     finalizers(object, &mut causes);
     names(stored.is_some(), object, &mut causes);
     if !object.is_custom() {
-        (table::of(&object.kind).validate_strictly)(stored, object, &mut causes);
-        constraints::check(object, Scope::Strict, &mut causes);
+        restrictions::check_metadata(object, &mut causes);
+        (table::of(&object.kind).validate_client)(stored, object, &mut causes);
+        constraints::check(object, Scope::Client, &mut causes);
     }
     causes.0.truncate(MAX_REPORTED);
     causes

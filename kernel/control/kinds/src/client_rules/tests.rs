@@ -1,5 +1,5 @@
-//! Tests what becomes of a value that Kubernetes refuses: an error, a warning, or an error only with strict validation.
-use super::Findings;
+//! Tests what becomes of a value that Kubernetes refuses, in a new object and in a stored one.
+use super::{broken_by, check};
 use crate::{Document, go_types, testing::workload_spec, validate};
 use sampan_api::rpc::FieldValidation;
 use serde_json::{Value, json};
@@ -29,18 +29,13 @@ fn deployment(deadline: i64) -> Value {
 }
 
 /// Returns the warnings of a write, or its wrong fields.
-fn write(stored: Option<&Value>, next: &Value, is_refused: bool) -> Result<Vec<String>, Vec<String>> {
+fn write(stored: Option<&Value>, next: &Value) -> Result<Vec<String>, Vec<String>> {
     let written = || {
         let stored = stored.map(|stored| Document::from_value(stored.clone()).unwrap());
         let (next, metadata) = Document::parse(next.to_string().as_bytes())?;
         let replaced = stored.as_ref().map(Document::to_object);
         let mut warnings = validate::call(&next, &metadata, FieldValidation::Strict, replaced.as_ref())?;
-        let mut findings = Findings {
-            is_refused,
-            warnings: &mut warnings,
-        };
-        findings.of_object(stored.as_ref(), &next)?;
-        stored.map_or(Ok(()), |stored| findings.of_change(&stored, &next))?;
+        warnings.extend(check(stored.as_ref(), &next)?);
         Ok(warnings)
     };
     written().map_err(|error: sampan_api::ApiError| error.causes.into_iter().map(|cause| cause.field).collect())
@@ -64,15 +59,15 @@ fn what_cannot_work_is_refused_but_stays_writable_and_gets_its_pods() {
         (pod(variable), "secretKeyRef.key"),
         (object("v1", "Service", "s", json!({})), "spec.ports"),
     ] {
-        let fields = write(None, &manifest, false).unwrap_err();
+        let fields = write(None, &manifest).unwrap_err();
         assert!(matches!(&fields[..], [one] if one.ends_with(field)), "{fields:?}");
-        write(Some(&manifest), &manifest, true).unwrap();
+        write(Some(&manifest), &manifest).unwrap();
         validate::planned(&Document::from_value(manifest).unwrap()).unwrap();
     }
 }
 
 #[test]
-fn what_works_gets_one_warning_and_is_refused_only_by_strict_validation() {
+fn what_kubernetes_refuses_is_refused_but_stays_writable() {
     let mut selecting = pod(json!({}));
     selecting["spec"]["nodeSelector"] = json!({"a/b/c": "d"});
     let tls = json!({"type": "kubernetes.io/tls", "data": {"tls.crt": "YQ=="}});
@@ -92,23 +87,77 @@ fn what_works_gets_one_warning_and_is_refused_only_by_strict_validation() {
             "data",
         ),
     ] {
-        let warnings = write(None, &manifest, false).unwrap();
-        let is_right = |warning: &str| warning.starts_with(field) && warning.ends_with("Kubernetes refuses this");
-        assert!(matches!(&warnings[..], [one] if is_right(one)), "{warnings:?}");
-        assert_eq!(write(None, &manifest, true), Err(vec![field.to_owned()]));
-        write(Some(&manifest), &manifest, true).unwrap();
+        assert_eq!(write(None, &manifest), Err(vec![field.to_owned()]));
+
+        let mut labelled = manifest.clone();
+        labelled["metadata"]["labels"] = json!({"a": "b"});
+        let warnings = write(Some(&manifest), &labelled).unwrap();
+        assert!(
+            warnings.iter().any(|warning| warning.starts_with(field)),
+            "{warnings:?}"
+        );
+
+        let stored = Document::from_value(manifest).unwrap();
+        validate::planned(&stored).unwrap();
+        let causes = broken_by(&stored.to_object());
+        assert!(matches!(&causes[..], [one] if one.field == field), "{causes:?}");
     }
 }
 
 #[test]
-fn a_pod_without_a_node_changes_only_with_a_warning() {
-    let (stored, next) = (pod(json!({})), pod(json!({"args": ["a"]})));
-    assert_eq!(write(Some(&stored), &next, false).unwrap().len(), 1);
+fn an_autoscaler_may_go_down_to_zero_with_any_metric() {
+    let scaled = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"});
+    let spec = json!({"spec": {"scaleTargetRef": scaled, "minReplicas": 0, "maxReplicas": 2}});
     assert_eq!(
-        write(Some(&stored), &next, true),
-        Err(vec!["spec.containers".to_owned()])
+        write(None, &object("autoscaling/v2", "HorizontalPodAutoscaler", "a", spec)),
+        Ok(vec![])
     );
-    assert_eq!(write(Some(&stored), &pod(json!({"image": "j"})), true), Ok(vec![]));
+}
+
+#[test]
+fn a_policy_of_a_cni_plugin_is_refused_but_a_stored_one_can_lose_its_finalizers() {
+    let policy = |version: &str, kind: &str, priority: i64| {
+        Document::from_value(object(version, kind, "deny", json!({"spec": {"priority": priority}}))).unwrap()
+    };
+    for (version, kind) in [
+        ("policy.networking.k8s.io/v1alpha1", "AdminNetworkPolicy"),
+        ("cilium.io/v2", "CiliumClusterwideNetworkPolicy"),
+        ("crd.projectcalico.org/v1", "GlobalNetworkPolicy"),
+        ("crd.antrea.io/v1beta1", "NetworkPolicy"),
+    ] {
+        let mut stored = policy(version, kind, 1);
+        let causes = check(None, &stored).unwrap_err().causes;
+        assert!(causes[0].message.contains("use a NetworkPolicy"), "{causes:?}");
+        assert_eq!(broken_by(&stored.to_object()), causes);
+
+        stored.metadata.finalizers.push("example.com/hold".to_owned());
+        check(Some(&stored), &policy(version, kind, 1)).unwrap();
+        check(Some(&stored), &policy(version, kind, 2)).unwrap_err();
+    }
+    check(None, &policy("example.com/v1", "NetworkPolicy", 1)).unwrap();
+}
+
+#[test]
+fn metadata_that_would_restrict_nothing_is_refused() {
+    for (kind, list, key) in [
+        (
+            "Namespace",
+            "annotations",
+            "scheduler.alpha.kubernetes.io/node-selector",
+        ),
+        ("Namespace", "annotations", "pod-security.kubernetes.io/enforce"),
+        ("Namespace", "labels", "pod-security.kubernetes.io/enforced"),
+        ("ConfigMap", "annotations", "wasm.sampan.dev/allowed-hosts"),
+    ] {
+        let mut manifest = object("v1", kind, "a", json!({}));
+        manifest["metadata"][list] = json!({key: "restricted"});
+        assert_eq!(write(None, &manifest), Err(vec![format!("metadata.{list}[{key}]")]));
+        write(Some(&manifest), &manifest).unwrap();
+    }
+
+    let mut unrestricted = object("v1", "Namespace", "a", json!({}));
+    unrestricted["metadata"]["annotations"] = json!({"openshift.io/node-selector": ""});
+    assert_eq!(write(None, &unrestricted), Ok(vec![]));
 }
 
 #[test]
@@ -118,7 +167,7 @@ fn what_go_reads_as_a_zero_is_accepted() {
     let account = object("v1", "ServiceAccount", "a", json!({"imagePullSecrets": [null]}));
     let class = object("scheduling.k8s.io/v1", "PriorityClass", "zero", json!({}));
     let [blank, account, _] = [blank, account, class].map(|manifest| {
-        assert_eq!(write(None, &manifest, true), Ok(vec![]), "{manifest}");
+        assert_eq!(write(None, &manifest), Ok(vec![]), "{manifest}");
         let (mut document, _) = Document::parse(manifest.to_string().as_bytes()).unwrap();
         go_types::normalize(None, &mut document);
         document
@@ -145,11 +194,11 @@ fn a_target_may_have_an_amount_without_effect_but_no_unknown_type() {
     };
     let both = scaler(json!({"type": "Utilization", "averageUtilization": 50, "value": 1}));
     let expected = "spec.metrics[0].resource.target.value: has no effect in a metric of the type Resource";
-    assert_eq!(write(None, &both, true), Ok(vec![expected.to_owned()]));
+    assert_eq!(write(None, &both), Ok(vec![expected.to_owned()]));
     let misspelt = scaler(json!({"type": "utilization", "averageUtilization": 50}));
     let patched = crate::admission::document_of(misspelt).unwrap().to_value();
     let field = "spec.metrics[0].resource.target.type".to_owned();
-    assert_eq!(write(Some(&both), &patched, false), Err(vec![field]));
+    assert_eq!(write(Some(&both), &patched), Err(vec![field]));
 }
 
 #[test]
@@ -160,15 +209,11 @@ fn a_stored_mistake_hides_no_new_one_and_is_not_listed_beside_it() {
         pod
     };
     let [stored, next] = [json!({"a/b/c": ""}), json!({"a/b/c": "", "z/z/z": ""})].map(selecting);
-    let mut findings = Findings {
-        is_refused: true,
-        warnings: &mut Vec::new(),
-    };
     let [stored, next] = [stored, next].map(|pod| Document::from_value(pod).unwrap());
-    let causes = findings.of_object(Some(&stored), &next).unwrap_err().causes;
+    let causes = check(Some(&stored), &next).unwrap_err().causes;
     assert!(
         matches!(&causes[..], [one] if one.message.contains("z/z/z")),
         "{causes:?}"
     );
-    findings.of_object(Some(&next), &stored).unwrap();
+    check(Some(&next), &stored).unwrap();
 }
