@@ -14,6 +14,7 @@ use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
 
 pub const MEMBERS: &str = "members.sampan.dev";
+pub const CERTIFICATES: &str = "certificates.cert-manager.io";
 
 /// Timeout of asking a server for its flags. Its Kubernetes API may be closed to this machine.
 const FLAGS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,7 +49,8 @@ impl Inventory {
         let names = inventory
             .all(definition::RESOURCE)
             .map(|definition| definition.name().to_owned());
-        let is_of_network = |name: &String| is_of_gateway_api(name) || name.contains("networkpolicies.");
+        let is_of_network =
+            |name: &String| is_of_gateway_api(name) || name.contains("networkpolicies.") || name == CERTIFICATES;
         for resource in Vec::from_iter(names.filter(is_of_network)) {
             inventory.list(&resource, session).await?;
         }

@@ -43,12 +43,12 @@ fn lines(inventory: &Inventory) -> Vec<String> {
     lines
 }
 
-/// Returns the findings that the released cluster alone lacks.
+/// Returns the findings that the released cluster alone lacks. The further objects are incomplete, and so may be invalid.
 fn added(inventory: &Inventory) -> Vec<String> {
     let known = lines(&cluster_with(""));
     lines(inventory)
         .into_iter()
-        .filter(|line| !known.contains(line))
+        .filter(|line| !known.contains(line) && !line.starts_with("InvalidObject"))
         .collect()
 }
 
@@ -118,9 +118,23 @@ fn old_machines_pods_flags_and_plugins_are_found() {
 }
 
 #[test]
-fn the_released_cluster_has_only_changes_that_concern_all() {
-    let expected = ["NewSnapshots h-1", "ProxyDefaults web"];
-    assert_eq!(lines(&cluster_with("")), expected);
+fn the_released_cluster_has_two_invalid_objects_and_no_harm() {
+    let inventory = cluster_with("");
+    let found = Vec::from_iter(lines(&inventory).iter().map(|line| first_words(line)));
+    assert_eq!(
+        found,
+        [
+            "InvalidObject half",
+            "InvalidObject odd",
+            "NewSnapshots h-1",
+            "ProxyDefaults web"
+        ]
+    );
+    assert!(!Report::of(&inventory).is_harmful());
+}
+
+fn first_words(line: &str) -> String {
+    Vec::from_iter(line.split(' ').take(2)).join(" ")
 }
 
 #[test]
@@ -192,16 +206,30 @@ fn hosts_and_backends_are_found() {
         "
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: other, namespace: default, annotations: {nginx.ingress.kubernetes.io/auth-url: 'https://a:b@login.test/x'}}
+metadata: {name: other, namespace: default, annotations: {
+  nginx.ingress.kubernetes.io/auth-url: 'https://a:b@login.test/x', nginx.ingress.kubernetes.io/use-regex: 'true'}}
 spec:
   defaultBackend: {service: {name: alias}}
   tls: [{hosts: [shop.test]}]
-  rules: [{host: shop.test}]
+  rules: [{host: shop.test, http: {paths: [{path: /a, backend: {service: {name: written}}}]}}]
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata: {name: api, namespace: shop}
-spec: {rules: [{host: api.test, http: {paths: [{path: /v1, backend: {service: {name: web}}}]}}]}
+spec: {ingressClassName: nginx, rules: [{host: api.test, http: {paths: [{path: /v1, backend: {service: {name: web}}}]}}]}
+---
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: nginx}, spec: {controller: sampan.dev/ingress}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: ingress-nginx-controller, namespace: shop}, data: {whitelist-source-range: 10.0.0.0/8}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: coredns-custom, namespace: kube-system}, data: {a.override: 'forward . 192.0.2.53'}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: written, namespace: default}}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {name: written, namespace: default, labels: {kubernetes.io/service-name: written}}
+endpoints: [{addresses: [10.110.31.222, 192.0.2.1]}]
 ---
 {apiVersion: v1, kind: Service, metadata: {name: alias, namespace: default}, spec: {externalName: db.shop.svc.cluster.local}}
 ---
@@ -216,22 +244,28 @@ metadata: {name: closed, namespace: shop}
 spec: {podSelector: {}, policyTypes: [Ingress, Egress], egress: [{to: [{ipBlock: {cidr: 10.0.0.0/8}}], ports: [{port: http}]}]}",
     );
     let expected = [
-        "BackendInOtherNamespace alias shop",
+        "BackendAtForeignAddress written svc/web -n shop",
+        "CoreDnsConfig coredns-custom",
         "DefaultBackend other api.test",
         "ExternalIps public 192.0.2.7",
         "HostFirewall public 30080, 80",
         "NamedEgressPort closed http",
+        "NginxConfigMap api nginx.ingress.kubernetes.io/whitelist-source-range",
+        "PatternBesideRestriction other ingress/web -n shop",
         "PolicyBlocksClients closed",
         "PolicyBlocksProxy web networkpolicy/closed",
         "ProxyDefaults api",
         "ProxyDefaults other",
         "RedirectToHttps other shop.test",
         "RedirectToHttps web shop.test",
-        "SharedHost other shop.test",
-        "SharedHost web shop.test",
+        "SharedHost other shop/shop.test",
+        "SharedHost web default/shop.test",
         "SourceRanges public 10.0.0.0/8",
         "StrictTransportSecurity other",
         "VerifiedLogin other login.test",
     ];
-    assert_eq!(added(&inventory), expected);
+    let is_refusal = |line: &String| line.starts_with("BackendInOtherNamespace other requests for Service \"alias\"");
+    let (refusals, others): (Vec<_>, Vec<_>) = added(&inventory).into_iter().partition(is_refusal);
+    assert_eq!(others, expected);
+    assert_eq!(refusals.len(), 1);
 }

@@ -1,25 +1,45 @@
 //! Changes for Ingresses.
 use super::check::{Check, Finding, INGRESSES, described, joined, texts, those};
-use crate::commands::upgrade::inventory::Inventory;
-use network_annotations::ingress::needs_https;
-use sampan_manifests::doc::{Doc, list, text};
+use crate::commands::upgrade::inventory::{CERTIFICATES, Inventory};
+use network_annotations::{
+    Meaning,
+    hosts::{Claims, annotations_that_keep_sharing},
+    ingress::{CLASS, meaning, needs_https},
+    nginx::config_map,
+};
+use sampan_api::Key;
+use sampan_manifests::doc::{Doc, list, text, text_map};
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub const CHECKS: &[Check] = &[
     Check {
         name: "DefaultBackend",
         is_harmful: true,
-        change: "A default backend will serve only the hosts of its own namespace. Unmatched paths of these hosts will get 404.",
+        change: "A default backend, or a rule without a host, will not serve the hosts of other Ingresses. Unmatched paths of these hosts will get 404.",
         step: "Give the Ingresses of these hosts a default backend or a rule for /.",
         find: default_backends,
     },
     Check {
         name: "SharedHost",
         is_harmful: false,
-        change: "A host will belong to the namespace of its oldest Ingress. These are shared between namespaces, and stay so.",
-        step: "Check that each is meant to be shared, and add ingress.sampan.dev/share-hosts-with to the manifest of the oldest.",
+        change: "A host will belong to the namespace of its oldest Ingress. These Ingresses will share theirs, as they do now.",
+        step: "Copy their new annotation ingress.sampan.dev/share-hosts-with into your manifests, without the namespaces that you distrust.",
         find: shared_hosts,
+    },
+    Check {
+        name: "PatternBesideRestriction",
+        is_harmful: true,
+        change: "A pattern will no longer serve a path past the login or the allow-list of another Ingress for its host.",
+        step: "If their paths overlap, give both the same restrictions, or begin the paths with different literal text.",
+        find: patterns_beside_restrictions,
+    },
+    Check {
+        name: "NginxConfigMap",
+        is_harmful: true,
+        change: "These Ingresses will get the restrictions of ingress-nginx's ConfigMap, and with blocked-by they will answer 403.",
+        step: "Move the settings into annotations, and remove them from the ConfigMap.",
+        find: inherited_restrictions,
     },
     Check {
         name: "RedirectToHttps",
@@ -69,17 +89,6 @@ fn hosts(ingress: &Doc) -> impl Iterator<Item = &str> {
     rules(ingress).filter_map(|rule| rule["host"].as_str())
 }
 
-/// Returns the namespaces that have rules for each host.
-fn namespaces_by_host(inventory: &Inventory) -> BTreeMap<&str, BTreeSet<&str>> {
-    let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
-    for ingress in inventory.all(INGRESSES) {
-        for host in hosts(ingress) {
-            namespaces.entry(host).or_default().insert(ingress.namespace());
-        }
-    }
-    namespaces
-}
-
 fn default_backends(inventory: &Inventory) -> Vec<Finding> {
     let has_default = |ingress: &Doc| ingress.at("/spec/defaultBackend").is_object();
     let takes_all = |path: &Value| matches!(text(path, "/path"), "" | "/") && path["pathType"] != "Exact";
@@ -89,24 +98,75 @@ fn default_backends(inventory: &Inventory) -> Vec<Finding> {
         complete.extend(rules(ingress).filter(is_complete).map(|rule| text(rule, "/host")));
     }
 
-    let mut falling = namespaces_by_host(inventory);
-    falling.retain(|host, _| !complete.contains(host));
-    described(
-        inventory.all(INGRESSES).filter(|ingress| has_default(ingress)),
-        |ingress| {
-            let foreign = falling
-                .iter()
-                .filter(|(_, namespaces)| !namespaces.contains(ingress.namespace()));
-            joined(foreign.map(|(host, _)| host))
-        },
-    )
+    let falling = BTreeSet::from_iter(
+        inventory
+            .all(INGRESSES)
+            .flat_map(hosts)
+            .filter(|host| !complete.contains(host)),
+    );
+    let is_for_all = |ingress: &&Doc| has_default(ingress) || rules(ingress).any(|rule| text(rule, "/host").is_empty());
+    described(inventory.all(INGRESSES).filter(is_for_all), |_| joined(&falling))
 }
 
 fn shared_hosts(inventory: &Inventory) -> Vec<Finding> {
-    let namespaces = namespaces_by_host(inventory);
-    let is_shared = |host: &&str| namespaces.get(host).is_some_and(|namespaces| namespaces.len() > 1);
-    described(inventory.all(INGRESSES), |ingress| {
-        joined(hosts(ingress).filter(is_shared))
+    let ingresses = inventory.all(INGRESSES).map(|ingress| Claims::of(&ingress.value));
+    let certificates = inventory
+        .all(CERTIFICATES)
+        .map(|certificate| Claims::of_certificate(&certificate.value));
+    let annotations = annotations_that_keep_sharing(&Vec::from_iter(ingresses.chain(certificates)));
+
+    let findings = annotations.into_iter().map(|(id, detail)| Finding {
+        key: Key::new(INGRESSES, &id.namespace, &id.name),
+        detail,
+    });
+    findings.collect()
+}
+
+fn patterns_beside_restrictions(inventory: &Inventory) -> Vec<Finding> {
+    fn restrictions(ingress: &Doc) -> Vec<(&str, &str)> {
+        let annotations = network_annotations::of(&ingress.value);
+        annotations
+            .filter(|(key, value)| meaning(key, value) == Meaning::Restriction)
+            .collect()
+    }
+    let has_patterns = |ingress: &&Doc| {
+        ["use-regex", "rewrite-target"]
+            .iter()
+            .any(|name| has(ingress, &format!("nginx.ingress.kubernetes.io/{name}")))
+    };
+
+    let restricted = Vec::from_iter(
+        inventory
+            .all(INGRESSES)
+            .filter(|ingress| !restrictions(ingress).is_empty()),
+    );
+    described(inventory.all(INGRESSES).filter(has_patterns), |ingress| {
+        let shares_host = |other: &Doc| hosts(other).any(|host| hosts(ingress).any(|own| own == host));
+        let others = restricted
+            .iter()
+            .filter(|other| shares_host(other) && restrictions(other) != restrictions(ingress));
+        joined(others.map(|other| format!("ingress/{} -n {}", other.name(), other.namespace())))
+    })
+}
+
+fn inherited_restrictions(inventory: &Inventory) -> Vec<Finding> {
+    let is_of_controller =
+        |map: &&Doc| config_map::is_of_controller(map.name(), &text_map(&map.value, "/metadata/labels"));
+    let maps = Vec::from_iter(inventory.all("configmaps").filter(is_of_controller));
+    let is_taken_over = |ingress: &&Doc| {
+        let annotated = ingress.value["metadata"]["annotations"][CLASS].as_str();
+        let name = ingress.at("/spec/ingressClassName").as_str().or(annotated);
+        let mut classes = inventory.all("ingressclasses.networking.k8s.io");
+        classes
+            .any(|class| name == Some(class.name()) && config_map::is_replacing_class(class.name(), class.at("/spec")))
+    };
+
+    described(inventory.all(INGRESSES).filter(is_taken_over), |ingress| {
+        let own = text_map(&ingress.value, "/metadata/annotations");
+        joined(
+            maps.iter()
+                .flat_map(|map| config_map::missing_annotations(map.at("/data"), &own).into_keys()),
+        )
     })
 }
 

@@ -3,6 +3,7 @@ use super::check::{Check, Finding, POLICIES, described, joined, selects, texts, 
 use crate::commands::upgrade::inventory::Inventory;
 use network_annotations::service::SOURCE_RANGES;
 use sampan_api::service_account::NODE_ANNOTATION;
+use sampan_corefile::Translation;
 use sampan_manifests::doc::{Doc, list, plain};
 use serde_json::Value;
 
@@ -35,22 +36,9 @@ pub const CHECKS: &[Check] = &[
     Check {
         name: "PolicyWithoutRoot",
         is_harmful: true,
-        change: "A node without root enforces no NetworkPolicy, so it will not start the pods that one selects.",
+        change: "A node without root enforces no NetworkPolicy, so it will stop the pods that one restricts.",
         step: "Move these pods to a node with root, or leave them out of the policies.",
         find: unenforced_pods,
-    },
-    Check {
-        name: "ForeignPolicy",
-        is_harmful: false,
-        change: "The policies of other network plugins restrict nothing, and new ones will be refused. Stored ones stay.",
-        step: "Write NetworkPolicies instead.",
-        find: |all| {
-            let lists = all
-                .objects
-                .iter()
-                .filter(|(resource, _)| resource.contains("networkpolicies.") && *resource != POLICIES);
-            those(lists.flat_map(|(_, policies)| policies), |_| true)
-        },
     },
     Check {
         name: "NamedEgressPort",
@@ -65,9 +53,11 @@ pub const CHECKS: &[Check] = &[
         change: "Nodes will follow forward, hosts and rewrite in the ConfigMaps of CoreDNS.",
         step: "Delete them if they should not apply.",
         find: |all| {
-            let is_of_coredns =
-                |map: &Doc| map.namespace() == "kube-system" && matches!(map.name(), "coredns" | "coredns-custom");
-            those(all.all("configmaps"), is_of_coredns)
+            let is_of_coredns = |map: &Doc| {
+                map.namespace() == sampan_corefile::NAMESPACE && sampan_corefile::CONFIG_MAPS.contains(&map.name())
+            };
+            let applies = |map: &Doc| !Translation::of(map.at("/data")).data().is_empty();
+            those(all.all("configmaps"), |map| is_of_coredns(map) && applies(map))
         },
     },
     Check {

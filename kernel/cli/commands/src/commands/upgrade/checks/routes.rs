@@ -1,7 +1,7 @@
 //! Changes for the objects of the Gateway API, and for the backends of routes and Ingresses.
 use super::check::{Check, Finding, INGRESSES, POLICIES, described, joined, selects, texts, those, unfinished_pods};
-use crate::commands::upgrade::inventory::Inventory;
-use network_annotations::{Meaning, ingress};
+use crate::{commands::upgrade::inventory::Inventory, object_names::short};
+use network_annotations::{Meaning, backends, ingress};
 use sampan_api::ingress_references::is_of_gateway_api;
 use sampan_manifests::doc::{Doc, entries, list, text};
 use serde_json::Value;
@@ -11,9 +11,12 @@ pub const CHECKS: &[Check] = &[
     Check {
         name: "RestrictedRoute",
         is_harmful: true,
-        change: "A Gateway or route whose annotation restricts access will not be served, since it cannot be enforced there.",
+        change: "A Gateway, a route or its Service whose annotation restricts access will not be served, since it cannot be enforced there.",
         step: "Use an Ingress or an ExtensionRef, or remove the annotation.",
-        find: |all| described(of_gateway_api(all), restrictions),
+        find: |all| {
+            let named = BTreeSet::from_iter(of_gateway_api(all).flat_map(backend_refs));
+            described(of_gateway_api(all).chain(services(all, &named)), restrictions)
+        },
     },
     Check {
         name: "UnsupportedProtocol",
@@ -34,9 +37,17 @@ pub const CHECKS: &[Check] = &[
     Check {
         name: "BackendInOtherNamespace",
         is_harmful: true,
-        change: "An Ingress or route will answer 503 if its Service leads to another namespace that does not consent.",
-        step: "Name the Service there in an ExternalName, and give it ingress.sampan.dev/share-service-with or a ReferenceGrant.",
-        find: foreign_backends,
+        change: "A backend or login in another namespace will need the consent of its Service, also behind an ExternalName.",
+        step: "Annotate that Service with ingress.sampan.dev/share-service-with=NAMESPACE, or apply a ReferenceGrant.",
+        find: refused_names,
+    },
+    Check {
+        name: "BackendAtForeignAddress",
+        is_harmful: true,
+        change: "A backend whose written endpoints are those of a node or of another namespace will answer 503 without consent.",
+        step: "Annotate the Service there with ingress.sampan.dev/share-service-with=NAMESPACE. For a node, label the own \
+               namespace with ingress.sampan.dev/node-backends=true.",
+        find: foreign_addresses,
     },
     Check {
         name: "PolicyBlocksProxy",
@@ -76,66 +87,99 @@ fn restrictions(object: &Doc) -> Option<String> {
     )
 }
 
-/// Returns the Services that Ingresses and routes name.
-fn backends(inventory: &Inventory) -> Vec<&Doc> {
-    let mut named = BTreeSet::new();
-    for ingress in inventory.all(INGRESSES) {
-        let paths = list(&ingress.value, "/spec/rules")
-            .iter()
-            .flat_map(|rule| list(rule, "/http/paths"));
-        let backends = paths
-            .map(|path| &path["backend"])
-            .chain([ingress.at("/spec/defaultBackend")]);
-        named.extend(backends.map(|backend| (ingress.namespace(), text(backend, "/service/name"))));
-    }
+/// Returns the namespace and the name of each backend of a route.
+fn backend_refs(route: &Doc) -> impl Iterator<Item = (&str, &str)> {
+    let backends = list(&route.value, "/spec/rules")
+        .iter()
+        .flat_map(|rule| list(rule, "/backendRefs"));
+    backends.map(move |one| {
+        (
+            one["namespace"].as_str().unwrap_or(route.namespace()),
+            text(one, "/name"),
+        )
+    })
+}
 
-    for route in of_gateway_api(inventory) {
-        let backends = list(&route.value, "/spec/rules")
-            .iter()
-            .flat_map(|rule| list(rule, "/backendRefs"));
-        named.extend(backends.map(|one| {
-            (
-                one["namespace"].as_str().unwrap_or(route.namespace()),
-                text(one, "/name"),
-            )
-        }));
-    }
-
+fn services<'a>(inventory: &'a Inventory, named: &BTreeSet<(&'a str, &'a str)>) -> Vec<&'a Doc> {
     let services = inventory.all("services");
     services
         .filter(|service| named.contains(&(service.namespace(), service.name())))
         .collect()
 }
 
-fn foreign_backends(inventory: &Inventory) -> Vec<Finding> {
+/// Returns the Services that Ingresses and routes name.
+fn backends(inventory: &Inventory) -> Vec<&Doc> {
+    let mut named = BTreeSet::from_iter(of_gateway_api(inventory).flat_map(backend_refs));
+    for ingress in inventory.all(INGRESSES) {
+        let names = backends::services(ingress.at("/spec"));
+        named.extend(names.into_iter().map(|name| (ingress.namespace(), name)));
+    }
+    services(inventory, &named)
+}
+
+fn refused_names(inventory: &Inventory) -> Vec<Finding> {
+    let by_name = BTreeMap::from_iter(
+        inventory
+            .all("services")
+            .map(|one| ((one.namespace(), one.name()), one)),
+    );
+    let service = |namespace: &str, name: &str| by_name.get(&(namespace, name)).map(|one| one.value.clone());
+    let grants = |namespace: &str| {
+        let all = inventory.all("referencegrants.gateway.networking.k8s.io");
+        Vec::from_iter(
+            all.filter(|one| one.namespace() == namespace)
+                .map(|one| one.at("/spec").clone()),
+        )
+    };
+
+    let mut findings = described(inventory.all(INGRESSES), |ingress| {
+        joined(backends::refusals(&ingress.value, &service, &grants))
+    });
+    findings.extend(described(of_gateway_api(inventory), |route| {
+        let refusal = |(namespace, name): (&str, &str)| {
+            backends::refusal_of_name(namespace, &format!("{name}.{namespace}.svc"), &service, &grants)
+        };
+        joined(backend_refs(route).filter_map(refusal))
+    }));
+    findings
+}
+
+/// Returns the backends with such addresses, also if a Service there consents already.
+fn foreign_addresses(inventory: &Inventory) -> Vec<Finding> {
     let pods = unfinished_pods(inventory).filter(|pod| pod.at("/spec/hostNetwork") != true);
-    let mut owners = BTreeMap::from_iter(pods.map(|pod| (pod.text("/status/podIP"), pod.namespace())));
+    let mut owners = BTreeMap::from_iter(pods.map(|pod| (pod.text("/status/podIP"), pod)));
     owners.extend(
         inventory
             .all("services")
-            .map(|service| (service.text("/spec/clusterIP"), service.namespace())),
+            .map(|service| (service.text("/spec/clusterIP"), service)),
     );
+    for node in inventory.all("nodes") {
+        owners.extend(
+            list(&node.value, "/status/addresses")
+                .iter()
+                .map(|one| (text(one, "/address"), node)),
+        );
+    }
+
+    let label = |slice: &Doc, key: &str| slice.value["metadata"]["labels"][key].as_str().map(str::to_owned);
+    let is_written =
+        |slice: &&Doc| !backends::is_of_cluster(label(slice, "endpointslice.kubernetes.io/managed-by").as_deref());
+    let written = Vec::from_iter(inventory.all("endpointslices.discovery.k8s.io").filter(is_written));
 
     described(backends(inventory).into_iter(), |service| {
-        let by_name = match Vec::from_iter(service.text("/spec/externalName").split('.'))[..] {
-            [.., namespace, "svc"]
-            | [.., namespace, "svc", "cluster", "local"]
-            | [.., namespace, "svc", "cluster", "local", ""] => Some(namespace),
-            _ => None,
-        };
-        let is_own = |slice: &&Doc| {
+        let is_own = |slice: &&&Doc| {
             slice.namespace() == service.namespace()
-                && slice.value["metadata"]["labels"]["kubernetes.io/service-name"] == service.name()
+                && label(slice, "kubernetes.io/service-name").as_deref() == Some(service.name())
         };
-        let slices = inventory.all("endpointslices.discovery.k8s.io").filter(is_own);
-        let addresses = slices
-            .flat_map(|slice| list(&slice.value, "/endpoints"))
-            .flat_map(|one| texts(one, "/addresses"));
-
-        let namespaces = addresses
-            .filter_map(|address| owners.get(address).copied())
-            .chain(by_name);
-        joined(namespaces.filter(|namespace| *namespace != service.namespace()))
+        let endpoints = written
+            .iter()
+            .filter(is_own)
+            .flat_map(|slice| list(&slice.value, "/endpoints"));
+        let reached = endpoints
+            .flat_map(|one| texts(one, "/addresses"))
+            .filter_map(|address| owners.get(address));
+        let foreign = reached.filter(|owner| owner.namespace() != service.namespace());
+        joined(foreign.map(|owner| short(&(&owner.key()).into(), "")))
     })
 }
 

@@ -1,11 +1,19 @@
-//! Changes for pods, their images and their claims.
+//! Changes for the validation of objects, and for pods, their images and their claims.
 use super::check::{Check, Finding, described, joined, those, unfinished_pods};
 use crate::commands::upgrade::inventory::Inventory;
-use sampan_api::{storage, wasm_annotations};
+use sampan_api::{Object, storage, wasm_annotations};
 use sampan_manifests::doc::{Doc, entries, list, text};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 pub const CHECKS: &[Check] = &[
+    Check {
+        name: "InvalidObject",
+        is_harmful: false,
+        change: "The servers will refuse what Kubernetes refuses, and restrictions that nothing enforces. Stored objects stay writable.",
+        step: "Correct their manifests, which could not create them again.",
+        find: |all| described(all.objects.values().flatten(), broken_rules),
+    },
     Check {
         name: "ClaimWithoutTemplate",
         is_harmful: false,
@@ -39,13 +47,18 @@ pub const CHECKS: &[Check] = &[
         find: |all| those(unfinished_pods(all), is_wasm_without_store),
     },
     Check {
-        name: "DifferentImages",
+        name: "ImageDiffersFromRecord",
         is_harmful: false,
-        change: "The name of a built image will mean its recorded digest on all nodes. These pods run different digests of one name.",
-        step: "If you have built that image, load it again, and restart its pods.",
+        change: "The name of a built image will mean its recorded digest on all nodes. These pods run another one, and will change.",
+        step: "If the record is outdated, load the image again, or run `sampan image rm`.",
         find: different_images,
     },
 ];
+
+fn broken_rules(object: &Doc) -> Option<String> {
+    let causes = sampan_kinds::client_rules::broken_by(&Object::from_value(&object.value).ok()?);
+    joined(causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)))
+}
 
 /// Returns the pods that meet a condition, each with its node.
 fn on_nodes(inventory: &Inventory, holds: fn(&Doc) -> bool) -> Vec<Finding> {
@@ -104,19 +117,23 @@ fn claims_without_template(inventory: &Inventory) -> Vec<Finding> {
 }
 
 fn different_images(inventory: &Inventory) -> Vec<Finding> {
-    fn images(pod: &Doc) -> impl Iterator<Item = (&str, &str)> {
-        let statuses = list(&pod.value, "/status/containerStatuses").iter();
-        let images = statuses.map(|status| (text(status, "/image"), text(status, "/imageID")));
-        images.filter(|(_, id)| !id.is_empty())
-    }
+    let is_record = |map: &&Doc| {
+        map.namespace() == "kube-system" && map.value["metadata"]["labels"]["sampan.dev/loaded-image"].is_string()
+    };
+    let records = inventory.all("configmaps").filter(is_record);
+    let records = BTreeMap::from_iter(records.map(|map| (map.text("/data/image"), map.at("/data"))));
 
-    let mut ids = std::collections::BTreeMap::<_, std::collections::BTreeSet<_>>::new();
-    for (name, id) in unfinished_pods(inventory).flat_map(images) {
-        ids.entry(name).or_default().insert(id);
-    }
-
+    let differs = |status: &&Value| {
+        let id = text(status, "/imageID");
+        let is_other = |record: &&Value| {
+            ["/digest", "/manifest"]
+                .iter()
+                .all(|at| !id.ends_with(text(record, at)))
+        };
+        !id.is_empty() && records.get(text(status, "/image")).is_some_and(is_other)
+    };
     described(unfinished_pods(inventory), |pod| {
-        let differing = images(pod).filter(|(name, _)| ids.get(name).is_some_and(|ids| ids.len() > 1));
-        joined(differing.map(|(name, id)| format!("{name} is {id} on {}", pod.text("/spec/nodeName"))))
+        let differing = list(&pod.value, "/status/containerStatuses").iter().filter(differs);
+        joined(differing.map(|status| format!("{} on {}", text(status, "/image"), pod.text("/spec/nodeName"))))
     })
 }
