@@ -75,8 +75,8 @@ fn declared(names: &[&str], declarations: &[&Declaration]) -> String {
         rows += &format!(
             "BuiltinPlugin {{ name: {name:?}, world: World::{variant}, slot: {slot}, bytes: PLUGINS[{index}].1, \
              mode: Mode::{mode}, grants: &{:?}, is_default: {}, slot_grants: {slot_grants}, \
-             waits_for: {:?}, needs_ingress: {} }},\n",
-            declared.grants, declared.default, declared.waits_for, declared.needs_ingress
+             waits_for: {:?} }},\n",
+            declared.grants, declared.default, declared.waits_for
         );
     }
     format!("&[{rows}]")

@@ -5,7 +5,6 @@ pub mod allowed_hosts;
 #[cfg(feature = "rpc")]
 mod codec;
 pub mod decode;
-pub mod defaults;
 pub mod definition;
 pub mod dormant;
 pub mod dual_stack;

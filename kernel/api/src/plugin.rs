@@ -226,8 +226,6 @@ pub struct BuiltinPlugin {
     pub slot_grants: SlotGrants,
     /// A custom resource without whose definition this controller has nothing to do, so that its loop does not start.
     pub waits_for: Option<&'static str>,
-    /// True if it reports on the work of this build's ingress plugin, and so is not installed before that one.
-    pub needs_ingress: bool,
 }
 
 /// The grants that a built-in controller declares for its slot, each with the resources that it covers. They change how the

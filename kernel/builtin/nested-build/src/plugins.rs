@@ -36,8 +36,6 @@ pub struct Declaration {
     pub slot_grants: SlotGrants,
     #[serde(rename = "waits-for")]
     pub waits_for: Option<String>,
-    #[serde(default, rename = "needs-ingress")]
-    pub needs_ingress: bool,
 }
 
 /// The table `slot-grants` of a [`Declaration`].

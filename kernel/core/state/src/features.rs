@@ -12,7 +12,7 @@
 pub use crate::levels::Feature;
 
 use crate::Snapshot;
-use sampan_api::{ApiError, Key, Reason, defaults::Defaults, kinds, plugin::World};
+use sampan_api::{ApiError, Key, Reason, kinds, plugin::World};
 
 /// The resource of the Cluster object.
 pub const RESOURCE: &str = crate::claims::CLUSTER.0;
@@ -34,11 +34,6 @@ pub fn key() -> Key {
 /// Returns the level in force.
 pub fn in_force(state: &Snapshot) -> u32 {
     u32::try_from(state.index.level).map_or(FIRST, |level| level.max(FIRST))
-}
-
-/// Returns the older defaults in force. It decodes the Cluster object, so a hot path asks only where behaviours differ.
-pub fn defaults(state: &Snapshot) -> Defaults {
-    Defaults::of_cluster(state.get(&key()).as_deref())
 }
 
 /// Returns whether a feature may be used.

@@ -3,8 +3,8 @@ use crate::{
     pod::{resource_config::ResourceConfig, sysctls::SysctlPattern},
     pressure::PressureConfig,
 };
-use sampan_api::defaults::Defaults;
 use sampan_api::dual_stack::{ClusterRanges, RangeError};
+use sampan_api::ingress_limits::IngressLimits;
 use sampan_network::{
     DataPlaneProgram, IngressAddresses, NetworkConfig,
     dns::IpNet,
@@ -85,10 +85,8 @@ pub struct AgentConfig {
     pub ingress: IngressAddresses,
     /// Ranges of the machine's further addresses for Ingresses. Empty: all.
     pub ingress_ranges: Vec<IpNet>,
-    /// The older defaults that the cluster keeps. The agent updates them, and clones share them.
-    pub defaults: watch::Sender<Defaults>,
     /// The limits that the cluster sets for Ingresses. The agent updates them, and clones share them.
-    pub ingress_limits: watch::Sender<sampan_api::ingress_limits::IngressLimits>,
+    pub ingress_limits: watch::Sender<IngressLimits>,
     pub registration: Registration,
     /// Proxies in front of the ingress, which may name the client of a request.
     pub trusted_proxies: Vec<IpNet>,
@@ -172,7 +170,6 @@ impl AgentConfig {
             overlay: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             ingress: IngressAddresses::default(),
             ingress_ranges: Vec::new(),
-            defaults: watch::Sender::default(),
             ingress_limits: watch::Sender::default(),
             registration: Registration::default(),
             trusted_proxies: Vec::new(),

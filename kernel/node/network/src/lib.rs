@@ -53,7 +53,7 @@ pub use local_pod::{HostPort, LocalPod};
 pub use network::{Network, PreparedNetwork};
 pub use node_address::{NodeAddress, local_address_toward};
 pub use objects::endpoints::ReadyUids;
-pub use plugins::{ipam::ClaimError, persist::stored_version};
+pub use plugins::{ipam::ClaimError, persist::is_stored_after_0_4};
 pub use sampan_data_plane::{Program as DataPlaneProgram, is_running as has_data_plane, stop as stop_data_plane};
 pub use sampan_overlay::PeerStatus;
 pub use simulated::simulate;

@@ -19,7 +19,7 @@ pub fn restore(config: &AgentConfig) {
     match &read {
         Ok(Some(names)) => return set(config, IngressLimits::of_names(names)),
         // An agent of 0.5 writes no file for an empty list.
-        Ok(None) if sampan_network::stored_version(&config.data) == Some("0.5") => return,
+        Ok(None) if sampan_network::is_stored_after_0_4(&config.data) => return,
         _ => set(config, IngressLimits::ALL),
     }
 

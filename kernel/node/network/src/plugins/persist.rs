@@ -9,7 +9,6 @@ use super::{
     peers::Peers,
 };
 use crate::{datapath::Listener, json_file};
-use sampan_api::defaults::CURRENT;
 use sampan_node_plugins::{
     ingress,
     network::{Entry, EntryKey, Op},
@@ -82,21 +81,15 @@ pub struct Current<'a> {
 /// The name of the file in the node's directory.
 pub const FILE: &str = "network.json";
 
-/// Returns the version of the last agent that stored the network in a node's directory: "0.3", which includes earlier ones,
-/// "0.4", or [`CURRENT`].
-pub fn stored_version(data: &Path) -> Option<&'static str> {
+/// Returns whether an agent of 0.5 or later has stored the network in a node's directory.
+pub fn is_stored_after_0_4(data: &Path) -> bool {
     #[derive(Deserialize)]
     struct Writer {
         #[serde(default)]
         is_after_0_4: bool,
-        id: Option<u64>,
     }
-    let writer: Writer = json_file::read(&data.join(FILE)).ok()?;
-    Some(match writer {
-        Writer { is_after_0_4: true, .. } => CURRENT,
-        Writer { id: Some(_), .. } => "0.4",
-        _ => "0.3",
-    })
+    let writer: io::Result<Writer> = json_file::read(&data.join(FILE));
+    writer.is_ok_and(|writer| writer.is_after_0_4)
 }
 
 fn journal_of(path: &Path) -> PathBuf {
