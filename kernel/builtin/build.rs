@@ -69,8 +69,8 @@ fn declared(names: &[&str], declarations: &[&Declaration]) -> String {
         let mode = if declared.standby { "Standby" } else { "Active" };
         let of_slot = &declared.slot_grants;
         let slot_grants = format!(
-            "SlotGrants {{ force_delete: &{:?}, skip_admission: &{:?}, keep_field_managers: &{:?} }}",
-            of_slot.force_delete, of_slot.skip_admission, of_slot.keep_field_managers
+            "SlotGrants {{ force_delete: &{:?}, keep_field_managers: &{:?} }}",
+            of_slot.force_delete, of_slot.keep_field_managers
         );
         rows += &format!(
             "BuiltinPlugin {{ name: {name:?}, world: World::{variant}, slot: {slot}, bytes: PLUGINS[{index}].1, \

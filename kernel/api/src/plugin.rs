@@ -7,7 +7,7 @@ pub mod access;
 pub mod mounts;
 pub mod node_reads;
 
-use crate::decode;
+use crate::{Object, decode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -37,6 +37,9 @@ pub const PREVIOUS_SUFFIX: &str = ".previous";
 /// The condition of a plugin that was rolled back. Its reason is [`Mode::rollback_reason`].
 pub const ROLLED_BACK: &str = "RolledBack";
 
+/// The condition of a plugin that the leader cannot load.
+pub const LOAD_FAILED: &str = "LoadFailed";
+
 /// Annotation with the digest of a plugin's built-in bytes. A plugin of the same name that a user installed has none.
 pub const BUILTIN: &str = "sampan.dev/builtin";
 
@@ -61,8 +64,8 @@ pub struct PluginSpec {
     /// JSON that is passed to `configure`.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub config: Value,
-    /// Grants of a controller, as in `read:secrets`; see [`access`]. Without any, it may read and write everything.
-    /// An admission plugin reads only what they list. For a storage driver, see [`mounts`].
+    /// Grants of a controller, as in `read:secrets`; see [`access`]. An admission plugin reads only what they
+    /// list. For a storage driver, see [`mounts`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<String>,
     /// How much a controller may write.
@@ -73,6 +76,11 @@ pub struct PluginSpec {
 /// Compiles the parser here, once, for all crates that read the spec.
 #[used]
 static SHARED_PARSER: decode::OfField<PluginSpec> = decode::parse;
+
+/// Returns whether a plugin still has the component that a build of Sampan gave it.
+pub fn is_built_in(plugin: &Object, spec: &PluginSpec) -> bool {
+    plugin.metadata.annotations.get(BUILTIN) == Some(&spec.digest)
+}
 
 /// A Secret with credentials for a registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -237,8 +245,6 @@ pub struct BuiltinPlugin {
 pub struct SlotGrants {
     /// Deletions are final ([`crate::plan::Deletion`]). The controller contract has no such option.
     pub force_delete: &'static [&'static str],
-    /// Admission policies, plugins and webhooks do not see the writes.
-    pub skip_admission: &'static [&'static str],
     /// Patches leave `metadata.managedFields` alone, so they cause no conflict in a later server-side apply.
     pub keep_field_managers: &'static [&'static str],
 }
@@ -272,7 +278,7 @@ impl Mode {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PluginStatus {
-    /// `Pending` until its image is pulled, `Ready`, or `Failed` after repeated failures.
+    /// `Pending` until its image is pulled, `Ready`, or `Failed` after repeated failures and while it cannot be loaded.
     pub phase: String,
     /// The reason of the phase.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -286,7 +292,7 @@ pub struct PluginStatus {
     /// Digest of the manifest that the component was pulled by.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image_digest: String,
-    /// The resources that a network or ingress plugin watches, if they are known.
+    /// The resources that a network or ingress plugin watches, or that the rules of an admission plugin name, if they are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub watches: Option<Vec<String>>,
 }

@@ -6,6 +6,9 @@ use std::{collections::BTreeSet, fmt};
 const SECRETS: &str = "secrets";
 const EVERY: &str = "*";
 
+/// From this feature level on, a controller without grants may do nothing. Servers of lower levels give it [`all_grants`].
+pub const EXPLICIT_GRANTS_LEVEL: u32 = 14;
+
 /// The kind of access that a grant allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessVerb {
@@ -29,11 +32,6 @@ fn parts(grant: &str) -> Option<(AccessVerb, &str)> {
         ("write", resource) => Some((AccessVerb::Write, resource)),
         _ => None,
     }
-}
-
-/// Returns whether a grant is for all resources of a group, as `read:*.example.com` is.
-pub fn is_for_group(grant: &str) -> bool {
-    parts(grant).is_some_and(|(_, resource)| resource.starts_with("*."))
 }
 
 /// Returns whether built-in or custom resources can have a group.
@@ -106,18 +104,8 @@ pub struct Access {
 }
 
 impl Access {
-    /// Reads the grants of a Plugin object. Without any, everything is allowed: the plugin was loaded before there were
-    /// grants, or is built in. A grant that cannot be read allows nothing.
+    /// Reads the grants of a Plugin object. A grant that cannot be read allows nothing.
     pub fn of(grants: &[String]) -> Self {
-        if grants.is_empty() {
-            Access::default()
-        } else {
-            Access::only(grants)
-        }
-    }
-
-    /// As [`Access::of`], but without any grant nothing is allowed.
-    pub fn only(grants: &[String]) -> Self {
         let granted = grants.iter().filter_map(|grant| parts(grant));
         Access {
             granted: Some(granted.map(|(verb, resource)| (verb, resource.to_owned())).collect()),
@@ -225,7 +213,7 @@ mod tests {
         let one = Access::of(&texts(&["read:secrets", "write:configmaps"]));
         assert!(one.allows(Read, "secrets") && one.allows(Write, "configmaps"));
         assert!(!one.allows(Write, "secrets") && !one.allows(Read, "configmaps"));
-        let everything = Access::of(&[]);
+        let everything = Access::default();
         assert!(everything.allows(Read, "secrets") && everything.is_everything());
         assert!(!Access::of(&texts(&["secrets"])).allows(Read, "pods"));
         assert!(Access::of(&all_grants()).allows(Write, "secrets"));
@@ -253,7 +241,7 @@ mod tests {
         let checked =
             ["read:*.apps", "read:*.example.com", "read:*.aps", "read:*."].map(|one| check_grant(one).is_ok());
         assert_eq!(checked, [true, true, false, false]);
-        assert!(!Access::only(&[]).allows(Read, "pods"));
+        assert!(!Access::of(&[]).allows(Read, "pods"));
     }
 
     #[test]

@@ -43,7 +43,6 @@ pub struct Declaration {
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct SlotGrants {
     pub force_delete: Vec<String>,
-    pub skip_admission: Vec<String>,
     pub keep_field_managers: Vec<String>,
 }
 

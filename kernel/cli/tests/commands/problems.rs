@@ -104,9 +104,12 @@ fn status_names_a_plugin_that_widens_what_nodes_read() {
         r#"plugin load {} --slot routes --name hub --plugin-config {{"hub":"n1"}}"#,
         file.display()
     ));
+    assert!(!server.ok("status").contains("Access:"));
+    assert!(server.refused("plugin diff hub").contains("sampan plugin shadow hub"));
+    server.ok("plugin shadow hub");
     let status = server.ok("status");
     assert!(
-        status.contains("plugin hub: until this plugin is removed, each node may read all nodes, since"),
+        status.contains("plugin hub: unless this plugin is on standby, each node may read all nodes, since"),
         "{status}"
     );
 

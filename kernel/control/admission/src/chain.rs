@@ -2,7 +2,7 @@
 use crate::{
     configuration::{Configuration, ConfigurationCache},
     mutating_policies, new_pods,
-    plugins::{self, AdmissionPlugins},
+    plugins::{self, AdmissionPlugins, AdmissionSlots},
     pod_security,
     request::Request,
     review::Review,
@@ -40,6 +40,8 @@ pub struct Chain<'a> {
     pub(crate) state: &'a Snapshot,
     /// Read on its first use, which an exempt request does not reach.
     configuration: OnceLock<Arc<Configuration>>,
+    /// Read once for all writes of a plan, to decide which need a review.
+    plugin_slots: OnceLock<AdmissionSlots>,
 }
 
 impl Admission {
@@ -48,6 +50,7 @@ impl Admission {
             admission: self,
             state,
             configuration: OnceLock::new(),
+            plugin_slots: OnceLock::new(),
         }
     }
 }
@@ -133,8 +136,12 @@ impl Chain<'_> {
         self.configuration.get_or_init(read).as_ref()
     }
 
+    fn plugin_slots(&self) -> &AdmissionSlots {
+        self.plugin_slots.get_or_init(|| self.admission.plugins.slots())
+    }
+
     fn is_configured_for(&self, request: &Request<'_>) -> bool {
-        self.configuration().may_match(request) || plugins::may_match(&self.admission.plugins.slots(), request)
+        self.configuration().may_match(request) || plugins::may_match(self.plugin_slots(), request, self.state)
     }
 
     pub(crate) async fn mutate(&self, review: &mut Review<'_>) -> Result<(), ApiError> {

@@ -14,10 +14,7 @@ use super::{
 use parking_lot::Mutex;
 use sampan_api::{ApiError, Key, Object, Revision, Selection};
 use sampan_kinds::validate;
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -180,18 +177,15 @@ impl ConfigurationCache {
 /// Validates an object that configures the chain, by compiling it. Other objects pass.
 ///
 /// # Errors
-/// `Invalid` with every wrong field; as [`features::require`].
-pub fn check(key: &Key, stored: Option<&Object>, next: &Object, state: &Snapshot) -> Result<(), ApiError> {
+/// `Invalid` with every wrong field.
+pub fn check(key: &Key, stored: Option<&Object>, next: &Object) -> Result<(), ApiError> {
     let mut causes = Causes::default();
     match &*key.resource {
         MUTATING_WEBHOOKS | VALIDATING_WEBHOOKS => drop(webhooks::compile(next, &mut causes)),
         MUTATING_POLICIES => drop(Policy::<Mutations>::compile(next, &mut causes)),
         VALIDATING_POLICIES => drop(Policy::<Validations>::compile(next, &mut causes)),
         MUTATING_BINDINGS | VALIDATING_BINDINGS => drop(Binding::compile(next, &mut causes)),
-        // An older server would not enforce the level.
-        "namespaces" if pod_security::check_labels(stored, next, &mut causes) => {
-            features::require(state, Feature::Admission)?;
-        }
+        "namespaces" => pod_security::check_labels(stored, next, &mut causes),
         _ => {}
     }
     validate::conclude(next, causes.0)

@@ -1,9 +1,10 @@
-//! The resources and versions of kinds, as the chain needs them.
+//! The resources and schemas of kinds, as the chain needs them.
+use super::versions::Translation;
 use sampan_api::{ApiError, Key, Object, definition, kinds, time::Timestamp};
 use sampan_custom::KindVersion;
 use sampan_patch::field_manager::Apply;
 use sampan_replica::clock;
-use sampan_state::Snapshot;
+use sampan_state::{Snapshot, merge_patch};
 use serde_json::Value;
 
 /// Returns the resource of a kind, and whether it has namespaces.
@@ -17,15 +18,6 @@ pub fn resource_of(state: &Snapshot, api_version: &str, kind: &str) -> Option<(S
     Some((custom.resource.to_string(), custom.definition.is_namespaced()))
 }
 
-/// Returns the versions that objects of a resource can be converted to. A built-in kind has one only.
-pub fn versions(state: &Snapshot, key: &Key) -> Vec<String> {
-    let custom = state.custom_kind(&key.resource).into_iter();
-    custom
-        .flat_map(|custom| custom.definition.served())
-        .map(|version| version.name.clone())
-        .collect()
-}
-
 /// Merges a part into an object, as a server-side apply with force does.
 pub fn merged(state: &Snapshot, key: &Key, object: &Value, mut part: Value) -> Result<Value, ApiError> {
     let Some(fields) = part.as_object_mut() else {
@@ -35,6 +27,13 @@ pub fn merged(state: &Snapshot, key: &Key, object: &Value, mut part: Value) -> R
     fields
         .entry("metadata")
         .or_insert_with(|| serde_json::Map::new().into());
+    // Only stored versions have a schema. Below the metadata, the others have no list that is merged by keys.
+    if Translation::of(&key.resource).is_some_and(|other| object["apiVersion"] == other.api_version) {
+        let mut merged = object.clone();
+        merge_patch(&mut merged, &part);
+        return Ok(merged);
+    }
+
     let object = Object::from_value(object)?;
     let custom = KindVersion::of_object(state, &key.resource, &object);
     let apply = Apply {

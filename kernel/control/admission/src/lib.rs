@@ -23,15 +23,16 @@ mod policies;
 mod request;
 pub mod restart_on_change;
 mod review;
+pub mod scale;
 pub mod signing_requests;
 pub mod type_checking;
 mod validating_policies;
+mod versions;
 mod webhooks;
 
 pub use chain::{Admission, Chain};
 pub use configuration::{ConfigurationCache, check};
 pub use plans::Author;
 pub use plugin_audit::PluginAudit;
-pub use plugins::AdmissionPlugins;
-pub use pod_security::POD_SECURITY_SLOT;
+pub use plugins::{AdmissionPlugins, POD_SECURITY_SLOT};
 pub use request::{Operation, Request};

@@ -1,5 +1,10 @@
 //! Matches requests with the rules and selectors of webhooks, policies and bindings.
-use super::{causes::Causes, kinds, request::Request, review::Review};
+use super::{
+    causes::Causes,
+    request::Request,
+    review::Review,
+    versions::{self, Translation, group_and_version},
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector as SelectorJson;
 use sampan_api::LabelSelector;
 use serde::Deserialize;
@@ -37,7 +42,7 @@ pub struct Matcher {
     objects: LabelSelector,
 }
 
-/// A match, with the version that the rule names if that is not the request's.
+/// A match, with the `apiVersion` that the rule names if that is not the request's.
 pub struct Matched(pub Option<String>);
 
 fn has(list: &[String], wanted: &str) -> bool {
@@ -70,12 +75,19 @@ impl Rule {
         } else {
             "Cluster"
         };
+        let has_other_group =
+            || Translation::of(&request.key.resource).is_some_and(|other| has(&self.api_groups, other.group()));
         self.resources
             .iter()
             .any(|pattern| is_resource(pattern, resource, request.subresource))
-            && has(&self.api_groups, group)
+            && (has(&self.api_groups, group) || has_other_group())
             && has(&self.operations, request.operation.as_str())
             && self.scope != other_scope
+    }
+
+    fn names(&self, api_version: &str) -> bool {
+        let (group, version) = group_and_version(api_version);
+        has(&self.api_groups, group) && has(&self.api_versions, version)
     }
 
     fn check(&self, path: &str, causes: &mut Causes) {
@@ -143,7 +155,8 @@ impl Matcher {
     }
 
     pub fn matches(&self, review: &Review<'_>) -> Option<Matched> {
-        let matched = self.first(&self.rules, review)?;
+        // The client's version of a built-in kind is not known here, so an exact rule for the other one applies, and excludes nothing.
+        let matched = self.first(&self.rules, review, true)?;
         let namespace = if review.request.is_about("namespaces") {
             review.subject()
         } else {
@@ -152,10 +165,10 @@ impl Matcher {
         let mut objects = review.object.iter().chain(review.request.old);
         let is_selected = namespace.is_none_or(|namespace| self.namespaces.matches(&namespace.metadata.labels))
             && objects.any(|object| self.objects.matches(&object.metadata.labels));
-        (is_selected && self.first(&self.excluded, review).is_none()).then_some(matched)
+        (is_selected && self.first(&self.excluded, review, !self.is_exact).is_none()).then_some(matched)
     }
 
-    fn first(&self, rules: &[Rule], review: &Review<'_>) -> Option<Matched> {
+    fn first(&self, rules: &[Rule], review: &Review<'_>, translates: bool) -> Option<Matched> {
         let is_named = |rule: &Rule| {
             rule.resource_names.is_empty() || rule.resource_names.iter().any(|name| name == review.name())
         };
@@ -165,14 +178,18 @@ impl Matcher {
                 .filter(|rule| rule.may_match(review.request) && is_named(rule))
         };
         fitting().next()?;
-        let names = |version: &String| fitting().any(|rule| has(&rule.api_versions, version));
-        if names(&review.version()) {
+
+        let names = |api_version: &String| fitting().any(|rule| rule.names(api_version));
+        if names(&review.api_version()) {
             return Some(Matched(None));
         }
-        let others = kinds::versions(review.state, review.request.key).into_iter();
-        others
-            .filter(|_| !self.is_exact)
-            .find(names)
-            .map(|version| Matched(Some(version)))
+
+        let resource = &review.request.key.resource;
+        let others = match Translation::of(resource) {
+            Some(other) if translates => vec![other.api_version.to_owned()],
+            None if !self.is_exact => versions::of_custom(review.state, resource),
+            _ => Vec::new(),
+        };
+        others.into_iter().find(names).map(|other| Matched(Some(other)))
     }
 }

@@ -2,6 +2,7 @@
 use super::{
     chain::Chain,
     request::{Operation as Verb, Request},
+    scale::Scaling,
 };
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{ApiError, Key, Meta, Object, Operation, Write};
@@ -11,7 +12,7 @@ use sampan_patch::difference;
 use sampan_state::merge_patch;
 use std::collections::HashMap;
 
-/// Number of new pods of a plan that are reviewed at the same time, once the first ones have passed.
+/// Number of creations and deletions of pods in a plan that are reviewed at the same time, once the first ones have passed.
 const MAX_CONCURRENT: usize = 16;
 
 /// The objects as the earlier writes of a plan leave them.
@@ -22,8 +23,8 @@ type Written = HashMap<Key, Object>;
 pub struct Author<'a> {
     who: &'a Identity,
     is_controller: bool,
-    /// The resources that the author writes without a review.
-    skip_admission: &'a [&'a str],
+    /// True if its changes of replicas are reviewed as writes of the subresource `scale`.
+    scales: bool,
 }
 
 impl<'a> Author<'a> {
@@ -31,16 +32,32 @@ impl<'a> Author<'a> {
         Author {
             who,
             is_controller: false,
-            skip_admission: &[],
+            scales: false,
         }
     }
 
-    pub fn controller(who: &'a Identity, skip_admission: &'a [&'a str]) -> Self {
+    /// Returns the author of a controller's or a scheduler's plans.
+    pub fn controller(who: &'a Identity) -> Self {
         Author {
-            who,
             is_controller: true,
-            skip_admission,
+            ..Author::client(who)
         }
+    }
+
+    pub fn autoscaler(who: &'a Identity) -> Self {
+        Author {
+            scales: true,
+            ..Author::controller(who)
+        }
+    }
+
+    /// Returns the request that stands for another one if that changes replicas.
+    fn scale_request(self, request: Request<'_>) -> Option<Request<'_>> {
+        let may_scale = self.scales && request.operation == Verb::Update && request.subresource.is_empty();
+        may_scale.then_some(Request {
+            subresource: "scale",
+            ..request
+        })
     }
 
     /// Returns the request of a write, without the objects.
@@ -54,7 +71,6 @@ impl<'a> Author<'a> {
         };
         Request {
             by_controller: self.is_controller,
-            skips_admission: self.skip_admission.contains(&&*write.key.resource),
             operation,
             subresource,
             ..Request::create(self.who, &write.key, false)
@@ -69,8 +85,17 @@ fn new_pod(write: &Write) -> Option<&Object> {
     }
 }
 
-fn creates_pod(write: &Write) -> bool {
-    new_pod(write).is_some()
+fn creates_or_deletes_pod(write: &Write) -> bool {
+    &*write.key.resource == "pods" && matches!(write.operation, Operation::Create(_) | Operation::Delete(_))
+}
+
+/// Returns whether a deletion belongs to an earlier patch of its pod. A Job releases a pod and counts it as ended in this way, which
+/// must not be committed alone.
+fn follows_patch(write: &Write, earlier: &[Write]) -> bool {
+    let patches_it = |other: &Write| {
+        other.key == write.key && matches!(other.operation, Operation::Merge(_) | Operation::Replace(_))
+    };
+    matches!(write.operation, Operation::Delete(_)) && earlier.last().is_some_and(patches_it)
 }
 
 fn spec_of_new_pod(write: &Write) -> Option<&str> {
@@ -80,15 +105,27 @@ fn spec_of_new_pod(write: &Write) -> Option<&str> {
 impl Chain<'_> {
     /// Returns false if nothing in the chain can concern a plan.
     pub fn applies_to_plan(&self, author: Author<'_>, writes: &[Write]) -> bool {
-        // A plan may have thousands of consecutive writes that match the same rules, so only the first of each run is tested.
+        self.applies_to_any(author, writes) || self.lacks_account(writes)
+    }
+
+    /// Returns false if no policy, plugin or webhook can concern these writes.
+    pub fn applies_to_any<'w>(&self, author: Author<'_>, writes: impl IntoIterator<Item = &'w Write>) -> bool {
+        // Thousands of consecutive writes may match the same rules, so only the first of each run is tested.
         let is_alike = |one: &Write, other: &Write| {
             let is_same_place = one.key.resource == other.key.resource && one.key.namespace == other.key.namespace;
             is_same_place && std::mem::discriminant(&one.operation) == std::mem::discriminant(&other.operation)
         };
-        writes
-            .chunk_by(is_alike)
-            .any(|alike| self.applies_to(&author.request(&alike[0])))
-            || self.lacks_account(writes)
+        let mut before = None;
+        let mut firsts = writes
+            .into_iter()
+            .filter(|write| before.replace(*write).is_none_or(|before| !is_alike(before, write)));
+        firsts.any(|write| {
+            let request = author.request(write);
+            self.applies_to(&request)
+                || author
+                    .scale_request(request)
+                    .is_some_and(|scale| self.applies_to(&scale))
+        })
     }
 
     /// Returns whether a new pod of a plan names an account that the state lacks. The pods of a template are checked once.
@@ -107,8 +144,8 @@ impl Chain<'_> {
         })
     }
 
-    /// Reviews the writes of a plan. With `drops_pods`, new pods that are refused are taken out of the plan, and the first
-    /// refusal is returned.
+    /// Reviews the writes of a plan. With `drops_pods`, the creations and deletions of pods that are refused are taken out of
+    /// the plan, and the first refusal is returned.
     ///
     /// # Errors
     /// The first refusal of any other write.
@@ -147,18 +184,21 @@ impl Chain<'_> {
         // hangs costs one timeout and one connection.
         let mut concurrent = 1;
         while let Some(first) = rest.next() {
-            let is_pod = creates_pod(&first);
+            let is_pod = creates_or_deletes_pod(&first);
             // Pods with names of their own may differ, so each gets its review.
             if is_pod && concurrent == 0 && first.key.name.is_empty() {
                 continue;
             }
+            // A refused deletion says nothing about the pods that follow.
+            let least = usize::from(new_pod(&first).is_none());
             let mut batch = vec![first];
             while is_pod
                 && batch.len() < concurrent
-                && let Some(next) = rest.next_if(creates_pod)
+                && let Some(next) = rest.next_if(creates_or_deletes_pod)
             {
                 batch.push(next);
             }
+            let may_drop = is_pod && drops_pods && !batch.iter().any(|write| follows_patch(write, writes));
             let mut reviews = Vec::new();
             for write in batch {
                 reviews.push(
@@ -173,12 +213,12 @@ impl Chain<'_> {
                         written.extend(object.map(|object| (write.key.clone(), object)));
                         writes.push(write);
                     }
-                    Err(error) if is_pod && drops_pods => refusal = refusal.or(Some(error)),
+                    Err(error) if may_drop => refusal = refusal.or(Some(error)),
                     Err(error) => return Err(error),
                 }
             }
             if is_pod {
-                concurrent = MAX_CONCURRENT.min(2 * (writes.len() - before));
+                concurrent = (2 * (writes.len() - before)).clamp(least, MAX_CONCURRENT);
             }
         }
         Ok(refusal)
@@ -227,6 +267,9 @@ impl Chain<'_> {
             }
             operation => result_of(operation, key, old)?,
         };
+        if self.admit_scaling(author, request, planned.as_ref()).await? {
+            return Ok((expecting(write, stored.as_deref()), planned));
+        }
         let Some(planned) = planned.as_ref().filter(|_| applies) else {
             return Ok((write, planned));
         };
@@ -258,14 +301,42 @@ impl Chain<'_> {
                 _ => Operation::Replace(next.clone()),
             };
         }
-        match (old, &stored) {
-            (None, _) => write.key = write.key.sibling(&next.metadata.name),
-            // The review holds for this revision only.
-            (_, Some(stored)) if write.expect == 0 => write.expect = stored.metadata.resource_version,
-            _ => {}
+        if old.is_none() {
+            write.key = write.key.sibling(&next.metadata.name);
+            return Ok((write, Some(next)));
         }
-        Ok((write, Some(next)))
+        Ok((expecting(write, stored.as_deref()), Some(next)))
     }
+
+    /// Reviews an autoscaler's change of replicas as a Scale. Returns true if the write needs no other review.
+    async fn admit_scaling(
+        &self,
+        author: Author<'_>,
+        request: Request<'_>,
+        next: Option<&Object>,
+    ) -> Result<bool, ApiError> {
+        let (Some(scale), Some(old), Some(next)) = (author.scale_request(request), request.old, next) else {
+            return Ok(false);
+        };
+        let Some(scaling) = Scaling::of(request.key, old, next, self.state) else {
+            return Ok(false);
+        };
+
+        let scale = Request {
+            old: Some(&scaling.old),
+            ..scale
+        };
+        self.allow(&scale, || Some(scaling.next.clone())).await?;
+        Ok(scaling.is_whole_change)
+    }
+}
+
+/// Makes a write expect the stored revision, since its review holds only for that one.
+fn expecting(mut write: Write, stored: Option<&Object>) -> Write {
+    if let (0, Some(stored)) = (write.expect, stored) {
+        write.expect = stored.metadata.resource_version;
+    }
+    write
 }
 
 /// Makes a write expect the revision that its object names, which the review must not replace with a later one.

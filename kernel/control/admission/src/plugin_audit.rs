@@ -2,8 +2,8 @@
 use super::{
     new_pods::{self, NewPods},
     plugin_context::context,
-    plugins::{change, input, wants},
-    pod_security::{self, POD_SECURITY_SLOT},
+    plugins::{POD_SECURITY_SLOT, change, input, wants},
+    pod_security,
     request::Request,
     review::Review,
 };

@@ -23,6 +23,7 @@ pub fn context(name: &str, plugin: &Loaded, review: &Review<'_>) -> Option<Conte
         attributes: review.attributes_json().clone(),
         namespace: review.namespace.clone(),
         is_audit: false,
+        time_ms: review.time_ms,
         cluster: Arc::new(State(review.state.clone())),
         grants: grants(name, review.state).unwrap_or_default(),
     })

@@ -6,11 +6,18 @@ use super::{
     request::{Operation, Request},
     review::{self, Review},
 };
-use sampan_api::{ApiError, Reason, plugin::World};
+use sampan_api::{
+    ApiError, Key, Object, Reason, Selection,
+    plugin::{self, Mode, PluginSpec, PluginStatus, World},
+};
 use sampan_auth::authorization::is_admin;
 use sampan_plugin_host::{DifferingDecision, Instances, RequestPlugins, RequestWorld, Slot, Slots, computing};
 use sampan_sandbox::{CallError, Loaded};
+use sampan_state::Snapshot;
 use sampan_worlds::admission::{self as contract, AdmissionCall, AdmissionPlugin, AdmissionResponse};
+
+/// The slot of Pod Security. It is not the plugin's name, which an older cluster may have given to a plugin of its own.
+pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
 
 pub type AdmissionPlugins = RequestPlugins<Instance>;
 pub type AdmissionSlots = Slots<Instance>;
@@ -39,16 +46,52 @@ impl From<Operation> for contract::Operation {
     }
 }
 
-/// Returns whether the rules of a plugin ask for a call.
-pub fn wants(plugin: &Loaded, call: AdmissionCall, request: &Request<'_>) -> bool {
-    contract::rules(plugin).iter().any(|rule| {
-        (rule.mutates || call == AdmissionCall::Validate)
-            && rule.matches(request.operation.into(), &request.key.resource, request.subresource)
-    })
+/// A rule may name Events by either of their groups.
+fn matches(rule: &contract::Rule, request: &Request<'_>) -> bool {
+    let names = |resource: &str| rule.matches(request.operation.into(), resource, request.subresource);
+    names(&request.key.resource) || (request.is_about("events") && names("events.events.k8s.io"))
 }
 
-fn slot_wants(slot: &Slot<Instance>, call: AdmissionCall, request: &Request<'_>) -> bool {
-    slot.members().any(|member| wants(&member.loaded, call, request))
+/// Returns whether the rules of a plugin ask for a call.
+pub fn wants(plugin: &Loaded, call: AdmissionCall, request: &Request<'_>) -> bool {
+    contract::rules(plugin)
+        .iter()
+        .any(|rule| (rule.mutates || call == AdmissionCall::Validate) && matches(rule, request))
+}
+
+fn slot_wants(slot: &Slot<Instance>, call: AdmissionCall, request: &Request<'_>, state: &Snapshot) -> bool {
+    let is_owed_to = |name: &str| {
+        let plugin = state.get(&Key::new(plugin::RESOURCE, "", name));
+        plugin.is_some_and(|plugin| may_want(&plugin, request))
+    };
+    slot.not_loaded().is_some_and(is_owed_to) || slot.members().any(|member| wants(&member.loaded, call, request))
+}
+
+/// Returns whether a plugin that is not loaded may want a request. Without the resources in its status, it may want any.
+fn may_want(plugin: &Object, request: &Request<'_>) -> bool {
+    let Some(resources) = plugin.field::<PluginStatus>("status").unwrap_or_default().watches else {
+        return true;
+    };
+    let rule = contract::Rule {
+        operations: vec![request.operation.into()],
+        resources,
+        mutates: true,
+    };
+    matches(&rule, request)
+}
+
+/// Returns whether a request must wait for the plugins that the server is still loading.
+fn awaits_plugins(request: &Request<'_>, state: &Snapshot) -> bool {
+    let decides = |spec: PluginSpec| {
+        spec.world == World::Admission && spec.slot != POD_SECURITY_SLOT && spec.effective().mode == Mode::Active
+    };
+    let all = Selection::of(plugin::RESOURCE);
+    let mut plugins = state.list(&all).map(|(_, plugin)| plugin);
+    plugins.any(|plugin| {
+        plugin.may_mention("spec", World::Admission.as_str())
+            && plugin.field("spec").is_ok_and(decides)
+            && may_want(&plugin, request)
+    })
 }
 
 fn failure(plugin: &str, why: &str) -> ApiError {
@@ -76,12 +119,13 @@ pub fn input(review: &Review<'_>) -> contract::Request {
     }
 }
 
-pub fn may_match(slots: &AdmissionSlots, request: &Request<'_>) -> bool {
-    slots.as_ref().is_none_or(|slots| {
-        slots
+pub fn may_match(slots: &AdmissionSlots, request: &Request<'_>, state: &Snapshot) -> bool {
+    match slots {
+        Some(slots) => slots
             .iter()
-            .any(|slot| slot_wants(slot, AdmissionCall::Validate, request))
-    })
+            .any(|slot| slot_wants(slot, AdmissionCall::Validate, request, state)),
+        None => awaits_plugins(request, state),
+    }
 }
 
 pub async fn mutate(plugins: &AdmissionPlugins, review: &mut Review<'_>) -> Result<(), ApiError> {
@@ -100,9 +144,16 @@ async fn call_plugins(
     review: &mut Review<'_>,
     call: AdmissionCall,
 ) -> Result<(), ApiError> {
-    let request = review.request;
-    let slots = plugins.loaded().await?;
-    let slots: Vec<_> = slots.iter().filter(|slot| slot_wants(slot, call, request)).collect();
+    let (request, state) = (review.request, review.state);
+    let slots = match plugins.slots() {
+        Some(slots) => slots,
+        None if awaits_plugins(request, state) => plugins.loaded().await?,
+        None => return Ok(()),
+    };
+    let slots: Vec<_> = slots
+        .iter()
+        .filter(|slot| slot_wants(slot, call, request, state))
+        .collect();
     if slots.is_empty() {
         return Ok(());
     }
@@ -137,6 +188,8 @@ pub fn ask(
     review: &Review<'_>,
     given: &contract::Request,
 ) -> Result<AdmissionResponse, ApiError> {
+    slot.check_loaded()?;
+
     let ask = |plugin: Option<&Instances<Instance>>| {
         let Some(plugin) = plugin.filter(|plugin| wants(&plugin.member().loaded, call, review.request)) else {
             return Ok(AdmissionResponse::default());
@@ -167,5 +220,27 @@ fn summarize(answer: &Result<AdmissionResponse, CallError>) -> String {
         Ok(AdmissionResponse { object: Some(_), .. }) => "change".to_owned(),
         Ok(AdmissionResponse { warnings, .. }) if warnings.is_empty() => "allow".to_owned(),
         Ok(AdmissionResponse { warnings, .. }) => format!("warn: {}", warnings.join("; ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sampan_auth::pki::Identity;
+
+    #[test]
+    fn a_rule_for_the_events_api_matches_events() {
+        let rule = contract::Rule {
+            operations: vec![contract::Operation::Create],
+            resources: vec!["*.events.k8s.io".to_owned()],
+            mutates: false,
+        };
+        let is_matched = |resource| {
+            matches(
+                &rule,
+                &Request::create(&Identity::default(), &Key::new(resource, "default", "a"), false),
+            )
+        };
+        assert_eq!(["events", "pods"].map(is_matched), [true, false]);
     }
 }

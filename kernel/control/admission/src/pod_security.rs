@@ -4,7 +4,7 @@
 //! The admission contract 0.1 has no state and no audit log, so this step lists the existing pods and writes the annotation.
 use super::{
     causes::Causes,
-    plugins::{self, AdmissionPlugins, input},
+    plugins::{self, AdmissionPlugins, POD_SECURITY_SLOT, input},
     request::{Operation, Request},
     review::Review,
 };
@@ -15,9 +15,6 @@ use sampan_state::Snapshot;
 use sampan_worlds::admission::{self as contract, AdmissionCall, AdmissionResponse};
 use serde_json::Value;
 use std::collections::BTreeMap;
-
-/// The slot of Pod Security. It is not the plugin's name, which an older cluster may have given to a plugin of its own.
-pub const POD_SECURITY_SLOT: &str = "pod-security.kubernetes.io";
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
 const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
@@ -34,17 +31,13 @@ const MAX_EXISTING_PODS: usize = 3000;
 
 type Ask<'a> = &'a dyn Fn(&Review<'_>, &contract::Request) -> Result<AdmissionResponse, ApiError>;
 
-/// Checks the labels that a write of a namespace sets or changes. Returns whether one of them names a level with rules.
-pub fn check_labels(stored: Option<&Object>, next: &Object, causes: &mut Causes) -> bool {
-    let mut has_rules = false;
+/// Checks the labels that a write of a namespace sets or changes.
+pub fn check_labels(stored: Option<&Object>, next: &Object, causes: &mut Causes) {
     for (key, value) in &next.metadata.labels {
         let is_known = stored.is_some_and(|stored| stored.metadata.labels.get(key) == Some(value));
         let field = || format!("metadata.labels[{key}]");
         match key.strip_prefix(PREFIX).filter(|_| !is_known) {
-            Some("enforce" | "warn" | "audit") => {
-                causes.one_of(&field(), value, &LEVELS);
-                has_rules |= value != "privileged";
-            }
+            Some("enforce" | "warn" | "audit") => causes.one_of(&field(), value, &LEVELS),
             Some("enforce-version" | "warn-version" | "audit-version") => {
                 causes.require(
                     pod_security::is_version(value),
@@ -55,7 +48,6 @@ pub fn check_labels(stored: Option<&Object>, next: &Object, causes: &mut Causes)
             _ => {}
         }
     }
-    has_rules
 }
 
 type Labels = BTreeMap<String, String>;
@@ -151,7 +143,10 @@ pub fn applies_to(plugins: &AdmissionPlugins, request: &Request<'_>, state: &Sna
     }
     let is_written = matches!(request.operation, Operation::Create | Operation::Update)
         && matches!(request.subresource, "" | "ephemeralcontainers");
-    let is_wanted = || plugins::may_match(&plugins.slots(), request);
+    let is_wanted = || {
+        let slots = plugins.slots();
+        slots.is_none() || plugins::may_match(&slots, request, state)
+    };
     let has_labels = || {
         let namespace = state.get(&Key::new("namespaces", "", &request.key.namespace));
         namespace.is_some_and(|namespace| namespace.metadata.labels.keys().any(|key| key.starts_with(PREFIX)))

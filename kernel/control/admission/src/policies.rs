@@ -296,9 +296,9 @@ impl<B: Body> BoundPolicy<B> {
             let message = "no params found for policy binding with `Deny` parameterNotFoundAction";
             return Err(StepError::invalid(message));
         }
-        let (version, mut params) = (api_version.rsplit('/').next().unwrap_or_default(), Vec::new());
+        let mut params = Vec::new();
         for object in objects {
-            let converted = review.convert(&key, Object::clone(&object), version).await;
+            let converted = review.convert(&key, Object::clone(&object), api_version).await;
             params.push(converted?.to_value());
         }
         Ok(params)

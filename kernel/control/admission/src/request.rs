@@ -1,14 +1,8 @@
-//! The request that the chain reviews, and the requests that are exempt so that a cluster can always heal itself.
+//! The request that the chain reviews, and the requests that are exempt so that a faulty policy can always be removed.
 use sampan_api::{ApiError, Key, Object, Reason, plan::Deletion};
 use sampan_auth::pki::Identity;
 use sampan_state::ADMISSION_GROUP;
 use serde_json::{Value, json};
-
-/// Namespaces of the cluster's own workloads.
-const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", sampan_kinds::namespace::SYSTEM_NAMESPACE];
-
-/// Resources through which controllers keep nodes and Services working.
-const KEPT_BY_CONTROLLERS: [&str; 4] = ["nodes", "endpoints", "endpointslices.discovery.k8s.io", "events"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -32,10 +26,8 @@ impl Operation {
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub who: &'a Identity,
-    /// True for a write of a controller plugin's plan.
+    /// True for a write in the plan of a controller or a scheduler.
     pub by_controller: bool,
-    /// True if the controller's slot has the grant to write this resource without a review.
-    pub skips_admission: bool,
     pub operation: Operation,
     pub key: &'a Key,
     pub subresource: &'a str,
@@ -49,7 +41,6 @@ impl<'a> Request<'a> {
         Request {
             who,
             by_controller: false,
-            skips_admission: false,
             operation: Operation::Create,
             key,
             subresource: "",
@@ -77,24 +68,12 @@ impl<'a> Request<'a> {
         *self.key.resource == *resource
     }
 
-    /// Returns whether the request passes without a review.
+    /// Returns whether the request passes without a review: it may remove a faulty policy, or is a machine's report.
     pub(super) fn is_exempt(&self) -> bool {
-        let is_of_pod = |operation| self.is_about("pods") && self.operation == operation;
-        let is_upkeep = !self.subresource.is_empty()
-            || is_of_pod(Operation::Delete)
-            || KEPT_BY_CONTROLLERS.contains(&&*self.key.resource);
+        let creates_pod = self.is_about("pods") && self.operation == Operation::Create;
         matches!(self.resource().1, ADMISSION_GROUP | "sampan.dev")
             || self.who.server().is_some()
-            || (self.who.node().is_some() && !is_of_pod(Operation::Create))
-            || (self.by_controller && (is_upkeep || self.skips_admission))
-    }
-
-    /// Returns whether the request passes a webhook that fails, whatever its `failurePolicy`: the webhook's own pods may depend
-    /// on it. `home` is the namespace of the webhook's Service.
-    pub(super) fn ignores_webhook_failure(&self, home: Option<&str>) -> bool {
-        let namespace = &*self.key.namespace;
-        let is_needed = self.by_controller && (SYSTEM_NAMESPACES.contains(&namespace) || home == Some(namespace));
-        is_needed || self.is_about("leases.coordination.k8s.io")
+            || (self.who.node().is_some() && !creates_pod)
     }
 
     /// Returns the field `options` of an AdmissionRequest.

@@ -3,12 +3,14 @@ use super::{
     attributes::{Attributes, Kind, Resource},
     error::StepError,
     request::{Operation, Request},
+    versions::{Translation, group_and_version},
 };
-use sampan_api::{ApiError, Key, Object, definition};
+use sampan_api::{ApiError, Key, Object, kinds};
 use sampan_auth::audit;
 use sampan_custom::{Converters, KindVersion};
 use sampan_kinds::{admission::document_of, check_depth, schema};
 use sampan_metrics::{Distribution, SECONDS};
+use sampan_replica::clock;
 use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{
@@ -34,6 +36,8 @@ pub struct Review<'a> {
     pub changes: usize,
     pub warnings: Vec<String>,
     pub namespace: Option<Arc<Object>>,
+    /// The time that plugins see, in milliseconds since 1970.
+    pub time_ms: u64,
     view: OnceLock<View>,
     attributes_json: OnceLock<Arc<str>>,
     timer: Timer,
@@ -81,6 +85,7 @@ impl<'a> Review<'a> {
             changes: 0,
             warnings: Vec::new(),
             namespace: state.get(&Key::new("namespaces", "", &request.key.namespace)),
+            time_ms: clock::now_millis(),
             view: OnceLock::new(),
             attributes_json: OnceLock::new(),
             timer: Timer(Some(Instant::now())),
@@ -116,30 +121,34 @@ impl<'a> Review<'a> {
         subresource.is_empty() || (self.request.operation == Operation::Update && subresource != "scale")
     }
 
-    /// Returns the version of the resource.
-    pub fn version(&self) -> String {
+    /// Returns the `apiVersion` of the resource.
+    pub fn api_version(&self) -> String {
         let stored = (!self.has_own_kind())
             .then(|| self.state.get(self.request.key))
             .flatten();
         let object = stored.as_deref().or(self.subject());
-        group_and_version(object.map_or("", |object| &object.api_version))
-            .1
-            .to_owned()
+        let built_in = || kinds::of_resource(&self.request.key.resource).map(|kind| kind.api_version);
+        let own = object.filter(|_| stored.is_some() || self.has_own_kind());
+        let own = own.map(|object| object.api_version.as_str());
+        own.or_else(|| built_in()).unwrap_or_default().to_owned()
     }
 
-    /// Returns the request in its own version, or in another one of its resource.
-    pub async fn view(&self, version: Option<&str>) -> Result<Cow<'_, View>, ApiError> {
+    /// Returns the request in its own `apiVersion`, or in another one of its resource.
+    pub async fn view(&self, api_version: Option<&str>) -> Result<Cow<'_, View>, ApiError> {
         let own = self.view.get_or_init(|| View {
             request: json!(self.attributes()),
             object: self.object.as_ref().map(Object::to_value).unwrap_or_default(),
             old: self.request.old.map(Object::to_value).unwrap_or_default(),
         });
-        let Some(version) = version else {
+        let Some(api_version) = api_version else {
             return Ok(Cow::Borrowed(own));
         };
         let mut view = own.clone();
+        let (group, version) = group_and_version(api_version);
+        view.request["resource"]["group"] = group.into();
         view.request["resource"]["version"] = version.into();
         if self.has_own_kind() {
+            view.request["kind"]["group"] = group.into();
             view.request["kind"]["version"] = version.into();
             for (json, object) in [
                 (&mut view.object, self.object.as_ref()),
@@ -147,7 +156,7 @@ impl<'a> Review<'a> {
             ] {
                 if let Some(object) = object {
                     *json = self
-                        .convert(self.request.key, object.clone(), version)
+                        .convert(self.request.key, object.clone(), api_version)
                         .await?
                         .to_value();
                 }
@@ -156,16 +165,21 @@ impl<'a> Review<'a> {
         Ok(Cow::Owned(view))
     }
 
-    /// Converts an object of the key's resource to a version such as `v1`.
-    pub async fn convert(&self, key: &Key, object: Object, version: &str) -> Result<Object, ApiError> {
-        let wanted = format!("{}/{version}", definition::group_of(&object.api_version));
+    /// Converts a stored object of the key's resource to another `apiVersion`.
+    pub async fn convert(&self, key: &Key, object: Object, wanted: &str) -> Result<Object, ApiError> {
+        if let Some(other) = Translation::of(&key.resource).filter(|other| other.api_version == wanted) {
+            let mut json = object.to_value();
+            (other.from_stored)(&mut json);
+            return Object::from_value(&json);
+        }
+
         let Some(own) =
             KindVersion::of_object(self.state, &key.resource, &object).filter(|_| object.api_version != wanted)
         else {
             return Ok(object);
         };
         let converted = own
-            .sibling(&wanted)?
+            .sibling(wanted)?
             .view(self.converters, vec![Arc::new(object)])
             .await?
             .pop();
@@ -193,7 +207,7 @@ impl<'a> Review<'a> {
             .map_or(("", ""), |object| (&object.api_version, &object.kind));
         let resource = Resource {
             group,
-            version: self.version(),
+            version: group_and_version(&self.api_version()).1.to_owned(),
             resource,
         };
         let (group, version) = group_and_version(api_version);
@@ -225,10 +239,16 @@ impl<'a> Review<'a> {
     /// # Errors
     /// The reason why the request cannot have this object.
     pub async fn change(&mut self, json: &Value, is_converted: bool) -> Result<(), StepError> {
-        let mut next = parsed(json)?;
-        if is_converted && self.has_own_kind() {
-            next = self.convert(self.request.key, next, &self.version()).await?;
-        }
+        let key = self.request.key;
+        let next = match Translation::of(&key.resource) {
+            _ if !is_converted || !self.has_own_kind() => parsed(json)?,
+            Some(other) => {
+                let mut json = json.clone();
+                (other.to_stored)(&mut json)?;
+                parsed(&json)?
+            }
+            None => self.convert(key, parsed(json)?, &self.api_version()).await?,
+        };
         self.change_to(next)
     }
 
@@ -299,8 +319,4 @@ pub fn parsed(json: &Value) -> Result<Object, ApiError> {
     check_depth(&document.to_object().to_json())?;
     schema::set_defaults(&mut document);
     Ok(document.into_object())
-}
-
-fn group_and_version(api_version: &str) -> (&str, &str) {
-    api_version.split_once('/').unwrap_or(("", api_version))
 }

@@ -191,8 +191,7 @@ impl Webhook {
     /// Applies the failure policy.
     fn failed(&self, review: &Review<'_>, error: &StepError) -> Result<(), ApiError> {
         let why = error.to_string();
-        let home = self.client.service.as_ref().map(|service| service.namespace.as_str());
-        if self.ignores_failure || review.request.ignores_webhook_failure(home) {
+        if self.ignores_failure {
             tracing::warn!(webhook = self.name, object = %review.request.key, why, "a webhook failed, and the request passes");
             return Ok(());
         }

@@ -1,32 +1,44 @@
-//! The server's part in the reads and plans of controllers: documents that are not stored, validation, and admission.
+//! The server's part in the reads and plans of controllers and schedulers: documents that are not stored, validation, and admission.
 mod discovery;
 mod pages;
-mod released_slices;
 mod settings;
 mod tls_secrets;
 
 pub use settings::PodGcConfig;
 
 use crate::pod_metrics::{SampleStore, custom_target};
-use futures::future::BoxFuture;
-use sampan_admission::{Admission, Author};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, join_all},
+};
+use sampan_admission::{Admission, Author, Chain};
 use sampan_api::{
-    ApiError, Key, Object, Operation, Write,
+    ApiError, Key, Object, Operation, Plan, Write,
     plugin::{BuiltinPlugin, SlotGrants, World},
     service_account,
     time::Timestamp,
 };
-use sampan_auth::{authentication::groups_in, pki::Identity};
+use sampan_auth::{
+    authentication::groups_in,
+    pki::{AUTHENTICATED, Identity},
+};
 use sampan_objects::{admit_controller_plan, applying};
 use sampan_plugin_host::{ControlPlane, Documents, ReviewResult};
 use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, LazyLock, OnceLock, Weak, mpsc},
     time::Duration,
 };
 use tokio::{runtime::Handle, task::AbortHandle};
+
+/// The slot whose changes of replicas are writes of the subresource `scale`, as those of Kubernetes' autoscaler are.
+pub const AUTOSCALER: &str = "autoscaler";
+
+/// The user of Kubernetes' scheduler.
+static SCHEDULER: LazyLock<Identity> =
+    LazyLock::new(|| Identity::new("system:kube-scheduler".to_owned(), vec![AUTHENTICATED.to_owned()]));
 
 pub struct ControllerApi {
     /// The metrics that controllers can read.
@@ -75,6 +87,14 @@ impl ControllerApi {
         self.slot_grants.get(slot).copied().unwrap_or_default()
     }
 
+    fn spawn_review(&self, runtime: &Handle, review: BoxFuture<'static, ()>) -> AbortHandle {
+        let Some(gives_up) = &self.gives_up else {
+            return runtime.spawn(review).abort_handle();
+        };
+        runtime.block_on(futures::future::select(review, gives_up()));
+        runtime.spawn(async {}).abort_handle()
+    }
+
     #[cfg(test)]
     pub fn without_review() -> Arc<Self> {
         Arc::new(ControllerApi {
@@ -102,9 +122,16 @@ fn apply_grants(grants: &SlotGrants, write: &mut Write) {
 }
 
 /// Returns the user that a slot's controller has in Kubernetes, since policies exempt controllers by it.
-fn identity(slot: &str) -> Identity {
+pub fn identity(slot: &str) -> Identity {
     let user = service_account::user("kube-system", &format!("{slot}-controller"));
     Identity::new(user, groups_in("kube-system"))
+}
+
+pub fn author<'a>(slot: &str, who: &'a Identity) -> Author<'a> {
+    match slot {
+        AUTOSCALER => Author::autoscaler(who),
+        _ => Author::controller(who),
+    }
 }
 
 impl ControlPlane for ControllerApi {
@@ -141,7 +168,6 @@ impl ControlPlane for ControllerApi {
 
     fn complete(&self, slot: &str, writes: &mut Vec<Write>, state: &Snapshot) -> Result<(), ApiError> {
         admit_controller_plan(writes, state)?;
-        released_slices::replace_current(writes, state);
         let grants = self.grants(slot);
         writes.iter_mut().for_each(|write| apply_grants(&grants, write));
         writes.extend(sampan_auth::revocation::for_deletions(writes, state, 0)?);
@@ -150,10 +176,9 @@ impl ControlPlane for ControllerApi {
 
     fn needs_review(&self, slot: &str, writes: &[Write], state: &Snapshot) -> bool {
         let applies = |admission: Arc<Admission>| {
-            admission.chain(state).applies_to_plan(
-                Author::controller(&identity(slot), self.grants(slot).skip_admission),
-                writes,
-            )
+            admission
+                .chain(state)
+                .applies_to_plan(author(slot, &identity(slot)), writes)
         };
         // No plan may pass unreviewed because the server has stopped.
         let reviewer = self.reviewer.wait().as_ref();
@@ -169,22 +194,50 @@ impl ControlPlane for ControllerApi {
         done: Box<dyn FnOnce(ReviewResult) + Send>,
     ) -> Option<AbortHandle> {
         let (admission, runtime) = self.reviewer.wait().as_ref()?;
-        let (admission, who) = (admission.upgrade()?, identity(slot));
-        let skip_admission = self.grants(slot).skip_admission;
-        let review = Box::pin(async move {
-            let author = Author::controller(&who, skip_admission);
+        let (admission, slot) = (admission.upgrade()?, slot.to_owned());
+        let review = async move {
+            let who = identity(&slot);
             let result = admission
                 .chain(&state)
-                .admit_plan(author, &mut writes, drops_pods)
+                .admit_plan(author(&slot, &who), &mut writes, drops_pods)
                 .await;
             done(result.map(|refusal| (writes, refusal)));
-        });
-        let Some(gives_up) = &self.gives_up else {
-            return Some(runtime.spawn(review).abort_handle());
         };
-        runtime.block_on(futures::future::select(review, gives_up()));
-        Some(runtime.spawn(async {}).abort_handle())
+        Some(self.spawn_review(runtime, review.boxed()))
     }
+
+    fn review_placements(&self, plans: &[Plan], state: &Snapshot) -> Option<Vec<Result<Plan, ApiError>>> {
+        let (admission, runtime) = self.reviewer.wait().as_ref()?;
+        let unreviewed = || vec![Err(ApiError::unavailable("the review of the decision has not ended")); plans.len()];
+        let Some(admission) = admission.upgrade() else {
+            return Some(unreviewed());
+        };
+        let writes = plans.iter().flat_map(|plan| &plan.writes);
+        if !admission
+            .chain(state)
+            .applies_to_any(Author::controller(&SCHEDULER), writes)
+        {
+            return None;
+        }
+
+        let (done, reviewed) = mpsc::channel();
+        let (plans, state) = (plans.to_vec(), state.clone());
+        let review = async move {
+            let chain = admission.chain(&state);
+            let reviews = Vec::from_iter(plans.into_iter().map(|plan| admit_placement(&chain, plan).boxed()));
+            // The receiver waits for this.
+            let _ = done.send(join_all(reviews).await);
+        };
+        self.spawn_review(runtime, review.boxed());
+        Some(reviewed.recv().unwrap_or_else(|_| unreviewed()))
+    }
+}
+
+async fn admit_placement(chain: &Chain<'_>, mut plan: Plan) -> Result<Plan, ApiError> {
+    chain
+        .admit_plan(Author::controller(&SCHEDULER), &mut plan.writes, false)
+        .await?;
+    Ok(plan)
 }
 
 #[cfg(test)]
@@ -209,7 +262,7 @@ mod tests {
     #[test]
     fn the_grants_of_slots_name_known_resources() {
         for grants in DECLARED.iter().map(|builtin| builtin.slot_grants) {
-            for resource in [grants.force_delete, grants.skip_admission, grants.keep_field_managers].concat() {
+            for resource in [grants.force_delete, grants.keep_field_managers].concat() {
                 assert!(kinds::of_resource(resource).is_some(), "{resource}");
             }
         }

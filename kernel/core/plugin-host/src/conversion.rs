@@ -29,10 +29,11 @@ impl ConversionPlugins {
     /// Returns the slot of a resource, if it has an active plugin.
     ///
     /// # Errors
-    /// As [`RequestPlugins::loaded`].
+    /// As [`RequestPlugins::loaded`] and [`Slot::check_loaded`].
     pub async fn serving(&self, resource: &str) -> Result<Option<Arc<Slot<ConversionPlugin>>>, ApiError> {
         let slots = self.loaded().await?;
-        let found = slots.iter().find(|slot| slot.slot == resource && slot.active.is_some());
+        let found = slots.iter().find(|slot| slot.slot == resource && slot.is_filled());
+        found.map_or(Ok(()), |slot| slot.check_loaded())?;
         Ok(found.cloned())
     }
 

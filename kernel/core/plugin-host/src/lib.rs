@@ -21,9 +21,9 @@ pub use events::{EventRecorder, PendingEvent};
 pub use on_request::{Instances, RequestPlugins, RequestWorld, Slot, Slots};
 pub use policy_loop::{PolicyHandler, PolicyLoop, reconcile_span};
 pub use registry::{
-    DefaultPlugin, LoadFailure, LoadedPlugin, PluginRegistry,
+    DefaultPlugin, LoadedPlugin, PluginRegistry,
     comparison::{DifferingDecision, MAX_DIFFERENCES, Report as ComparisonReport, Side},
-    modes, pause_between_passes,
+    load_failures, modes, pause_between_passes,
 };
 pub use sampan_api::plugin::BUILTIN;
 pub use slot_instances::{Role, SlotInstances};

@@ -4,6 +4,7 @@ use crate::{
     registry::{
         LoadedPlugin, PluginRegistry,
         comparison::{DifferingDecision, Side},
+        load_failures::LoadFailure,
     },
 };
 use parking_lot::Mutex;
@@ -68,11 +69,33 @@ pub struct Slot<P> {
     pub(super) active: Option<Arc<Instances<P>>>,
     pub(super) shadow: Option<Arc<Instances<P>>>,
     has_last_good: bool,
+    /// Set instead of `active` if the active plugin cannot be loaded.
+    failure: Option<LoadFailure>,
 }
 
 impl<P> Slot<P> {
     pub fn is(&self, slot: &str) -> bool {
         self.slot == slot
+    }
+
+    /// Returns whether the state names an active plugin, and this server has tried to load it.
+    pub(super) fn is_filled(&self) -> bool {
+        self.active.is_some() || self.failure.is_some()
+    }
+
+    /// Returns the name of the active plugin if it cannot be loaded.
+    pub fn not_loaded(&self) -> Option<&str> {
+        self.failure.as_ref().map(|failure| failure.name.as_str())
+    }
+
+    /// # Errors
+    /// `Internal`, as for a webhook that is down, if the active plugin cannot be loaded.
+    pub fn check_loaded(&self) -> Result<(), ApiError> {
+        let Some(failure) = &self.failure else { return Ok(()) };
+        let (name, why) = (&failure.name, failure.message());
+        Err(ApiError::internal(format!(
+            "this request needs the plugin {name:?}, but {why}"
+        )))
     }
 
     /// Returns the active plugin and the shadow.
@@ -131,7 +154,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
         slots
     }
 
-    /// Adopts the registry's assignments. A slot whose new plugin is not loaded keeps the one that it has.
+    /// Adopts the registry's assignments. A slot keeps its plugin while a new one is compiled, but not if that fails.
     pub fn adopt(&self, term: Option<u64>) {
         let (before, active) = (self.slots.borrow().clone(), self.registry.active_slots(P::WORLD));
         let (mut slots, mut deciding) = (Vec::new(), Vec::new());
@@ -141,7 +164,11 @@ impl<P: RequestWorld> RequestPlugins<P> {
                 .iter()
                 .flat_map(|slots| slots.iter())
                 .find(|known| known.slot == slot);
-            if assigned.active.is_none() && (self.has_defaults || active.contains(&slot)) {
+            let lacks_plugin = assigned.active.is_none() && (self.has_defaults || active.contains(&slot));
+            let failure = lacks_plugin
+                .then(|| self.registry.load_failure(P::WORLD, &slot))
+                .flatten();
+            if lacks_plugin && failure.is_none() {
                 if before.is_none() {
                     return;
                 }
@@ -167,6 +194,7 @@ impl<P: RequestWorld> RequestPlugins<P> {
                     .shadow
                     .map(|member| instances(member, former.and_then(|former| former.shadow.as_ref()))),
                 has_last_good: assigned.last_good.is_some(),
+                failure,
                 slot,
             }));
         }
@@ -185,13 +213,13 @@ impl<P: RequestWorld> RequestPlugins<P> {
 
     /// The state is ahead of the slots while a plugin is compiled, as on a server that joins.
     fn are_complete(&self, slots: &[Arc<Slot<P>>]) -> bool {
-        let revision = self.replica.snapshot().changed_at(plugin::RESOURCE);
+        let revision = self.replica.shared_snapshot().changed_at(plugin::RESOURCE);
         let mut active = self.active_slots.lock();
         if active.0 != revision {
             *active = (revision, self.own(self.registry.active_slots(P::WORLD)));
         }
         // Both are sorted.
-        let mut filled = slots.iter().filter(|slot| slot.active.is_some());
+        let mut filled = slots.iter().filter(|slot| slot.is_filled());
         active.1.iter().all(|name| filled.any(|slot| slot.is(name)))
     }
 

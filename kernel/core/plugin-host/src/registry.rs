@@ -9,6 +9,7 @@
 pub mod comparison;
 mod defaults;
 mod failures;
+pub mod load_failures;
 pub mod modes;
 mod status;
 
@@ -18,10 +19,11 @@ pub use failures::FailureAction;
 use crate::events::EventRecorder;
 use bytes::Bytes;
 use comparison::Comparison;
+use load_failures::LoadFailure;
 use parking_lot::Mutex;
 use sampan_api::{
     ApiError, Key, Object, Plan, Selection,
-    plugin::{self, DEFAULT_SCHEDULER, Mode, PluginSpec, World},
+    plugin::{self, BuiltinPlugin, DEFAULT_SCHEDULER, Mode, PluginSpec, World},
     rpc::{Origin, PluginFigures},
 };
 use sampan_replica::{ReplicaHandle, origin};
@@ -101,24 +103,19 @@ pub struct SlotAssignment {
     pub term: Option<u64>,
 }
 
-/// A plugin that cannot be loaded.
-pub struct LoadFailure {
-    pub name: String,
-    pub why: String,
-    /// The cause is temporary, so the plugin is not rolled back.
-    pub is_transient: bool,
-}
-
 /// All plugins of this replica.
 pub struct PluginRegistry {
     replica: ReplicaHandle,
     engine: Arc<PluginEngine>,
     events: EventRecorder,
     defaults: Vec<DefaultPlugin>,
+    builtins: Vec<BuiltinPlugin>,
     /// Assignments by world and slot.
     slots: Mutex<HashMap<(World, String), watch::Sender<SlotAssignment>>>,
     /// Loaded plugins by name; a new digest or configuration replaces the old one.
     loaded: Mutex<HashMap<String, (PluginSpec, LoadedPlugin)>>,
+    /// The plugins whose last load has failed, by name.
+    load_failures: Mutex<HashMap<String, LoadFailure>>,
     breakers: Mutex<HashMap<(String, String), CircuitBreaker>>,
 }
 
@@ -147,10 +144,19 @@ impl PluginRegistry {
             engine,
             events,
             defaults: Vec::new(),
+            builtins: Vec::new(),
             slots: Mutex::default(),
             loaded: Mutex::default(),
+            load_failures: Mutex::default(),
             breakers: Mutex::default(),
         }
+    }
+
+    /// Sets the plugins of this build. Each stands in for its stored component of another build, if that cannot be loaded.
+    #[must_use]
+    pub fn with_builtins(self, builtins: &[BuiltinPlugin]) -> Self {
+        let builtins = builtins.to_vec();
+        PluginRegistry { builtins, ..self }
     }
 
     /// Returns a registry for a fork of the state. It shares only compiled code with this one, so the failures of its plugins
@@ -161,6 +167,7 @@ impl PluginRegistry {
         loaded.values_mut().for_each(|(_, member)| *member = member.fork());
         PluginRegistry {
             defaults: self.defaults.iter().map(DefaultPlugin::fork).collect(),
+            builtins: self.builtins.clone(),
             loaded: Mutex::new(loaded),
             ..PluginRegistry::new(replica, self.engine.clone(), events)
         }
@@ -231,6 +238,9 @@ impl PluginRegistry {
         self.loaded
             .lock()
             .retain(|name, _| existing.contains_key(name.as_str()));
+        self.load_failures
+            .lock()
+            .retain(|name, _| existing.contains_key(name.as_str()));
         // In a new term no plugin may decide that an earlier term has rolled back, however long the others take to
         // load. But pods that name a new scheduler wait until it is loaded; those of the default scheduler are placed
         // from the start.
@@ -262,12 +272,6 @@ impl PluginRegistry {
         // Standby plugins are compiled last, so that they can be activated without a delay.
         for (object, spec) in specs.iter().filter(|(_, spec)| spec.mode == Mode::Standby) {
             load(object, spec)?;
-        }
-        if term.is_some() && !self.engine.is_closed() {
-            for waits in failures.iter().filter(|failure: &&LoadFailure| failure.is_transient) {
-                let key = Key::new(plugin::RESOURCE, "", &waits.name);
-                self.events.warning(&key, "PluginNotCompiled", &waits.why);
-            }
         }
         Some(failures)
     }
@@ -337,38 +341,66 @@ impl PluginRegistry {
     fn load(&self, object: &Object, spec: &PluginSpec) -> Result<(), LoadFailure> {
         let name = &object.metadata.name;
         if self.loaded(name, spec).is_some() || self.engine.is_closed() {
+            self.load_failures.lock().remove(name);
             return Ok(());
         }
-        let failure = |why: String, is_transient: bool| {
-            tracing::warn!(plugin = name, digest = spec.digest, why, "a plugin cannot be loaded");
-            LoadFailure {
-                name: name.clone(),
-                why,
-                is_transient,
+
+        let started = Instant::now();
+        let (digest, loaded) = match self.load_component(object, spec) {
+            Ok(component) => component,
+            Err(_) if self.engine.is_closed() => return Ok(()),
+            Err(failure) => {
+                tracing::warn!(
+                    plugin = name,
+                    digest = spec.digest,
+                    why = failure.why,
+                    "a plugin cannot be loaded"
+                );
+                self.load_failures.lock().insert(name.clone(), failure.clone());
+                return Err(failure);
             }
         };
-        let built_in = self.engine.precompiled().wasm(&spec.digest).map(Bytes::from_static);
-        let bytes = built_in.or_else(|| self.replica.snapshot().blob(&spec.digest));
-        let bytes =
-            bytes.ok_or_else(|| failure(format!("its component ({}) is not in the state", spec.digest), false))?;
-        let started = Instant::now();
-        let loaded = self
-            .engine
-            .load(spec.world, &bytes, &spec.config, self.engine.limits(spec.world));
-        let loaded = match loaded {
-            Err(_) if self.engine.is_closed() => return Ok(()),
-            loaded => loaded.map_err(|error| failure(error.to_string(), error.passes()))?,
-        };
-        tracing::info!(plugin = name, digest = spec.digest, elapsed = ?started.elapsed(), "loaded a plugin");
+        tracing::info!(plugin = name, digest, elapsed = ?started.elapsed(), "loaded a plugin");
+
         let member = LoadedPlugin {
             name: name.clone(),
-            digest: spec.digest.clone(),
+            digest,
             loaded: Arc::new(loaded),
             is_default: false,
             comparison: Arc::default(),
         };
         self.loaded.lock().insert(name.clone(), (spec.clone(), member));
+        self.load_failures.lock().remove(name);
         Ok(())
+    }
+
+    /// Returns the component that runs for a plugin, with its digest.
+    fn load_component(&self, object: &Object, spec: &PluginSpec) -> Result<(String, Loaded), LoadFailure> {
+        let precompiled = self.engine.precompiled();
+        let built_in = precompiled.wasm(&spec.digest).map(Bytes::from_static);
+        let Some(bytes) = built_in.or_else(|| self.replica.snapshot().blob(&spec.digest)) else {
+            let why = format!("its component ({}) is not in the state", spec.digest);
+            return Err(LoadFailure::new(object, why, false));
+        };
+        let load = |bytes: &[u8]| {
+            let loaded = self
+                .engine
+                .load(spec.world, bytes, &spec.config, self.engine.limits(spec.world));
+            loaded.map_err(|error| LoadFailure::new(object, error.to_string(), error.passes()))
+        };
+
+        // The stored components of built-in plugins are renewed only after all servers are upgraded.
+        match (load(&bytes), self.own_build_of(object, spec)) {
+            (Err(failure), Some(own)) if !failure.is_transient => Ok((precompiled.digest_of(own), load(own)?)),
+            (loaded, _) => Ok((spec.digest.clone(), loaded?)),
+        }
+    }
+
+    /// Returns this build's component of a built-in plugin, or of the copy that keeps its version before.
+    fn own_build_of(&self, object: &Object, spec: &PluginSpec) -> Option<&'static [u8]> {
+        let name = object.metadata.name.trim_end_matches(plugin::PREVIOUS_SUFFIX);
+        let own = self.builtins.iter().find(|builtin| builtin.name == name)?;
+        plugin::is_built_in(object, spec).then_some(own.bytes)
     }
 
     fn commit(&self, term: u64, plan: Plan) -> Result<(), ApiError> {

@@ -10,7 +10,7 @@ use crate::{
     instance::{self, Instance, World as _},
     limiter::Limits,
     linked::Linked,
-    log::{LOGGING, PluginLog},
+    log::PluginLog,
     scheduler::{SchedulerPlugin, SchedulerWorld},
     ticker::Ticker,
 };
@@ -271,11 +271,6 @@ impl Loaded {
 
     pub fn log(&self) -> &PluginLog {
         &self.linked.log
-    }
-
-    /// Returns true if the plugin imports `logging` and is no controller. Servers below feature level 11 cannot load it.
-    pub fn logs_in_other_world(&self) -> bool {
-        self.imports(LOGGING) && self.contract.world != World::Controller
     }
 
     /// Creates a configured instance.

@@ -35,9 +35,12 @@ pub enum LoadError {
 }
 
 impl LoadError {
-    /// Returns true if loading may succeed later.
+    /// Returns true if loading may succeed later. A start may be late because the machine is overloaded.
     pub fn passes(&self) -> bool {
-        matches!(self, LoadError::NotCompiled { .. })
+        matches!(
+            self,
+            LoadError::NotCompiled { .. } | LoadError::Start(CallError::Deadline(_))
+        )
     }
 }
 
@@ -93,4 +96,15 @@ pub fn bounded(mut words: String) -> String {
         words.push('…');
     }
     words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_start_may_pass_but_a_trap_does_not() {
+        assert!(LoadError::Start(CallError::Deadline(Duration::from_millis(200))).passes());
+        assert!(!LoadError::Start(CallError::Trap("unreachable".to_owned())).passes());
+    }
 }

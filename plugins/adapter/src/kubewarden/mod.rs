@@ -25,6 +25,12 @@ struct Response {
     mutated_object: Option<Box<RawValue>>,
 }
 
+/// Returns the field `timeMs`, with which the server ends an AdmissionRequest. Parsing the whole would take longer than most policies.
+fn time_of(request: &str) -> Option<u64> {
+    let (before, number) = request.strip_suffix('}')?.rsplit_once(':')?;
+    before.ends_with(r#","timeMs""#).then_some(number)?.parse().ok()
+}
+
 pub struct Kubewarden {
     is_command: bool,
     mutating: bool,
@@ -72,6 +78,10 @@ impl Kubewarden {
     }
 
     pub fn review(&self, request: &str) -> Result<(Verdict, Option<String>), String> {
+        if let Some(time_ms) = time_of(request) {
+            wasi::set_time(time_ms);
+        }
+
         let input = [r#"{"request":"#, request, r#","settings":"#, &self.settings, "}"].concat();
         let response: Response = self.call("validate", input)?;
         let object = response.mutated_object.map(|object| object.get().to_owned());

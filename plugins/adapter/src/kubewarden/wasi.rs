@@ -1,16 +1,21 @@
-//! WASI preview 1 with arguments and standard streams only. Clock and random numbers start anew in each call, so the same request gets
-//! the same answer. The linker answers all other functions with `EBADF`.
+//! WASI preview 1 with arguments and standard streams only. The clock starts at the time of the request, and random numbers start anew
+//! in each call, so the same request gets the same answer. The linker answers all other functions with `EBADF`.
 use super::capabilities;
 use crate::{
     host::{Level, fail, log},
     memory::{read, read_array, read_text, write},
 };
-use std::{cell::RefCell, collections::VecDeque};
+use std::{
+    cell::{Cell, RefCell},
+    collections::VecDeque,
+};
 
 const SUCCESS: u32 = 0;
 const EBADF: u32 = 8;
 
-/// 2000-01-01, in nanoseconds. Go refuses to start at 0.
+const REALTIME_CLOCK: u32 = 0;
+
+/// The start of the other clocks, and the date outside of a review: 2000-01-01, in nanoseconds. Go refuses to start at 0.
 const START_TIME: u64 = 946_684_800_000_000_000;
 
 #[link(wasm_import_module = "policy")]
@@ -45,6 +50,12 @@ struct Process {
 
 thread_local! {
     static PROCESS: RefCell<Process> = RefCell::default();
+    static REQUEST_TIME: Cell<u64> = const { Cell::new(START_TIME) };
+}
+
+/// Sets the date that the following calls see, in milliseconds since 1970.
+pub fn set_time(time_ms: u64) {
+    REQUEST_TIME.set(time_ms.saturating_mul(1_000_000));
 }
 
 impl Process {
@@ -227,10 +238,15 @@ extern "C" fn fd_write(descriptor: u32, array: u32, count: u32, total: u32) -> u
 
 /// Each reading takes a microsecond, so that a loop that waits for the clock ends.
 #[unsafe(no_mangle)]
-extern "C" fn clock_time_get(_clock: u32, _precision: u64, time: u32) -> u32 {
+extern "C" fn clock_time_get(clock: u32, _precision: u64, time: u32) -> u32 {
+    let start = if clock == REALTIME_CLOCK {
+        REQUEST_TIME.get()
+    } else {
+        START_TIME
+    };
     PROCESS.with_borrow_mut(|process| {
         process.elapsed += 1000;
-        write(time, &(START_TIME + process.elapsed).to_le_bytes());
+        write(time, &(start + process.elapsed).to_le_bytes());
     });
     SUCCESS
 }

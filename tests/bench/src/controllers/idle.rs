@@ -25,6 +25,7 @@ pub async fn measure(cache: &Path) -> Result<Vec<Figure>> {
             digest: digest.clone(),
             slot: name.clone(),
             mode: Mode::Active,
+            grants: sampan_api::plugin::access::default_grants(),
             ..PluginSpec::default()
         };
         plane

@@ -121,7 +121,8 @@ async fn widening_plugins(session: &Session, direct: &mut DirectRoutes) -> Resul
         for listed in &page.objects {
             let object = listed.object()?;
             direct.add_plugin(&object.field_value("spec"));
-            names.extend(plugin::node_reads::warning(&object).map(|warning| (object.metadata.name, warning)));
+            let warning = plugin::node_reads::warning(&object).filter(|_| !plugin::node_reads::of(&object).is_empty());
+            names.extend(warning.map(|warning| (object.metadata.name, warning)));
         }
     }
     Ok(names)

@@ -69,6 +69,8 @@ fn plugin_diff_shows_what_a_network_plugin_would_change() {
             group.ok(0, &format!("plugin load {file} --name {name} --slot routes {config}"));
         };
         load_hub(group);
+        // It watches Nodes, which agents read whole only for a plugin that runs.
+        group.ok(0, "plugin shadow hub-and-spoke");
         let found = diff(group, "hub-and-spoke", "");
         let [one, other] = NODES;
         assert!(through_the_hub(&entries(&found, one), other), "{found}");

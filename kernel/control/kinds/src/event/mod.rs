@@ -1,4 +1,6 @@
 //! Events.
+pub mod events_api;
+
 use crate::{FieldValue, Strategy};
 use sampan_printers::{
     Moment,

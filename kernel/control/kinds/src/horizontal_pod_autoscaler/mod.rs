@@ -1,5 +1,6 @@
 //! HorizontalPodAutoscalers.
 pub mod columns;
+pub mod v1;
 mod validation;
 
 pub use validation::{SCALABLE, has_pods, is_custom, metric_source, sample_seconds};

@@ -1,14 +1,11 @@
 //! Plugins. The server also loads one whose bytes or configuration change, in `plugins/writes.rs`.
-use crate::{Causes, Document, FieldValue, Request, Strategy, agent_level::require_on_nodes};
+use crate::{Causes, Document, FieldValue, Request, Strategy};
 use sampan_api::{
-    ApiError, Cause, Key, is_name,
+    ApiError, Cause, is_name,
     plugin::{self, Mode, PluginSpec, PullSecret, World, access},
 };
 use sampan_printers::columns::{AGE, NAME, or_else, or_none, short_digest, standard, wide};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
 
 const MAX_PULL_SECRETS: usize = 16;
@@ -103,29 +100,6 @@ fn keep_cluster_fields(stored: Option<&Document>, object: &mut Document) -> Resu
     Ok(spec)
 }
 
-/// Checks that all machines that run the plugins of a world have a feature.
-///
-/// # Errors
-/// `Conflict`, with the machines to upgrade.
-pub fn require_in_world(state: &Snapshot, world: World, feature: Feature, what: &str) -> Result<(), ApiError> {
-    if world.runs_on_nodes() {
-        require_on_nodes(state, feature, what)
-    } else {
-        features::require(state, feature)
-    }
-}
-
-/// Checks that all servers understand these grants.
-///
-/// # Errors
-/// As [`features::require`].
-pub fn require_grants(state: &Snapshot, grants: &[String]) -> Result<(), ApiError> {
-    if grants.iter().any(|grant| access::is_for_group(grant)) {
-        features::require(state, Feature::PluginReads)?;
-    }
-    Ok(())
-}
-
 fn check_source(spec: &PluginSpec, state: &Snapshot, causes: &mut Causes) {
     if spec.image.is_empty() && spec.digest.is_empty() {
         causes.add(
@@ -156,21 +130,24 @@ pub fn wrong_write_grant<'a>(world: World, grants: impl IntoIterator<Item = &'a 
     (world == World::Admission).then(|| format!("\"{grant}\" cannot be granted: an admission plugin can only read"))
 }
 
-/// Validates a Plugin object: it must name an image or uploaded bytes. A controller without grants gets the default ones if it is
-/// new or has an image, since an empty list stands for everything.
+/// Returns whether a write leaves a controller without grants, where a server of a lower level would allow it everything.
+fn is_open_to_older_servers(request: &Request<'_>, spec: &PluginSpec) -> bool {
+    let had_none =
+        |stored: &Document| stored["spec"]["world"] == "controller" && stored["spec"]["grants"].items().is_empty();
+    let stays_as_stored = spec.image.is_empty() && request.stored.is_some_and(had_none);
+    spec.world == World::Controller
+        && spec.grants.is_empty()
+        && features::in_force(request.state) < access::EXPLICIT_GRANTS_LEVEL
+        && !stays_as_stored
+}
+
+/// Validates a Plugin object: it must name an image or uploaded bytes.
 ///
 /// # Errors
 /// `Invalid` with the wrong fields; `Conflict` if the feature level is too low for the plugin.
 fn admit(request: &Request<'_>, object: &mut Document) -> Result<(), ApiError> {
     let (spec, state) = (keep_cluster_fields(request.stored, object)?, request.state);
-    let has_same_image = |stored: &Document| {
-        stored["spec"]["image"].text() == spec.image && stored["spec"]["world"].text() == spec.world.as_str()
-    };
-    if !spec.image.is_empty() && !request.stored.is_some_and(has_same_image) {
-        require_in_world(state, spec.world, Feature::PluginImages, "the image of a plugin")?;
-    }
     features::require_world(state, spec.world)?;
-    require_grants(state, &spec.grants)?;
     let mut causes = Causes::default();
     check_source(&spec, state, &mut causes);
     if let Some(wrong) = spec.wrong_grant() {
@@ -185,17 +162,11 @@ fn admit(request: &Request<'_>, object: &mut Document) -> Result<(), ApiError> {
     if let Some(wrong) = wrong_write_grant(spec.world, spec.grants.iter().filter(|grant| !is_stored(grant))) {
         causes.add("spec.grants", wrong);
     }
-    if spec.world == World::Controller && spec.grants.is_empty() {
-        let stored = state.get(&Key::new(plugin::RESOURCE, "", &object.metadata.name));
-        let stored = stored.map(|stored| stored.field::<PluginSpec>("spec").unwrap_or_default());
-        match stored.filter(|stored| !stored.grants.is_empty() || spec.image.is_empty()) {
-            Some(stored) if stored.grants.is_empty() => {}
-            Some(_) => causes.add(
-                "spec.grants",
-                "an empty list would allow everything: list what it may do",
-            ),
-            None => object.set_in_spec("grants", json!(access::default_grants())),
-        }
+    if is_open_to_older_servers(request, &spec) {
+        causes.add(
+            "spec.grants",
+            "list what the controller may do, or upgrade all servers first",
+        );
     }
     if let Some(wrong) = spec.wrong_slot() {
         causes.add("spec.slot", wrong);

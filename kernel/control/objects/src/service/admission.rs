@@ -73,7 +73,7 @@ pub fn check(key: &Key, stored: Option<&Document>, next: &mut Document, state: &
 /// Applies the rules that span kinds, and then the hook of the kind.
 fn check_in_server(key: &Key, stored: Option<&Object>, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     restart_on_change::admit(key, next, state)?;
-    sampan_admission::check(key, stored, next, state)?;
+    sampan_admission::check(key, stored, next)?;
     (hooks::of(&key.resource).check)(key, stored, next, state)
 }
 

@@ -1,11 +1,7 @@
 //! Subresources: parts of an object that are read and written on their own, under rights of their own.
-use sampan_api::{ApiError, Cause, Key, LabelSelector, Meta, Object, Reason, definition::ScalePaths, kinds};
-use sampan_custom::{
-    KindVersion,
-    objects::{set_value_at, value_at},
-};
+use sampan_api::{ApiError, Cause, Key, Object, Reason, kinds};
+use sampan_custom::{KindVersion, objects::set_value_at};
 use sampan_kinds::{Document, namespace, pod, validate};
-use serde_json::json;
 
 /// A subresource that is a view of the stored object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +51,7 @@ impl Subresource {
     /// Returns the object as this subresource shows it.
     pub fn view(self, stored: &Object, custom: Option<&KindVersion>) -> Object {
         match self {
-            Subresource::Scale => scale_of(stored, custom.and_then(KindVersion::scale)),
+            Subresource::Scale => sampan_admission::scale::of(stored, custom.and_then(KindVersion::scale)),
             _ => stored.clone(),
         }
     }
@@ -98,41 +94,6 @@ pub fn is_served(key: &Key, name: &str) -> bool {
 pub fn missing(name: &str, key: &Key) -> ApiError {
     let message = format!("{} have no subresource \"{name}\" for this call", key.resource);
     ApiError::new(Reason::NotFound, message)
-}
-
-/// `paths` are those of a custom kind.
-fn scale_of(stored: &Object, paths: Option<&ScalePaths>) -> Object {
-    let replicas = |path: &str| value_at(stored, path).as_i64();
-    let (wanted, found, selector) = match paths {
-        Some(paths) => (
-            replicas(&paths.spec_replicas_path).unwrap_or(0),
-            replicas(&paths.status_replicas_path),
-            value_at(stored, &paths.label_selector_path).as_str().map(str::to_owned),
-        ),
-        None => (
-            replicas(".spec.replicas").unwrap_or(1),
-            replicas(".status.replicas"),
-            LabelSelector::of(stored).map(|selector| selector.to_string()),
-        ),
-    };
-    let status = json!({"replicas": found.unwrap_or(0), "selector": selector.unwrap_or_default()});
-    let meta = &stored.metadata;
-    let scale = Object {
-        api_version: "autoscaling/v1".to_owned(),
-        kind: "Scale".to_owned(),
-        metadata: Meta {
-            name: meta.name.clone(),
-            namespace: meta.namespace.clone(),
-            uid: meta.uid.clone(),
-            resource_version: meta.resource_version,
-            creation_timestamp: meta.creation_timestamp,
-            ..Meta::default()
-        },
-        ..Object::default()
-    };
-    scale
-        .with_field("spec", &json!({"replicas": wanted}))
-        .with_field("status", &status)
 }
 
 /// Returns the warnings about the unknown fields of a Scale, or an error if they are refused.

@@ -1,6 +1,7 @@
 //! The gRPC service for the node agents' heartbeats, and for their calls to wake workloads.
 use super::{NodeLiveness, RpcResult, caller, wake::wake};
 use crate::ResponseStream;
+use sampan_admission::Admission;
 use sampan_api::{ApiError, Reason, rpc};
 use sampan_auth::pki::{Identity, MASTERS};
 use sampan_plugin_host::EventRecorder;
@@ -17,6 +18,7 @@ pub struct Nodes {
     pub replica: ReplicaHandle,
     pub peers: Arc<Peers>,
     pub liveness: Arc<NodeLiveness>,
+    pub admission: Arc<Admission>,
     pub events: EventRecorder,
     /// Ends the streams of heartbeats.
     pub serving: CancellationToken,
@@ -44,7 +46,7 @@ impl rpc::nodes_server::Nodes for Nodes {
             );
             return Err(ApiError::new(Reason::Forbidden, message).into());
         }
-        wake(&self.replica, &self.events, request.get_ref()).await?;
+        wake(&self.admission, &self.events, request.get_ref()).await?;
         Ok(Response::new(rpc::WakeResponse {}))
     }
 }

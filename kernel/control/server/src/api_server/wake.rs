@@ -1,22 +1,31 @@
 //! Gives a workload that is scaled to zero its first replica, when a node holds a connection for it.
 //!
-//! The server writes the replica itself: a turn of the autoscaler would add a commit to the client's wait.
+//! The server writes the replica itself: a turn of the autoscaler would add a commit to the client's wait. Admission sees
+//! the write as the autoscaler's.
+use crate::controller_api::{AUTOSCALER, author, identity};
+use sampan_admission::Admission;
 use sampan_api::{ApiError, Key, Operation, Plan, Reason, Write, kinds, rpc, time::Timestamp};
 use sampan_plugin_host::EventRecorder;
-use sampan_replica::ReplicaHandle;
 use sampan_state::Snapshot;
 use serde_json::json;
 
 const AUTOSCALERS: &str = "horizontalpodautoscalers.autoscaling";
 
 /// Does nothing unless the autoscaler allows zero replicas, and its target has none.
-pub async fn wake(replica: &ReplicaHandle, events: &EventRecorder, request: &rpc::WakeRequest) -> Result<(), ApiError> {
+pub async fn wake(admission: &Admission, events: &EventRecorder, request: &rpc::WakeRequest) -> Result<(), ApiError> {
     let key = Key::new(AUTOSCALERS, &request.namespace, &request.autoscaler);
+    let (replica, who) = (&admission.replica, identity(AUTOSCALER));
     loop {
         let now = Timestamp::from_millis(replica.now_millis());
-        let Some(plan) = plan(&key, &replica.snapshot(), now) else {
+        let state = replica.snapshot();
+        let Some(mut plan) = plan(&key, &state, now) else {
             return Ok(());
         };
+
+        let chain = admission.chain(&state);
+        chain
+            .admit_plan(author(AUTOSCALER, &who), &mut plan.writes, false)
+            .await?;
         match replica.commit_one(plan).await {
             // A controller has written the target, or another node has woken it.
             Err(error) if error.reason == Reason::Conflict => {}

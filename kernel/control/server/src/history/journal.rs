@@ -1,5 +1,5 @@
 //! The files of the journal: appends the changes of the state, keeps the files within their bounds, and searches them.
-use super::{batch::Batch, segment};
+use super::{batch::Batch, namespaces::NamespaceStarts, segment};
 use sampan_api::{
     Key, Revision,
     rpc::{HistoryBatch, HistoryRecord, HistoryResponse, Period, history_request::About},
@@ -240,16 +240,23 @@ impl Journal {
 pub struct Query<'a> {
     pub about: &'a About,
     pub limit: usize,
-    pub is_readable: &'a dyn Fn(&Key) -> bool,
+    /// The state that the reader's rights are from.
+    pub state: &'a Snapshot,
+    /// Its second argument is true if the object was in an earlier namespace than today's of that name.
+    pub is_readable: &'a dyn Fn(&Key, bool) -> bool,
 }
 
 impl Query<'_> {
-    fn selects(&self, record: &HistoryRecord) -> bool {
+    fn selects(&self, record: &HistoryRecord, namespaces: &NamespaceStarts) -> bool {
         let is_about = match self.about {
             About::Key(key) => record.key.as_ref() == Some(key),
             About::Plugin(name) => record.origin.as_ref().is_some_and(|origin| origin.plugin == *name),
         };
-        is_about && record.key.as_ref().is_some_and(|key| (self.is_readable)(&key.into()))
+        let is_readable = |key: Key| (self.is_readable)(&key, namespaces.precedes(record, &key.namespace, self.state));
+        // A later record may be from a later namespace.
+        is_about
+            && record.revision <= self.state.revision()
+            && record.key.as_ref().is_some_and(|key| is_readable(key.into()))
     }
 }
 
@@ -266,27 +273,35 @@ impl Files {
             problem: self.problem.unwrap_or_default(),
             ..HistoryResponse::default()
         };
-        let (mut records, mut last) = (VecDeque::new(), None);
-        for mut file in self.files {
+        let (mut namespaces, mut next) = (NamespaceStarts::default(), None);
+        // The newest come first, so the start of a namespace is known before the records that precede it.
+        for mut file in self.files.into_iter().rev() {
             let mut bytes = Vec::new();
             // What cannot be read shows as a gap.
             let _ = file.read_to_end(&mut bytes);
-            for batch in segment::batches(bytes, &self.keys) {
+            for batch in segment::batches(bytes, &self.keys).into_iter().rev() {
                 let period = batch.period.unwrap_or_default();
-                match last.replace((batch.revision, period.to_ms)) {
-                    None => response.since_ms = period.from_ms,
-                    Some((revision, from_ms)) if revision < batch.after => response.gaps.push(Period {
-                        from_ms,
-                        to_ms: period.from_ms,
-                    }),
-                    Some(_) => {}
+                response.since_ms = period.from_ms;
+                if let Some((after, to_ms)) = next.replace((batch.after, period.from_ms))
+                    && batch.revision < after
+                {
+                    let from_ms = period.to_ms;
+                    response.gaps.push(Period { from_ms, to_ms });
                 }
-                records.extend(batch.records.into_iter().filter(|record| query.selects(record)));
-                let surplus = records.len().saturating_sub(query.limit);
-                response.has_more |= records.drain(..surplus).count() > 0;
+
+                for record in batch.records.into_iter().rev() {
+                    namespaces.note(&record);
+                    if response.has_more || !query.selects(&record, &namespaces) {
+                        continue;
+                    }
+                    response.has_more = response.records.len() == query.limit;
+                    response.records.extend((!response.has_more).then_some(record));
+                }
             }
         }
-        response.records = records.into();
+
+        response.records.reverse();
+        response.gaps.reverse();
         response
     }
 }

@@ -6,6 +6,7 @@
 //! Keeps the invariant H1 of `docs/internals/plan.md`.
 mod batch;
 mod journal;
+mod namespaces;
 mod record;
 mod segment;
 
@@ -113,7 +114,12 @@ impl rpc::history_server::History for History {
             files.read(&Query {
                 about: &about,
                 limit: limit.map_or(MAX_RECORDS, |limit| limit.min(MAX_RECORDS)),
-                is_readable: &|key| authorization::may_get(&who, key, &state),
+                state: &state,
+                is_readable: &|key, is_of_earlier_namespace| {
+                    // A role in today's namespace gives no right to what its former tenants have written.
+                    let namespace = if is_of_earlier_namespace { "" } else { &*key.namespace };
+                    authorization::may_get(&who, &Key::new(&key.resource, namespace, &key.name), &state)
+                },
             })
         };
         let response = sampan_tasks::spawn_blocking(read).await;

@@ -26,11 +26,7 @@ pub fn fill(record: &mut HistoryRecord, event: &Event) -> bool {
         return false;
     }
     let object = &event.object;
-    let mut differences = Differences {
-        is_confidential: sampan_kinds::strategy_of(&event.key.resource).is_confidential,
-        changes: Vec::new(),
-        omitted: 0,
-    };
+    let mut differences = Differences::new(sampan_kinds::strategy_of(&event.key.resource).is_confidential);
     let action = match (event.kind, event.previous.as_deref()) {
         (EventKind::Deleted, _) => Action::Deleted,
         (_, None) => Action::Created,
@@ -38,6 +34,11 @@ pub fn fill(record: &mut HistoryRecord, event: &Event) -> bool {
         (_, Some(before)) if before.metadata.uid != object.metadata.uid => Action::Created,
         (_, Some(before)) => {
             differences.of_objects(before, object);
+            // Most changes are of the status, and need no search for Secrets.
+            if !differences.changes.is_empty() && (embeds_secret(before) || embeds_secret(object)) {
+                differences = Differences::new(true);
+                differences.of_objects(before, object);
+            }
             if before.metadata.deletion_timestamp.is_none() && object.metadata.deletion_timestamp.is_some() {
                 Action::Deleting
             } else if differences.changes.is_empty() {
@@ -57,6 +58,21 @@ pub fn fill(record: &mut HistoryRecord, event: &Event) -> bool {
     true
 }
 
+/// Returns whether an object has the manifest of a Secret in it, as a federation's Work may.
+fn embeds_secret(object: &Object) -> bool {
+    fn has_secret(value: &Value) -> bool {
+        let is_secret = value["kind"] == "Secret" && !(value["data"].is_null() && value["stringData"].is_null());
+        is_secret
+            || value
+                .entries()
+                .map(|(_, inner)| inner)
+                .chain(value.items())
+                .any(has_secret)
+    }
+    let mut names = object.fields.iter().map(|(name, _)| name);
+    names.any(|name| object.may_mention(name, "Secret") && has_secret(&object.field_value(name)))
+}
+
 struct Differences {
     is_confidential: bool,
     changes: Vec<FieldChange>,
@@ -64,6 +80,14 @@ struct Differences {
 }
 
 impl Differences {
+    fn new(is_confidential: bool) -> Self {
+        Differences {
+            is_confidential,
+            changes: Vec::new(),
+            omitted: 0,
+        }
+    }
+
     fn of_objects(&mut self, before: &Object, after: &Object) {
         let (old, new) = (&before.metadata, &after.metadata);
         if old.labels != new.labels {
@@ -225,6 +249,24 @@ mod tests {
         assert!(
             line.starts_with("data: …ää") && line.contains("äoldä") && line.contains("änewä"),
             "{line}"
+        );
+    }
+
+    #[test]
+    fn no_value_of_a_secret_within_another_object_is_recorded() {
+        let work = |kind: &str, text: &str| json!({"spec": {"manifests": [{"kind": kind, "data": {"key": text}}]}});
+        let change =
+            |before: &Value, after: &Value| changed("works.federation.sampan", before, after).unwrap().join("; ");
+
+        let (old, none) = (work("Secret", "b2xk"), json!({"spec": {"manifests": []}}));
+        assert_eq!(
+            change(&old, &work("Secret", "bmV3")),
+            "spec.manifests[0].data.key: (hidden) > (hidden)"
+        );
+        assert_eq!(change(&old, &none), "spec.manifests: (hidden) > (hidden)");
+        assert_eq!(
+            change(&work("ConfigMap", "a"), &work("ConfigMap", "b")),
+            r#"spec.manifests[0].data.key: "a" > "b""#
         );
     }
 

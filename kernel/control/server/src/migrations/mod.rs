@@ -4,6 +4,7 @@
 //! too large for one plan or needs a plugin: [`object_defaults`] and [`plugin_configuration`].
 //!
 //! Keeps the invariant S15 of `docs/internals/state.md`.
+mod explicit_grants;
 mod holding_schedulers;
 pub mod kept_defaults;
 mod namespace_finalizers;
@@ -36,6 +37,7 @@ const MIGRATIONS: &[(u32, Migration)] = &[
     (14, shared_hosts::writes),
     (14, nginx_settings::writes),
     (14, namespace_finalizers::writes),
+    (14, explicit_grants::writes),
 ];
 
 /// Returns a plan that raises the level to the lowest one of all members, if that is higher, and migrates the state. It commits

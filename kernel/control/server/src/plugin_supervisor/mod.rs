@@ -12,8 +12,8 @@ use sampan_api::{
     rpc::{self, PluginFigures},
 };
 use sampan_plugin_host::{
-    ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, EventRecorder, LoadFailure, PluginRegistry,
-    PolicyHandler, PolicyLoop, pause_between_passes,
+    ComparisonReport, ControlPlane, ControllerLoop, ConversionPlugins, EventRecorder, PluginRegistry, PolicyHandler,
+    PolicyLoop, pause_between_passes,
 };
 use sampan_replay::{Scenario, SimulationError, SimulationResult, simulate_placement};
 use sampan_replica::{Batch, ReplicaHandle};
@@ -29,7 +29,7 @@ use std::{
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Delay before a plugin that could not be compiled is loaded again.
+/// Delay before a plugin that could not be loaded is tried again.
 const RELOAD_DELAY: Duration = Duration::from_secs(10);
 
 /// The running policies of this replica.
@@ -69,7 +69,11 @@ impl Policies {
         control_plane: Arc<dyn ControlPlane>,
     ) -> Self {
         let registry = PluginRegistry::new(replica.clone(), engine, events.of("plugins"));
-        let registry = Arc::new(registry.with_defaults(crate::builtins::defaults(builtins)));
+        let registry = Arc::new(
+            registry
+                .with_builtins(builtins)
+                .with_defaults(crate::builtins::defaults(builtins)),
+        );
         let mut supervisor = PluginSupervisor::new(replica, leadership, registry, builtins, events, control_plane);
         Policies {
             admission: supervisor.admission.clone(),
@@ -180,9 +184,9 @@ struct PluginSupervisor {
     stale: bool,
     /// The earliest time at which changes are handled.
     next_pass: Instant,
-    /// Plugins that cannot be loaded for a permanent reason. The leader rolls them back.
-    load_failures: Vec<LoadFailure>,
-    /// When to retry the plugins whose compilation ran out of memory or time.
+    /// True until the leader has written the results of the last pass to the state.
+    is_unreported: bool,
+    /// When to retry the plugins that could not be loaded.
     reload_at: Option<Instant>,
 }
 
@@ -219,7 +223,7 @@ impl PluginSupervisor {
             term: None,
             stale: true,
             next_pass: Instant::now(),
-            load_failures: Vec::new(),
+            is_unreported: false,
             reload_at: None,
         }
     }
@@ -270,11 +274,10 @@ impl PluginSupervisor {
         self.default_admission.adopt(self.term);
         self.admission.adopt(self.term);
         self.conversion.adopt(self.term);
-        let (transient, permanent) = failures
-            .into_iter()
-            .partition::<Vec<_>, _>(|failure| failure.is_transient);
-        self.load_failures = permanent;
-        self.reload_at = (!transient.is_empty()).then(|| Instant::now() + RELOAD_DELAY);
+
+        self.is_unreported = true;
+        let retries = failures.iter().any(|failure| self.registry.should_retry(failure));
+        self.reload_at = retries.then(|| Instant::now() + RELOAD_DELAY);
         self.next_pass = Instant::now() + pause_between_passes(&self.replica.snapshot());
     }
 
@@ -283,7 +286,15 @@ impl PluginSupervisor {
         let handler = match world {
             World::Scheduler => {
                 let (events, queries) = (self.events.of(slot), self.queries.open(slot));
-                let scheduler = SchedulingLoop::new(slot, replica, registry, events, queries, &VolumeRules);
+                let scheduler = SchedulingLoop::new(
+                    slot,
+                    replica,
+                    registry,
+                    events,
+                    self.control_plane.clone(),
+                    queries,
+                    &VolumeRules,
+                );
                 SlotLoop::Scheduler(Box::new(scheduler))
             }
             World::Controller => {
@@ -333,13 +344,12 @@ impl PolicyHandler for PluginSupervisor {
     }
 
     fn due(&self) -> Option<Instant> {
-        (!self.load_failures.is_empty()).then(Instant::now)
+        self.is_unreported.then(Instant::now)
     }
 
     fn decide(&mut self, term: u64) -> bool {
-        for failure in self.load_failures.drain(..) {
-            self.registry.roll_back(term, &failure.name, &failure.why);
-        }
+        self.is_unreported = false;
+        self.registry.report_loads(term);
         true
     }
 

@@ -150,6 +150,7 @@ impl Parts<'_> {
                 replica: self.replica.clone(),
                 peers: self.peers.clone(),
                 liveness: self.liveness.clone(),
+                admission: self.admission.clone(),
                 events: self.events.clone(),
                 serving: self.lifecycle.serving.clone(),
             },

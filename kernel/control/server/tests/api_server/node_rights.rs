@@ -13,7 +13,7 @@ fn agent(server: &TestServer, node: &str) -> Client {
 }
 
 /// Stores an object as it is, with its status.
-async fn store(server: &TestServer, object: Value) -> Key {
+pub async fn store(server: &TestServer, object: Value) -> Key {
     let object = Object::from_value(&object).unwrap();
     let key = object.key().unwrap();
     let plan = Plan::from(Write::new(key.clone(), Operation::Create(object)));
@@ -71,11 +71,12 @@ async fn next(events: &mut Events) -> Result<Value, Reason> {
 async fn the_pods_of_other_nodes_are_whole_only_while_the_network_has_a_plugin_of_a_user() {
     let server = TestServer::start().await;
     let (mut here, mut there) = (agent(&server, "n1"), agent(&server, "n2"));
-    let network_plugin = |name: &str, built_in: &str| {
+    let network_plugin = |name: &str, built_in: &str, mode: &str| {
         json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": name, "annotations": {plugin::BUILTIN: built_in}},
-            "spec": {"world": "network", "slot": name, "digest": "sha256:a"}})
+            "spec": {"world": "network", "slot": name, "digest": "sha256:a", "mode": mode}})
     };
-    store(&server, network_plugin("routes", "sha256:a")).await;
+    store(&server, network_plugin("routes", "sha256:a", "Active")).await;
+    store(&server, network_plugin("idle", "sha256:replaced", "Standby")).await;
     let mut foreign = watch(&mut here, "pods", 0).await.unwrap();
     let mut own = watch(&mut there, "pods", 0).await.unwrap();
     let (mut pod, ports) = (pod_on("web", "n2"), json!([{"containerPort": 80, "protocol": "TCP"}]));
@@ -98,7 +99,7 @@ async fn the_pods_of_other_nodes_are_whole_only_while_the_network_has_a_plugin_o
     }
 
     let before = server.server().replica().snapshot().revision();
-    let mine = store(&server, network_plugin("mine", "sha256:replaced")).await;
+    let mine = store(&server, network_plugin("mine", "sha256:replaced", "Shadow")).await;
     assert_eq!(next(&mut foreign).await, Err(Reason::Expired));
     assert_eq!(watch(&mut here, "pods", before).await.err(), Some(Reason::Expired));
     let mut foreign = watch(&mut here, "pods", 0).await.unwrap();

@@ -83,7 +83,7 @@ fn version(number: u8) -> Vec<u8> {
 /// Returns the manifest of an active controller in the slot `marker`.
 fn manifest(name: &str, field: &str, value: &str) -> Value {
     json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": name},
-        "spec": {"world": "controller", "slot": "marker", "mode": "Active", field: value}})
+        "spec": {"world": "controller", "slot": "marker", "mode": "Active", "grants": ["read:*", "write:*"], field: value}})
 }
 
 fn condition<'a>(plugin: &'a Value, kind: &str) -> &'a Value {
@@ -202,6 +202,42 @@ async fn a_manifest_with_a_digest_swaps_and_does_not_undo_a_rollback() {
     let mut plugins = PluginsClient::new(bench.admin());
     let error = ApiError::from(plugins.load(futures::stream::iter([chunk])).await.unwrap_err());
     assert_eq!(error.reason, Reason::Forbidden, "{error}");
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn a_controller_without_grants_waits_for_some() {
+    let source = Arc::new(Source::default());
+    source.set("mine:1", Ok(version(1)));
+    let mut without = manifest("mine", "image", "mine:1");
+    without["spec"]["grants"] = json!([]);
+
+    // A leader of that level would allow it everything.
+    let older = TestServer::start_as(|dir| {
+        let mut older = config(dir);
+        older.build.level = 13;
+        older
+    })
+    .await;
+    let error = older.objects().apply(without.clone()).await.unwrap_err();
+    assert_eq!(error.causes[0].field, "spec.grants");
+    older.stop().await;
+
+    let bench = start(&source).await;
+    let mut client = bench.objects();
+    client.apply(without).await.unwrap();
+    let pending = until_reason(&mut client, "PullFailed", "GrantsMissing").await;
+    assert!(
+        pending["spec"]["grants"][0].is_null() && pending["spec"]["digest"].is_null(),
+        "{pending}"
+    );
+    assert!(
+        pending["status"]["message"].to_string().contains("read:* and write:*"),
+        "{pending}"
+    );
+
+    client.apply(manifest("mine", "image", "mine:1")).await.unwrap();
+    until_active(&mut client, "mine", 1).await;
     bench.stop().await;
 }
 

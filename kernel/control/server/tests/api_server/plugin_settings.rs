@@ -1,7 +1,7 @@
 //! Tests of what operators decide about a plugin: its configuration and its grants.
 use crate::{
     plugins::start,
-    test_server::{TestServer, json_of, selection},
+    test_server::{TestServer, config_map, json_of, selection},
 };
 use sampan_api::{
     ApiError,
@@ -141,20 +141,26 @@ async fn a_controller_has_the_grants_that_it_was_given() {
     let loaded = json_of(&loaded);
     assert_eq!(loaded["spec"]["grants"], json!(["read:*", "read:secrets", "write:*"]));
 
-    // By hand, a new controller gets the default ones, and cannot lose all: an empty list allows everything.
+    // By hand, a controller has only those that its manifest lists.
     let by_hand = json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": "mine"},
         "spec": {"world": "controller", "digest": loaded["spec"]["digest"]}});
     let mut client = bench.objects();
     client.create(by_hand).await.unwrap();
     let mine = client.get("plugins.sampan.dev", "mine").await.unwrap();
-    assert_eq!(mine["spec"]["grants"], json!(["read:*", "write:*"]));
-    let patch = json!({"spec": {"grants": null}});
-    let patched = client.patch("plugins.sampan.dev", "mine", rpc::PatchType::Merge, patch);
-    let error = patched.await.unwrap_err();
-    assert!(
-        error.to_string().contains("an empty list would allow everything"),
-        "{error}"
-    );
+    assert_eq!(mine["spec"]["grants"], Value::Null);
+    client.create(config_map("seen", "v")).await.unwrap();
+    plugins
+        .activate(rpc::PluginRequest {
+            name: "mine".to_owned(),
+        })
+        .await
+        .unwrap();
+    let is_denied = |plugin: &Value| {
+        plugin["status"]
+            .to_string()
+            .contains("the grants of its Plugin object lack")
+    };
+    client.until("plugins.sampan.dev", "mine", is_denied).await;
     bench.stop().await;
 }
 

@@ -83,7 +83,7 @@ async fn an_upgrade_keeps_a_plugin_of_the_same_name_and_aggregates_beside_it() {
 }
 
 #[tokio::test]
-async fn a_webhook_that_fails_does_not_keep_a_removed_rule() {
+async fn aggregation_waits_for_a_webhook_that_is_down() {
     let server = TestServer::start_as(|dir| config_with(PLUGIN, dir)).await;
     let mut client = server.objects();
     let updates = json!({"operations": ["UPDATE"], "apiGroups": [rbac::GROUP], "apiVersions": ["v1"],
@@ -95,15 +95,18 @@ async fn a_webhook_that_fails_does_not_keep_a_removed_rule() {
     for object in [configuration, part(), sum(json!([]))] {
         client.create(object).await.unwrap();
     }
+    let (replica, events) = (server.server().replica(), sampan_api::Selection::of("events"));
+    let names_webhook = || {
+        replica
+            .snapshot()
+            .list(&events)
+            .any(|(_, event)| event.may_mention("message", "down.example.com"))
+    };
+    test_support::until_async!(names_webhook(), within std::time::Duration::from_secs(60), every 10 ms, "no event names the webhook");
+    assert!(client.get(CLUSTER_ROLES, "sum").await.unwrap()["rules"][0].is_null());
+
+    client.delete("validatingwebhookconfigurations", "down").await.unwrap();
     until_sum_has_rules(&mut client, true).await;
-    let patch = json!({"rules": []});
-    let refusal = client
-        .patch(CLUSTER_ROLES, "sum", rpc::PatchType::Merge, patch)
-        .await
-        .unwrap_err();
-    assert!(refusal.message.contains("down.example.com"), "{refusal}");
-    client.delete(CLUSTER_ROLES, "part").await.unwrap();
-    until_sum_has_rules(&mut client, false).await;
     server.stop().await;
 }
 

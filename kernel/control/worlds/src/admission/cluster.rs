@@ -70,7 +70,7 @@ impl Reader {
     pub fn new(cluster: Arc<dyn Cluster>, grants: &[String]) -> Self {
         Reader {
             cluster,
-            access: Access::only(grants),
+            access: Access::of(grants),
             bytes: Cell::new(0),
         }
     }

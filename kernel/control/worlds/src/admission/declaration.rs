@@ -20,12 +20,6 @@ pub fn needs_context(loaded: &Loaded) -> bool {
     loaded.imports(REVIEW) || loaded.imports(CLUSTER)
 }
 
-/// Returns whether a server that has only contract 0.1 would refuse a plugin, or misread its rules.
-pub fn uses_additions(loaded: &Loaded) -> bool {
-    let mut patterns = rules(loaded).iter().flat_map(|rule| &rule.resources);
-    needs_context(loaded) || patterns.any(|pattern| pattern.contains("*.") || pattern.contains(".*"))
-}
-
 impl Rule {
     /// `resource` has its group: `deployments.apps`.
     pub fn matches(&self, operation: Operation, resource: &str, subresource: &str) -> bool {

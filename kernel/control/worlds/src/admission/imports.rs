@@ -17,6 +17,8 @@ pub struct Context {
     pub attributes: Arc<str>,
     pub namespace: Option<Arc<Object>>,
     pub is_audit: bool,
+    /// The time of the request, in milliseconds since 1970.
+    pub time_ms: u64,
     pub cluster: Arc<dyn Cluster>,
     pub grants: Vec<String>,
 }
@@ -37,8 +39,10 @@ impl Imports {
         // The objects are text already, and parsing them would take longer than most policies.
         let attributes = context.attributes.strip_suffix('}').unwrap_or_default();
         let [object, old] = [&request.object, &request.old_object].map(|json| json.as_deref().unwrap_or("null"));
+        // The adapter of Kubewarden's policies finds the time by its place at the end.
+        let time = format!(",\"timeMs\":{}}}", context.time_ms);
         Imports(Some(Call {
-            admission_request: [attributes, ",\"object\":", object, ",\"oldObject\":", old, "}"].concat(),
+            admission_request: [attributes, ",\"object\":", object, ",\"oldObject\":", old, &time].concat(),
             namespace: context.namespace,
             is_audit: context.is_audit,
             reader: Reader::new(context.cluster, &context.grants),

@@ -7,7 +7,7 @@ mod plugin;
 mod world;
 
 pub use cluster::{Cluster, ServedKind, json_text};
-pub use declaration::{needs_context, rules, uses_additions};
+pub use declaration::{needs_context, rules};
 pub use imports::Context;
 pub use plugin::{AdmissionCall, AdmissionPlugin, AdmissionResponse};
 pub use world::CONTRACT;

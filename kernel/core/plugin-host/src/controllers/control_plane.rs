@@ -1,5 +1,5 @@
-//! The interface through which controller loops reach the parts of the server that know kinds, schemas and admission.
-use sampan_api::{ApiError, Key, Object, Write};
+//! The interface through which the loops of controllers and schedulers reach the parts of the server that know kinds, schemas and admission.
+use sampan_api::{ApiError, Key, Object, Plan, Write};
 use sampan_state::Snapshot;
 use std::sync::Arc;
 use tokio::task::AbortHandle;
@@ -7,10 +7,10 @@ use tokio::task::AbortHandle;
 /// Looks up an object that controllers can read although it is not stored, such as a sample of metrics.
 pub type Documents = Box<dyn Fn(&Key, &Snapshot) -> Option<Arc<Object>> + Send + Sync>;
 
-/// The writes as admission has changed them and, if it has dropped new pods from them, its refusal of those.
+/// The writes as admission has changed them and, if it has dropped writes of pods from them, its refusal of those.
 pub type ReviewResult = Result<(Vec<Write>, Option<ApiError>), ApiError>;
 
-/// The server's part in a controller's reads and plans. `state` is always the snapshot that the plan was decided on.
+/// The server's part in the reads and plans of a loop. `state` is always the snapshot that the plan was decided on.
 pub trait ControlPlane: Send + Sync {
     /// Returns the documents as of now. They do not change later, so that a plugin and its shadow read the same.
     fn documents(&self) -> Documents;
@@ -47,7 +47,7 @@ pub trait ControlPlane: Send + Sync {
     fn needs_review(&self, slot: &str, writes: &[Write], state: &Snapshot) -> bool;
 
     /// Starts a task that reviews the writes and then calls `done`; `None` if the server has stopped. With `drops_pods`, a
-    /// refused creation of a pod is dropped instead of failing the plan.
+    /// refused creation or deletion of a pod is dropped instead of failing the plan.
     fn start_review(
         &self,
         slot: &str,
@@ -56,4 +56,8 @@ pub trait ControlPlane: Send + Sync {
         drops_pods: bool,
         done: Box<dyn FnOnce(ReviewResult) + Send>,
     ) -> Option<AbortHandle>;
+
+    /// Reviews the plans of a scheduler side by side, and returns each as admission leaves it. Blocks. Returns `None` at once if
+    /// none of them needs a review.
+    fn review_placements(&self, plans: &[Plan], state: &Snapshot) -> Option<Vec<Result<Plan, ApiError>>>;
 }

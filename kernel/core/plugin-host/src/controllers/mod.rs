@@ -290,14 +290,15 @@ impl ControllerLoop {
     /// Applies the settings of a changed Plugin object. If the active plugin was activated again, everything starts
     /// over.
     fn plugin_changed(&mut self, event: &Event) {
-        let (name, settings) = (&*event.key.name, Settings::of(&event.object));
+        let state = self.replica.snapshot();
+        let (name, settings) = (&*event.key.name, Settings::of(&event.object, &state));
         let is_changed = |member: &LoadedPlugin| member.name == name && !member.is_default;
         for running in self.instances.all().filter(|running| is_changed(&running.member)) {
             running.instance.restrict(settings.access.clone());
         }
         if self.adopted.as_ref().is_some_and(|(_, member)| is_changed(member)) {
             self.throttle.set_limits(settings.limits);
-            let before = event.previous.as_deref().map(Settings::of);
+            let before = event.previous.as_deref().map(|before| Settings::of(before, &state));
             if before.is_some_and(|before| before.access != settings.access) {
                 self.retry_denied();
             }

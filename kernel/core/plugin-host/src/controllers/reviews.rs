@@ -1,16 +1,16 @@
 //! Holds the plans of a controller while admission reviews them. A review runs as a task of its own, since it may take long:
 //! only the plan's key waits for it.
-use super::{ControllerLoop, ReviewResult, slot_controller::Settings};
+use super::{ControllerLoop, ReviewResult, slot_controller::Settings, supervision::RefusedPods};
 use crate::reconcile_span;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Key};
+use sampan_api::{ApiError, Key, Operation, Write};
 use sampan_sandbox::controller::ControllerPlan;
 use sampan_state::Snapshot;
 use std::{collections::HashMap, sync::Arc};
 use tokio::{sync::Notify, task::AbortHandle};
 
 /// A reviewed plan, and the refusal of the pods that were dropped from it, or of the whole plan.
-type Reviewed = (Key, ControllerPlan, Result<Option<ApiError>, ApiError>);
+type Reviewed = (Key, ControllerPlan, Result<Option<(RefusedPods, ApiError)>, ApiError>);
 
 #[derive(Default)]
 struct Finished {
@@ -59,6 +59,11 @@ impl Reviews {
     }
 }
 
+fn creations(writes: &[Write]) -> usize {
+    let creates = |write: &&Write| matches!(write.operation, Operation::Create(_));
+    writes.iter().filter(creates).count()
+}
+
 impl ControllerLoop {
     /// Returns a plan that needs no review, or starts its review.
     pub(super) fn unless_reviewed(
@@ -78,8 +83,13 @@ impl ControllerLoop {
         let (finished, own_key, writes) = (self.reviews.finished.clone(), key.clone(), plan.writes.clone());
         let done = Box::new(move |result: ReviewResult| {
             let result = result.map(|(writes, refusal)| {
+                let refused = if creations(&writes) < creations(&plan.writes) {
+                    RefusedPods::Created
+                } else {
+                    RefusedPods::Deleted
+                };
                 plan.writes = writes;
-                refusal
+                refusal.map(|refusal| (refused, refusal))
             });
             finished.plans.lock().push((own_key, plan, result));
             finished.added.notify_one();
@@ -113,7 +123,7 @@ impl ControllerLoop {
             }
             match result {
                 Ok(None) => admitted.push((key, plan)),
-                Ok(Some(refusal)) => self.commit_without_refused_pods(term, key, plan, &refusal),
+                Ok(Some((refused, refusal))) => self.commit_without_refused_pods(term, key, plan, refused, &refusal),
                 Err(error) => {
                     self.throttle.settle(&plan.writes, false, self.replica.now());
                     self.failed(key, &error.to_string());

@@ -1,15 +1,18 @@
 //! An instance of a controller, and the settings of its Plugin object.
 use super::watch_mapper::WatchMapper;
-use crate::{BUILTIN, registry::LoadedPlugin};
+use crate::registry::LoadedPlugin;
 use sampan_api::{
     Key, Object,
-    plugin::{self, PluginSpec, WriteLimits, access::Access},
+    plugin::{
+        self, PluginSpec, WriteLimits,
+        access::{self, Access},
+    },
 };
 use sampan_sandbox::{
     CallError,
     controller::{ControllerPlan, ControllerPlugin, LogLevel},
 };
-use sampan_state::Snapshot;
+use sampan_state::{Snapshot, features};
 
 /// An instance of a controller, and its watches.
 pub struct Instance {
@@ -43,19 +46,19 @@ pub struct Settings {
 
 impl Settings {
     /// Reads the settings of a Plugin object. If it cannot be read, the plugin may do nothing.
-    pub fn of(object: &Object) -> Self {
+    pub fn of(object: &Object, state: &Snapshot) -> Self {
         let Ok(spec) = object.field::<PluginSpec>("spec") else {
             return Settings::without_rights();
         };
-        let is_builtin = object.metadata.annotations.get(BUILTIN) == Some(&spec.digest);
-        // A plugin from before there were grants keeps what it could do then, which was not to write roles.
-        let grants = if spec.grants.is_empty() && !is_builtin {
-            plugin::access::all_grants()
-        } else {
-            spec.grants
+        let is_builtin = plugin::is_built_in(object, &spec);
+        let access = match spec.grants.as_slice() {
+            [] if is_builtin => Access::default(),
+            // The rise to that level writes these grants into the plugins that have none.
+            [] if features::in_force(state) < access::EXPLICIT_GRANTS_LEVEL => Access::of(&access::all_grants()),
+            grants => Access::of(grants),
         };
         Settings {
-            access: Access::of(&grants),
+            access,
             limits: (!is_builtin).then(|| spec.limits.unwrap_or_default()),
         }
     }
@@ -74,13 +77,12 @@ impl Settings {
     /// Reads the settings of a plugin from the state. One that was removed may do nothing.
     fn of_plugin(name: &str, state: &Snapshot) -> Self {
         let object = state.get(&Key::new(plugin::RESOURCE, "", name));
-        object.map_or_else(Settings::without_rights, |object| Settings::of(&object))
+        object.map_or_else(Settings::without_rights, |object| Settings::of(&object, state))
     }
 
     fn without_rights() -> Self {
-        // An empty list would stand for everything, and a grant that cannot be read allows nothing.
         Settings {
-            access: Access::of(&[String::new()]),
+            access: Access::of(&[]),
             limits: Some(WriteLimits::default()),
         }
     }
@@ -184,6 +186,7 @@ impl Instance {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::BUILTIN;
     use sampan_api::plugin::access::AccessVerb;
     use sampan_sandbox::PluginEngine;
     use serde_json::json;
@@ -194,7 +197,7 @@ mod tests {
             let mut object = Object::default().with_field("spec", &spec);
             let annotations = &mut object.metadata.annotations;
             annotations.insert(BUILTIN.to_owned(), builtin.to_owned());
-            Settings::of(&object)
+            Settings::of(&object, &Snapshot::default())
         };
         let builtin = of("sha256:a", json!({"world": "controller", "digest": "sha256:a"}));
         assert!(builtin.limits.is_none() && builtin.access.allows(AccessVerb::Write, "secrets"));
@@ -214,7 +217,7 @@ mod tests {
         let unreadable = Object::default().with_field("spec", &json!({"limits": 7}));
         for settings in [
             Settings::of_plugin("gone", &Snapshot::default()),
-            Settings::of(&unreadable),
+            Settings::of(&unreadable, &Snapshot::default()),
         ] {
             assert!(!settings.access.allows(AccessVerb::Read, "pods") && settings.limits.is_some());
         }

@@ -19,6 +19,13 @@ const MAX_ERROR: usize = 200;
 const MAX_REFUSAL: usize = 1024;
 const MAX_CAUSES: usize = 5;
 
+/// What a plan would have done to the pods that were dropped from it.
+#[derive(Clone, Copy)]
+pub(super) enum RefusedPods {
+    Created,
+    Deleted,
+}
+
 impl ControllerLoop {
     /// Handles a failure of the plugin. An object on which it keeps failing is set aside. The plugin is rolled back only
     /// if it fails on everything, or if it has not worked on any object and there is a last good one.
@@ -68,15 +75,16 @@ impl ControllerLoop {
         let Some(refusal) = refusal else {
             return self.failed(key, &error.to_string());
         };
-        self.commit_without_refused_pods(term, key, plan, &refusal);
+        self.commit_without_refused_pods(term, key, plan, RefusedPods::Created, &refusal);
     }
 
-    /// Commits the rest of a plan whose new pods were refused, and tries its key again later.
+    /// Commits the rest of a plan in which pods were refused, and tries its key again later.
     pub(super) fn commit_without_refused_pods(
         &mut self,
         term: u64,
         key: Key,
         mut plan: ControllerPlan,
+        refused: RefusedPods,
         refusal: &ApiError,
     ) {
         // Without the generated name, repeated events are counted as one.
@@ -84,9 +92,16 @@ impl ControllerLoop {
             .message
             .split_once(" is forbidden: ")
             .map_or(&*refusal.message, |(_, why)| why);
-        self.events
-            .warning(&key, "FailedCreate", &format!("Error creating: {why}"));
-        plan.writes.extend(self.replica_failure(&key, why));
+        match refused {
+            RefusedPods::Created => {
+                self.events
+                    .warning(&key, "FailedCreate", &format!("Error creating: {why}"));
+                plan.writes.extend(self.replica_failure(&key, why));
+            }
+            RefusedPods::Deleted => self
+                .events
+                .warning(&key, "FailedDelete", &format!("Error deleting: {why}")),
+        }
         if !plan.writes.is_empty() {
             // The key is tried again in any case.
             let authored = (self.origin(&key), Plan { writes: plan.writes });

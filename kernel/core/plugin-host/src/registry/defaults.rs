@@ -1,5 +1,5 @@
 //! Default plugins: components of the binary that decide in a slot while none of its Plugin objects is active.
-use super::{LoadFailure, LoadedPlugin, PluginRegistry};
+use super::{LoadedPlugin, PluginRegistry, load_failures::LoadFailure};
 use sampan_api::plugin::{Mode, PluginSpec, World};
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
@@ -88,6 +88,7 @@ impl PluginRegistry {
             tracing::warn!(plugin = name, %error, "a default plugin cannot be loaded");
             LoadFailure {
                 name: name.clone(),
+                generation: 0,
                 why: error.to_string(),
                 // There is nothing to roll back to.
                 is_transient: true,

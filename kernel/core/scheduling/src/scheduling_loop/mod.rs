@@ -7,9 +7,10 @@
 //! which the last good one would place is rolled back (`cycle/starvation`, `unplaced_pods`).
 //!
 //! Modules: `cycle` (a call, its answer, and committing it), `instance` (a plugin instance that is kept up to date),
-//! `explain` and `recorder` (the answers to queries), `volumes` (the pods with claims).
+//! `explain` and `recorder` (the answers to queries), `volumes` (the pods with claims), `commit` (admission).
 //!
 //! Keeps the invariant P3 of `docs/internals/plugins.md`.
+mod commit;
 mod cycle;
 mod explain;
 mod instance;
@@ -33,7 +34,9 @@ use sampan_api::{
     Key, Object, Revision, Selection,
     plugin::{DEFAULT_SCHEDULER, World},
 };
-use sampan_plugin_host::{EventRecorder, LoadedPlugin, PluginRegistry, PolicyHandler, Role, SlotInstances};
+use sampan_plugin_host::{
+    ControlPlane, EventRecorder, LoadedPlugin, PluginRegistry, PolicyHandler, Role, SlotInstances,
+};
 use sampan_replica::{Batch, ReplicaHandle, origin};
 use sampan_sandbox::scheduler::{MAX_LABELS, PodId};
 use sampan_state::{Event, EventKind, Snapshot};
@@ -49,6 +52,7 @@ pub struct SchedulingLoop {
     slot: String,
     replica: ReplicaHandle,
     events: EventRecorder,
+    control_plane: Arc<dyn ControlPlane>,
     instances: SlotInstances<Instance>,
     mirror: Mirror,
     queue: Queue,
@@ -203,6 +207,7 @@ impl SchedulingLoop {
         replica: ReplicaHandle,
         registry: Arc<PluginRegistry>,
         events: EventRecorder,
+        control_plane: Arc<dyn ControlPlane>,
         questions: mpsc::Receiver<PolicyQuery>,
         volumes: &'static dyn VolumeTopology,
     ) -> Self {
@@ -210,6 +215,7 @@ impl SchedulingLoop {
             slot: slot.to_owned(),
             replica,
             events,
+            control_plane,
             instances: SlotInstances::new(registry, World::Scheduler, slot),
             mirror: Mirror::default(),
             queue: Queue::default(),

@@ -48,6 +48,7 @@ impl Cases {
                 attributes,
                 namespace,
                 is_audit: false,
+                time_ms: std::time::UNIX_EPOCH.elapsed()?.as_millis().try_into()?,
                 cluster: cluster.clone(),
                 grants: grants.clone(),
             };

@@ -6,10 +6,7 @@ use sampan_replica::{
     ReplicaHandle,
     leader_loop::{Changed, LeaderLoop},
 };
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::LazyLock, time::Duration};
 use tokio_util::sync::CancellationToken;
@@ -23,21 +20,12 @@ static DEFAULT_KEYS: LazyLock<BTreeSet<Key>> = LazyLock::new(|| {
 pub async fn keep(replica: ReplicaHandle, closing: CancellationToken) {
     let keeping = LeaderLoop {
         name: "roles",
-        resources: &[
-            rbac::CLUSTER_ROLES,
-            rbac::CLUSTER_ROLE_BINDINGS,
-            rbac::ROLES,
-            features::RESOURCE,
-        ],
-        is_relevant: |event| causes_pass(&event.key),
+        resources: &[rbac::CLUSTER_ROLES, rbac::CLUSTER_ROLE_BINDINGS, rbac::ROLES],
+        is_relevant: |event| DEFAULT_KEYS.contains(&event.key),
         debounce: Duration::from_millis(5),
         plans: |state: &Snapshot, _: &Changed| plans(state),
     };
     keeping.run(replica, closing).await;
-}
-
-fn causes_pass(key: &Key) -> bool {
-    key.resource == features::RESOURCE || DEFAULT_KEYS.contains(key)
 }
 
 /// Returns a plan for each default object that is missing or lacks something.
@@ -45,9 +33,6 @@ fn causes_pass(key: &Key) -> bool {
 /// # Errors
 /// None that a user could cause.
 pub fn plans(state: &Snapshot) -> Result<Vec<Plan>, ApiError> {
-    if !features::enabled(state, Feature::Access) {
-        return Ok(Vec::new());
-    }
     // The first roles must work before any plugin has run. Later, an administrator may have removed rules from their parts.
     let are_first = state.list(&Selection::of(rbac::CLUSTER_ROLES)).next().is_none();
     let mut plans = Vec::new();

@@ -3,8 +3,8 @@
 use super::{Plugins, found};
 use crate::plugin_supervisor::Policies;
 use sampan_api::{
-    ApiError, Reason, Selection,
-    plugin::{self, Mode, PluginSpec, World},
+    ApiError, Object, Reason, Selection,
+    plugin::{self, Mode, PluginSpec, World, node_reads},
     rpc::{self, PlacedAnew, PluginDiff, PluginDiffSide},
 };
 use sampan_plugin_host::{DifferingDecision, MAX_DIFFERENCES, Side};
@@ -16,7 +16,7 @@ impl Plugins {
         let state = self.replica.snapshot();
         let (_, object) = found(&state, &request.name)?;
         let candidate = object.field::<PluginSpec>("spec").unwrap_or_default().effective();
-        compares(&request.name, &candidate)?;
+        compares(&object, &candidate, &state)?;
         if candidate.world.runs_on_nodes() {
             return self.diff_on_nodes(&state, &candidate, request).await;
         }
@@ -88,8 +88,18 @@ impl Plugins {
 /// Name shown for the built-in policy, which decides if no plugin is active.
 const BUILT_IN: &str = "built-in";
 
+/// Returns whether the plugins that run have opened to the nodes all that another one needs.
+fn nodes_may_read_for(candidate: &Object, state: &Snapshot) -> bool {
+    let all = Selection::of(plugin::RESOURCE);
+    let open = Vec::from_iter(state.list(&all).flat_map(|(_, other)| node_reads::of(&other)));
+    node_reads::needed_by(candidate)
+        .iter()
+        .all(|needed| open.contains(needed))
+}
+
 /// Checks that a plugin can be compared with the active one.
-fn compares(name: &str, spec: &PluginSpec) -> Result<(), ApiError> {
+fn compares(plugin: &Object, spec: &PluginSpec, state: &Snapshot) -> Result<(), ApiError> {
+    let name = &plugin.metadata.name;
     let refused = |why: String| Err(ApiError::new(Reason::Invalid, why));
     if let Some((what, why)) = spec.world.no_shadow() {
         return refused(format!("plugin \"{name}\" {what} and cannot be compared: {why}"));
@@ -103,6 +113,9 @@ fn compares(name: &str, spec: &PluginSpec) -> Result<(), ApiError> {
             } else {
                 "a shadow"
             }
+        )),
+        Mode::Standby if !nodes_may_read_for(plugin, state) => refused(format!(
+            "plugin \"{name}\" watches objects that nodes may not read for a plugin on standby: use `sampan plugin shadow {name}` first"
         )),
         // No shadow is needed here: nodes run it only for the comparison.
         Mode::Standby | Mode::LastGood if spec.world.runs_on_nodes() => Ok(()),

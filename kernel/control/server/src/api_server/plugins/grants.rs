@@ -3,24 +3,17 @@ use sampan_api::{
     ApiError, Object,
     plugin::{
         PluginSpec, World,
-        access::{Access, AccessRequest, all_grants},
+        access::{Access, AccessRequest},
     },
 };
 use sampan_objects::plugins::invalid;
 use sampan_plugin_host::BUILTIN;
 
-/// Returns the grants of the plugin that is replaced; the new one may have them without being asked for again. A plugin
-/// that was loaded before there were grants could do everything.
+/// Returns the grants of the plugin that is replaced; the new one may have them without being asked for again.
 pub fn of_former(before: Option<&Object>) -> Vec<String> {
-    let Some(before) = before.filter(|before| !before.metadata.annotations.contains_key(BUILTIN)) else {
-        return Vec::new();
-    };
-    let spec: PluginSpec = before.field("spec").unwrap_or_default();
-    if spec.world == World::Controller && spec.grants.is_empty() {
-        all_grants()
-    } else {
-        spec.grants
-    }
+    let before = before.filter(|before| !before.metadata.annotations.contains_key(BUILTIN));
+    let spec = before.and_then(|before| before.field::<PluginSpec>("spec").ok());
+    spec.unwrap_or_default().grants
 }
 
 /// Returns the grants of a plugin, given those that an operator has agreed to.
@@ -41,12 +34,13 @@ pub fn widened(former: &[String], given: &[String], grants: &[String]) -> Vec<St
     Access::of(&[former, given].concat()).lacks(grants)
 }
 
-/// Returns what a pulled component asks for beyond the grants of its manifest. One that declares nothing may get less than the
-/// default grants.
+/// Returns what a pulled component asks for beyond the grants of its manifest. A controller that declares nothing may get
+/// less than the default grants, but waits for some.
 pub fn missing_in_spec(world: World, request: Option<&AccessRequest>, grants: &[String]) -> Vec<String> {
     match request {
-        Some(request) if world == World::Admission => Access::only(grants).lacks(&request.grants),
-        Some(request) if request.is_declared => Access::of(grants).lacks(&request.grants),
+        Some(request) if world == World::Admission || request.is_declared || grants.is_empty() => {
+            Access::of(grants).lacks(&request.grants)
+        }
         Some(request) => Access::of(grants).lacks(&request.to_confirm()),
         None => Vec::new(),
     }
@@ -66,7 +60,7 @@ pub fn refusal(name: &str, missing: &[String]) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sampan_api::plugin::access::default_grants;
+    use sampan_api::plugin::access::{all_grants, default_grants};
     use serde_json::json;
 
     #[test]
@@ -77,7 +71,7 @@ mod tests {
         };
         assert_eq!(of_former(None), [""; 0]);
         assert_eq!(of_former(Some(&plugin(&["read:secrets"]))), ["read:secrets"]);
-        assert_eq!(of_former(Some(&plugin(&[]))), all_grants());
+        assert_eq!(of_former(Some(&plugin(&[]))), [""; 0]);
         let mut builtin = plugin(&[]);
         let annotations = &mut builtin.metadata.annotations;
         annotations.insert(BUILTIN.to_owned(), "sha256:a".to_owned());
@@ -98,6 +92,7 @@ mod tests {
         );
         let silent = AccessRequest::new(&texts(&["pods"]), None, true);
         assert_eq!(missing_in_spec(World::Controller, Some(&silent), &former), [""; 0]);
+        assert_eq!(missing_in_spec(World::Controller, Some(&silent), &[]), default_grants());
         assert_eq!(missing_in_spec(World::Admission, Some(&silent), &[]), silent.grants);
     }
 

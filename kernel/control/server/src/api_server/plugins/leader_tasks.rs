@@ -1,15 +1,21 @@
 //! The leader's task for each Plugin object that needs one: it pulls the image, reports a tag that has moved, reports when the
-//! nodes use a plugin, and deletes the version before of a deleted plugin.
+//! nodes use a plugin and if they cannot load it, and deletes the version before of a deleted plugin.
 use super::{Plugins, modes::ATTEMPTS, transitions::is_orphaned_version};
 use crate::conditions::{self, Condition};
+use bytes::Bytes;
 use sampan_api::{
     Key, Object, Operation, Plan, Reason, Selection, Write,
     plan::Deletion,
     plugin::{self, Mode, PluginSpec, PluginStatus},
     rpc::{Activation, ActivationRequest, NodeActivation},
 };
-use sampan_plugin_host::{modes::confirmation, pause_between_passes};
+use sampan_plugin_host::{
+    load_failures::{self, LoadFailure},
+    modes::confirmation,
+    pause_between_passes,
+};
 use sampan_replica::leads;
+use sampan_sandbox::LoadError;
 use sampan_state::Snapshot;
 use sampan_tasks::supervision::spawn_loop;
 use serde_json::json;
@@ -59,6 +65,11 @@ fn is_same_request(started: &Object, now: &Object) -> bool {
     (&started.uid, started.generation, &started.annotations) == (&now.uid, now.generation, &now.annotations)
 }
 
+/// Returns whether the leader tests the load of a plugin. Servers load those that they run anyway, and renew the built-in ones.
+fn needs_load_test(object: &Object, spec: &PluginSpec) -> bool {
+    spec.world.runs_on_nodes() && !plugin::is_built_in(object, spec)
+}
+
 /// Returns the write that gives a plugin's status a message, unless it has that one.
 fn message_write(key: &Key, plugin: &Object, message: &str) -> Option<Write> {
     let patch = Operation::MergeStatus(json!({"status": {"message": message}}));
@@ -81,7 +92,7 @@ impl Plugins {
             let spec = object.field::<PluginSpec>("spec").unwrap_or_default().effective();
             let is_on_nodes = spec.mode == Mode::Active && spec.world.runs_on_nodes();
             let awaits_nodes = is_on_nodes && confirmation(&key, &object, self.now()).is_some();
-            if spec.image.is_empty() && !awaits_nodes {
+            if spec.image.is_empty() && !awaits_nodes && !needs_load_test(&object, &spec) {
                 continue;
             }
             let kept = running
@@ -119,7 +130,40 @@ impl Plugins {
                 tokio::time::sleep(TAG_INTERVAL).await;
             }
         };
-        tokio::join!(nodes, tag);
+        let load = async {
+            if needs_load_test(&object, &spec) {
+                self.test_load(&key, &object, &spec).await;
+            }
+        };
+        tokio::join!(nodes, tag, load);
+    }
+
+    /// Reports whether this build can load a plugin of the nodes. Its mode stays, so the nodes deny what it protects.
+    async fn test_load(&self, key: &Key, object: &Object, spec: &PluginSpec) {
+        let stored = self.replica.snapshot().blob(&spec.digest);
+        let Some(bytes) = stored.or_else(|| self.engine.precompiled().wasm(&spec.digest).map(Bytes::from_static))
+        else {
+            return;
+        };
+
+        for attempts in 0.. {
+            let (engine, bytes, spec) = (self.engine.clone(), bytes.clone(), spec.clone());
+            let load = move || {
+                engine
+                    .load(spec.world, &bytes, &spec.config, engine.limits(spec.world))
+                    .err()
+            };
+            match self.aside(load).await {
+                Ok(error) if !error.as_ref().is_some_and(LoadError::passes) => {
+                    let failure = error.map(|error| LoadFailure::new(object, error.to_string(), false));
+                    let writes =
+                        |now: &Object| Some(vec![load_failures::status_write(now, failure.as_ref(), self.now())?]);
+                    self.report(key, object, writes).await;
+                    return;
+                }
+                _ => tokio::time::sleep(sampan_tasks::backoff::delay(PULL_DELAYS.0, PULL_DELAYS.1, attempts)).await,
+            }
+        }
     }
 
     async fn pull_until_stored(self: &Arc<Self>, key: &Key, object: &Object) {

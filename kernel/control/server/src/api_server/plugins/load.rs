@@ -2,7 +2,7 @@
 //! Plugin object on standby.
 use super::{
     Plugins, grants, tables,
-    transitions::{check_level, ready_status, slot_writes},
+    transitions::{ready_status, slot_writes},
 };
 use crate::{RegistryCredentials, new_object};
 use bytes::{Bytes, BytesMut};
@@ -11,11 +11,11 @@ use sampan_api::{
     plugin::{self, Mode, PluginSpec, PluginStatus, World, access::check_grant},
     rpc,
 };
-use sampan_kinds::plugin::{require_grants, require_in_world, wrong_write_grant};
+use sampan_kinds::plugin::wrong_write_grant;
 use sampan_objects::plugins::invalid;
 use sampan_plugin_host::modes::active_condition;
 use sampan_sandbox::LoadError;
-use sampan_state::features::{self, Feature};
+use sampan_state::features;
 use sampan_worlds::adapters::AdaptError;
 use serde_json::{Value, json};
 use tonic::Streaming;
@@ -169,7 +169,6 @@ impl Plugins {
         if !sent.bytes.is_empty() {
             return Err(ApiError::bad_request("a plugin has either an image or bytes"));
         }
-        features::require(&self.replica.snapshot(), Feature::PluginImages)?;
         let credentials = Vec::from_iter((!auth.is_empty()).then(|| RegistryCredentials::Entry(auth.clone())));
         let pulled = self.pull(image, &credentials).await;
         let pulled = pulled.map_err(|error| invalid(name, "image", error.to_string()))?;
@@ -358,11 +357,6 @@ impl Plugins {
         let (world, loaded) = tried
             .await?
             .map_err(|(field, why)| invalid(name, field, format!("the component was refused: {why}")))?;
-        let state = self.replica.snapshot();
-        check_level(&state, world, &loaded)?;
-        if !spec.image.is_empty() {
-            require_in_world(&state, world, Feature::PluginImages, "the image of a plugin")?;
-        }
         spec.world = world;
         if let Some(wrong) = spec.wrong_grant() {
             return Err(invalid(name, "grants", wrong));
@@ -376,16 +370,13 @@ impl Plugins {
         if let Some(wrong) = wrong_write_grant(world, &spec.grants) {
             return Err(invalid(name, "grants", wrong));
         }
-        require_grants(&state, &spec.grants)?;
         if spec.slot.is_empty() {
             spec.slot = world.slot_of(name).to_owned();
         }
         if let Some(wrong) = spec.wrong_slot() {
             return Err(invalid(name, "spec.slot", wrong));
         }
-        let status = self
-            .aside(move || ready_status(&state, world, &loaded, size, ""))
-            .await?;
+        let status = self.aside(move || ready_status(world, &loaded, size, "")).await?;
         Ok(CheckedPlugin { spec, status })
     }
 

@@ -10,6 +10,7 @@ use sampan_api::{
 };
 use sampan_objects::plugin_deletions::keep_policies;
 use sampan_plugin_host::{
+    load_failures::check_loadable,
     modes::{self, SlotPlugin},
     restart_controller,
 };
@@ -27,10 +28,10 @@ fn slot_of(state: &Snapshot, name: &str) -> Result<(Vec<SlotPlugin>, usize), Api
     Ok((slot, this.ok_or_else(|| ApiError::not_found(&key))?))
 }
 
-/// Refuses a plugin whose image is not pulled yet.
-fn check_pulled(plugin: &SlotPlugin) -> Result<(), ApiError> {
+/// Refuses a plugin whose image is not pulled yet, or that cannot be loaded.
+fn check_usable(plugin: &SlotPlugin) -> Result<(), ApiError> {
     if !plugin.spec.is_pending() {
-        return Ok(());
+        return check_loadable(&plugin.object);
     }
     let (key, image) = (&plugin.key, &plugin.spec.image);
     let message = format!(
@@ -70,7 +71,7 @@ pub struct Change {
 pub fn activation(state: &Snapshot, name: &str, now: Timestamp) -> Result<Change, ApiError> {
     let (slot, this) = slot_of(state, name)?;
     let this = &slot[this];
-    check_pulled(this)?;
+    check_usable(this)?;
     let answer = this.key.clone();
     if this.spec.mode == Mode::Active {
         return Ok(Change {
@@ -126,7 +127,7 @@ impl Plugins {
         self.change(|state| {
             let (slot, this) = slot_of(state, name)?;
             let this = &slot[this];
-            check_pulled(this)?;
+            check_usable(this)?;
             let answer = this.key.clone();
             if let Some((what, _)) = this.spec.world.no_shadow() {
                 let message = format!("{answer} {what}, so it cannot be a shadow");
@@ -179,6 +180,8 @@ impl Plugins {
                     format!("the slot \"{slot}\" has no last good plugin to roll back to: `sampan plugin remove {name} --force` leaves it empty"),
                 )
             })?;
+            check_usable(successor)?;
+
             let from = active.map_or("nothing", |active| &*active.key.name);
             let message = format!("rolled back from \"{from}\" in the slot \"{slot}\"");
             Ok(Change {

@@ -3,7 +3,7 @@ use super::{
     Plugins, grants,
     load::MAX_BYTES,
     modes::ATTEMPTS,
-    transitions::{check_level, ready_status, slot_writes, status_write},
+    transitions::{ready_status, slot_writes, status_write},
 };
 use crate::{PluginSource, PullError, PulledComponent, RegistryCredentials};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -99,14 +99,13 @@ impl Plugins {
             .while_compiling(key, object, tested)
             .await?
             .map_err(|error| InstallError::Component(error.to_string()))?;
-        check_level(&self.replica.snapshot(), world, &loaded)?;
         let missing = grants::missing_in_spec(world, loaded.access_request(), &spec.grants);
         if !missing.is_empty() {
             return Err(InstallError::Grants(missing.join(" and ")));
         }
-        let (state, size) = (self.replica.snapshot(), bytes.len());
+        let size = bytes.len();
         let status = self
-            .aside(move || ready_status(&state, world, &loaded, size, &pulled.image_digest))
+            .aside(move || ready_status(world, &loaded, size, &pulled.image_digest))
             .await?;
         // The commit ends the caller's task, and the event must still follow it.
         let (plugins, key, object) = (self.clone(), key.clone(), object.clone());

@@ -1,21 +1,21 @@
-//! Asks a network or ingress plugin for the resources that it watches, and finds the slots that have its tables.
+//! Asks a plugin for the resources that it watches or reviews, and finds the slots that have its tables.
 use sampan_api::{
     Selection,
     plugin::{self, Mode, PluginSpec, World},
 };
 use sampan_sandbox::{Loaded, PluginEngine};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
-use sampan_worlds::planner::declared;
+use sampan_state::Snapshot;
+use sampan_worlds::{admission, planner::declared};
 use serde_json::Value;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Returns `status.watches` of a plugin. It calls the plugin.
-pub fn watches(state: &Snapshot, world: World, loaded: &Loaded) -> Option<Vec<String>> {
-    let declared = features::enabled(state, Feature::PluginWatches).then(|| declared(world, loaded))?;
-    declared.map(|declared| declared.watches)
+pub fn watches(world: World, loaded: &Loaded) -> Option<Vec<String>> {
+    if world == World::Admission {
+        let resources = admission::rules(loaded).iter().flat_map(|rule| rule.resources.clone());
+        return Some(Vec::from_iter(BTreeSet::from_iter(resources)));
+    }
+    declared(world, loaded).map(|declared| declared.watches)
 }
 
 /// Returns the slots whose active plugins fill one of a component's tables. It may compile them.

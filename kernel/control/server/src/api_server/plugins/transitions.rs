@@ -8,47 +8,22 @@ use sampan_api::{
     plugin::{self, HOLDS_PODS, Mode, PluginSpec, PluginStatus, World},
     time::Timestamp,
 };
-use sampan_kinds::plugin::{require_grants, require_in_world};
 use sampan_objects::plugins::invalid;
 use sampan_plugin_host::{
     BUILTIN,
+    load_failures::check_loadable,
     modes::{self, PREVIOUS, SlotPlugin},
 };
 use sampan_sandbox::Loaded;
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use serde_json::{Value, json};
 use std::{cell::LazyCell, sync::Arc};
 
-/// Checks that all servers, and the nodes if they run it, can load a component that this server has loaded.
-///
-/// # Errors
-/// As [`require_in_world`].
-pub fn check_level(state: &Snapshot, world: World, loaded: &Loaded) -> Result<(), ApiError> {
-    if loaded.logs_in_other_world() {
-        require_in_world(state, world, Feature::PluginLogging, "the log of a plugin")?;
-    }
-    if loaded.implements(sampan_api::plugin::INGRESS_POLICY) {
-        require_in_world(state, world, Feature::IngressRoutes, "the ingress contract 0.2")?;
-    }
-    if sampan_worlds::admission::uses_additions(loaded) {
-        features::require(state, Feature::PluginReads)?;
-    }
-    if loaded.imports(sampan_sandbox::controller::PLANNING) {
-        features::require(state, Feature::ControllerPlanning)?;
-    }
-    loaded
-        .access_request()
-        .map_or(Ok(()), |request| require_grants(state, &request.grants))
-}
-
 /// Returns the status of a component that has passed its test. It calls the component, so it may block.
-pub fn ready_status(state: &Snapshot, world: World, loaded: &Loaded, size: usize, image_digest: &str) -> PluginStatus {
+pub fn ready_status(world: World, loaded: &Loaded, size: usize, image_digest: &str) -> PluginStatus {
     let description = loaded.description();
     PluginStatus {
-        watches: super::tables::watches(state, world, loaded),
+        watches: super::tables::watches(world, loaded),
         phase: "Ready".to_owned(),
         message: String::new(),
         name: description.name.clone(),
@@ -74,7 +49,7 @@ pub fn status_write(key: &Key, status: &PluginStatus) -> Write {
 /// Returns the writes that must follow the write of `next` over `stored`.
 ///
 /// # Errors
-/// `Invalid` if the version before cannot be kept.
+/// `Invalid` if the version before cannot be kept; as [`check_loadable`] for a plugin that enters its slot.
 pub fn slot_writes(
     state: &Snapshot,
     key: &Key,
@@ -104,6 +79,12 @@ pub fn slot_writes(
     let had = before.clone().effective().mode;
     let was = if stays_in_slot { had } else { Mode::Standby };
     let is_replaced = was == Mode::Active && before.digest != wanted.digest;
+    let enters_slot = this.spec.mode != was && matches!(this.spec.mode, Mode::Active | Mode::Shadow);
+    let is_same_component = (&before.digest, &before.config) == (&wanted.digest, &wanted.config);
+    if let Some(stored) = stored.filter(|_| enters_slot && is_same_component) {
+        check_loadable(stored)?;
+    }
+
     let mut writes = Vec::new();
     if let Some(stored) = stored.filter(|_| is_replaced && matches!(wanted.mode, Mode::Active | Mode::Shadow)) {
         writes.extend(keep_version(state, &others, stored, this.spec.mode)?);

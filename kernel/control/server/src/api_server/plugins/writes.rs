@@ -1,6 +1,6 @@
 //! Completes the write of a Plugin object. One whose bytes or configuration change is tested first: a configuration that the plugin
 //! refuses would make it fail in its slot.
-use super::transitions::{check_level, ready_status, slot_writes, status_write};
+use super::transitions::{ready_status, slot_writes, status_write};
 use crate::{PluginSource, builtins::components};
 use futures::{FutureExt, future::BoxFuture};
 use sampan_api::{
@@ -81,16 +81,13 @@ impl PluginWriter {
             return Ok(None);
         };
         let (engine, size, world) = (self.engine.clone(), bytes.len(), spec.world);
-        let state = self.replica.snapshot();
         let work = move || {
             let loaded = engine.load(world, &bytes, &spec.config, engine.limits(world))?;
-            Ok((ready_status(&state, world, &loaded, size, ""), loaded))
+            Ok(ready_status(world, &loaded, size, ""))
         };
         let tried = tokio::task::spawn_blocking(work).await;
         let tried = tried.map_err(|error| ApiError::internal(format!("{key} could not be tested: {error}")))?;
-        let (status, loaded) = tried.map_err(|error| refusal(&key.name, &error))?;
-        check_level(&self.replica.snapshot(), world, &loaded)?;
-        Ok(Some(status))
+        tried.map(Some).map_err(|error| refusal(&key.name, &error))
     }
 }
 

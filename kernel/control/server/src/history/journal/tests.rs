@@ -54,7 +54,8 @@ impl Fixture {
         journal.open_files().read(&Query {
             about: &About::Key((&Key::new("namespaces", "", "shop")).into()),
             limit: 1000,
-            is_readable: &|_| true,
+            state: &self.store.snapshot(),
+            is_readable: &|_, _| true,
         })
     }
 

@@ -14,7 +14,12 @@ use sampan_api::{
     rpc::{self, plugins_client::PluginsClient},
 };
 use serde_json::{Value, json};
-use std::{fs, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 /// Returns a module of `tests/fixtures/kubewarden-policy` with metadata, as `kwctl annotate` adds it.
 fn annotated(file: &str, more: Value) -> Vec<u8> {
@@ -86,13 +91,16 @@ async fn a_kubewarden_policy_reads_mutates_and_starts_each_call_afresh() {
         client.create(pod_on("unreviewed", "")).await.unwrap();
 
         // Together these calls leak more than a plugin may have.
-        let first = assert_refused(
-            client.create(config_map("state", "v")).await,
-            "0 calls before 946684800",
-        );
-        for _ in 0..15 {
-            assert_refused(client.create(config_map("state", "v")).await, &first.message);
+        let mut hashes = BTreeSet::new();
+        for _ in 0..16 {
+            let now = || UNIX_EPOCH.elapsed().unwrap().as_secs();
+            let (before, refusal) = (now(), client.create(config_map("state", "v")).await.unwrap_err());
+            let (_, seen) = refusal.message.split_once(": 0 calls before ").expect(&refusal.message);
+            let (seconds, hash) = seen.split_once(", ").unwrap();
+            assert!((before..=now()).contains(&seconds.parse::<u64>().unwrap()), "{refusal}");
+            hashes.insert(hash.to_owned());
         }
+        assert_eq!(hashes.len(), 1, "each call gets the same random numbers");
         for (name, words) in [
             ("a", "denied the request: default has no team"),
             ("secrets", "read:secrets"),

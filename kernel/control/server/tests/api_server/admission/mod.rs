@@ -7,9 +7,10 @@ mod mock;
 mod planning;
 mod plugin_audit;
 mod plugin_reads;
-mod plugins;
+pub mod plugins;
 mod pod_security;
 mod policies;
+mod versions;
 mod webhooks;
 
 use crate::test_server::{Client, config_map};
@@ -28,16 +29,16 @@ fn with(mut object: Value, more: Value) -> Value {
     object
 }
 
-fn namespace(name: &str, labels: Value) -> Value {
+pub fn namespace(name: &str, labels: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
 }
 
-fn within(namespace: &str, object: Value) -> Value {
+pub fn within(namespace: &str, object: Value) -> Value {
     with(object, json!({"metadata": {"namespace": namespace}}))
 }
 
 #[track_caller]
-fn assert_refused<T: std::fmt::Debug>(result: Result<T, ApiError>, words: &str) -> ApiError {
+pub fn assert_refused<T: std::fmt::Debug>(result: Result<T, ApiError>, words: &str) -> ApiError {
     let error = result.unwrap_err();
     assert!(error.to_string().contains(words), "{error}");
     error

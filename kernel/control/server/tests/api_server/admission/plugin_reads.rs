@@ -4,7 +4,7 @@ use super::{
     plugins::{activate, named, until_active},
     with,
 };
-use crate::test_server::{TestServer, config, config_map};
+use crate::test_server::{TestServer, config_map};
 use sampan_api::{
     ApiError, plugin,
     rpc::{self, plugins_client::PluginsClient},
@@ -183,16 +183,8 @@ async fn a_shadow_has_its_own_grants_and_a_plugin_cannot_refuse_its_rollback() {
 }
 
 #[tokio::test]
-async fn a_load_needs_the_level_and_consent_to_secrets() {
-    let mut server = TestServer::start_as(|dir| {
-        let mut older = config(dir);
-        older.build.level = 11;
-        older
-    })
-    .await;
-    assert_refused(load(&server, "a", json!({}), &[]).await, "level");
-    server.stop().await;
-    server = TestServer::start().await;
+async fn a_load_needs_consent_to_secrets() {
+    let server = TestServer::start().await;
     let secrets = json!({"reads": "v1/Secret"});
     assert_refused(load(&server, "a", secrets.clone(), &[]).await, "--grant read:secrets");
     assert_refused(load(&server, "a", json!({}), &["write:pods"]).await, "can only read");

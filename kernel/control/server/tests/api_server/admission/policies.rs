@@ -7,7 +7,7 @@ use crate::{
 use sampan_api::Reason;
 use serde_json::{Value, json};
 
-fn policy(sort: &str, resource: &str, spec: Value) -> Value {
+pub fn policy(sort: &str, resource: &str, spec: Value) -> Value {
     let spec = with(
         json!({"matchConstraints": {"resourceRules": rules(&["CREATE", "UPDATE"], &[resource])}}),
         spec,
@@ -15,7 +15,7 @@ fn policy(sort: &str, resource: &str, spec: Value) -> Value {
     json!({"apiVersion": VERSION, "kind": format!("{sort}AdmissionPolicy"), "metadata": {"name": "p"}, "spec": spec})
 }
 
-fn binding(sort: &str, spec: Value) -> Value {
+pub fn binding(sort: &str, spec: Value) -> Value {
     let spec = with(json!({"policyName": "p"}), spec);
     json!({"apiVersion": VERSION, "kind": format!("{sort}AdmissionPolicyBinding"), "metadata": {"name": "b"}, "spec": spec})
 }

@@ -230,10 +230,8 @@ async fn a_failure_follows_the_policy_and_leaves_the_cluster_working() {
         .create(node)
         .await
         .unwrap();
-    client
-        .create(json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "l"}, "spec": {}}))
-        .await
-        .unwrap();
+    let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "l"}, "spec": {}});
+    assert_refused(client.create(lease).await, "failed calling webhook");
     client.delete("validatingwebhookconfigurations", "hooks").await.unwrap();
     let spec = json!({"type": "ExternalName", "externalName": "localhost"});
     client

@@ -13,10 +13,7 @@ use sampan_api::{
 };
 use sampan_plugin_host::reconcile_span;
 use sampan_sandbox::scheduler::{NodeId, PodId, Unplaced};
-use sampan_state::{
-    Committed,
-    features::{self, Feature},
-};
+use sampan_state::Committed;
 use serde_json::{Value, json};
 use std::{collections::HashSet, time::Instant};
 
@@ -84,7 +81,7 @@ impl SchedulingLoop {
                 }
             }
         }
-        let committed = self.replica.commit_blocking_in(term, plans);
+        let committed = self.commit(term, plans);
         let results = count_results(&steps, committed.as_deref().unwrap_or_default(), &answer);
         metrics::attempted(&self.slot, results, answer.took, self.replica.now() - now);
         match committed {
@@ -105,8 +102,7 @@ impl SchedulingLoop {
     /// Handles a pod that has a node, but not its volumes. Adds its nomination to `writes`, or returns its preemption.
     fn postpone(&mut self, id: PodId, node: String, why: Reservation, writes: &mut Vec<Write>) -> Option<(Plan, Step)> {
         self.retry_later(id, &node);
-        if why == Reservation::Provisioning && features::enabled(&self.replica.snapshot(), Feature::ClearedNominations)
-        {
+        if why == Reservation::Provisioning {
             writes.extend(self.waiting(id, "it waits for a volume", json!({ "nominatedNodeName": node })));
             self.mirror.nominate(id, Some(&node), 0);
         }
@@ -263,11 +259,11 @@ impl SchedulingLoop {
         None
     }
 
-    /// Handles a decision that the state machine refused.
+    /// Handles a decision that admission or the state machine refused.
     fn refused(&mut self, id: PodId, node: &str, error: &ApiError) {
         let Some(pod) = self.mirror.pods.get(id) else { return };
         let _span = reconcile_span(&self.slot, &pod.key, None);
-        tracing::debug!(pod = %pod.key, node, %error, "the state machine refused a decision");
+        tracing::debug!(pod = %pod.key, node, %error, "a decision was refused");
         // A deleted pod leaves the queue with its deletion event.
         if error.reason != Reason::NotFound {
             self.events.warning_once(&pod.key, "FailedScheduling", &error.message);

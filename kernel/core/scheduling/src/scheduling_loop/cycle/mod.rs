@@ -257,7 +257,7 @@ impl SchedulingLoop {
         if let Some(term) = self.term.filter(|_| !reports.is_empty()) {
             let (ids, plans): (Vec<PodId>, Vec<Plan>) = reports.into_iter().unzip();
             // If this fails, the events still have the reason.
-            let results = self.replica.commit_blocking_in(term, plans).unwrap_or_default();
+            let results = self.commit(term, plans).unwrap_or_default();
             for (id, result) in ids.into_iter().zip(results) {
                 // The pod has changed: its next attempt writes the reason.
                 if result.is_err_and(|error| error.reason == Reason::Conflict) {

@@ -58,7 +58,7 @@ impl SchedulingLoop {
                 self.phase_write(&group, &PodGroupPhase::Pending(message))
                     .map(Plan::from),
             );
-            if let Err(error) = self.replica.commit_blocking_in(term, plans) {
+            if let Err(error) = self.commit(term, plans) {
                 tracing::debug!(group = &*group.name, %error, "the timeout of a pod group could not be reported");
             }
         }

@@ -18,10 +18,7 @@ use sampan_sandbox::{
     CallError,
     scheduler::{ClassId, MAX_PODS, Pod, PodGroup, PodId},
 };
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::Snapshot;
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},
@@ -82,9 +79,7 @@ impl SchedulingLoop {
     fn plugins_to_compare(&self) -> Option<Plugins> {
         let active = self.instances.active.as_ref()?.member.clone();
         let (last_good, state) = (self.instances.last_good()?, self.replica.snapshot());
-        let is_exempt = !features::enabled(&state, Feature::StarvationCheck)
-            || is_annotated(&state, &active, HOLDS_PODS, "true")
-            || is_reference(&state, &active);
+        let is_exempt = is_annotated(&state, &active, HOLDS_PODS, "true") || is_reference(&state, &active);
         (!is_exempt).then(|| Plugins {
             active,
             knows_all_rules: is_reference(&state, &last_good),

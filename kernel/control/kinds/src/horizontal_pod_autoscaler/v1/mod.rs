@@ -1,22 +1,16 @@
 //! The kind HorizontalPodAutoscaler of `autoscaling/v1`: the stored objects of `autoscaling/v2` with one target for the
 //! processor. As in Kubernetes, annotations hold the other fields, so a client that reads and replaces an object keeps them.
 mod metrics;
-mod patch;
+pub mod patch;
 #[cfg(test)]
 mod tests;
 
-pub use patch::send as patch;
-
-use crate::status::Failure;
 use metrics::Side;
-use sampan_api::{kinds, rpc};
+use sampan_api::ApiError;
 use serde_json::{Value, json};
 
-const API_VERSION: &str = "autoscaling/v1";
+pub const API_VERSION: &str = "autoscaling/v1";
 const STORED_VERSION: &str = "autoscaling/v2";
-
-/// The type that describes this version in the table of types.
-pub const SCHEMA_TYPE: &str = "HorizontalPodAutoscalerV1";
 
 const ANNOTATION_PREFIX: &str = "autoscaling.alpha.kubernetes.io/";
 
@@ -61,17 +55,6 @@ static FIELDS: [StoredField; 4] = [
         metrics: None,
     },
 ];
-
-pub fn kind() -> Option<rpc::Kind> {
-    kinds::of_resource("horizontalpodautoscalers.autoscaling").map(|stored| rpc::Kind {
-        api_version: API_VERSION.to_owned(),
-        ..stored.into()
-    })
-}
-
-pub fn is_translated(kind: &rpc::Kind) -> bool {
-    kind.api_version == API_VERSION
-}
 
 /// Removes a field of the object at a JSON pointer.
 fn take(value: &mut Value, parent: &str, name: &str) -> Option<Value> {
@@ -149,9 +132,9 @@ impl StoredField {
     }
 
     /// Removes the field's places from an object of version 1, and returns its stored value; null if it has none.
-    fn extract(&self, object: &mut Value) -> Result<Value, Failure> {
+    fn extract(&self, object: &mut Value) -> Result<Value, ApiError> {
         let name = self.annotation();
-        let malformed = |why: String| Failure::bad_request(format!("the annotation {name} is malformed: {why}"));
+        let malformed = |why: String| ApiError::bad_request(format!("the annotation {name} is malformed: {why}"));
         let value = match take(object, "/metadata/annotations", &name) {
             Some(Value::String(text)) => {
                 sampan_api::json::read(text.as_bytes()).map_err(|error| malformed(error.to_string()))?
@@ -199,7 +182,7 @@ pub fn from_stored(object: &mut Value) {
 ///
 /// # Errors
 /// `BadRequest` for a malformed annotation, and for fields of the other version.
-pub fn to_stored(object: &mut Value) -> Result<(), Failure> {
+pub fn to_stored(object: &mut Value) -> Result<(), ApiError> {
     refuse_stored_fields(object)?;
     for field in &FIELDS {
         let value = field.extract(object)?;
@@ -211,9 +194,9 @@ pub fn to_stored(object: &mut Value) -> Result<(), Failure> {
     Ok(())
 }
 
-fn refuse_stored_fields(object: &Value) -> Result<(), Failure> {
+fn refuse_stored_fields(object: &Value) -> Result<(), ApiError> {
     match FIELDS.iter().find(|field| !object[field.part][field.name].is_null()) {
-        Some(StoredField { part, name, .. }) => Err(Failure::bad_request(format!(
+        Some(StoredField { part, name, .. }) => Err(ApiError::bad_request(format!(
             "unknown field \"{part}.{name}\": it needs the apiVersion {STORED_VERSION}"
         ))),
         None => Ok(()),

@@ -3,47 +3,14 @@ use super::{
     ANNOTATION_PREFIX, CPU_INDEX, FIELDS, STORED_VERSION, Side, StoredField, from_stored, put, refuse_stored_fields,
     take,
 };
-use crate::{backend::Backend, body, status::Failure};
-use sampan_api::{ApiError, Reason, rpc};
+use sampan_api::ApiError;
 use serde_json::{Value, json};
 
-/// Attempts of a patch while others write the object.
-const ATTEMPTS: usize = 8;
-
 /// A new value for a field or annotation that only version 1 has; null removes it.
-struct Change {
+pub struct Change {
     field: &'static StoredField,
     path: Vec<String>,
     value: Value,
-}
-
-/// Sends a patch of version 1.
-pub async fn send(api: &Backend, request: rpc::PatchRequest) -> Result<rpc::WriteResponse, Failure> {
-    let mut rest = body::parse(&request.patch)?;
-    let changes = take_changes(&mut rest)?;
-    let mut attempt = 0;
-    loop {
-        attempt += 1;
-        let (mut request, mut patch) = (request.clone(), rest.clone());
-        if !changes.is_empty() {
-            let get = rpc::GetRequest {
-                key: request.key.clone(),
-                ..Default::default()
-            };
-            let stored = body::parse(&api.objects().get(get).await?.into_inner().json)?;
-            if patch["metadata"]["resourceVersion"].is_null() {
-                let revision = stored["metadata"]["resourceVersion"].as_str();
-                request.expect = revision.and_then(|text| text.parse().ok()).unwrap_or_default();
-            }
-            add_changes(&mut patch, &changes, stored)?;
-        }
-        request.patch = patch.to_string().into();
-        let may_repeat = request.expect != 0 && attempt < ATTEMPTS;
-        match api.objects().patch(request).await {
-            Err(status) if may_repeat && ApiError::from(status.clone()).reason == Reason::Conflict => {}
-            written => return Ok(written?.into_inner()),
-        }
-    }
 }
 
 /// Returns the paths of the places that a field has in version 1.
@@ -67,7 +34,10 @@ fn pointer(path: &[String]) -> String {
 }
 
 /// Removes from a patch of any type the changes that need a conversion.
-fn take_changes(patch: &mut Value) -> Result<Vec<Change>, Failure> {
+///
+/// # Errors
+/// `BadRequest` for fields of the other version, and for operations that cannot be converted.
+pub fn take_changes(patch: &mut Value) -> Result<Vec<Change>, ApiError> {
     refuse_stored_fields(patch)?;
     if let Some(version) = patch.get_mut("apiVersion") {
         *version = STORED_VERSION.into();
@@ -94,7 +64,7 @@ fn take_changes(patch: &mut Value) -> Result<Vec<Change>, Failure> {
     let names = ["CPUUtilizationPercentage", ANNOTATION_PREFIX.trim_end_matches('/')];
     let rest = patch.as_array().map(|_| patch.to_string()).unwrap_or_default();
     match names.iter().find(|name| rest.contains(**name)) {
-        Some(name) => Err(Failure::bad_request(format!(
+        Some(name) => Err(ApiError::bad_request(format!(
             "a JSON patch can only add, replace or remove {name} at its own path: use a merge patch, or {STORED_VERSION}"
         ))),
         None => Ok(changes),
@@ -102,7 +72,10 @@ fn take_changes(patch: &mut Value) -> Result<Vec<Change>, Failure> {
 }
 
 /// Adds to a patch the stored fields that result from the changes.
-fn add_changes(patch: &mut Value, changes: &[Change], mut object: Value) -> Result<(), Failure> {
+///
+/// # Errors
+/// `BadRequest` for a malformed annotation.
+pub fn add_changes(patch: &mut Value, changes: &[Change], mut object: Value) -> Result<(), ApiError> {
     from_stored(&mut object);
     for change in changes {
         let path = Vec::from_iter(change.path.iter().map(String::as_str));
