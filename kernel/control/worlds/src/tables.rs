@@ -134,7 +134,7 @@ impl<E: TableEntry> Tables<E> {
     }
 
     /// Applies operations that were checked.
-    pub(crate) fn apply(&mut self, ops: &[E::Op]) {
+    pub fn apply(&mut self, ops: &[E::Op]) {
         for (key, entry) in ops.iter().map(E::change_of) {
             let table = E::table_of(&key);
             let entries = self.0.entry(table).or_default();
