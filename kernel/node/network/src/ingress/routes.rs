@@ -13,18 +13,13 @@ use sampan_data_plane::{
 };
 use sampan_node_plugins::ingress::{Bounds, Entry, EntryKey, HostName, Listener, Pool};
 use sampan_tasks::supervision::spawn_loop;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
-};
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 #[derive(Default)]
 pub struct IngressRoutes {
     pub listeners: BTreeMap<String, Listener>,
-    /// The address that the plugin gives for the node's loopback, if the proxy must connect to the loopback itself.
-    pub loopback_alias: Option<IpAddr>,
     /// The entries that need the ports for Ingresses.
     served: BTreeMap<EntryKey, HostName>,
     /// The pools whose backends the proxy resolves.
@@ -78,7 +73,7 @@ impl IngressRoutes {
     /// Sets or removes an entry.
     pub fn change(&mut self, key: EntryKey, entry: Option<&Entry>, changes: &mut Changes) {
         match (entry, &key) {
-            (Some(Entry::Pool(pool)), _) => changes.set::<Pools>(&pool.name, Some(&self.without_alias(pool))),
+            (Some(Entry::Pool(pool)), _) => changes.set::<Pools>(&pool.name, Some(pool)),
             (Some(Entry::Route(route)), _) => changes.set::<Routes>(&route.key, Some(&route.clone().into())),
             (Some(Entry::Host(host)), _) => changes.set::<Hosts>(&host.key, Some(host)),
             (Some(Entry::Listener(one)), _) => drop(self.listeners.insert(one.name.clone(), one.clone())),
@@ -103,18 +98,6 @@ impl IngressRoutes {
         let named = entry.map(sources::named_by).unwrap_or_default();
         self.is_stale |= self.sources.remove(&key).unwrap_or_default() != named;
         self.sources.extend((!named.is_empty()).then_some((key, named)));
-    }
-
-    fn without_alias(&self, pool: &Pool) -> Pool {
-        let mut pool = pool.clone();
-        for backend in pool
-            .backends
-            .iter_mut()
-            .filter(|one| Some(one.address.into()) == self.loopback_alias)
-        {
-            backend.address = IpAddr::from(Ipv4Addr::LOCALHOST).into();
-        }
-        pool
     }
 
     /// Notes that objects may refer to other Secrets and ConfigMaps.

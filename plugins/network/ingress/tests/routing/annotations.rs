@@ -227,7 +227,7 @@ fn a_canary_has_the_restrictions_and_the_protocol_of_its_main_route() {
         Vec::from_iter(routes(routing).iter().map(of_route))
     };
     let mut routing = routing(&[canary(""), service("new", &json!([{"name": "http", "port": 80}]))]);
-    assert!(shares(&routing).is_empty());
+    assert!(matches!(&routes(&routing)[..], [Route { action: Action::Respond(fixed), .. }] if fixed.status == 404));
     routing.apply(&[shop("web", "Prefix", "/", &format!("{LOGIN} backend-protocol=GRPC"))]);
     assert_eq!(shares(&routing), ["web:80+h2=1;"], "it has no endpoints");
     routing.apply(&[slice("new", "new", &["10.244.1.7"])]);

@@ -33,7 +33,8 @@ fn gateway(tls: Value) -> Value {
 
 fn slice(address: &str) -> Value {
     json!({"kind": "EndpointSlice", "endpoints": [{"addresses": [address]}], "ports": [{"name": "web", "port": 8080}],
-        "metadata": {"namespace": "a", "name": "web", "labels": {"kubernetes.io/service-name": "web"}}})
+        "metadata": {"namespace": "a", "name": "web", "labels": {"kubernetes.io/service-name": "web",
+            "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io"}}})
 }
 
 fn base() -> Vec<Value> {
