@@ -7,10 +7,7 @@ use crate::{
 };
 use sampan_api::{ApiError, Key, Reason, rpc};
 use sampan_plugin_host::Role;
-use sampan_sandbox::{
-    CallError,
-    scheduler::{Explanation, NodeId, Pod, Score, Scorer, Verdict},
-};
+use sampan_sandbox::scheduler::{Explanation, NodeId, Pod, Score, Scorer, Verdict};
 
 impl SchedulingLoop {
     /// Answers the pending queries. Callers that no longer wait are ignored.

@@ -10,17 +10,13 @@ use crate::{
     scheduling_loop::SchedulingLoop,
 };
 use sampan_api::{ApiError, Reason};
-use sampan_sandbox::{
-    CallError,
-    scheduler::{PodId, Rule},
-};
+use sampan_sandbox::{CallError, scheduler::PodId};
 use std::collections::HashMap;
 
 impl SchedulingLoop {
     /// Returns the plugin's mistake in a refused plan, which binds a pod or a group. `None` if it made none.
     pub(super) fn mistake(&self, places: &[(PodId, String)], error: &ApiError) -> Option<String> {
-        let running = self.instances.active.as_ref()?;
-        if error.reason != Reason::Conflict {
+        if self.instances.active.is_none() || error.reason != Reason::Conflict {
             return None;
         }
         let (mirror, state) = (&self.mirror, self.replica.snapshot());
