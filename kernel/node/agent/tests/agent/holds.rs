@@ -61,8 +61,8 @@ async fn after_a_reboot_a_pod_of_a_stateful_set_waits_for_a_server() {
     bench.plane.delete("pods", "replaced", 0);
     bench.plane.resume().await;
     until_restarted(&bench, "kept").await;
-    let starts = bench.plane.events("replaced").concat().matches("Started:").count();
-    assert!(starts <= 1, "the replaced pod has started again");
+    let dir = bench.pod_dir(replaced["metadata"]["uid"].as_str().unwrap());
+    test_support::until_async!(!dir.exists(), within Duration::from_secs(30), every 25 ms, "the replaced pod stays");
     bench.finish().await;
 }
 
