@@ -73,7 +73,7 @@ impl KubeletPods {
 
     fn mount(&self, claim: &ClaimedVolume, shown: &Path) -> io::Result<()> {
         let is_host_path =
-            matches!(&claim.local, Some(LocalMount::Path { kind }) if kind.as_deref() != Some("Directory"));
+            matches!(&claim.local, Some(LocalMount::Path { kind, .. }) if kind.as_deref() != Some("Directory"));
         // A CSI driver has mounted its volume here itself.
         if claim.volume.is_empty() || is_host_path || claim.path.starts_with(&self.dir) || !claim.path.is_dir() {
             return Ok(());
