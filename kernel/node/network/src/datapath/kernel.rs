@@ -13,7 +13,7 @@ use super::{
 };
 use imbl::OrdSet;
 use sampan_node_plugins::{
-    network::{Datapath, Entry, FrontendKey, Op, PodKey},
+    network::{Datapath, Entry, EntryKey, FrontendKey, Op, PodKey},
     tables::TableEntry,
 };
 use std::{
@@ -106,9 +106,14 @@ impl KernelDatapath {
         wanted: impl IntoIterator<Item = &'a Entry>,
         pods: &BTreeMap<PodKey, PodLink>,
     ) -> Result<ChangeResult, DatapathError> {
-        let (mut next, mut changes) = State::begin(&self.settings)?;
-        next.frontends.reserve(&self.reserved()?, &mut changes);
         let changed: Changed<'_> = wanted.into_iter().map(|entry| (entry.key(), Some(entry))).collect();
+        let routes = changed.keys().filter_map(|key| match key {
+            EntryKey::Route(range) => Some(*range),
+            _ => None,
+        });
+
+        let (mut next, mut changes) = State::begin(&self.settings, routes.collect())?;
+        next.frontends.reserve(&self.reserved()?, &mut changes);
         next.change(&changed, &self.settings, &mut changes)?;
         next.change_pods(pods.iter().map(|(key, link)| (key, Some(link))), &mut changes)?;
         self.replace_all(next, changes)

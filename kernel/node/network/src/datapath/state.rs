@@ -53,9 +53,15 @@ impl State {
         sets
     }
 
-    /// Returns the empty state, and the changes that create its table.
-    pub(super) fn begin(settings: &Settings) -> Result<(State, Changes), DatapathError> {
-        let (state, mut changes) = (State::default(), Changes::default());
+    /// Returns a state with only these routes, and the changes that create its table. The routes cannot follow later: a range may
+    /// join an interval of a set, and a transaction cannot remove an element that it adds.
+    pub(super) fn begin(settings: &Settings, routes: OrdSet<Range>) -> Result<(State, Changes), DatapathError> {
+        let state = State {
+            routed: routes.clone(),
+            routes,
+            ..State::default()
+        };
+        let mut changes = Changes::default();
         changes.left.any = true;
         layout::begin(settings, &mut changes)?;
         for (set, family, ranges) in state.pod_ranges(settings) {
@@ -66,8 +72,7 @@ impl State {
 
     /// Returns the same state, and the changes that create its table from scratch.
     pub(super) fn rebuild(&self, settings: &Settings) -> Result<(State, Changes), DatapathError> {
-        let (mut state, mut changes) = State::begin(settings)?;
-        state.change_routes(self.routes.clone(), settings, &mut changes);
+        let (mut state, mut changes) = State::begin(settings, self.routes.clone())?;
         state.change_further(self.further.clone(), &mut changes);
         state.frontends.take_over(&self.frontends, &mut changes);
         state.policies.take_over(&self.policies, &mut changes).map_err(unfit)?;

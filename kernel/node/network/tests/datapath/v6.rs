@@ -126,7 +126,7 @@ fn load_balancers_by_ipv6() {
     for sources in [&["2001:db8::a/128"][..], &["192.0.2.0/24"]] {
         lab.set(&balanced(sources));
         assert_silent(&lab.outside, address, 80);
-        assert_eq!(ask(&lab.pods[0].namespace, address, 80).0, "pod3", "a pod is admitted");
+        assert_silent(&lab.pods[0].namespace, address, 80);
     }
 }
 
