@@ -1,4 +1,4 @@
-//! Replaces the key of each server's files on request.
+//! Gives the files of each server a key if they have none, and replaces it on request.
 //!
 //! The request is `status.encryption.retire` of a Member, and names the key that must go. So it waits for a server that is down,
 //! and a server that has crashed knows whether it has made a new key already. The server removes the field when it is done.
@@ -152,7 +152,12 @@ fn advance(disk: &DiskKeys, retire: Option<String>, level: u32) -> Status {
     }
 
     let key = || Some(disk.in_use().current().map_or(NO_KEY.to_owned(), |id| id.to_string()));
-    let begun = if retire == key() { disk.begin_new_key() } else { Ok(()) };
+    let is_plain = level >= ENCRYPTED_LEVEL && disk.in_use().current().is_none();
+    let begun = if is_plain || retire == key() {
+        disk.begin_new_key()
+    } else {
+        Ok(())
+    };
     let completed = begun.and_then(|()| disk.complete(retire.is_some()));
     Status {
         key: key(),

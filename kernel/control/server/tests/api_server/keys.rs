@@ -91,12 +91,12 @@ async fn encrypt(bench: &TestServer, rotate: bool) {
 }
 
 #[tokio::test]
-async fn an_upgraded_server_is_encrypted_on_request_across_a_restart() {
+async fn an_upgraded_server_encrypts_its_files_and_removes_those_of_repairs_on_request() {
     let mut bench = without_keys().await;
     write_marker(&bench).await;
-    bench.restart().await.unwrap();
-    assert_eq!(until(&bench, is_done).await["key"], "none");
-    assert!(has_marker(&bench));
+    let begun = until(&bench, |status| is_done(status) && status["key"] != "none").await;
+    assert_kept_and_hidden(&bench).await;
+
     let repaired = bench.dir.path().join("server/damaged-7/log");
     fs::create_dir_all(&repaired).unwrap();
     fs::write(repaired.join("0000000000000001.log"), MARKER).unwrap();
@@ -105,7 +105,6 @@ async fn an_upgraded_server_is_encrypted_on_request_across_a_restart() {
         .await;
     assert_eq!(refused.unwrap_err().code(), tonic::Code::PermissionDenied);
     encrypt(&bench, false).await;
-    let begun = until(&bench, |status| status["key"] != "none").await;
     bench.restart().await.unwrap();
     assert_eq!(until(&bench, is_done).await["key"], begun["key"]);
     bench.restart().await.unwrap();
