@@ -133,8 +133,8 @@ impl Server {
         // No writer checks the features of lower levels, and the state machine enforces them only from their level on.
         replica.hold_writes_below(OLDEST_PEER_LEVEL.min(config.build.level));
         let port = listen(config.listen).await?;
-        let authority =
-            Arc::new(Authority::open_in(disk.files(), &config.cluster_name)?.with_lifetimes(config.lifetimes));
+        let authority = Authority::open_in(disk.files(), &config.cluster_name)?;
+        let authority = Arc::new(authority.with_lifetimes(config.lifetimes));
         let keys = Arc::new(SharedKeys::open(disk.files(), replica.clone())?);
         let encryption = Arc::new(Encryption::new(disk, replica.clone()));
         let (issuer, oidc) = (config.issuer.clone(), config.authentication.clone());
@@ -156,15 +156,12 @@ impl Server {
         );
         let _ = post.set(peers.clone());
         let closing = CancellationToken::new();
-        let members = membership::keep(replica.clone(), peers.clone(), closing.clone());
+        let members = spawn_loop(membership::keep(replica.clone(), peers.clone(), closing.clone()));
         let renewer = certificate.renewer().clone();
-        let renewals = certificate.keep(replica.clone(), closing.clone());
-        let tasks = [spawn_loop(members), spawn_loop(renewals)];
+        let tasks = [members, spawn_loop(certificate.keep(replica.clone(), closing.clone()))];
         if bootstraps(&replica, &config) {
             create_first_objects(&replica, &config, &peers, &authenticator.accounts, &keys, &encryption).await?;
         }
-        let taken_over = revocation::take_over_at_start(&replica, &config.data).await;
-        taken_over.map_err(StartError::Bootstrap)?;
         let engine = plugin_engine(&config)?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
         let declared = &config.builtin_plugins;
@@ -376,6 +373,11 @@ async fn create_first_objects(
         }
         result => result.map_err(StartError::Bootstrap)?,
     }
+
+    // A restored server is the only one, so it always comes here.
+    let taken_over = revocation::take_over_at_start(replica, &config.data).await;
+    taken_over.map_err(StartError::Bootstrap)?;
+
     // In turn, since both write the Member. Their loops try again, and say what fails.
     let _ = (keys.report().await, encryption.step().await);
     ranges::check_given(config.ranges, &replica.snapshot()).map_err(StartError::Ranges)
