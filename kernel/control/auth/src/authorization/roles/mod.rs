@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn only_default_roles_cause_a_pass() {
         for name in ["view", "sum", "part"] {
-            assert_eq!(causes_pass(&Key::new(rbac::CLUSTER_ROLES, "", name)), name == "view");
+            let key = Key::new(rbac::CLUSTER_ROLES, "", name);
+            assert_eq!(DEFAULT_KEYS.contains(&key), name == "view");
         }
     }
 }
