@@ -98,6 +98,7 @@ async fn a_trusted_proxy_describes_its_client() {
     let backend = Backend::named("web").await;
     let kept = [
         "x-forwarded-for: 192.0.2.1",
+        "x-forwarded-proto: https",
         "x-scheme: https",
         "ssl-client-verify: SUCCESS",
     ];

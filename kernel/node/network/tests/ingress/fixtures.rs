@@ -366,6 +366,19 @@ impl TableBuilder {
         self
     }
 
+    /// Lets the routes so far pass the bodies of requests on as they arrive.
+    pub fn streaming(mut self) -> Self {
+        for entry in &mut self.0 {
+            if let ingress::Entry::Route(route) = entry
+                && let Action::Forward(forward) = &mut route.action
+            {
+                let name = network_annotations::nginx::STREAM_BODY.to_owned();
+                forward.request_headers.push(ingress::HeaderChange::Remove(name));
+            }
+        }
+        self
+    }
+
     pub fn done(self) -> Table {
         Table::of(self.0)
     }
@@ -390,6 +403,12 @@ pub fn all_to(backends: &[&Backend]) -> Table {
         .pool("all", &weighted)
         .host("", &[("/", "all")])
         .done()
+}
+
+/// As [`all_to`], and the bodies of requests are not buffered.
+pub fn all_streamed_to(backend: &Backend) -> Table {
+    let table = TableBuilder::default().pool("all", &[(backend.address, 1)]);
+    table.host("", &[("/", "all")]).streaming().done()
 }
 
 /// A connection of a client.

@@ -11,6 +11,10 @@ use sampan_node_plugins::ingress::{
     PathRewrite, Protocol, Route, Termination, TlsMode, VirtualHost,
 };
 use std::{fs::File, net::SocketAddr, sync::Arc};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 const CHUNKED: &str = "transfer-encoding: chunked";
 const CHUNKS: &str = "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n";
@@ -99,8 +103,11 @@ async fn a_long_upload_with_a_length_is_streamed() {
     let web = Backend::answering(false, |_| async { Response::new(full("early")) }).await;
     let (_ingress, ports) = with_gateway([route("/", |_| ())], &web);
     for port in ports {
-        let answer = send_to(port, "PUT /", &["content-length: 100000000"], "first").await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let (mut stream, mut status) = (TcpStream::connect(port).await.unwrap(), [0; 12]);
+        let start = b"PUT / HTTP/1.1\r\nhost: shop\r\ncontent-length: 100000000\r\n\r\nfirst";
+        stream.write_all(start).await.unwrap();
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Changes of the table, the handover to a successor, and shutdown: current requests are completed.
-use crate::ingress::fixtures::{Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_to, config, full, get, start};
+use crate::ingress::fixtures::{
+    Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_streamed_to, all_to, config, full, get, start,
+};
 use http::{Request, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
@@ -56,7 +58,8 @@ async fn a_hundred_tables_under_load_fail_no_request() {
         match which {
             0 => making
                 .pool("echo", &[(echo.address, 1)])
-                .host("echo.example", &[("/", "echo")]),
+                .host("echo.example", &[("/", "echo")])
+                .streaming(),
             _ => making,
         }
         .done()
@@ -109,7 +112,7 @@ async fn the_end_waits_for_what_is_under_way() {
     let echo = Backend::answering(false, |request| async { Response::new(request.into_body().boxed()) }).await;
     let mut patient = config();
     patient.timeouts.header = 2 * TEST_TIMEOUT;
-    let ingress = start(patient, all_to(&[&echo]));
+    let ingress = start(patient, all_streamed_to(&echo));
     let address = ingress.http_addresses()[0];
     let (mut busy, mut idle) = (TestClient::connect(address).await, TestClient::connect(address).await);
     assert_eq!(idle.get("a", "/").await.unwrap().0, 200);

@@ -1,6 +1,6 @@
 //! Routes of requests, and the requests that backends receive.
 use crate::ingress::fixtures::{
-    Backend, TableBuilder, TestClient, all_to, config, figure, full, get, raw, read_all, start,
+    Backend, TableBuilder, TestClient, all_streamed_to, all_to, config, figure, full, get, raw, read_all, start,
 };
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
@@ -84,6 +84,8 @@ async fn backends_see_the_client_and_its_request() {
     let body = String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap();
     let mut lines: Vec<&str> = body.lines().collect();
     lines.sort_unstable();
+    let id = lines.remove(lines.len() - 2).strip_prefix("x-request-id: ").unwrap();
+    assert!(id.len() == 32 && u128::from_str_radix(id, 16).is_ok(), "{id}");
     assert_eq!(
         lines,
         [
@@ -94,8 +96,12 @@ async fn backends_see_the_client_and_its_request() {
             "x-end: 1",
             "x-forwarded-for: 127.0.0.1",
             "x-forwarded-host: Shop.example:8080",
+            "x-forwarded-port: 80",
             "x-forwarded-proto: http",
+            "x-forwarded-scheme: http",
+            "x-original-forwarded-for: 10.0.0.1",
             "x-real-ip: 127.0.0.1",
+            "x-scheme: http",
         ]
     );
     ingress.shutdown().await;
@@ -213,7 +219,7 @@ async fn routes_rewrite_and_filter() {
 #[tokio::test]
 async fn bodies_stream_both_ways() {
     let echo = Backend::answering(false, |request| async { Response::new(request.into_body().boxed()) }).await;
-    let ingress = start(config(), all_to(&[&echo]));
+    let ingress = start(config(), all_streamed_to(&echo));
     let mut client = TestClient::connect(ingress.http_addresses()[0]).await;
     let (pieces, body) = mpsc::channel(1);
     let body = ReceiverStream::new(body).map(|piece: String| Ok(Frame::data(piece.into())));

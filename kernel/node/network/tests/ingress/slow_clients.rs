@@ -1,6 +1,6 @@
 //! Clients that send or read slowly, or not at all, keep no other client waiting.
 use crate::ingress::fixtures::{
-    Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_to, config, figure, full, get, read_all, start,
+    Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_streamed_to, config, figure, full, get, read_all, start,
 };
 use bytes::Bytes;
 use http::{Request, Response};
@@ -40,7 +40,7 @@ async fn at_the_limit_a_slow_client_loses_a_connection_and_the_others_keep_their
     ] {
         let (backend, mut own) = (backend(false).await, config());
         (own.limits.connections, own.timeouts.header) = (3, 2 * TEST_TIMEOUT);
-        let ingress = start(own, all_to(&[&backend]));
+        let ingress = start(own, all_streamed_to(&backend));
         let to = ingress.http_addresses()[0];
         let (mut oldest, mut slow) = (TestClient::connect(to).await, Vec::new());
         for _ in 0..2 {
