@@ -8,7 +8,7 @@ use std::{
 };
 
 /// YAML that is left out: its file, and a part of the text.
-const LEFT_OUT: [(&str, &str); 14] = [
+const LEFT_OUT: [(&str, &str); 15] = [
     // These are for Helm and for Kubernetes.
     ("kernel/cli/tests/fixtures/import/chart.yaml", ""),
     ("kernel/cli/tests/fixtures/import/objects.yaml", ""),
