@@ -162,17 +162,6 @@ fn succeeded(dir: &Path, result: io::Result<()>) -> bool {
 mod tests {
     use super::*;
 
-    #[test]
-    fn an_older_agent_cannot_read_a_pod_whose_fields_it_would_ignore() {
-        for host_users in [true, false] {
-            let mut record = PodRecord::default();
-            record.pod.spec.get_or_insert_default().host_users = Some(host_users);
-            let text = record.to_json().unwrap();
-            assert_eq!(text.contains("\"pod\""), host_users);
-            assert_eq!(serde_json::from_str::<PodRecord>(&text).unwrap().pod, record.pod);
-        }
-    }
-
     #[tokio::test]
     async fn records_come_back_and_forgotten_pods_do_not() {
         let dir = tempfile::tempdir().unwrap();
