@@ -130,7 +130,7 @@ impl<'a> Review<'a> {
         let built_in = || kinds::of_resource(&self.request.key.resource).map(|kind| kind.api_version);
         let own = object.filter(|_| stored.is_some() || self.has_own_kind());
         let own = own.map(|object| object.api_version.as_str());
-        own.or_else(|| built_in()).unwrap_or_default().to_owned()
+        own.or_else(built_in).unwrap_or_default().to_owned()
     }
 
     /// Returns the request in its own `apiVersion`, or in another one of its resource.

@@ -201,6 +201,7 @@ async fn plans_of_a_shadow_controller_are_compared() {
         digest,
         slot: "deployment".to_owned(),
         mode: Mode::Shadow,
+        grants: sampan_api::plugin::access::default_grants(),
         ..PluginSpec::default()
     };
     let kind = kinds::of_resource(RESOURCE).expect("plugins are a kind");

@@ -2,7 +2,7 @@
 use super::{Related, generic, page::Page};
 use crate::progress::size;
 use sampan_api::{
-    plugin::{ROLLED_BACK, World},
+    plugin::{BUILTIN, ROLLED_BACK, World},
     rpc::PluginFigures,
 };
 use sampan_manifests::{
@@ -21,9 +21,9 @@ pub fn describe(doc: &Doc, related: &Related, page: &mut Page) {
     page.field_if(0, "Image", doc.text("/spec/image"));
     page.field_if(0, "Image Digest", doc.text("/status/imageDigest"));
     page.field(0, "Digest", doc.text("/spec/digest"));
+    let is_built_in = doc.value["metadata"]["annotations"][BUILTIN] == doc.text("/spec/digest");
     match list(&doc.value, "/spec/grants") {
-        // A controller without grants is built in, or was loaded before grants existed.
-        [] if doc.text("/spec/world") == World::Controller.as_str() => {
+        [] if is_built_in && doc.text("/spec/world") == World::Controller.as_str() => {
             page.field(0, "Grants", "everything, Secrets included");
         }
         grants => page.list(0, "Grants", grants.iter().map(plain)),

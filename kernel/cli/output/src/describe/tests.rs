@@ -156,18 +156,19 @@ fn a_plugin_with_figures() {
 
 #[test]
 fn a_controller_with_what_it_may_do_and_leaves_alone() {
-    let plugin = |grants: serde_json::Value| {
-        let plugin = json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": "mine"},
+    let plugin = |grants: serde_json::Value, built_in: &str| {
+        let plugin = json!({"apiVersion": "sampan.dev/v1", "kind": "Plugin",
+            "metadata": {"name": "mine", "annotations": {"sampan.dev/builtin": built_in}},
             "spec": {"world": "controller", "slot": "mine", "mode": "Active", "digest": "sha256:ab", "grants": grants},
             "status": {"phase": "Ready", "conditions": [{"type": "Active", "status": "True"},
                 {"type": "ObjectsSetAside", "status": "True", "message": "configmaps \"a\": it trapped"}]}});
         page(plugin, &Related::default())
     };
-    let text = plugin(json!(["read:pods", "write:pods"]));
+    let text = plugin(json!(["read:pods", "write:pods"]), "");
     assert!(text.contains("read:pods\n") && text.contains("write:pods\n"), "{text}");
     assert!(text.contains("configmaps \"a\": it trapped\n"), "{text}");
-    let old = plugin(json!([]));
-    assert!(old.contains("everything, Secrets included\n"), "{old}");
+    let has_everything = |built_in| plugin(json!([]), built_in).contains("everything, Secrets included\n");
+    assert_eq!(["sha256:ab", "sha256:replaced"].map(has_everything), [true, false]);
 }
 
 #[test]

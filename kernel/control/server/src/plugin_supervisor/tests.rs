@@ -6,7 +6,7 @@ use super::*;
 use crate::controller_api::ControllerApi;
 use sampan_api::{
     Object, Operation, Plan, Selection, Write, kinds,
-    plugin::{Mode, PluginSpec},
+    plugin::{Mode, PluginSpec, access::all_grants},
 };
 use sampan_replica::ReplicaConfig;
 use serde_json::{Value, json};
@@ -64,6 +64,7 @@ fn install(replica: &ReplicaHandle, name: &str, world: World, slot: &str) -> Str
         digest: digest.clone(),
         slot: slot.to_owned(),
         mode: Mode::Active,
+        grants: all_grants(),
         ..PluginSpec::default()
     };
     let kind = kinds::of_resource(RESOURCE).unwrap();
