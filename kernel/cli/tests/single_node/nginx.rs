@@ -63,6 +63,8 @@ fn the_nginx_deployment_of_the_tutorials_works() {
     let list = cluster.ok("get deployments");
     assert!(list.contains("nginx-deployment   3/3     3            3 "), "{list}");
 
+    super::tenants::another_namespace_needs_consent(&cluster);
+
     cluster.ok(&format!("scale {DEPLOYMENT} --replicas=5"));
     rolled_out(&cluster);
     all_answer(&cluster, 5, "Welcome to nginx!");
@@ -91,8 +93,6 @@ fn the_nginx_deployment_of_the_tutorials_works() {
     rolled_out(&cluster);
     let after = all_answer(&cluster, 2, "Welcome to nginx!");
     assert!(before.is_disjoint(&after), "{before:?} {after:?}");
-
-    super::tenants::another_namespace_needs_consent(&cluster);
 
     cluster.note();
     busybox_says_hello(&cluster, host);
