@@ -37,6 +37,14 @@ const REQUEST_DELAY: Duration = Duration::from_millis(50);
 const SERVERS: &str = "for name in first second; do busybox mkdir /$name; echo -n $name >/$name/index.html; done; \
     httpd -p 8080 -h /first; httpd -p 8081 -h /second";
 
+/// Adds a CGI program to the second server, which answers with the number of bytes that it has read.
+const COUNTER: &str = r#"busybox mkdir /second/cgi-bin; cd /second/cgi-bin; busybox cat >count <<'END'
+#!/bin/sh
+read=`busybox head -c ${CONTENT_LENGTH:-0} | busybox wc -c`
+busybox printf 'Content-Length: %s\r\n\r\n%s' ${#read} $read
+END
+busybox chmod +x count"#;
+
 /// A connection to the Ingress.
 struct Connection(BufReader<StreamOwned<ClientConnection, TcpStream>>);
 
@@ -56,7 +64,10 @@ impl Connection {
 
     /// Returns the body of a response with the status 200.
     fn get(&mut self) -> io::Result<String> {
-        let request = format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n");
+        self.send(&format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n"))
+    }
+
+    fn send(&mut self, request: &str) -> io::Result<String> {
         self.0.get_mut().write_all(request.as_bytes())?;
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") && self.0.read_line(&mut head)? > 0 {}
@@ -87,8 +98,7 @@ impl Site {
         let mut cluster = Cluster::start(tempfile::tempdir().unwrap(), &[]);
         cluster.load_busybox("busybox:1");
         let labels = json!({"app": "web"});
-        let container =
-            json!({"name": "c", "image": "busybox:1", "command": ["sh", "-c", format!("{SERVERS}; {SLEEP}")]});
+        let container = json!({"name": "c", "image": "busybox:1", "command": ["sh", "-c", format!("{SERVERS}; {COUNTER}; {SLEEP}")]});
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "labels": labels},
             "spec": {"containers": [container]}});
         let ports = json!([{"name": "first", "port": 8080}, {"name": "second", "port": 8081}]);
@@ -263,6 +273,15 @@ fn it_returns_after_crashes(site: &mut Site, (supervisor, worker): (i32, i32)) {
     site.serves("second");
 }
 
+/// The body is too large for the memory, so the confined worker must write to the node's disk.
+fn an_upload_without_a_length_arrives_whole(site: &Site) {
+    let size = 17 << 20;
+    let head = format!("POST /cgi-bin/count HTTP/1.1\r\nHost: {HOST}\r\nTransfer-Encoding: chunked\r\n\r\n");
+    let request = format!("{head}{size:x}\r\n{}\r\n0\r\n\r\n", "x".repeat(size));
+    let answer = Connection::open(&site.certificate).unwrap().send(&request);
+    assert_eq!(answer.unwrap(), size.to_string());
+}
+
 fn it_ends_with_its_node(mut cluster: Cluster) {
     let (data, dir) = (cluster.data(), cluster.dir.path().display().to_string());
     assert_eq!(cluster.stop(), 0);
@@ -289,6 +308,7 @@ fn play() {
     site.serves("first");
     let upgraded = no_request_fails_at_restarts_and_an_upgrade(&mut site);
     it_returns_after_crashes(&mut site, upgraded);
+    an_upload_without_a_length_arrives_whole(&site);
     site.cluster.ok("delete ingress shop");
     test_support::until!(TcpListener::bind(HTTPS).is_ok(), within TIMEOUT, every 50 ms, "the port outlasts the last Ingress");
     drop(site.pod);

@@ -216,7 +216,10 @@ async fn a_normalised_path_chooses_the_route_and_bypasses_no_restriction() {
     };
     let mut closed = route("/admin", |_| ());
     closed.action = Action::respond(403, "closed");
+    let mut absent = route("/%61pi", |_| ());
+    absent.action = Action::respond(404, "absent");
     let routes = [
+        ordered(0, absent),
         ordered(0, route("/admin/public", |_| ())),
         ordered(1, closed),
         ordered(1, route("/api", |to| *to = Forward::to("api"))),

@@ -97,7 +97,9 @@ impl CompiledRoute {
     pub(super) fn is_as_restricted_as(&self, other: &CompiledRoute) -> bool {
         let (ours, theirs) = (&self.entry, &other.entry);
         let denies = |route: &Route| matches!(&route.action, Action::Respond(fixed) if fixed.status >= 400);
-        if std::ptr::eq(self, other) || denies(ours) {
+        // A route that answers 404 protects nothing.
+        let is_absent = matches!(&theirs.action, Action::Respond(fixed) if fixed.status == 404);
+        if std::ptr::eq(self, other) || denies(ours) || is_absent {
             return true;
         }
         let checks = |route: &Route| Access {

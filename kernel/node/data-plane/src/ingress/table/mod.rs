@@ -17,7 +17,7 @@ use http::request::Parts;
 use imbl::OrdMap;
 use paths::PathIndex;
 use sampan_metrics::Exposition;
-use sampan_node_plugins::ingress::{Action, HostKey, Pool, Route, RouteKey, VirtualHost};
+use sampan_node_plugins::ingress::{HostKey, Pool, Route, RouteKey, VirtualHost};
 use std::{net::IpAddr, sync::Arc};
 
 /// A new value of a row; None: removed.
@@ -100,10 +100,7 @@ impl Table {
         let own = spellings
             .iter()
             .find(|path| find(path).is_some_and(|found| Arc::ptr_eq(found, route)));
-        // A route that answers 404 protects nothing.
-        let is_rule =
-            |route: &&Arc<CompiledRoute>| !matches!(&route.entry.action, Action::Respond(fixed) if fixed.status == 404);
-        let others = spellings.iter().filter_map(|path| find(path)).filter(is_rule);
+        let others = spellings.iter().filter_map(|path| find(path));
         for other in others.filter(|other| own.is_none_or(|path| !other.matcher.matches(path, head))) {
             lookup.https_only |= other.entry.access.https_only;
             lookup.is_ambiguous |= !route.is_as_restricted_as(other);
