@@ -49,9 +49,8 @@ fn start_and_read(format: &str, image: &str) {
     cluster.note();
     let lines = fs::read_to_string(fixture.join("volumes.txt")).unwrap();
     assert_eq!(lines.lines().count(), 2);
-    for line in lines.lines() {
-        let (pod, _) = line.split_once(' ').unwrap();
-        let read = cluster.until(&format!("exec -n shop {pod} -- cat /data/born"), |read| {
+    for (ordinal, line) in lines.lines().enumerate() {
+        let read = cluster.until(&format!("exec -n shop db-{ordinal} -- cat /data/born"), |read| {
             !read.is_empty()
         });
         assert_eq!(read.trim(), line);

@@ -115,6 +115,8 @@ impl Server {
         let post = Arc::default();
         let (replica, cluster, disk) = data_dir::open(&config, &post).await?;
         config.take_identity(&replica.snapshot(), replica.status().member);
+        // No writer checks the features of lower levels, and the state machine enforces them only from their level on.
+        replica.hold_writes_below(OLDEST_PEER_LEVEL.min(config.build.level));
         let started = Self::start_on(config, cluster, disk, replica.clone(), &post).await;
         if started.is_err() {
             replica.shutdown().await;
@@ -130,8 +132,6 @@ impl Server {
         post: &OnceLock<Arc<Peers>>,
     ) -> Result<Self, StartError> {
         check_build(&config, &replica)?;
-        // No writer checks the features of lower levels, and the state machine enforces them only from their level on.
-        replica.hold_writes_below(OLDEST_PEER_LEVEL.min(config.build.level));
         let port = listen(config.listen).await?;
         let authority = Authority::open_in(disk.files(), &config.cluster_name)?;
         let authority = Arc::new(authority.with_lifetimes(config.lifetimes));
@@ -164,9 +164,7 @@ impl Server {
         }
         let engine = plugin_engine(&config)?;
         let events = EventRecorder::start(replica.clone(), "control-plane");
-        let declared = &config.builtin_plugins;
-        let controllers = Arc::new(ControllerApi::new(config.event_ttl, config.pod_gc, declared));
-        let policies = Policies::start(&replica, &engine, declared, &events, controllers.clone());
+        let (controllers, policies) = start_policies(&config, &replica, &engine, &events);
         let nodes = Arc::new(NodeClients::new(replica.clone(), credentials.clone(), &peers));
         let parts = Parts {
             config: &config,
@@ -193,9 +191,8 @@ impl Server {
         };
         parts.controllers.set_reviewer(&parts.admission);
         let mut server = Self::serve(&parts, audit, port).await?;
-        server
-            .tasks
-            .extend(tasks.into_iter().chain(spawn_background_tasks(&parts)));
+        server.tasks.extend(tasks);
+        server.tasks.extend(spawn_background_tasks(&parts));
         tracing::info!(address = %server.address, cluster = config.cluster_name, "the control plane is ready");
         Ok(server)
     }
@@ -473,6 +470,19 @@ fn spawn_background_tasks(parts: &Parts<'_>) -> Vec<JoinHandle<()>> {
         tasks.push(spawn_loop(leader_loop.run(replica(), closing())));
     }
     tasks
+}
+
+/// Starts the plugins, and returns them with the interface that controllers call.
+fn start_policies(
+    config: &ServerConfig,
+    replica: &ReplicaHandle,
+    engine: &Arc<PluginEngine>,
+    events: &EventRecorder,
+) -> (Arc<ControllerApi>, Policies) {
+    let declared = &config.builtin_plugins;
+    let controllers = Arc::new(ControllerApi::new(config.event_ttl, config.pod_gc, declared));
+    let policies = Policies::start(replica, engine, declared, events, controllers.clone());
+    (controllers, policies)
 }
 
 fn admission(

@@ -59,7 +59,7 @@ async fn agents_get_the_kept_limits_before_and_after_they_become_a_configuration
             "ingressAddresses": addresses, "ingressBackends": "Cluster"})
     };
     let misspelt = server.objects().apply(configuration("node")).await.unwrap_err();
-    assert!(misspelt.message.contains("ingressAddresses"), "{misspelt}");
+    assert!(misspelt.to_string().contains("ingressAddresses"), "{misspelt}");
     server.objects().apply(configuration("All")).await.unwrap();
     while next_limits(&mut updates).await != ["outside-backends"] {}
     server.stop().await;

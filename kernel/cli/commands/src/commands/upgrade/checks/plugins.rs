@@ -1,7 +1,10 @@
 //! Changes for the plugins of users.
 use super::check::{Check, Finding, described, joined, texts, those};
 use crate::commands::upgrade::inventory::{Inventory, is_builtin};
-use sampan_api::plugin::RESOURCE;
+use sampan_api::{
+    Object,
+    plugin::{RESOURCE, node_reads},
+};
 use sampan_manifests::doc::Doc;
 
 const SCHEDULER: &str = "sampan:scheduler/policy@0.1.0";
@@ -64,6 +67,13 @@ pub const CHECKS: &[Check] = &[
         },
     },
     Check {
+        name: "StandbyReads",
+        is_harmful: false,
+        change: "A network or ingress plugin on standby will no longer let nodes read the resources that it watches.",
+        step: "To compare it with the active one, run `sampan plugin shadow` before `sampan plugin diff`.",
+        find: |all| described(plugins(all), lost_reads),
+    },
+    Check {
         name: "WildcardGrants",
         is_harmful: false,
         change: "A new controller without grants will have no rights. Stored ones keep theirs, and these may reach everything.",
@@ -83,6 +93,11 @@ fn is_active(plugin: &Doc) -> bool {
 fn exports(inventory: &Inventory, plugin: &Doc, interface: &str) -> bool {
     let mut exports = inventory.exports.get(plugin.name()).into_iter().flatten();
     exports.any(|export| export == interface)
+}
+
+fn lost_reads(plugin: &Doc) -> Option<String> {
+    let plugin = Object::from_value(&plugin.value).ok()?;
+    joined(node_reads::needed_by(&plugin)).filter(|_| node_reads::of(&plugin).is_empty())
 }
 
 fn wildcard_grants(inventory: &Inventory) -> Vec<Finding> {
