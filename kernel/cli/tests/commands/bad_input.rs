@@ -97,26 +97,33 @@ fn unknown_fields_are_refused_with_their_place() {
 }
 
 #[test]
-fn a_patch_warns_of_unknown_fields_and_invalid_labels() {
+fn a_patch_warns_of_unknown_fields_and_fails_on_invalid_labels() {
     let stage = TestServer::new();
     assert_eq!(stage.feed("apply -f -", NGINX).code, 0);
-    let patch = r#"{"spec": {"replica": 1, "template": {"spec": {"nodeSelector": {"disk": "a,b"}}}}}"#;
-    let done = stage.run_with(&["patch", "deploy/nginx-deployment", "-p", patch], "", &[]);
-    for warning in ["unknown field \"spec.replica\"", "nodeSelector: \"a,b\" (of disk)"] {
-        assert!(done.code == 0 && done.err.contains(warning), "{done:?}");
-    }
+    let patch = |patch| stage.run_with(&["patch", "deploy/nginx-deployment", "-p", patch], "", &[]);
+
+    let done = patch(r#"{"spec": {"replica": 1}}"#);
+    assert!(
+        done.code == 0 && done.err.contains("unknown field \"spec.replica\""),
+        "{done:?}"
+    );
+
+    let done = patch(r#"{"spec": {"template": {"spec": {"nodeSelector": {"disk": "a,b"}}}}}"#);
+    assert!(done.code == 1 && done.err.contains("nodeSelector"), "{done:?}");
 }
 
 #[test]
-fn each_server_side_apply_warns_of_invalid_labels() {
+fn a_server_side_apply_fails_on_invalid_labels() {
     let stage = TestServer::new();
     let odd = NGINX.replace(
         "      containers:",
         "      nodeSelector: {disk: 'a,b'}\n      containers:",
     );
+    // First it would create the object, and then change it.
     for _ in 0..2 {
         let done = stage.feed("apply --server-side -f -", &odd);
-        assert_eq!((done.code, done.err.matches("(of disk)").count()), (0, 1), "{done:?}");
+        assert!(done.code == 1 && done.err.contains("nodeSelector"), "{done:?}");
+        assert_eq!(stage.feed("apply --server-side -f -", NGINX).code, 0);
     }
 }
 

@@ -267,6 +267,30 @@ spec:
 ";
 
 #[test]
+fn a_plan_tells_of_a_claim_that_a_new_one_replaces() {
+    let with_claim = |name: &str| {
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
+            "spec": {"storageClassName": "given", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+        let pods = json!({"containers": [{"name": "web", "image": "web:1"}],
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]});
+        let labels = json!({"app": "web"});
+        let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
+            "spec": {"strategy": {"type": "Recreate"}, "selector": {"matchLabels": labels},
+                "template": {"metadata": {"labels": labels}, "spec": pods}}});
+        json!({"apiVersion": "v1", "kind": "List", "items": [claim, deployment]}).to_string()
+    };
+    let stage = server_with_a_node();
+    assert_plan(&stage.feed("apply -f -", &with_claim("first")), 0, &[]);
+    stage.until("get pods -o name", |pods| pods.contains("web-"));
+
+    assert_plan(
+        &stage.feed("apply --plan -f -", &with_claim("second")),
+        2,
+        &["pvc/first keeps its data, but deployment web no longer uses it and"],
+    );
+}
+
+#[test]
 fn a_plan_tells_of_data_also_while_a_node_is_away() {
     let stage = server_with_a_node();
     assert_plan(&stage.feed("apply -f -", DATABASE), 0, &[]);
@@ -275,8 +299,8 @@ fn a_plan_tells_of_data_also_while_a_node_is_away() {
     let renamed = DATABASE.replace("name: data", "name: files");
     assert_plan(
         &stage.feed("apply --plan -f -", &renamed),
-        2,
-        &["pvc/data-db-0 keeps its data, but statefulset db no longer uses it and"],
+        1,
+        &["spec.volumeClaimTemplates", "field is immutable"],
     );
     assert_plan(
         &stage.run("scale sts/db --replicas=0 --plan"),
