@@ -43,14 +43,14 @@ fn save_under_writes(stage: &TestServer, file: &str) -> usize {
             written
         });
         let saved: Vec<Done> = (0..4)
-            .map(|_| stage.run(&format!("snapshot save --force {file}")))
+            .map(|_| stage.run(&format!("snapshot save --unencrypted --force {file}")))
             .collect();
         writing.store(false, Ordering::Relaxed);
         (saved, writer.join().unwrap())
     });
     for done in saved {
         assert!(done.code == 0 && done.out.contains("revision "), "{done:?}");
-        assert!(done.err.contains("snapshot.key"), "{done:?}");
+        assert!(done.out.contains("not encrypted"), "{done:?}");
     }
     written
 }
@@ -78,9 +78,7 @@ fn a_snapshot_saved_under_writes_is_restored_as_a_new_cluster() {
     let data = dir.path().join("data").display().to_string();
     let named = ["--name", "s9", "--cluster-name", "drill"];
     let restore = [&["snapshot", "restore", &file, "--data-dir", &data][..], &named].concat();
-    let keyless = offline(dir.path(), &restore);
-    assert!(keyless.code == 1 && keyless.err.contains("--identity"), "{keyless:?}");
-    let done = offline(stage.dir.path(), &restore);
+    let done = offline(dir.path(), &restore);
     assert!(done.code == 0 && done.out.contains("sampan up --data-dir"), "{done:?}");
     let new = TestServer::with(dir, &["--no-agent"]);
     assert_eq!(new.ok("status -o jsonpath={.cluster}"), "drill");
@@ -124,7 +122,11 @@ fn a_new_cluster_has_a_backup_and_no_readable_key_or_secret() {
     );
 
     stage.ok("create secret generic a --from-literal=password=hush");
-    stage.ok(&format!("snapshot save {}", path("a.snap")));
+    let saved = stage.run(&format!("snapshot save {}", path("a.snap")));
+    assert!(
+        saved.code == 0 && saved.err.contains(&path("snapshot.key")),
+        "{saved:?}"
+    );
     stage.kill();
     let scheduled = fs::read_dir(path("data/snapshots"))
         .unwrap()
@@ -142,6 +144,10 @@ fn a_new_cluster_has_a_backup_and_no_readable_key_or_secret() {
                 .starts_with(b"SAMPKEY1")
         );
     }
+
+    let elsewhere = tempfile::tempdir().unwrap();
+    let keyless = offline(elsewhere.path(), &["snapshot", "inspect", &path("a.snap")]);
+    assert!(keyless.code == 1 && keyless.err.contains("--identity"), "{keyless:?}");
 
     // The server's key is enough for both files.
     fs::remove_file(path("snapshot.key")).unwrap();
