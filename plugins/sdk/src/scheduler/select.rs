@@ -15,7 +15,7 @@ use crate::scheduler::{
     matching::holds,
     mirror::Node,
     names::Names,
-    types::{Effect, HostPort, Label, NodeTerm, PreferredNode, Rule, Taint, Toleration},
+    types::{Effect, Label, NodeTerm, PreferredNode, Rule, Taint, Toleration},
 };
 
 pub use crate::scheduler::matching::{conflicts, selects, value};
