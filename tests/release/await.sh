@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Failures and waits of `tests/release/upgrade` and `tests/machines`. The script sets `dir`, and `await_timeout` and `await_interval` in
+# Failures and waits of `tests/release/upgrade` and `tests/release/machines/run`. The script sets `dir`, and `await_timeout` and `await_interval` in
 # seconds.
 
 fail() { echo "FAILED: $*" >&2 && exit 1; }

@@ -1,1 +1,1 @@
-"""The parts of `tests/chaos`; `main` is the place to start reading."""
+"""The parts of `tests/release/chaos/run`; `main` is the place to start reading."""

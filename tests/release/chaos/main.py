@@ -41,7 +41,7 @@ class Options:
 
 def parse_options() -> Options:
     parser = argparse.ArgumentParser(
-        prog="tests/chaos", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog="tests/release/chaos/run", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add = parser.add_argument
     add("--seed", type=int, metavar="N", help="chooses the faults and their machines (default: 1)")
@@ -179,7 +179,7 @@ def reason_to_skip() -> str:
 def main() -> int:
     options = parse_options()
     if reason := reason_to_skip():
-        print(f"SKIPPED tests/chaos: {reason}")
+        print(f"SKIPPED tests/release/chaos/run: {reason}")
         return 0
     for name in list(os.environ):
         if name.lower().endswith("_proxy") or name in ("NOTIFY_SOCKET", "SAMPAN_CONFIG", "SAMPAN_TOKEN"):

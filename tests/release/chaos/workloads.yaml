@@ -1,4 +1,4 @@
-# The applications of `tests/chaos`. All listen on port 8080, so that a connection to the wrong pod gets a wrong answer.
+# The applications of `tests/release/chaos/run`. All listen on port 8080, so that a connection to the wrong pod gets a wrong answer.
 # Each has one pod on each of its nodes, and so returns to a node after a drain. `workloads.py` fills in PRE_STOP_SECONDS.
 apiVersion: v1
 kind: ConfigMap

@@ -20,7 +20,7 @@ MAX_COUNT = 100_000
 
 
 def arguments() -> tuple[list[str], Options]:
-    parser = argparse.ArgumentParser(prog="tests/peers", description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/release/peers/run", description=__doc__)
     parser.add_argument("peers", nargs="*", metavar="PEER", help=f"{', '.join(PEERS)} (default: all)")
     parser.add_argument("--seed", type=int, default=1, help="chooses the inputs (default: 1)")
     parser.add_argument("--count", type=int, help="the number of inputs for each peer (default: a few thousand)")

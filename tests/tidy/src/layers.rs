@@ -51,7 +51,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("objects",     "tls api state sandbox replica plugin-host scheduling kinds patch auth webhooks custom admission"),
     ("server",      "tls api tunnel state sandbox replica plugin-host scheduling kinds auth webhooks custom \
                      worlds admission snapshot-file replay objects"),
-    ("gateway",     "tls yaml api printers kinds"),
+    ("rest",        "tls yaml api printers kinds"),
     // node
     ("shim",        ""),
     ("devices",     "tls shim"),
@@ -80,7 +80,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("output",      "api printers kinds system manifests"),
     ("session",     "tls yaml api printers system manifests output"),
     ("dashboard",   "api printers kinds addons builtin manifests session"),
-    ("daemon",      "tls images api state sandbox replica printers kinds auth server gateway devices netlink \
+    ("daemon",      "tls images api state sandbox replica printers kinds auth server rest devices netlink \
                      client node-plugins data-plane network agent builtin system hosts manifests output session"),
     ("authoring",   "api sandbox printers patch worlds replay addons builtin manifests output"),
     ("commands",    "tls oci images api printers kinds patch snapshot-file replay addons builtin system manifests \

@@ -20,9 +20,9 @@ const LEFT_OUT: [(&str, &str); 15] = [
     ("docs/reference/tracing.md", "kind: TracingConfiguration"),
     // Its limits would apply to the other manifests, and some of its fields get warnings.
     ("kernel/cli/tests/fixtures/described.yaml", "kind: LimitRange"),
-    // `tests/chaos` applies it in a cluster of its own, with its placeholders replaced.
+    // `tests/release/chaos/run` applies it in a cluster of its own, with its placeholders replaced.
     ("tests/release/chaos/workloads.yaml", "kind: Service"),
-    // `tests/peers` applies these objects to a server of its own, and the second file has none.
+    // `tests/release/peers/run` applies these objects to a server of its own, and the second file has none.
     ("tests/release/peers/apiserver/objects.yaml", "kind: "),
     ("tests/release/peers/differences.yaml", "reason: "),
     // Its level would apply to the other manifests.

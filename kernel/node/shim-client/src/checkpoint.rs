@@ -186,7 +186,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    /// A script stands in for CRIU, which `tests/machines` runs.
+    /// A script stands in for CRIU, which `tests/release/machines/run` runs.
     #[test]
     fn only_a_complete_archive_is_left() {
         let upper = tempfile::tempdir().unwrap();
