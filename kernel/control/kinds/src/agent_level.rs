@@ -1,18 +1,14 @@
 //! Feature levels of agents. The level in force counts only servers, so a field that an older agent would ignore needs this check too.
 use crate::FieldValue;
 use sampan_api::{ApiError, Object, Reason, Selection, runtime_class::level_of_runtime};
-use sampan_state::{
-    Snapshot,
-    features::{self, Feature},
-};
+use sampan_state::{Snapshot, features};
 use serde_json::Value;
 
-/// Checks that the servers and all agents have a feature. `what` names it in the error.
+/// Checks that the servers and all agents have a feature level. `what` names the feature in the error.
 ///
 /// # Errors
-/// As [`features::require`]; `Conflict` with the name of a node whose agent is older.
-pub fn require_on_nodes(state: &Snapshot, feature: Feature, what: &str) -> Result<(), ApiError> {
-    let needed = feature.level();
+/// As [`features::require_level`]; `Conflict` with the name of a node whose agent is older.
+pub fn require_on_nodes(state: &Snapshot, needed: u32, what: &str) -> Result<(), ApiError> {
     features::require_level(state, needed)?;
     let nodes = Selection::of("nodes");
     let is_older = |node: &Object| level(node).is_some_and(|level| level < needed);
@@ -52,7 +48,7 @@ mod tests {
             let node = Object::new(kinds::of_resource("nodes").unwrap(), "", "n1").with_field("status", &status);
             let create = Write::new(Key::new("nodes", "", "n1"), Operation::Create(node));
             let state = testing::cluster().after(&Plan::from(create), 0).unwrap();
-            require_on_nodes(&state, Feature::NfsVolumes, "it")
+            require_on_nodes(&state, 11, "it")
         };
         let of = |version: &str| checked(json!({"nodeInfo": {"containerRuntimeVersion": version, "osImage": "x"}}));
         for older in ["sampan://0.1.0", "sampan://0.1.0+level.10"] {

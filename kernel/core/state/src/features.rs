@@ -5,12 +5,10 @@
 //! a higher one, and nobody lowers it: from then on the state may contain things that a build of a lower level would get
 //! wrong. Such a build cannot join, does not start on that state, and stops serving if it meets it.
 //!
-//! To add a feature that older servers would get wrong: raise [`sampan_api::FEATURE_LEVEL`] by one, add a [`Feature`] of that level to
-//! `levels.rs` that documents what an older server would do, and check [`enabled`] before its first use.
-//! [`Feature::Standbys`] is an example.
-//! A new kind or plugin world needs no feature: its line in `sampan_api::kinds` or `sampan_api::plugin` has the level.
-pub use crate::levels::Feature;
-
+//! To add a feature that older servers would get wrong: raise [`sampan_api::FEATURE_LEVEL`] by one, name that level in a constant
+//! that documents what an older server would do, and check [`require_level`] or [`in_force`] before the feature's first use. The
+//! constants of the state machine are in `levels.rs`.
+//! A new kind or plugin world needs no constant: its line in `sampan_api::kinds` or `sampan_api::plugin` has the level.
 use crate::Snapshot;
 use sampan_api::{ApiError, Key, Reason, kinds, plugin::World};
 
@@ -36,28 +34,18 @@ pub fn in_force(state: &Snapshot) -> u32 {
     u32::try_from(state.index.level).map_or(FIRST, |level| level.max(FIRST))
 }
 
-/// Returns whether a feature may be used.
-pub fn enabled(state: &Snapshot, feature: Feature) -> bool {
-    in_force(state) >= feature.level()
-}
-
-/// Checks that a feature may be used.
-///
-/// # Errors
-/// `Conflict`, with what to do, if it may not be used yet.
-pub fn require(state: &Snapshot, feature: Feature) -> Result<(), ApiError> {
-    require_level(state, feature.level())
-}
-
 /// Checks that plugins of a world may be stored.
 ///
 /// # Errors
-/// As [`require`].
+/// As [`require_level`].
 pub fn require_world(state: &Snapshot, world: World) -> Result<(), ApiError> {
     require_level(state, world.level())
 }
 
-/// As [`require`], for all features of a level.
+/// Checks that the features of a level may be used.
+///
+/// # Errors
+/// `Conflict`, with what to do, if they may not be used yet.
 pub fn require_level(state: &Snapshot, level: u32) -> Result<(), ApiError> {
     if in_force(state) >= level {
         return Ok(());
@@ -73,7 +61,7 @@ pub fn require_level(state: &Snapshot, level: u32) -> Result<(), ApiError> {
 /// Checks that objects of a resource may be written.
 ///
 /// # Errors
-/// As [`require`].
+/// As [`require_level`].
 pub fn admits(state: &Snapshot, resource: &str) -> Result<(), ApiError> {
     require_level(state, kinds::of_resource(resource).map_or(FIRST, |kind| kind.level))
 }

@@ -2,7 +2,7 @@
 mod amounts;
 
 use crate::{
-    levels::{Feature, OVERDUE_LEVEL, SIDECARS_LEVEL},
+    levels::{OVERDUE_LEVEL, POD_RESOURCES_LEVEL, SIDECARS_LEVEL},
     resource_list::ResourceList,
 };
 use amounts::{Amounts, Text};
@@ -150,7 +150,7 @@ impl NodeView {
 }
 
 pub fn has_pod_resources(level: u64) -> bool {
-    level >= u64::from(Feature::PodResources.level())
+    level >= u64::from(POD_RESOURCES_LEVEL)
 }
 
 /// Returns the node that a pod is bound to.

@@ -4,7 +4,7 @@
 //! Keeps the invariant S9 of `docs/internals/state.md`.
 use super::Draft;
 use crate::{
-    levels::Feature,
+    levels::TOPOLOGY_LABELS_LEVEL,
     priority::{self, Class, PREEMPTS},
     snapshot::Snapshot,
     view::PodView,
@@ -63,7 +63,7 @@ impl Draft<'_> {
 
     /// Gives a pod the zone and the region of its node.
     pub(super) fn copy_topology(&self, node: &str, pod: &mut Object) {
-        let is_enabled = self.level() >= u64::from(Feature::TopologyLabels.level());
+        let is_enabled = self.level() >= u64::from(TOPOLOGY_LABELS_LEVEL);
         let key = Key::new("nodes", "", node);
         let Some(node) = self.now(&key).filter(|_| is_enabled) else {
             return;

@@ -4,7 +4,7 @@
 use super::Draft;
 use crate::{
     index::counts,
-    levels::{CORDON_LEVEL, Feature, RESIZE_LEVEL},
+    levels::{CLEARED_NOMINATIONS_LEVEL, CORDON_LEVEL, POLICY_IN_STATUS_LEVEL, RESIZE_LEVEL},
     priority,
     resource_list::ResourceList,
     snapshot::Snapshot,
@@ -61,7 +61,7 @@ impl Draft<'_> {
         self.copy_topology(&binding.node, &mut pod);
         let mut condition =
             json!({"type": "PodScheduled", "status": "True", "lastTransitionTime": self.now.to_string()});
-        if self.level() < u64::from(Feature::PolicyInStatus.level()) {
+        if self.level() < u64::from(POLICY_IN_STATUS_LEVEL) {
             pod.metadata
                 .annotations
                 .insert(POLICY_ANNOTATION.to_owned(), binding.policy.clone());
@@ -69,7 +69,7 @@ impl Draft<'_> {
             condition["message"] = format!("{}{}", conditions::SCHEDULED_BY, binding.policy).into();
         }
         let mut status = scheduled(super::field(&key, &pod, "status")?, condition);
-        if self.level() >= u64::from(Feature::ClearedNominations.level()) {
+        if self.level() >= u64::from(CLEARED_NOMINATIONS_LEVEL) {
             status.as_object_mut().map(|status| status.remove("nominatedNodeName"));
         }
         pod.set_field("status", &status);

@@ -1,7 +1,7 @@
 //! CustomResourceDefinitions and their objects. A definition gets its names and conditions in the write that stores it, so its
 //! kind is served from that revision on. No object outlives its definition.
 use super::Draft;
-use crate::{custom_kinds::CustomKind, levels::Feature};
+use crate::{custom_kinds::CustomKind, levels::CONDITION_GENERATIONS_LEVEL};
 use sampan_api::{
     ApiError, Key, Object, Reason,
     definition::{self, Definition, FINALIZER, Names},
@@ -49,7 +49,7 @@ impl Draft<'_> {
                 .find(|one| one["type"] == name && one["status"] == status);
             let since = same.map_or_else(|| json!(self.now), |same| same["lastTransitionTime"].clone());
             let mut condition = json!({"type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": since});
-            if self.level() >= u64::from(Feature::ConditionGenerations.level()) {
+            if self.level() >= u64::from(CONDITION_GENERATIONS_LEVEL) {
                 condition["observedGeneration"] = object.metadata.generation.into();
             }
             match conditions.iter_mut().find(|one| one["type"] == name) {
