@@ -172,12 +172,12 @@ pub async fn a_further_range_is_served(group: &Group, places: &Places) {
         group,
         "apiVersion: networking.k8s.io/v1\nkind: ServiceCIDR\nmetadata: {name: more}\nspec: {cidrs: [172.30.0.0/24]}",
     );
-    let address = service(group, "further", "clusterIP: 172.30.0.10, selector: {app: web, node: n3}");
+    let address = service(group, "more", "clusterIP: 172.30.0.10, selector: {app: web, node: n3}");
     for from in NODES.into_iter().flat_map(|host| [("friend", host), ("node", host)]) {
         until(group, "the Service answers", || {
             get(places, from, address, 81).contains("web-3")
         })
         .await;
     }
-    group.ok(0, "delete service further");
+    group.ok(0, "delete service more");
 }
