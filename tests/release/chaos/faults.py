@@ -310,7 +310,9 @@ async def plugin_swap(trial: Trial) -> None:
         if other not in plugins:
             copy = {"apiVersion": "sampan.dev/v1", "kind": "Plugin", "metadata": {"name": other}}
             grants = {"grants": ["read:*", "write:*"]} if spec["world"] == "controller" else {}
-            await cluster.sampan("apply", "-f", "-", stdin=json.dumps({**copy, "spec": {**grants, **spec, "mode": "Standby"}}))
+            await cluster.sampan(
+                "apply", "-f", "-", stdin=json.dumps({**copy, "spec": {**grants, **spec, "mode": "Standby"}})
+            )
         inactive = other if spec["mode"] == "Active" else name
         await cluster.sampan("plugin", "activate", inactive, f"--timeout={cluster.timeout}s")
     await asyncio.sleep(2)
