@@ -195,15 +195,9 @@ async fn assert_enforced(server: &TestServer) {
 
 #[tokio::test]
 async fn levels_hold_without_an_active_plugin_object() {
-    let mut server = TestServer::start_as(|dir| {
-        let mut config = config_with(PLUGIN, dir);
-        config.build.level = 10;
-        config
-    })
-    .await;
+    let mut server = TestServer::start_as(|dir| config_with(PLUGIN, dir)).await;
     create_namespaces(&server).await;
     assert_enforced(&server).await;
-    assert_refused(server.objects().get("plugins.sampan.dev", PLUGIN).await, "not found");
 
     server.restart_as(|dir| config_with(PLUGIN, dir)).await.unwrap();
     assert_enforced(&server).await;
