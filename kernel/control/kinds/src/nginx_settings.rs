@@ -129,7 +129,8 @@ mod tests {
         assert!(admits(&replaced, None, &map("shop", "whitelist-source-range")));
         assert!(admits(&with(&cluster(), &theirs), None, &restricting));
 
-        let configured = with(&cluster(), &restricting);
+        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "edge"}});
+        let configured = with(&with(&cluster(), &namespace), &restricting);
         assert!(!admits(&configured, None, &ours) && admits(&configured, None, &theirs));
 
         let both = with(&configured, &ours);
