@@ -127,8 +127,8 @@ impl PolicyHandler for SchedulingLoop {
             self.claimants.changed(key, object, gone, self.volumes);
             self.object(key, object, gone, *revision);
         }
-        for (key, pod) in self.claimants.take_stale() {
-            self.pod(&key, &pod, false, pod.metadata.resource_version);
+        for (key, pod, at) in self.claimants.take_stale() {
+            self.pod(&key, &pod, false, at);
         }
         let cluster_events = self.mirror.take_cluster_events();
         self.queue.wake(cluster_events);
@@ -274,7 +274,7 @@ impl SchedulingLoop {
             self.forget(id);
         }
         let waits = facts.node.is_empty();
-        let has_claims = self.claimants.track(key, (waits && !ended).then_some(object));
+        let has_claims = self.claimants.track(key, (waits && !ended).then_some(object), at);
         if ended {
             return;
         }

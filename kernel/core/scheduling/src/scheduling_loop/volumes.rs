@@ -2,7 +2,7 @@
 use super::SchedulingLoop;
 use crate::pod_spec::{LimitExceeded, PodInfo, PodState};
 use sampan_api::{
-    Key, Object, Write,
+    Key, Object, Revision, Write,
     storage::{self, PodClaim},
 };
 use sampan_sandbox::scheduler::PodId;
@@ -49,7 +49,8 @@ pub enum Reservation {
 /// The waiting pods that have claims.
 #[derive(Debug, Default)]
 pub struct Claimants {
-    pods: HashMap<Key, (Arc<Object>, Vec<PodClaim>)>,
+    /// Each with the revision as of which the mirror has it. That of its plan may be later than the pod's own.
+    pods: HashMap<Key, (Arc<Object>, Vec<PodClaim>, Revision)>,
     /// The claims that have changed, or that a changed pod uses.
     stale_claims: BTreeSet<Key>,
     /// True after a change that may concern any claim.
@@ -58,11 +59,11 @@ pub struct Claimants {
 
 impl Claimants {
     /// Notes a waiting pod, or that it waits no longer. Returns whether it waits and has claims.
-    pub fn track(&mut self, key: &Key, waiting: Option<&Object>) -> bool {
+    pub fn track(&mut self, key: &Key, waiting: Option<&Object>, at: Revision) -> bool {
         let claims = waiting.map(PodClaim::of).unwrap_or_default();
         let has_claims = !claims.is_empty();
         if let Some(pod) = waiting.filter(|_| has_claims) {
-            self.pods.insert(key.clone(), (Arc::new(pod.clone()), claims));
+            self.pods.insert(key.clone(), (Arc::new(pod.clone()), claims, at));
         } else if !self.pods.is_empty() {
             self.pods.remove(key);
         }
@@ -86,7 +87,7 @@ impl Claimants {
     }
 
     /// Returns the pods that must be read again, in the order of their last changes.
-    pub fn take_stale(&mut self) -> Vec<(Key, Arc<Object>)> {
+    pub fn take_stale(&mut self) -> Vec<(Key, Arc<Object>, Revision)> {
         let (all, stale) = (
             std::mem::take(&mut self.all_stale),
             std::mem::take(&mut self.stale_claims),
@@ -94,16 +95,18 @@ impl Claimants {
         let pods = self
             .pods
             .iter()
-            .filter(|(_, (_, claims))| all || claims.iter().any(|claim| stale.contains(&claim.key)));
-        let mut pods: Vec<_> = pods.map(|(key, (pod, _))| (key.clone(), pod.clone())).collect();
-        pods.sort_by_key(|(_, pod)| pod.metadata.resource_version);
+            .filter(|(_, (_, claims, _))| all || claims.iter().any(|claim| stale.contains(&claim.key)));
+        let mut pods: Vec<_> = pods
+            .map(|(key, (pod, _, at))| (key.clone(), pod.clone(), *at))
+            .collect();
+        pods.sort_by_key(|(_, pod, _)| pod.metadata.resource_version);
         pods
     }
 }
 
 impl SchedulingLoop {
     fn claimant(&self, id: PodId) -> Option<&Object> {
-        let (pod, _) = self.claimants.pods.get(&self.mirror.pods.get(id)?.key)?;
+        let (pod, ..) = self.claimants.pods.get(&self.mirror.pods.get(id)?.key)?;
         Some(pod)
     }
 
