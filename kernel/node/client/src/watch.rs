@@ -56,7 +56,6 @@ pub async fn watch_projected(
         fields,
         patches,
         digest: Some(0),
-        ..Default::default()
     };
     tokio::select! {
         () = keep_watching(&plane, request, &revisions) => {}

@@ -170,7 +170,7 @@ fn it_allows_exactly_the_nodes_that_the_filters_of_the_sdk_allow() {
 fn a_pod_with_unsupported_rules_waits_for_a_policy() {
     let mut mirror = Mirror::default();
     let random = &mut StdRng::seed_from_u64(1);
-    let mut ready = node(random, "n", true);
+    let mut ready = node(random, "n");
     ready.set_field("spec", &json!({}));
     ready.set_field(
         "status",
@@ -178,7 +178,7 @@ fn a_pod_with_unsupported_rules_waits_for_a_policy() {
         "conditions": [{"type": "Ready", "status": "True"}]}),
     );
     mirror.node(&ready, false);
-    let mut plain = random_pod(random, "plain", true);
+    let mut plain = random_pod(random, "plain");
     plain.set_field("spec", &json!({"containers": []}));
     let mut shy = plain.clone();
     shy.metadata.name = "shy".to_owned();
