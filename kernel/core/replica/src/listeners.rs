@@ -14,7 +14,7 @@ pub const EVERY: &str = "*";
 /// A listener for changes of some resources.
 #[derive(Default)]
 pub struct Listener {
-    /// The first change that it has not read.
+    /// The revision of the object of the first change that it has not read.
     unseen: Mutex<Option<Revision>>,
     woken: Notify,
 }
@@ -73,17 +73,17 @@ impl Listeners {
     pub fn note(&mut self, events: &[Arc<Event>]) -> Vec<Arc<Listener>> {
         let mut woken = Vec::new();
         let Some(first) = events.first() else { return woken };
-        self.notify_resource(EVERY, first.revision, &mut woken);
+        self.notify_resource(EVERY, first.object_revision(), &mut woken);
         let mut notified: Vec<&str> = Vec::new();
         for event in events {
             if let Some(listeners) = self.by_key.get_mut(&event.key) {
-                mark_unread(listeners, event.revision, &mut woken);
+                mark_unread(listeners, event.object_revision(), &mut woken);
             }
             let resource = &*event.key.resource;
             // A linear search, since few resources change at once.
             if !notified.contains(&resource) {
                 notified.push(resource);
-                self.notify_resource(resource, event.revision, &mut woken);
+                self.notify_resource(resource, event.object_revision(), &mut woken);
             }
         }
         woken

@@ -57,7 +57,7 @@ impl Published {
     pub fn since(&self, after: Revision, wanted: impl Fn(&Event) -> bool) -> Result<Batch, ApiError> {
         let latest = self.latest.read().clone();
         if let Some((_, latest)) = latest.filter(|(before, _)| *before <= after) {
-            let unread = &latest.events[latest.events.partition_point(|event| event.revision <= after)..];
+            let unread = &latest.events[latest.events.partition_point(|event| event.object_revision() <= after)..];
             return Ok(Batch {
                 events: unread.iter().filter(|event| wanted(event)).cloned().collect(),
                 revision: latest.revision.max(after),
@@ -162,7 +162,7 @@ mod tests {
         *,
     };
     use sampan_api::{Key, Object, Operation, Write, kinds};
-    use sampan_state::{Command, Store};
+    use sampan_state::{Command, Store, features};
 
     /// Adds an object, and so a revision.
     fn grow(store: &mut Store) {
@@ -176,6 +176,40 @@ mod tests {
             ..Command::default()
         };
         store.apply(index, command);
+    }
+
+    #[test]
+    fn a_reader_that_is_behind_gets_all_changes_of_a_plan() {
+        let create = |resource: &str, name: &str| {
+            let object = Object::new(kinds::of_resource(resource).unwrap(), "", name);
+            let object = object.with_field("status", &serde_json::json!({"level": features::LEVEL}));
+            Write::new(Key::new(resource, "", name), Operation::Create(object))
+        };
+        let mut store = Store::new("test");
+        let publisher = Publisher::new(store.snapshot(), ReplicaStatus::default(), None);
+        let mut changes = Changes::new(publisher.published.clone(), 0, vec!["namespaces".to_owned()], None);
+
+        for writes in [
+            vec![create(features::RESOURCE, features::NAME)],
+            vec![create("namespaces", "a"), create("namespaces", "b")],
+            vec![create("namespaces", "c")],
+        ] {
+            let command = Command {
+                plans: vec![writes.into()],
+                ..Command::default()
+            };
+            store.apply(store.applied() + 1, command);
+            drop(publisher.publish(store.snapshot(), ReplicaStatus::default(), None, true));
+        }
+
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        let std::task::Poll::Ready(Some(batch)) = std::pin::pin!(changes.next()).poll(&mut context) else {
+            panic!("the reader has no changes");
+        };
+        assert_eq!(
+            String::from_iter(batch.events.iter().map(|event| &*event.key.name)),
+            "abc"
+        );
     }
 
     /// A change published while a reader is just checking must not be missed, so the snapshot is published before the
