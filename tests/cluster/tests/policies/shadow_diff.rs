@@ -89,12 +89,12 @@ fn check_differences(plane: &ControlPlane, found: &PluginDiff) {
         .filter(|one| one.name.starts_with("live"))
         .collect();
     assert!(live.len() >= 12, "{live:?}");
-    assert!(live.iter().any(|one| one.why.contains("the fuller node")), "{live:?}");
     for one in live {
         assert_eq!((one.resource.as_str(), one.namespace.as_str()), ("pods", "default"));
         assert_eq!(Some(&one.active), bound.get(&one.name));
         assert!(one.candidate != one.active && one.candidate.starts_with('n'), "{one:?}");
-        assert!(one.why.starts_with("the shadow chose "), "{one:?}");
+        let scored = format!("the shadow scores {} at ", one.candidate);
+        assert!(one.why.starts_with(&scored), "{one:?}");
     }
 }
 

@@ -18,8 +18,8 @@ use sampan_session::Global;
 use std::process::ExitCode;
 
 const EXAMPLES: &str = "Examples:
-  ./sampan-new upgrade --plan
-  ./sampan-new upgrade --plan -o json
+  ./sampan upgrade --plan
+  ./sampan upgrade --plan -o json
 
 Run it with the new version, before you upgrade any machine.
 The exit code is 0 without harm, 2 with harm, and 1 after an error.";
