@@ -156,8 +156,6 @@ fn a_mesh_that_is_installed_reads_its_annotations() {
 
 #[test]
 fn a_policy_that_is_not_enforced_gets_a_warning() {
-    let cilium = json!({"apiVersion": "cilium.io/v2", "kind": "CiliumNetworkPolicy", "metadata": {"name": "deny"}});
-    assert!(warned(cilium, &cluster()).contains("restricts nothing"));
     let on_node = |spec| {
         let node = manifest(
             "Node",

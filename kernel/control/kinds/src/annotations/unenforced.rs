@@ -32,11 +32,8 @@ pub fn of_mesh(key: &str, value: &str, state: &Snapshot) -> Option<String> {
 
 /// Returns a warning if an object is a policy for the network that some pods will not be subject to.
 pub fn of_policy(object: &Document, state: &Snapshot) -> Option<String> {
-    if !object.kind.ends_with("NetworkPolicy") {
+    if object.kind != "NetworkPolicy" || object.is_custom() {
         return None;
-    }
-    if object.is_custom() {
-        return crate::client_rules::of_cni_policy(&object.api_version, &object.kind);
     }
     // Of the nodes with an agent, only those without root have no range.
     let selection = Selection::of("nodes");
