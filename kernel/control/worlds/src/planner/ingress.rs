@@ -1,4 +1,6 @@
 //! Calls an ingress plugin.
+//!
+//! Keeps the invariant I8 of `docs/internals/networking.md`.
 use super::planner;
 use crate::ingress::{Action, Bounds, Entry, Op, Route, Routing, Table, bindings, check};
 

@@ -4,6 +4,7 @@
 mod hosts;
 mod overlaps;
 mod paths;
+mod restrictions;
 #[cfg(test)]
 mod tests;
 

@@ -1,5 +1,5 @@
 //! The routes of one host. A request is compared only with those whose paths have a literal start that its path has, too.
-use super::overlaps::{is_pattern, is_restricted};
+use super::restrictions::{is_pattern, is_restricted};
 use crate::ingress::route::CompiledRoute;
 use http::request::Parts;
 use std::{borrow::Cow, sync::Arc};
