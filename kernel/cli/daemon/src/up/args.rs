@@ -1,8 +1,17 @@
 //! Flags of `up`, which `join` also has.
 use super::{
-    Settings, access::AccessArgs, data_dir, ingress_addresses, kube_api_flag::KubeApi, plugin_images::read_keys,
-    ranges, registration::RegistrationArgs, registry_auth::RegistryAuthArgs, remembered::Remembered,
-    resources::ResourceArgs, saved_flags::SavedFlags, shutdown::ShutdownArgs, snapshots::ScheduleArgs,
+    Settings,
+    access::AccessArgs,
+    data_dir, ingress_addresses,
+    kube_api_flag::KubeApi,
+    plugin_images::read_keys,
+    ranges,
+    registration::RegistrationArgs,
+    registry_auth::RegistryAuthArgs,
+    resources::ResourceArgs,
+    saved_flags::{Remembered, SavedFlags},
+    shutdown::ShutdownArgs,
+    snapshots::ScheduleArgs,
 };
 use crate::pod_limits::MAX_PODS;
 use anyhow::Result;

@@ -5,11 +5,10 @@
 use super::{
     config_file::{self, ConfigFile},
     data_dir, encryption_key, removed_flags,
-    saved_flags::SavedFlags,
+    saved_flags::{Remembered, SavedFlags},
 };
 use anyhow::{Result, bail, ensure};
 use clap::ArgMatches;
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{
     collections::BTreeSet,
@@ -37,15 +36,6 @@ const STORED_ELSEWHERE: [&str; 14] = [
     "service-cidr",
     "store-secrets",
 ];
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Remembered {
-    /// The flags as the keys of a configuration file, with absolute paths.
-    pub(crate) values: Map<String, Value>,
-    /// The keys that came from such a file.
-    pub(crate) from_file: BTreeSet<String>,
-}
 
 /// The flags that a command line gets from its configuration file and from the last start.
 pub struct StoredFlags {

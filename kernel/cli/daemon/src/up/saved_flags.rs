@@ -1,11 +1,13 @@
 //! Flags that are saved in the data directory: the next start without them uses them again.
-use super::{kube_api_flag::KubeApi, remembered::Remembered};
+use super::kube_api_flag::KubeApi;
 use anyhow::{Context, Result};
 use sampan_network::dns::IpNet;
 use sampan_server::{enroll::Enrolled, token::Role};
 use sampan_tls::files::{read_small, write_private};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use std::{
+    collections::BTreeSet,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
@@ -42,6 +44,16 @@ pub struct SavedFlags {
     /// The flags of which version 0.5 has saved only the names.
     #[serde(skip_serializing)]
     pub protections: Vec<String>,
+}
+
+/// The flags that have no field of their own in [`SavedFlags`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Remembered {
+    /// The flags as the keys of a configuration file, with absolute paths.
+    pub(crate) values: Map<String, Value>,
+    /// The keys that came from such a file.
+    pub(crate) from_file: BTreeSet<String>,
 }
 
 impl SavedFlags {

@@ -75,15 +75,6 @@ impl DiskKeys {
         Ok(disk)
     }
 
-    /// Returns the keys in the key files, and creates none.
-    pub(super) fn read(dir: &Path, named: Option<&Path>) -> Result<EncryptionKeys, KeyError> {
-        let (default, keys) = (dir.join(DEFAULT_FILE), EncryptionKeys::default());
-        for file in [default.as_path()].into_iter().chain(named) {
-            key_file::read(file)?.iter().rev().for_each(|secret| keys.push(secret));
-        }
-        Ok(keys)
-    }
-
     pub fn files(&self) -> &KeyFiles {
         &self.files
     }
@@ -181,6 +172,21 @@ impl DiskKeys {
             sampan_atomic_file::remove(&default).map_err(io_error(&default))?;
         }
         Ok(())
+    }
+}
+
+impl KeyFiles {
+    /// Reads the keys from the directory and from a `named` key file. It changes nothing, so the server may be running.
+    ///
+    /// # Errors
+    /// If a key file cannot be read.
+    pub fn open(dir: &Path, named: Option<&Path>) -> io::Result<Self> {
+        let (default, keys) = (dir.join(DEFAULT_FILE), EncryptionKeys::default());
+        for file in [default.as_path()].into_iter().chain(named) {
+            let secrets = key_file::read(file).map_err(io::Error::other)?;
+            secrets.iter().rev().for_each(|secret| keys.push(secret));
+        }
+        Ok(Self::new(dir, keys))
     }
 }
 

@@ -1,7 +1,6 @@
 //! The files with the cluster's private keys. The key of a server's log and checkpoints encrypts them, too.
 //!
 //! Each file is plain or encrypted as a whole, and says which, so a crash may leave any mixture.
-use super::{DiskKeys, SHARED_KEYS_FILE};
 use sampan_atomic_file::ignoring;
 use sampan_replica::{EncryptionKeys, KeyId, encryption::HEADER_BYTES};
 use sampan_tls::files::write_private;
@@ -14,6 +13,9 @@ use std::{
 
 /// The feature level from which the files are encrypted. Below it a server may go back to a build that reads only plain ones.
 pub const ENCRYPTED_LEVEL: u32 = 14;
+
+/// A JSON object with the keys that all servers share, in base64, by their ids.
+pub const SHARED_KEYS_FILE: &str = "keys.json";
 
 pub(super) const NAMES: [&str; 3] = ["ca.key", "authority.json", SHARED_KEYS_FILE];
 
@@ -38,14 +40,6 @@ impl KeyFiles {
             keys,
             encrypts: Arc::new(encrypts.into()),
         }
-    }
-
-    /// Reads the keys from the directory and from a `named` key file. It changes nothing, so the server may be running.
-    ///
-    /// # Errors
-    /// If a key file cannot be read.
-    pub fn open(dir: &Path, named: Option<&Path>) -> io::Result<Self> {
-        Ok(Self::new(dir, DiskKeys::read(dir, named).map_err(io::Error::other)?))
     }
 
     pub fn dir(&self) -> &Path {
@@ -126,7 +120,10 @@ impl KeyFiles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{keys::KeyError, pki::Authority};
+    use crate::{
+        keys::{DiskKeys, KeyError},
+        pki::Authority,
+    };
     use sampan_replica::{CHECKPOINTS, LOG};
     use std::fs;
 

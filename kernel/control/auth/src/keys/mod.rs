@@ -14,9 +14,9 @@ mod tokens;
 pub use disk::DiskKeys;
 pub use encryption::{Encryption, request as request_encryption};
 pub use error::KeyError;
-pub use files::{ENCRYPTED_LEVEL, KeyFiles};
+pub use files::{ENCRYPTED_LEVEL, KeyFiles, SHARED_KEYS_FILE};
 pub use key_file::check as check_key_file;
-pub use shared::{FILE as SHARED_KEYS_FILE, SharedKeys, lacking, listed, store as store_shared_keys};
+pub use shared::{SharedKeys, lacking, listed, store as store_shared_keys};
 pub use tokens::{
     TokenKey, TokenKeys, ensure as ensure_token_key, rotate as rotate_token_key, signer as token_signer, signing_id,
 };

@@ -4,8 +4,8 @@
 //! address of each member that lacks it. No call asks for one: a removed server knows the authority's key, and could ask under
 //! any name.
 use crate::keys::{
-    KeyFiles,
     error::{KeyError, io_error},
+    files::{KeyFiles, SHARED_KEYS_FILE as FILE},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -23,9 +23,6 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio_util::sync::CancellationToken;
-
-/// The file in a server's directory: a JSON object with the keys in base64, by their ids.
-pub const FILE: &str = "keys.json";
 
 const PUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
