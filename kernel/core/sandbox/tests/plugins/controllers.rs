@@ -169,7 +169,7 @@ fn a_read_or_write_without_a_grant_fails_and_is_named() {
     let write = forbidden("fresh", &["read:*", "write:secrets"]);
     assert!(write.contains("lack write:configmaps"), "{write}");
     with_grants("copy", &["read:configmaps", "write:configmaps"]).unwrap();
-    with_grants("copy", &[]).unwrap();
+    assert!(forbidden("copy", &[]).contains("lack read:configmaps"));
 }
 
 fn with_additions(config: &str) -> Result<Loaded, String> {
