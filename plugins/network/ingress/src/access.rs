@@ -1,9 +1,5 @@
 //! Converts the restrictions and limits of an Ingress to those of routes.
-use crate::{
-    parsed::{Parsed, wildcard_of},
-    pools,
-    served::Served,
-};
+use crate::{parsed::Parsed, pools};
 use network_annotations::{
     Meaning,
     ingress::{covers_hosts, meaning},
@@ -92,15 +88,8 @@ pub fn ranges(ingress: &Parsed) -> Access {
     }
 }
 
-/// Returns whether a host has TLS for an Ingress: by its own `spec.tls`, or because that of another names the host.
-fn has_tls(ingress: &Parsed, host: &HostName, served: &Served) -> bool {
-    let covering = [Some(host.clone()), wildcard_of(host), Some(HostName::Any)];
-    covering.iter().flatten().any(|one| ingress.tls_hosts.contains(one))
-        || (*host != HostName::Any && served.by_certificate.of(host).next().is_some())
-}
-
 /// Returns the checks for one host, and the pool of the authentication server. `affecting` are Ingresses of that host.
-pub fn of(ingress: &Parsed, host: &HostName, affecting: &[&Parsed], served: &Served) -> (Access, Option<Pool>) {
+pub fn of(ingress: &Parsed, host: &HostName, affecting: &[&Parsed], has_tls: bool) -> (Access, Option<Pool>) {
     let own = &ingress.settings.access;
     let (external, pool) = own.external.as_ref().map(|auth| external(ingress, auth, host)).unzip();
     let others = affecting
@@ -110,7 +99,7 @@ pub fn of(ingress: &Parsed, host: &HostName, affecting: &[&Parsed], served: &Ser
     let client_certificate = [ingress].into_iter().chain(others).find_map(client_certificate);
     let access = Access {
         https_only: ingress.https_only
-            || (!ingress.settings.options.allows_http && has_tls(ingress, host, served))
+            || (!ingress.settings.options.allows_http && has_tls)
             || own.passthrough
             || client_certificate.as_ref().is_some_and(|one| one.required),
         client_certificate,

@@ -4,7 +4,7 @@
 use crate::{
     access::{self, Closure},
     actions, canaries,
-    parsed::{Kind, Parsed, Rule, all_paths, text_of},
+    parsed::{Kind, Parsed, Rule, all_paths, text_of, wildcard_of},
     pools,
     served::Served,
 };
@@ -66,7 +66,7 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
             .iter()
             .flat_map(|one| one.covered_prefixes(host).into_iter().map(|prefix| (prefix, *one)));
         let (mut access, mut pool) = if closure.is_none() {
-            access::of(ingress, host, &affecting, served)
+            access::of(ingress, host, &affecting, has_tls(ingress, host, served))
         } else {
             Default::default()
         };
@@ -104,6 +104,13 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
         }
     }
     entries
+}
+
+/// Returns whether a host has TLS for an Ingress: by its own `spec.tls`, or because that of another names the host.
+fn has_tls(ingress: &Parsed, host: &HostName, served: &Served) -> bool {
+    let covering = [Some(host.clone()), wildcard_of(host), Some(HostName::Any)];
+    covering.iter().flatten().any(|one| ingress.tls_hosts.contains(one))
+        || (*host != HostName::Any && served.by_certificate.of(host).next().is_some())
 }
 
 /// Returns the route that keeps the requests for a host from the rules of wider hosts, unless its owner trusts those.
