@@ -21,6 +21,7 @@ fn sampan_shows_as_much_as_kubectl_and_needs_no_more_rights() {
 }
 
 fn create(fixture: &Value, server: &TestServer, kubectl: &Clients) {
+    server.ok("annotate namespace default sampan.dev/allowed-external-ips=192.0.2.8");
     kubectl.ok_with("create --validate=false -f -", &fixture.to_string());
     let items = fixture["items"].as_array().unwrap().iter();
     let statuses = String::from_iter(items.filter(|item| item["status"].is_object()).map(Value::to_string));

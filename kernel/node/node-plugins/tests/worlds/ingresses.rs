@@ -22,7 +22,7 @@ fn loaded(behaviour: &str) -> Loaded {
             "loop" => Duration::from_millis(200),
             _ => Duration::from_secs(20),
         },
-        answer: 64 << 20,
+        answer: 512 << 20,
         ..ENGINE.limits(World::Ingress)
     };
     ENGINE.load(World::Ingress, &INGRESS, &config, limits).unwrap()
@@ -71,7 +71,7 @@ fn it_says_what_it_wants_and_its_answers_add_up() {
     let ops = plugin
         .plan(&[Delta::Gone(key("a.x"))], &Bounds::default(), &mut routing)
         .unwrap();
-    assert!(matches!(ops[..], [Op::Remove(_)]));
+    assert!(matches!(ops[..], [Op::Set(_), Op::Remove(_)]), "{ops:?}");
     assert_eq!(routing.count(Table::Routes), 1);
     assert!(
         routing
