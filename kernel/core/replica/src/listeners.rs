@@ -153,12 +153,14 @@ mod tests {
     #[test]
     fn a_listener_of_one_object_is_woken_only_by_it_and_leaves_nothing_behind() {
         let key = |number: u64| Key::new("secrets", "default", &number.to_string());
-        let change = |number| {
+        let change = |number: u64| {
+            let mut object = sampan_api::Object::default();
+            object.metadata.resource_version = number;
             [Arc::new(Event {
                 kind: EventKind::Added,
                 revision: number,
                 key: key(number),
-                object: Arc::default(),
+                object: Arc::new(object),
                 previous: None,
                 cause: Default::default(),
             })]
