@@ -185,8 +185,9 @@ async fn a_loaded_image_is_copied_only_with_the_digest_that_the_caller_names() {
     let refusal = copy(wrong).await.unwrap_err().to_string();
     assert!(refusal.contains("node n1: it has sent another manifest"), "{refusal}");
     assert_eq!(copy(whole).await.unwrap(), built);
-    let path = copier.dir.path().join("newer.wasm");
+    let path = copier.dir.path().join("other.wasm");
     std::fs::write(&path, b"\0asm\x0d\0\x01\0\0\x02\x01a").unwrap();
-    let newer = copier.store.build(&image, BuildSource::Wasm { path }).await.unwrap();
-    assert_eq!(copy(whole).await.unwrap(), newer, "a copy replaces no image");
+    let other = copier.store.build(&image, BuildSource::Wasm { path }).await.unwrap();
+    assert_ne!(other, built);
+    assert_eq!(copy(whole).await.unwrap(), built, "a copy replaces an outdated image");
 }
