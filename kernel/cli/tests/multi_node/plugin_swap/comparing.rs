@@ -124,6 +124,7 @@ fn plugin_diff_names_nodes_that_cannot_be_reached() {
         super::compile_plugins();
         let (_wipe, _) = set_up_on(group, &ALL).await;
         load_hub(group);
+        group.ok(0, "plugin shadow hub-and-spoke");
         let away = NODES[1];
         group.kill(away);
         let reports = |why: &str| {
