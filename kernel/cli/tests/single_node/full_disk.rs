@@ -87,8 +87,9 @@ fn a_node_recovers_from_a_full_disk() {
     let mut cluster = Cluster::start(dir, &["--insecure-registry", &registry.host, "--eviction-hard="]);
     cluster.load_busybox("busybox:1");
     let speaks = "trap 'exit 0' TERM; i=0; while :; do i=$((i+1)); echo line $i; sleep 0.1 & wait; done";
-    apply_pod(&cluster, "speaks", "busybox:1", speaks, None);
     cluster.ok("create configmap settings --from-literal=a=1");
+    let settings = json!({"name": "v", "configMap": {"name": "settings"}});
+    apply_pod(&cluster, "speaks", "busybox:1", speaks, Some(settings.clone()));
     // A change of the ConfigMap makes the node write the token's file again.
     let sources = json!([{"serviceAccountToken": {"path": "token"}}, {"configMap": {"name": "settings"}}]);
     let volume = json!({"name": "v", "projected": {"sources": sources}});
@@ -112,8 +113,7 @@ fn a_node_recovers_from_a_full_disk() {
 
     // New pods that need the disk wait with an event, and the running pod continues.
     apply_pod(&cluster, "pulls", &image, SLEEP, None);
-    let volume = json!({"name": "v", "configMap": {"name": "settings"}});
-    apply_pod(&cluster, "mounts", "busybox:1", SLEEP, Some(volume));
+    apply_pod(&cluster, "mounts", "busybox:1", SLEEP, Some(settings));
     for name in ["pulls", "mounts"] {
         let wanted = format!("pod/{name}");
         cluster.until("events --types=Warning", |events| {
@@ -125,10 +125,12 @@ fn a_node_recovers_from_a_full_disk() {
     assert_eq!(count(&tmp), 0);
     let status = "get pod speaks -o jsonpath={.status.phase}{.status.containerStatuses[0].restartCount}";
     assert_eq!(cluster.ok(status), "Running0");
-    let files = "exec token -- cat /v/token /v/a";
-    assert_eq!(cluster.ok(files), format!("{token}1"));
+
+    // A volume with a token is in memory, and follows the change. One on the disk keeps its old content until there is room.
+    cluster.until("exec token -- cat /v/token /v/a", |text| text == format!("{token}2"));
+    assert_eq!(cluster.ok("exec speaks -- cat /v/a"), "1");
     disk.free();
-    cluster.until(files, |text| text == format!("{token}2"));
+    cluster.until("exec speaks -- cat /v/a", |text| text == "2");
     for name in ["pulls", "mounts"] {
         cluster.ok(&format!("wait --for=condition=Ready pod/{name} --timeout=60s"));
     }
