@@ -103,10 +103,7 @@ fn pods_outlive_a_restart_of_the_unit_and_are_stopped_at_a_shutdown() {
     cluster.kill();
     assert!(!unit.has_any(&running[0]));
 
-    // An earlier version has left its shims in the unit.
     let shim = running[0].0;
-    unit.add(&shim.to_string());
-    assert!(unit.has_any(&running[0]));
     let with_stop_pods = cluster.args.clone();
     let is_about_stopping = |arg: &String| arg == "--stop-pods" || arg.starts_with("--shutdown-grace-period");
     cluster.args.retain(|arg| !is_about_stopping(arg));

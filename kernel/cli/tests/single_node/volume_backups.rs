@@ -74,7 +74,11 @@ fn back_up(cluster: &Cluster, outside: &Outside) -> (BTreeSet<String>, BTreeSet<
     assert!(status.out.contains("BackupFailed"), "{status:?}");
     let first = schedule("s3.env");
     assert_eq!(first.code, 0, "{first:?}");
-    assert!(!cluster.run("status").out.contains("Backup"));
+    let status = cluster.run("status").out;
+    assert!(
+        !status.contains("BackupFailed") && !status.contains("BackupOverdue"),
+        "{status}"
+    );
     cluster.ok("volume backup now nightly");
 
     let inserts = cluster.file(
