@@ -99,7 +99,10 @@ fn a_node_recovers_from_a_full_disk() {
     let images = cluster.ok("image ls -q");
     let token = cluster.ok("exec token -- cat /v/token");
     disk.fill();
-    cluster.ok(r#"patch configmap settings -p {"data":{"a":"2"}}"#);
+    // The value needs more than the few blocks that the agent frees by itself.
+    let value = "2".repeat(100_000);
+    let patch = json!({"data": {"a": value}});
+    cluster.ok(&format!("patch configmap settings -p {patch}"));
 
     // Pulling and building images is refused, and no partial files remain.
     let image = format!("{}/busybox:2", registry.host);
@@ -127,10 +130,12 @@ fn a_node_recovers_from_a_full_disk() {
     assert_eq!(cluster.ok(status), "Running0");
 
     // A volume with a token is in memory, and follows the change. One on the disk keeps its old content until there is room.
-    cluster.until("exec token -- cat /v/token /v/a", |text| text == format!("{token}2"));
+    cluster.until("exec token -- cat /v/token /v/a", |text| {
+        text == format!("{token}{value}")
+    });
     assert_eq!(cluster.ok("exec speaks -- cat /v/a"), "1");
     disk.free();
-    cluster.until("exec speaks -- cat /v/a", |text| text == "2");
+    cluster.until("exec speaks -- cat /v/a", |text| text == value);
     for name in ["pulls", "mounts"] {
         cluster.ok(&format!("wait --for=condition=Ready pod/{name} --timeout=60s"));
     }
