@@ -1,7 +1,7 @@
 //! Level 11 rolls back a scheduler that leaves pods waiting, unless it has an annotation. Those that exist get it.
 use sampan_api::{
     ApiError, Key, Object, Operation, Selection, Write,
-    plugin::{self, BUILTIN, HOLDS_PODS, PluginSpec, World},
+    plugin::{self, HOLDS_PODS, PluginSpec, World},
 };
 use sampan_state::Snapshot;
 use serde_json::json;
@@ -18,8 +18,7 @@ pub(super) fn writes(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
 /// other plugins, and if the user has set the annotation.
 fn allow_holding_pods(key: Key, object: &Object) -> Option<Write> {
     let (spec, annotations) = (object.field::<PluginSpec>("spec").ok()?, &object.metadata.annotations);
-    let is_builtin = annotations.get(BUILTIN) == Some(&spec.digest);
-    if spec.world != World::Scheduler || is_builtin || annotations.contains_key(HOLDS_PODS) {
+    if spec.world != World::Scheduler || plugin::is_built_in(object, &spec) || annotations.contains_key(HOLDS_PODS) {
         return None;
     }
     let patch = json!({"metadata": {"annotations": {HOLDS_PODS: "true"}}});
@@ -41,8 +40,8 @@ mod tests {
             allow_holding_pods(Key::new(plugin::RESOURCE, "", "mine"), &object).is_some()
         };
         assert!(is_allowed("scheduler", ("team", "a")));
-        assert!(is_allowed("scheduler", (BUILTIN, "sha256:replaced")));
-        assert!(!is_allowed("scheduler", (BUILTIN, "sha256:a")));
+        assert!(is_allowed("scheduler", (plugin::BUILTIN, "sha256:replaced")));
+        assert!(!is_allowed("scheduler", (plugin::BUILTIN, "sha256:a")));
         assert!(!is_allowed("scheduler", (HOLDS_PODS, "false")));
         assert!(!is_allowed("controller", ("team", "a")));
     }

@@ -79,3 +79,8 @@ pub fn unfinished_pods(inventory: &Inventory) -> impl Iterator<Item = &Doc> {
 pub fn agent_level(node: &Doc) -> Option<u32> {
     level_of_runtime(node.text("/status/nodeInfo/containerRuntimeVersion"))
 }
+
+/// Returns whether a NetworkPolicy applies to a pod.
+pub fn selects_pod(policy: &Doc, pod: &Doc) -> bool {
+    policy.namespace() == pod.namespace() && selects(policy.at("/spec/podSelector"), pod)
+}

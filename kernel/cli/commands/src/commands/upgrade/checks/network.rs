@@ -1,5 +1,5 @@
 //! Changes for Services, NetworkPolicies and DNS.
-use super::check::{Check, Finding, POLICIES, described, joined, selects, texts, those, unfinished_pods};
+use super::check::{Check, Finding, POLICIES, described, joined, selects_pod, texts, those, unfinished_pods};
 use crate::commands::upgrade::inventory::Inventory;
 use network_annotations::service::SOURCE_RANGES;
 use sampan_api::service_account::NODE_ANNOTATION;
@@ -105,12 +105,10 @@ fn unenforced_pods(inventory: &Inventory) -> Vec<Finding> {
     let pods = unfinished_pods(inventory).filter(|pod| nodes.contains(&pod.text("/spec/nodeName")));
 
     described(pods, |pod| {
-        let selects_pod =
-            |policy: &&Doc| policy.namespace() == pod.namespace() && selects(policy.at("/spec/podSelector"), pod);
         joined(
             inventory
                 .all(POLICIES)
-                .filter(selects_pod)
+                .filter(|policy| selects_pod(policy, pod))
                 .map(|policy| format!("networkpolicy/{}", policy.name())),
         )
     })

@@ -1,5 +1,7 @@
 //! Changes for the objects of the Gateway API, and for the backends of routes and Ingresses.
-use super::check::{Check, Finding, INGRESSES, POLICIES, described, joined, selects, texts, those, unfinished_pods};
+use super::check::{
+    Check, Finding, INGRESSES, POLICIES, described, joined, selects_pod, texts, those, unfinished_pods,
+};
 use crate::{commands::upgrade::inventory::Inventory, object_names::short};
 use network_annotations::{Meaning, backends, ingress};
 use sampan_api::ingress_references::is_of_gateway_api;
@@ -202,9 +204,7 @@ fn admits_proxy(policy: &Doc, rules: &str, peers: &str) -> bool {
 fn isolated_backends(inventory: &Inventory) -> Vec<Finding> {
     let policies = Vec::from_iter(inventory.all(POLICIES).filter(|policy| is_of_type(policy, "Ingress")));
     let closing = |pod: &Doc| {
-        let selects_pod =
-            |policy: &&Doc| policy.namespace() == pod.namespace() && selects(policy.at("/spec/podSelector"), pod);
-        let selecting = Vec::from_iter(policies.iter().copied().filter(selects_pod));
+        let selecting = Vec::from_iter(policies.iter().copied().filter(|policy| selects_pod(policy, pod)));
         let is_open = selecting
             .iter()
             .any(|policy| admits_proxy(policy, "/spec/ingress", "/from"));
