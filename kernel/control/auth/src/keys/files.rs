@@ -27,7 +27,7 @@ const MAX_FILE: u64 = 16 << 20;
 pub struct KeyFiles {
     dir: PathBuf,
     keys: EncryptionKeys,
-    /// Whether new files are encrypted. Each write holds the lock, so none uses a key that a rotation has erased meanwhile.
+    /// If this is true, `write` encrypts. A write holds the lock, so that it cannot use a key that a rotation has erased.
     encrypts: Arc<parking_lot::Mutex<bool>>,
 }
 

@@ -18,7 +18,7 @@ pub const ALLOW_HTTP: &str = "x-sampan-allow-http";
 
 #[derive(Debug, Default)]
 pub struct Options {
-    /// Whether the proxy gathers the bodies of requests. Without a value, its default applies.
+    /// The value of `proxy-request-buffering`: the proxy reads a request's whole body before it calls the backend.
     pub buffers_bodies: Option<bool>,
     /// The names of headers may have underscores.
     pub keeps_underscores: bool,

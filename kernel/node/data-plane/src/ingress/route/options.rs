@@ -4,7 +4,8 @@ use sampan_node_plugins::ingress::{Action, HeaderChange, Route};
 
 #[derive(Default)]
 pub struct RouteOptions {
-    /// Whether the proxy gathers the bodies of requests. Without a value, the listener's default applies.
+    /// The proxy reads a request's whole body before it calls the backend. If the route does not say, the proxy does that for
+    /// Ingresses, and for bodies without a length.
     pub buffers_bodies: Option<bool>,
     /// The names of headers may have underscores, also at the ports for Ingresses.
     pub keeps_underscores: bool,
