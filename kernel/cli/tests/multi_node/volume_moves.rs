@@ -111,6 +111,7 @@ fn a_volume_moves_whatever_is_killed() {
         let _wipe = join_nodes(group).await;
         pod_follows(group).await;
         refusals(group).await;
+        the_only_copy_stays(group).await;
         kills(group).await;
         group.ok(0, "delete sts,pvc --all");
         until(group, "the volumes are gone", || {
@@ -182,6 +183,26 @@ async fn refusals(group: &Group) {
         assert!(done.code == Some(1) && done.err.contains(words), "{done:?}");
     }
     volume.until_only_on(group, NODES[0]).await;
+}
+
+/// After a restore of a snapshot from before a move, the volume names one node, and another has the data.
+async fn the_only_copy_stays(group: &Group) {
+    let [named, other] = NODES;
+    let volume = create(group, "restored", "local", named).await;
+    let [lost, only] = [named, other].map(|host| volume.dir(group, host));
+    fs::write(lost.join("files/rows"), "kept").unwrap();
+    fs::rename(&lost, &only).unwrap();
+
+    let done = group.run(0, &format!("volume move restored --to n{other}"));
+    assert!(done.code == Some(1) && done.err.contains("has no data"), "{done:?}");
+    until(group, "the node reports its data", || {
+        group.run(0, "status").out.contains("OrphanedVolume")
+    })
+    .await;
+    assert_eq!(fs::read_to_string(only.join("files/rows")).unwrap(), "kept");
+
+    fs::rename(&only, &lost).unwrap();
+    volume.until_only_on(group, named).await;
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -16,6 +16,7 @@ pub enum FailureSource {
     Announcer,
     Interfaces,
     Volumes,
+    OrphanedVolumes,
     Disk,
     OverlayCertificate,
 }

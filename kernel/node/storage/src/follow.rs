@@ -39,6 +39,7 @@ impl Storage {
             self.report_room(),
             self.keep_detaching(),
             self.keep_probing(),
+            self.report_orphans(),
             OptionFuture::from((!self.rootless).then(|| self.csi.clone().run()))
         );
     }
@@ -77,6 +78,7 @@ impl Storage {
                         requests.retain(|uid, _| uids.contains(uid));
                         if resource == storage::VOLUMES {
                             tasks.spawn(self.clone().forget_foreign(None));
+                            self.orphans_changed.notify_one();
                         }
                     }
                 }
@@ -222,6 +224,10 @@ impl Storage {
         let spec = object.field_value("spec");
         if !is_snapshot && spec["csi"].is_null() {
             return Ok(None);
+        }
+        if !is_snapshot {
+            let volume = object.clone();
+            self.blocking(move |storage| storage.own(&volume)).await?;
         }
         let source = meta.annotations.get(storage::SOURCE).cloned();
         let data = name.clone();

@@ -29,6 +29,7 @@ mod mount_flags;
 mod moving;
 mod nfs;
 mod nfs_options;
+mod orphans;
 mod ownership;
 mod provision;
 mod publish;
@@ -152,6 +153,7 @@ pub struct Storage {
     published: Notify,
     unpublished: Notify,
     room_changed: Notify,
+    orphans_changed: Notify,
 }
 
 /// Unmounts the volumes of a node that has no agent and no pods. Blocks.
@@ -192,6 +194,7 @@ impl Storage {
             published: Notify::new(),
             unpublished: Notify::new(),
             room_changed: Notify::new(),
+            orphans_changed: Notify::new(),
         })
     }
 

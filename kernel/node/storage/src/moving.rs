@@ -5,6 +5,7 @@
 use super::{
     Storage, StorageError,
     fence::Fence,
+    store::SPARE,
     stream::{RequestReader, Responder, Responses, respond},
     usage,
 };
@@ -68,7 +69,11 @@ impl Storage {
         entry
             .check_synced()
             .map_err(|error| StorageError::Refused(error.to_string()))?;
+
         self.fences.set(name, Fence::Move(wanted.revision));
+        // A full disk must not stop a move. Without the mark, the data only stays here too.
+        let _ = entry.mark_spare();
+
         responder.send(rpc::VolumeChunk {
             disk_bytes: disk_usage(&dir).bytes,
             ..rpc::VolumeChunk::default()
@@ -95,6 +100,13 @@ impl Storage {
         if storage::move_target(&self.read_unchanged(wanted)?) != Some(self.node.as_str()) {
             return Err(conflict(format!("the volume {name} is not moving to this node")));
         }
+        if self.store.has_original(name)? {
+            return Err(StorageError::Refused(format!(
+                "the node {} has other data of this volume, which may be newer: take node/volumes/{name} out of its data directory",
+                self.node
+            )));
+        }
+
         let (incoming, dir) = (
             self.volumes_dir.join(format!("{INCOMING}{name}")),
             self.volumes_dir.join(name),
@@ -109,6 +121,8 @@ impl Storage {
         Ok(stored.and(remove(&incoming))?)
     }
 
+    /// Deletes the copy that a move has sent or received. Other data stays.
+    ///
     /// # Errors
     /// If the volume belongs to this node or is moving to it.
     pub async fn discard(self: &Arc<Self>, wanted: rpc::VolumeRevision) -> Result<(), ApiError> {
@@ -120,9 +134,23 @@ impl Storage {
                 return Err(conflict(format!("the volume {name} needs its data on this node")));
             }
             remove(&storage.volumes_dir.join(format!("{INCOMING}{name}")))?;
+
+            if storage.store.has_original(name)? {
+                storage.orphans_changed.notify_one();
+                return Ok(());
+            }
             Ok(entry.delete()?)
         };
         Ok(self.blocking(discard).await?)
+    }
+
+    /// Keeps later moves from deleting the data of a volume that belongs to this node, unless it is moving.
+    pub(super) fn own(&self, volume: &Object) -> Result<(), StorageError> {
+        let entry = self.store.lock(&volume.metadata.name)?;
+        if self.fences.check(volume).is_ok() {
+            entry.own()?;
+        }
+        Ok(())
     }
 
     /// Removes the data that a killed agent was receiving.
@@ -155,6 +183,7 @@ fn store(data: impl Read, incoming: &Path, dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(incoming)?;
     let root = File::open(incoming)?;
     archive::unpack(data, Dialect::Move, &root)?;
+    File::create(incoming.join(SPARE))?;
     syncfs(&root)?;
     let flags = if dir.exists() {
         RenameFlags::EXCHANGE

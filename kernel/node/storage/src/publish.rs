@@ -216,6 +216,7 @@ impl Storage {
         let is_block = spec.volume_mode.as_deref() == Some("Block");
         let entry = self.store.lock(name)?;
         self.fences.check(&usage.volume)?;
+        entry.own()?;
         if usage.access_modes == ["ReadWriteOncePod"] && entry.users()?.iter().any(|dir| *dir != usage.dir) {
             return Err(StorageError::Refused(
                 "volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned(),

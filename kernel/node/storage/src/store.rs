@@ -8,14 +8,17 @@
 //! | `mount/` | the mount point of an image, a tmpfs or a remote directory, while it is mounted |
 //! | `overlays/` | the overlays of pods |
 //! | `driver` | the slot of the driver that created the volume |
+//! | `spare` | an empty file: a move has sent or received this copy, and the node has not owned it since |
 //! | `project` | the number of a directory's project quota |
 //! | `attached`, `share/`, `fuse.log` | of a remote volume: the note of an attachment, the whole share, the output of FUSE |
 mod limits;
 mod mounts;
 mod overlays;
 mod remote;
+mod spare;
 
 pub use mounts::detach;
+pub use spare::SPARE;
 
 use super::{image::ImageFile, mount_flags::mount_flags};
 use crate::{StorageConfig, claimed::ClaimedVolume};

@@ -81,7 +81,7 @@ pub async fn run(args: &ListArgs, session: &Session) -> Result<()> {
     }
     for data in orphans {
         terminal::warn(&format!(
-            "node {} has {} in node/volumes/{}, but no such PersistentVolume: copy or remove the data there",
+            "node {} has {} in node/volumes/{}, but no PersistentVolume refers to it: copy or remove the data there",
             data.node,
             size(data.disk_bytes),
             terminal::printable(&data.volume)

@@ -197,11 +197,12 @@ impl Step<'_> {
         }
     }
 
-    /// Deletes the copy on a node, unless that has left the cluster or the copy is the volume's own.
+    /// Deletes the copy on a node, unless that has left the cluster, or the copy is the volume's own or may be its only one.
     async fn discard(&self, name: &str) -> Result<(), ApiError> {
+        let is_in_doubt = self.volume.field_value("status")["data"]["error"].is_string();
         let node = match self.service.nodes.node_named(name) {
             Err(error) if error.reason == Reason::NotFound => return Ok(()),
-            _ if name == self.source() => return Ok(()),
+            _ if name == self.source() || is_in_doubt => return Ok(()),
             node => node?,
         };
         match VolumeMovesClient::new(node.channel.clone())
