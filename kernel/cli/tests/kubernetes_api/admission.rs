@@ -153,5 +153,23 @@ fn a_webhook_behind_a_service_mutates_the_pods_of_a_deployment() {
         refused.contains("no endpoints available for service \"hook\""),
         "{refused}"
     );
+
+    kubectl.ok("delete mutatingwebhookconfiguration hook");
+    a_refused_status_is_written_later(&kubectl);
     cluster.finish();
+}
+
+fn a_refused_status_is_written_later(kubectl: &Clients) {
+    let policy = POLICY
+        .replace("[apps]", "['']")
+        .replace("deployments, deployments/scale", "pods/status")
+        .replace("object.spec.replicas <= 5", "\"object.status.phase != 'Succeeded'\"");
+    kubectl.ok_with("apply -f -", &policy);
+    kubectl.ok("run once --image busybox:1 --restart Never -- true");
+    kubectl.until("get events --field-selector reason=FailedReport", |events| {
+        events.contains("ValidatingAdmissionPolicy 'few'")
+    });
+
+    kubectl.ok("delete validatingadmissionpolicybinding everywhere");
+    kubectl.until("get pod once -o jsonpath={.status.phase}", |phase| phase == "Succeeded");
 }

@@ -68,12 +68,9 @@ impl<'a> Request<'a> {
         *self.key.resource == *resource
     }
 
-    /// Returns whether the request passes without a review: it may remove a faulty policy, or is a machine's report.
+    /// Returns whether the request passes without a review: it may remove a faulty policy, or is a server's own record.
     pub(super) fn is_exempt(&self) -> bool {
-        let creates_pod = self.is_about("pods") && self.operation == Operation::Create;
-        matches!(self.resource().1, ADMISSION_GROUP | "sampan.dev")
-            || self.who.server().is_some()
-            || (self.who.node().is_some() && !creates_pod)
+        matches!(self.resource().1, ADMISSION_GROUP | "sampan.dev") || self.who.server().is_some()
     }
 
     /// Returns the field `options` of an AdmissionRequest.

@@ -63,8 +63,8 @@ pub struct Strategy {
     pub prepare_creation: fn(&mut Document),
     /// Takes the fields that an update has left out from the stored object.
     pub keep_omitted: fn(&Document, &mut Document),
-    /// Undoes a call's changes of the fields that only a subresource may change.
-    pub keep_protected: fn(&Document, &mut Document),
+    /// Undoes a client's changes of the fields that only the cluster or a subresource may set. It gets the stored object of an update.
+    pub keep_protected: fn(Option<&Document>, &mut Document),
     /// Returns true if a plan's patch of the metadata alone needs the whole admission. It gets the stored object and the next.
     pub guards_metadata: fn(&Object, &Object) -> bool,
     /// Changes or refuses a write before it gets its defaults.

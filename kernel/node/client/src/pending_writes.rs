@@ -1,5 +1,5 @@
 //! Writes to the control plane that have not been sent yet, and the batches made from them.
-use crate::{NodeEvent, events::EventCorrelator, pod_status::OwnRevisions};
+use crate::{NodeEvent, ObjectReference, events::EventCorrelator, pod_status::OwnRevisions};
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, plan::Deletion};
 use std::collections::{HashMap, VecDeque};
 
@@ -22,6 +22,14 @@ pub(super) struct PendingEvent {
     /// Made by the first attempt to send it and kept for the others, since the correlator counts each plan as a
     /// repetition.
     plan: Option<Plan>,
+}
+
+/// What is still to be written about a pod.
+pub(super) struct Report {
+    pub key: Key,
+    pub uid: String,
+    pub status: Option<Box<Object>>,
+    pub is_deleted: bool,
 }
 
 impl PendingWrite {
@@ -60,6 +68,8 @@ pub(super) struct PendingWrites {
     statuses: HashMap<String, (Key, Box<Object>)>,
     deletions: VecDeque<(Key, String)>,
     events: VecDeque<PendingEvent>,
+    /// What admission or a failure of the server has refused, by the uid of the pod.
+    refused: HashMap<String, Report>,
     /// The last batch has failed, so the next one has events only if nothing else is pending. A server at its quota
     /// refuses a whole batch because of its events, and on a full disk events would use up the space that deletions
     /// need.
@@ -72,6 +82,9 @@ impl PendingWrites {
     }
 
     pub(super) fn add_status(&mut self, key: Key, object: Box<Object>) {
+        if let Some(refused) = self.refused.get_mut(&object.metadata.uid) {
+            refused.status = None;
+        }
         self.statuses.insert(object.metadata.uid.clone(), (key, object));
     }
 
@@ -137,9 +150,11 @@ impl PendingWrites {
         match (write, error.reason) {
             // The pod was deleted meanwhile, or replaced by another of the same name.
             (PendingWrite::Status(..) | PendingWrite::Deletion(..), Reason::NotFound | Reason::Conflict) => {}
-            (PendingWrite::Status(key, _) | PendingWrite::Deletion(key, _), _) => {
-                tracing::warn!(%key, %error, "the control plane rejected a write")
+            (PendingWrite::Status(key, status), _) => {
+                let uid = status.metadata.uid.clone();
+                self.refuse(key, uid, "status", error).status = Some(status);
             }
+            (PendingWrite::Deletion(key, uid), _) => self.refuse(key, uid, "removal", error).is_deleted = true,
             // The object of the earlier event has expired, or was never created.
             (PendingWrite::Event(pending), Reason::NotFound) if pending.is_repetition() => {
                 correlator.forget(&pending.event);
@@ -151,12 +166,34 @@ impl PendingWrites {
             }
         }
     }
+
+    /// Reports a refusal, and returns the place of the refused writes about its pod.
+    fn refuse(&mut self, key: Key, uid: String, what: &str, error: &ApiError) -> &mut Report {
+        tracing::warn!(%key, %error, "the control plane has refused the {what} of a pod: trying again");
+        let about = ObjectReference::pod(&key.namespace, &key.name, &uid);
+        let message = format!("The node's write of the pod's {what} was refused, and is tried again: {error}");
+        self.add_event(NodeEvent::warning(about, "FailedReport", message));
+
+        self.refused.entry(uid.clone()).or_insert(Report {
+            key,
+            uid,
+            status: None,
+            is_deleted: false,
+        })
+    }
+
+    pub(super) fn has_refused(&self) -> bool {
+        !self.refused.is_empty()
+    }
+
+    pub(super) fn take_refused(&mut self) -> Vec<Report> {
+        self.refused.drain().map(|(_, report)| report).collect()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ObjectReference;
 
     fn event() -> NodeEvent {
         NodeEvent {
@@ -223,6 +260,30 @@ mod tests {
         pending.add_deletion(pod_key("web"), "u1".to_owned());
         assert!(matches!(pending.take_batch()[..], [PendingWrite::Deletion(..)]));
         assert!(matches!(pending.take_batch()[..], [PendingWrite::Event(_)]));
+    }
+
+    #[test]
+    fn refused_writes_are_kept_until_a_newer_status_replaces_them() {
+        let (mut pending, mut correlator) = (PendingWrites::default(), EventCorrelator::new("n1", 7));
+        let away = ApiError::internal("failed calling webhook");
+        for uid in ["u1", "u2"] {
+            pending.rejected(
+                PendingWrite::Status(pod_key(uid), status(uid, "old")),
+                &away,
+                &mut correlator,
+            );
+        }
+        pending.rejected(
+            PendingWrite::Deletion(pod_key("u2"), "u2".into()),
+            &away,
+            &mut correlator,
+        );
+        pending.add_status(pod_key("u2"), status("u2", "new"));
+
+        let mut refused = pending.take_refused();
+        refused.sort_by(|one, other| one.uid.cmp(&other.uid));
+        let kept = Vec::from_iter(refused.into_iter().map(|report| (report.status, report.is_deleted)));
+        assert_eq!(kept, [(Some(status("u1", "old")), false), (None, true)]);
     }
 
     #[test]

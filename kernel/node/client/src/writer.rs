@@ -1,12 +1,12 @@
 //! Writes statuses, deletions and events to the control plane, in batches.
 //!
 //! A batch is sent as soon as something urgent is pending and no other batch is in flight; later writes go with the
-//! next one. Of a pod's statuses only the latest is sent. While the control plane is unreachable only the oldest events
-//! may be lost.
+//! next one. Of a pod's statuses only the latest is sent. While the control plane is unreachable, or refuses
+//! the writes, only events may be lost.
 use crate::{
     Backoff, ControlPlane, NodeEvent,
     events::EventCorrelator,
-    pending_writes::{PendingWrite, PendingWrites},
+    pending_writes::{PendingWrite, PendingWrites, Report},
     pod_status::{self, OwnRevisions},
 };
 use sampan_api::{Key, Object, Plan, Reason};
@@ -23,6 +23,8 @@ use tokio::{
 const STATUS_BATCH_DELAY: Duration = Duration::from_millis(50);
 /// Longest delay of an event: no decision depends on events.
 const EVENT_BATCH_DELAY: Duration = Duration::from_millis(150);
+/// Delay before a refused write is sent again. It is the period in which a kubelet repeats its statuses.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 enum WriteRequest {
     Status {
@@ -96,6 +98,8 @@ struct BatchWriterTask {
     own: OwnRevisions,
     /// When the next batch is sent.
     due: Option<Instant>,
+    /// When the refused writes are queued again.
+    retry: Option<Instant>,
     flushes: Vec<oneshot::Sender<()>>,
 }
 
@@ -108,6 +112,7 @@ impl BatchWriterTask {
             pending: PendingWrites::default(),
             own: OwnRevisions::default(),
             due: None,
+            retry: None,
             flushes: Vec::new(),
         }
     }
@@ -115,6 +120,12 @@ impl BatchWriterTask {
     async fn run(mut self) {
         let mut backoff = Backoff::default();
         loop {
+            if self.retry.take_if(|retry| *retry <= Instant::now()).is_some() {
+                let refused = self.pending.take_refused();
+                self.requeue(refused).await;
+                self.due_in(Duration::ZERO);
+            }
+
             // Due writes are sent without a timer, which would add a millisecond.
             if self.due.is_some_and(|due| due <= Instant::now()) {
                 while let Ok(request) = self.receiver.try_recv() {
@@ -129,7 +140,9 @@ impl BatchWriterTask {
                 }
                 continue;
             }
-            let due = self.due.unwrap_or_else(|| Instant::now() + Duration::from_secs(3600));
+
+            let due = self.due.into_iter().chain(self.retry).min();
+            let due = due.unwrap_or_else(|| Instant::now() + Duration::from_secs(3600));
             tokio::select! {
                 () = tokio::time::sleep_until(due) => {}
                 request = self.receiver.recv() => match request {
@@ -202,14 +215,23 @@ impl BatchWriterTask {
                 (PendingWrite::Status(_, status), Ok(revision)) => self.own.committed(&status, revision),
                 (PendingWrite::Status(key, status), Err(error)) if error.reason == Reason::Conflict => {
                     self.own.forget(&status.metadata.uid);
-                    outdated.push((key, status));
+                    outdated.push(Report {
+                        key,
+                        uid: status.metadata.uid.clone(),
+                        status: Some(status),
+                        is_deleted: false,
+                    });
                 }
                 (PendingWrite::Deletion(_, uid), Ok(_)) => self.own.forget(&uid),
                 (PendingWrite::Event(_), Ok(_)) => {}
                 (write, Err(error)) => self.pending.rejected(write, &error, &mut self.correlator),
             }
         }
-        let has_answered = self.rebase(outdated).await;
+
+        let has_answered = self.requeue(outdated).await;
+        if self.pending.has_refused() {
+            self.retry.get_or_insert_with(|| Instant::now() + RETRY_DELAY);
+        }
         self.due = None;
         if !self.pending.is_empty() || !self.flushes.is_empty() {
             self.due_in(Duration::ZERO);
@@ -217,25 +239,33 @@ impl BatchWriterTask {
         has_answered
     }
 
-    /// Reads the pods that others have changed, and queues their statuses again. Returns whether the control plane answered.
-    async fn rebase(&mut self, outdated: Vec<(Key, Box<Object>)>) -> bool {
+    /// Reads the pods of these reports, and queues the writes again if they still exist. Returns whether the control plane answered.
+    async fn requeue(&mut self, reports: Vec<Report>) -> bool {
         let mut reads = JoinSet::new();
-        for (key, status) in outdated {
+        for report in reports {
             let plane = self.plane.clone();
-            reads.spawn(async move { (plane.get(&key).await, key, status) });
+            reads.spawn(async move { (plane.get(&report.key).await, report) });
         }
+
         let mut has_answered = true;
-        for (read, key, mut status) in reads.join_all().await {
+        for (read, mut report) in reads.join_all().await {
             match read {
-                Ok(Some(stored)) if stored.metadata.uid == status.metadata.uid => {
-                    pod_status::rebase(&mut status, &stored)
+                Ok(Some(stored)) if stored.metadata.uid == report.uid => {
+                    if let Some(status) = &mut report.status {
+                        pod_status::rebase(status, &stored);
+                    }
                 }
                 // The pod was deleted, or replaced by another of the same name, which may be another node's.
                 Ok(_) => continue,
                 Err(error) if error.reason == Reason::Forbidden => continue,
                 Err(_) => has_answered = false,
             }
-            self.pending.add_status(key, status);
+            if let Some(status) = report.status {
+                self.pending.add_status(report.key.clone(), status);
+            }
+            if report.is_deleted {
+                self.pending.add_deletion(report.key, report.uid);
+            }
         }
         has_answered
     }

@@ -3,7 +3,11 @@
 use crate::{Meaning, admits_all, has_any, is_off, is_within, list};
 use pod_model::well_known::{self, DEFAULT_INGRESS_CLASS as DEFAULT_CLASS};
 use serde_json::Value;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 /// The characters that make a path a pattern for other controllers.
 pub const OPERATORS: &str = "*?{+([|^$\\";
@@ -98,6 +102,12 @@ fn name_of(key: &str) -> Option<&str> {
     };
     let is_misspelt = || LONG_DOMAINS.iter().any(|known| resembles(domain, known));
     (is_known || is_distinct() || is_misspelt()).then_some(name)
+}
+
+/// Returns whether a key is the name of a well-known restriction without its domain, or with a dot in place of the slash.
+pub fn lacks_slash(key: &str) -> bool {
+    let name = key.rsplit_once(".io.").map_or(key, |(_, name)| name);
+    !key.contains('/') && !key.starts_with("traefik.") && DISTINCT_NAMES.iter().any(|start| name.starts_with(start))
 }
 
 pub(crate) fn resembles(text: &str, known: &str) -> bool {
@@ -279,6 +289,49 @@ pub fn for_canary(message: &str) -> String {
     )
 }
 
+/// A path of a host. Of the Ingresses with the same route, the oldest is served.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Route {
+    pub host: String,
+    /// A prefix ends with a slash.
+    path: String,
+    is_exact: bool,
+}
+
+impl Route {
+    /// Returns whether it matches all requests of another.
+    pub fn covers(&self, other: &Route) -> bool {
+        let is_below = !self.is_exact && format!("{}/", other.path).starts_with(&self.path);
+        self == other || (self.host == other.host && is_below)
+    }
+}
+
+impl fmt::Display for Route {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{}", self.host, self.path)
+    }
+}
+
+/// Returns the routes in the spec of an Ingress.
+pub fn routes(spec: &Value) -> BTreeSet<Route> {
+    let mut routes = BTreeSet::new();
+    for rule in spec["rules"].as_array().into_iter().flatten() {
+        for path in rule["http"]["paths"].as_array().into_iter().flatten() {
+            let (text, is_exact) = (path["path"].as_str().unwrap_or_default(), path["pathType"] == "Exact");
+            routes.insert(Route {
+                host: rule["host"].as_str().unwrap_or_default().to_owned(),
+                path: if is_exact {
+                    text.to_owned()
+                } else {
+                    format!("{}/", text.trim_end_matches('/'))
+                },
+                is_exact,
+            });
+        }
+    }
+    routes
+}
+
 /// The fields of an IngressClass that decide about its Ingresses.
 pub struct Class {
     name: String,
@@ -298,10 +351,20 @@ impl Class {
         }
     }
 
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Returns whether the class has Sampan's controller.
     pub fn is_ours(&self) -> bool {
         self.is_ours
     }
+}
+
+/// Returns the class that an Ingress names in its spec, or else in the value of its annotation [`CLASS`].
+pub fn class_name<'a>(spec: &'a serde_json::Value, annotated: Option<&'a str>) -> Option<&'a str> {
+    let mut names = spec["ingressClassName"].as_str().into_iter().chain(annotated);
+    names.find(|name| !name.is_empty())
 }
 
 /// Returns whether Sampan serves the Ingresses of a class, or those without one. None: the class does not exist. `classes`

@@ -5,7 +5,7 @@ mod restrictions;
 #[cfg(test)]
 mod tests;
 
-pub use restrictions::of_cni_policy;
+pub use restrictions::{check_cni_policy, of_cni_policy};
 
 use crate::{
     Causes, Document,
@@ -44,7 +44,7 @@ const MAX_ANNOTATION_BYTES: usize = 256 << 10;
 /// # Errors
 /// `Invalid` with the other mistakes.
 pub fn check(stored: Option<&Document>, next: &Document) -> Result<Vec<String>, ApiError> {
-    restrictions::check_change(stored, next)?;
+    check_cni_policy(stored, next)?;
     let Err(error) = in_object(stored, next).conclude(next) else {
         return Ok(Vec::new());
     };
@@ -73,7 +73,7 @@ pub fn broken_by(stored: &Object) -> Vec<Cause> {
         );
     }
     causes.0.extend(
-        restrictions::check_change(None, &object)
+        check_cni_policy(None, &object)
             .err()
             .into_iter()
             .flat_map(|error| error.causes),

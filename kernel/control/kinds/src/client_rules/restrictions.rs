@@ -1,5 +1,6 @@
 //! Refuses the restrictions that nothing in the cluster enforces, so that nobody relies on them.
 use crate::{Causes, Document, annotations::POD_SECURITY};
+use network_annotations::{ingress, service::SOURCE_RANGES};
 use sampan_api::{ApiError, wasm_annotations::ALLOWED_HOSTS};
 
 /// The domains of the policies that only a CNI plugin enforces.
@@ -39,7 +40,10 @@ pub fn of_cni_policy(api_version: &str, kind: &str) -> Option<String> {
 }
 
 /// Refuses a new policy of a CNI plugin, and new rules in a stored one. Its metadata may change, so that it can be deleted.
-pub fn check_change(stored: Option<&Document>, next: &Document) -> Result<(), ApiError> {
+///
+/// # Errors
+/// `Invalid`, with what to use instead.
+pub fn check_cni_policy(stored: Option<&Document>, next: &Document) -> Result<(), ApiError> {
     let Some(why) = of_cni_policy(&next.api_version, &next.kind) else {
         return Ok(());
     };
@@ -52,11 +56,11 @@ pub fn check_change(stored: Option<&Document>, next: &Document) -> Result<(), Ap
 }
 
 /// Adds the annotations and labels of a built-in object that are meant to restrict, and do not. An empty one restricts nothing
-/// anywhere, and charts have those.
+/// anywhere, and charts have those; but an empty list of allowed hosts is the strictest.
 pub fn check_metadata(object: &Document, causes: &mut Causes) {
     let annotations = object.metadata.annotations.iter();
-    for (key, _) in annotations.filter(|(_, value)| !value.is_empty()) {
-        if let Some(remedy) = remedy(&object.kind, key) {
+    for (key, _) in annotations.filter(|(key, value)| !value.is_empty() || *key == ALLOWED_HOSTS) {
+        if let Some(remedy) = remedy(object, key) {
             let field = format_args!("metadata.annotations[{key}]");
             causes.add(field, format_args!("would restrict nothing: {remedy}"));
         }
@@ -74,7 +78,18 @@ pub fn check_metadata(object: &Document, causes: &mut Causes) {
     }
 }
 
-fn remedy(kind: &str, key: &str) -> Option<&'static str> {
+fn remedy(object: &Document, key: &str) -> Option<&'static str> {
+    let kind = object.kind.as_str();
+    if kind == "Ingress" && ingress::lacks_slash(key) {
+        return Some("its name must follow nginx.ingress.kubernetes.io/");
+    }
+    if kind == "Ingress" && key == SOURCE_RANGES {
+        return Some("use nginx.ingress.kubernetes.io/whitelist-source-range");
+    }
+    let is_nginx_list = key.starts_with("nginx.ingress.kubernetes.io/") && key.ends_with("list-source-range");
+    if kind == "Service" && is_nginx_list && object["spec"]["type"] == "LoadBalancer" {
+        return Some("use spec.loadBalancerSourceRanges, or set it on the Ingress");
+    }
     if key == ALLOWED_HOSTS && kind != "Pod" {
         return Some("set it on a pod, or on a workload's template of pods");
     }

@@ -161,6 +161,36 @@ fn metadata_that_would_restrict_nothing_is_refused() {
 }
 
 #[test]
+fn a_restriction_of_clients_in_the_wrong_place_is_refused() {
+    let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+    let ingress = object(
+        "networking.k8s.io/v1",
+        "Ingress",
+        "a",
+        json!({"spec": {"defaultBackend": backend}}),
+    );
+    let service = object(
+        "v1",
+        "Service",
+        "a",
+        json!({"spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}}),
+    );
+    for (manifest, key) in [
+        (&ingress, "auth-url"),
+        (&ingress, "nginx.ingress.kubernetes.io.auth-url"),
+        (&ingress, "service.beta.kubernetes.io/load-balancer-source-ranges"),
+        (&service, "nginx.ingress.kubernetes.io/whitelist-source-range"),
+    ] {
+        let mut manifest = manifest.clone();
+        manifest["metadata"]["annotations"] = json!({key: "192.0.2.0/24"});
+        assert_eq!(
+            write(None, &manifest),
+            Err(vec![format!("metadata.annotations[{key}]")])
+        );
+    }
+}
+
+#[test]
 fn what_go_reads_as_a_zero_is_accepted() {
     let mut blank = object("v1", "ConfigMap", "c", json!({"binaryData": {"a": "yq=="}}));
     blank["metadata"]["annotations"] = json!({"note": null});

@@ -10,18 +10,13 @@ fn is_managed(slice: &Document) -> bool {
     is_of_cluster(slice.metadata.labels.get(SLICE_MANAGED_BY).map(String::as_str))
 }
 
-/// Removes the label by which a client's slice would pass for one of the cluster.
-pub(super) fn disown(slice: &mut Document) {
-    if is_managed(slice) {
-        slice.metadata.labels.remove(SLICE_MANAGED_BY);
+/// A slice of the cluster keeps its endpoints, and another loses the label by which it would pass for one.
+pub(super) fn keep_protected(stored: Option<&Document>, next: &mut Document) {
+    if !is_managed(next) {
+        return;
     }
-}
-
-/// The controller would undo a change of the endpoints anyway.
-pub(super) fn keep_protected(stored: &Document, next: &mut Document) {
-    if !is_managed(stored) {
-        disown(next);
-    } else if is_managed(next) {
-        next.take_from(stored, "endpoints");
+    match stored.filter(|stored| is_managed(stored)) {
+        Some(stored) => next.take_from(stored, "endpoints"),
+        None => drop(next.metadata.labels.remove(SLICE_MANAGED_BY)),
     }
 }

@@ -39,8 +39,6 @@ pub(crate) const ENDPOINTS: Strategy = Strategy {
 
 pub(crate) const ENDPOINT_SLICE: Strategy = Strategy {
     kinds: &["EndpointSlice"],
-    // Plans pass neither of these steps.
-    initialize_status: Some(|_, slice, _, _| managed::disown(slice)),
     keep_protected: managed::keep_protected,
     validate_manifest: validate_slice,
     validate_client: validate_addresses,

@@ -91,7 +91,8 @@ fn prepare_creation(namespace: &mut Document) {
 
 /// Undoes a change of `spec.finalizers`, and the removal of `kubernetes` from the metadata. Only the subresource `finalize` ends
 /// the wait for the namespace's objects, which would otherwise show in the next namespace of this name.
-fn keep_finalizers(stored: &Document, next: &mut Document) {
+fn keep_finalizers(stored: Option<&Document>, next: &mut Document) {
+    let Some(stored) = stored else { return };
     set_finalizers(next, finalizers(stored));
     if waits_for_objects(&stored.metadata) && !waits_for_objects(&next.metadata) {
         next.metadata.finalizers.push(FINALIZER.to_owned());

@@ -1,5 +1,5 @@
 //! Commits plans, each atomically.
-use super::{Writer, planned::PlanAdmission, plugin_deletions::keep_policies};
+use super::{Writer, planned::PlanAdmission, plugin_deletions::keep_policies, reports};
 use crate::request_span;
 use sampan_admission::Author;
 use sampan_api::{ApiError, Key, Object, Operation, Plan, Reason, Write, rbac, rpc};
@@ -30,22 +30,8 @@ impl Writer {
                 .take(request_span::MAX_OBJECTS);
             keys.for_each(|key| request_span::record_object(&key.into()));
         }
-        if request.plans.len() > MAX_PLANS {
-            let message = format!(
-                "the request has {} plans, and {MAX_PLANS} are the limit",
-                request.plans.len()
-            );
-            return Err(ApiError::new(Reason::TooLarge, message));
-        }
-        if request.plans.is_empty() {
-            return Err(ApiError::bad_request("the request has no plans"));
-        }
-        let key = &request.idempotency_key;
-        if key.len() > MAX_KEY {
-            return Err(ApiError::bad_request(format!(
-                "the idempotency key is longer than {MAX_KEY} bytes"
-            )));
-        }
+        check_limits(request)?;
+
         let mut state = self.replica.shared_snapshot();
         // Another server may have created the object a moment ago. The rights of a new server's node depend on its Member.
         let is_unknown = |node: &str| state.get(&Key::new("nodes", "", node)).is_none();
@@ -53,26 +39,33 @@ impl Writer {
             self.replica.barrier().await?;
             state = self.replica.shared_snapshot();
         }
+
         let mut earlier = AdmittedPlans {
             plans: Vec::with_capacity(request.plans.len()),
             ..AdmittedPlans::default()
         };
         let (chain, mut admitted) = (self.admission.chain(&state), Vec::with_capacity(request.plans.len()));
+        let is_node = who.node().is_some();
         for plan in &request.plans {
             let plan = match admit_plan(who, plan, &state, &mut earlier) {
-                Ok(mut plan) => chain
+                Ok(mut plan) if !is_node => chain
                     .admit_plan(Author::client(who), &mut plan.writes, false)
                     .await
                     .and_then(|_| keep_policies(&mut plan.writes, &state))
                     .map(|_| plan),
-                refused => refused,
+                other => other,
             };
             admitted.push(plan.map(|plan| earlier.plans.push(plan)));
         }
         let mut plans = earlier.plans;
+        if is_node {
+            reports::review(&chain, who, &mut plans, &mut admitted).await;
+        }
+
         for Plan { writes } in &mut plans {
             writes.extend(revocation::for_deletions(writes, &state, self.generation.get())?);
         }
+        let key = &request.idempotency_key;
         let results = if key.is_empty() {
             self.replica.commit(plans).await?
         } else {
@@ -93,6 +86,25 @@ impl Writer {
         let results = results.zip(&request.plans).map(message).collect();
         Ok(rpc::CommitResponse { results })
     }
+}
+
+fn check_limits(request: &rpc::CommitRequest) -> Result<(), ApiError> {
+    if request.plans.len() > MAX_PLANS {
+        let message = format!(
+            "the request has {} plans, and {MAX_PLANS} are the limit",
+            request.plans.len()
+        );
+        return Err(ApiError::new(Reason::TooLarge, message));
+    }
+    if request.plans.is_empty() {
+        return Err(ApiError::bad_request("the request has no plans"));
+    }
+    if request.idempotency_key.len() > MAX_KEY {
+        return Err(ApiError::bad_request(format!(
+            "the idempotency key is longer than {MAX_KEY} bytes"
+        )));
+    }
+    Ok(())
 }
 
 /// Returns the result of a plan without the writes that were added to it.
@@ -190,7 +202,7 @@ fn admit_plan(
         authorization::check(who, verb, &key, state)?;
     }
     let mut admitted = Plan::of_request(plan)?;
-    let mut admission = PlanAdmission::new(&admitted.writes, state);
+    let mut admission = PlanAdmission::new(&admitted.writes, state).of_client(who.node().or(who.server()).is_none());
     let has_only_roles = || who.node().is_none() && !authorization::is_admin(who, state);
     let mut roles = HashSet::new();
     for (write, message) in admitted.writes.iter_mut().zip(&plan.writes) {

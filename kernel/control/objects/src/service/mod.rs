@@ -17,6 +17,7 @@ mod planned;
 pub mod plugin_deletions;
 pub mod plugins;
 mod read;
+mod reports;
 mod response;
 mod reviews;
 mod rights;

@@ -8,11 +8,11 @@ mod tests;
 use super::{
     admission::{check, request},
     change::check_uid,
-    hooks,
+    coredns, hooks,
 };
 use sampan_api::{ApiError, Cause, Key, KindInfo, Object, Operation, Write, kinds, time::Timestamp};
 use sampan_custom::KindVersion;
-use sampan_kinds::{Document, admission, check_depth, pod, strategy_of, validate};
+use sampan_kinds::{Document, admission, check_depth, client_rules, pod, strategy_of, validate};
 use sampan_patch::{difference, field_manager, planned};
 use sampan_replica::clock;
 use sampan_state::Snapshot;
@@ -48,6 +48,8 @@ pub struct PlanAdmission<'a> {
     state: &'a Snapshot,
     /// The objects that several writes of the plan change, as its earlier writes leave them.
     repeated: HashMap<Key, Option<Arc<Object>>>,
+    /// True if a user has sent the plan, and not a part of the cluster.
+    is_of_client: bool,
 }
 
 impl<'a> PlanAdmission<'a> {
@@ -65,7 +67,16 @@ impl<'a> PlanAdmission<'a> {
                 repeated.insert(write.key.clone(), None);
             }
         }
-        PlanAdmission { state, repeated }
+        PlanAdmission {
+            state,
+            repeated,
+            is_of_client: false,
+        }
+    }
+
+    /// Adds the rules for clients, so that a plan is no way around the rules of calls.
+    pub fn of_client(self, is_of_client: bool) -> Self {
+        PlanAdmission { is_of_client, ..self }
     }
 
     /// Validates and completes a write. `json` is the text that its object was parsed from, if that is still there.
@@ -149,6 +160,17 @@ impl<'a> PlanAdmission<'a> {
         }
     }
 
+    /// Applies the rules that depend on who writes. Nobody may store a restriction that nothing enforces.
+    fn check_author(&self, key: &Key, stored: Option<&Document>, next: &mut Document) -> Result<(), ApiError> {
+        if self.is_of_client {
+            (strategy_of(&key.resource).keep_protected)(stored, next);
+            client_rules::check(stored, next)?;
+        } else {
+            client_rules::check_cni_policy(stored, next)?;
+        }
+        coredns::check(key, stored, next)
+    }
+
     fn create(&self, key: &Key, object: &mut Object, json: Option<&[u8]>) -> Result<(), ApiError> {
         check_depths(object, json)?;
         object.metadata.name = key.name.to_string();
@@ -161,6 +183,7 @@ impl<'a> PlanAdmission<'a> {
                 validate::planned(object)?;
                 admission::assign_key(object, &key.namespace)?;
                 admission::normalize(object);
+                self.check_author(key, None, object)?;
                 check(key, None, object, self.state)?;
             }
             let node = keeps_status.then(|| object.clone());
@@ -186,6 +209,7 @@ impl<'a> PlanAdmission<'a> {
             if let Some(before) = &before {
                 (strategy_of(&key.resource).keep_omitted)(before, next);
             }
+            self.check_author(key, before.as_ref(), next)?;
             check(key, before.as_ref(), next, self.state)?;
             pod::ephemeral::refuse_new(key, before.as_ref(), next)
         })?;
@@ -203,13 +227,14 @@ impl<'a> PlanAdmission<'a> {
         let merged = planned::merged(&stored, patch)?;
         let has_managers = !stored.metadata.managed_fields.is_empty();
         let is_free = !has_managers && !(strategy_of(&key.resource).guards_metadata)(&stored, &merged);
-        if planned::names_only_metadata(patch) && is_free {
+        if planned::names_only_metadata(patch) && is_free && !self.is_of_client {
             admission::check_metadata(&request(key, None, self.state), &stored, &merged)?;
             self.remember(key, &merged);
             return Ok(());
         }
         let (before, mut next) = (Document::from(&*stored), Document::from(&merged));
         admission::normalize(&mut next);
+        self.check_author(key, Some(&before), &mut next)?;
         check(key, Some(&before), &mut next, self.state)?;
         pod::ephemeral::refuse_new(key, Some(&before), &next)?;
         let mut next = next.into_object();

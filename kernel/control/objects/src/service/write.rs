@@ -66,6 +66,7 @@ impl Writer {
         } = manifest;
         let (strategy, hooks) = (strategy_of(&key.resource), hooks::of(&key.resource));
         hooks.prepare(&*self.plugins).await?;
+        (strategy.keep_protected)(None, &mut document);
         let mut attempt = 0;
         let committed = loop {
             attempt += 1;
@@ -241,7 +242,7 @@ impl Writer {
             (hooks.mask_stored)(&change, &mut before, &next);
             (strategy.keep_omitted)(&before, &mut next);
             if change.subresource.is_none() {
-                (strategy.keep_protected)(&before, &mut next);
+                (strategy.keep_protected)(Some(&before), &mut next);
             }
             self.admit_update(request, &before, &mut next, &state, &mut warnings)
                 .await?;

@@ -408,14 +408,26 @@ async fn write_object(plane: &ControlPlane, identity: &NodeInfo, since: u64) -> 
                 status[list] = Value::Null;
             }
         }
-        let merge = Operation::Merge(json!({"metadata": metadata, "spec": identity.spec(&found)}));
-        let writes = [merge, Operation::MergeStatus(json!({"status": status}))];
-        let writes =
-            writes.map(|operation| Write::new(identity.key(), operation).expecting(found.metadata.resource_version));
-        match plane.commit(Vec::from(writes)).await {
+
+        // A webhook for Nodes that is down would refuse even a patch that changes nothing, and its pod may wait for this node.
+        let patch = json!({"metadata": metadata, "spec": identity.spec(&found)});
+        let merge = (!contains(&found.to_value(), &patch)).then_some(Operation::Merge(patch));
+        let operations = merge
+            .into_iter()
+            .chain([Operation::MergeStatus(json!({"status": status}))]);
+        let write = |operation| Write::new(identity.key(), operation).expecting(found.metadata.resource_version);
+        match plane.commit(Vec::from_iter(operations.map(write))).await {
             Err(error) if error.reason == Reason::Conflict && attempts < MAX_ATTEMPTS => attempts += 1,
             result => return Ok(result?),
         }
+    }
+}
+
+/// Returns whether a value has all fields of a merge patch already.
+fn contains(value: &Value, patch: &Value) -> bool {
+    match patch.as_object() {
+        Some(fields) => fields.iter().all(|(name, field)| contains(&value[name], field)),
+        None => value == patch,
     }
 }
 

@@ -56,6 +56,10 @@ impl PlanAdmission<'_> {
         version.convert_in_place(&mut stored)?;
         version.schema().complete(&mut stored)?;
         reset_protected_fields(&version, is_status, &stored, &mut next)?;
+        if !is_status {
+            let before = Document::from(&stored);
+            Document::edit(&mut next, |next| self.check_author(key, Some(&before), next))?;
+        }
         check(key, Some(&stored), &mut next, self.state)?;
         if !is_applied {
             record_update(Some(&version), &stored, &mut next)?;
@@ -86,7 +90,10 @@ impl PlanAdmission<'_> {
     fn create_custom(&mut self, key: &Key, object: &mut Object) -> Result<(), ApiError> {
         check_depths(object, None)?;
         object.metadata.name = key.name.to_string();
-        Document::edit(object, prepare_creation);
+        Document::edit(object, |object| {
+            prepare_creation(object);
+            self.check_author(key, None, object)
+        })?;
         check(key, None, object, self.state)?;
         to_storage(&self.version_of(key, object)?, object)?;
         self.remember(key, object);

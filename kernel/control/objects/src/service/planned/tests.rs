@@ -233,3 +233,28 @@ fn a_replica_set_has_the_template_of_its_deployment() {
         assert_eq!(made["spec"]["restartPolicy"], policy);
     }
 }
+
+/// Admits the write of a user's plan, and returns the object that it leaves.
+fn submit(state: &Snapshot, mut write: Write) -> Result<Value, ApiError> {
+    PlanAdmission::new(&[], state).of_client(true).write(&mut write, None)?;
+    let key = write.key.clone();
+    Ok(state.after(&Plan::from(write), 0)?.require(&key)?.to_value())
+}
+
+#[test]
+fn the_plan_of_a_user_keeps_the_rules_of_calls() {
+    let state = cluster();
+    let patch = |metadata: Value| {
+        let patch = Operation::Merge(json!({"metadata": metadata}));
+        submit(&state, Write::new(Key::new("namespaces", "", "default"), patch))
+    };
+    let patched = patch(json!({"finalizers": null})).unwrap();
+    assert_eq!(patched["metadata"]["finalizers"], json!(["kubernetes"]));
+    let misspelt = patch(json!({"labels": {"pod-security.kubernetes.io/enforced": "restricted"}}));
+    assert!(misspelt.unwrap_err().to_string().contains("would restrict nothing"));
+
+    let labels = json!({"endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io"});
+    let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4", "endpoints": [],
+        "metadata": {"name": "forged", "namespace": "default", "labels": labels}});
+    assert!(submit(&state, create(&slice)).unwrap()["metadata"]["labels"].is_null());
+}

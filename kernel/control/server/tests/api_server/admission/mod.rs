@@ -4,6 +4,7 @@ mod controllers;
 mod extension_servers;
 mod metrics_adapters;
 mod mock;
+mod nodes;
 mod planning;
 mod plugin_audit;
 mod plugin_reads;

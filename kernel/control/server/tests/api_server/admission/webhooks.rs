@@ -226,10 +226,8 @@ async fn a_failure_follows_the_policy_and_leaves_the_cluster_working() {
         );
     }
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}});
-    Client(ObjectsClient::new(server.agent("n")))
-        .create(node)
-        .await
-        .unwrap();
+    let mut agent = Client(ObjectsClient::new(server.agent("n")));
+    assert_refused(agent.create(node).await, "failed calling webhook");
     let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "l"}, "spec": {}});
     assert_refused(client.create(lease).await, "failed calling webhook");
     client.delete("validatingwebhookconfigurations", "hooks").await.unwrap();
