@@ -2,7 +2,7 @@
 //! read the ConfigMap, so the write that would bring the two together is refused, whichever comes last.
 use crate::{Document, FieldValue, Request};
 use network_annotations::{
-    ingress::CLASS,
+    ingress::{CLASS, class_name},
     nginx::config_map::{is_of_controller, is_replacing_class, missing_annotations, restrictions},
 };
 use sampan_api::{ApiError, Key, Meta, Object, Reason, Selection};
@@ -27,7 +27,7 @@ fn replaces_nginx(class: &Arc<Object>) -> bool {
 
 fn class_of<'a>(metadata: &'a Meta, spec: &'a Value) -> &'a str {
     let annotated = metadata.annotations.get(CLASS).map(String::as_str);
-    spec["ingressClassName"].as_str().or(annotated).unwrap_or_default()
+    class_name(spec, annotated).unwrap_or_default()
 }
 
 /// Returns whether Sampan serves an Ingress in place of ingress-nginx.

@@ -499,6 +499,7 @@ fn ignored_annotations_and_misspelt_parents_get_a_warning() {
     let annotated = |key: &str| json!({"metadata": {"annotations": {key: "x"}}});
     let parent = |group, kind| json!({"spec": {"parentRefs": [{"group": group, "kind": kind, "name": "edge"}]}});
     let ranges = |text| json!({"spec": {"infrastructure": {"annotations": {SOURCE_RANGES: text}}}});
+    let alias = |name| json!({"spec": {"type": "ExternalName", "externalName": name}});
     let web = "HTTPRoute a/r";
     for (object, patch, expected) in [
         (EDGE, ranges(" "), "SourceRangesWide"),
@@ -509,6 +510,8 @@ fn ignored_annotations_and_misspelt_parents_get_a_warning() {
         (web, parent(GROUP, "gateway"), "ParentMissing"),
         (web, parent("gateway.k8s.io", "Gateway"), "ParentMissing"),
         (web, parent("", "Service"), ""),
+        ("Service a/web", alias("ledger.bank.svc"), "BackendForbidden"),
+        ("Service a/web", alias("other.a.svc"), ""),
     ] {
         let mut cluster = Cluster::with(json!({"listeners": [http("x")]}));
         cluster.spec(web, route());

@@ -1,11 +1,12 @@
-//! Warns of mistakes that no status shows: a class or parent that does not exist, annotations without effect, and wide source ranges.
+//! Warns of mistakes that no status shows: a class or parent that does not exist, a backend without consent, annotations without
+//! effect, and wide source ranges.
 use crate::objects::Objects;
 use gateway_model::{
-    CLASSES, Cluster, GATEWAYS, GROUP, LISTENER_SETS, ObjectRef, annotations, items,
+    CLASSES, Cluster, GATEWAYS, GRANTS, GROUP, LISTENER_SETS, ObjectRef, annotations, backends, items,
     parents::{self, Parent},
     text,
 };
-use network_annotations::service;
+use network_annotations::{backends::refusal_of_name, service};
 use sampan_sdk::{
     Value,
     controller::{Key, Object, Plan},
@@ -53,6 +54,21 @@ fn missing_parent(object: &Object, reference: &Value, objects: &Objects<'_>) -> 
     Some(("ParentMissing", message))
 }
 
+/// Finds a backend whose `externalName` leads to a Service that has not consented.
+fn forbidden_backend(route: &Object, objects: &Objects<'_>) -> Option<Warning> {
+    let service = |namespace: &str, name: &str| Some(objects.get(&Key::new("services", namespace, name))?.json.clone());
+    let grants = |namespace: &str| Vec::from_iter(objects.list(GRANTS, namespace).iter().map(|one| one.spec().clone()));
+    let message = backends::services(route).find_map(|Key { namespace, name, .. }| {
+        let cause = refusal_of_name(&namespace, &format!("{name}.{namespace}.svc"), &service, &grants)?;
+        Some(format!(
+            "requests for Service \"{name}\" get status 503, because {cause}"
+        ))
+    })?;
+
+    let is_served = parents::of_route(route).any(|key| Parent::get(&key, objects).is_some());
+    is_served.then_some(("BackendForbidden", message))
+}
+
 fn ignored_annotation(object: &Object, objects: &Objects<'_>) -> Option<Warning> {
     let is_misplaced =
         |(key, value): &(&str, &str)| service::is_honoured(key) && annotations::for_service(object)[*key] != *value;
@@ -89,6 +105,7 @@ fn find(object: &Object, objects: &Objects<'_>) -> impl Iterator<Item = Warning>
     };
     missing
         .into_iter()
+        .chain(forbidden_backend(object, objects))
         .chain(ignored_annotation(object, objects))
         .chain(wide_ranges(object, objects))
 }

@@ -1,13 +1,8 @@
 //! Finds the paths that several Ingresses have, of which only the oldest is served.
 use crate::problem::Problem;
-use sampan_sdk::{
-    controller::{Key, Object},
-    items,
-};
+use network_annotations::ingress::{Route, routes};
+use sampan_sdk::controller::{Key, Object};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A host with a path, and whether that is exact.
-type Route = (String, bool);
 
 /// The order in which Ingresses get a route, as in the plugin `ingress`.
 type Rank = (u64, Key);
@@ -22,7 +17,7 @@ pub struct Conflicts {
 impl Conflicts {
     /// Sets or removes a served Ingress. Returns the others that have won or lost a route.
     pub fn set(&mut self, key: &Key, ingress: Option<&Object>) -> BTreeSet<Key> {
-        let next = ingress.map(|ingress| ((ingress.created_ms(), key.clone()), routes(ingress)));
+        let next = ingress.map(|ingress| ((ingress.created_ms(), key.clone()), routes(ingress.spec())));
         let mut affected = BTreeSet::new();
         if next.as_ref() == self.by_ingress.get(key) {
             return affected;
@@ -54,26 +49,11 @@ impl Conflicts {
             Some(Problem {
                 reason: "PathConflict",
                 message: format!(
-                    "{} is served by the older Ingress {}/{}, without the backend, login, ranges, filter and redirect \
+                    "{route} is served by the older Ingress {}/{}, without the backend, login, ranges, filter and redirect \
                      of this one: remove the path from one of them",
-                    route.0, other.namespace, other.name
+                    other.namespace, other.name
                 ),
             })
         })
     }
-}
-
-pub fn routes(ingress: &Object) -> BTreeSet<Route> {
-    let mut routes = BTreeSet::new();
-    for rule in items(&ingress.spec()["rules"]) {
-        let host = rule["host"].as_str().unwrap_or_default();
-        for path in items(&rule["http"]["paths"]) {
-            let text = path["path"].as_str().unwrap_or_default();
-            routes.insert(match path["pathType"].as_str() {
-                Some("Exact") => (format!("{host}{text}"), true),
-                _ => (format!("{host}{}/", text.trim_end_matches('/')), false),
-            });
-        }
-    }
-    routes
 }

@@ -26,11 +26,7 @@ const ADDRESS_TIMEOUT_MS: u64 = 25_000;
 /// Returns whether Sampan serves the class of an Ingress.
 pub fn check_class(ingress: &Object, snapshot: &dyn Snapshot) -> Result<bool, Problem> {
     let classes = snapshot.list(&Query::all(CLASSES));
-    let mut names = ingress.spec()["ingressClassName"]
-        .as_str()
-        .into_iter()
-        .chain(ingress.annotation(annotations::CLASS));
-    let name = names.find(|name| !name.is_empty());
+    let name = annotations::class_name(ingress.spec(), ingress.annotation(annotations::CLASS));
     let facts = classes.iter().map(|class| {
         Class::new(
             class.name(),
@@ -121,7 +117,7 @@ fn class_missing(ingress: &Object, name: &str, classes: &[Object]) -> Problem {
     Problem {
         reason: "ClassMissing",
         message: format!(
-            "requests get status 404: IngressClass \"{name}\" not found: set ingressClassName to \"{served}\", or \
+            "it is not served: IngressClass \"{name}\" not found: set ingressClassName to \"{served}\", or \
              create the class with the controller {CONTROLLER}{then}"
         ),
     }

@@ -1,5 +1,5 @@
-//! Finds the backends and login servers that the namespace of an Ingress may not reach.
-use crate::{endpoints::SLICES, problem::Problem};
+//! Finds the backends and login servers that the namespace of an Ingress may not reach, or that do not exist.
+use crate::{endpoints::SLICES, problem::Problem, settings};
 use network_annotations::backends::{self, NODE_BACKENDS, SHARE_SERVICE, ServiceName};
 use sampan_sdk::{
     Value,
@@ -43,10 +43,33 @@ impl<'a> Reach<'a> {
                 ))
             }));
         }
-        Vec::from_iter(messages.into_iter().map(|message| Problem {
+        let forbidden = messages.into_iter().map(|message| Problem {
             reason: REASON,
             message,
-        }))
+        });
+        forbidden.chain(self.missing_login(ingress)).collect()
+    }
+
+    /// Finds an `auth-url` that names a Service, or a port of one, that does not exist.
+    fn missing_login(&self, ingress: &Object) -> Option<Problem> {
+        let url = settings::of(ingress).access.external?.url;
+        let ServiceName { namespace, name, .. } = ServiceName::parse(url.host.as_deref()?)?;
+        let port = url.port.unwrap_or(if url.is_https { 443 } else { 80 });
+
+        // Only a cluster IP has a fixed set of ports.
+        let lacks_port = |spec: &Value| {
+            let has_address = spec["clusterIP"]
+                .as_str()
+                .is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
+            has_address && items(&spec["ports"]).iter().all(|one| one["port"] != port)
+        };
+        let (reason, what) = match self.service(namespace, name) {
+            None => ("ServiceMissing", "not found".to_owned()),
+            Some(service) if lacks_port(&service["spec"]) => ("ServicePortMissing", format!("has no port {port}")),
+            Some(_) => return None,
+        };
+        let message = format!("the login of auth-url fails with status 500: Service {namespace}/{name} {what}");
+        Some(Problem { reason, message })
     }
 
     fn service(&self, namespace: &str, name: &str) -> Option<Value> {

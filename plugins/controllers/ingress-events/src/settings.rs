@@ -1,7 +1,7 @@
 //! Finds the problems of an Ingress's annotations.
-use crate::{INGRESSES, conflicts::routes, problem::Problem};
+use crate::{INGRESSES, problem::Problem};
 use network_annotations::{
-    ingress::{FILTER, is_pattern},
+    ingress::{self, FILTER, is_pattern},
     nginx::{PREFIX, Rules, Settings, path_regex},
 };
 use sampan_sdk::{
@@ -70,6 +70,7 @@ pub fn of_path(path: &Value, settings: &Settings) -> Option<Problem> {
 
 pub fn of_canary(canary: &Object, settings: &Settings, snapshot: &dyn Snapshot) -> Option<Problem> {
     settings.canary.as_ref()?;
+    let routes = |one: &Object| ingress::routes(one.spec());
     let own = routes(canary);
     let has_default = |ingress: &Object| ingress.spec()["defaultBackend"].is_object();
     let mut all = snapshot.list(&Query::in_namespace(INGRESSES, &canary.key.namespace));

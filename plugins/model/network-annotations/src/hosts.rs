@@ -1,7 +1,8 @@
 //! Decides which namespaces may receive the requests for a host.
 //!
-//! A host belongs to the namespace of its oldest Ingress, which may share it with others. The owner of a wildcard decides about the
-//! names below it that no older Ingress has. Rules without a host belong to nobody.
+//! A host belongs to the namespace of its oldest Ingress, which may share it with others. A later Ingress of the owner
+//! inherits that age. The owner of a wildcard decides about the names below it that no older Ingress has. Rules without a host belong to
+//! nobody.
 //!
 //! Keeps the invariant I10 of `docs/internals/networking.md`.
 //!
@@ -32,6 +33,10 @@ use std::{
 
 /// The annotation by which an Ingress shares its hosts. Each item is a namespace or `*`, and may end in `/HOST`.
 pub const SHARE_HOSTS: &str = "ingress.sampan.dev/share-hosts-with";
+
+/// The annotation in which the servers record another age than its own, by which an Ingress competes for a host.
+/// Each item is `HOST=YYYYMMDDhhmmss`.
+pub const HELD_SINCE: &str = "ingress.sampan.dev/hosts-held-since";
 
 /// Times have whole seconds. Of Ingresses that are applied together, one that shares its hosts is meant to own them.
 type Rank = (u64, bool, Id);
@@ -122,8 +127,8 @@ impl Hosts {
     pub fn owner(&self, host: &str) -> Option<&Claims> {
         let mut candidates = self.host(host)?.candidates.values().map(Rc::as_ref);
         candidates.find(|one| {
-            let wildcard = self.wildcard_refusal(&one.id.namespace, host);
-            wildcard.is_none_or(|wildcard| wildcard.created >= one.created)
+            let wildcard = self.wildcard_refusal(&one.id.namespace, host).zip(wildcard_of(host));
+            wildcard.is_none_or(|(owner, wildcard)| owner.since(&wildcard) >= one.since(host))
         })
     }
 
@@ -164,6 +169,37 @@ impl Hosts {
         needed.filter_map(|(host, _)| Some(self.refusal(&id.namespace, host)?.refusal_of(&id.namespace, host)))
     }
 
+    /// Gives an Ingress the age of its namespace's hosts, so that it keeps them when the older Ingresses are deleted. For the host
+    /// of another namespace it becomes younger than the owner, even if that is of the same second.
+    pub fn inherit(&self, next: &mut Claims) {
+        next.held_since.retain(|host, _| next.hosts.contains_key(host));
+
+        let with_rules = next.hosts.iter().filter(|(_, usage)| **usage == Use::Rules);
+        let changed = with_rules.filter_map(|(host, _)| {
+            let (owner, own) = (self.owner(host)?, next.since(host));
+            let since = if owner.id.namespace == next.id.namespace {
+                own.min(owner.since(host))
+            } else {
+                own.max(owner.since(host) + 1)
+            };
+            (since != own).then(|| (host.clone(), since))
+        });
+        let changed = Vec::from_iter(changed);
+        next.held_since.extend(changed);
+    }
+
+    /// Sets an Ingress. Returns each other Ingress that loses the rules for a host by that, with that host.
+    pub fn take(&mut self, claims: Claims) -> Vec<(Id, String)> {
+        let changed = self.set(&claims.id.clone(), Some(claims));
+        let lost = |other: Id| {
+            let mut hosts = self.ingresses.get(&other)?.hosts.iter();
+            let (host, _) =
+                hosts.find(|(host, usage)| **usage == Use::Rules && self.refusal(&other.namespace, host).is_some())?;
+            Some((other, host.clone()))
+        };
+        changed.into_iter().filter_map(lost).collect()
+    }
+
     /// Checks the hosts that a write adds to an Ingress. The hosts have the stored form of that Ingress.
     ///
     /// # Errors
@@ -182,13 +218,7 @@ impl Hosts {
         }
 
         self.set(&id, Some(kept));
-        let changed = self.set(&id, Some(next));
-        let loser = changed.iter().find_map(|other| {
-            let mut hosts = self.ingresses.get(other)?.hosts.iter();
-            let (host, _) =
-                hosts.find(|(host, usage)| **usage == Use::Rules && self.refusal(&other.namespace, host).is_some())?;
-            Some((other, host))
-        });
+        let loser = self.take(next).into_iter().next();
         loser.map_or(Ok(()), |(Id { namespace, .. }, host)| {
             Err(format!(
                 "by its age this Ingress would take the host {host} from the namespace {namespace}: give it the annotation \
@@ -231,7 +261,7 @@ impl Hosts {
             let user = host.users.entry(claims.id.namespace.clone()).or_default();
             user.ingresses.insert(claims.id.name.clone());
             if *usage == Use::Rules {
-                host.candidates.insert(rank(claims), claims.clone());
+                host.candidates.insert(rank(claims, name), claims.clone());
             }
         }
         self.ingresses.insert(claims.id.clone(), claims.clone());
@@ -241,7 +271,7 @@ impl Hosts {
         let Id { namespace, name } = &claims.id;
         for key in claims.hosts.keys().map(|host| key_of(host)) {
             let Some(host) = self.hosts.get_mut(&key) else { continue };
-            host.candidates.remove(&rank(claims));
+            host.candidates.remove(&rank(claims, &key.1));
 
             let user = host.users.get_mut(namespace);
             if user.is_some_and(|user| user.ingresses.remove(name) && user.ingresses.is_empty()) {
@@ -254,6 +284,6 @@ impl Hosts {
     }
 }
 
-fn rank(claims: &Claims) -> Rank {
-    (claims.created, claims.shared_with.is_empty(), claims.id.clone())
+fn rank(claims: &Claims, host: &str) -> Rank {
+    (claims.since(host), claims.shared_with.is_empty(), claims.id.clone())
 }

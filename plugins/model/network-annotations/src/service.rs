@@ -139,6 +139,6 @@ pub fn refusal(key: &str) -> String {
     format!(
         "the load balancer gets no address, because Sampan cannot enforce the annotation {key}, which restricts access: \
          replace it with spec.loadBalancerSourceRanges, or set the spec.loadBalancerClass of a controller that enforces it. \
-         Node ports stay open, as in Kubernetes"
+         Node ports stay open, as in Kubernetes, unless they are a Gateway's"
     )
 }

@@ -1,7 +1,7 @@
 //! Computes how TLS connections to a host are handled. Of several Ingresses the oldest decides, unless its certificate is unusable.
 use crate::{
     access,
-    parsed::{Parsed, wildcard_of},
+    parsed::{Parsed, text_of, wildcard_of},
     routes,
     served::Served,
 };
@@ -28,29 +28,39 @@ pub fn of(host: &HostName, served: &Served, view: &View) -> Vec<Entry> {
             tls: Some(tls),
         })
     };
-    let clients = clients_of(host, served);
+    let has_own_clients = clients_of(host, served).is_some();
+    if !has_own_clients
+        && let Some([route, pool]) = affecting(host, served).find_map(|ingress| passthrough(host, ingress, view))
+    {
+        return vec![entry(TlsMode::Passthrough), route, pool];
+    }
+
     let mut certificates = secrets(host, served);
-    let is_listed = !certificates.is_empty();
-    if !is_listed {
+    if certificates.is_empty() {
         certificates = of_unlisted(host, served);
     }
-    if clients.is_some() {
-        // The entry hides those of wider hosts.
-        let mut all = std::iter::once(certificates).chain(wider(host).map(|host| secrets(&host, served)));
-        certificates = all.find(|secrets| !secrets.is_empty()).unwrap_or_default();
-    } else if let Some([route, pool]) = affecting(host, served).find_map(|ingress| passthrough(host, ingress, view)) {
-        return vec![entry(TlsMode::Passthrough), route, pool];
-    } else if certificates.is_empty() {
-        return Vec::new();
+    let clients = validation(host, served);
+    if certificates.is_empty() {
+        // Without an entry, the host is handled as the next wider one.
+        let inherited = wider(host).next().and_then(|wider| validation(&wider, served));
+        if !has_own_clients && clients == inherited {
+            return Vec::new();
+        }
+        let mut of_wider = wider(host).map(|host| secrets(&host, served));
+        certificates = of_wider.find(|secrets| !secrets.is_empty()).unwrap_or_default();
     }
-    // A host without settings of its own validates clients as the next wider host with an entry does.
-    let of_wider = || {
-        let mut all = wider(host).map(|host| (clients_of(&host, served), secrets(&host, served)));
-        let (clients, _) = all.find(|(clients, secrets)| clients.is_some() || !secrets.is_empty())?;
-        clients
-    };
-    let clients = if is_listed { clients } else { clients.or_else(of_wider) };
     vec![entry(TlsMode::Https(Termination { certificates, clients }))]
+}
+
+/// Returns how the clients of a host are validated. It takes that from a wider host only if its requests can reach that one's rules.
+fn validation(host: &HostName, served: &Served) -> Option<ClientValidation> {
+    let own = clients_of(host, served);
+    let name = text_of(host);
+    let keeps_requests = served.owners.owner(&name).is_some() && !served.owners.falls_to_wildcard(&name);
+    if own.is_some() || keeps_requests || served.by_certificate.of(host).next().is_some() {
+        return own;
+    }
+    validation(&wider(host).next()?, served)
 }
 
 fn affecting<'a>(host: &HostName, served: &'a Served) -> impl Iterator<Item = &'a Parsed> + use<'a> {
@@ -63,7 +73,8 @@ fn clients_of(host: &HostName, served: &Served) -> Option<ClientValidation> {
 }
 
 fn wider(host: &HostName) -> impl Iterator<Item = HostName> {
-    wildcard_of(host).into_iter().chain([HostName::Any])
+    let any = (*host != HostName::Any).then_some(HostName::Any);
+    wildcard_of(host).into_iter().chain(any)
 }
 
 /// Returns the Secrets for a host that only the rules of Ingresses name: those of their namespaces for its wildcard, those of

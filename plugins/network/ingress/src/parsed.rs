@@ -1,7 +1,7 @@
 //! An Ingress with its annotations read and its paths converted.
 use crate::pools::PoolKey;
 use network_annotations::{
-    hosts::{CHALLENGE_PATH, Claims, Id, SHARE_HOSTS, Use},
+    hosts::{CHALLENGE_PATH, Claims, HELD_SINCE, Id, SHARE_HOSTS, Use},
     ingress::{
         FILTER, MAX_PATH_BYTES, MERGEABLE, has_operators, is_host_name, is_rewrite, literal_prefix, needs_https,
     },
@@ -127,13 +127,14 @@ impl Parsed {
         let (metadata, spec) = (&ingress.metadata, &ingress.spec);
         let shared_with = metadata.annotations.get(SHARE_HOSTS).map(String::as_str);
         let id = Id::new(&self.name.namespace, &self.name.name);
-        let mut claims = Claims::new(id, &metadata.creation_timestamp, shared_with);
+        let held_since = metadata.annotations.get(HELD_SINCE).map(String::as_str);
+        let mut claims = Claims::new(id, &metadata.creation_timestamp, shared_with).held(held_since);
 
         for rule in &spec.rules {
             let paths = rule.http.paths.iter().map(|path| path.path.as_str());
             claims.add_rule(&rule.host, paths, spec.default_backend.is_some());
         }
-        for (host, _) in ingress.tls() {
+        for host in spec.tls.iter().flat_map(|tls| &tls.hosts) {
             claims.add(host, Use::Certificate);
         }
         for host in self.hosts.iter().filter_map(|host| self.redirected_to(host)) {

@@ -110,7 +110,7 @@ pub fn of(name: &NamespacedName, served: &Served, view: &View) -> Vec<Entry> {
 fn has_tls(ingress: &Parsed, host: &HostName, served: &Served) -> bool {
     let covering = [Some(host.clone()), wildcard_of(host), Some(HostName::Any)];
     covering.iter().flatten().any(|one| ingress.tls_hosts.contains(one))
-        || (*host != HostName::Any && served.by_certificate.of(host).next().is_some())
+        || (*host != HostName::Any && served.by_tls_host.of(host).next().is_some())
 }
 
 /// Returns the route that keeps the requests for a host from the rules of wider hosts, unless its owner trusts those.

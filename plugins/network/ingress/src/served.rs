@@ -51,6 +51,8 @@ pub struct Served {
     pub ingresses: BTreeMap<NamespacedName, Rc<Parsed>>,
     pub owners: Hosts,
     pub by_certificate: Index<HostName>,
+    /// Those that name each host in `spec.tls`, with or without a Secret.
+    pub by_tls_host: Index<HostName>,
     pub by_unlisted_host: Index<HostName>,
     /// Those that [affect](Parsed::affects) each host.
     pub affecting: Index<HostName>,
@@ -147,6 +149,9 @@ impl Served {
         {
             self.by_certificate.set(host, ingress, is_present);
         }
+        for host in ingress.tls_hosts.difference(&ingress.refused) {
+            self.by_tls_host.set(host, ingress, is_present);
+        }
         for host in &ingress.unlisted_hosts {
             self.by_unlisted_host.set(host, ingress, is_present);
         }
@@ -184,10 +189,11 @@ impl Served {
             keys.extend(self.by_host.of(host).map(|other| Key::Ingress(other.name.clone())));
         }
         let listed = ingress.certificates.iter().map(|(host, _)| host);
-        // The first certificate of a host turns the redirect of its other Ingresses on, and the last one off.
-        let secured = listed
-            .clone()
-            .filter(|host| self.by_certificate.of(host).nth(1).is_none());
+        // The first entry for a host turns the redirect of its other Ingresses on, and the last one off.
+        let secured = ingress
+            .tls_hosts
+            .iter()
+            .filter(|host| self.by_tls_host.of(host).nth(1).is_none());
         let redirected = secured.flat_map(|host| self.by_host.of(host));
         keys.extend(redirected.map(|other| Key::Ingress(other.name.clone())));
         // Rules without a host concern no other host.
@@ -197,6 +203,13 @@ impl Served {
             .filter(|host| **host != HostName::Any || ingress.affects(host));
         for host in listed.chain(named).chain(&ingress.refused) {
             self.touch_host(host, keys);
+        }
+
+        // While rules without a host validate clients, each named host has an entry that keeps it from that.
+        let validates = |one: &Parsed| one.settings.access.clients.is_some() && one.hosts.contains(&HostName::Any);
+        let has_default = ingress.certificates.iter().any(|(host, _)| *host == HostName::Any);
+        if validates(ingress) || (has_default && self.affecting.of(&HostName::Any).any(validates)) {
+            keys.extend(self.by_host.0.keys().cloned().map(Key::Host));
         }
     }
 

@@ -2,7 +2,7 @@
 //! plugin `ingress` selects Ingresses by the same rules.
 use crate::{address_of, cordons::NodeAddresses, takes_traffic};
 use network_annotations::{
-    ingress::{CLASS, Class, is_served},
+    ingress::{CLASS, Class, class_name, is_served},
     service::{PROXY, PROXY_INGRESS},
 };
 use sampan_sdk::{
@@ -78,10 +78,6 @@ fn is_ours(ingress: &Object, snapshot: &dyn Snapshot) -> bool {
             class.created_ms(),
         )
     });
-    let spec = ingress.spec()["ingressClassName"].as_str();
-    let name = spec
-        .into_iter()
-        .chain(ingress.annotation(CLASS))
-        .find(|name| !name.is_empty());
+    let name = class_name(ingress.spec(), ingress.annotation(CLASS));
     is_served(name, &Vec::from_iter(classes)) == Some(true)
 }

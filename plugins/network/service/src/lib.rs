@@ -3,12 +3,12 @@
 //!
 //! It follows the documentation of kube-proxy: <https://kubernetes.io/docs/reference/networking/virtual-ips/>.
 mod distribution;
+mod sources;
 
-use network_annotations::service::{MAX_SOURCE_RANGES, PROXY, PROXY_GATEWAY, SOURCE_RANGES};
 use sampan_sdk::network::{
     Address, Backend, Change, Description, Destination, Endpoints, Entry, Fallback, Family, Frontend, FrontendKey,
     NamespacedName, Network, Pool, Range, Scope, Service as Object, ServicePort, Table, TrafficPolicy, View,
-    description, range,
+    description,
 };
 use std::{
     collections::BTreeSet,
@@ -141,14 +141,14 @@ fn of_port(key: &NamespacedName, service: &Object, port: &ServicePort, view: &Vi
         // `externalTrafficPolicy` applies only to clients outside of the cluster. Others are balanced over all
         // endpoints.
         let here = local_outside.then(|| pool(&endpoints, TrafficPolicy::Local, view));
-        let side_sources = side_sources(service);
+        let side_sources = sources::of_node_ports(service);
         let external = service.external_addresses().into_iter().filter(of_family);
         let external = external.map(|one| (at(one), port.port, Scope::External, side_sources.clone()));
         let mut meant_for_outside: Vec<_> = external.collect();
         let balanced = service.spec.kind == "LoadBalancer";
         if balanced {
             let addresses = service.load_balancer_addresses().into_iter().filter(of_family);
-            let sources = sources(service);
+            let sources = sources::of_load_balancer(service);
             meant_for_outside.extend(addresses.map(|one| (at(one), port.port, Scope::LoadBalancer, sources.clone())));
         }
         if (balanced || service.spec.kind == "NodePort") && port.node_port != 0 {
@@ -202,37 +202,6 @@ fn reachable(address: Address, is_local: bool, view: &View) -> Option<Address> {
         Address::V6(_) => None,
     });
     gateway.filter(|_| is_local && ip == Ipv4Addr::LOCALHOST)
-}
-
-/// Returns the ranges that may connect through the load balancer; empty for all. If all configured ranges are invalid,
-/// nobody may connect.
-fn sources(service: &Object) -> Vec<Range> {
-    let mut texts = Vec::from_iter(service.spec.load_balancer_source_ranges.iter().map(String::as_str));
-    if let Some(annotated) = service
-        .metadata
-        .annotations
-        .get(SOURCE_RANGES)
-        .filter(|_| texts.is_empty())
-    {
-        texts.extend(network_annotations::list(annotated));
-    }
-    texts.truncate(MAX_SOURCE_RANGES);
-    let read: Vec<Range> = texts.iter().filter_map(|text| range(text.trim())).collect();
-    if read.is_empty() && !texts.is_empty() {
-        return range("255.255.255.255/32").into_iter().collect();
-    }
-    read
-}
-
-/// Returns the ranges that may connect to the node ports and the `externalIPs`. Kubernetes leaves these open, but a Gateway cannot
-/// do without its node ports.
-fn side_sources(service: &Object) -> Vec<Range> {
-    let is_gateway = service
-        .metadata
-        .annotations
-        .get(PROXY)
-        .is_some_and(|kind| kind == PROXY_GATEWAY);
-    if is_gateway { sources(service) } else { Vec::new() }
 }
 
 sampan_sdk::export_network!(Service);

@@ -199,10 +199,7 @@ pub(crate) fn classes(state: &Snapshot) -> Vec<ingress::Class> {
 /// Returns false if an Ingress is of another controller. A missing class may yet be created for Sampan.
 fn may_be_served(object: &Document, state: &Snapshot) -> bool {
     let annotated = object.metadata.annotations.get(ingress::CLASS).map(String::as_str);
-    ingress::is_served(
-        object["spec"]["ingressClassName"].as_str().or(annotated),
-        &classes(state),
-    ) != Some(false)
+    ingress::is_served(ingress::class_name(&object["spec"], annotated), &classes(state)) != Some(false)
 }
 
 /// Returns a warning for each Service of another namespace that an Ingress leads to without its consent.
@@ -220,7 +217,7 @@ fn foreign_services(ingress: &Document, state: &Snapshot) -> Vec<String> {
     backends::refusals(&ingress.to_value(), &service, &grants)
 }
 
-fn settings(meta: &Meta, spec: &Value) -> nginx::Settings {
+pub(crate) fn settings(meta: &Meta, spec: &Value) -> nginx::Settings {
     let annotations = meta
         .annotations
         .iter()

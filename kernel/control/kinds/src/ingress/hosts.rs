@@ -1,9 +1,10 @@
-//! Refuses an Ingress that asks for the host of another namespace. The nodes decide again, since writes may race and consent may end.
+//! Refuses an Ingress or a class that would give the host of one namespace to another. The nodes decide again, since writes may
+//! race and consent may end.
 //!
 //! Keeps the invariant I10 of `docs/internals/networking.md`.
 use crate::{Document, Request, annotations::classes};
 use network_annotations::{
-    hosts::{Claims, Hosts, Id, SHARE_HOSTS, Use},
+    hosts::{Claims, HELD_SINCE, Hosts, Id, SHARE_HOSTS, Use},
     ingress::{self, Class},
 };
 use sampan_api::{ApiError, Meta, Object, Selection, ingress_references::INGRESSES, time::Timestamp};
@@ -14,38 +15,53 @@ use std::collections::BTreeSet;
 /// Returns `None` if Sampan does not serve the Ingress.
 fn claims(meta: &Meta, spec: &Value, created: Option<Timestamp>, classes: &[Class]) -> Option<Claims> {
     let annotation = |key: &str| meta.annotations.get(key).map(String::as_str);
-    let mut names = spec["ingressClassName"]
-        .as_str()
-        .into_iter()
-        .chain(annotation(ingress::CLASS));
-    ingress::is_served(names.find(|name| !name.is_empty()), classes).filter(|is_served| *is_served)?;
+    let class = ingress::class_name(spec, annotation(ingress::CLASS));
+    ingress::is_served(class, classes).filter(|is_served| *is_served)?;
 
     let created = created.map(|time| time.to_string()).unwrap_or_default();
-    Some(Claims::new(Id::new(&meta.namespace, &meta.name), &created, annotation(SHARE_HOSTS)).with_spec(spec))
+    let claims = Claims::new(Id::new(&meta.namespace, &meta.name), &created, annotation(SHARE_HOSTS));
+    Some(claims.held(annotation(HELD_SINCE)).with_spec(spec))
 }
 
 /// Returns the claims of the served Ingresses that pass a filter.
 pub fn stored_claims(state: &Snapshot, is_wanted: impl Fn(&Object) -> bool) -> Vec<Claims> {
-    let (selection, classes) = (Selection::of(INGRESSES), classes(state));
+    served_claims(state, &classes(state), is_wanted)
+}
+
+fn served_claims(state: &Snapshot, classes: &[Class], is_wanted: impl Fn(&Object) -> bool) -> Vec<Claims> {
+    let selection = Selection::of(INGRESSES);
     let wanted = state.list(&selection).filter(|(_, one)| is_wanted(one));
     let read = |one: &Object| {
         claims(
             &one.metadata,
             &one.field_value("spec"),
             one.metadata.creation_timestamp,
-            &classes,
+            classes,
         )
     };
     wanted.filter_map(|(_, one)| read(&one)).collect()
 }
 
-pub(super) fn admit(request: &Request<'_>, next: &Document) -> Result<(), ApiError> {
+fn set_held_since(ingress: &mut Document, value: Option<String>) {
+    match value {
+        Some(value) => ingress.metadata.annotations.insert(HELD_SINCE.to_owned(), value),
+        None => ingress.metadata.annotations.remove(HELD_SINCE),
+    };
+}
+
+pub(super) fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
+    // No client may make its Ingress older.
+    let held_since = request
+        .stored
+        .and_then(|stored| stored.metadata.annotations.get(HELD_SINCE));
+    set_held_since(next, held_since.cloned());
+
     let classes = classes(request.state);
     let created = request
         .stored
         .map_or(Some(request.now), |stored| stored.metadata.creation_timestamp);
     let read = |one: &Document| claims(&one.metadata, &one["spec"], created, &classes);
-    let Some(own) = read(next).filter(|own| {
+    let Some(mut own) = read(next).filter(|own| {
         request
             .stored
             .and_then(read)
@@ -79,14 +95,50 @@ pub(super) fn admit(request: &Request<'_>, next: &Document) -> Result<(), ApiErr
     }
 
     let hosts = Hosts::from_iter(stored_claims(request.state, is_related));
+    hosts.inherit(&mut own);
+    set_held_since(next, own.held_annotation());
     hosts.check(own).map_err(|message| next.invalid("spec.rules", message))
+}
+
+/// Refuses a class with which Sampan would begin to serve an older Ingress for the host of another namespace.
+pub(super) fn admit_class(request: &Request<'_>, next: &Document) -> Result<(), ApiError> {
+    let meta = &next.metadata;
+    let created = request.stored.and_then(|stored| stored.metadata.creation_timestamp);
+    let annotation = |key: &str| meta.annotations.get(key).map(String::as_str);
+    let class = Class::new(
+        &meta.name,
+        &next["spec"],
+        annotation,
+        created.unwrap_or(request.now).as_millis(),
+    );
+    let mut after = classes(request.state);
+    after.retain(|other| other.name() != class.name());
+    after.insert(after.partition_point(|other| other.name() < class.name()), class);
+
+    let before = stored_claims(request.state, |_| true);
+    let served = BTreeSet::from_iter(before.iter().map(|claims| claims.id.clone()));
+    let is_new = |one: &Object| !served.contains(&Id::new(&one.metadata.namespace, &one.metadata.name));
+    let mut hosts = Hosts::from_iter(before);
+    for claims in served_claims(request.state, &after, is_new) {
+        let Id { namespace, name } = claims.id.clone();
+        let mut losers = hosts.take(claims).into_iter();
+        if let Some((loser, host)) = losers.find(|(loser, _)| served.contains(loser)) {
+            let message = format!(
+                "with this class, the older Ingress {namespace}/{name} would take the host {host} from the namespace {0}: remove \
+                 its rule, or give it the annotation {SHARE_HOSTS}: {0}/{host}",
+                loser.namespace
+            );
+            return Err(next.invalid("spec.controller", message));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{cluster, request, with};
-    use sampan_api::Key;
+    use sampan_api::{Key, Operation, Plan, Write};
     use serde_json::json;
 
     fn ingress(namespace: &str, host: &str, class: &str) -> Value {
@@ -109,10 +161,69 @@ mod tests {
             ("blog", "", "sampan", false),
             ("shop", "pay.shop.test", "sampan", false),
         ] {
-            let next = Document::from_value(ingress(namespace, host, class)).unwrap();
-            let error = admit(&request(&Key::new(INGRESSES, namespace, "web"), None, &state), &next).err();
+            let mut next = Document::from_value(ingress(namespace, host, class)).unwrap();
+            let error = admit(
+                &request(&Key::new(INGRESSES, namespace, "web"), None, &state),
+                &mut next,
+            )
+            .err();
             let names_remedy = error.map(|error| error.causes[0].message.contains(SHARE_HOSTS));
             assert_eq!(names_remedy, is_refused.then_some(true), "{namespace} {host} {class}");
+        }
+    }
+
+    /// Returns a state with the namespaces of these Ingresses, which are created in this order, a second apart.
+    fn with_ingresses(ingresses: &[Value]) -> Snapshot {
+        let mut state = cluster();
+        for (second, ingress) in (1..).zip(ingresses) {
+            let metadata = json!({"name": ingress["metadata"]["namespace"]});
+            state = with(
+                &state,
+                &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}),
+            );
+            let object = Object::from_value(ingress).unwrap();
+            let write = Write::new(object.key().unwrap(), Operation::Create(object));
+            state = state.after(&Plan::from(write), second * 1000).unwrap();
+        }
+        state
+    }
+
+    #[test]
+    fn a_host_stays_with_its_namespace_when_its_ingress_is_renamed() {
+        let state = with_ingresses(&[ingress("shop", "a.test", "sampan"), ingress("blog", "*.test", "sampan")]);
+        let mut renamed = ingress("shop", "a.test", "sampan");
+        renamed["metadata"]["name"] = "renamed".into();
+        renamed["metadata"]["annotations"] = json!({HELD_SINCE: "a.test=1,b.test=1"});
+        let (key, mut next) = (
+            Key::new(INGRESSES, "shop", "renamed"),
+            Document::from_value(renamed).unwrap(),
+        );
+        let now = Timestamp::from_millis(60_000);
+        admit(
+            &Request {
+                now,
+                ..request(&key, None, &state)
+            },
+            &mut next,
+        )
+        .unwrap();
+        assert_eq!(next.metadata.annotations[HELD_SINCE], "a.test=19700101000001");
+
+        let of_blog = stored_claims(&state, |one| one.metadata.namespace == "blog");
+        let own = claims(&next.metadata, &next["spec"], Some(now), &[]);
+        let hosts = Hosts::from_iter(of_blog.into_iter().chain(own));
+        assert!(hosts.refusal("shop", "a.test").is_none() && hosts.refusal("blog", "a.test").is_some());
+    }
+
+    #[test]
+    fn a_new_class_takes_no_host() {
+        let state = with_ingresses(&[ingress("blog", "a.test", "nginx"), ingress("shop", "a.test", "sampan")]);
+        for (controller, is_refused) in [(ingress::CONTROLLER, true), ("k8s.io/ingress-nginx", false)] {
+            let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": "nginx"},
+                "spec": {"controller": controller}});
+            let key = Key::new("ingressclasses.networking.k8s.io", "", "nginx");
+            let result = admit_class(&request(&key, None, &state), &Document::from_value(class).unwrap());
+            assert_eq!(result.is_err(), is_refused, "{controller}");
         }
     }
 }

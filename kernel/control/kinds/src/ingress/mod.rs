@@ -1,5 +1,6 @@
 //! Ingresses and IngressClasses.
 pub(crate) mod hosts;
+mod shadowed;
 #[cfg(test)]
 mod tests;
 mod validation;
@@ -40,7 +41,10 @@ pub(crate) const INGRESS: Strategy = Strategy {
 pub(crate) const INGRESS_CLASS: Strategy = Strategy {
     kinds: &["IngressClass"],
     validate: validation::class,
-    admit: crate::nginx_settings::admit_class,
+    admit: |request, class| {
+        crate::nginx_settings::admit_class(request, class)?;
+        hosts::admit_class(request, class)
+    },
     columns: &[
         NAME,
         standard("CONTROLLER", |o, _| o["spec"]["controller"].text().to_owned()),
@@ -50,7 +54,7 @@ pub(crate) const INGRESS_CLASS: Strategy = Strategy {
     ..Strategy::DEFAULT
 };
 
-/// Gives a new Ingress without a class the default one, and checks its hosts.
+/// Gives a new Ingress without a class the default one, and checks its hosts and restrictions.
 fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
     if request.stored.is_none()
         && next["spec"]["ingressClassName"].is_null()
@@ -60,7 +64,8 @@ fn admit(request: &Request<'_>, next: &mut Document) -> Result<(), ApiError> {
         next.set_in_spec("ingressClassName", class.into());
     }
     crate::nginx_settings::admit_ingress(request, next)?;
-    hosts::admit(request, next)
+    hosts::admit(request, next)?;
+    shadowed::admit(request, next)
 }
 
 /// Returns the first hosts. If more rules follow, adds the number of rules beyond these.

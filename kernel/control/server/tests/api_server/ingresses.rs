@@ -76,7 +76,7 @@ async fn each_problem_of_an_ingress_is_reported_once() {
         client.create(object).await.unwrap();
     }
     let mut wanted = vec![
-        "alien ClassMissing x1: requests get status 404: IngressClass \"nginx\" not found: set ingressClassName to \"sampan\", or create the class with the controller sampan.dev/ingress",
+        "alien ClassMissing x1: it is not served: IngressClass \"nginx\" not found: set ingressClassName to \"sampan\", or create the class with the controller sampan.dev/ingress",
         "bare SecretMissing x1: no certificate is served: Secret \"none\" not found",
         "bare ServiceMissing x1: requests get status 503: Service \"none\" not found",
         "crossed SecretInvalid x1: no new certificate is served: Secret \"mixed\" is invalid: tls.key: the certificate and the private key do not belong together",

@@ -18,6 +18,8 @@ pub struct IngressTimeouts {
     pub udp_idle: Duration,
     /// Connecting to a backend, with its handshake.
     pub connect: Duration,
+    /// Time in which a connection to a backend gets new requests. A NetworkPolicy judges only new connections.
+    pub reuse: Duration,
     /// A backend's response, counted from the last piece of the request.
     pub answer: Duration,
     /// Completing current requests when the node stops.
@@ -32,6 +34,7 @@ impl Default for IngressTimeouts {
             tcp_idle: Duration::from_secs(60 * 60),
             udp_idle: Duration::from_secs(60),
             connect: Duration::from_secs(3),
+            reuse: Duration::from_secs(10),
             answer: Duration::from_secs(60),
             drain: Duration::from_secs(10),
         }

@@ -2,7 +2,7 @@
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForwardError {
-    #[error("the Service of this path has no ready endpoint")]
+    #[error("the Service of this path has no ready endpoint, or none that the route may reach")]
     NoBackend,
     #[error("the name of this path's backend has no address")]
     Unresolved,

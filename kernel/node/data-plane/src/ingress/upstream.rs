@@ -16,6 +16,7 @@ use sampan_wasm::BoxError;
 use std::{
     io,
     net::SocketAddr,
+    num::Wrapping,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -33,6 +34,7 @@ pub struct Upstream {
     pub tls: Option<Arc<BackendTls>>,
     pub outcomes: Arc<Outcomes>,
     connections: Connections,
+    created: Instant,
     failed: Mutex<Option<Instant>>,
 }
 
@@ -57,6 +59,7 @@ impl Upstream {
             tls,
             outcomes: Arc::default(),
             connections,
+            created: Instant::now(),
             failed: Mutex::default(),
         })
     }
@@ -76,9 +79,13 @@ impl Upstream {
         may_reuse: bool,
     ) -> Result<Response<Body>, UpstreamError> {
         let tls = self.tls.as_deref();
-        let version = tls.map_or(Version::default(), |tls| {
+        let of_tls = tls.map_or(Version::default(), |tls| {
             backend_tls::version(tls, &certificates.current())
         });
+        // A connection of another version gets no more requests, so each period begins with new ones.
+        let period = self.created.elapsed().div_duration_f64(timeouts.reuse) as u64;
+        let version = of_tls + Wrapping(period);
+
         // The boxes keep this future small, which every request copies.
         let connect =
             |protocols: &'static [&'static str]| Box::pin(self.connect(certificates, timeouts, tls, protocols));

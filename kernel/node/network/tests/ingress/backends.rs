@@ -1,6 +1,6 @@
 //! Several backends, slow ones, and unreachable ones.
 use crate::ingress::fixtures::{
-    Backend, TableBuilder, TestClient, all_to, config, figure, full, get, raw, read_all, start,
+    Backend, TEST_TIMEOUT, TableBuilder, TestClient, all_to, config, figure, full, get, raw, read_all, start,
 };
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -196,4 +196,18 @@ async fn the_client_gets_a_response_up_to_where_it_breaks() {
         answer.starts_with("HTTP/1.1 200") && answer.ends_with("ab\r\n"),
         "{answer}"
     );
+}
+
+#[tokio::test]
+async fn a_busy_connection_is_replaced_so_that_a_new_policy_holds() {
+    let (backend, mut own) = (Backend::named("web").await, config());
+    own.timeouts.reuse = Duration::from_millis(50);
+    let ingress = start(own, all_to(&[&backend]));
+    let mut client = TestClient::connect(ingress.http_addresses()[0]).await;
+
+    let mut is_replaced = async || {
+        assert_eq!(client.get("a", "/").await.unwrap().0, 200);
+        backend.connections() > 2
+    };
+    test_support::until_async!(is_replaced().await, within TEST_TIMEOUT, every 5 ms, "the connection stays");
 }

@@ -45,10 +45,13 @@ pub fn local() -> SocketAddr {
 }
 
 pub fn config() -> IngressConfig {
-    IngressConfig {
+    let mut config = IngressConfig {
         cluster_ranges: vec!["127.0.0.0/8".parse().unwrap()],
         ..IngressConfig::default()
-    }
+    };
+    // Tests count connections.
+    config.timeouts.reuse = Duration::MAX;
+    config
 }
 
 /// All rows of a routing table.

@@ -1,5 +1,5 @@
 //! The hosts that one Ingress asks for, and those with whom it shares them.
-use super::SHARE_HOSTS;
+use super::{HELD_SINCE, SHARE_HOSTS};
 use crate::{ingress::literal_prefix, list};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -39,6 +39,8 @@ pub struct Claims {
     pub id: Id,
     /// The digits of the time, which sort as it does.
     pub created: u64,
+    /// The items of [`HELD_SINCE`].
+    pub held_since: BTreeMap<String, u64>,
     /// The items of [`SHARE_HOSTS`].
     pub shared_with: Vec<String>,
     /// A wildcard begins with `*.`.
@@ -60,9 +62,30 @@ impl Claims {
         Claims {
             id,
             created: digits.parse().unwrap_or(0),
+            held_since: BTreeMap::new(),
             shared_with: list(shared_with.unwrap_or_default()).map(str::to_owned).collect(),
             hosts: BTreeMap::new(),
         }
+    }
+
+    /// Adds the value of [`HELD_SINCE`].
+    #[must_use]
+    pub fn held(mut self, annotation: Option<&str>) -> Self {
+        let items = list(annotation.unwrap_or_default()).filter_map(|item| item.split_once('='));
+        let times = items.filter_map(|(host, time)| Some((host.to_owned(), time.parse().ok()?)));
+        self.held_since = times.collect();
+        self
+    }
+
+    /// Returns the value of [`HELD_SINCE`]; `None` if it needs none.
+    pub fn held_annotation(&self) -> Option<String> {
+        let items = Vec::from_iter(self.held_since.iter().map(|(host, time)| format!("{host}={time}")));
+        (!items.is_empty()).then(|| items.join(","))
+    }
+
+    /// Returns the time by which it competes for a host.
+    pub(super) fn since(&self, host: &str) -> u64 {
+        self.held_since.get(host).copied().unwrap_or(self.created)
     }
 
     /// Reads an Ingress in JSON.
@@ -87,7 +110,8 @@ impl Claims {
     fn of_metadata(metadata: &Value) -> Self {
         let id = Id::new(text(&metadata["namespace"]), text(&metadata["name"]));
         let shared_with = metadata["annotations"][SHARE_HOSTS].as_str();
-        Claims::new(id, text(&metadata["creationTimestamp"]), shared_with)
+        let held_since = metadata["annotations"][HELD_SINCE].as_str();
+        Claims::new(id, text(&metadata["creationTimestamp"]), shared_with).held(held_since)
     }
 
     /// Adds the hosts of a spec in JSON.
@@ -97,8 +121,7 @@ impl Claims {
             let paths = items(&rule["http"]["paths"]).map(|path| text(&path["path"]));
             self.add_rule(text(&rule["host"]), paths, spec["defaultBackend"].is_object());
         }
-        let entries = items(&spec["tls"]).filter(|entry| !text(&entry["secretName"]).is_empty());
-        for host in entries.flat_map(|entry| items(&entry["hosts"])) {
+        for host in items(&spec["tls"]).flat_map(|entry| items(&entry["hosts"])) {
             self.add(text(host), Use::Certificate);
         }
         self

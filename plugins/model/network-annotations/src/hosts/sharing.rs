@@ -26,7 +26,7 @@ pub fn annotations_that_keep_sharing(all: &[Claims]) -> BTreeMap<Id, String> {
     }
 
     let mut by_age = Vec::from_iter(all);
-    by_age.sort_by_cached_key(|claims| rank(claims));
+    by_age.sort_by_cached_key(|claims| rank(claims, ""));
     let mut seen = BTreeSet::new();
     let annotation = |claims: &Claims| {
         let owned = claims.hosts.iter().filter(|(_, usage)| **usage == Use::Rules);

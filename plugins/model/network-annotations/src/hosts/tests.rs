@@ -94,3 +94,16 @@ fn shared_hosts_are_kept_whoever_is_older() {
         );
     }
 }
+
+#[test]
+fn a_guest_of_the_same_second_does_not_become_the_owner() {
+    let claims = |namespace| {
+        let mut claims = Claims::new(Id::new(namespace, "web"), "2026-01-01T00:00:00Z", None);
+        claims.add("shop.test", Use::Rules);
+        claims
+    };
+    let (mut hosts, mut guest) = (Hosts::from_iter([claims("shop")]), claims("blog"));
+    hosts.inherit(&mut guest);
+    assert_eq!(hosts.take(guest), []);
+    assert_eq!(hosts.owner("shop.test").unwrap().id.namespace, "shop");
+}

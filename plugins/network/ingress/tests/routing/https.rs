@@ -47,12 +47,16 @@ fn the_certificate_of_another_ingress_redirects_all_but_challenges() {
     ]);
     assert!(!is_redirected(&routing, "/admin"));
 
-    let entry = json!({"hosts": ["shop.test"], "secretName": "tls"});
-    routing.apply(&[with_tls(site("web", "shop.test", "/", ""), entry)]);
-    assert!(is_redirected(&routing, "/admin") && !is_redirected(&routing, challenge));
+    for entry in [
+        json!({"hosts": ["shop.test"], "secretName": "tls"}),
+        json!({"hosts": ["shop.test"]}),
+    ] {
+        routing.apply(&[with_tls(site("web", "shop.test", "/", ""), entry)]);
+        assert!(is_redirected(&routing, "/admin") && !is_redirected(&routing, challenge));
 
-    routing.delete("Ingress", "default", "web");
-    assert!(!is_redirected(&routing, "/admin"));
+        routing.delete("Ingress", "default", "web");
+        assert!(!is_redirected(&routing, "/admin"));
+    }
 }
 
 #[test]

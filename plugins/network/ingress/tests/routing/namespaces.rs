@@ -208,3 +208,24 @@ fn a_node_is_reached_only_with_the_label_or_by_a_login_at_a_public_port() {
     assert_eq!(reached(&with_door("auth-url=http://192.0.2.2/", &[])), "192.0.2.2");
     assert_eq!(reached(&with_door("auth-url=http://192.0.2.2:10250/", &[])), "");
 }
+
+#[test]
+fn no_other_namespace_asks_the_clients_of_a_host_for_certificates() {
+    let plain = ingress("shop", 2020, &[rule("shop.test", &[("Prefix", "/", "shop")])]);
+    for wider in ["", "*.test"] {
+        let mut routing = routing(std::slice::from_ref(&plain));
+        routing.apply(&[annotated(blog(wider, "/"), "auth-tls-secret=ca")]);
+
+        let asking = routing.entries().into_iter().filter_map(|entry| match entry {
+            Entry::Host(VirtualHost {
+                key,
+                tls: Some(TlsMode::Https(tls)),
+                ..
+            }) => Some((matches!(key.name, HostName::Exact(_)), tls.clients.is_some())),
+            _ => None,
+        });
+        let mut asking = Vec::from_iter(asking);
+        asking.sort();
+        assert_eq!(asking, [(false, true), (true, false)], "{wider}");
+    }
+}

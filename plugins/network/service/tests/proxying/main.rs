@@ -266,6 +266,23 @@ fn the_ranges_of_a_gateway_hold_at_its_node_port() {
 }
 
 #[test]
+fn no_restriction_of_a_gateway_is_lost_at_its_node_port() {
+    let prefixes = |key: &str, value: &str, ranges: Value| {
+        let spec = json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ranges,
+            "ports": [{"name": "http", "port": 80, "nodePort": 30_080}]});
+        let mut edge = service("edge", &spec);
+        edge["metadata"]["annotations"] = json!({"sampan.dev/proxy": "gateway", key: value});
+        let sources = frontends(&datapath(&[edge])).into_iter().flat_map(|one| one.sources);
+        Vec::from_iter(sources.map(|range| range.prefix))
+    };
+    let key = "service.beta.kubernetes.io/load-balancer-source-ranges";
+    assert_eq!(prefixes(key, "192.0.2.0/28", json!(["192.0.2.0/24"])), [28]);
+    assert_eq!(prefixes(key, "192.0.2.0/24", json!(["192.0.2.0/28"])), [28]);
+    assert_eq!(prefixes(key, "192.0.2.0/24", json!(["198.51.100.0/24"])), [32]);
+    assert_eq!(prefixes(key.trim_end_matches('s'), "192.0.2.0/24", json!([])), [32]);
+}
+
+#[test]
 fn some_services_have_no_frontends() {
     for spec in [
         json!({"clusterIP": "None", "clusterIPs": ["None"]}),
