@@ -2,7 +2,7 @@
 use anyhow::{Context, Result, bail};
 use sampan_commands::snapshot_args::{RestoreArgs, SourceArgs};
 use sampan_daemon::{
-    backup::{Names, Restore},
+    backup::{Contents, Names, Restore},
     up,
 };
 use sampan_output::terminal;
@@ -18,7 +18,10 @@ const UNDONE: &str = "changes since the snapshot are undone:
   - deleted bindings and ServiceAccounts are back. Later revocations hold if this machine or a node has stored them: once the \
     nodes are ready, check `sampan get revocations`
   - a node that joined later registers at its next start, without a token: to keep it out, revoke system:node:NAME
-  - later pods end. The data of later volumes stays on the nodes, and `sampan volume ls` names it";
+  - later pods end. The data of later volumes stays on the nodes, and `sampan status` names it";
+
+const NEW_MACHINE: &str = "a snapshot has no settings of a machine: give the old server's flags or configuration file again, and put \
+    its snapshot.key back, or later snapshots get a new key";
 
 pub async fn run(args: RestoreArgs) -> Result<()> {
     let named = |name: Option<String>| name.map(|name| up::node_name(&name)).transpose();
@@ -51,7 +54,13 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
              --without-keys for a separate cluster"
         );
     }
+
+    let protections = contents.members.iter().flat_map(|member| &member.protections);
+    // Without the keys it is another cluster.
+    let protections = BTreeSet::from_iter(protections.filter(|_| has_keys).map(String::as_str));
+    let is_new_machine = up::require_flags_again(data, &protections)?;
     restore.commit()?;
+
     println!(
         "{}: cluster \"{}\" ({}) restored from revision {} of {}, {} objects",
         data.display(),
@@ -61,33 +70,13 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
         contents.cluster,
         contents.objects.values().sum::<u64>(),
     );
+    if is_new_machine {
+        terminal::warn(NEW_MACHINE);
+    }
+
     let start = format!("sampan up --data-dir {}", data.display());
     if has_keys {
-        println!("it has its keys. Start it in the place of one of its servers:");
-        for member in &contents.members {
-            let flag = if member.address.parse::<SocketAddr>().is_ok() {
-                "--listen"
-            } else {
-                "--listen ADDRESS --advertise"
-            };
-            println!("  {start} --name {} {flag} {}", member.name, member.address);
-        }
-        println!(
-            "{}",
-            if contents.is_rotating {
-                AMID_ROTATION
-            } else {
-                RECONNECTION
-            }
-        );
-        let revoked = BTreeSet::from_iter(restore.revocations.iter().map(|one| one.user.as_str()));
-        if !revoked.is_empty() {
-            println!(
-                "this machine's revocations stay in force: {}",
-                Vec::from_iter(revoked).join(", ")
-            );
-        }
-        terminal::warn(UNDONE);
+        explain_restart(&start, &contents, &restore);
         return Ok(());
     }
     println!("start it with `{start}`");
@@ -98,4 +87,33 @@ async fn restore(source: &SourceArgs, data: &Path, names: Names, without_keys: b
         ));
     }
     Ok(())
+}
+
+/// Prints how a cluster with its keys goes on. `start` is the command, without the server's name and address.
+fn explain_restart(start: &str, contents: &Contents, restore: &Restore) {
+    println!("it has its keys. Start it in the place of one of its servers:");
+    for member in &contents.members {
+        let flag = if member.address.parse::<SocketAddr>().is_ok() {
+            "--listen"
+        } else {
+            "--listen ADDRESS --advertise"
+        };
+        println!("  {start} --name {} {flag} {}", member.name, member.address);
+    }
+    println!(
+        "{}",
+        if contents.is_rotating {
+            AMID_ROTATION
+        } else {
+            RECONNECTION
+        }
+    );
+    let revoked = BTreeSet::from_iter(restore.revocations.iter().map(|one| one.user.as_str()));
+    if !revoked.is_empty() {
+        println!(
+            "this machine's revocations stay in force: {}",
+            Vec::from_iter(revoked).join(", ")
+        );
+    }
+    terminal::warn(UNDONE);
 }

@@ -212,6 +212,19 @@ fn revocations_outlast_a_restore() {
 }
 
 #[test]
+fn a_restore_on_a_new_machine_asks_for_the_protections_of_the_old_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = dir.path().display().to_string();
+    let mut stage = TestServer::with(dir, &["--no-agent", "--audit-log", &format!("{home}/audit.log")]);
+    stage.ok(&format!("snapshot save --with-keys {home}/a.snap"));
+    stage.kill();
+
+    stage.ok(&format!("snapshot restore {home}/a.snap --data-dir {home}/new"));
+    let refused = stage.refused(&format!("up --no-agent --data-dir {home}/new"));
+    assert!(refused.contains("the last start had --audit-log"), "{refused}");
+}
+
+#[test]
 fn damaged_snapshots_and_unusable_paths_are_refused() {
     let mut stage = TestServer::new();
     stage.ok("create configmap kept --from-literal=a=1");

@@ -30,6 +30,8 @@ impl fmt::Debug for PendingRepair {
 pub enum StartError {
     #[error("{} cannot be written ({source}): give this user write access, or choose another --data-dir", path.display())]
     NotWritable { path: PathBuf, source: io::Error },
+    #[error("{} cannot be written ({source}): give this user write access, or choose another --snapshot-dir", path.display())]
+    SnapshotDir { path: PathBuf, source: io::Error },
     /// The directory is locked by another process, or its files cannot be read.
     #[error(transparent)]
     Replica(OpenError),

@@ -104,7 +104,7 @@ impl Server {
         if let Some(Target::Directory(dir)) = config.snapshots.as_ref().map(|schedule| &schedule.target) {
             // A server on a full disk must start, so that deletions can free it. Its schedule reports the failure.
             let created = sampan_atomic_file::ignoring(std::io::ErrorKind::StorageFull, private_dir(dir));
-            created.map_err(|source| StartError::NotWritable {
+            created.map_err(|source| StartError::SnapshotDir {
                 path: dir.clone(),
                 source,
             })?;
@@ -374,6 +374,9 @@ async fn create_first_objects(
     // A restored server is the only one, so it always comes here.
     let taken_over = revocation::take_over_at_start(replica, &config.data).await;
     taken_over.map_err(StartError::Bootstrap)?;
+    let (authority, state) = (tokens.key_of_authority().ok(), replica.snapshot());
+    let replaced = revocation::token_keys::replace_revoked(keys, authority, &state).await;
+    replaced.map_err(StartError::Bootstrap)?;
 
     // In turn, since both write the Member. Their loops try again, and say what fails.
     let _ = (keys.report().await, encryption.step().await);
@@ -415,8 +418,8 @@ fn spawn_background_tasks(parts: &Parts<'_>) -> Vec<JoinHandle<()>> {
     let (config, engine, own) = (parts.config, &parts.engine, parts.peers.own().member);
     let (replica, closing) = (|| parts.replica.clone(), || parts.lifecycle.closing.clone());
     let (liveness, peers) = (|| parts.liveness.clone(), || parts.peers.clone());
-    let (build, kube_api) = (config.build.clone(), parts.kube_api.clone());
-    let reporting = membership::status::keep_updated(replica(), peers(), build, kube_api, config.runs_agent, closing());
+    let settings = membership::status::of_settings(&parts.kube_api, config.runs_agent, &config.protections);
+    let reporting = membership::status::keep_updated(replica(), peers(), config.build.clone(), settings, closing());
     let tokens = parts.authenticator.accounts.clone();
     let mut tasks = vec![
         spawn_loop(liveness().mark_silent_nodes(replica(), peers(), closing())),
@@ -441,6 +444,12 @@ fn spawn_background_tasks(parts: &Parts<'_>) -> Vec<JoinHandle<()>> {
             closing(),
         )),
         spawn_loop(roles::keep(replica(), closing())),
+        spawn_loop(revocation::token_keys::keep(
+            parts.keys.clone(),
+            tokens.key_of_authority().ok(),
+            replica(),
+            closing(),
+        )),
         spawn_loop(tokens.clone().follow_signer(closing())),
         spawn_loop(kept_objects::keep(tokens, replica(), closing())),
         spawn_loop(signing_requests::run(parts.authority.clone(), replica(), closing())),

@@ -37,6 +37,8 @@ pub struct Member {
     pub name: String,
     /// `HOST:PORT`
     pub address: String,
+    /// The names of its flags that protect something.
+    pub protections: Vec<String>,
 }
 
 impl Member {
@@ -46,6 +48,7 @@ impl Member {
             id: spec["id"].as_u64()?,
             name: object.metadata.name.clone(),
             address: spec["address"].as_str()?.to_owned(),
+            protections: serde_json::from_value(object.field_value("status")["protections"].take()).unwrap_or_default(),
         })
     }
 }

@@ -48,6 +48,7 @@ pub use purge::purge;
 pub use readiness::is_node_ready;
 pub use rejoin::running_server;
 pub use remembered::StoredFlags;
+pub use saved_flags::require_again as require_flags_again;
 pub use servers::{node_access, replace as replace_servers};
 pub use settings::Settings;
 pub use snapshots::key_files as snapshot_key_files;

@@ -4,7 +4,7 @@
 //! configuration file ends when a start reads a file without it.
 use super::{
     config_file::{self, ConfigFile},
-    data_dir, encryption_key, removed_flags,
+    data_dir, encryption_key, notify, removed_flags,
     saved_flags::{Remembered, SavedFlags},
 };
 use anyhow::{Result, bail, ensure};
@@ -85,8 +85,8 @@ impl StoredFlags {
         let is_open = |key: &str| !on_line.contains_key(key) && !ended.contains(key);
         let in_file = |key: &str| file.is_some_and(|file| file.has(key));
         match check_repeated(&saved.protections, |key| is_open(key) && !in_file(key)) {
-            // The operator may have removed the key, and a service must survive its upgrade.
-            Err(error) if file.is_some() => sampan_output::terminal::warn(&error.to_string()),
+            // A service has had only its file, from which the operator has removed the key. It must survive its upgrade.
+            Err(error) if file.is_some() && notify::is_service() => sampan_output::terminal::warn(&error.to_string()),
             checked => checked?,
         }
 
@@ -94,10 +94,21 @@ impl StoredFlags {
             mut values,
             mut from_file,
         } = saved.remembered.unwrap_or_default();
+        let has_left_file = |key: &String| file.is_some() && from_file.contains(key);
+        let left = values
+            .keys()
+            .filter(|key| has_left_file(key) && is_open(key) && !in_file(key));
+        let left = Vec::from_iter(left.map(String::as_str));
+        if !left.is_empty() {
+            let keys = left.join(", ");
+            sampan_output::terminal::warn(&format!(
+                "these settings end, since the configuration file no longer has them: {keys}"
+            ));
+        }
+
         values.retain(|key, _| {
-            let has_left_file = file.is_some() && from_file.contains(key);
             let is_replaced = key == encryption_key::FLAG && encryption_key::has_credential();
-            let is_over = has_left_file || is_replaced || removed_flags::replacement(key).is_some();
+            let is_over = has_left_file(key) || is_replaced || removed_flags::replacement(key).is_some();
             is_open(key) && !in_file(key) && !is_over
         });
         from_file.retain(|key| values.contains_key(key));
@@ -140,7 +151,7 @@ impl StoredFlags {
     }
 }
 
-/// Refuses a start that would drop a flag of which version 0.5 has saved only the name.
+/// Refuses a start that would drop a flag of which only the name is known.
 fn check_repeated(names: &[String], is_open: impl Fn(&str) -> bool) -> Result<()> {
     let keys = names.iter().map(|name| name.trim_start_matches('-'));
     let missing = Vec::from_iter(keys.filter(|key| is_open(key) && removed_flags::replacement(key).is_none()));
@@ -240,6 +251,7 @@ mod tests {
 
         let error = start(dir.path(), "", None).unwrap_err().to_string();
         assert!(error.contains("had --audit-log, --plugin-key, and"), "{error}");
+        start(dir.path(), "", Some("audit-log: /a")).unwrap_err();
         start(dir.path(), "--audit-log /a --unset plugin-key", None).unwrap();
         assert!(start(dir.path(), "", None).unwrap().audit.is_some());
     }

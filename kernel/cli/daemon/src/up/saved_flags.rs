@@ -14,6 +14,14 @@ use std::{
 
 pub const FILE: &str = "flags.json";
 
+/// The flags whose loss in a restore would open access or end a record.
+const PROTECTIONS: [&str; 4] = [
+    "audit-log",
+    "encryption-key-file",
+    "ingress-trusted-proxies",
+    "plugin-key",
+];
+
 /// Size limit of the file. Bytes.
 const MAX_FILE: u64 = 1 << 20;
 
@@ -41,7 +49,7 @@ pub struct SavedFlags {
     /// All other flags.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remembered: Option<Remembered>,
-    /// The flags of which version 0.5 has saved only the names.
+    /// The flags of which only the names are known: from a snapshot, or from version 0.5.
     #[serde(skip_serializing)]
     pub protections: Vec<String>,
 }
@@ -56,7 +64,35 @@ pub struct Remembered {
     pub(crate) from_file: BTreeSet<String>,
 }
 
+/// Makes the first start of a restored server ask for the flags that the old servers had, unless this machine has its own.
+/// Returns whether it is a new machine.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn require_again(data: &Path, protections: &BTreeSet<&str>) -> Result<bool> {
+    let path = data.join(FILE);
+    let is_new = !path.exists();
+    if is_new && !protections.is_empty() {
+        let text = serde_json::json!({"protections": protections}).to_string();
+        write_private(&path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    Ok(is_new)
+}
+
 impl SavedFlags {
+    pub(super) fn protections_in_force(&self) -> Vec<String> {
+        let is_given = |key: &&str| {
+            self.remembered
+                .as_ref()
+                .is_some_and(|all| all.values.contains_key(*key))
+        };
+        PROTECTIONS
+            .into_iter()
+            .filter(is_given)
+            .map(|key| format!("--{key}"))
+            .collect()
+    }
+
     /// Reads the flags; `None` if no start has saved any.
     ///
     /// # Errors

@@ -214,6 +214,11 @@ impl Settings {
         config.snapshots.clone_from(&self.snapshots);
         config.advertise.clone_from(&self.advertise);
         config.runs_agent = self.agent;
+        config.protections = self
+            .flags
+            .as_ref()
+            .map(SavedFlags::protections_in_force)
+            .unwrap_or_default();
         config.runs_pods = self.agent && !self.rootless;
         if config.runs_pods {
             config.pod_cidr.clone_from(&self.pod_cidr);

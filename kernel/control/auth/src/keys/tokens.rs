@@ -101,18 +101,22 @@ pub async fn ensure(shared: &SharedKeys, is_new: bool) -> Result<(), ApiError> {
         tracing::warn!("the key of tokens is not on this server: it creates another, and refuses earlier tokens");
     }
     if is_lost || is_new {
-        rotate(shared, None, 0).await?;
+        rotate(shared, None, 0, &|_, _| Ok(None)).await?;
     }
     Ok(())
 }
 
+/// Returns a write that records the end of the key that has signed so far.
+pub type Retire<'a> = &'a (dyn Fn(&TokenKey, &Snapshot) -> Result<Option<Write>, ApiError> + Sync);
+
 /// Lets a new key sign, and ends all earlier ones within the grace period. In an upgraded cluster `authority` is the first of them.
 ///
-/// One write makes the change. An interrupted rotation leaves an unused key, which the next one erases.
+/// One plan makes the change. An interrupted rotation leaves an unused key, which the next one erases.
 pub async fn rotate(
     shared: &SharedKeys,
     authority: Option<TokenKey>,
     grace_seconds: u32,
+    retire: Retire<'_>,
 ) -> Result<RotateTokenKeyResponse, ApiError> {
     let secret = EcdsaKeyPair::generate_pkcs8(&ALGORITHM, &SystemRandom::new());
     let secret = secret.map_err(|_| ApiError::internal("cannot create a key: there is no randomness"))?;
@@ -132,6 +136,8 @@ pub async fn rotate(
             ));
         }
         let before = TokenKeys::of(&state).or_else(|| authority.clone().map(TokenKeys::from));
+        let record = before.as_ref().map(|before| retire(&before.signing, &state));
+        let record = record.transpose()?.flatten();
         let mut keys = vec![new.clone()];
         if let Some(before) = before.filter(|_| grace_seconds > 0) {
             keys.extend(before.accepted(now).map(|key| TokenKey {
@@ -143,7 +149,11 @@ pub async fn rotate(
         let patch = Operation::MergeStatus(json!({"status": {"tokenKeys": keys, "keys": erased}}));
         let revision = state.require(&features::key())?.metadata.resource_version;
         let write = Write::new(features::key(), patch).expecting(revision);
-        match shared.replica.commit_one(write.into()).await {
+        match shared
+            .replica
+            .commit_one(Vec::from_iter([write].into_iter().chain(record)).into())
+            .await
+        {
             Ok(_) => break,
             Err(error) if error.reason == Reason::Conflict => {}
             Err(error) => return Err(error),

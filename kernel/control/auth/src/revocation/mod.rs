@@ -4,6 +4,7 @@
 mod enforcement;
 mod restored;
 mod service;
+pub mod token_keys;
 mod waking;
 
 pub use enforcement::{check, enforce, update_generation};

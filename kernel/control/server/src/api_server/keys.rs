@@ -33,7 +33,7 @@ impl rpc::keys_server::Keys for Keys {
         check_admin(&caller(&request)?, "rotate the key of tokens")?;
         let (authority, grace) = (self.accounts.key_of_authority().ok(), request.get_ref().grace_seconds);
         Ok(Response::new(
-            sampan_auth::keys::rotate_token_key(&self.shared, authority, grace).await?,
+            sampan_auth::revocation::token_keys::rotate(&self.shared, authority, grace).await?,
         ))
     }
 }

@@ -43,6 +43,9 @@ const EXTENSION: &str = "snap";
 /// File in the server's directory with the name and the settings of the last snapshot, which does not show its recipients.
 const LAST: &str = "last-snapshot";
 
+/// File in the server's directory with the path of the own key that it has used.
+const OWN_KEY: &str = "snapshot-key-path";
+
 /// Format of the time in a file name.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 
@@ -75,16 +78,36 @@ impl SnapshotSchedule {
         }
     }
 
-    async fn encryption(&self) -> Result<Encryption, BackupError> {
+    /// `dir` is the server's directory.
+    async fn encryption(&self, dir: &Path) -> Result<Encryption, BackupError> {
         let recipients = match self.recipients.clone() {
             Recipients::Named(all) => all,
             Recipients::OwnKey(path) => {
-                let advice = |error| BackupError::NoOwnKey(Box::new(error));
-                vec![blocking(move || Recipient::of_own_key(&path).map_err(advice)).await?]
+                let record = dir.join(OWN_KEY);
+                vec![blocking(move || own_key(&path, &record)).await?]
             }
         };
         Ok(Encryption::new(recipients, self.with_keys))
     }
+}
+
+/// Reads the server's own key, or creates its first. It replaces no lost one: the operator's copy would open no later snapshot.
+fn own_key(path: &Path, record: &Path) -> Result<Recipient, BackupError> {
+    let own = path.as_os_str().as_encoded_bytes();
+    let was_used = std::fs::read(record).is_ok_and(|used| used == own);
+    if was_used && !path.exists() {
+        let step = format!(
+            "put your copy back, or remove {} to begin with a new key",
+            record.display()
+        );
+        return Err(invalid(path, format!("the key of the snapshots is missing: {step}")));
+    }
+
+    let key = Recipient::of_own_key(path).map_err(|error| BackupError::NoOwnKey(Box::new(error)))?;
+    if !was_used {
+        write_private(record, own).map_err(io_error(record))?;
+    }
+    Ok(key)
 }
 
 /// Returns whether two paths are on one file system.
@@ -205,7 +228,7 @@ impl Snapshots {
     /// and reports it.
     async fn newest(&self) -> Option<Timestamp> {
         let (time, _) = self.stored(EXTENSION).await.ok()?.pop()?;
-        let encryption = self.schedule.encryption().await.ok()?;
+        let encryption = self.schedule.encryption(self.files.dir()).await.ok()?;
         let path = self.files.dir().join(LAST);
         let last = blocking(move || read_text(&path)).await.ok()?;
         (time <= self.started && last == self.record(time, &encryption)).then_some(time)
@@ -213,7 +236,7 @@ impl Snapshots {
 
     /// Returns the public keys of the snapshots; none if the server cannot make its key.
     pub async fn recipients(&self) -> Vec<String> {
-        let encryption = self.schedule.encryption().await;
+        let encryption = self.schedule.encryption(self.files.dir()).await;
         encryption
             .map(|encryption| encryption.public_keys())
             .unwrap_or_default()
@@ -243,7 +266,7 @@ impl Snapshots {
         self.check_disk(replica.status().state_bytes).await?;
 
         let (header, store) = replica.state().await.map_err(BackupError::State)?;
-        let (encryption, files) = (self.schedule.encryption().await?, self.files.clone());
+        let (encryption, files) = (self.schedule.encryption(self.files.dir()).await?, self.files.clone());
         let record = self.record(now, &encryption);
         let write = move |out: &mut dyn Write| {
             let mut keys = Vec::new();

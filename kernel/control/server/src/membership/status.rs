@@ -1,4 +1,4 @@
-//! Keeps the build and the addresses in this server's Member object up to date; they may have changed since the last start.
+//! Keeps the build, the addresses and the settings in this server's Member object up to date; they may have changed since the last start.
 use crate::{cluster_object::Build, membership::changed};
 use sampan_api::{Operation, Plan, Write};
 use sampan_replica::{
@@ -6,26 +6,34 @@ use sampan_replica::{
     peers::{LocalMember, Peer, Peers, is_better, member},
 };
 use sampan_state::Snapshot;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 /// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
+/// Returns the fields of a Member's status that follow from the server's settings. An empty one is null.
+pub fn of_settings(kube_api: &str, runs_agent: bool, protections: &[String]) -> Value {
+    json!({
+        "kubeAPI": Some(kube_api).filter(|address| !address.is_empty()),
+        "runsAgent": runs_agent,
+        "protections": Some(protections).filter(|names| !names.is_empty()),
+    })
+}
+
 /// Updates this server's Member object until the server closes.
 pub async fn keep_updated(
     replica: ReplicaHandle,
     peers: Arc<Peers>,
     build: Build,
-    kube_api: String,
-    runs_agent: bool,
+    settings: Value,
     closing: CancellationToken,
 ) {
     loop {
         let state = replica.snapshot();
         let update = async {
-            match update_plan(&state, peers.own(), &build, &kube_api, runs_agent) {
+            match update_plan(&state, peers.own(), &build, &settings) {
                 None => changed(&replica, state).await,
                 Some(plan) => {
                     if let Err(error) = replica.commit_one(plan).await {
@@ -42,7 +50,7 @@ pub async fn keep_updated(
 }
 
 /// Returns the plan that updates the Member object, if it is outdated.
-fn update_plan(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &str, runs_agent: bool) -> Option<Plan> {
+fn update_plan(state: &Snapshot, own: &LocalMember, build: &Build, settings: &Value) -> Option<Plan> {
     let (key, object) = member(state, own.member)?;
     let known = Peer::of(&object)?;
     let mut writes = Vec::new();
@@ -50,12 +58,12 @@ fn update_plan(state: &Snapshot, own: &LocalMember, build: &Build, kube_api: &st
         let patch = json!({"spec": {"address": own.address}});
         writes.push(Write::new(key.clone(), Operation::Merge(patch)));
     }
-    let kube_api = json!(Some(kube_api).filter(|address| !address.is_empty()));
-    let status = object.field_value("status");
-    if Build::of(&object) != *build || status["kubeAPI"] != kube_api || status["runsAgent"] != runs_agent {
+    let (status, settings) = (object.field_value("status"), settings.as_object()?);
+    if Build::of(&object) != *build || settings.iter().any(|(name, value)| status[name] != *value) {
         let mut patch = json!({"status": build.status()});
-        patch["status"]["kubeAPI"] = kube_api;
-        patch["status"]["runsAgent"] = runs_agent.into();
+        for (name, value) in settings {
+            patch["status"][name] = value.clone();
+        }
         writes.push(Write::new(key, Operation::MergeStatus(patch)));
     }
     // Only the first write expects a revision: it changes the revision that the second write sees.

@@ -114,6 +114,9 @@ fn first_member(config: &ServerConfig, own: &LocalMember) -> Result<Write, ApiEr
     spec["address"] = own.address.clone().into();
     let mut status = config.build.status();
     status["runsAgent"] = config.runs_agent.into();
+    if !config.protections.is_empty() {
+        status["protections"] = config.protections.clone().into();
+    }
     let member = new_object(peers::RESOURCE, &config.name)?
         .with_field("spec", &spec)
         .with_field("status", &status);

@@ -47,6 +47,8 @@ pub struct ServerConfig {
     pub repair: bool,
     /// True if a node of the server's name runs beside it.
     pub runs_agent: bool,
+    /// The names of the flags that a restore must not lose.
+    pub protections: Vec<String>,
     /// True if a node beside the server runs pods that need addresses.
     pub runs_pods: bool,
     /// Range of those pods' addresses. If it is empty, the machine keeps its range in the cluster, or gets a free one.
@@ -107,6 +109,7 @@ impl ServerConfig {
             alone: false,
             repair: false,
             runs_agent: false,
+            protections: Vec::new(),
             runs_pods: false,
             pod_cidr: String::new(),
             max_pods: 0,

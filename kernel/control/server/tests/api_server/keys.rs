@@ -11,7 +11,9 @@ use sampan_api::{
     rpc::{self, cluster_client::ClusterClient, keys_client::KeysClient},
     service_account::{NAME_ANNOTATION, SECRET_TYPE},
 };
+use sampan_auth::revocation;
 use sampan_server::ServerConfig;
+use sampan_tls::Revocation;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -239,6 +241,38 @@ async fn tokens_of_earlier_keys_last_for_the_grace_period() {
     bench.restart().await.unwrap();
     bearer(&bench, &lost).await.unwrap_err();
     bearer(&bench, &token_in_secret(&bench, "").await).await.unwrap();
+    bench.stop().await;
+}
+
+#[tokio::test]
+async fn a_key_of_tokens_that_was_retired_after_a_snapshot_ends_after_the_restore() {
+    let mut bench = TestServer::start().await;
+    bench.objects().create(account("robot")).await.unwrap();
+    let revoked = |bench: &TestServer| {
+        let (state, all) = (
+            bench.server().replica().snapshot(),
+            sampan_api::Selection::of(revocation::RESOURCE),
+        );
+        Vec::from_iter(
+            state
+                .list(&all)
+                .map(|(_, one)| one.field::<Revocation>("spec").unwrap()),
+        )
+    };
+    let signing = |bench: &TestServer| sampan_auth::keys::signing_id(&bench.server().replica().snapshot());
+
+    let first = signing(&bench);
+    let request = rpc::RotateTokenKeyRequest { grace_seconds: 0 };
+    KeysClient::new(bench.admin()).rotate_token_key(request).await.unwrap();
+    let mut retired = revoked(&bench);
+    assert_eq!(retired[0].user, format!("system:token-key:{first}"));
+
+    // A restore leaves this state: the machine has stored the revocation of the key that signs.
+    let leaked = token(&mut bench.objects(), "robot", json!({})).await.unwrap();
+    retired[0].user = format!("system:token-key:{}", signing(&bench));
+    revocation::keep_for_first_start(&bench.dir.path().join("server"), &retired).unwrap();
+    bench.restart().await.unwrap();
+    assert!(bearer(&bench, &leaked).await.unwrap_err().contains("retired"));
     bench.stop().await;
 }
 

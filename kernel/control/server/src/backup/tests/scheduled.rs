@@ -73,6 +73,10 @@ async fn the_newest_are_kept_and_other_files_are_left_alone() {
         let own = Identities::found_in([data.path().join(KEY_FILE)]);
         assert_eq!(SnapshotFile::open(&path, &own).unwrap().contents.cluster, "lab-1");
     }
+
+    fs::remove_file(data.path().join(KEY_FILE)).unwrap();
+    let error = snapshots.take(&replica, time("25T06:08:00")).await.unwrap_err();
+    assert!(error.to_string().contains("put your copy back"), "{error}");
     assert!(others.iter().all(|name| dir.path().join(name).exists()));
     assert_eq!(fs::read_dir(&dir).unwrap().count(), others.len() + 2);
     replica.shutdown().await;
