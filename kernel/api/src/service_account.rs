@@ -17,7 +17,7 @@ pub const NAME_ANNOTATION: &str = "kubernetes.io/service-account.name";
 /// The ConfigMap in each namespace that has the authority's certificate as `ca.crt`.
 pub const AUTHORITY_CONFIG_MAP: &str = "kube-root-ca.crt";
 
-/// The annotation of a Node whose agent can fetch tokens for volumes.
+/// The annotation that an agent gives its Node. A Node without it was written by hand, or has never registered.
 pub const NODE_ANNOTATION: &str = "sampan.dev/service-account-tokens";
 
 /// Prefix of the name of the automatic volume with a pod's token.

@@ -3,7 +3,6 @@ use imbl::{HashMap, OrdMap};
 use sampan_api::{
     Key, Object,
     rbac::{self, Rule, Subject},
-    service_account,
 };
 use std::sync::Arc;
 
@@ -15,8 +14,6 @@ pub(crate) type Entry = (Subject, Arc<str>, Arc<str>);
 pub(crate) struct Grants {
     pub rules: HashMap<Key, Arc<[Rule]>>,
     pub roles: OrdMap<Entry, Key>,
-    /// The number of Nodes whose agents cannot fetch tokens for volumes.
-    pub nodes_without_tokens: usize,
 }
 
 /// A role that a subject has.
@@ -41,11 +38,6 @@ impl Grants {
                 None => drop(self.rules.remove(key)),
             },
             rbac::ROLE_BINDINGS | rbac::CLUSTER_ROLE_BINDINGS => self.bind(key, before, after),
-            "nodes" => {
-                let lacks = |node: &&Object| !node.metadata.annotations.contains_key(service_account::NODE_ANNOTATION);
-                self.nodes_without_tokens += after.filter(lacks).iter().count();
-                self.nodes_without_tokens -= before.filter(lacks).iter().count();
-            }
             _ => {}
         }
     }

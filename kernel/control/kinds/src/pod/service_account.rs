@@ -62,8 +62,6 @@ pub fn admit(key: &Key, pod: &mut Document, state: &Snapshot) -> Result<(), ApiE
         // Nodes do not read accounts.
         (None, Some(false)) => change_spec(pod, |spec| spec[AUTOMOUNT] = false.into()),
         (None, _) if name.is_none() => {}
-        // An older agent would not start the pod.
-        _ if !state.all_nodes_fetch_tokens() => {}
         _ => add_volume(pod, name.unwrap_or(DEFAULT_ACCOUNT)),
     }
     Ok(())

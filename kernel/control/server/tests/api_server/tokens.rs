@@ -272,14 +272,8 @@ async fn a_pod_that_names_its_account_shows_the_volume_unless_an_agent_is_too_ol
     insisting["spec"]["automountServiceAccountToken"] = true.into();
     assert!(created(insisting).await["volumes"].is_array());
     assert!(created(pod_on("d", "")).await["volumes"].is_null());
-    created(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "old"}})).await;
-    assert!(created(pod_of("e", "default")).await["volumes"].is_null());
-    let upgraded = json!({"metadata": {"annotations": {service_account::NODE_ANNOTATION: "true"}}});
-    admin
-        .patch("nodes", "old", rpc::PatchType::Merge, upgraded)
-        .await
-        .unwrap();
-    assert!(written(&admin.create(pod_of("f", "default")).await.unwrap())["spec"]["volumes"].is_array());
+    created(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "without-agent"}})).await;
+    assert!(created(pod_of("e", "default")).await["volumes"].is_array());
     bench.stop().await;
 }
 

@@ -77,11 +77,6 @@ impl Snapshot {
         self.index.grants.rules.get(role).map(|rules| &**rules)
     }
 
-    /// Returns whether the agents of all nodes can fetch tokens for volumes.
-    pub fn all_nodes_fetch_tokens(&self) -> bool {
-        self.index.grants.nodes_without_tokens == 0
-    }
-
     /// Returns the PersistentVolumeClaims that the unfinished pods of a node name, each once. They need not exist.
     pub fn claims_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Key> {
         let first = (node.to_owned(), Key::new("", "", ""));
