@@ -39,6 +39,10 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("config set-credentials", CONTEXTS),
     ("config unset", CONTEXTS),
     (
+        "defaults",
+        "every cluster has the same behaviour now, and CHANGELOG.md names the settings that replace the older ones",
+    ),
+    (
         "krew",
         "run kubectl's plugins with kubectl, after `sampan config kubeconfig`",
     ),

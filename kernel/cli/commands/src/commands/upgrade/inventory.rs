@@ -37,7 +37,10 @@ impl Inventory {
     /// If the status or a list cannot be read: a plan without it would hide harm.
     pub async fn read(session: &Session, access: &Access) -> Result<Self> {
         let mut inventory = Inventory {
-            status: session.status().await?,
+            status: session
+                .status()
+                .await
+                .context("cannot read the status, and a plan needs an administrator")?,
             ..Inventory::default()
         };
 
@@ -66,7 +69,9 @@ impl Inventory {
 
     async fn list(&mut self, resource: &str, session: &Session) -> Result<()> {
         let listed = session.list(&Selection::of(resource)).await;
-        let objects = listed.with_context(|| format!("cannot list {resource}"))?.objects;
+        let objects = listed
+            .with_context(|| format!("cannot list {resource}, and a plan must see all objects"))?
+            .objects;
         let objects = objects.into_iter().map(Doc::without_managed_fields);
         self.objects.insert(resource.to_owned(), objects.collect());
         Ok(())

@@ -5,6 +5,7 @@ use super::{
 };
 use crate::object_names::{short, some_of, with_key};
 use sampan_api::{FEATURE_LEVEL, version};
+use sampan_manifests::doc::Doc;
 use sampan_output::terminal::{self, Color};
 use serde_json::{Value, json};
 
@@ -17,6 +18,8 @@ const BLIND_SPOTS: &str =
 
 pub struct Report {
     from: String,
+    /// The nodes that are left once all servers are upgraded.
+    behind: Vec<String>,
     /// The harmful ones come last.
     changes: Vec<(&'static Check, Vec<Finding>)>,
     not_checked: Vec<String>,
@@ -26,15 +29,21 @@ impl Report {
     pub fn of(inventory: &Inventory) -> Self {
         let mut report = Report {
             from: inventory.status.version.clone(),
+            behind: Vec::new(),
             changes: Vec::new(),
             not_checked: Vec::new(),
         };
-        let mut levels = inventory
-            .all("nodes")
-            .filter_map(checks::agent_level)
-            .chain([inventory.status.level]);
-        if levels.all(|level| level >= FEATURE_LEVEL) {
-            return report;
+        let is_behind = |node: &&Doc| checks::agent_level(node).is_some_and(|level| level < FEATURE_LEVEL);
+        if inventory.status.level >= FEATURE_LEVEL {
+            report.behind.extend(
+                inventory
+                    .all("nodes")
+                    .filter(is_behind)
+                    .map(|node| node.name().to_owned()),
+            );
+            if report.behind.is_empty() {
+                return report;
+            }
         }
 
         let found = checks::all().map(|check| (check, (check.find)(inventory)));
@@ -62,6 +71,7 @@ impl Report {
         json!({
             "from": self.from,
             "to": version::full(),
+            "nodesLeft": self.behind,
             "harmful": self.is_harmful(),
             "changes": Value::from_iter(changes),
             "notChecked": self.not_checked,
@@ -69,10 +79,16 @@ impl Report {
     }
 
     pub fn text(&self) -> String {
-        let mut lines = vec![(
-            Color::Plain,
-            format!("Upgrade from {} to {}", self.from, version::full()),
-        )];
+        let title = if self.behind.is_empty() {
+            format!("Upgrade from {} to {}", self.from, version::full())
+        } else {
+            let nodes = some_of(&self.behind);
+            format!(
+                "The servers run {}, and their changes are in force. These nodes are left: {nodes}",
+                self.from
+            )
+        };
+        let mut lines = vec![(Color::Plain, title)];
         for (check, findings) in &self.changes {
             lines.push((Color::Plain, String::new()));
             lines.extend(lines_of(check, findings));

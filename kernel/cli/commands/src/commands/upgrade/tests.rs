@@ -269,3 +269,19 @@ spec: {podSelector: {}, policyTypes: [Ingress, Egress], egress: [{to: [{ipBlock:
     assert_eq!(others, expected);
     assert_eq!(refusals.len(), 1);
 }
+
+#[test]
+fn a_host_that_falls_to_the_wildcard_of_another_namespace_is_found() {
+    let ingress = |namespace: &str, host: &str, path: &str, annotations: &str| {
+        format!(
+            "---\n{{apiVersion: networking.k8s.io/v1, kind: Ingress, spec: {{rules: [{{host: '{host}', http: {{paths: [{{path: {path}}}]}}}}]}},
+              metadata: {{name: {namespace}, namespace: {namespace}, annotations: {{{annotations}}}}}}}\n"
+        )
+    };
+    for (annotations, expected) in [("", 1), ("ingress.sampan.dev/share-hosts-with: wide", 0)] {
+        let manifest = ingress("wide", "*.w.test", "/", "") + &ingress("blog", "b.w.test", "/blog", annotations);
+        let found = added(&cluster_with(&manifest));
+        let found = found.iter().filter(|line| *line == "ForeignWildcard blog b.w.test");
+        assert_eq!(found.count(), expected, "{annotations}");
+    }
+}

@@ -28,7 +28,7 @@ pub const CHECKS: &[Check] = &[
     Check {
         name: "RuleSeesControllers",
         is_harmful: true,
-        change: "These rules will also review the deletions, bindings, statuses and other writes of controllers and schedulers.",
+        change: "These rules will also review the deletions, bindings, statuses and other writes of controllers, schedulers and nodes.",
         step: "Check that they do not block a rollout, and exempt those users with matchConditions.",
         find: |all| with_rules(all, written_by_controllers),
     },
@@ -96,7 +96,9 @@ fn locked_namespaces<'a>(inventory: &'a Inventory, configuration: &'a Doc) -> im
 
 fn written_by_controllers(rule: &Value) -> Vec<&str> {
     let is_new = |resource: &&str| match resource.split_once('/') {
-        Some((_, subresource)) => ["status", "binding", "scale", "*"].contains(&subresource),
+        // A rule for the workload has seen the autoscaler's writes so far.
+        Some((workload, "scale")) => !texts(rule, "/resources").any(|one| one == workload),
+        Some((_, subresource)) => ["status", "binding", "*"].contains(&subresource),
         None => UNREVIEWED.contains(resource) || (*resource == "pods" && names(rule, "/operations", "DELETE")),
     };
     texts(rule, "/resources").filter(is_new).collect()

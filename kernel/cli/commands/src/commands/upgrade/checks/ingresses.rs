@@ -3,8 +3,8 @@ use super::check::{Check, Finding, INGRESSES, described, joined, texts, those};
 use crate::commands::upgrade::inventory::{CERTIFICATES, Inventory};
 use network_annotations::{
     Meaning,
-    hosts::{Claims, annotations_that_keep_sharing},
-    ingress::{CLASS, meaning, needs_https},
+    hosts::{Claims, Hosts, annotations_that_keep_sharing, wildcard_of},
+    ingress::{CLASS, class_name, meaning, needs_https},
     nginx::config_map,
 };
 use sampan_api::Key;
@@ -19,6 +19,13 @@ pub const CHECKS: &[Check] = &[
         change: "A default backend, or a rule without a host, will not serve the hosts of other Ingresses. Unmatched paths of these hosts will get 404.",
         step: "Give the Ingresses of these hosts a default backend or a rule for /.",
         find: default_backends,
+    },
+    Check {
+        name: "ForeignWildcard",
+        is_harmful: true,
+        change: "A wildcard will not serve the unmatched paths of another namespace's host. They will get 404.",
+        step: "Give these Ingresses a rule for /, or name the wildcard's namespace in ingress.sampan.dev/share-hosts-with.",
+        find: foreign_wildcards,
     },
     Check {
         name: "SharedHost",
@@ -89,8 +96,12 @@ fn hosts(ingress: &Doc) -> impl Iterator<Item = &str> {
     rules(ingress).filter_map(|rule| rule["host"].as_str())
 }
 
-fn default_backends(inventory: &Inventory) -> Vec<Finding> {
-    let has_default = |ingress: &Doc| ingress.at("/spec/defaultBackend").is_object();
+fn has_default(ingress: &Doc) -> bool {
+    ingress.at("/spec/defaultBackend").is_object()
+}
+
+/// Returns the hosts that have paths without a rule.
+fn incomplete_hosts(inventory: &Inventory) -> BTreeSet<&str> {
     let takes_all = |path: &Value| matches!(text(path, "/path"), "" | "/") && path["pathType"] != "Exact";
     let mut complete = BTreeSet::new();
     for ingress in inventory.all(INGRESSES) {
@@ -98,14 +109,35 @@ fn default_backends(inventory: &Inventory) -> Vec<Finding> {
         complete.extend(rules(ingress).filter(is_complete).map(|rule| text(rule, "/host")));
     }
 
-    let falling = BTreeSet::from_iter(
-        inventory
-            .all(INGRESSES)
-            .flat_map(hosts)
-            .filter(|host| !complete.contains(host)),
-    );
+    let all = inventory.all(INGRESSES).flat_map(hosts);
+    all.filter(|host| !complete.contains(host)).collect()
+}
+
+fn default_backends(inventory: &Inventory) -> Vec<Finding> {
+    let falling = incomplete_hosts(inventory);
     let is_for_all = |ingress: &&Doc| has_default(ingress) || rules(ingress).any(|rule| text(rule, "/host").is_empty());
     described(inventory.all(INGRESSES).filter(is_for_all), |_| joined(&falling))
+}
+
+fn foreign_wildcards(inventory: &Inventory) -> Vec<Finding> {
+    let mut claims = Vec::from_iter(inventory.all(INGRESSES).map(|ingress| Claims::of(&ingress.value)));
+    let shared = annotations_that_keep_sharing(&claims);
+    for one in &mut claims {
+        let items = shared
+            .get(&one.id)
+            .into_iter()
+            .flat_map(|items| network_annotations::list(items));
+        one.shared_with.extend(items.map(str::to_owned));
+    }
+
+    let (owners, incomplete) = (Hosts::from_iter(claims), incomplete_hosts(inventory));
+    let loses_wildcard = |host: &&str| {
+        let has_wildcard = wildcard_of(host).is_some_and(|wildcard| owners.owner(&wildcard).is_some());
+        incomplete.contains(host) && has_wildcard && !owners.falls_to_wildcard(host)
+    };
+    described(inventory.all(INGRESSES), |ingress| {
+        joined(hosts(ingress).filter(loses_wildcard))
+    })
 }
 
 fn shared_hosts(inventory: &Inventory) -> Vec<Finding> {
@@ -155,7 +187,7 @@ fn inherited_restrictions(inventory: &Inventory) -> Vec<Finding> {
     let maps = Vec::from_iter(inventory.all("configmaps").filter(is_of_controller));
     let is_taken_over = |ingress: &&Doc| {
         let annotated = ingress.value["metadata"]["annotations"][CLASS].as_str();
-        let name = ingress.at("/spec/ingressClassName").as_str().or(annotated);
+        let name = class_name(ingress.at("/spec"), annotated);
         let mut classes = inventory.all("ingressclasses.networking.k8s.io");
         classes
             .any(|class| name == Some(class.name()) && config_map::is_replacing_class(class.name(), class.at("/spec")))

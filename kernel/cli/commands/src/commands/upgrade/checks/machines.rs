@@ -47,7 +47,17 @@ pub const CHECKS: &[Check] = &[
         find: |all| {
             with_flags(
                 all,
-                &["plugin-key", "audit-log", "snapshot-dir", "ingress-trusted-proxies"],
+                &[
+                    "plugin-key",
+                    "audit-log",
+                    "audit-policy-file",
+                    "authentication-config",
+                    "snapshot-dir",
+                    "snapshot-recipient",
+                    "ingress-trusted-proxies",
+                    "ingress-proxy-protocol",
+                    "pod-max-pids",
+                ],
             )
         },
     },
