@@ -10,7 +10,7 @@ use crate::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use serde_json::Value;
-use std::{fs::File, io::Read, path::Path};
+use std::{io, path::Path};
 
 /// The DER of a SubjectPublicKeyInfo up to the point, for the curve P-256 (RFC 5480).
 const P256_PREFIX: &[u8] =
@@ -35,9 +35,8 @@ impl PublicKey {
     /// # Errors
     /// If the file cannot be read, has no public key, or has one of another type.
     pub fn read_all(path: &Path) -> Result<Vec<Self>> {
-        let mut text = String::new();
-        File::open(path)
-            .and_then(|file| file.take(MAX_FILE).read_to_string(&mut text))
+        let text = sampan_tls::files::read_small(path, MAX_FILE)
+            .and_then(|text| text.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "there is no such file")))
             .map_err(|error| ImageError::io("reading the public key", path, error))?;
         Self::parse_all(&text).map_err(|reason| ImageError::malformed(path.display().to_string(), reason))
     }

@@ -27,6 +27,9 @@ const WITHOUT_STATUS: [&str; 5] = [
     "FileSystemResizeFailed",
 ];
 
+/// The warning that a controller's write has failed, as when admission refuses it.
+const RECONCILE_FAILED: &str = "ReconcileFailed";
+
 /// Warnings that are never the cause: the objects say whether the first three are still true, and the others break nothing.
 const NO_CAUSES: [&str; 5] = [
     "FailedScheduling",
@@ -142,7 +145,11 @@ impl<'a> Relations<'a> {
             return Some(Problem::wrong("NotEnforced", &message));
         }
         match &facts.detail {
-            Detail::Service { selector, ports } => self.service(&facts.object, selector, ports),
+            Detail::Service { selector, ports } => {
+                let own = self.service(&facts.object, selector, ports)?;
+                let cause = warning.filter(|warning| warning.reason == RECONCILE_FAILED && self.is_recent(warning));
+                Some(cause.cloned().unwrap_or(own))
+            }
             Detail::Ingress { services, filter } => self
                 .missing_service(&facts.object, services)
                 .or_else(|| self.missing_filter(filter))
@@ -208,7 +215,7 @@ impl<'a> Relations<'a> {
         let waited = self.age(own);
         let explains = |warning: &&Problem| match own.reason.as_str() {
             // Probes fail while a pod stops.
-            TERMINATING => false,
+            TERMINATING => warning.reason == RECONCILE_FAILED && self.is_recent(warning),
             UNAVAILABLE => self.is_recent(warning) || !self.busy.contains(&facts.object),
             _ => waited.is_none_or(|waited| self.age(warning) <= Some(waited + WARNING_LEAD)),
         };

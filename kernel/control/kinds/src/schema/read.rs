@@ -133,7 +133,11 @@ impl Reader {
                 Some(expected) => expected,
             },
         };
-        let message = || format!("{} is not {expected}", shown(value));
+        // Such a value is often a password that its author has forgotten to encode.
+        let message = || match of {
+            FieldType::Bytes if !value.is_array() => format!("the value is not {expected}"),
+            _ => format!("{} is not {expected}", shown(value)),
+        };
         report(&mut self.report.wrong_types, || cause(path, message()));
     }
 }

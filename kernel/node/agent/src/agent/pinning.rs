@@ -110,11 +110,15 @@ pub fn adopt(node: &Node, pods: &HashMap<String, PodEntry>) {
 fn set_quotas(node: &Node, desired: &Desired) -> io::Result<()> {
     let cgroup = node.cgroup(&desired.uid);
     sampan_shim::set_cgroup_quota(&cgroup, &sampan_shim::Limits::default())?;
-    for container in (0..desired.containers.len()).filter_map(|index| desired.container(index)) {
+    let mut containers = (0..desired.containers.len()).filter_map(|index| desired.container(index));
+    let of_containers = containers.try_for_each(|container| {
         let limits = shim_limits(&node.limits(desired, container).unwrap_or_default());
-        sampan_shim::set_cgroup_quota(&format!("{cgroup}/{}", container.name), &limits)?;
-    }
-    sampan_shim::set_cgroup_quota(&cgroup, &shim_limits(&node.pod_limits(desired).unwrap_or_default()))
+        sampan_shim::set_cgroup_quota(&format!("{cgroup}/{}", container.name), &limits)
+    });
+
+    // The pod gets its quota back even if a container has failed.
+    let of_pod = sampan_shim::set_cgroup_quota(&cgroup, &shim_limits(&node.pod_limits(desired).unwrap_or_default()));
+    of_containers.and(of_pod)
 }
 
 /// Returns the cpuset with which a container starts. Blocks.

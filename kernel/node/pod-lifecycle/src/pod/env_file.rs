@@ -43,13 +43,19 @@ fn read(volume: &Path, path: &str) -> io::Result<String> {
     if !metadata.is_file() || metadata.len() > MAX_BYTES {
         return Err(io::Error::other("expected a regular file of at most 1 MiB"));
     }
-    io::read_to_string(File::open(format!("/proc/self/fd/{}", found.as_raw_fd()))?.take(MAX_BYTES))
+
+    let (file, mut bytes) = (File::open(format!("/proc/self/fd/{}", found.as_raw_fd()))?, Vec::new());
+    file.take(MAX_BYTES).read_to_end(&mut bytes)?;
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        _ => Err(io::Error::other("it is not text in UTF-8")),
+    }
 }
 
 /// Returns the first value of a key. Errors quote nothing of the file, which may hold secrets.
 fn find(text: &str, key: &str) -> io::Result<Option<String>> {
     let is_blank = |rest: &str| matches!(rest.trim_start().chars().next(), None | Some('#'));
-    let mut lines = text.trim_start_matches('\u{feff}').lines().zip(1_u32..);
+    let mut lines = text.lines().zip(1_u32..);
     while let Some((line, number)) = lines.find(|(line, _)| !is_blank(line)) {
         let invalid = |why: &str| io::Error::other(format!("line {number}: {why}: expected KEY='value'"));
         let (name, rest) = line
@@ -91,7 +97,7 @@ mod tests {
 
     #[test]
     fn values_are_in_single_quotes() {
-        let text = "\u{feff}A='1'\r\n# B='no'\n\n  B='x\nC=\n$y' # why\nD= \nA='2'\n";
+        let text = "A='1'\r\n# B='no'\n\n  B='x\nC=\n$y' # why\nD= \nA='2'\n";
         for (key, value) in [("A", Some("1")), ("B", Some("x\nC=\n$y")), ("C", None), ("D", Some(""))] {
             assert_eq!(find(text, key).unwrap().as_deref(), value);
         }
@@ -114,5 +120,9 @@ mod tests {
         symlink(dir.path().join("file"), volume.join("link")).unwrap();
         assert_eq!(read(&volume, "link").unwrap_err().kind(), io::ErrorKind::NotFound);
         assert!(read(&volume, ".").unwrap_err().to_string().contains("regular file"));
+        for saved in [&b"\xef\xbb\xbfA"[..], b"\xff\xfeA\0"] {
+            fs::write(volume.join("saved"), saved).unwrap();
+            assert_eq!(read(&volume, "saved").unwrap(), "A");
+        }
     }
 }

@@ -178,7 +178,11 @@ pub fn set_quota(name: &str, limits: &Limits) -> io::Result<()> {
     } else {
         ("cpu.cfs_quota_us", "-1")
     };
-    match fs::write(dir.join(file), none).and_then(|()| apply(&dir, mount.v2, &["cpu"], limits)) {
+    let written = match limits.cpu_quota {
+        Some(_) => apply(&dir, mount.v2, &["cpu"], limits),
+        None => fs::write(dir.join(file), none).and_then(|()| apply(&dir, mount.v2, &["cpu"], limits)),
+    };
+    match written {
         Err(error) if is_removed(&error) => Ok(()),
         written => written,
     }

@@ -121,12 +121,17 @@ pub fn secret(args: SecretArgs) -> Result<(Value, WriteArgs)> {
     Ok((value, write_flags))
 }
 
+/// Returns a file in UTF-8 without a byte order mark, the only form that the readers of PEM in pods and proxies accept.
+fn pem_text(path: &Path) -> Result<String> {
+    let bytes = content(path)?;
+    let text = sampan_manifests::manifest::decode(&bytes).with_context(|| path.display().to_string())?;
+    Ok(text.to_string())
+}
+
 fn tls(args: &TlsArgs) -> Result<Value> {
-    let (cert, key) = (content(&args.cert)?, content(&args.key)?);
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let pair = KeyPair {
-        cert_pem: text(&cert),
-        key_pem: text(&key),
+        cert_pem: pem_text(&args.cert)?,
+        key_pem: pem_text(&args.key)?,
     };
     pair.certified().map_err(|error| {
         let (cert, key) = (args.cert.display(), args.key.display());
@@ -139,7 +144,7 @@ fn tls(args: &TlsArgs) -> Result<Value> {
             error => anyhow!("{cert}: {error}"),
         }
     })?;
-    let data = json!({"tls.crt": STANDARD.encode(cert), "tls.key": STANDARD.encode(key)});
+    let data = json!({"tls.crt": STANDARD.encode(&pair.cert_pem), "tls.key": STANDARD.encode(&pair.key_pem)});
     Ok(secret_manifest("kubernetes.io/tls", &args.name, data))
 }
 
@@ -285,6 +290,13 @@ mod tests {
         let made = tls(&args(&cert, &key)).unwrap();
         assert_eq!(made["type"], "kubernetes.io/tls");
         assert!(sampan_kinds::validate::manifest(made.to_string().as_bytes()).is_ok());
+        let marked = cert.with_extension("marked");
+        std::fs::write(
+            &marked,
+            [b"\xef\xbb\xbf".to_vec(), std::fs::read(&cert).unwrap()].concat(),
+        )
+        .unwrap();
+        assert_eq!(tls(&args(&marked, &key)).unwrap(), made);
         let refused = |cert: &PathBuf, key: &PathBuf| format!("{:#}", tls(&args(cert, key)).unwrap_err());
         let [cert_path, key_path, other_path] = [&cert, &key, &other].map(|path| path.display().to_string());
         let words = refused(&cert, &other);
