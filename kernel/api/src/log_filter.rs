@@ -1,5 +1,4 @@
-//! Selects the lines of a log that contain a text. The node applies it, and the client again, since older servers and
-//! nodes send all lines. The second pass changes nothing.
+//! Selects the lines of a log that contain a text. The node applies it, so only those cross the network.
 
 /// How much of a line is searched, and held back until that is known. Bytes.
 const MAX_SEARCHED: usize = 1 << 20;

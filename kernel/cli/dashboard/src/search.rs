@@ -117,7 +117,7 @@ async fn read(resource: &str, namespace: &str, words: &[String], found: &mut Fou
         found.check_limits()?;
         let list = || async { session.objects().list(request.clone()).await };
         let page = match session.retry(list).await {
-            // An older server lacks the kind, so it has no such objects.
+            // A server of the last release may lack the kind, so it has no such objects.
             Err(error) if failure::is_not_found(&error) => break,
             page => page?,
         };

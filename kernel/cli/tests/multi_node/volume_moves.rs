@@ -186,12 +186,15 @@ async fn refusals(group: &Group) {
 }
 
 /// After a restore of a snapshot from before a move, the volume names one node, and another has the data.
-async fn the_only_copy_stays(group: &Group) {
+async fn the_only_copy_stays(group: &mut Group) {
     let [named, other] = NODES;
     let volume = create(group, "restored", "local", named).await;
     let [lost, only] = [named, other].map(|host| volume.dir(group, host));
     fs::write(lost.join("files/rows"), "kept").unwrap();
     fs::rename(&lost, &only).unwrap();
+    // As a restore does, a restart makes the node list its volumes.
+    group.kill(other);
+    group.start_node(other).await;
 
     let done = group.run(0, &format!("volume move restored --to n{other}"));
     assert!(done.code == Some(1) && done.err.contains("has no data"), "{done:?}");

@@ -41,8 +41,8 @@ pub async fn watch_revisions(plane: ControlPlane, selection: rpc::Selection, rev
 }
 
 /// Like [`watch_revisions`], for only these fields, such as `spec.containers.ports`. Changes of others cause no event, so
-/// the revision of an object may be outdated. An older server sends all fields. With `patches` the server sends
-/// only what differs, and the watch keeps a copy of each object for that.
+/// the revision of an object may be outdated. With `patches` the server sends only
+/// what differs, and the watch keeps a copy of each object for that.
 pub async fn watch_projected(
     plane: ControlPlane,
     selection: rpc::Selection,

@@ -21,8 +21,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Annotation of the volumes that were requested for a claim.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
-/// An object's generation, whether its data is to be deleted, and the parameters that it is to get. Other changes need no work.
-type Request = (i64, bool, Option<String>);
+/// An object's generation, whether its data is to be deleted, whether it is moving, and the parameters that it is to get. Other
+/// changes need no work.
+type Request = (i64, bool, bool, Option<String>);
 
 impl Storage {
     pub async fn follow(self: Arc<Self>) {
@@ -57,7 +58,8 @@ impl Storage {
                         self.announce_binding(&object);
                         let meta = &object.metadata;
                         let target = meta.annotations.get(storage::MODIFY_TO).cloned();
-                        let request = (meta.generation, is_discarded(&object), target);
+                        let is_moving = storage::move_target(&object).is_some();
+                        let request = (meta.generation, is_discarded(&object), is_moving, target);
                         let sender = requests.entry(meta.uid.clone()).or_insert_with(|| {
                             let (sender, receiver) = watch::channel(request.clone());
                             tasks.spawn(supervised(

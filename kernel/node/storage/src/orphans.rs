@@ -49,8 +49,8 @@ impl Storage {
 
 fn failure(name: &str) -> Failure {
     let message = format!(
-        "node/volumes/{name} has data, but no PersistentVolume of this node refers to it, as after a restore: copy its files to the \
-         claim that needs them, and remove it from the data directory"
+        "node/volumes/{name} has data, but no PersistentVolume of this node refers to it, as after a restore: create one for \
+         it, or copy its files to the claim that needs them and remove it from the data directory"
     );
     Failure::new("OrphanedVolume", message)
 }

@@ -7,6 +7,7 @@ use crate::{
     works::Role,
 };
 use federation_model::{RESOURCES, TEMPLATE, is_workload, items, object_id, resource_of, text};
+use network_annotations::hosts::HELD_SINCE;
 use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     pod_model::well_known,
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Annotations that describe the hub's copy.
-const LOCAL_ANNOTATIONS: [&str; 2] = [well_known::LAST_APPLIED, well_known::REVISION];
+const LOCAL_ANNOTATIONS: [&str; 3] = [well_known::LAST_APPLIED, well_known::REVISION, HELD_SINCE];
 
 /// An object of the hub that members get.
 pub struct Template {

@@ -260,6 +260,15 @@ mod tests {
     }
 
     #[test]
+    fn a_login_at_a_missing_service_is_reported() {
+        let mut login = ingress("sampan", &json!({"number": 80}));
+        login.json["metadata"]["annotations"] =
+            json!({"nginx.ingress.kubernetes.io/auth-url": "http://logn.default.svc/"});
+        let expected = "LoginMissing: the login of auth-url fails with status 500: Service default/logn not found";
+        assert!(events(&IngressEvents::default(), &[login], 0).contains(&expected.to_owned()));
+    }
+
+    #[test]
     fn paths_that_are_not_served_are_reported() {
         let path = json!({"path": "/a/*", "backend": {"service": {"name": "web"}}});
         let named = |name| {

@@ -63,13 +63,16 @@ impl<'a> Reach<'a> {
                 .is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
             has_address && items(&spec["ports"]).iter().all(|one| one["port"] != port)
         };
-        let (reason, what) = match self.service(namespace, name) {
-            None => ("ServiceMissing", "not found".to_owned()),
-            Some(service) if lacks_port(&service["spec"]) => ("ServicePortMissing", format!("has no port {port}")),
+        let what = match self.service(namespace, name) {
+            None => "not found".to_owned(),
+            Some(service) if lacks_port(&service["spec"]) => format!("has no port {port}"),
             Some(_) => return None,
         };
         let message = format!("the login of auth-url fails with status 500: Service {namespace}/{name} {what}");
-        Some(Problem { reason, message })
+        Some(Problem {
+            reason: "LoginMissing",
+            message,
+        })
     }
 
     fn service(&self, namespace: &str, name: &str) -> Option<Value> {

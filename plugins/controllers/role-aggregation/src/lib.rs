@@ -47,8 +47,6 @@ impl Controller for RoleAggregation {
 
 /// Returns the rules of an aggregated role: those of all plain roles that its selectors reach. Other aggregated roles pass on
 /// their selectors and not their rules, so that roles which select each other keep no rule that is gone.
-///
-/// The order must stay as it is. A leader of version 0.4 aggregates in native code, and would undo any other order without end.
 fn aggregated(role: &Object, snapshot: &dyn Snapshot) -> Option<Vec<Rule>> {
     let mut open = role::selectors(role)?;
     let (mut seen, mut rules) = (BTreeSet::from([role.name().to_owned()]), Vec::<Rule>::new());

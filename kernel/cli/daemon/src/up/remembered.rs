@@ -209,7 +209,15 @@ mod tests {
         let flags = "--ingress-trusted-proxies 10.0.0.0/8,192.0.2.0/24 --ingress-http 0 --ingress-access-log /a.log \
             --audit-log /audit.log --audit-log-maxage 3 --snapshot-every 1h --eviction-hard= --rootless --ids-per-pod 131072 \
             --oidc-issuer-url https://id.test --oidc-client-id c --shutdown-grace-period-by-pod-priority=-5=1s,0=2s";
-        let first = start(dir.path(), flags, None).unwrap();
+        let key = dir.path().join("cosign.pub");
+        let point = "MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE".to_owned() + &"A".repeat(86) + "==";
+        fs::write(
+            &key,
+            format!("-----BEGIN PUBLIC KEY-----\n{point}\n-----END PUBLIC KEY-----\n"),
+        )
+        .unwrap();
+        let first = start(dir.path(), &format!("{flags} --plugin-key {}", key.display()), None).unwrap();
+        assert_eq!(first.plugin_keys.len(), 1);
         for _ in 0..2 {
             assert_eq!(
                 format!("{:?}", start(dir.path(), "", None).unwrap()),

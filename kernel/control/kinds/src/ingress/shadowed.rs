@@ -1,15 +1,17 @@
 //! Refuses an Ingress with a restriction that would not hold, because another Ingress would get its requests and ask for nothing.
+use super::hosts::stored_claims;
 use crate::{
     Document, Request,
     annotations::{classes, settings},
 };
 use network_annotations::{
+    hosts::Hosts,
     ingress::{self, CLASS, Class, FILTER, OWN_CLASS, Route},
     nginx::Access,
 };
 use sampan_api::{ApiError, Meta, Selection, ingress_references::INGRESSES};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::{cell::LazyCell, collections::BTreeSet};
 
 /// What decides whether an Ingress protects its paths.
 #[derive(PartialEq)]
@@ -65,6 +67,7 @@ pub(super) fn admit(request: &Request<'_>, next: &Document) -> Result<(), ApiErr
         .state
         .list(&selection)
         .filter(|(key, other)| key != request.key && hosts.iter().any(|host| other.may_mention("spec", host)));
+    let owners = LazyCell::new(|| Hosts::from_iter(stored_claims(request.state, |_| true)));
     for (key, other) in related {
         let open = Facts::of(&other.metadata, &other.field_value("spec"), &classes);
         let is_older = other
@@ -75,6 +78,11 @@ pub(super) fn admit(request: &Request<'_>, next: &Document) -> Result<(), ApiErr
         let Some(route) = own.shadowed_by(&open, is_older).filter(|_| is_open) else {
             continue;
         };
+
+        let is_foreign = key.namespace != request.key.namespace && !route.host.is_empty();
+        if is_foreign && owners.refusal(&key.namespace, &route.host).is_some() {
+            continue;
+        }
 
         let remedy = match own.is_served {
             None => format!("its class does not exist. Create the class first, or use \"{OWN_CLASS}\""),
@@ -128,5 +136,22 @@ mod tests {
             let names_cause = error.map(|error| cause.is_some_and(|cause| error.causes[0].message.contains(cause)));
             assert_eq!(names_cause, cause.map(|_| true), "{class} {path}");
         }
+    }
+
+    #[test]
+    fn an_ingress_that_has_lost_the_host_shadows_nothing() {
+        let mut state = cluster();
+        for (namespace, path) in [("edge", "/other"), ("guest", "/shop")] {
+            let mut open = ingress("open", "sampan", path, json!({}));
+            open["metadata"]["namespace"] = namespace.into();
+            state = with(
+                &state,
+                &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}),
+            );
+            state = with(&state, &open);
+        }
+
+        let next = Document::from_value(ingress("admin", "sampan", "/shop", json!({FILTER: "gate"}))).unwrap();
+        admit(&request(&Key::new(INGRESSES, "edge", "admin"), None, &state), &next).unwrap();
     }
 }

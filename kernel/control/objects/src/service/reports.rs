@@ -14,6 +14,9 @@ const MAX_CONCURRENT: usize = 16;
 /// An agent waits 30 s for the whole call.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Events may be lost, and the statuses of the same call wait for them.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Takes the refused plans out. `admitted` has an `Ok` for each of `plans`, which the refusal replaces.
 pub(super) async fn review(
     chain: &Chain<'_>,
@@ -26,13 +29,15 @@ pub(super) async fn review(
         return;
     }
 
-    let deadline = Instant::now() + TIMEOUT;
+    let begun = Instant::now();
     let review = |mut plan: Plan| {
         async move {
-            match timeout_at(deadline, chain.admit_plan(author, &mut plan.writes, false)).await {
+            let is_event = plan.writes.iter().all(|write| write.key.resource == "events");
+            let timeout = if is_event { EVENT_TIMEOUT } else { TIMEOUT };
+            match timeout_at(begun + timeout, chain.admit_plan(author, &mut plan.writes, false)).await {
                 Ok(reviewed) => reviewed.map(|_| plan),
                 Err(_) => Err(ApiError::internal(format!(
-                    "the admission webhooks have not answered within {TIMEOUT:?}"
+                    "the admission webhooks have not answered within {timeout:?}"
                 ))),
             }
         }

@@ -19,7 +19,7 @@ use sampan_replica::{
     peers::{self, Peer, Peers, members},
 };
 use sampan_sandbox::Precompiled;
-use sampan_state::{Snapshot, features};
+use sampan_state::Snapshot;
 use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
@@ -75,8 +75,6 @@ impl Membership {
         }
         self.replica.barrier().await?;
         let (state, key) = (self.replica.snapshot(), Key::new("nodes", "", name));
-        // An older server would admit any name, and could not revoke the node's earlier certificate.
-        features::admits(&state, revocation::RESOURCE)?;
         let message = format!(
             "the cluster has no node {name:?}: see `sampan get nodes`, or omit --node for a new or deleted one"
         );

@@ -4,7 +4,7 @@ use sampan_api::{
     ApiError, Key, Object, Operation, Plan, Selection, Write, json::FieldValue, plan::Deletion, pod_model::well_known,
 };
 use sampan_replica::ReplicaHandle;
-use sampan_state::{Snapshot, features, names};
+use sampan_state::{Snapshot, names};
 use sampan_tasks::backoff::Backoff;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -58,7 +58,6 @@ fn name(server: &str) -> String {
 
 /// Returns the plan that writes the server's Lease, and deletes the expired ones of others.
 fn plan(server: &str, run: &str, state: &Snapshot) -> Result<Plan, ApiError> {
-    features::admits(state, RESOURCE)?;
     let (name, now) = (name(server), Timestamp::now());
     let lease = Object::from_value(&json!({
         "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",

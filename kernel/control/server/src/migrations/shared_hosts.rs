@@ -1,7 +1,7 @@
 //! Up to level 13, any namespace could use any host and any external address. Writes the annotations that allow those in use.
 use network_annotations::{
     external_ips,
-    hosts::{self, Claims, SHARE_HOSTS},
+    hosts::{self, Claims, HELD_SINCE, SHARE_HOSTS},
 };
 use sampan_api::{ApiError, Key, Operation, Selection, Write, ingress_references::INGRESSES};
 use sampan_state::Snapshot;
@@ -12,7 +12,18 @@ const CERTIFICATES: &str = "certificates.cert-manager.io";
 
 #[expect(clippy::unnecessary_wraps, reason = "all migrations have this type")]
 pub(super) fn writes(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
-    Ok(shared_hosts(state).chain(external_addresses(state)).collect())
+    let of_hosts = claimed_ages(state).into_iter().chain(shared_hosts(state));
+    Ok(of_hosts.chain(external_addresses(state)).collect())
+}
+
+/// Removes the annotation that only servers may write, and that a server of level 13 has taken from any client.
+fn claimed_ages(state: &Snapshot) -> Vec<Write> {
+    let all = Selection::of(INGRESSES);
+    let claiming = state
+        .list(&all)
+        .filter(|(_, one)| one.metadata.annotations.contains_key(HELD_SINCE));
+    let removal = || Operation::Merge(json!({"metadata": {"annotations": {HELD_SINCE: null}}}));
+    claiming.map(|(key, _)| Write::new(key, removal())).collect()
 }
 
 fn shared_hosts(state: &Snapshot) -> impl Iterator<Item = Write> {
@@ -92,6 +103,7 @@ mod tests {
             "web",
             &json!({"externalIPs": ["192.0.2.7"]}),
         ));
+        objects.push(annotate(Key::new(INGRESSES, "wiki", "web"), HELD_SINCE, "wiki.test=1"));
         let before = Snapshot::default().after(&Plan { writes: objects }, 0).unwrap();
 
         let after = before
@@ -116,6 +128,7 @@ mod tests {
         let shared =
             ["shop", "blog", "wiki"].map(|namespace| annotation(Key::new(INGRESSES, namespace, "web"), SHARE_HOSTS));
         assert_eq!(shared, ["blog/shop.test", "shop/shop.test", ""]);
+        assert_eq!(annotation(Key::new(INGRESSES, "wiki", "web"), HELD_SINCE), "");
         let allowed = ["shop", "blog"].map(|name| annotation(Key::new("namespaces", "", name), external_ips::ALLOWED));
         assert_eq!(allowed, ["", "192.0.2.7"]);
         assert!(writes(&after).unwrap().is_empty());

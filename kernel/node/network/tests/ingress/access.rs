@@ -2,6 +2,7 @@
 use crate::ingress::{
     entries::{TestAuthority, handshake, pool_at},
     fixtures::{Backend, Table, TestClient, TestIngress, config, figure, full, raw, secret, start},
+    outside::{authority, describe, verified},
 };
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -10,7 +11,7 @@ use sampan_data_plane::ingress::TableChange;
 use sampan_node_plugins::{
     ingress::{
         Action, Authority, BasicAuth, ClientCertificate, ClientValidation, ClientValidationMode, Entry, ExternalAuth,
-        Forward, Header, HostKey, HostName, Path, Rate, Route, RouteKey, Termination, TlsMode, VirtualHost,
+        Forward, Header, HostKey, HostName, Path, Pool, Rate, Route, RouteKey, Termination, TlsMode, VirtualHost,
     },
     network::Range,
 };
@@ -202,6 +203,24 @@ async fn only_the_authentication_server_names_the_user() {
     let own = ingress.http_addresses()[0];
     set_login(&mut ingress, own);
     assert!(expect(&ingress, &[], 500).await.contains("needs a login itself"));
+    assert_eq!(backend.requests(), 1);
+}
+
+#[tokio::test]
+async fn an_authentication_server_with_a_foreign_certificate_admits_nobody() {
+    let (backend, trusted) = (Backend::named("web").await, TestAuthority::new("ours"));
+    let mut ingress = guarded(&backend, |route| route.access.external = Some(external()));
+    ingress.proxy.set_authority(authority(), Some(&trusted.pem()));
+
+    for (issuer, status) in [(TestAuthority::new("foreign"), 500), (trusted, 200)] {
+        let login = issuer.backend("login.test", describe).await;
+        let pool = Pool {
+            tls: Some(verified("login.test", Vec::new())),
+            ..pool_at("login", login.address)
+        };
+        ingress.proxy.change([TableChange::Pool("login".into(), Some(pool))]);
+        expect(&ingress, &[], status).await;
+    }
     assert_eq!(backend.requests(), 1);
 }
 

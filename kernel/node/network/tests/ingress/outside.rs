@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
 /// Answers with the server name, the number of the client's certificates, and the request's URI.
-async fn describe(stream: TlsStream<TcpStream>) {
+pub async fn describe(stream: TlsStream<TcpStream>) {
     let tls = stream.get_ref().1;
     let facts = format!(
         "{} {}",
@@ -44,11 +44,11 @@ async fn describe(stream: TlsStream<TcpStream>) {
     };
 }
 
-fn authority() -> Authority {
+pub fn authority() -> Authority {
     Authority::ConfigMap(secret("ca"))
 }
 
-fn verified(server_name: &str, names: Vec<SubjectName>) -> BackendTls {
+pub fn verified(server_name: &str, names: Vec<SubjectName>) -> BackendTls {
     BackendTls {
         server_name: Some(server_name.to_owned()),
         validation: Some(ServerValidation {

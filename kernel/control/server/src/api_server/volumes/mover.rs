@@ -197,14 +197,18 @@ impl Step<'_> {
         }
     }
 
-    /// Deletes the copy on a node, unless that has left the cluster, or the copy is the volume's own or may be its only one.
+    /// Deletes the copy on a node, unless that has left the cluster or the copy is the volume's own.
     async fn discard(&self, name: &str) -> Result<(), ApiError> {
-        let is_in_doubt = self.volume.field_value("status")["data"]["error"].is_string();
         let node = match self.service.nodes.node_named(name) {
             Err(error) if error.reason == Reason::NotFound => return Ok(()),
-            _ if name == self.source() || is_in_doubt => return Ok(()),
+            _ if name == self.source() => return Ok(()),
             node => node?,
         };
+        if self.volume.field_value("status")["data"]["error"].is_string() {
+            let message = "the copy may be the only one, and waits until the volume's own node reports no error";
+            return Err(ApiError::new(Reason::Conflict, message));
+        }
+
         match VolumeMovesClient::new(node.channel.clone())
             .discard(self.revision())
             .await
