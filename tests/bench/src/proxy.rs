@@ -80,7 +80,7 @@ fn until_answer(place: &Place, name: &str, port: u16) -> Result<()> {
     place.inside(|| until(&format!("{name} answers at the port {port}"), answers))
 }
 
-/// Starts nginx as a proxy that sets the same headers as Sampan's, or without `backend` as a web server.
+/// Starts nginx as a proxy that sets three of Sampan's eight headers, or without `backend` as a web server.
 fn nginx(lab: &Testbed, place: &Place, [http, https]: [u16; 2], backend: Option<&str>) -> Result<Server> {
     output_of(Command::new("nginx").arg("-v")).context("install nginx, which is also the backend")?;
     let (workers, upstream, location) = match backend {
