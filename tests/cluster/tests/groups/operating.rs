@@ -161,11 +161,15 @@ async fn data_of_an_earlier_level_takes_no_writes_until_all_servers_have_started
             Operation::MergeStatus(serde_json::json!({"status": {"level": 11}})),
         )
     };
-    let writes = [features::key(), Key::new("members.sampan.dev", "", "s2")]
-        .map(lower)
-        .into();
-    let lowered = group.server(0).replica().commit_one(Plan { writes }).await;
-    lowered.expect("it commits");
+    // The second entry records on both disks that the first is committed. A server that started without it would see the higher
+    // level, and take it to hold for good.
+    for _ in 0..2 {
+        let writes = [features::key(), Key::new("members.sampan.dev", "", "s2")]
+            .map(lower)
+            .into();
+        let lowered = group.server(0).replica().commit_one(Plan { writes }).await;
+        lowered.expect("it commits");
+    }
 
     // A majority of the servers returns with this build.
     group.kill(1).await;
