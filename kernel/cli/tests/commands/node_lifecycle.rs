@@ -318,7 +318,10 @@ fn a_node_joins_a_restored_cluster_only_when_asked_and_after_the_old_one_has_end
     )
     .unwrap();
     let listed = new.run("volume ls");
-    assert!(listed.err.contains("node/volumes/later, but no PersistentVolume"), "{listed:?}");
+    assert!(
+        listed.err.contains("node/volumes/later, but no PersistentVolume"),
+        "{listed:?}"
+    );
 }
 
 #[test]
