@@ -24,7 +24,7 @@ pub(super) struct PendingEvent {
     plan: Option<Plan>,
 }
 
-/// What is still to be written about a pod.
+/// A pod's status and deletion that the node must send again.
 pub(super) struct Report {
     pub key: Key,
     pub uid: String,
@@ -68,7 +68,7 @@ pub(super) struct PendingWrites {
     statuses: HashMap<String, (Key, Box<Object>)>,
     deletions: VecDeque<(Key, String)>,
     events: VecDeque<PendingEvent>,
-    /// What admission or a failure of the server has refused, by the uid of the pod.
+    /// The writes that the server has refused, by the uid of the pod.
     refused: HashMap<String, Report>,
     /// The last batch has failed, so the next one has events only if nothing else is pending. A server at its quota
     /// refuses a whole batch because of its events, and on a full disk events would use up the space that deletions

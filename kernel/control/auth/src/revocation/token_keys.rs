@@ -54,7 +54,7 @@ pub async fn replace_revoked(
     Ok(())
 }
 
-/// Does that whenever the revocations change, since a node may hand one in, until the server closes.
+/// Calls [`replace_revoked`] whenever the revocations change, until the server closes. A node may hand in a revocation late.
 pub async fn keep(
     shared: Arc<SharedKeys>,
     authority: Option<TokenKey>,

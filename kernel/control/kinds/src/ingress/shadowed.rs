@@ -13,7 +13,7 @@ use sampan_api::{ApiError, Meta, Selection, ingress_references::INGRESSES};
 use serde_json::Value;
 use std::{cell::LazyCell, collections::BTreeSet};
 
-/// What decides whether an Ingress protects its paths.
+/// The class, the restrictions and the routes of an Ingress.
 #[derive(PartialEq)]
 struct Facts {
     /// `None` if its class does not exist.
