@@ -52,6 +52,7 @@ pub use kinds::KindInfo;
 pub use meta::{Meta, OwnerReference};
 pub use node_selector;
 pub use object::Object;
+pub use object_views as views;
 pub use plan::{Operation, Plan, Write};
 pub use pod_model;
 pub use selector::{FieldSelector, LabelSelector, Selection};

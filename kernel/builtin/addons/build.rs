@@ -9,11 +9,13 @@ use std::{
 };
 
 /// The files from which plugins outside of this repository are built, with the templates of the worlds.
-const SDK: [&str; 11] = [
+const SDK: [&str; 13] = [
     "plugins/Cargo.lock",
     "plugins/Cargo.toml",
     "plugins/model/cluster-model",
     "plugins/model/label-selector",
+    "plugins/model/object-views/Cargo.toml",
+    "plugins/model/object-views/src",
     "plugins/model/pod-model",
     "plugins/model/resource-name",
     "plugins/sdk/Cargo.toml",

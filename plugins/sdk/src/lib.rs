@@ -59,5 +59,6 @@ mod watched;
 
 pub use config::check_keys;
 pub use json::items;
+pub use object_views as views;
 pub use pod_model;
 pub use serde_json::{self, Value};

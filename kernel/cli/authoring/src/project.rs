@@ -122,6 +122,7 @@ fn check_name(name: &str, of: &str) -> Result<()> {
         "sampan-sdk",
         "cluster-model",
         "label-selector",
+        "object-views",
         "pod-model",
         "resource-name",
         "serde",

@@ -1,6 +1,8 @@
 //! The form in which a write passes defaults, validation and admission.
 use sampan_api::{
-    ApiError, Cause, Fields, KindInfo, Meta, Object, decode, definition, json, kinds, object::check_size,
+    ApiError, Cause, Fields, KindInfo, Meta, Object, decode, definition, json, kinds,
+    object::check_size,
+    views::{self, View},
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, value::RawValue};
@@ -229,6 +231,11 @@ impl Document {
 
     pub(crate) fn contains(&self, name: &str) -> bool {
         self.fields.contains_key(name)
+    }
+
+    /// Returns the view of a top-level field, as in `document.get(Pod::SPEC)`. The metadata is not among them.
+    pub fn get<'a, Kind: Copy, T: View<'a>>(&'a self, field: views::Field<Kind, T>) -> T {
+        field.read(&self[field.name])
     }
 
     /// Returns the value at a path such as `spec.pool.name`.

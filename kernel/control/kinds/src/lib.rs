@@ -23,6 +23,8 @@ mod table;
 mod testing;
 mod type_table;
 pub mod validate;
+#[cfg(test)]
+mod view_generator;
 pub mod volume;
 mod workload;
 

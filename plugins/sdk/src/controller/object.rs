@@ -1,5 +1,6 @@
 //! Keys and objects as a controller reads them.
 use label_selector::Operator;
+use object_views::{ObjectMeta, OwnerReference};
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 
@@ -68,8 +69,8 @@ impl Object {
         Object { key, revision, json }
     }
 
-    fn meta(&self, field: &str) -> &Value {
-        &self.json["metadata"][field]
+    pub fn metadata(&self) -> ObjectMeta<'_> {
+        ObjectMeta::new(&self.json["metadata"])
     }
 
     pub fn name(&self) -> &str {
@@ -77,52 +78,45 @@ impl Object {
     }
 
     pub fn uid(&self) -> &str {
-        self.meta("uid").as_str().unwrap_or_default()
+        self.metadata().uid()
     }
 
     pub fn generation(&self) -> i64 {
-        self.meta("generation").as_i64().unwrap_or_default()
+        self.metadata().generation()
     }
 
     /// Returns the creation time in milliseconds of Unix time.
     pub fn created_ms(&self) -> u64 {
-        self.meta("creationTimestamp")
-            .as_str()
-            .and_then(crate::time::parse)
-            .unwrap_or_default()
+        let created = self.metadata().creation_timestamp();
+        created.and_then(crate::time::parse).unwrap_or_default()
     }
 
     pub fn is_deleting(&self) -> bool {
-        !self.meta("deletionTimestamp").is_null()
+        self.metadata().has(ObjectMeta::DELETION_TIMESTAMP)
     }
 
     pub fn labels(&self) -> &Map<String, Value> {
-        self.meta("labels").as_object().unwrap_or(&EMPTY)
+        self.metadata().labels().json().as_object().unwrap_or(&EMPTY)
     }
 
     pub fn annotation(&self, name: &str) -> Option<&str> {
-        self.meta("annotations")[name].as_str()
+        self.metadata().annotations().get(name)
     }
 
     pub fn finalizers(&self) -> Vec<&str> {
-        self.meta("finalizers")
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .collect()
+        self.metadata().finalizers().to_vec()
     }
 
     pub fn owners(&self) -> &[Value] {
-        self.meta("ownerReferences").as_array().map_or(&[], Vec::as_slice)
+        self.metadata().owner_references().as_slice()
     }
 
     /// Returns the uid of the controlling owner.
     pub fn controller(&self) -> Option<&str> {
-        self.owners()
-            .iter()
-            .find(|owner| owner["controller"] == true)
-            .and_then(|owner| owner["uid"].as_str())
+        let mut owners = self.metadata().owner_references().iter();
+        owners
+            .find(|owner| owner.controller() == Some(true))
+            .map(OwnerReference::uid)
     }
 
     pub fn spec(&self) -> &Value {

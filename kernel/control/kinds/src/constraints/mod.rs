@@ -16,7 +16,10 @@ use crate::{
 };
 use sampan_api::{KindInfo, kinds};
 use serde_json::Value;
-use std::{collections::HashSet, sync::OnceLock};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::OnceLock,
+};
 
 /// Adds the violations of an object whose fields have their types. A field that has an error already gets no other. The check for
 /// [`Scope::Manifest`] includes [`Scope::Always`].
@@ -110,7 +113,7 @@ impl Pass {
                     let is_own = |one: &Constraint| !matches!(one, Constraint::Union { .. } | Constraint::Immutable);
                     let own = field.constraints.iter().filter(|(of, one)| applies(*of) && is_own(one));
                     let mut constraints = Vec::from_iter(own.map(|(_, constraint)| constraint));
-                    let is_pointer = pointers.contains(&(of.name, field.name));
+                    let is_pointer = pointers.get(&(of.name, field.name)) == Some(&true);
                     // An empty text gets the default here, but Kubernetes compares it with the values.
                     let has_values = |(of, one): &(_, _)| *of != Scope::Client && matches!(one, Constraint::OneOf(_));
                     if scope == Scope::Client && is_pointer && field.constraints.iter().any(has_values) {
@@ -282,12 +285,13 @@ fn check_unique(names: &[&str], path: Path<'_>, items: &[Value], causes: &mut Ca
     }
 }
 
-/// Returns the types and names of the fields that are pointers in Go.
-fn pointers() -> HashSet<(&'static str, &'static str)> {
+/// Returns whether a field is a pointer in Go, by the names of type and field. The fields that only Sampan has are missing.
+pub(crate) fn pointers() -> HashMap<(&'static str, &'static str), bool> {
     let (schema, table) = (Schema::get(), Table::get());
     let of_kind = |kind: &KindInfo| Some((schema.of_kind(kind)?, table.find(kind.api_version, kind.kind)?));
     let mut pending: Vec<(_, &Message)> = kinds::all().iter().filter_map(of_kind).collect();
-    let (mut seen, mut pointers) = (HashSet::new(), HashSet::new());
+    let mut seen = HashSet::new();
+    let mut pointers = HashMap::new();
     while let Some((of, message)) = pending.pop() {
         if !seen.insert(of.name) {
             continue;
@@ -296,9 +300,7 @@ fn pointers() -> HashSet<(&'static str, &'static str)> {
             let Some(in_go) = table.field(message, field.name) else {
                 continue;
             };
-            if in_go.is_pointer {
-                pointers.insert((of.name, field.name));
-            }
+            pointers.insert((of.name, field.name), in_go.is_pointer);
             pending.extend(schema.fields_of(&field.value).zip(table.message(in_go.value)));
         }
     }

@@ -1,6 +1,6 @@
 //! The table of types and fields: what a manifest may contain, what each field means, and its default. The folder of each kind has
 //! its part of the table, `meta.txt` has the types that all share, and README.md describes their format.
-mod files;
+pub(crate) mod files;
 mod ownership;
 mod parse;
 

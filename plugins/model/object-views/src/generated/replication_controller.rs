@@ -1,0 +1,88 @@
+//! Generated from the schema by `UPDATE_GOLDEN=1 cargo test -p sampan-kinds views`: do not edit.
+use crate::{macros::*, *};
+use serde_json::Value;
+
+view! {
+    /// Keeps a number of equal pods running; the predecessor of the ReplicaSet.
+    ReplicationController {
+        /// The version of the format, v1.
+        API_VERSION api_version: &'a str = "apiVersion";
+        /// The kind, ReplicationController.
+        KIND kind: &'a str = "kind";
+        /// Name, labels and the like.
+        METADATA metadata: ObjectMeta<'a> = "metadata";
+        /// The desired state.
+        SPEC spec: ReplicationControllerSpec<'a> = "spec";
+        /// The observed state, which the cluster sets.
+        STATUS status: ReplicationControllerStatus<'a> = "status";
+    }
+}
+
+view! {
+    /// The desired state of a ReplicationController.
+    ReplicationControllerSpec {
+        /// How many seconds a new pod must be ready before it counts as available.
+        MIN_READY_SECONDS min_ready_seconds: i64 = "minReadySeconds";
+        /// How many pods should run.
+        REPLICAS replicas: i64 = "replicas" or 1;
+        /// The labels of its pods; without it, those of the template.
+        SELECTOR selector: Map<'a, &'a str> = "selector";
+        /// The pods to create.
+        TEMPLATE template: PodTemplateSpec<'a> = "template";
+    }
+}
+
+view! {
+    /// One aspect of a ReplicationController's state.
+    ReplicationControllerCondition {
+        /// When the status last changed.
+        LAST_TRANSITION_TIME last_transition_time: Option<&'a str> = "lastTransitionTime";
+        /// An explanation for users.
+        MESSAGE message: &'a str = "message";
+        /// The reason in one word, for programs.
+        REASON reason: &'a str = "reason";
+        /// True, False or Unknown.
+        STATUS status: &'a str = "status";
+        /// The name of the aspect, such as ReplicaFailure.
+        TYPE type_: &'a str = "type";
+    }
+}
+
+builder! {
+    ReplicationControllerConditionBuilder of ReplicationControllerCondition {
+        last_transition_time: String = "lastTransitionTime";
+        message: String = "message";
+        reason: String = "reason";
+        status: String = "status";
+        type_: String = "type";
+    }
+}
+
+view! {
+    /// The observed state of a ReplicationController.
+    ReplicationControllerStatus {
+        /// How many pods have been ready for minReadySeconds.
+        AVAILABLE_REPLICAS available_replicas: i64 = "availableReplicas";
+        /// ReplicaFailure, while a quota or admission refuses its new pods.
+        CONDITIONS conditions: List<'a, ReplicationControllerCondition<'a>> = "conditions";
+        /// How many pods have all labels of the template.
+        FULLY_LABELED_REPLICAS fully_labeled_replicas: i64 = "fullyLabeledReplicas";
+        /// The generation of the spec that this status is about.
+        OBSERVED_GENERATION observed_generation: i64 = "observedGeneration";
+        /// How many pods are ready.
+        READY_REPLICAS ready_replicas: i64 = "readyReplicas";
+        /// How many pods wait or run, without those that are terminating.
+        REPLICAS replicas: i64 = "replicas";
+    }
+}
+
+builder! {
+    ReplicationControllerStatusBuilder of ReplicationControllerStatus {
+        available_replicas: i64 = "availableReplicas";
+        conditions: [ReplicationControllerConditionBuilder] = "conditions";
+        fully_labeled_replicas: i64 = "fullyLabeledReplicas";
+        observed_generation: i64 = "observedGeneration";
+        ready_replicas: i64 = "readyReplicas";
+        replicas: i64 = "replicas";
+    }
+}
