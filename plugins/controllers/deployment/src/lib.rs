@@ -4,14 +4,14 @@ mod rollout;
 mod status;
 mod template;
 
+use rollout::{replicas, set_status, spec};
 use sampan_sdk::{
+    Value,
     controller::{Controller, Description, Key, Object, Plan, Query, Snapshot, Watch, description},
     pod_model::well_known::{self, REVISION},
     serde_json::json,
+    views::{self, DeploymentSpec, DeploymentStatus, LabelSelector, ObjectMeta, PodTemplateSpec, ReplicaSetSpec},
 };
-
-/// The default of `revisionHistoryLimit`.
-const HISTORY: i64 = 10;
 
 #[derive(Default)]
 pub struct Deployment;
@@ -36,6 +36,7 @@ impl Controller for Deployment {
         let Some(deployment) = snapshot.get(key).filter(|deployment| !deployment.is_deleting()) else {
             return Ok(plan);
         };
+
         let mut sets = snapshot.list(&Query::owned("replicasets.apps", &deployment));
         sets.retain(|set| set.controller() == Some(deployment.uid()) && !set.is_deleting());
         adopt(&mut plan, &deployment, &mut sets, snapshot);
@@ -43,24 +44,15 @@ impl Controller for Deployment {
             record_template(&mut plan, deployment, &sets, snapshot);
             return Ok(plan);
         }
+
         let current = template::current(&deployment, &sets);
-        let paused = deployment.spec()["paused"] == true;
         let mut created = None;
-        match current {
-            None if !paused => created = Some(create(&mut plan, &deployment, &sets, snapshot)),
-            _ => {
-                let revision = sync_revision(&mut plan, &deployment, &sets, current);
-                if paused || rollout::is_rescaled(&deployment, &sets) {
-                    rollout::scale_in_proportion(&mut plan, &deployment, &sets, current);
-                } else {
-                    rollout::advance(&mut plan, &deployment, &sets, current);
-                    clean_up(&mut plan, &deployment, &sets, current);
-                }
-                if let Some(revision) = revision {
-                    plan.patch(&deployment, json!({"metadata": {"annotations": {REVISION: revision}}}));
-                }
-            }
+        if current.is_none() && !spec(&deployment).paused() {
+            created = Some(create(&mut plan, &deployment, &sets, snapshot));
+        } else {
+            scale_sets(&mut plan, &deployment, &sets, current);
         }
+
         let shown = status::Shown {
             sets: &sets,
             current,
@@ -71,14 +63,31 @@ impl Controller for Deployment {
     }
 }
 
+/// Takes the next step of the rollout, or only follows the replicas while the Deployment is paused or was scaled.
+fn scale_sets(plan: &mut Plan, deployment: &Object, sets: &[Object], current: Option<&Object>) {
+    let revision = sync_revision(plan, deployment, sets, current);
+
+    if spec(deployment).paused() || rollout::is_rescaled(deployment, sets) {
+        rollout::scale_in_proportion(plan, deployment, sets, current);
+    } else {
+        rollout::advance(plan, deployment, sets, current);
+        clean_up(plan, deployment, sets, current);
+    }
+
+    if let Some(revision) = revision {
+        plan.patch(deployment, json!({"metadata": {"annotations": {REVISION: revision}}}));
+    }
+}
+
 /// Keeps the history of a Deployment whose pods run in the members of a federation, as ReplicaSets without pods.
 fn record_template(plan: &mut Plan, mut deployment: Object, sets: &[Object], snapshot: &dyn Snapshot) {
-    deployment.json["spec"]["replicas"] = json!(0);
+    deployment.json[views::Deployment::SPEC][DeploymentSpec::REPLICAS] = json!(0);
+
     let current = template::current(&deployment, sets);
     if let Some(revision) = sync_revision(plan, &deployment, sets, current) {
         plan.patch(&deployment, json!({"metadata": {"annotations": {REVISION: revision}}}));
         clean_up(plan, &deployment, sets, current);
-    } else if deployment.spec()["paused"] != true {
+    } else if !spec(&deployment).paused() {
         create(plan, &deployment, sets, snapshot);
         // Nothing was scaled.
         plan.events.clear();
@@ -93,14 +102,14 @@ fn revision_of(set: &Object) -> i64 {
 /// with its dependents orphaned.
 fn adopt(plan: &mut Plan, deployment: &Object, sets: &mut Vec<Object>, snapshot: &dyn Snapshot) {
     // Only necessary for a new or changed Deployment.
-    if deployment.status()["observedGeneration"].as_i64() == Some(deployment.generation()) {
+    if DeploymentStatus::new(deployment.status()).observed_generation() == deployment.generation() {
         return;
     }
-    let selector = &deployment.spec()["selector"];
-    let within =
-        Query::in_namespace("replicasets.apps", &deployment.key.namespace).matching_labels(&selector["matchLabels"]);
-    for set in snapshot.list(&within) {
-        if set.controller().is_none() && !set.is_deleting() && set.matches(selector) {
+
+    let selector = spec(deployment).selector();
+    let query = Query::in_namespace("replicasets.apps", &deployment.key.namespace);
+    for set in snapshot.list(&query.matching_labels(selector.match_labels().json())) {
+        if set.controller().is_none() && !set.is_deleting() && set.matches(selector.json()) {
             let mut owners = set.owners().to_vec();
             owners.push(deployment.controller_owner_ref());
             plan.patch(&set, json!({"metadata": {"ownerReferences": owners}}));
@@ -111,71 +120,75 @@ fn adopt(plan: &mut Plan, deployment: &Object, sets: &mut Vec<Object>, snapshot:
 
 /// Creates the ReplicaSet of a new template, with as many pods as the strategy allows at first. Returns its name.
 fn create(plan: &mut Plan, deployment: &Object, sets: &[Object], snapshot: &dyn Snapshot) -> String {
-    let template = &deployment.spec()["template"];
-    // If another template has the same hash, the hash is computed again with a counter.
-    let collisions = deployment.status()["collisionCount"].as_i64().unwrap_or(0);
-    let (name, hash, collisions) = (collisions..collisions + 16)
-        .map(|count| {
-            let hash = workload::template::hash(template, count);
-            (workload::template::hashed_name(deployment.name(), &hash), hash, count)
-        })
-        .find(|(name, _, _)| {
-            snapshot
-                .get(&Key::new("replicasets.apps", &deployment.key.namespace, name))
-                .is_none()
-        })
-        .unwrap_or_default();
+    let (name, hash, collisions) = free_name(deployment, snapshot);
     let revision = (sets.iter().map(revision_of).max().unwrap_or(0) + 1).to_string();
-    let mut template = template.clone();
-    template["metadata"]["labels"][template::HASH_LABEL] = json!(hash);
-    let mut selector = deployment.spec()["selector"].clone();
-    selector["matchLabels"][template::HASH_LABEL] = json!(hash);
     let replicas = rollout::first_replicas(deployment, sets);
-    let mut spec = json!({"replicas": replicas, "selector": selector, "template": template});
-    if let Some(seconds) = deployment.spec()["minReadySeconds"].as_i64() {
-        spec["minReadySeconds"] = json!(seconds);
-    }
+
+    let set_spec = new_spec(spec(deployment), &hash, replicas);
     let set = json!({
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
         "metadata": {
             "name": name,
             "namespace": deployment.key.namespace,
-            "labels": template["metadata"]["labels"],
+            "labels": ReplicaSetSpec::new(&set_spec).template().metadata().labels().json(),
             "annotations": annotations(deployment, &revision),
             "ownerReferences": [deployment.controller_owner_ref()],
         },
-        "spec": spec,
+        "spec": set_spec,
     });
     plan.create("replicasets.apps", &deployment.key.namespace, set);
+
     plan.patch(deployment, json!({"metadata": {"annotations": {REVISION: revision}}}));
     if collisions > 0 {
-        plan.patch_status(deployment, json!({"collisionCount": collisions}));
+        let status = DeploymentStatus::builder().collision_count(collisions);
+        plan.patch_status(deployment, status.build());
     }
-    plan.normal(
-        deployment,
-        "ScalingReplicaSet",
-        format!("Scaled up replica set {name} from 0 to {replicas}"),
-    );
+    let message = format!("Scaled up replica set {name} from 0 to {replicas}");
+    plan.normal(deployment, "ScalingReplicaSet", message);
     name
 }
 
-/// Returns the annotations for the Deployment's ReplicaSets.
-fn annotations(deployment: &Object, revision: &str) -> sampan_sdk::Value {
-    let mut annotations = deployment.json["metadata"]["annotations"].clone();
-    if !annotations.is_object() {
-        annotations = json!({});
+/// Returns the name of a new ReplicaSet, the hash in it, and the count of collisions that went into the hash. If another
+/// template has the same hash, the count grows.
+fn free_name(deployment: &Object, snapshot: &dyn Snapshot) -> (String, String, i64) {
+    let template = spec(deployment).template().json();
+    let collisions = DeploymentStatus::new(deployment.status())
+        .collision_count()
+        .unwrap_or(0);
+    let mut candidates = (collisions..collisions + 16).map(|count| {
+        let hash = workload::template::hash(template, count);
+        (workload::template::hashed_name(deployment.name(), &hash), hash, count)
+    });
+
+    let key = |name: &str| Key::new("replicasets.apps", &deployment.key.namespace, name);
+    let free = candidates.find(|(name, _, _)| snapshot.get(&key(name)).is_none());
+    free.unwrap_or_default()
+}
+
+/// Returns the spec of a new ReplicaSet, which selects only the pods with its hash.
+fn new_spec(deployment: DeploymentSpec<'_>, hash: &str, replicas: i64) -> Value {
+    let mut template = deployment.template().json().clone();
+    template[PodTemplateSpec::METADATA][ObjectMeta::LABELS][template::HASH_LABEL] = json!(hash);
+
+    let mut selector = deployment.selector().json().clone();
+    selector[LabelSelector::MATCH_LABELS][template::HASH_LABEL] = json!(hash);
+
+    let mut spec = json!({"replicas": replicas, "selector": selector, "template": template});
+    if deployment.has(DeploymentSpec::MIN_READY_SECONDS) {
+        spec[ReplicaSetSpec::MIN_READY_SECONDS] = json!(deployment.min_ready_seconds());
     }
-    if let Some(map) = annotations.as_object_mut() {
-        map.remove(well_known::LAST_APPLIED);
-        map.insert(REVISION.to_owned(), json!(revision));
-        map.extend(
-            rollout::bounds(deployment)
-                .annotations()
-                .as_object()
-                .cloned()
-                .unwrap_or_default(),
-        );
+    spec
+}
+
+/// Returns the annotations for the Deployment's ReplicaSets.
+fn annotations(deployment: &Object, revision: &str) -> Value {
+    let own = deployment.metadata().annotations().iter();
+    let mut annotations = Value::from_iter(own.filter(|(key, _)| *key != well_known::LAST_APPLIED));
+
+    annotations[REVISION] = json!(revision);
+    for (key, value) in rollout::bounds(deployment).annotations() {
+        annotations[key] = json!(value);
     }
     annotations
 }
@@ -184,24 +197,18 @@ fn annotations(deployment: &Object, revision: &str) -> sampan_sdk::Value {
 /// revision.
 fn sync_revision(plan: &mut Plan, deployment: &Object, sets: &[Object], current: Option<&Object>) -> Option<String> {
     let current = current?;
-    let others = sets
-        .iter()
-        .filter(|set| set.key != current.key)
-        .map(revision_of)
-        .max()
-        .unwrap_or(0);
-    let revision = revision_of(current)
-        .max(others + i64::from(revision_of(current) <= others))
-        .to_string();
+    let others = sets.iter().filter(|set| set.key != current.key);
+    let highest_other = others.map(revision_of).max().unwrap_or(0);
+    let revision = revision_of(current).max(highest_other + 1).to_string();
+
     if current.annotation(REVISION) != Some(&revision) {
         let change_cause = deployment.annotation(well_known::CHANGE_CAUSE);
         let annotations = json!({REVISION: revision, well_known::CHANGE_CAUSE: change_cause});
         plan.patch(current, json!({"metadata": {"annotations": annotations}}));
     }
-    plan.patch(
-        current,
-        json!({"spec": {"minReadySeconds": deployment.spec()["minReadySeconds"]}}),
-    );
+
+    let seconds = &deployment.spec()[DeploymentSpec::MIN_READY_SECONDS];
+    plan.patch(current, json!({"spec": {ReplicaSetSpec::MIN_READY_SECONDS: seconds}}));
     Some(revision)
 }
 
@@ -210,15 +217,13 @@ fn clean_up(plan: &mut Plan, deployment: &Object, sets: &[Object], current: Opti
     if !workload::is_template(deployment) && !status::is_complete(deployment, sets, current) {
         return;
     }
-    let keep = usize::try_from(deployment.spec_number("/revisionHistoryLimit", HISTORY)).unwrap_or(0);
-    let empty =
-        |set: &&Object| set.spec_number("/replicas", 0) == 0 && set.status()["replicas"].as_i64().unwrap_or(0) == 0;
-    let mut old: Vec<&Object> = sets
-        .iter()
-        .filter(|set| current.is_some_and(|c| c.key != set.key))
-        .filter(empty)
-        .collect();
+
+    let is_old = |set: &Object| current.is_some_and(|current| current.key != set.key);
+    let is_empty = |set: &Object| replicas(set) == 0 && set_status(set).replicas() == 0;
+    let mut old = Vec::from_iter(sets.iter().filter(|set| is_old(set) && is_empty(set)));
     old.sort_by_key(|set| revision_of(set));
+
+    let keep = usize::try_from(spec(deployment).revision_history_limit()).unwrap_or(0);
     let beyond = old.len().saturating_sub(keep);
     old.into_iter().take(beyond).for_each(|set| plan.delete(set));
 }

@@ -3,6 +3,7 @@ use sampan_sdk::{
     Value,
     controller::{Object, Plan},
     serde_json::json,
+    views::{DeploymentSpec, DeploymentStatus, DeploymentStrategy, IntOrString, ReplicaSetSpec, ReplicaSetStatus},
 };
 
 /// Annotations of a ReplicaSet, with the values for which it was last scaled: the Deployment's replicas, and its
@@ -24,30 +25,31 @@ impl Bounds {
     }
 
     /// Returns the annotations for a ReplicaSet that is scaled within these limits.
-    pub fn annotations(&self) -> Value {
-        json!({DESIRED: self.wanted.to_string(), MOST: self.most().to_string()})
+    pub fn annotations(&self) -> [(&'static str, String); 2] {
+        [(DESIRED, self.wanted.to_string()), (MOST, self.most().to_string())]
     }
 }
 
+pub fn spec(deployment: &Object) -> DeploymentSpec<'_> {
+    DeploymentSpec::new(deployment.spec())
+}
+
+pub fn set_status(set: &Object) -> ReplicaSetStatus<'_> {
+    ReplicaSetStatus::new(set.status())
+}
+
+/// Returns the number of pods that a ReplicaSet should have.
+pub fn replicas(set: &Object) -> i64 {
+    ReplicaSetSpec::new(set.spec()).replicas()
+}
+
+/// Returns the number of available pods of a ReplicaSet.
+pub fn available(set: &Object) -> i64 {
+    set_status(set).available_replicas()
+}
+
 pub fn bounds(deployment: &Object) -> Bounds {
-    let wanted = deployment.spec_number("/replicas", 1);
-    let share = |name: &str, up: bool| {
-        let value = deployment
-            .spec()
-            .pointer(&format!("/strategy/rollingUpdate/{name}"))
-            .unwrap_or(&Value::Null);
-        let percent = match value {
-            Value::Number(number) => return number.as_i64().unwrap_or(0),
-            Value::String(text) => text.trim_end_matches('%').parse().unwrap_or(25),
-            _ => 25,
-        };
-        // Kubernetes rounds the surge up and the unavailable pods down.
-        if up {
-            (wanted * percent + 99) / 100
-        } else {
-            wanted * percent / 100
-        }
-    };
+    let wanted = spec(deployment).replicas();
     // The limits apply to rolling updates. A Deployment that is recreated is available with all of its pods.
     if is_recreate(deployment) {
         return Bounds {
@@ -56,31 +58,40 @@ pub fn bounds(deployment: &Object) -> Bounds {
             unavailable: 0,
         };
     }
-    let (surge, mut unavailable) = (share("maxSurge", true), share("maxUnavailable", false).min(wanted));
-    if surge == 0 && unavailable == 0 {
-        unavailable = 1;
-    }
+
+    // Kubernetes rounds the surge up and the unavailable pods down.
+    let limits = spec(deployment).strategy().rolling_update();
+    let surge = (hundredths_of_pods(limits.max_surge(), wanted) + 99) / 100;
+    let unavailable = (hundredths_of_pods(limits.max_unavailable(), wanted) / 100).min(wanted);
+
+    let is_stuck = surge == 0 && unavailable == 0;
     Bounds {
         wanted,
         surge,
-        unavailable,
+        unavailable: if is_stuck { 1 } else { unavailable },
+    }
+}
+
+/// Reads a number of pods, or a percentage of `wanted`, without rounding.
+fn hundredths_of_pods(limit: IntOrString<'_>, wanted: i64) -> i64 {
+    match limit {
+        IntOrString::Int(pods) => pods * 100,
+        IntOrString::String(percent) => wanted * percent.trim_end_matches('%').parse().unwrap_or(25),
     }
 }
 
 fn is_recreate(deployment: &Object) -> bool {
-    deployment.spec()["strategy"]["type"] == "Recreate"
-}
-
-fn replicas(set: &Object) -> i64 {
-    set.spec_number("/replicas", 0)
+    spec(deployment).strategy().type_() == DeploymentStrategy::TYPE_RECREATE
 }
 
 /// Returns whether a ReplicaSet has no pods, not even terminating ones. Its status must reflect the current generation: pods may
 /// have been created since an older status.
 fn is_empty(set: &Object) -> bool {
-    let count = |field: &str| set.status()[field].as_i64().unwrap_or(0);
-    count("observedGeneration") >= set.generation()
-        && replicas(set) + count("replicas") + count("terminatingReplicas") == 0
+    let status = set_status(set);
+    let is_current = status.observed_generation() >= set.generation();
+    let pods = status.replicas() + status.terminating_replicas().unwrap_or(0);
+
+    is_current && replicas(set) == 0 && pods == 0
 }
 
 fn number(set: &Object, annotation: &str) -> Option<i64> {
@@ -119,7 +130,7 @@ fn scale_or_annotate(plan: &mut Plan, deployment: &Object, set: &Object, to: i64
 
 /// Writes the size and the annotations of a ReplicaSet if they have changed.
 fn resize(plan: &mut Plan, deployment: &Object, set: &Object, to: i64) {
-    let annotations = bounds(deployment).annotations();
+    let annotations = Value::from_iter(bounds(deployment).annotations());
     plan.patch(
         set,
         json!({"metadata": {"annotations": annotations}, "spec": {"replicas": to}}),
@@ -131,6 +142,7 @@ pub fn advance(plan: &mut Plan, deployment: &Object, sets: &[Object], current: O
     let Some(current) = current else { return };
     let old: Vec<&Object> = sets.iter().filter(|set| set.key != current.key).collect();
     let bounds = bounds(deployment);
+
     if is_recreate(deployment) {
         old.iter().for_each(|set| scale(plan, deployment, set, 0));
         if old.iter().all(|set| is_empty(set)) {
@@ -138,37 +150,42 @@ pub fn advance(plan: &mut Plan, deployment: &Object, sets: &[Object], current: O
         }
         return;
     }
-    let old_total: i64 = old.iter().map(|set| replicas(set)).sum();
+
     // Scale up as far as the surge allows. If the Deployment was scaled down, follow immediately.
+    let old_total: i64 = old.iter().map(|set| replicas(set)).sum();
     let room = (bounds.wanted + bounds.surge - old_total - replicas(current)).max(0);
-    let next = if replicas(current) > bounds.wanted {
-        bounds.wanted
-    } else {
-        (replicas(current) + room).min(bounds.wanted)
-    };
+    let next = (replicas(current) + room).min(bounds.wanted);
     scale(plan, deployment, current, next);
-    // Scale down as far as enough pods stay available. Unavailable pods are removed first, since that does not reduce
-    // availability.
-    let enough = bounds.wanted - bounds.unavailable;
-    let staying = available(current).min(replicas(current)).min(next);
-    let new_unavailable = replicas(current).min(next) - staying;
-    let mut may_go = (old_total + replicas(current).min(next) - enough - new_unavailable).max(0);
-    let mut left: Vec<(&Object, i64)> = old.iter().map(|set| (*set, replicas(set))).collect();
-    left.sort_by_key(|(set, _)| (set.created_ms(), set.key.name.clone()));
-    for (set, count) in &mut left {
-        let broken = (*count - available(set)).clamp(0, may_go);
-        *count -= broken;
+
+    let new_available = available(current).min(replicas(current)).min(next);
+    let needed = bounds.wanted - bounds.unavailable - new_available;
+    for (set, size) in shrunk(&old, needed) {
+        scale(plan, deployment, set, size);
+    }
+}
+
+/// Returns the least sizes with which the old ReplicaSets keep `needed` pods available, the oldest first.
+fn shrunk<'a>(old: &[&'a Object], needed: i64) -> Vec<(&'a Object, i64)> {
+    let mut sizes = Vec::from_iter(old.iter().map(|set| (*set, replicas(set))));
+    sizes.sort_by_key(|(set, _)| (set.created_ms(), set.key.name.clone()));
+
+    // Unavailable pods are removed first, since that does not reduce availability.
+    let total: i64 = sizes.iter().map(|(_, size)| size).sum();
+    let mut may_go = (total - needed).max(0);
+    for (set, size) in &mut sizes {
+        let broken = (*size - available(set)).clamp(0, may_go);
+        *size -= broken;
         may_go -= broken;
     }
-    let still: i64 = left.iter().map(|(set, count)| available(set).min(*count)).sum();
-    let mut may_go = (still + staying - enough).clamp(0, still);
-    for (_, count) in &mut left {
-        let going = may_go.min(*count);
-        *count -= going;
+
+    let still_available: i64 = sizes.iter().map(|(set, size)| available(set).min(*size)).sum();
+    let mut may_go = (still_available - needed).clamp(0, still_available);
+    for (_, size) in &mut sizes {
+        let going = may_go.min(*size);
+        *size -= going;
         may_go -= going;
     }
-    left.iter()
-        .for_each(|(set, count)| scale(plan, deployment, set, *count));
+    sizes
 }
 
 /// Returns whether the Deployment was scaled during a rollout: ReplicaSets with pods were sized for another number.
@@ -191,19 +208,23 @@ pub fn scale_in_proportion(plan: &mut Plan, deployment: &Object, sets: &[Object]
         }
         return;
     }
+
+    // The rollout is paused and the Deployment was not scaled, so nothing changes.
+    if !is_rescaled(deployment, sets) {
+        return;
+    }
+
     let total: i64 = active.iter().map(|set| replicas(set)).sum();
     let to_add = bounds.most() - total;
     // Among equals, the newest grows first and the oldest shrinks first.
     let age = |set: &Object| i64::try_from(set.created_ms()).unwrap_or(i64::MAX) * if to_add > 0 { -1 } else { 1 };
     active.sort_by_key(|set| (-replicas(set), age(set), set.key.name.clone()));
-    // The rollout is paused and the Deployment was not scaled, so nothing changes.
-    if !is_rescaled(deployment, sets) {
-        return;
-    }
+
     let mut added = 0;
     let mut sizes: Vec<i64> = Vec::new();
     for set in &active {
-        let (share, left) = (share(deployment, &bounds, set) - replicas(set), to_add - added);
+        let share = share(deployment, &bounds, set) - replicas(set);
+        let left = to_add - added;
         let change = if to_add > 0 {
             share.clamp(0, left)
         } else {
@@ -215,6 +236,7 @@ pub fn scale_in_proportion(plan: &mut Plan, deployment: &Object, sets: &[Object]
     if let Some(first) = sizes.first_mut() {
         *first = (*first + to_add - added).max(0);
     }
+
     for (set, size) in active.iter().zip(sizes) {
         scale_or_annotate(plan, deployment, set, size);
     }
@@ -222,18 +244,7 @@ pub fn scale_in_proportion(plan: &mut Plan, deployment: &Object, sets: &[Object]
 
 /// Returns the proportional size of a ReplicaSet.
 fn share(deployment: &Object, bounds: &Bounds, set: &Object) -> i64 {
-    let known = number(set, MOST)
-        .or_else(|| deployment.status()["replicas"].as_i64())
-        .unwrap_or(0)
-        .max(1);
+    let pods = DeploymentStatus::new(deployment.status()).replicas();
+    let known = number(set, MOST).unwrap_or(pods).max(1);
     (2 * replicas(set) * bounds.most() + known) / (2 * known)
-}
-
-pub fn count(set: &Object, field: &str) -> i64 {
-    set.status()[field].as_i64().unwrap_or(0)
-}
-
-/// Returns the number of available pods of a ReplicaSet.
-pub fn available(set: &Object) -> i64 {
-    count(set, "availableReplicas")
 }

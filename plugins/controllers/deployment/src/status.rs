@@ -1,14 +1,10 @@
 //! Computes the status of a Deployment: counts, and the conditions Available, Progressing and ReplicaFailure.
-use crate::rollout::{available, bounds, count};
+use crate::rollout::{available, bounds, replicas, set_status, spec};
 use sampan_sdk::{
-    Value,
     controller::{Object, Plan},
-    serde_json::json,
     time,
+    views::{DeploymentCondition, DeploymentConditionBuilder, DeploymentStatus, ReplicaSetCondition},
 };
-
-/// The default of `progressDeadlineSeconds`.
-const DEADLINE_SECONDS: i64 = 600;
 
 /// The value of `progressDeadlineSeconds` that stands for no deadline.
 const NO_DEADLINE: i64 = i32::MAX as i64;
@@ -18,9 +14,10 @@ const CONDITIONS: [&str; 3] = ["Available", "Progressing", "ReplicaFailure"];
 
 /// Returns whether the rollout is complete: all pods have the current template and are available.
 pub fn is_complete(deployment: &Object, sets: &[Object], current: Option<&Object>) -> bool {
-    let wanted = deployment.spec_number("/replicas", 1);
-    let total: i64 = sets.iter().map(|set| count(set, "replicas")).sum();
-    current.is_some_and(|set| count(set, "replicas") == wanted && available(set) == wanted && total == wanted)
+    let wanted = spec(deployment).replicas();
+    let pods = |set: &Object| set_status(set).replicas();
+    let total: i64 = sets.iter().map(pods).sum();
+    current.is_some_and(|set| pods(set) == wanted && available(set) == wanted && total == wanted)
 }
 
 /// The observed ReplicaSets of a Deployment.
@@ -41,25 +38,23 @@ struct Counts {
 
 impl Counts {
     fn of(shown: &Shown<'_>) -> Self {
-        let sum = |field: &str| shown.sets.iter().map(|set| count(set, field)).sum::<i64>();
-        let (total, ready, available) = (sum("replicas"), sum("readyReplicas"), sum("availableReplicas"));
+        let statuses = || shown.sets.iter().map(set_status);
         Counts {
-            total,
-            updated: shown.current.map_or(0, |set| count(set, "replicas")),
-            ready,
-            available,
+            total: statuses().map(|status| status.replicas()).sum(),
+            updated: shown.current.map_or(0, |set| set_status(set).replicas()),
+            ready: statuses().map(|status| status.ready_replicas()).sum(),
+            available: statuses().map(|status| status.available_replicas()).sum(),
         }
     }
 
     /// Returns the counts in the present status.
     fn known(deployment: &Object) -> Self {
-        let known = |field: &str| count(deployment, field);
-        let (total, updated) = (known("replicas"), known("updatedReplicas"));
+        let status = DeploymentStatus::new(deployment.status());
         Counts {
-            total,
-            updated,
-            ready: known("readyReplicas"),
-            available: known("availableReplicas"),
+            total: status.replicas(),
+            updated: status.updated_replicas(),
+            ready: status.ready_replicas(),
+            available: status.available_replicas(),
         }
     }
 
@@ -72,156 +67,171 @@ impl Counts {
     }
 }
 
+/// What a condition says.
+struct State<'a> {
+    status: &'a str,
+    reason: &'a str,
+    message: String,
+}
+
+impl<'a> State<'a> {
+    fn new(status: &'a str, reason: &'a str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        State {
+            status,
+            reason,
+            message,
+        }
+    }
+}
+
 /// Updates the status if it has changed.
 pub fn report(plan: &mut Plan, deployment: &Object, shown: &Shown<'_>, now_ms: u64) {
     let counts = Counts::of(shown);
-    let bounds = bounds(deployment);
-    let asked: i64 = shown.sets.iter().map(|set| set.spec_number("/replicas", 0)).sum();
-    let number = |count: i64| if count == 0 { Value::Null } else { json!(count) };
-    let availability = if counts.available >= bounds.wanted - bounds.unavailable {
-        (
-            "True",
-            "MinimumReplicasAvailable",
-            "Deployment has minimum availability.".to_owned(),
-        )
-    } else {
-        (
-            "False",
-            "MinimumReplicasUnavailable",
-            "Deployment does not have minimum availability.".to_owned(),
-        )
-    };
-    let available = condition(deployment, "Available", availability, false, now_ms);
-    let mut conditions = vec![available];
+
+    let mut conditions = vec![availability(deployment, &counts, now_ms)];
     conditions.extend(progressing(plan, deployment, shown, &counts, now_ms));
     conditions.extend(replica_failure(deployment, shown, now_ms));
-    let is_foreign = |known: &&Value| !CONDITIONS.iter().any(|kind| known["type"] == *kind);
-    conditions.extend(
-        workload::items(&deployment.status()["conditions"])
-            .iter()
-            .filter(is_foreign)
-            .cloned(),
-    );
-    let terminating: i64 = shown.sets.iter().map(|set| count(set, "terminatingReplicas")).sum();
-    plan.patch_status(
-        deployment,
-        json!({
-            "observedGeneration": deployment.generation(),
-            "replicas": number(counts.total),
-            "updatedReplicas": number(counts.updated),
-            "readyReplicas": number(counts.ready),
-            "availableReplicas": number(counts.available),
-            "unavailableReplicas": number((asked - counts.available).max(0)),
-            "terminatingReplicas": number(terminating),
-            "conditions": conditions,
-        }),
-    );
+    let known = DeploymentStatus::new(deployment.status()).conditions().iter();
+    let foreign = known.filter(|known| !CONDITIONS.contains(&known.type_()));
+    conditions.extend(foreign.map(DeploymentCondition::to_builder));
+
+    let asked: i64 = shown.sets.iter().map(replicas).sum();
+    let statuses = shown.sets.iter().map(set_status);
+    let terminating: i64 = statuses.filter_map(|status| status.terminating_replicas()).sum();
+    let nonzero = |count: i64| (count != 0).then_some(count);
+
+    let status = DeploymentStatus::builder()
+        .observed_generation(deployment.generation())
+        .replicas(nonzero(counts.total))
+        .updated_replicas(nonzero(counts.updated))
+        .ready_replicas(nonzero(counts.ready))
+        .available_replicas(nonzero(counts.available))
+        .unavailable_replicas(nonzero((asked - counts.available).max(0)))
+        .terminating_replicas(nonzero(terminating))
+        .conditions(conditions);
+    plan.patch_status(deployment, status.build());
+}
+
+/// Returns the condition Available.
+fn availability(deployment: &Object, counts: &Counts, now_ms: u64) -> DeploymentConditionBuilder {
+    let bounds = bounds(deployment);
+    let state = if counts.available >= bounds.wanted - bounds.unavailable {
+        State::new(
+            "True",
+            "MinimumReplicasAvailable",
+            "Deployment has minimum availability.",
+        )
+    } else {
+        let message = "Deployment does not have minimum availability.";
+        State::new("False", "MinimumReplicasUnavailable", message)
+    };
+    condition(deployment, "Available", state, now_ms)
 }
 
 /// Returns the condition ReplicaFailure of the current ReplicaSet, or else of another one.
-fn replica_failure(deployment: &Object, shown: &Shown<'_>, now_ms: u64) -> Option<Value> {
+fn replica_failure(deployment: &Object, shown: &Shown<'_>, now_ms: u64) -> Option<DeploymentConditionBuilder> {
     let mut sets = shown.current.into_iter().chain(shown.sets);
-    let failure = sets.find_map(|set| set.condition("ReplicaFailure"))?;
-    let text = |field: &str| failure[field].as_str().unwrap_or_default();
-    let state = (text("status"), text("reason"), text("message").to_owned());
-    Some(condition(deployment, "ReplicaFailure", state, false, now_ms))
+    let failure = ReplicaSetCondition::new(sets.find_map(|set| set.condition("ReplicaFailure"))?);
+    let state = State::new(failure.status(), failure.reason(), failure.message());
+    Some(condition(deployment, "ReplicaFailure", state, now_ms))
 }
 
 /// Returns the condition Progressing; `None` if the Deployment has no deadline.
-fn progressing(plan: &mut Plan, deployment: &Object, shown: &Shown<'_>, counts: &Counts, now_ms: u64) -> Option<Value> {
-    let seconds = deployment.spec_number("/progressDeadlineSeconds", DEADLINE_SECONDS);
+fn progressing(
+    plan: &mut Plan,
+    deployment: &Object,
+    shown: &Shown<'_>,
+    counts: &Counts,
+    now_ms: u64,
+) -> Option<DeploymentConditionBuilder> {
+    let seconds = spec(deployment).progress_deadline_seconds();
     if seconds >= NO_DEADLINE {
         return None;
     }
+
     let deadline_ms = u64::try_from(seconds).unwrap_or(0).saturating_mul(1000);
-    let known = deployment.condition("Progressing");
-    let was = known
-        .and_then(|condition| condition["reason"].as_str())
-        .unwrap_or_default();
+    let known = deployment.condition("Progressing").map(DeploymentCondition::new);
+    let was = known.map_or("", DeploymentCondition::reason);
     let name = shown.current.map_or_else(|| deployment.name(), Object::name);
-    let progressing_as = |status, reason, message, touched| {
-        let state = (status, reason, message);
-        Some(condition(deployment, "Progressing", state, touched, now_ms))
-    };
-    if deployment.spec()["paused"] == true {
+    let unchanged = || known.map(DeploymentCondition::to_builder);
+    let changed = |state| condition(deployment, "Progressing", state, now_ms);
+
+    if spec(deployment).paused() {
         // A missed deadline stays reported while the rollout is paused.
         if was == "ProgressDeadlineExceeded" {
-            return known.cloned();
+            return unchanged();
         }
-        return progressing_as("Unknown", "DeploymentPaused", "Deployment is paused".to_owned(), false);
+        return Some(changed(State::new(
+            "Unknown",
+            "DeploymentPaused",
+            "Deployment is paused",
+        )));
     }
+
     if is_complete(deployment, shown.sets, shown.current) {
         let message = format!("ReplicaSet \"{name}\" has successfully progressed.");
-        return progressing_as("True", "NewReplicaSetAvailable", message, false);
+        return Some(changed(State::new("True", "NewReplicaSetAvailable", message)));
     }
     // A completed rollout stays complete, even if pods fail later.
     if was == "NewReplicaSetAvailable" && counts.total == counts.updated && shown.created.is_none() {
-        return known.cloned();
+        return unchanged();
     }
+
     let better = counts.are_better_than(&Counts::known(deployment));
-    if let Some((status, reason, message)) = progress(shown, was, better, name) {
+    if let Some(state) = progress(shown, was, better, name) {
         plan.requeue_after(&deployment.key, deadline_ms);
-        return progressing_as(status, reason, message, true);
+        return Some(changed(state).last_update_time(time::format(now_ms)));
     }
+
     let since = known
-        .and_then(|condition| condition["lastUpdateTime"].as_str())
+        .and_then(DeploymentCondition::last_update_time)
         .and_then(time::parse);
     let until = since.unwrap_or(now_ms).saturating_add(deadline_ms);
     if until <= now_ms {
         let message = format!("ReplicaSet \"{name}\" has timed out progressing.");
-        return progressing_as("False", "ProgressDeadlineExceeded", message, false);
+        return Some(changed(State::new("False", "ProgressDeadlineExceeded", message)));
     }
     if was != "ProgressDeadlineExceeded" {
         plan.requeue_after(&deployment.key, until - now_ms);
     }
-    known.cloned()
+    unchanged()
 }
 
-/// Returns the status, reason and message of a step that starts the deadline anew; `None` if there was none. `was` is the
-/// former reason, and `better` says whether the counts show progress.
-fn progress(shown: &Shown<'_>, was: &str, better: bool, name: &str) -> Option<(&'static str, &'static str, String)> {
-    let (status, reason, message) = if let Some(created) = &shown.created {
+/// Returns the step that starts the deadline anew; `None` if there was none. `was` is the former reason, and `better` says
+/// whether the counts show progress.
+fn progress(shown: &Shown<'_>, was: &str, better: bool, name: &str) -> Option<State<'static>> {
+    if let Some(created) = &shown.created {
         let message = format!("Created new replica set \"{created}\"");
-        ("True", "NewReplicaSetCreated", message)
+        Some(State::new("True", "NewReplicaSetCreated", message))
     } else if better || was == "NewReplicaSetAvailable" {
         let message = format!("ReplicaSet \"{name}\" is progressing.");
-        ("True", "ReplicaSetUpdated", message)
+        Some(State::new("True", "ReplicaSetUpdated", message))
     } else if was == "DeploymentPaused" {
-        ("Unknown", "DeploymentResumed", "Deployment is resumed".to_owned())
+        Some(State::new("Unknown", "DeploymentResumed", "Deployment is resumed"))
     } else if was.is_empty() {
         let message = format!("Found new replica set \"{name}\"");
-        ("True", "FoundNewReplicaSet", message)
+        Some(State::new("True", "FoundNewReplicaSet", message))
     } else {
-        return None;
-    };
-    Some((status, reason, message))
+        None
+    }
 }
 
 /// Returns a condition. Its times are kept if it has not changed.
-fn condition(
-    deployment: &Object,
-    kind: &str,
-    (status, reason, message): (&str, &str, String),
-    touched: bool,
-    now_ms: u64,
-) -> Value {
-    let now = json!(time::format(now_ms));
-    let known = deployment.condition(kind);
-    let same = |field: &str, value: &str| known.is_some_and(|known| known[field] == value);
-    let kept = |field: &str| known.map_or_else(|| now.clone(), |known| known[field].clone());
-    let unchanged = same("status", status) && same("reason", reason) && same("message", &message);
-    let transition = if same("status", status) {
-        kept("lastTransitionTime")
-    } else {
-        now.clone()
-    };
-    let update = if unchanged && !touched {
-        kept("lastUpdateTime")
-    } else {
-        now
-    };
-    json!({
-        "type": kind, "status": status, "reason": reason, "message": message,
-        "lastUpdateTime": update, "lastTransitionTime": transition,
-    })
+fn condition(deployment: &Object, kind: &str, state: State<'_>, now_ms: u64) -> DeploymentConditionBuilder {
+    let known = deployment.condition(kind).map(DeploymentCondition::new);
+    let same_status = known.filter(|known| known.status() == state.status);
+    let same_state = same_status.filter(|known| known.reason() == state.reason && known.message() == state.message);
+
+    let now = time::format(now_ms);
+    let transition = same_status.map_or(Some(&*now), DeploymentCondition::last_transition_time);
+    let update = same_state.map_or(Some(&*now), DeploymentCondition::last_update_time);
+
+    DeploymentCondition::builder()
+        .type_(kind)
+        .status(state.status)
+        .reason(state.reason)
+        .message(state.message)
+        .last_update_time(update)
+        .last_transition_time(transition)
 }
