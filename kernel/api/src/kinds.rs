@@ -122,6 +122,7 @@ static KINDS: &[KindInfo] = kinds! {
     "resource.k8s.io/v1" "ResourceSlice" "resourceslices.resource.k8s.io" "resourceslices" "resourceslice" [] false 10 [];
     "sampan.dev/v1" "PodSecurityConfiguration" "podsecurityconfigurations.sampan.dev" "podsecurityconfigurations" "podsecurityconfiguration" [] false 12 [];
     "sampan.dev/v1" "NetworkConfiguration" "networkconfigurations.sampan.dev" "networkconfigurations" "networkconfiguration" [] false 14 [];
+    "sampan.dev/v1" "EvictionConfiguration" "evictionconfigurations.sampan.dev" "evictionconfigurations" "evictionconfiguration" [] false 14 [];
     "sampan.dev/v1" "Plugin" "plugins.sampan.dev" "plugins" "plugin" ["plug"] false 1 [];
     "sampan.dev/v1" "Member" "members.sampan.dev" "members" "member" [] false 1 [];
     "sampan.dev/v1" "Cluster" "clusters.sampan.dev" "clusters" "cluster" [] false 1 [];
@@ -239,6 +240,7 @@ mod tests {
             [
                 "PodSecurityConfiguration",
                 "NetworkConfiguration",
+                "EvictionConfiguration",
                 "Plugin",
                 "Member",
                 "Cluster",

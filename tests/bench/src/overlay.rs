@@ -121,8 +121,9 @@ pub fn run(options: &Options) -> Result<Vec<Figure>> {
 
 /// Lets the nodes route directly, and waits until both do.
 fn trust_link(lab: &Testbed) -> Result<()> {
-    let patch = r#"{"spec": {"config": {"trustedNetworks": ["10.77.0.0/24"]}}}"#;
-    lab.run(&["patch", "plugin", "routes", "--type", "merge", "-p", patch])?;
+    let configuration = serde_json::json!({"apiVersion": "sampan.dev/v1", "kind": "NetworkConfiguration",
+        "metadata": {"name": "default"}, "trustedNetworks": ["10.77.0.0/24"]});
+    lab.apply(&configuration.to_string())?;
     let pairs = || lab.run(&["status"]).unwrap_or_default().matches("Unencrypted:").count();
     until("both nodes have direct routes", || pairs() == HOSTS.len())
 }

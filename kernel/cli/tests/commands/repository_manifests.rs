@@ -26,7 +26,9 @@ const LEFT_OUT: [(&str, &str); 14] = [
     ("tests/release/peers/differences.yaml", "reason: "),
     // Its level would apply to the other manifests.
     ("docs/reference/admission.md", "kind: PodSecurityConfiguration"),
-    // `described.yaml` has the only object of this kind.
+    // `described.yaml` has the only objects of these kinds.
+    ("docs/reference/nodes.md", "kind: EvictionConfiguration"),
+    ("docs/reference/networking.md", "kind: NetworkConfiguration"),
     ("docs/reference/ingress.md", "kind: NetworkConfiguration"),
     // Its kind needs a controller. `gatekeeper.rs` applies it.
     ("docs/reference/gatekeeper.md", "\nkind: NeedsLabel"),

@@ -25,10 +25,8 @@ fn run(network: &File, program: &'static str, args: &[&str]) -> String {
 }
 
 fn trust(group: &Group, networks: &str) {
-    group.ok(
-        0,
-        &format!(r#"patch plugin routes --type merge -p {{"spec":{{"config":{{"trustedNetworks":[{networks}]}}}}}}"#),
-    );
+    let head = "apiVersion: sampan.dev/v1\nkind: NetworkConfiguration\nmetadata: {name: default}";
+    apply(group, &format!("{head}\ntrustedNetworks: [{networks}]\n"));
 }
 
 /// Waits until `status` and the routes of both nodes agree on the path.

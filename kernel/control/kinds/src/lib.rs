@@ -17,6 +17,7 @@ mod names;
 pub mod nginx_settings;
 pub mod owners;
 pub mod schema;
+mod singleton;
 mod strategy;
 mod table;
 #[cfg(test)]
@@ -42,6 +43,7 @@ mod deployment;
 mod device;
 mod endpoints;
 pub mod event;
+pub mod eviction_configuration;
 mod flow_control;
 pub mod horizontal_pod_autoscaler;
 mod ingress;

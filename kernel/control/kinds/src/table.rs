@@ -52,6 +52,7 @@ pub static STRATEGIES: &[&Strategy] = &[
     &crate::admission_policy::VALIDATING_POLICY,
     &crate::admission_policy::POLICY_BINDING,
     &crate::network_configuration::CONFIGURATION,
+    &crate::eviction_configuration::CONFIGURATION,
     &crate::plugin::PLUGIN,
     &crate::cluster::CLUSTER,
     &crate::revocation::REVOCATION,

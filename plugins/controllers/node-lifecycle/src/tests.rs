@@ -1,6 +1,6 @@
 //! Golden cases, and clusters whose nodes fall silent and return.
 use super::*;
-use sampan_sdk::controller::{FakeSnapshot, Operation};
+use sampan_sdk::{controller::{FakeSnapshot, Operation}, serde_json::json};
 use std::collections::BTreeMap;
 
 /// Nodes with one pod each, and a work queue as the kernel has it.
@@ -56,6 +56,15 @@ impl Cluster {
         self
     }
 
+    fn evict_after(&mut self, seconds: u64) -> &mut Self {
+        let mut plan = Plan::default();
+        let configuration = json!({"metadata": {"name": "default"}, "evictionSeconds": seconds});
+        plan.create(EVICTION_CONFIGURATIONS, "", configuration);
+        plan.requeue_after(&Key::new(EVICTION_CONFIGURATIONS, "", "default"), 0);
+        self.commit(plan);
+        self
+    }
+
     fn commit(&mut self, plan: Plan) {
         self.state.apply(&plan);
         let mut due = plan.wake_ups;
@@ -98,7 +107,7 @@ fn nothing_is_evicted_while_all_nodes_are_silent() {
     assert!(cluster.queue.is_empty());
     for node in cluster.state.list(&Query::all("nodes")) {
         let no_schedule = json!({"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"});
-        assert_eq!(taints::of(&node), [no_schedule]);
+        assert_eq!(taints::of(&node).as_slice(), [no_schedule]);
     }
 }
 
@@ -166,14 +175,22 @@ fn nodes_that_change_together_are_read_once() {
 #[test]
 fn the_limits_can_be_configured() {
     let mut cluster = Cluster::of(5);
-    let config = json!({"evictionSeconds": 10, "secondaryNodeEvictionRate": 0.5, "largeClusterSizeThreshold": 4});
+    let config = json!({"secondaryNodeEvictionRate": 0.5, "largeClusterSizeThreshold": 4});
     cluster.controller.configure(&config).unwrap();
+    cluster.evict_after(10);
     assert_eq!(cluster.set(0..3, "Unknown").until(600), [11, 13, 15]);
     let refused = cluster.controller.configure(&json!({"unhealthyZoneThreshold": 55}));
     assert_eq!(
         refused.unwrap_err(),
         "unhealthyZoneThreshold is 55: expected a share from 0 to 1"
     );
+}
+
+#[test]
+fn a_shorter_time_holds_for_pods_that_are_waiting() {
+    let mut cluster = Cluster::of(2);
+    assert!(cluster.set([0], "Unknown").until(20).is_empty());
+    assert_eq!(cluster.evict_after(60).until(600), [61]);
 }
 
 #[test]
@@ -212,9 +229,12 @@ fn all_pods_are_evicted() {
 
 #[test]
 fn an_unknown_key_is_refused() {
-    let refused = NodeLifecycle::default().configure(&json!({"evictionSecond": 10}));
-    let expected = "unknown key \"evictionSecond\": did you mean \"evictionSeconds\"?";
+    let refused = NodeLifecycle::default().configure(&json!({"nodeEvictionRat": 10}));
+    let expected = "unknown key \"nodeEvictionRat\": did you mean \"nodeEvictionRate\"?";
     assert_eq!(refused, Err(expected.to_owned()));
+
+    let moved = NodeLifecycle::default().configure(&json!({"evictionSeconds": 10}));
+    assert!(moved.unwrap_err().contains("EvictionConfiguration"));
 }
 
 #[test]
@@ -278,7 +298,7 @@ fn the_time_of_the_pods_of_a_node_that_shuts_down_counts_from_its_silence() {
     cluster.commit(plan);
     cluster.until(40);
     let no_schedule = json!({"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"});
-    assert_eq!(taints::of(&cluster.state.get(&key).unwrap()), [no_schedule]);
+    assert_eq!(taints::of(&cluster.state.get(&key).unwrap()).as_slice(), [no_schedule]);
     assert_eq!(cluster.set([0], "Unknown").until(3600), [341]);
 }
 

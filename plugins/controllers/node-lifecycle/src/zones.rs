@@ -10,6 +10,7 @@ use sampan_sdk::{
     controller::{Key, Object, Plan, Query, Snapshot},
     pod_model::well_known,
     time,
+    views::NodeCondition,
 };
 use std::collections::BTreeMap;
 
@@ -142,7 +143,9 @@ fn zones(nodes: &[Object]) -> BTreeMap<[&str; 2], Zone<'_>> {
     for node in nodes {
         let label = |name: &&str| node.labels().get(*name)?.as_str();
         let place = TOPOLOGY.map(|names| names.iter().find_map(label).unwrap_or_default());
-        let (zone, is_ready) = (zones.entry(place).or_default(), node.has_condition("Ready", "True"));
+        let zone = zones.entry(place).or_default();
+
+        let is_ready = node.has_condition("Ready", "True");
         if !node.labels().contains_key(EXCLUDED) {
             zone.ready += usize::from(is_ready);
             zone.unready += usize::from(!is_ready);
@@ -159,8 +162,8 @@ fn zones(nodes: &[Object]) -> BTreeMap<[&str; 2], Zone<'_>> {
 /// Such a node gets the taint once it is silent. If the servers shut down right after it, its pods would otherwise be evicted
 /// when they start again.
 fn is_shutting_down(node: &Object) -> bool {
-    let ready = node.condition("Ready");
-    ready.is_some_and(|ready| ready["status"] == "False" && ready["message"] == "node is shutting down")
+    let ready = node.condition("Ready").map(NodeCondition::new);
+    ready.is_some_and(|ready| ready.status() == "False" && ready.message() == "node is shutting down")
 }
 
 /// Removes the `NoExecute` taints of unready nodes, so that the pods' tolerations restart when the first node is ready again.
@@ -183,16 +186,18 @@ fn stop_evictions(nodes: &[Object], now_ms: u64) -> Plan {
 
 /// Taints the node of a zone that has been unready longest, if the rate allows it.
 fn taint_next(plan: &mut Plan, zone: &Zone<'_>, rate: f64, now_ms: u64) {
-    let since = |node: &&&Object| time::parse(node.condition("Ready")?["lastTransitionTime"].as_str()?);
+    let since = |node: &&&Object| time::parse(NodeCondition::new(node.condition("Ready")?).last_transition_time()?);
     let Some(node) = zone.waiting.iter().min_by_key(since) else {
         return;
     };
     if rate == 0.0 {
-        let (unready, size) = (zone.unready, zone.ready + zone.unready);
+        let unready = zone.unready;
+        let size = zone.ready + unready;
         let message =
             format!("{unready} of the {size} nodes in this zone are not ready, and the eviction rate for that is 0");
         return plan.warning(node, "EvictionsStopped", message);
     }
+
     let interval_ms = (1000.0 / rate) as u64;
     let last_ms = zone
         .tainted_ms

@@ -136,3 +136,6 @@ pub const MAX_PAUSE: &str = "backup.sampan.dev/max-pause-seconds";
 
 /// The reason of a pod that has failed because its node has got no copy of one moment.
 pub const NO_MOMENT: &str = "NoConsistentCopy";
+
+/// The resource of the cluster's EvictionConfiguration, whose one object is named `default`.
+pub const EVICTION_CONFIGURATIONS: &str = "evictionconfigurations.sampan.dev";

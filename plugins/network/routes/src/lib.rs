@@ -1,11 +1,7 @@
 //! The network plugin `routes`: a full mesh, in which packets to a pod are sent directly to its node.
-//!
-//! The config may name networks on which packets need no encryption: `{"trustedNetworks": ["192.168.1.0/24"]}`. The nodes read
-//! that key themselves, since only they can probe a link, so the plugin only checks it.
 use sampan_sdk::{
     Value, check_keys,
     network::{Change, Description, Entry, NamespacedName, Network, Route, Table, View, description},
-    pod_model::cidr,
 };
 use std::collections::BTreeSet;
 
@@ -24,37 +20,10 @@ impl Network for Routes {
     }
 
     fn configure(&mut self, config: &Value) -> Result<(), String> {
-        check_keys(config, &["trustedNetworks"])?;
-        let networks = match &config["trustedNetworks"] {
-            Value::Null => return Ok(()),
-            Value::Array(networks) => networks,
-            other => {
-                return Err(format!(
-                    "trustedNetworks must be a list such as [\"192.168.1.0/24\"], not {other}"
-                ));
-            }
-        };
-        for text in networks {
-            let network = text
-                .as_str()
-                .and_then(cidr::parse_strict)
-                .filter(|network| network.addr().is_ipv4());
-            match network {
-                Some(network) if network.trunc() == network => {}
-                Some(network) => {
-                    return Err(format!(
-                        "trustedNetworks: {text} is no network: did you mean {}?",
-                        network.trunc()
-                    ));
-                }
-                None => {
-                    return Err(format!(
-                        "trustedNetworks: {text} is no IPv4 network such as 192.168.1.0/24"
-                    ));
-                }
-            }
+        if config.get("trustedNetworks").is_some() {
+            return Err("unknown key \"trustedNetworks\": it is a field of the NetworkConfiguration".to_owned());
         }
-        Ok(())
+        check_keys(config, &[])
     }
 
     fn watches() -> &'static [&'static str] {
@@ -140,22 +109,9 @@ mod tests {
     }
 
     #[test]
-    fn only_whole_ipv4_networks_can_be_trusted() {
-        let configure = |networks: Value| Routes.configure(&json!({"trustedNetworks": networks}));
-        assert_eq!(configure(json!(["192.168.1.0/24", "10.0.0.0/8"])), Ok(()));
-        assert!(
-            configure(json!(["192.168.1.7/24"]))
-                .unwrap_err()
-                .contains("192.168.1.0/24?")
-        );
-        for wrong in [
-            json!("10.0.0.0/8"),
-            json!(["10.0.0.1"]),
-            json!(["fd00::/8"]),
-            json!([8]),
-        ] {
-            assert!(configure(wrong).is_err());
-        }
+    fn trusted_networks_are_refused_with_their_place() {
+        let refused = Routes.configure(&json!({"trustedNetworks": []}));
+        assert!(refused.unwrap_err().contains("NetworkConfiguration"));
     }
 
     #[test]

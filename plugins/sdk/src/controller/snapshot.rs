@@ -174,6 +174,7 @@ const RESOURCES: &[(&str, &str)] = &[
     ("PodDisruptionBudget", "poddisruptionbudgets.policy"),
     ("IngressClass", "ingressclasses.networking.k8s.io"),
     ("Cluster", "clusters.sampan.dev"),
+    ("EvictionConfiguration", "evictionconfigurations.sampan.dev"),
     ("HorizontalPodAutoscaler", "horizontalpodautoscalers.autoscaling"),
     ("Plugin", "plugins.sampan.dev"),
     ("PersistentVolume", "persistentvolumes"),

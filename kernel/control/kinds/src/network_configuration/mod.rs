@@ -1,55 +1,108 @@
 //! The NetworkConfiguration: settings of the network that hold on all nodes, also on those that join later.
-use crate::{Causes, Document, FieldValue, Strategy};
+use crate::{Causes, Document, Strategy, singleton};
 use sampan_api::{
     Key, Object,
     ingress_limits::{IngressLimits, RESOURCE},
+    pod_model::cidr,
+    views::NetworkConfiguration,
 };
 use sampan_printers::columns::{AGE, NAME, standard};
 use sampan_state::Snapshot;
-
-const ONLY_NAME: &str = "default";
-
-const ADDRESSES: &str = "ingressAddresses";
-const BACKENDS: &str = "ingressBackends";
+use serde_json::Value;
 
 pub(crate) const CONFIGURATION: Strategy = Strategy {
     kinds: &["NetworkConfiguration"],
     validate,
     columns: &[
         NAME,
-        standard("INGRESS-ADDRESSES", |o, _| o[ADDRESSES].text().to_owned()),
-        standard("INGRESS-BACKENDS", |o, _| o[BACKENDS].text().to_owned()),
+        standard("INGRESS-ADDRESSES", |o, _| {
+            NetworkConfiguration::new(o).ingress_addresses().to_owned()
+        }),
+        standard("INGRESS-BACKENDS", |o, _| {
+            NetworkConfiguration::new(o).ingress_backends().to_owned()
+        }),
+        standard("TRUSTED-NETWORKS", |o, _| {
+            NetworkConfiguration::new(o).trusted_networks().join(",")
+        }),
         AGE,
     ],
     ..Strategy::DEFAULT
 };
 
+/// What the servers tell each agent of the configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NetworkSettings {
+    pub ingress_limits: IngressLimits,
+    pub trusted_networks: Vec<String>,
+}
+
+impl NetworkSettings {
+    /// Reads the stored configuration.
+    pub fn of(state: &Snapshot) -> Self {
+        let stored = state.get(&key()).map_or(Value::Null, |stored| stored.to_value());
+        let configuration = NetworkConfiguration::new(&stored);
+
+        let ingress_limits = IngressLimits {
+            has_only_node_address: configuration.ingress_addresses() == NetworkConfiguration::INGRESS_ADDRESSES_NODE,
+            has_only_cluster_backends: configuration.ingress_backends() == NetworkConfiguration::INGRESS_BACKENDS_CLUSTER,
+        };
+        NetworkSettings {
+            ingress_limits,
+            trusted_networks: configuration.trusted_networks().iter().map(str::to_owned).collect(),
+        }
+    }
+
+    /// Sets the fields of a configuration that differ from their defaults.
+    pub fn write(&self, configuration: &mut Object) {
+        if self.ingress_limits.has_only_node_address {
+            let field = NetworkConfiguration::INGRESS_ADDRESSES;
+            configuration.set_field(field.name, NetworkConfiguration::INGRESS_ADDRESSES_NODE);
+        }
+        if self.ingress_limits.has_only_cluster_backends {
+            let field = NetworkConfiguration::INGRESS_BACKENDS;
+            configuration.set_field(field.name, NetworkConfiguration::INGRESS_BACKENDS_CLUSTER);
+        }
+        if !self.trusted_networks.is_empty() {
+            configuration.set_field(NetworkConfiguration::TRUSTED_NETWORKS.name, &self.trusted_networks);
+        }
+    }
+}
+
 /// Returns the key of the one configuration.
 pub fn key() -> Key {
-    Key::new(RESOURCE, "", ONLY_NAME)
-}
-
-/// Returns the limits that the stored configuration sets.
-pub fn ingress_limits(state: &Snapshot) -> IngressLimits {
-    let limits = |stored: &Object| IngressLimits {
-        has_only_node_address: stored.field_value(ADDRESSES) == "Node",
-        has_only_cluster_backends: stored.field_value(BACKENDS) == "Cluster",
-    };
-    state.get(&key()).as_deref().map(limits).unwrap_or_default()
-}
-
-/// Sets the limits in a configuration.
-pub fn set_ingress_limits(configuration: &mut Object, limits: IngressLimits) {
-    if limits.has_only_node_address {
-        configuration.set_field(ADDRESSES, "Node");
-    }
-    if limits.has_only_cluster_backends {
-        configuration.set_field(BACKENDS, "Cluster");
-    }
+    Key::new(RESOURCE, "", singleton::NAME)
 }
 
 fn validate(object: &Document, causes: &mut Causes) {
-    if object.metadata.name != ONLY_NAME {
-        causes.add("metadata.name", "must be \"default\": a cluster has one configuration");
+    singleton::check_name(object, causes);
+
+    for (at, text) in object.get(NetworkConfiguration::TRUSTED_NETWORKS).iter().enumerate() {
+        let message = match cidr::parse_strict(text).filter(|network| network.addr().is_ipv4()) {
+            Some(network) if network.trunc() == network => continue,
+            Some(network) => format!("\"{text}\" is no network: did you mean {}?", network.trunc()),
+            None => format!("\"{text}\" is no IPv4 network such as 192.168.1.0/24"),
+        };
+        causes.add(format_args!("trustedNetworks[{at}]"), message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::validate::manifest;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn only_whole_ipv4_networks_can_be_trusted() {
+        let refusal = |networks: Value| {
+            let object = json!({"apiVersion": "sampan.dev/v1", "kind": "NetworkConfiguration",
+                "metadata": {"name": "default"}, "trustedNetworks": networks});
+            manifest(object.to_string().as_bytes()).err().map(|error| error.to_string())
+        };
+
+        assert_eq!(refusal(json!(["192.168.1.0/24", "10.0.0.0/8"])), None);
+        assert!(refusal(json!(["192.168.1.7/24"])).unwrap().contains("192.168.1.0/24?"));
+        for wrong in [json!(["fd00::/64"]), json!(["192.168.1.0"]), json!([7]), json!("10.0.0.0/8")] {
+            assert!(refusal(wrong).unwrap().contains("trustedNetworks"));
+        }
     }
 }

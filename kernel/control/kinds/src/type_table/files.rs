@@ -39,6 +39,7 @@ pub static FILES: &[&str] = &[
     include_str!("../pod_security/schema.txt"),
     include_str!("../admission_policy/schema.txt"),
     include_str!("../network_configuration/schema.txt"),
+    include_str!("../eviction_configuration/schema.txt"),
     include_str!("../plugin/schema.txt"),
     include_str!("../cluster/schema.txt"),
     include_str!("../revocation/schema.txt"),

@@ -1,16 +1,12 @@
 //! Up to level 13, a cluster could keep defaults of earlier versions. Level 14 has one behaviour.
 //!
-//! The two defaults that closed the network become a NetworkConfiguration. The end of two others widens access, and gets a warning.
+//! The two defaults that closed the network become [settings](super::cluster_settings). The end of two others widens access, and gets a warning.
 use crate::new_object;
 use sampan_api::{
     ApiError, DEFAULT_NAMESPACE, Key, Object, Operation, Write, ingress_limits::IngressLimits, time::Timestamp,
 };
-use sampan_kinds::network_configuration;
 use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
-
-/// The level that ends the kept defaults.
-const LEVEL: u32 = 14;
 
 /// The fields of the Cluster's status: the version whose defaults the cluster has, and for a default's name whether the operator
 /// has kept it.
@@ -58,13 +54,9 @@ pub fn names(state: &Snapshot) -> Vec<String> {
     kept.map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Returns the limits for Ingresses, before and after the migration.
-pub fn ingress_limits(state: &Snapshot) -> IngressLimits {
-    if features::in_force(state) >= LEVEL {
-        network_configuration::ingress_limits(state)
-    } else {
-        IngressLimits::of_names(&names(state))
-    }
+/// Returns the limits for Ingresses before the migration.
+pub(super) fn ingress_limits(state: &Snapshot) -> IngressLimits {
+    IngressLimits::of_names(&names(state))
 }
 
 /// Records the version, which below level 13 follows from the level.
@@ -76,14 +68,6 @@ pub(super) fn writes(state: &Snapshot) -> Result<Vec<Write>, ApiError> {
     let mut writes = vec![merge_status(&json!({VERSION: null, CHOICES: null}))];
 
     let kept = names(state);
-    let limits = IngressLimits::of_names(&kept);
-    if limits != IngressLimits::default() {
-        let key = network_configuration::key();
-        let mut configuration = new_object(&key.resource, &key.name)?;
-        network_configuration::set_ingress_limits(&mut configuration, limits);
-        writes.push(Write::new(key, Operation::Create(configuration)));
-    }
-
     for (name, message) in WARNINGS {
         if kept.iter().any(|kept| kept == name) {
             writes.extend(warning(state, name, message)?);

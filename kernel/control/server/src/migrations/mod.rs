@@ -4,6 +4,7 @@
 //! too large for one plan or needs a plugin: [`object_defaults`] and [`plugin_configuration`].
 //!
 //! Keeps the invariant S15 of `docs/internals/state.md`.
+pub mod cluster_settings;
 mod explicit_grants;
 mod holding_schedulers;
 pub mod kept_defaults;
@@ -34,6 +35,7 @@ const MIGRATIONS: &[(u32, Migration)] = &[
     (11, holding_schedulers::writes),
     (13, kept_defaults::record_version),
     (14, kept_defaults::writes),
+    (14, cluster_settings::writes),
     (14, shared_hosts::writes),
     (14, nginx_settings::writes),
     (14, namespace_finalizers::writes),

@@ -55,7 +55,7 @@ pub fn correct(
         return Ok(None);
     }
     let message = format!(
-        "an upgrade removed from the configuration what the plugin had ignored and now refuses: {}",
+        "an upgrade removed from the configuration what the plugin now refuses: {}",
         removed.join("; ")
     );
     let patch = Value::Object(patch);
@@ -75,10 +75,10 @@ mod tests {
             let builtin = sampan_builtin::declared(name).unwrap();
             correct(&engine, &builtin, &config).unwrap()
         };
-        let config = json!({"evictionSeconds": 10, "evictionSecond": 20, "x": {}});
+        let config = json!({"nodeEvictionRate": 1, "nodeEvictionRat": 20, "evictionSeconds": 10, "x": {}});
         let found = corrected("node-lifecycle", config).unwrap();
-        assert_eq!(found.patch, json!({"evictionSecond": null, "x": null}));
-        let words = "unknown key \"evictionSecond\": did you mean \"evictionSeconds\"? (its value was 20)";
+        assert_eq!(found.patch, json!({"nodeEvictionRat": null, "evictionSeconds": null, "x": null}));
+        let words = "unknown key \"nodeEvictionRat\": did you mean \"nodeEvictionRate\"? (its value was 20)";
         assert!(found.message.contains(words), "{}", found.message);
         assert_eq!(corrected("load-balancer", json!([7])).unwrap().patch, json!({}));
         assert_eq!(corrected("service", json!({"x": 1})).unwrap().patch, json!({"x": null}));

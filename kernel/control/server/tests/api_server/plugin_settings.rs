@@ -38,8 +38,8 @@ async fn an_unknown_key_in_a_configuration_is_refused_when_it_is_written() {
         ),
         (
             "node-lifecycle",
-            json!({"evictionSecond": 10}),
-            "unknown key \"evictionSecond\": did you mean \"evictionSeconds\"?",
+            json!({"nodeEvictionRat": 10}),
+            "unknown key \"nodeEvictionRat\": did you mean \"nodeEvictionRate\"?",
         ),
         (
             "job",

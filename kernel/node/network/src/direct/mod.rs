@@ -14,22 +14,18 @@ use paths::{Link, Path};
 pub use prober::PORT;
 use prober::Prober;
 pub use routes::clear;
-use sampan_api::{plugin::World, pod_model::cidr};
+use sampan_api::pod_model::cidr;
 use sampan_netlink::Netlink;
-use sampan_node_plugins::{Assignments, network::Entry};
+use sampan_node_plugins::network::Entry;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Returns the networks that the operator trusts. Those of a last good plugin do not count: they may have been withdrawn.
-pub fn trusted_networks(assignments: &Assignments) -> Vec<Ipv4Net> {
-    let active = assignments
-        .get(World::Network, "routes")
-        .and_then(|slot| slot.active.as_ref());
-    let listed = active.and_then(|plugin| plugin.spec.config["trustedNetworks"].as_array());
-    let network = |text: &serde_json::Value| match cidr::parse_strict(text.as_str()?)? {
+/// Parses the networks that the operator trusts.
+pub fn trusted_networks(listed: &[String]) -> Vec<Ipv4Net> {
+    let network = |text: &String| match cidr::parse_strict(text)? {
         IpNet::V4(network) => Some(network),
         IpNet::V6(_) => None,
     };
-    listed.into_iter().flatten().filter_map(network).collect()
+    listed.iter().filter_map(network).collect()
 }
 
 /// The direct routes of a node. They end when this is dropped.

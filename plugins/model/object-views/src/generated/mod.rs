@@ -149,6 +149,10 @@ mod network_configuration;
 pub use network_configuration::*;
 
 #[rustfmt::skip]
+mod eviction_configuration;
+pub use eviction_configuration::*;
+
+#[rustfmt::skip]
 mod plugin;
 pub use plugin::*;
 

@@ -15,6 +15,8 @@ view! {
         KIND kind: &'a str = "kind";
         /// Name, labels and the like.
         METADATA metadata: ObjectMeta<'a> = "metadata";
+        /// IPv4 networks on which nodes route the packets of pods directly, without encryption.
+        TRUSTED_NETWORKS trusted_networks: List<'a, &'a str> = "trustedNetworks";
     }
     INGRESS_ADDRESSES_ALL = "All";
     INGRESS_ADDRESSES_NODE = "Node";

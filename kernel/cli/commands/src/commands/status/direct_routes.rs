@@ -1,7 +1,8 @@
 //! The lines of `status` about direct routes: which nodes send without encryption, and why the others do not.
-use sampan_api::pod_model::cidr;
-use sampan_manifests::doc::is_true;
-use serde_json::Value;
+use sampan_api::{
+    pod_model::{cidr, conditions},
+    views::{NetworkConfiguration, Node, NodeStatus},
+};
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// Limit of the nodes that the text names in a list.
@@ -20,35 +21,34 @@ pub struct DirectRoutes {
 }
 
 impl DirectRoutes {
-    /// Takes the spec of a plugin. All plugins must come before the nodes.
-    pub fn add_plugin(&mut self, spec: &Value) {
-        if spec["world"] == "network" && spec["slot"] == "routes" && spec["mode"] == "Active" {
-            self.trusted = serde_json::from_value(spec["config"]["trustedNetworks"].clone()).unwrap_or_default();
+    pub fn new(configuration: NetworkConfiguration<'_>) -> Self {
+        DirectRoutes {
+            trusted: configuration.trusted_networks().iter().map(str::to_owned).collect(),
+            ..DirectRoutes::default()
         }
     }
 
-    pub fn add_node(&mut self, node: &Value) {
-        let (name, status) = (
-            node["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
-            &node["status"],
-        );
-        let is_ready = is_true(node, "Ready");
-        if let Ok(peers) = serde_json::from_value(status["unencryptedPeers"].clone()) {
+    pub fn add_node(&mut self, node: Node<'_>) {
+        let name = node.metadata().name().to_owned();
+        let status = node.status();
+        let is_ready = conditions::is_true(status.json(), "Ready");
+
+        if status.has(NodeStatus::UNENCRYPTED_PEERS) {
+            let peers = status.unencrypted_peers().iter().map(str::to_owned);
             self.not_ready.extend((!is_ready).then(|| name.clone()));
-            self.unencrypted.insert(name, peers);
+            self.unencrypted.insert(name, peers.collect());
+        } else if is_ready && self.trusts(status) {
+            self.unanswered.push(name);
         } else if is_ready && !self.trusted.is_empty() {
-            let mut addresses = status["addresses"].as_array().into_iter().flatten();
-            let address = addresses.find(|address| address["type"] == "InternalIP");
-            let address = address.and_then(|address| address["address"].as_str()?.parse::<IpAddr>().ok());
-            let mut networks = self.trusted.iter().filter_map(|network| cidr::parse_strict(network));
-            let is_trusted = networks.any(|network| address.is_some_and(|address| network.contains(&address)));
-            if is_trusted {
-                &mut self.unanswered
-            } else {
-                &mut self.untrusted
-            }
-            .push(name);
+            self.untrusted.push(name);
         }
+    }
+
+    fn trusts(&self, node: NodeStatus<'_>) -> bool {
+        let internal = node.addresses().iter().find(|address| address.type_() == "InternalIP");
+        let address = internal.and_then(|internal| internal.address().parse::<IpAddr>().ok());
+        let mut networks = self.trusted.iter().filter_map(|network| cidr::parse_strict(network));
+        networks.any(|network| address.is_some_and(|address| network.contains(&address)))
     }
 
     pub fn lines(&self) -> String {
@@ -84,21 +84,20 @@ fn listed(names: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn each_node_is_unencrypted_or_has_a_reason() {
-        let mut direct = DirectRoutes::default();
-        let config = json!({"trustedNetworks": ["192.0.2.0/24"]});
-        direct.add_plugin(&json!({"world": "network", "slot": "routes", "mode": "Active", "config": config}));
+        let configuration = json!({"trustedNetworks": ["192.0.2.0/24"]});
+        let mut direct = DirectRoutes::new(NetworkConfiguration::new(&configuration));
         for (name, address, ready, peers) in [
             ("a", "192.0.2.1", "True", json!(["b"])),
             ("b", "192.0.2.2", "Unknown", json!(["a"])),
             ("c", "192.0.2.3", "True", Value::Null),
             ("d", "198.51.100.1", "True", Value::Null),
         ] {
-            direct.add_node(&json!({"metadata": {"name": name}, "status": {"unencryptedPeers": peers,
-                "addresses": [{"type": "InternalIP", "address": address}], "conditions": [{"type": "Ready", "status": ready}]}}));
+            direct.add_node(Node::new(&json!({"metadata": {"name": name}, "status": {"unencryptedPeers": peers,
+                "addresses": [{"type": "InternalIP", "address": address}], "conditions": [{"type": "Ready", "status": ready}]}})));
         }
         let expected = "Unencrypted:\tfrom a to b\nUnencrypted:\tfrom b to a, when it was last ready\n\
             Overlay only:\td: no address in the trusted networks 192.0.2.0/24\n\
