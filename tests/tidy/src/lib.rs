@@ -133,10 +133,11 @@ pub fn without_purpose(files: &[(PathBuf, String)]) -> Vec<String> {
         .collect()
 }
 
-/// Returns files that are too long.
+/// Returns the files that are too long, apart from generated ones.
 pub fn too_long(files: &[(PathBuf, String)]) -> Vec<String> {
     let length = |text: &str| text.lines().count();
-    let over = files.iter().filter(|(_, text)| length(text) > MAX_LINES);
+    let is_generated = |text: &str| text.starts_with("//! Generated from");
+    let over = files.iter().filter(|(_, text)| length(text) > MAX_LINES && !is_generated(text));
     over.map(|(path, text)| format!("{}: {} lines", path.display(), length(text)))
         .collect()
 }
