@@ -23,10 +23,13 @@ const NICE: i32 = -15;
 /// Time in which a killed process ends.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Leaves the session of the agent, and closes the descriptors that the agent has inherited. Call it before any is opened.
-pub fn detach() {
+/// Leaves the session of the agent, and closes the descriptors that the agent has inherited.
+///
+/// # Safety
+/// Nothing in the process may own a descriptor above 2.
+pub unsafe fn detach() {
     let _ = rustix::process::setsid();
-    // SAFETY: it takes numbers only, and nothing in this process owns a descriptor above 2 yet.
+    // SAFETY: it takes numbers only, and the caller guarantees that these descriptors have no owner.
     unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, 0) };
     let _ = thread::set_name(c"sampan-network");
 }

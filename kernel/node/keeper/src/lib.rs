@@ -40,7 +40,7 @@ pub fn command(binary: &Path, dir: &Path, cache: &Path) -> io::Result<Command> {
 }
 
 /// Runs a keeper or its template, by the arguments after [`COMMAND`]. `sample` is a trusted HTTP component, with which
-/// spares warm up.
+/// spares warm up. The process must have one thread, and own no descriptor above 2.
 pub fn main(args: &[OsString], sample: &[u8]) -> ExitCode {
     let ended = match args {
         [role, dir, cache] if role == "run" => match server::Server::begin(dir.as_ref(), cache.into()) {

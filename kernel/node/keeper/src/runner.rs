@@ -1,4 +1,5 @@
 //! A forked process, from spare to runner. It sends one [`Report`] to its keeper, and gets one [`Assignment`].
+#![allow(unsafe_code)] // The call of `replace_environment`.
 use rustix::{
     event::{PollFd, PollFlags, poll},
     fd::{AsFd, BorrowedFd, OwnedFd},
@@ -99,15 +100,18 @@ fn prepare(
     process::setsid().doing(|| "cannot create a session".to_owned())?;
     let title = Title::open();
     title.set(&["sampan", crate::COMMAND, "spare"]);
+
     let (of_keeper, [input, output, errors]) = Stdio::open(&User::default(), false, false)?;
     // This also closes the template's socket.
     let streams = dup2_stdin(input).and(dup2_stdout(output)).and(dup2_stderr(errors));
     streams.doing(|| "cannot set up the streams".to_owned())?;
+
     let spare = Spare::new(&inherited.engine).doing(|| "cannot create the runtime".to_owned())?;
     if let Some(sample) = sample {
         cgroup.warm_up();
         spare.warm_up(sample).doing(|| "cannot warm up".to_owned())?;
     }
+
     let mut oom_score_adj = None;
     if process::geteuid().is_root() {
         oom_score_adj =
@@ -118,6 +122,7 @@ fn prepare(
     }
     let filtered = set_no_new_privs(true).and_then(|()| inherited.filter.install());
     filtered.doing(|| "cannot install the system call filter".to_owned())?;
+
     let pipes: Vec<OwnedFd> = of_keeper.outputs.into_iter().flatten().collect();
     let reported = send(socket, &Report::Ok(process::getpid().as_raw_nonzero().get()), &pipes);
     reported.doing(|| "cannot report to the keeper".to_owned())?;
@@ -137,6 +142,7 @@ fn confine(
         let adjusted = file.write_all(pod.oom_score_adj.to_string().as_bytes());
         adjusted.doing(|| "cannot set oom_score_adj".to_owned())?;
     }
+
     if process::geteuid().is_root() {
         parts::switch_user(
             &pod.user,
@@ -144,14 +150,18 @@ fn confine(
             CapabilitySet::empty(),
         )?;
     }
+
     // Only now, since the kernel clears it when the group changes. A spare ends with its socket.
     let bound = process::set_parent_process_death_signal(Some(Signal::KILL));
     bound.doing(|| "cannot set the parent death signal".to_owned())?;
     if process::getppid() != inherited.keeper {
         parts::exit_now(START_ERROR_CODE);
     }
+
     let env: Vec<CString> = pod.env.iter().flat_map(|pair| CString::new(pair.as_str())).collect();
-    parts::replace_environment(&env).doing(|| "cannot set the environment".to_owned())?;
+    // SAFETY: a spare has one thread until it serves; its warm-up checks that.
+    unsafe { parts::replace_environment(&env) }.doing(|| "cannot set the environment".to_owned())?;
+
     let file = pod.args.last().map_or("", String::as_str);
     WorkloadSpec::read(file.as_ref()).doing(|| format!("cannot read {file}"))
 }

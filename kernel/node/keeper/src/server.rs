@@ -63,18 +63,22 @@ pub struct Server {
 
 impl Server {
     /// Becomes the keeper of `dir`, and announces that.
+    #[allow(unsafe_code)] // The call of `detach`.
     pub fn begin(dir: &Path, cache: PathBuf) -> Result<Server, SetupError> {
-        let (dir, spec) = sampan_shim::pod::detach(dir)?;
+        // SAFETY: this is the keeper's first step, before which the binary has opened nothing.
+        let (dir, spec) = unsafe { sampan_shim::pod::detach(dir) }?;
         if spec.network_on_stdin {
             let entered = move_into_link_name_space(stdin(), Some(LinkNameSpaceType::Network));
             entered.doing(|| "cannot enter the pods' network namespace".to_owned())?;
         }
+
         let (socket, signals) = sampan_shim::pod::open_inputs(&dir)?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).and_then(|epoll| {
             Source::Socket.watch(&epoll, &socket)?;
             Source::Signals.watch(&epoll, &signals).map(|()| epoll)
         });
         let epoll = epoll.doing(|| "cannot wait for events".to_owned())?;
+
         sampan_shim::pod::announce(&dir)?;
         Ok(Server {
             epoll,

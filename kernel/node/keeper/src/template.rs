@@ -4,6 +4,7 @@
 //! A request on its stdin is an [`Order`] in JSON, with the socket on which the spare reports.
 //!
 //! Keeps the invariant N22 of `docs/internals/node.md`.
+#![allow(unsafe_code)] // The call of `clone_with`.
 use crate::runner::{self, Inherited};
 use rustix::{
     fd::{AsFd, OwnedFd},
@@ -58,12 +59,14 @@ pub fn serve(cache: &Path, sample: &[u8]) -> io::Result<()> {
     parts::reset_signals();
     parts::ignore_broken_pipes();
     Title::open().set(&["sampan", crate::COMMAND, ROLE]);
+
     let hierarchy = Hierarchy::detect();
     let inherited = Inherited {
         engine: WorkloadEngine::for_spares(cache.to_owned()).map_err(io::Error::other)?,
         filter: SeccompFilter::new(0),
         keeper: getppid(),
     };
+
     let sample = sampan_wasm::digest_of(sample);
     if !inherited.engine.has(&sample) {
         let mut command = Command::new("/proc/self/exe");
@@ -74,6 +77,7 @@ pub fn serve(cache: &Path, sample: &[u8]) -> io::Result<()> {
             .stdin(Stdio::null())
             .status();
     }
+
     while let Some((order, mut passed)) = runner::receive::<Order>(stdin())? {
         let socket = passed.pop().ok_or(io::ErrorKind::InvalidInput)?;
         match fork(&hierarchy, order.cgroup.as_deref()) {
@@ -92,9 +96,12 @@ pub fn serve(cache: &Path, sample: &[u8]) -> io::Result<()> {
 fn fork(hierarchy: &Hierarchy, name: Option<&str>) -> Result<Forked, SetupError> {
     let unknown = "dormant pods need the GNU C library, and a kernel with CONFIG_CHECKPOINT_RESTORE";
     let thread_id = ThreadIdAddress::find().ok_or_else(|| SetupError(unknown.to_owned()))?;
+
     let created = name.map(|name| Cgroup::create(hierarchy, name, &Limits::default(), false));
     let (cgroup, _) = created.transpose()?.unwrap_or_default();
     let target = cgroup.clone_target().doing(|| "cannot open the cgroup".to_owned())?;
-    let forked = parts::clone_with(libc::CLONE_PARENT, target.as_ref().map(AsFd::as_fd), Some(thread_id));
+
+    // SAFETY: the template has one thread: it runs no component, and compiles in a child. The flag shares only the parent.
+    let forked = unsafe { parts::clone_with(libc::CLONE_PARENT, target.as_ref().map(AsFd::as_fd), Some(thread_id)) };
     forked.doing(|| "cannot fork".to_owned())
 }

@@ -50,9 +50,12 @@ pub(crate) struct UdpPort {
 struct SpentBuffers(Vec<BytesMut>);
 
 impl SpentBuffers {
-    /// Replaces a buffer, which is empty or the rest of one from here, with a whole one.
+    /// Replaces a buffer with a whole one.
+    ///
+    /// # Safety
+    /// The buffer must have no allocation, or be the rest of one from here, so that all its memory is initialised.
     #[allow(unsafe_code)] // `resize` would write each byte once more than Linux does.
-    fn renew(&mut self, buffer: &mut BytesMut) {
+    unsafe fn renew(&mut self, buffer: &mut BytesMut) {
         buffer.clear();
         if self.0.len() == MAX_SPENT {
             self.0.remove(0);
@@ -63,7 +66,7 @@ impl SpentBuffers {
             return;
         };
         *buffer = self.0.remove(free);
-        // SAFETY: `try_reclaim` never allocates, so these are the bytes that `zeroed` has initialised.
+        // SAFETY: `try_reclaim` never allocates, so by the caller's guarantee `zeroed` has initialised these bytes.
         unsafe { buffer.set_len(RECEIVE_BUFFER) };
     }
 }
@@ -110,12 +113,15 @@ impl UdpPort {
     }
 
     /// Receives packets. Returns true if the socket may have more.
+    #[allow(unsafe_code)] // The call of `renew`.
     pub fn receive(&mut self, mut each: impl FnMut(Received)) -> io::Result<bool> {
         for buffer in &mut self.buffers {
             if buffer.len() < MAX_DATAGRAM {
-                self.spent.renew(buffer);
+                // SAFETY: the buffers begin without an allocation, and are only renewed and split.
+                unsafe { self.spent.renew(buffer) };
             }
         }
+
         let mut slices = self.buffers.iter_mut().map(|buffer| IoSliceMut::new(buffer));
         let mut slices: [IoSliceMut<'_>; MAX_BATCH] =
             std::array::from_fn(|_| slices.next().unwrap_or_else(|| IoSliceMut::new(&mut [])));
@@ -126,6 +132,7 @@ impl UdpPort {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(true),
             Err(error) => return Err(error),
         };
+
         for (meta, buffer) in self.metas[..count].iter().zip(&mut self.buffers) {
             each(Received {
                 from: meta.addr,
@@ -135,6 +142,7 @@ impl UdpPort {
                 stride: meta.stride.max(1),
             });
         }
+
         // More is likely to have followed joined packets. After a single one another call would only delay the answer.
         Ok(count > 1 || self.metas[0].len > self.metas[0].stride)
     }

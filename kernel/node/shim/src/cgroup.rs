@@ -270,6 +270,7 @@ mod tests {
 
     /// This also works on hosts with version 1, whose version 2 hierarchy has no controllers but can be cloned into.
     #[test]
+    #[allow(unsafe_code)] // The call of `clone`.
     fn a_process_is_cloned_into_version_two() {
         let table = fs::read_to_string("/proc/self/mountinfo").unwrap();
         let unified = table.lines().find(|line| line.contains(" - cgroup2 "));
@@ -282,8 +283,9 @@ mod tests {
         let hierarchy = Hierarchy::parse(unified, |_| "pids".to_owned());
         let (mut cgroup, _) = Cgroup::create(&hierarchy, &name, &Limits::default(), false).unwrap();
         let target = cgroup.clone_target().unwrap().unwrap();
-        let Forked::Parent(pid) = sys::clone(0, Some(std::os::fd::AsFd::as_fd(&target))).unwrap() else {
-            // Do nothing that could need a lock: the test's other threads do not exist here.
+        // SAFETY: the child only spins, so it needs no lock of the test's other threads.
+        let forked = unsafe { sys::clone(0, Some(std::os::fd::AsFd::as_fd(&target))) };
+        let Forked::Parent(pid) = forked.unwrap() else {
             loop {
                 std::hint::spin_loop();
             }

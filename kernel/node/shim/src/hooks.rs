@@ -2,6 +2,7 @@
 //!
 //! A hook may take minutes, so the shim forks a process for the hooks of each run. The container's first process waits for it on a
 //! socket once its mounts exist. That process itself runs only `startContainer`, with the container's privileges.
+#![allow(unsafe_code)] // The calls of `fork`.
 mod program;
 
 use crate::{
@@ -82,10 +83,14 @@ impl<'a> HookChannel<'a> {
     /// socket closed, and does not start.
     pub fn spawn(self, pid: i32) -> Option<i32> {
         let container = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
-        if let Forked::Parent(own) = sys::fork().ok()? {
+        // SAFETY: the shim has one thread.
+        if let Forked::Parent(own) = unsafe { sys::fork() }.ok()? {
             return Some(own);
         }
-        if sys::close_others(&[self.socket.as_fd(), container.as_fd()]).is_ok() && self.receive() {
+
+        // SAFETY: the child uses only these two, and exits without returning to the owners of the others.
+        let closed = unsafe { sys::close_others(&[self.socket.as_fd(), container.as_fd()]) };
+        if closed.is_ok() && self.receive() {
             self.follow(pid, &container);
         }
         sys::exit_now(0)

@@ -1,5 +1,6 @@
 //! The program of the binary that a shim is a part of, if the shim was forked from a [`template`](crate::template). A
 //! container's process calls it and executes nothing, so it keeps sharing the template's pages.
+#![allow(unsafe_code)] // It replaces the environment and closes descriptors, as `execve` does.
 use crate::{
     error::{ErrorContext, SetupError},
     protocol::{ContainerSpec, Rootfs},
@@ -26,10 +27,16 @@ impl LinkedProgram {
     }
 
     /// Runs the program in the state in which `execve` would leave this process, and exits with its code.
-    pub fn run(self, args: &[String], env: &[CString]) -> Result<Infallible, SetupError> {
-        sys::replace_environment(env).doing(|| "cannot set the environment".to_owned())?;
+    ///
+    /// # Safety
+    /// The process must have one thread.
+    pub unsafe fn run(self, args: &[String], env: &[CString]) -> Result<Infallible, SetupError> {
+        // SAFETY: the caller guarantees one thread.
+        unsafe { sys::replace_environment(env) }.doing(|| "cannot set the environment".to_owned())?;
         sys::ignore_broken_pipes();
-        sys::close_from(3, false).doing(|| "cannot close the shim's descriptors".to_owned())?;
+        // SAFETY: once they are closed, the only thread exits without returning to their owners.
+        unsafe { sys::close_from(3) }.doing(|| "cannot close the shim's descriptors".to_owned())?;
+
         let main = self.main;
         // A panic must not unwind the shim's frames, whose descriptors are closed.
         let code = catch_unwind(|| main(args)).unwrap_or(PANIC_CODE);

@@ -1,4 +1,5 @@
 //! The binary `sampan-shim`, run as `sampan-shim run --pod DIR`.
+#![allow(unsafe_code)] // The call of `pod::run`.
 use std::{path::Path, process::ExitCode};
 
 fn main() -> ExitCode {
@@ -9,7 +10,8 @@ fn main() -> ExitCode {
         .collect::<Vec<_>>()
         .as_slice()
     {
-        [Some("run"), Some("--pod"), _] => sampan_shim::pod::run(Path::new(&arguments[2])),
+        // SAFETY: the process has just begun: it has one thread, and has opened nothing.
+        [Some("run"), Some("--pod"), _] => unsafe { sampan_shim::pod::run(Path::new(&arguments[2])) },
         _ => {
             eprintln!("usage: sampan-shim run --pod DIR");
             ExitCode::from(2)

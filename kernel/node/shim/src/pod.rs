@@ -1,6 +1,7 @@
 //! Starts a pod's shim: namespaces, socket, and the announcement of readiness. [`server`](crate::server) does the rest.
 //!
 //! Keeps the invariant N2 of `docs/internals/node.md`.
+#![allow(unsafe_code)] // A shim closes the descriptors that it has inherited.
 use crate::{
     container::PodContext,
     device,
@@ -39,18 +40,27 @@ pub const SYSCTLS: [&str; 5] = ["net.", "kernel.shm", "kernel.msg", "kernel.sem"
 
 /// Runs the shim of the pod in `dir` until it is shut down. Prints one line on stdout: [`ShimInfo`], or `{"error":
 /// "…"}` if the shim cannot start.
-pub fn run(dir: &Path) -> ExitCode {
-    run_with(dir, None)
+///
+/// # Safety
+/// The process must have one thread, because the shim forks, and nothing in it may own a descriptor above 2.
+pub unsafe fn run(dir: &Path) -> ExitCode {
+    // SAFETY: the caller guarantees the same.
+    unsafe { run_with(dir, None) }
 }
 
-pub(crate) fn run_with(dir: &Path, linked: Option<LinkedProgram>) -> ExitCode {
-    let server = match begin(dir, linked) {
+/// # Safety
+/// As for [`run`].
+pub(crate) unsafe fn run_with(dir: &Path, linked: Option<LinkedProgram>) -> ExitCode {
+    // SAFETY: the caller guarantees that nothing owns a descriptor above 2.
+    let detached = unsafe { detach(dir) };
+    let server = match detached.and_then(|(dir, pod)| begin(dir, pod, linked)) {
         Ok(server) => server,
         Err(error) => {
             println!("{}", serde_json::json!({"error": error.to_string()}));
             return ExitCode::FAILURE;
         }
     };
+
     match server.serve() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -64,7 +74,10 @@ pub(crate) fn run_with(dir: &Path, linked: Option<LinkedProgram>) -> ExitCode {
 ///
 /// # Errors
 /// If the file cannot be read, or the directory has a shim.
-pub fn detach(dir: &Path) -> Result<(PathBuf, PodSpec), SetupError> {
+///
+/// # Safety
+/// Nothing in the process may own a descriptor above 2: all of them are closed.
+pub unsafe fn detach(dir: &Path) -> Result<(PathBuf, PodSpec), SetupError> {
     let dir = dir
         .canonicalize()
         .doing(|| format!("cannot open the pod's directory {}", dir.display()))?;
@@ -73,8 +86,8 @@ pub fn detach(dir: &Path) -> Result<(PathBuf, PodSpec), SetupError> {
     let pod = pod.ok_or_else(|| SetupError(format!("there is no {}", spec.display())))?;
     refuse_second(&dir)?;
 
-    // Close descriptors that the parent process leaked.
-    let _ = sys::close_from(3, false);
+    // SAFETY: the caller guarantees that they have no owner; the parent process has leaked them.
+    let _ = unsafe { sys::close_from(3) };
     let _ = setsid();
     inherited::reset_for_pod();
     set_child_subreaper(Some(getpid())).doing(|| "cannot become the subreaper of the pod's processes".to_owned())?;
@@ -84,8 +97,7 @@ pub fn detach(dir: &Path) -> Result<(PathBuf, PodSpec), SetupError> {
     Ok((dir, pod))
 }
 
-fn begin(dir: &Path, linked: Option<LinkedProgram>) -> Result<Server, SetupError> {
-    let (dir, pod) = detach(dir)?;
+fn begin(dir: PathBuf, pod: PodSpec, linked: Option<LinkedProgram>) -> Result<Server, SetupError> {
     let node_mounts = pod.namespaces.then(|| fs::File::open("/proc/self/ns/mnt")).transpose();
     let node_mounts = node_mounts.doing(|| "cannot open the node's mount namespace".to_owned())?;
     let mut users = None;
@@ -93,6 +105,7 @@ fn begin(dir: &Path, linked: Option<LinkedProgram>) -> Result<Server, SetupError
         users = enter_namespaces(&pod)?;
         device::make_shared_memory_dir(&dir)?;
     }
+
     let (listener, signals) = open_inputs(&dir)?;
     let context = PodContext::new(dir.clone(), pod, linked, node_mounts.map(Into::into), users);
     let server = Server::new(context, listener, signals).doing(|| "cannot wait for events".to_owned())?;

@@ -33,9 +33,13 @@ impl ThreadIdAddress {
     }
 }
 
-/// Forks by the C library. Only a single-threaded process may call this.
-pub fn fork() -> io::Result<Forked> {
-    // SAFETY: the process has one thread, so no lock is held by another.
+/// Forks by the C library.
+///
+/// # Safety
+/// The process must have one thread, or the child must make only async-signal-safe calls: in its copy of the memory, the locks
+/// of other threads stay held.
+pub unsafe fn fork() -> io::Result<Forked> {
+    // SAFETY: the caller guarantees that the child needs no lock of another thread.
     match unsafe { libc::fork() } {
         0 => Ok(Forked::Child),
         pid @ 1.. => Ok(Forked::Parent(pid)),
@@ -43,14 +47,20 @@ pub fn fork() -> io::Result<Forked> {
     }
 }
 
-/// Forks into new namespaces (`CLONE_NEW…`), and into a cgroup of version 2 if given. Only a single-threaded process
-/// may call this, since the child continues with a copy of the memory.
-pub fn clone(namespaces: i32, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Forked> {
-    clone_with(namespaces, cgroup, None)
+/// Forks into new namespaces (`CLONE_NEW…`), and into a cgroup of version 2 if given.
+///
+/// # Safety
+/// As for [`fork`]. The flags must not share memory or descriptors, as `CLONE_VM` and `CLONE_FILES` do.
+pub unsafe fn clone(namespaces: i32, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Forked> {
+    // SAFETY: the caller guarantees the same.
+    unsafe { clone_with(namespaces, cgroup, None) }
 }
 
 /// As [`clone`]. With `thread_id` the child may start threads, as after the C library's fork, which cannot enter a cgroup.
-pub fn clone_with(
+///
+/// # Safety
+/// As for [`clone`]. `thread_id` must be that of the calling thread.
+pub unsafe fn clone_with(
     namespaces: i32,
     cgroup: Option<BorrowedFd<'_>>,
     thread_id: Option<ThreadIdAddress>,
@@ -70,8 +80,9 @@ pub fn clone_with(
         args.flags |= u64::from((libc::CLONE_CHILD_SETTID | libc::CLONE_CHILD_CLEARTID).cast_unsigned());
         args.child_tid = address as u64;
     }
-    // SAFETY: without CLONE_VM and with no stack given the child has a copy of everything, as after fork; the process has
-    // one thread, so no lock is held by another.
+
+    // SAFETY: no stack is given, and the caller's flags share nothing, so the child has a copy of everything, as after fork.
+    // The caller guarantees that it needs no lock of another thread.
     let pid = unsafe { libc::syscall(libc::SYS_clone3, &raw const args, mem::size_of_val(&args)) };
     match pid {
         0 => Ok(Forked::Child),
@@ -81,7 +92,10 @@ pub fn clone_with(
 
 /// Moves the calling process into new namespaces (`CLONE_NEW…`).
 pub fn unshare(namespaces: i32) -> io::Result<()> {
-    // SAFETY: takes numbers only. The process has one thread, so no other thread shares its descriptors.
+    if namespaces & libc::CLONE_FILES != 0 {
+        return Err(Errno::INVAL);
+    }
+    // SAFETY: takes numbers only, and all threads keep one table of descriptors.
     check(unsafe { libc::unshare(namespaces) }.into()).map(drop)
 }
 
@@ -94,15 +108,20 @@ pub fn execve(path: &CString, args: &[CString], env: &[CString]) -> Errno {
             .chain([ptr::null()])
             .collect::<Vec<_>>()
     };
-    let (args, env) = (list(args), list(env));
+    let args = list(args);
+    let env = list(env);
+
     // SAFETY: both lists end with null and their strings outlive the call.
     unsafe { libc::execve(path.as_ptr(), args.as_ptr(), env.as_ptr()) };
     last_error()
 }
 
-/// Replaces all variables of this process, which must have one thread.
-pub fn replace_environment(variables: &[CString]) -> io::Result<()> {
-    // SAFETY: no other thread reads the environment.
+/// Replaces all variables of this process.
+///
+/// # Safety
+/// The process must have one thread.
+pub unsafe fn replace_environment(variables: &[CString]) -> io::Result<()> {
+    // SAFETY: the caller guarantees that no other thread reads the environment.
     check(unsafe { libc::clearenv() }.into())?;
     for variable in variables {
         // SAFETY: as above, and the copy is never freed.
@@ -128,15 +147,26 @@ pub fn exit_now(code: i32) -> ! {
     unsafe { libc::_exit(code) }
 }
 
-/// Closes every descriptor from `first` on, or with `on_exec` marks them to be closed by `execve`.
-pub fn close_from(first: u32, on_exec: bool) -> io::Result<()> {
-    let flags = if on_exec { libc::CLOSE_RANGE_CLOEXEC } else { 0 };
-    // SAFETY: takes numbers only; the callers own none of these descriptors, or only mark them.
-    check(unsafe { libc::syscall(libc::SYS_close_range, first, u32::MAX, flags) }).map(drop)
+/// Marks every descriptor from `first` on to be closed by `execve`.
+pub fn close_on_exec_from(first: u32) -> io::Result<()> {
+    // SAFETY: takes numbers only, and closes nothing yet.
+    check(unsafe { libc::syscall(libc::SYS_close_range, first, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) }).map(drop)
 }
 
-/// Closes every descriptor from 3 on, except `kept`. Only for a forked child that never drops the others.
-pub fn close_others(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
+/// Closes every descriptor from `first` on.
+///
+/// # Safety
+/// No owner of these descriptors may use or drop them afterwards.
+pub unsafe fn close_from(first: u32) -> io::Result<()> {
+    // SAFETY: takes numbers only; the caller guarantees that none of these descriptors is used again.
+    check(unsafe { libc::syscall(libc::SYS_close_range, first, u32::MAX, 0) }).map(drop)
+}
+
+/// Closes every descriptor from 3 on, except `kept`.
+///
+/// # Safety
+/// No owner of the others may use or drop them afterwards, as in a forked child that never returns.
+pub unsafe fn close_others(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
     let numbers = kept.iter().map(|fd| fd.as_raw_fd().cast_unsigned());
     let mut bounds: Vec<u32> = numbers.filter(|fd| *fd > 2).chain([2, u32::MAX]).collect();
     bounds.sort_unstable();
@@ -401,7 +431,9 @@ mod tests {
             return;
         };
         for (thread_id, code) in [(Some(address), 0), (None, 1)] {
-            let Forked::Parent(pid) = clone_with(0, None, thread_id).unwrap() else {
+            // SAFETY: the address is this thread's, and the child only makes system calls and reads that word.
+            let forked = unsafe { clone_with(0, None, thread_id) };
+            let Forked::Parent(pid) = forked.unwrap() else {
                 exit_now(ThreadIdAddress::find().is_none().into());
             };
             let (_, status) = waitpid(Pid::from_raw(pid), WaitOptions::empty()).unwrap().unwrap();

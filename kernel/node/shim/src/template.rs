@@ -7,6 +7,7 @@
 //!
 //! All pods inherit the template's memory. So it reads no file of a pod, starts no thread, and draws no random number: a
 //! `HashMap` here would give all runners the same hash keys.
+#![allow(unsafe_code)] // It closes the descriptors that it has inherited, and forks.
 use crate::{
     client, descriptors,
     linked_program::{LinkedProgram, Main},
@@ -84,12 +85,14 @@ pub fn request(socket: impl AsFd, dir: &Path, input: BorrowedFd<'_>, output: Own
 }
 
 /// Runs a template. Returns in it when the agent has ended, and in each shim when that has. `main` is called in place of
-/// executing this binary.
+/// executing this binary. The process must have one thread, and own no descriptor above 2.
 pub fn serve(main: Main) -> ExitCode {
-    let _ = sys::close_from(3, false);
+    // SAFETY: the binary calls this function before it opens anything.
+    let _ = unsafe { sys::close_from(3) };
     let _ = setsid();
     title::Title::open().set(&["sampan", COMMAND]);
     sys::ignore_children();
+
     loop {
         let request = match receive(stdin()) {
             Ok(Some(request)) => request,
@@ -99,7 +102,8 @@ pub fn serve(main: Main) -> ExitCode {
                 return ExitCode::FAILURE;
             }
         };
-        match sys::fork() {
+        // SAFETY: the binary calls this function before it starts a thread, and the template starts none.
+        match unsafe { sys::fork() } {
             Ok(Forked::Parent(_)) => {}
             Ok(Forked::Child) => return become_shim(request, main),
             Err(error) => crate::log!("the template of Wasm pods cannot fork: {error}"),
@@ -133,8 +137,10 @@ fn become_shim(Request { dir, stdio }: Request, main: Main) -> ExitCode {
     if announced.is_err() {
         return ExitCode::FAILURE;
     }
+
     title::Title::open().set(&["sampan-shim", "run", "--pod", &*dir.to_string_lossy()]);
-    pod::run_with(&dir, LinkedProgram::new(main))
+    // SAFETY: this is a forked child with one thread, and the request's streams were its only descriptors above 2.
+    unsafe { pod::run_with(&dir, LinkedProgram::new(main)) }
 }
 
 #[cfg(test)]

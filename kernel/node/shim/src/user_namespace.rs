@@ -2,6 +2,7 @@
 //!
 //! The shim stays outside. A container's process builds its mounts as the node's root, since only that may idmap them,
 //! and enters the namespace afterwards. The kernel then locks these mounts: no capability within undoes a mask.
+#![allow(unsafe_code)] // The call of `clone`.
 use crate::{
     error::{ErrorContext, SetupError, reason},
     process::namespace,
@@ -42,7 +43,9 @@ impl UserNamespace {
     ) -> Result<UserNamespace, SetupError> {
         let what = || "cannot make the pod's user namespace".to_owned();
         let (to_child, mut to_parent) = UnixStream::pair().doing(what)?;
-        let forked = sys::clone(libc::CLONE_NEWUSER, None);
+
+        // SAFETY: the shim has one thread, and the flag only creates a namespace.
+        let forked = unsafe { sys::clone(libc::CLONE_NEWUSER, None) };
         let advice = "hostUsers: false needs a kernel that has them, and room in the sysctl user.max_user_namespaces";
         let Forked::Parent(pid) = forked.doing(|| format!("{} ({advice})", what()))? else {
             drop(to_child);
@@ -57,6 +60,7 @@ impl UserNamespace {
             let _ = to_parent.read_exact(&mut [0]);
             sys::exit_now(0);
         };
+
         drop(to_parent);
         let handle = take_over(&pid.to_string(), spec, to_child);
         let _ = waitpid(Pid::from_raw(pid), WaitOptions::empty());

@@ -85,9 +85,11 @@ fn exit_code(spec: &WorkloadSpec, ended: Result<ExitStatus, WorkloadError>) -> u
     }
 }
 
+#[allow(unsafe_code)] // The call of `reopen`.
 fn start(spec: &WorkloadSpec, linkers: Linkers) -> Result<ExitStatus, WorkloadError> {
     let engine = HostEngine::new(linkers, Compiler::default(), spec.cache.clone(), Pool::of(0))?;
-    pagemap::reopen().map_err(WorkloadError::System)?;
+    // SAFETY: only a forked runner has closed descriptors, and it has no other thread before it loads its programs.
+    unsafe { pagemap::reopen() }.map_err(WorkloadError::System)?;
     let programs = engine.load_all(&spec.sources())?;
     authorities::trust(spec);
     spec.log_hidden_mounts();

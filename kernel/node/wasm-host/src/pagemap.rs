@@ -31,12 +31,14 @@ pub(crate) fn is_available() -> bool {
     DESCRIPTOR.is_some()
 }
 
-/// Makes Wasmtime's descriptor describe this process. No other thread may open files meanwhile, and the process must not
-/// have changed its user.
+/// Makes Wasmtime's descriptor describe this process. The process must not have changed its user.
 ///
 /// # Errors
 /// If the file cannot be opened.
-pub(crate) fn reopen() -> io::Result<()> {
+///
+/// # Safety
+/// If Wasmtime's descriptor was closed, as after a fork, no other thread may open files meanwhile: one could get its number.
+pub(crate) unsafe fn reopen() -> io::Result<()> {
     let Some(number) = *DESCRIPTOR else {
         return Ok(());
     };
@@ -50,7 +52,7 @@ pub(crate) fn reopen() -> io::Result<()> {
         let _ = own.into_raw_fd();
         return Ok(());
     }
-    // SAFETY: the number is free or Wasmtime's, which never closes it.
+    // SAFETY: the number is Wasmtime's, which never closes it, or it is free and the caller guarantees that it stays so.
     match unsafe { libc::dup3(own.as_raw_fd(), number, libc::O_CLOEXEC) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),
@@ -71,7 +73,8 @@ mod tests {
         let replaced = unsafe { libc::dup3(other.as_raw_fd(), number, libc::O_CLOEXEC) };
         assert_eq!(replaced, number);
         assert_ne!(file(), own);
-        reopen().unwrap();
+        // SAFETY: the descriptor is open.
+        unsafe { reopen() }.unwrap();
         assert_eq!(file(), own);
     }
 }

@@ -20,8 +20,10 @@ impl Spare {
     ///
     /// # Errors
     /// If the system refuses a descriptor.
+    #[allow(unsafe_code)] // The call of `reopen`.
     pub fn new(engine: &Arc<HostEngine>) -> io::Result<Self> {
-        pagemap::reopen()?;
+        // SAFETY: a spare is a forked child with one thread, and has not closed Wasmtime's descriptor.
+        unsafe { pagemap::reopen() }?;
         let main = MainThread::new()?;
         Ok(Spare {
             engine: engine.clone(),

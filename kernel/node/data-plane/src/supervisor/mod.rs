@@ -10,7 +10,7 @@
 //! 4. The old worker serves its connections to their end, and gets all changes of the rows for them.
 //!
 //! Keeps the invariants W1 and W2 of `docs/internals/networking.md`, and W3 together with `process`.
-#![allow(unsafe_code)] // The call of `fork`.
+#![allow(unsafe_code)] // The calls of `detach` and `fork`.
 mod child;
 mod connection;
 mod listener;
@@ -105,15 +105,17 @@ struct Supervisor {
     kept_logs: VecDeque<Frame>,
 }
 
-/// Runs the supervisor of a node's directory, or a worker that it has forked. The process must have one thread.
-/// `start_log` makes a worker log to its standard error.
+/// Runs the supervisor of a node's directory, or a worker that it has forked. The process must have one thread, and own no
+/// descriptor above 2. `start_log` makes a worker log to its standard error.
 pub fn run(data: &Path, start_log: fn()) -> ExitCode {
-    process::detach();
+    // SAFETY: the binary calls this function before it opens anything.
+    unsafe { process::detach() };
     let supervisor = rustix::process::getpid();
     let forked = Supervisor::new(data).map(Supervisor::supervise);
     let Ok(Some((socket, rows))) = forked else {
         return ExitCode::from(u8::from(forked.is_err()));
     };
+
     start_log();
     let _supervision = sampan_tasks::supervision::Supervision::begin();
     let confined = process::confine(supervisor).map_err(|error| {

@@ -1,5 +1,6 @@
 //! The child's side of a start, from the fork to the execution of its program. The child is single-threaded and has a
 //! copy of the shim's memory. It reports any error on the report pipe, which closes when the program begins.
+#![allow(unsafe_code)] // The child closes the shim's descriptors.
 use super::{
     plan::{ChildPlan, ContainerNamespaces},
     stdio,
@@ -48,42 +49,9 @@ pub(super) fn run(plan: &ChildPlan<'_>) -> ! {
 
 fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     let spec = plan.spec;
-    close_descriptors(plan)?;
-    die_with_parent(&plan.report)?;
-    sys::reset_signals();
-    if plan.linked.is_some() {
-        title::Title::open().set(&spec.args);
-    } else {
-        // The node's allocator has turned them off, and `execve` keeps that.
-        let _ = rustix::thread::disable_transparent_huge_pages(false);
-    }
-    setsid().doing(|| "cannot create a session".to_owned())?;
-    if plan.root {
-        // Lowering `oom_score_adj` needs a capability that is dropped below.
-        let adjusted = fs::write("/proc/self/oom_score_adj", spec.oom_score_adj.to_string());
-        adjusted.doing(|| "cannot set oom_score_adj".to_owned())?;
-    }
-    if let Some(profile) = &spec.apparmor_profile {
-        // The kernel changes the profile when the program is executed. The request is made here, while `/proc` is
-        // still the node's: a container could put another file in its place.
-        let requested = fs::write("/proc/self/attr/apparmor/exec", format!("exec {profile}"));
-        requested.doing(|| format!("cannot apply the AppArmor profile \"{profile}\""))?;
-    }
-    dup2_stdin(&plan.stdio[0])
-        .and_then(|()| dup2_stdout(&plan.stdio[1]))
-        .doing(|| "cannot set up the streams".to_owned())?;
-    dup2_stderr(&plan.stdio[2]).doing(|| "cannot set up the streams".to_owned())?;
-    if plan.root {
-        // The container's user must be able to open /dev/stdout.
-        let first = plan.users.map_or(0, UserNamespace::first_id);
-        let (uid, gid) = (
-            Uid::from_raw(first + spec.user.uid),
-            Gid::from_raw(first + spec.user.gid),
-        );
-        for pipe in &plan.stdio[1..] {
-            fchown(pipe, Some(uid), Some(gid)).doing(|| "cannot set up the streams".to_owned())?;
-        }
-    }
+    leave_shim(plan)?;
+    write_proc_settings(plan)?;
+    connect_streams(plan).doing(|| "cannot set up the streams".to_owned())?;
 
     enter_container(plan)?;
     umask(Mode::from_raw_mode(0o022));
@@ -92,6 +60,7 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
         let entered = stdio::enter_terminal(&plan.stdio[0], size, &spec.user, plan.isolated);
         entered.doing(|| "cannot create a terminal".to_owned())?;
     }
+
     for (resource, soft, hard) in &plan.rlimits {
         sys::set_rlimit(*resource, *soft, *hard).doing(|| "cannot set a resource limit".to_owned())?;
     }
@@ -102,10 +71,13 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     confine(plan)?;
     // The kernel clears the setting when the user changes.
     die_with_parent(&plan.report)?;
+
     if let Some(linked) = plan.linked {
-        return linked.run(&spec.args, &plan.env);
+        // SAFETY: this is a forked child, which has started no thread.
+        return unsafe { linked.run(&spec.args, &plan.env) };
     }
-    let _ = sys::close_from(3, true);
+
+    let _ = sys::close_on_exec_from(3);
     if let Some(profile) = &spec.seccomp_profile {
         // Last, since a profile need not allow the calls of the setup. Freeing memory could be one.
         let steps = profile.instructions().leak();
@@ -113,6 +85,54 @@ fn become_program(plan: &ChildPlan<'_>) -> Result<Infallible, SetupError> {
     }
     plan.hooks.iter().try_for_each(HookChannel::before_program)?;
     Err(exec(plan))
+}
+
+/// Gives up the shim's descriptors, signals, title and session.
+fn leave_shim(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
+    close_descriptors(plan)?;
+    die_with_parent(&plan.report)?;
+    sys::reset_signals();
+
+    if plan.linked.is_some() {
+        title::Title::open().set(&plan.spec.args);
+    } else {
+        // The node's allocator has turned them off, and `execve` keeps that.
+        let _ = rustix::thread::disable_transparent_huge_pages(false);
+    }
+    setsid().map(drop).doing(|| "cannot create a session".to_owned())
+}
+
+/// Writes the settings in `/proc/self`, while `/proc` is still the node's: a container could put other files in their place.
+fn write_proc_settings(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
+    if plan.root {
+        // Lowering `oom_score_adj` needs a capability that is dropped later.
+        let adjusted = fs::write("/proc/self/oom_score_adj", plan.spec.oom_score_adj.to_string());
+        adjusted.doing(|| "cannot set oom_score_adj".to_owned())?;
+    }
+
+    if let Some(profile) = &plan.spec.apparmor_profile {
+        // The kernel changes the profile when the program is executed.
+        let requested = fs::write("/proc/self/attr/apparmor/exec", format!("exec {profile}"));
+        requested.doing(|| format!("cannot apply the AppArmor profile \"{profile}\""))?;
+    }
+    Ok(())
+}
+
+fn connect_streams(plan: &ChildPlan<'_>) -> Result<(), Errno> {
+    dup2_stdin(&plan.stdio[0])?;
+    dup2_stdout(&plan.stdio[1])?;
+    dup2_stderr(&plan.stdio[2])?;
+
+    if plan.root {
+        // The container's user must be able to open /dev/stdout.
+        let first = plan.users.map_or(0, UserNamespace::first_id);
+        let uid = Uid::from_raw(first + plan.spec.user.uid);
+        let gid = Gid::from_raw(first + plan.spec.user.gid);
+        for pipe in &plan.stdio[1..] {
+            fchown(pipe, Some(uid), Some(gid))?;
+        }
+    }
+    Ok(())
 }
 
 /// Enters the container's mounts, cgroup and user namespace.
@@ -164,7 +184,9 @@ fn close_descriptors(plan: &ChildPlan<'_>) -> Result<(), SetupError> {
     let joined = plan.join.iter().flat_map(ContainerNamespaces::descriptors);
     let users = plan.users.map(UserNamespace::as_fd);
     let needed: Vec<_> = own.chain(joined).chain(users).chain(plan.node_mounts).collect();
-    sys::close_others(&needed).doing(|| "cannot close the shim's descriptors".to_owned())
+
+    // SAFETY: the child uses only the descriptors of its plan, and `run` never returns to the owners of the others.
+    unsafe { sys::close_others(&needed) }.doing(|| "cannot close the shim's descriptors".to_owned())
 }
 
 /// Makes the kernel kill this process when the shim ends. If the shim has already ended, the report pipe has no reader,

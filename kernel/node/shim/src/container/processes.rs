@@ -2,6 +2,7 @@
 //!
 //! A namespace for the pod has a first process that belongs to no container. It does nothing: the kernel reaps orphans
 //! for it, and kills all processes of the namespace when it ends, at the latest with the shim.
+#![allow(unsafe_code)] // The calls of `clone`.
 use super::{child, plan::ChildPlan};
 use crate::{
     error::{ErrorContext, SetupError, reason},
@@ -34,7 +35,9 @@ pub(super) enum ProcessNamespace {
 pub(super) fn create(dir: &Path) -> Result<i32, SetupError> {
     let what = || "cannot make the pod's process namespace".to_owned();
     let (report_in, report) = pipe_with(PipeFlags::CLOEXEC).doing(what)?;
-    let forked = sys::clone(libc::CLONE_NEWPID | libc::CLONE_NEWNS, None).doing(what)?;
+
+    // SAFETY: the shim has one thread, and the flags only create namespaces.
+    let forked = unsafe { sys::clone(libc::CLONE_NEWPID | libc::CLONE_NEWNS, None) }.doing(what)?;
     let Forked::Parent(pid) = forked else {
         // The child cannot notice the end of the shim while it holds the read end itself.
         drop(report_in);
@@ -43,11 +46,13 @@ pub(super) fn create(dir: &Path) -> Result<i32, SetupError> {
             sys::exit_now(1);
         }
         // This also tells the parent that containers can start.
-        let _ = sys::close_from(0, false);
+        // SAFETY: from here on the child only pauses, and drops nothing.
+        let _ = unsafe { sys::close_from(0) };
         loop {
             pause();
         }
     };
+
     drop(report);
     let mut failure = String::new();
     File::from(report_in).read_to_string(&mut failure).doing(what)?;
@@ -82,12 +87,15 @@ pub(super) fn clone_into(plan: &ChildPlan<'_>, namespaces: i32, target: &OwnedFd
         .cgroup
         .clone_target()
         .doing(|| "cannot open the container's cgroup".to_owned())?;
+
     let kind = Some(LinkNameSpaceType::ProcessID);
     move_into_link_name_space(target.as_fd(), kind).doing(|| "cannot join the container's pid namespace".to_owned())?;
-    let forked = sys::clone(namespaces, cgroup.as_ref().map(AsFd::as_fd));
+    // SAFETY: the shim has one thread, and the flags only create namespaces.
+    let forked = unsafe { sys::clone(namespaces, cgroup.as_ref().map(AsFd::as_fd)) };
     if let Ok(Forked::Child) = forked {
         child::run(plan)
     }
+
     if let Err(error) = move_into_link_name_space(own.as_fd(), kind) {
         // Otherwise later containers would be created inside this namespace. The shim exits, and the pod is restarted.
         crate::log!("cannot return to the shim's pid namespace: {}", reason(&error.into()));

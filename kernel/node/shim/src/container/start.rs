@@ -1,4 +1,5 @@
 //! The parent's side of a start. As much as possible is prepared before the fork, so that the child has little to do.
+#![allow(unsafe_code)] // The call of `clone_with`.
 use super::{
     Container, child,
     plan::{ChildPlan, strings},
@@ -137,15 +138,18 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
     let capabilities = privileges::capability_mask(&spec.capabilities)?;
     let rlimits = privileges::resource_limits(spec)?;
     let filter = (!spec.unconfined).then(|| context.filter(capabilities));
+
     let isolated = spec.rootfs != Rootfs::Host;
     if isolated {
         context.mount_shared_memory()?;
     }
     let processes = context.processes(isolated, join)?;
+
     let own = context.dir.join(&spec.name);
     let target = own.join("rootfs");
     fs::create_dir_all(&target).doing(|| format!("cannot make {}", target.display()))?;
     let mut container = begin_attempt(spec, &own)?;
+
     let (report_in, report_out) = pipe_with(PipeFlags::CLOEXEC).doing(|| "cannot make a pipe".to_owned())?;
     set_nonblocking(&report_in).doing(|| "cannot set up a pipe".to_owned())?;
     let (stdio, child_stdio) = context.open_stdio(&spec.user, spec.stdin, spec.tty)?;
@@ -176,6 +180,7 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
         report: report_out,
         hooks: child_hooks,
     };
+
     let pid = match fork(&plan, &processes) {
         Ok(pid) => pid,
         Err(error) => {
@@ -185,6 +190,7 @@ pub fn start(context: &mut PodContext, spec: &ContainerSpec, join: Option<i32>) 
         }
     };
     drop(plan);
+
     context.hook_processes.extend(hooks.and_then(|hooks| hooks.spawn(pid)));
     container.state.pid = pid;
     container.owns_processes = matches!(processes, ProcessNamespace::Own);
@@ -216,12 +222,15 @@ fn fork(plan: &ChildPlan<'_>, processes: &ProcessNamespace) -> Result<i32, Setup
         ProcessNamespace::Node => mounts,
         ProcessNamespace::Shared(shared) => return processes::clone_into(plan, mounts, shared),
     };
+
     let cgroup = plan
         .cgroup
         .clone_target()
         .doing(|| "cannot open the container's cgroup".to_owned())?;
     let thread_id = plan.linked.map(|linked| linked.thread_id);
-    let forked = sys::clone_with(namespaces, cgroup.as_ref().map(|cgroup| cgroup.as_fd()), thread_id);
+
+    // SAFETY: the shim has one thread, which has found `thread_id`, and the flags only create namespaces.
+    let forked = unsafe { sys::clone_with(namespaces, cgroup.as_ref().map(AsFd::as_fd), thread_id) };
     match forked.doing(|| "cannot fork".to_owned())? {
         Forked::Parent(pid) => Ok(pid),
         Forked::Child => child::run(plan),

@@ -25,11 +25,17 @@ const MAX_OUTPUT: usize = 1 << 10;
 /// Runs a hook to its end, with `state` as its input.
 pub fn run(hook: &Hook, state: &str) -> io::Result<()> {
     let path = CString::new(hook.path.as_str())?;
-    let (args, env) = (strings_or(&hook.args, &hook.path)?, strings_or(&hook.env, DEFAULT_ENV)?);
+    let args = strings_or(&hook.args, &hook.path)?;
+    let env = strings_or(&hook.env, DEFAULT_ENV)?;
+
     let memory = || memfd_create("hook", MemfdFlags::CLOEXEC).map(File::from);
-    let (input, output) = (memory()?, memory()?);
+    let input = memory()?;
+    let output = memory()?;
     input.write_all_at(state.as_bytes(), 0)?;
-    let Forked::Parent(pid) = sys::fork()? else {
+
+    // SAFETY: hooks run in forked children of the shim, which have one thread.
+    let forked = unsafe { sys::fork() }?;
+    let Forked::Parent(pid) = forked else {
         sys::reset_signals();
         umask(Mode::from_raw_mode(0o022));
         let prepared = setsid()
@@ -40,12 +46,14 @@ pub fn run(hook: &Hook, state: &str) -> io::Result<()> {
         crate::log!("{}", reason(&error.into()));
         sys::exit_now(127)
     };
+
     let seconds = hook.timeout.filter(|seconds| *seconds > 0).unwrap_or(DEFAULT_TIMEOUT);
     let why = match wait(pid, seconds)? {
         Some(0) => return Ok(()),
         Some(code) => format!("exit code {code}"),
         None => format!("no end within {seconds} s"),
     };
+
     let mut end = [0; MAX_OUTPUT];
     let length = output.read_at(&mut end, output.metadata()?.len().saturating_sub(MAX_OUTPUT as u64))?;
     let message = format!("{why}: {}", String::from_utf8_lossy(&end[..length]));
