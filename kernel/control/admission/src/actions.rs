@@ -9,6 +9,7 @@ use sampan_api::{
     ApiError, Key, Meta, Object,
     plan::Deletion,
     rpc::{self, exec_start::Process},
+    views::ObjectMeta,
 };
 use sampan_auth::pki::Identity;
 use serde_json::{Value, json};
@@ -46,6 +47,7 @@ impl Chain<'_> {
             };
             return self.allow(&request, eviction).await;
         }
+
         let deletion = Deletion {
             grace_period_seconds: call.grace_period_seconds,
             propagation: call.propagation().into(),
@@ -81,7 +83,7 @@ impl Chain<'_> {
 
 /// Returns the object of a subresource, with the names of its parent.
 fn describing(key: &Key, mut json: Value) -> Option<Object> {
-    json["metadata"] = json!({"name": &*key.name, "namespace": &*key.namespace});
+    json["metadata"] = json!({ObjectMeta::NAME: &*key.name, ObjectMeta::NAMESPACE: &*key.namespace});
     Object::from_value(&json).ok()
 }
 

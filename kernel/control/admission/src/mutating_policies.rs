@@ -9,7 +9,10 @@ use super::{
     review::Review,
     webhooks::patched,
 };
-use sampan_api::{ApiError, Object, Reason, json::FieldValue};
+use sampan_api::{
+    ApiError, Object, Reason,
+    views::{self, MutatingAdmissionPolicySpec},
+};
 use sampan_expressions::{Budget, Environment};
 use sampan_plugin_host::computing;
 use serde_json::Value;
@@ -19,6 +22,40 @@ struct Mutation {
     is_json_patch: bool,
 }
 
+impl Mutation {
+    fn compile(given: views::Mutation<'_>, path: &str, environment: &Environment, causes: &mut Causes) -> Self {
+        causes.one_of(
+            &format!("{path}.patchType"),
+            given.patch_type(),
+            &["ApplyConfiguration", "JSONPatch"],
+        );
+
+        let patch = given.json_patch();
+        let part = given.apply_configuration();
+        let is_json_patch = given.patch_type() == "JSONPatch";
+        let (field, source, unwanted) = if is_json_patch {
+            (
+                "jsonPatch",
+                patch.expression(),
+                part.is_set().then_some("applyConfiguration"),
+            )
+        } else {
+            (
+                "applyConfiguration",
+                part.expression(),
+                patch.is_set().then_some("jsonPatch"),
+            )
+        };
+        if let Some(other) = unwanted {
+            causes.add(&format!("{path}.{other}"), "must not be set with this patchType");
+        }
+
+        let compiled = environment.compile(source);
+        let program = Program::new(source, compiled, &format!("{path}.{field}.expression"), causes);
+        Mutation { program, is_json_patch }
+    }
+}
+
 pub struct Mutations(Vec<Mutation>);
 
 impl Body for Mutations {
@@ -26,34 +63,21 @@ impl Body for Mutations {
 
     fn compile(policy: &Object, environment: &Environment, causes: &mut Causes) -> Self {
         let spec = policy.field_value("spec");
+        let spec = MutatingAdmissionPolicySpec::new(&spec);
         causes.one_of(
             "spec.reinvocationPolicy",
-            spec["reinvocationPolicy"].text(),
+            spec.reinvocation_policy(),
             &["IfNeeded", "Never"],
         );
+
         let mut mutations = Vec::new();
-        for (at, mutation) in spec["mutations"].indexed() {
-            let (path, of) = (format!("spec.mutations[{at}]"), mutation["patchType"].text());
-            causes.one_of(&format!("{path}.patchType"), of, &["ApplyConfiguration", "JSONPatch"]);
-            let is_json_patch = of == "JSONPatch";
-            let (field, other) = if is_json_patch {
-                ("jsonPatch", "applyConfiguration")
-            } else {
-                ("applyConfiguration", "jsonPatch")
-            };
-            causes.require(
-                mutation[other].is_null(),
-                &format!("{path}.{other}"),
-                "must not be set with this patchType",
-            );
-            let source = mutation[field]["expression"].text();
-            let program = Program::new(
-                source,
-                environment.compile(source),
-                &format!("{path}.{field}.expression"),
+        for (at, mutation) in spec.mutations().iter().enumerate() {
+            mutations.push(Mutation::compile(
+                mutation,
+                &format!("spec.mutations[{at}]"),
+                environment,
                 causes,
-            );
-            mutations.push(Mutation { program, is_json_patch });
+            ));
         }
         causes.require(
             !mutations.is_empty(),

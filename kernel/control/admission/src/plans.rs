@@ -244,17 +244,20 @@ impl Chain<'_> {
         mut write: Write,
         written: &Written,
     ) -> Result<(Write, Option<Object>), ApiError> {
-        let (key, stored) = (&write.key, self.state.get(&write.key));
+        let key = &write.key;
+        let stored = self.state.get(key);
         let base = author.request(&write);
         let old = written
             .get(key)
             .or(stored.as_deref())
             .filter(|_| base.operation != Verb::Create);
-        let (request, applies) = (Request { old, ..base }, self.applies_to(&base));
+        let request = Request { old, ..base };
+        let applies = self.applies_to(&base);
         // The object could be created before the plan is applied.
         if applies && old.is_none() && base.operation != Verb::Create {
             return Err(ApiError::not_found(key));
         }
+
         let planned = match &write.operation {
             Operation::Delete(deletion) => {
                 let deletion = Some(deletion);
@@ -273,25 +276,17 @@ impl Chain<'_> {
         let Some(planned) = planned.as_ref().filter(|_| applies) else {
             return Ok((write, planned));
         };
+
         let mut next = Document::from(planned);
         let is_status = base.subresource == "status";
         let check = |object: &mut Object| {
             if is_status || object == planned {
                 return Ok(());
             }
-            let whole = if old.is_some() {
-                Operation::Replace
-            } else {
-                Operation::Create
-            };
-            let mut write = Write::new(key.sibling(&object.metadata.name), whole(object.clone()));
-            (self.admission.check_write)(&mut write, self.state)?;
-            if let Operation::Create(checked) | Operation::Replace(checked) = write.operation {
-                *object = checked;
-            }
-            Ok(())
+            self.check_mutated(&request, object)
         };
         self.admit(&request, &mut next, |next| next.edit_object(check)).await?;
+
         let next = next.into_object();
         if next != *planned {
             write.operation = match (&write.operation, old) {
@@ -306,6 +301,22 @@ impl Chain<'_> {
             return Ok((write, Some(next)));
         }
         Ok((expecting(write, stored.as_deref()), Some(next)))
+    }
+
+    /// Validates and completes an object that a mutation has changed, as a write of the whole object.
+    fn check_mutated(&self, request: &Request<'_>, object: &mut Object) -> Result<(), ApiError> {
+        let whole = if request.old.is_some() {
+            Operation::Replace
+        } else {
+            Operation::Create
+        };
+        let mut write = Write::new(request.key.sibling(&object.metadata.name), whole(object.clone()));
+        (self.admission.check_write)(&mut write, self.state)?;
+
+        if let Operation::Create(checked) | Operation::Replace(checked) = write.operation {
+            *object = checked;
+        }
+        Ok(())
     }
 
     /// Reviews an autoscaler's change of replicas as a Scale. Returns true if the write needs no other review.

@@ -8,12 +8,15 @@ use super::{
     request::{Operation, Request},
     review::Review,
 };
-use sampan_api::{ApiError, Key, Object, Reason, Selection, json::FieldValue};
+use sampan_api::{
+    ApiError, Key, Object, Reason, Selection,
+    views::{Map, PodSecurityConfiguration, PodSecurityDefaults, PodSecurityExemptions, PodSpec},
+};
 use sampan_kinds::{Document, pod::spec_in, pod_security};
 use sampan_plugin_host::computing;
 use sampan_state::Snapshot;
 use sampan_worlds::admission::{self as contract, AdmissionCall, AdmissionResponse};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const PREFIX: &str = "pod-security.kubernetes.io/";
@@ -60,11 +63,25 @@ struct Configuration {
 
 impl Configuration {
     fn of(state: &Snapshot) -> Self {
-        let object = state.get(&pod_security::key()).unwrap_or_default();
-        Configuration {
-            defaults: object.field_value("defaults"),
-            exemptions: object.field_value("exemptions"),
+        Self::read(&state.get(&pod_security::key()).unwrap_or_default())
+    }
+
+    /// Defaults that cannot be read enforce the strictest level, since they may have been meant to.
+    fn read(object: &Object) -> Self {
+        let mut defaults = object.field_value(PodSecurityConfiguration::DEFAULTS.name);
+        if let Err(error) = PodSecurityDefaults::checked(&defaults) {
+            tracing::warn!(%error, "cannot read the defaults of the PodSecurityConfiguration, so `restricted` is enforced");
+            defaults = json!({PodSecurityDefaults::ENFORCE: PodSecurityDefaults::ENFORCE_RESTRICTED});
         }
+
+        Configuration {
+            defaults,
+            exemptions: object.field_value(PodSecurityConfiguration::EXEMPTIONS.name),
+        }
+    }
+
+    fn exemptions(&self) -> PodSecurityExemptions<'_> {
+        PodSecurityExemptions::new(&self.exemptions)
     }
 
     /// Returns the labels of a namespace, with the defaults of those that it lacks.
@@ -73,54 +90,51 @@ impl Configuration {
             .iter()
             .flat_map(|namespace| namespace.metadata.labels.clone())
             .collect();
+
         let rank = |level: &str| LEVELS.iter().position(|known| *known == level);
-        let enforced = rank(
-            labels
-                .get(ENFORCE)
-                .map_or(self.defaults["enforce"].text(), String::as_str),
-        );
-        for (name, value) in self.defaults.entries() {
+        let by_default = PodSecurityDefaults::new(&self.defaults).enforce();
+        let enforced = rank(labels.get(ENFORCE).map_or(by_default, String::as_str));
+
+        for (name, value) in Map::<&str>::new(&self.defaults).iter() {
             // The author of a template must learn that its pods will be refused.
-            let hides_refusals = name == "warn" && rank(value.text()) < enforced;
-            if !value.text().is_empty() && !hides_refusals {
+            let hides_refusals = name == PodSecurityDefaults::WARN.name && rank(value) < enforced;
+            if !value.is_empty() && !hides_refusals {
                 labels
                     .entry(format!("{PREFIX}{name}"))
-                    .or_insert_with(|| value.text().to_owned());
+                    .or_insert_with(|| value.to_owned());
             }
         }
         labels
     }
 
-    fn exempts(&self, list: &str, name: &str) -> bool {
-        self.exemptions[list].items().iter().any(|exempt| exempt == name)
-    }
-
     fn exempts_class_of(&self, object: &Object) -> bool {
-        let is_exempt = |spec: &Value| self.exempts("runtimeClasses", spec["runtimeClassName"].text());
-        !self.exemptions["runtimeClasses"].items().is_empty() && spec_in(&Document::from(object)).is_some_and(is_exempt)
+        let classes = self.exemptions().runtime_classes();
+        let is_exempt = |spec: &Value| classes.contains(PodSpec::new(spec).runtime_class_name().unwrap_or_default());
+        !classes.is_empty() && spec_in(&Document::from(object)).is_some_and(is_exempt)
     }
 
     /// Returns the labels by which a write is checked; `None` if it needs no check.
     fn labels_for(&self, review: &mut Review<'_>) -> Option<Labels> {
         let request = review.request;
         if !request.is_about("namespaces") {
-            let is_exempt = self.exempts("namespaces", &request.key.namespace)
-                || self.exempts("usernames", &request.who.user)
+            let is_exempt = self.exemptions().namespaces().contains(&request.key.namespace)
+                || self.exemptions().usernames().contains(&request.who.user)
                 || review
                     .object
                     .as_ref()
                     .is_some_and(|object| self.exempts_class_of(object));
             return (!is_exempt).then(|| self.labels(review.namespace.as_deref()));
         }
-        let (old, next) = (self.labels(request.old), self.labels(review.object.as_ref()));
-        if !enforces(&next)
-            || [ENFORCE, ENFORCE_VERSION]
-                .iter()
-                .all(|key| old.get(*key) == next.get(*key))
-        {
+
+        let old = self.labels(request.old);
+        let next = self.labels(review.object.as_ref());
+        let keeps_level = [ENFORCE, ENFORCE_VERSION]
+            .iter()
+            .all(|key| old.get(*key) == next.get(*key));
+        if !enforces(&next) || keeps_level {
             return None;
         }
-        if self.exempts("namespaces", review.name()) {
+        if self.exemptions().namespaces().contains(review.name()) {
             review.warn("the level has no effect: the PodSecurityConfiguration exempts this namespace");
             return None;
         }
@@ -141,6 +155,7 @@ pub fn applies_to(plugins: &AdmissionPlugins, request: &Request<'_>, state: &Sna
     if request.is_about("namespaces") {
         return request.operation == Operation::Update && request.subresource.is_empty() && !request.by_controller;
     }
+
     let is_written = matches!(request.operation, Operation::Create | Operation::Update)
         && matches!(request.subresource, "" | "ephemeralcontainers");
     let is_wanted = || {
@@ -186,6 +201,7 @@ async fn ask_plugin(
     let slots = plugins.loaded().await?;
     let slot = slots.iter().find(|slot| slot.is(POD_SECURITY_SLOT));
     let slot = slot.ok_or_else(|| ApiError::unavailable("this server has no plugin for Pod Security"))?;
+
     let _turn = plugins.turn().await;
     let ask = |review: &Review<'_>, given: &contract::Request| {
         plugins::ask(plugins, slot, AdmissionCall::Validate, review, given)
@@ -197,6 +213,7 @@ async fn ask_plugin(
     if request.is_about("namespaces") {
         return computing(|| warn_of_existing_pods(review, given, &ask)).map(|()| None);
     }
+
     let answer = ask(review, &given)?;
     for warning in &answer.warnings {
         match warning.split_once(": ") {
@@ -209,13 +226,15 @@ async fn ask_plugin(
 
 /// Shows the plugin each pod of an updated namespace, as the subresource `pods` and with the namespace's new labels.
 fn warn_of_existing_pods(review: &mut Review<'_>, update: contract::Request, ask: Ask<'_>) -> Result<(), ApiError> {
-    let (state, namespace) = (review.state, review.name().to_owned());
+    let state = review.state;
+    let namespace = review.name().to_owned();
     let configuration = Configuration::of(state);
     let mut given = contract::Request {
         subresource: "pods".to_owned(),
         namespace: namespace.clone(),
         ..update
     };
+
     let pods = Selection {
         namespace,
         ..Selection::of("pods")
@@ -230,4 +249,20 @@ fn warn_of_existing_pods(review: &mut Review<'_>, update: contract::Request, ask
             .for_each(|warning| review.warn(warning));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_defaults_enforce_the_strictest_level() {
+        let enforced = |defaults: Value| {
+            let object = Object::default().with_field("defaults", &defaults);
+            Configuration::read(&object).labels(None).remove(ENFORCE)
+        };
+        assert_eq!(enforced(Value::Null), None);
+        assert_eq!(enforced(json!({"enforce": "baseline"})).unwrap(), "baseline");
+        assert_eq!(enforced(json!({"enforce": ["baseline"]})).unwrap(), "restricted");
+    }
 }

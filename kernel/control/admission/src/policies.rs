@@ -29,6 +29,55 @@ struct PolicySpec {
     reinvocation_policy: String,
 }
 
+impl PolicySpec {
+    fn check(&self, causes: &mut Causes) {
+        causes.optional_one_of("spec.failurePolicy", &self.failure_policy, &["Fail", "Ignore"]);
+        let has_rules = !self.match_constraints.resource_rules.is_empty();
+        causes.require(has_rules, "spec.matchConstraints.resourceRules", "required");
+
+        let has_room = self.variables.len() <= MAX_VARIABLES;
+        causes.require(has_room, "spec.variables", "must have at most 256 items");
+        causes.distinct("spec.variables", self.variables.iter().map(|variable| &variable.name));
+
+        if let Some(ParamKind { api_version, kind }) = &self.param_kind {
+            let is_complete = !api_version.is_empty() && !kind.is_empty();
+            causes.require(is_complete, "spec.paramKind", "apiVersion and kind are required");
+        }
+    }
+
+    /// Returns what the expressions of a policy of this kind can name, without its variables.
+    fn environment(&self, kind: &str) -> Environment {
+        let mut environment = expressions::environment().variable("namespaceObject", Type::Dyn);
+        if self.param_kind.is_some() {
+            environment = environment.variable("params", Type::Dyn);
+        }
+        if kind.starts_with("Mutating") {
+            environment = environment.object_literals();
+        }
+        environment
+    }
+
+    fn compile_variables(&self, environment: &Environment, causes: &mut Causes) -> Vec<(String, Expression)> {
+        let mut variables = Vec::new();
+        for (at, NamedSource { name, expression }) in self.variables.iter().take(MAX_VARIABLES).enumerate() {
+            let is_identifier = name.starts_with(|c: char| !c.is_ascii_digit())
+                && name.chars().all(|c| c == '_' || c.is_ascii_alphanumeric());
+            causes.require(
+                is_identifier,
+                &format!("spec.variables[{at}].name"),
+                "must be an identifier of CEL",
+            );
+
+            let with_earlier = environment.clone().expressions("variables", &variables);
+            match with_earlier.compile(expression) {
+                Ok(compiled) => variables.push((name.clone(), compiled)),
+                Err(error) => causes.add(&format!("spec.variables[{at}].expression"), error),
+            }
+        }
+        variables
+    }
+}
+
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct ParamKind {
@@ -59,50 +108,13 @@ pub struct Policy<B> {
 impl<B: Body> Policy<B> {
     pub fn compile(policy: &Object, causes: &mut Causes) -> Self {
         let spec: PolicySpec = causes.field(policy, "spec");
-        causes.optional_one_of("spec.failurePolicy", &spec.failure_policy, &["Fail", "Ignore"]);
-        causes.require(
-            !spec.match_constraints.resource_rules.is_empty(),
-            "spec.matchConstraints.resourceRules",
-            "required",
-        );
-        causes.require(
-            spec.variables.len() <= MAX_VARIABLES,
-            "spec.variables",
-            "must have at most 256 items",
-        );
-        causes.distinct("spec.variables", spec.variables.iter().map(|variable| &variable.name));
-        let mut environment = expressions::environment().variable("namespaceObject", Type::Dyn);
-        if let Some(ParamKind { api_version, kind }) = &spec.param_kind {
-            causes.require(
-                !api_version.is_empty() && !kind.is_empty(),
-                "spec.paramKind",
-                "apiVersion and kind are required",
-            );
-            environment = environment.variable("params", Type::Dyn);
-        }
-        if policy.kind.starts_with("Mutating") {
-            environment = environment.object_literals();
-        }
+        spec.check(causes);
+
+        let environment = spec.environment(&policy.kind);
         let conditions = Conditions::compile(&spec.match_conditions, &environment, "spec", causes);
-        let mut variables = Vec::new();
-        for (at, NamedSource { name, expression }) in spec.variables.iter().take(MAX_VARIABLES).enumerate() {
-            let is_identifier = name.starts_with(|c: char| !c.is_ascii_digit())
-                && name.chars().all(|c| c == '_' || c.is_ascii_alphanumeric());
-            causes.require(
-                is_identifier,
-                &format!("spec.variables[{at}].name"),
-                "must be an identifier of CEL",
-            );
-            match environment
-                .clone()
-                .expressions("variables", &variables)
-                .compile(expression)
-            {
-                Ok(compiled) => variables.push((name.clone(), compiled)),
-                Err(error) => causes.add(&format!("spec.variables[{at}].expression"), error),
-            }
-        }
+        let variables = spec.compile_variables(&environment, causes);
         let body = B::compile(policy, &environment.expressions("variables", &variables), causes);
+
         let reads_namespace = body
             .programs()
             .chain(conditions.programs())

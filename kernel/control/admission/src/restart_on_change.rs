@@ -6,11 +6,11 @@
 //! controller `restart-on-change` updates the list in the same format.
 use sampan_api::{
     ApiError, Cause, Key, Object,
-    json::FieldValue,
     pod_model::{
         references,
         well_known::{CONFIG_VERSIONS as VERSIONS, RESTART_ON_CHANGE as ENABLED},
     },
+    views::{DeploymentSpec, PodTemplateSpec},
 };
 use sampan_kinds::validate;
 use sampan_state::Snapshot;
@@ -33,38 +33,53 @@ fn is_enabled(workload: &Object) -> bool {
 /// `Invalid` if the annotation has an unknown value, or stands where it would have no effect.
 pub fn admit(key: &Key, object: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
     let is_workload = WORKLOADS.contains(&&*key.resource);
-    let misplaced = "has no effect here: set it in metadata.annotations of a Deployment, StatefulSet or DaemonSet";
-    let in_template = || !object.field_value("spec")["template"]["metadata"]["annotations"][ENABLED].is_null();
-    let wrong = match object.metadata.annotations.get(ENABLED).map(String::as_str) {
-        None if is_workload && in_template() => Some(("spec.template.metadata", misplaced)),
-        // ReplicaSets and ControllerRevisions have the annotations of their owners.
-        Some(_) if matches!(&*object.kind, "Job" | "CronJob" | "ConfigMap" | "Secret") => Some(("metadata", misplaced)),
-        Some(_) if object.kind == "Pod" && object.metadata.uid.is_empty() => Some(("metadata", misplaced)),
-        None | Some("true" | "false") => None,
-        Some(_) => Some(("metadata", "expected \"true\" or \"false\"")),
-    };
-    if let Some((place, message)) = wrong {
-        let (field, message) = (format!("{place}.annotations.{ENABLED}"), message.to_owned());
-        return Err(validate::invalid(object, vec![Cause { field, message }]));
+    check_annotation(object, is_workload)?;
+    if !is_workload || !is_enabled(object) {
+        return Ok(());
     }
-    if is_workload && is_enabled(object) {
-        let mut spec = object.field_value("spec");
-        if let Some(versions) = new_versions(key, &spec["template"], state) {
-            let patch = json!({"template": {"metadata": {"annotations": {VERSIONS: versions}}}});
-            sampan_state::merge_patch(&mut spec, &patch);
-            object.set_field("spec", &spec);
-        }
+
+    let mut spec = object.field_value("spec");
+    if let Some(versions) = new_versions(key, template_in(&spec), state) {
+        let patch = json!({"template": {"metadata": {"annotations": {VERSIONS: versions}}}});
+        sampan_state::merge_patch(&mut spec, &patch);
+        object.set_field("spec", &spec);
     }
     Ok(())
 }
 
+/// All of the [`WORKLOADS`] have their template where a Deployment has it.
+fn template_in(spec: &Value) -> PodTemplateSpec<'_> {
+    DeploymentSpec::new(spec).template()
+}
+
+fn check_annotation(object: &Object, is_workload: bool) -> Result<(), ApiError> {
+    let misplaced = "has no effect here: set it in metadata.annotations of a Deployment, StatefulSet or DaemonSet";
+    let in_template = || {
+        let spec = object.field_value("spec");
+        !template_in(&spec).metadata().annotations().json()[ENABLED].is_null()
+    };
+
+    let (place, message) = match object.metadata.annotations.get(ENABLED).map(String::as_str) {
+        None if is_workload && in_template() => ("spec.template.metadata", misplaced),
+        // ReplicaSets and ControllerRevisions have the annotations of their owners.
+        Some(_) if matches!(&*object.kind, "Job" | "CronJob" | "ConfigMap" | "Secret") => ("metadata", misplaced),
+        Some(_) if object.kind == "Pod" && object.metadata.uid.is_empty() => ("metadata", misplaced),
+        None | Some("true" | "false") => return Ok(()),
+        Some(_) => ("metadata", "expected \"true\" or \"false\""),
+    };
+
+    let cause = Cause::new(format!("{place}.annotations.{ENABLED}"), message);
+    Err(validate::invalid(object, vec![cause]))
+}
+
 /// Returns the current versions if the template lists others. A deleted object keeps its last version, since new pods might
 /// not start without it.
-fn new_versions(workload: &Key, template: &Value, state: &Snapshot) -> Option<String> {
-    let listed = template["metadata"]["annotations"][VERSIONS].text();
+fn new_versions(workload: &Key, template: PodTemplateSpec<'_>, state: &Snapshot) -> Option<String> {
+    let listed = template.metadata().annotations().get(VERSIONS).unwrap_or_default();
     let last: BTreeMap<_, _> = listed.split(',').filter_map(|entry| entry.split_once('=')).collect();
-    let config_maps = references::config_maps(&template["spec"]).map(|name| ("configmaps", name));
-    let secrets = references::secrets(&template["spec"]).map(|name| ("secrets", name));
+
+    let config_maps = references::config_maps(template.spec().json()).map(|name| ("configmaps", name));
+    let secrets = references::secrets(template.spec().json()).map(|name| ("secrets", name));
     let entry = |(resource, name)| {
         let path = format!("{resource}/{name}");
         Some(match state.get(&Key::new(resource, &workload.namespace, name)) {
@@ -72,6 +87,7 @@ fn new_versions(workload: &Key, template: &Value, state: &Snapshot) -> Option<St
             None => format!("{path}={}", last.get(path.as_str())?),
         })
     };
+
     let mut entries: Vec<String> = config_maps.chain(secrets).filter_map(entry).collect();
     entries.sort();
     entries.dedup();

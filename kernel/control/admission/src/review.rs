@@ -5,7 +5,7 @@ use super::{
     request::{Operation, Request},
     versions::{Translation, group_and_version},
 };
-use sampan_api::{ApiError, Key, Object, kinds};
+use sampan_api::{ApiError, Key, Meta, Object, kinds};
 use sampan_auth::audit;
 use sampan_custom::{Converters, KindVersion};
 use sampan_kinds::{admission::document_of, check_depth, schema};
@@ -99,7 +99,9 @@ impl<'a> Review<'a> {
     }
 
     pub fn set_object(&mut self, object: Object) {
-        (self.object, self.view, self.attributes_json) = (Some(object), OnceLock::new(), OnceLock::new());
+        self.object = Some(object);
+        self.view = OnceLock::new();
+        self.attributes_json = OnceLock::new();
     }
 
     /// Returns the object, or else the old one.
@@ -143,6 +145,7 @@ impl<'a> Review<'a> {
         let Some(api_version) = api_version else {
             return Ok(Cow::Borrowed(own));
         };
+
         let mut view = own.clone();
         let (group, version) = group_and_version(api_version);
         view.request["resource"]["group"] = group.into();
@@ -201,7 +204,8 @@ impl<'a> Review<'a> {
     }
 
     fn attributes(&self) -> Attributes<'_> {
-        let (request, (resource, group)) = (self.request, self.request.resource());
+        let request = self.request;
+        let (resource, group) = request.resource();
         let (api_version, kind) = self
             .subject()
             .map_or(("", ""), |object| (&object.api_version, &object.kind));
@@ -217,6 +221,7 @@ impl<'a> Review<'a> {
         } else {
             &request.key.namespace
         };
+
         Attributes {
             uid: None,
             kind,
@@ -257,7 +262,8 @@ impl<'a> Review<'a> {
         let Some(before) = &self.object else {
             return Err(StepError::invalid("a deletion has no object to change"));
         };
-        let (was, now) = (&before.metadata, &mut next.metadata);
+        let was = &before.metadata;
+        let now = &mut next.metadata;
         let is_renamed = was.name != now.name && self.request.operation != Operation::Create;
         if is_renamed
             || (&before.api_version, &before.kind, &was.namespace) != (&next.api_version, &next.kind, &now.namespace)
@@ -265,13 +271,12 @@ impl<'a> Review<'a> {
             let message = "apiVersion, kind, namespace and the name of an existing object cannot be changed";
             return Err(StepError::invalid(message));
         }
-        (now.uid, now.managed_fields) = (was.uid.clone(), was.managed_fields.clone());
-        (now.resource_version, now.generation) = (was.resource_version, was.generation);
-        (now.creation_timestamp, now.deletion_timestamp) = (was.creation_timestamp, was.deletion_timestamp);
-        now.deletion_grace_period_seconds = was.deletion_grace_period_seconds;
+
+        keep_server_fields(was, now);
         if next.kind_info().is_ok() && self.request.subresource != "status" {
             next.fields.take_from(&before.fields, "status");
         }
+
         if next == *before {
             return Ok(());
         }
@@ -300,17 +305,27 @@ impl<'a> Review<'a> {
 
     /// Writes an annotation to the audit log, or to the server's log if the request has no line there.
     pub fn audit(&self, annotation: &str, value: &str) {
-        let (request, value) = (self.request, value.chars().take(MAX_ANNOTATION).collect::<String>());
+        let value: String = value.chars().take(MAX_ANNOTATION).collect();
         if audit::annotate(annotation, &value) {
             return;
         }
-        let (user, operation, object) = (
-            &request.who.user,
-            request.operation.as_str(),
-            request.key.sibling(self.name()),
-        );
+
+        let user = &self.request.who.user;
+        let operation = self.request.operation.as_str();
+        let object = self.request.key.sibling(self.name());
         tracing::info!(user, operation, %object, namespace = &*object.namespace, annotation, value, "audit annotation");
     }
+}
+
+/// Undoes a mutation's changes of the metadata that only the server sets.
+fn keep_server_fields(was: &Meta, now: &mut Meta) {
+    now.uid = was.uid.clone();
+    now.managed_fields = was.managed_fields.clone();
+    now.resource_version = was.resource_version;
+    now.generation = was.generation;
+    now.creation_timestamp = was.creation_timestamp;
+    now.deletion_timestamp = was.deletion_timestamp;
+    now.deletion_grace_period_seconds = was.deletion_grace_period_seconds;
 }
 
 /// Reads a mutated object, and adds the defaults of what was added to it.

@@ -4,9 +4,12 @@ mod validation;
 use crate::request::Request;
 use sampan_api::{
     ApiError, Cause, Key, Object, Operation, Reason, Write,
-    pod_model::conditions,
     rbac::{Action, ResourceAction},
     time::Timestamp,
+    views::{
+        CertificateSigningRequestCondition as Condition, CertificateSigningRequestSpec as Spec,
+        CertificateSigningRequestStatus as Status, Field,
+    },
 };
 use sampan_auth::{
     authorization,
@@ -14,7 +17,7 @@ use sampan_auth::{
 };
 use sampan_kinds::{
     Document,
-    certificate_signing_request::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, certificate, request_pem},
+    certificate_signing_request::{APPROVED, CLIENT_SIGNER, DENIED, RESOURCE, request_pem},
     validate,
 };
 use sampan_replica::clock;
@@ -22,7 +25,7 @@ use sampan_state::Snapshot;
 use serde_json::{Map, Value, json};
 
 /// The fields of the spec that name the requester.
-const REQUESTER: [&str; 4] = ["username", "uid", "groups", "extra"];
+const REQUESTER: [&str; 4] = [Spec::USERNAME.name, Spec::UID.name, Spec::GROUPS.name, Spec::EXTRA.name];
 
 /// Completes and checks a request that a call writes.
 ///
@@ -74,10 +77,12 @@ fn spec_with_requester(object: &Object, source: &Value) -> Value {
 fn admit_new(request: &Request<'_>, next: &mut Object) -> Result<(), ApiError> {
     let spec = spec_with_requester(next, &request.who.user_info());
     next.set_field("spec", &spec);
+
     let parsed = SigningRequest::parse(&request_pem(&spec));
-    validate::conclude(next, validation::of_spec(&spec, parsed.as_ref().err()))?;
+    let spec = Spec::new(&spec);
+    validate::conclude(next, validation::of_spec(spec, parsed.as_ref().err()))?;
     match parsed.and_then(|parsed| parsed.check_for_client()) {
-        Err(error @ RequestError::Reserved { .. }) if spec["signerName"] == CLIENT_SIGNER => Err(forbidden(
+        Err(error @ RequestError::Reserved { .. }) if spec.signer_name() == CLIENT_SIGNER => Err(forbidden(
             request.key,
             &format!("use of {CLIENT_SIGNER} signer with {error}"),
         )),
@@ -98,40 +103,35 @@ fn keep_spec(stored: &Object, next: &mut Object) -> Result<(), ApiError> {
 
 /// `approval` writes all conditions and no certificate; `status` writes everything but `Approved` and `Denied`.
 fn admit_status(request: &Request<'_>, stored: &Object, next: &mut Object, state: &Snapshot) -> Result<(), ApiError> {
-    let (before, given) = (stored.field_value("status"), next.field_value("status"));
+    let before = stored.field_value("status");
+    let before = Status::new(&before);
+    let given = next.field_value("status");
+    let given = Status::new(&given);
     let is_approval = request.subresource == "approval";
-    let mut all = conditions::all(&given).to_vec();
+
+    let mut conditions = given.conditions().as_slice().to_vec();
     if !is_approval {
-        let is_decision = |condition: &Value| condition["type"] == APPROVED || condition["type"] == DENIED;
-        all.retain(|condition| !is_decision(condition));
-        for (at, condition) in conditions::all(&before).iter().enumerate() {
-            if is_decision(condition) {
-                all.insert(at.min(all.len()), condition.clone());
-            }
-        }
+        keep_decisions(&mut conditions, before);
     }
-    for condition in &mut all {
-        add_times(condition, &before);
+    for condition in &mut conditions {
+        add_times(condition, before);
     }
-    let issued = certificate(if is_approval { &before } else { &given });
-    let is_changed = all != conditions::all(&before) || issued != certificate(&before);
+    let issued = if is_approval { before } else { given }.certificate();
+
+    let is_changed = conditions != before.conditions().as_slice() || issued != before.certificate();
     if is_approval || is_changed {
-        let verb = if is_approval { "approve" } else { "sign" };
-        let spec = stored.field_value("spec");
-        let signer = spec["signerName"].as_str().unwrap_or_default();
-        if !may(request.who, verb, signer, state) {
-            let why = format!("user not permitted to {verb} requests with signerName {signer:?}");
-            return Err(forbidden(request.key, &why));
-        }
+        check_signer(request, if is_approval { "approve" } else { "sign" }, stored, state)?;
     }
+
     let mut status = json!({});
-    if !all.is_empty() {
-        status["conditions"] = all.into();
+    if !conditions.is_empty() {
+        status[Status::CONDITIONS] = conditions.into();
     }
     if !issued.is_empty() {
-        status["certificate"] = issued.into();
+        status[Status::CERTIFICATE] = issued.into();
     }
-    validate::conclude(next, validation::of_status(&before, &status))?;
+    validate::conclude(next, validation::of_status(before, Status::new(&status)))?;
+
     next.fields.take_from(&stored.fields, "spec");
     if is_changed {
         next.set_field("status", &status);
@@ -141,14 +141,42 @@ fn admit_status(request: &Request<'_>, stored: &Object, next: &mut Object, state
     Ok(())
 }
 
+/// Replaces the conditions `Approved` and `Denied` with the stored ones, at their old positions.
+fn keep_decisions(conditions: &mut Vec<Value>, before: Status<'_>) {
+    let is_decision = |condition: Condition<'_>| [APPROVED, DENIED].contains(&condition.type_());
+    conditions.retain(|condition| !is_decision(Condition::new(condition)));
+
+    for (at, condition) in before.conditions().iter().enumerate() {
+        if is_decision(condition) {
+            conditions.insert(at.min(conditions.len()), condition.json().clone());
+        }
+    }
+}
+
+fn check_signer(request: &Request<'_>, verb: &str, stored: &Object, state: &Snapshot) -> Result<(), ApiError> {
+    let spec = stored.field_value("spec");
+    let signer = Spec::new(&spec).signer_name();
+    if may(request.who, verb, signer, state) {
+        return Ok(());
+    }
+
+    let why = format!("user not permitted to {verb} requests with signerName {signer:?}");
+    Err(forbidden(request.key, &why))
+}
+
 /// Adds the times that a condition lacks. A condition whose status stays keeps its time of transition.
-fn add_times(condition: &mut Value, before: &Value) {
+fn add_times(condition: &mut Value, before: Status<'_>) {
     let now = json!(Timestamp::from_millis(clock::now_millis()));
-    let is_same = |known: &&Value| known["type"] == condition["type"] && known["status"] == condition["status"];
-    let known = conditions::all(before).iter().find(is_same);
-    let transition = known.map_or(&now, |known| &known["lastTransitionTime"]);
+    let given = Condition::new(condition);
+    let is_same = |known: &Condition<'_>| known.type_() == given.type_() && known.status() == given.status();
+    let known = before.conditions().iter().find(is_same);
+    let transition = known.map_or(&now, |known| &known.json()[Condition::LAST_TRANSITION_TIME]);
+
     let Value::Object(fields) = condition else { return };
-    for (name, time) in [("lastUpdateTime", &now), ("lastTransitionTime", transition)] {
+    for (Field { name, .. }, time) in [
+        (Condition::LAST_UPDATE_TIME, &now),
+        (Condition::LAST_TRANSITION_TIME, transition),
+    ] {
         if fields.get(name).is_none_or(Value::is_null) {
             fields.insert(name.to_owned(), time.clone());
         }

@@ -1,7 +1,13 @@
 //! Writes `status.typeChecking` of ValidatingAdmissionPolicies: their expressions are compiled with the schemas of the kinds that
 //! they match. The warnings have no effect on admission.
 use super::{configuration::VALIDATING_POLICIES, expressions, kinds::resource_of};
-use sampan_api::{ApiError, Object, Operation, Plan, Write, json::FieldValue, kinds};
+use sampan_api::{
+    ApiError, Object, Operation, Plan, Write, kinds,
+    views::{
+        CustomResourceDefinitionSpec, ExpressionWarning, TypeChecking, ValidatingAdmissionPolicySpec as PolicySpec,
+        ValidatingAdmissionPolicyStatus as PolicyStatus,
+    },
+};
 use sampan_expressions::{CompileError, Environment, Type};
 use sampan_kinds::schema::{self, FieldType, Schema};
 use sampan_replica::leader_loop::{Changed, LeaderLoop};
@@ -24,15 +30,21 @@ pub const LOOP: LeaderLoop = LeaderLoop {
 };
 
 fn is_unchecked(policy: &Object) -> bool {
-    policy.field_value("status")["observedGeneration"] != json!(policy.metadata.generation)
+    let status = policy.field_value("status");
+    let status = PolicyStatus::new(&status);
+    !status.has(PolicyStatus::OBSERVED_GENERATION) || status.observed_generation() != policy.metadata.generation
 }
 
 fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError> {
-    let (policies, mut plans) = (changed.objects(VALIDATING_POLICIES, state), Vec::new());
+    let policies = changed.objects(VALIDATING_POLICIES, state);
+    let mut plans = Vec::new();
     for (key, policy) in policies.into_iter().filter(|(_, policy)| is_unchecked(policy)) {
-        let found = Some(warnings(&policy.field_value("spec"), state)).filter(|found| !found.is_empty());
-        let status =
-            json!({"observedGeneration": policy.metadata.generation, "typeChecking": {"expressionWarnings": found}});
+        let found = warnings(PolicySpec::new(&policy.field_value("spec")), state);
+        let status = json!({
+            PolicyStatus::OBSERVED_GENERATION: policy.metadata.generation,
+            PolicyStatus::TYPE_CHECKING: {TypeChecking::EXPRESSION_WARNINGS: (!found.is_empty()).then_some(&found)},
+        });
+
         let mut write = Write::new(key, Operation::MergeStatus(json!({"status": status})));
         write.expect = policy.metadata.resource_version;
         plans.push(Plan::from(write));
@@ -41,13 +53,15 @@ fn plans(state: &Snapshot, changed: &Changed) -> Result<Vec<Plan>, ApiError> {
 }
 
 /// Returns a warning for each expression that does not compile with some kind, with a line for each such kind.
-fn warnings(spec: &Value, state: &Snapshot) -> Vec<Value> {
-    let (api_version, kind) = (spec["paramKind"]["apiVersion"].text(), spec["paramKind"]["kind"].text());
+fn warnings(spec: PolicySpec<'_>, state: &Snapshot) -> Vec<Value> {
+    let api_version = spec.param_kind().api_version();
+    let kind = spec.param_kind().kind();
     let params =
         resource_of(state, api_version, kind).and_then(|(resource, _)| described(state, api_version, &resource));
     let common = expressions::environment()
         .variable("namespaceObject", Type::Dyn)
         .variable("params", params.map_or(Type::Dyn, |(_, of)| of));
+
     let mut lines: BTreeMap<Place, Vec<String>> = BTreeMap::new();
     for (kind, of) in matched_kinds(spec, state) {
         let environment = common.clone().variable("object", of.clone()).variable("oldObject", of);
@@ -55,8 +69,10 @@ fn warnings(spec: &Value, state: &Snapshot) -> Vec<Value> {
             lines.entry(place).or_default().push(format!("{kind}: {error}"));
         }
     }
+
     let warnings = lines.into_iter().map(|((list, at, field), lines)| {
-        json!({"fieldRef": format!("spec.{list}[{at}].{field}"), "warning": lines.join("\n")})
+        let field = format!("spec.{list}[{at}].{field}");
+        json!({ExpressionWarning::FIELD_REF: field, ExpressionWarning::WARNING: lines.join("\n")})
     });
     warnings.collect()
 }
@@ -64,26 +80,24 @@ fn warnings(spec: &Value, state: &Snapshot) -> Vec<Value> {
 /// The list of an expression in a policy's spec, its position, and its field.
 type Place = (&'static str, usize, &'static str);
 
-fn errors(spec: &Value, environment: Environment) -> Vec<(Place, CompileError)> {
-    let (mut errors, mut variables) = (Vec::new(), Vec::new());
-    for (at, variable) in spec["variables"].indexed() {
+fn errors(spec: PolicySpec<'_>, environment: Environment) -> Vec<(Place, CompileError)> {
+    let mut errors = Vec::new();
+    let mut variables = Vec::new();
+    for (at, variable) in spec.variables().iter().enumerate() {
         let environment = environment.clone().expressions("variables", &variables);
-        let compiled = environment.compile(variable["expression"].text()).or_else(|error| {
+        let compiled = environment.compile(variable.expression()).or_else(|error| {
             errors.push((("variables", at, "expression"), error));
             // This has any type, so the readers of the variable get no warning of their own.
             environment.compile("null")
         });
-        variables.extend(
-            compiled
-                .ok()
-                .map(|compiled| (variable["name"].text().to_owned(), compiled)),
-        );
+        variables.extend(compiled.ok().map(|compiled| (variable.name().to_owned(), compiled)));
     }
+
     let environment = environment.expressions("variables", &variables);
-    for (at, validation) in spec["validations"].indexed() {
-        let rule = environment.compile_bool(validation["expression"].text());
+    for (at, validation) in spec.validations().iter().enumerate() {
+        let rule = environment.compile_bool(validation.expression());
         errors.extend(rule.err().map(|error| (("validations", at, "expression"), error)));
-        let message = validation["messageExpression"].text();
+        let message = validation.message_expression();
         if !message.is_empty()
             && let Err(error) = environment.compile_string(message)
         {
@@ -94,18 +108,19 @@ fn errors(spec: &Value, environment: Environment) -> Vec<(Place, CompileError)> 
 }
 
 /// Returns the types of the kinds that the rules of a policy name. Wildcards and subresources name none.
-fn matched_kinds(spec: &Value, state: &Snapshot) -> BTreeMap<String, Type> {
-    let rules = spec["matchConstraints"]["resourceRules"].items().iter();
+fn matched_kinds(spec: PolicySpec<'_>, state: &Snapshot) -> BTreeMap<String, Type> {
+    let rules = spec.match_constraints().resource_rules().iter();
     let named = rules.flat_map(|rule| {
-        rule["apiGroups"].strings().flat_map(move |group| {
-            rule["apiVersions"].strings().flat_map(move |version| {
-                rule["resources"].strings().map(move |plural| match group {
+        rule.api_groups().iter().flat_map(move |group| {
+            rule.api_versions().iter().flat_map(move |version| {
+                rule.resources().iter().map(move |plural| match group {
                     "" => (version.to_owned(), plural.to_owned()),
                     _ => (format!("{group}/{version}"), format!("{plural}.{group}")),
                 })
             })
         })
     });
+
     let known = named
         .take(MAX_LOOKUPS)
         .filter_map(|(api_version, resource)| described(state, &api_version, &resource));
@@ -125,11 +140,10 @@ fn described(state: &Snapshot, api_version: &str, resource: &str) -> Option<(Str
             let custom = state.custom_kind(resource)?;
             let name = custom.definition.version(api_version)?.name.as_str();
             let spec = state.get(&custom.key())?.field_value("spec");
-            let version = spec["versions"]
-                .items()
-                .iter()
-                .find(|version| version["name"] == name)?;
-            let mut schema = version["schema"]["openAPIV3Schema"].clone();
+            let versions = CustomResourceDefinitionSpec::new(&spec).versions();
+            let version = versions.iter().find(|version| version.name() == name)?;
+
+            let mut schema = version.schema().open_api_v3_schema().clone();
             let metadata = table.types().iter().find(|known| known.name == "ObjectMeta")?;
             let properties = schema.get_mut("properties")?.as_object_mut()?;
             properties.insert("metadata".to_owned(), object_schema(metadata, &mut Vec::new()));

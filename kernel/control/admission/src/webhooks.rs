@@ -93,6 +93,7 @@ impl Webhook {
             "should be a domain with at least three segments separated by dots",
         );
         spec.client_config.check(&field("clientConfig"), &mut causes.0);
+
         causes.optional_one_of(&field("failurePolicy"), &spec.failure_policy, &["Fail", "Ignore"]);
         causes.optional_one_of(
             &field("reinvocationPolicy"),
@@ -100,12 +101,14 @@ impl Webhook {
             &["IfNeeded", "Never"],
         );
         causes.one_of(&field("sideEffects"), &spec.side_effects, &["None", "NoneOnDryRun"]);
+
         let seconds = spec.timeout_seconds.unwrap_or(DEFAULT_TIMEOUT_SECONDS);
         causes.require(
             (1..=MAX_TIMEOUT_SECONDS).contains(&seconds),
             &field("timeoutSeconds"),
             "must be between 1 and 30 seconds",
         );
+
         let version = spec
             .admission_review_versions
             .iter()
@@ -115,6 +118,7 @@ impl Webhook {
             &field("admissionReviewVersions"),
             "must include at least one of v1, v1beta1",
         );
+
         Webhook {
             matcher: Matcher::compile(spec.matching, path, "rules", causes),
             conditions: Conditions::compile(&spec.match_conditions, &expressions::environment(), path, causes),
@@ -133,11 +137,14 @@ impl Webhook {
         let invalid = |why: &str| StepError::Response(why.to_owned());
         let response = answer.get_mut("response").map(Value::take).filter(Value::is_object);
         let response = response.ok_or_else(|| invalid("webhook response was absent"))?;
-        let (version, has_patch) = (&self.review_version, patch_in(&response).is_some());
+
+        let version = &self.review_version;
         // Only `v1` of AdmissionReview requires these fields.
         if !version.ends_with("/v1") {
             return Ok(response);
         }
+
+        let has_patch = patch_in(&response).is_some();
         let error = if answer["apiVersion"] != **version || answer["kind"] != "AdmissionReview" {
             invalid(&format!("expected webhook response of {version}, Kind=AdmissionReview"))
         } else if response["uid"] != uid {
@@ -164,6 +171,7 @@ impl Webhook {
         if response["allowed"] == true {
             return Ok(());
         }
+
         let status = &response["status"];
         let mut texts = ["message", "reason"]
             .into_iter()
@@ -218,6 +226,7 @@ async fn call(
     if !webhook.conditions.programs().is_empty() && !computing(hold)? {
         return Ok(None);
     }
+
     let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
     let mut body = json!({"apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": view.request});
     body["request"]["uid"] = uid.as_str().into();
@@ -227,12 +236,14 @@ async fn call(
         body["request"]["dryRun"] = true.into();
         body["request"]["options"]["dryRun"] = json!(["All"]);
     }
+
     let started = Instant::now();
     let answer = client.call(&webhook.client, &body, webhook.timeout).await;
     let failed = |error| StepError::Call(webhook.client.address(), webhook.timeout.as_secs(), error);
     let response = answer
         .map_err(failed)
         .and_then(|answer| webhook.response_in(answer, &uid, may_patch));
+
     let is_allowed = response
         .as_ref()
         .map_or(webhook.ignores_failure, |response| response["allowed"] == true);
@@ -257,12 +268,14 @@ pub async fn mutate(client: &WebhookClient, webhook: &Webhook, review: &mut Revi
         Ok(None) => return Ok(false),
         Err(why) => return webhook.failed(review, &why).map(|()| false),
     };
+
     let patched = patch_in(&response).map(|patch| {
         let patch = STANDARD.decode(patch).map_err(StepError::invalid)?;
         patched(&view.object, &patch)
     });
     drop(view);
     webhook.handle_response(&response, review)?;
+
     let changed = match patched {
         Some(Ok(Some(object))) => review.change(&object, version.is_some()).await,
         Some(Err(why)) => Err(why),
@@ -296,6 +309,7 @@ pub async fn validate(
             }
         });
     }
+
     for answer in futures::future::join_all(calls).await {
         if let Some((webhook, response)) = answer? {
             webhook.handle_response(&response, review)?;
