@@ -1,7 +1,10 @@
 //! The objects of requests and responses in audit events. Credentials stay out, whatever the policy says.
 use super::policy::{Detail, Level};
 use bytes::Bytes;
-use sampan_api::json::FieldValue;
+use sampan_api::{
+    json::FieldValue,
+    views::{ObjectMeta, Secret},
+};
 use serde_json::{Value, json};
 
 /// A larger request or response is left out.
@@ -57,7 +60,7 @@ fn embeds_credentials(value: &Value) -> bool {
     let has = |field: &str| !value[field].is_null();
     match value["kind"].text() {
         "TokenRequest" | "TokenReview" => true,
-        "Secret" if has("data") || has("stringData") => true,
+        "Secret" if has(Secret::DATA.name) || has(Secret::STRING_DATA.name) => true,
         _ => value
             .entries()
             .map(|(_, inner)| inner)
@@ -74,7 +77,7 @@ impl Body {
             if detail.omits_managed_fields
                 && let Some(Value::Object(metadata)) = value.get_mut("metadata")
             {
-                metadata.remove("managedFields");
+                metadata.remove(ObjectMeta::MANAGED_FIELDS.name);
             }
             (!embeds_credentials(&value)).then_some(value)
         };

@@ -1,5 +1,5 @@
 //! Reports in `status.auditProblem` of a server's Member why its audit log cannot be written.
-use sampan_api::{Operation, Write};
+use sampan_api::{Operation, Write, views::MemberStatus};
 use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::Snapshot;
 use serde_json::json;
@@ -45,13 +45,13 @@ impl AuditStatus {
     }
 
     fn update(&self, state: &Snapshot, member: u64) -> Option<Write> {
-        let ((key, member), problem) = (peers::member(state, member)?, self.0.borrow().clone());
-        let has_changed = member.field_value("status")["auditProblem"].as_str() != problem.as_deref();
-        has_changed.then(|| {
-            Write::new(
-                key,
-                Operation::MergeStatus(json!({"status": {"auditProblem": problem}})),
-            )
-        })
+        let (key, member) = peers::member(state, member)?;
+        let problem = self.0.borrow().clone();
+        if member.field_value("status")[MemberStatus::AUDIT_PROBLEM].as_str() == problem.as_deref() {
+            return None;
+        }
+
+        let status = MemberStatus::builder().audit_problem(problem).build();
+        Some(Write::new(key, Operation::MergeStatus(json!({"status": status}))))
     }
 }

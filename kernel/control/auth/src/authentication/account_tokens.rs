@@ -14,7 +14,7 @@ use crate::{
 use futures::FutureExt;
 use parking_lot::Mutex;
 use ring::{rand::SystemRandom, signature::EcdsaKeyPair};
-use sampan_api::{ApiError, Key, Object, Revision, service_account};
+use sampan_api::{ApiError, Key, Object, Revision, json::FieldValue, service_account};
 use sampan_replica::clock;
 use sampan_state::{Snapshot, features};
 use serde_json::{Value, json};
@@ -167,6 +167,7 @@ impl AccountTokens {
             });
             return (KEYS, set);
         }
+
         let algorithms = published.signing_keys().filter_map(|key| key["alg"].as_str());
         let algorithms = BTreeSet::from_iter(algorithms.chain(["ES256"]));
         let below_issuer = || format!("{}{KEYS}", self.issuer().trim_end_matches('/'));
@@ -208,6 +209,7 @@ impl AccountTokens {
         if let Some(warn_after) = claims.warn_after {
             objects["warnafter"] = warn_after.into();
         }
+
         let mut payload = json!({
             "iss": ISSUER, "sub": service_account::user(&account.namespace, &account.name), "aud": claims.audiences,
             "iat": claims.issued, "jti": crate::random_id::random_id(), OBJECTS: objects,
@@ -223,8 +225,10 @@ impl AccountTokens {
 
     /// Returns a token that the cluster's key has signed.
     pub fn issue(&self, claims: &Claims<'_>, state: &Snapshot) -> Result<String, ApiError> {
-        let (keys, payload) = (self.keys(state)?, self.payload(claims));
+        let keys = self.keys(state)?;
+        let payload = self.payload(claims);
         let key = self.signer(&keys)?;
+
         let header = json!({"alg": "ES256", "kid": keys.public.signing.id});
         let signed = [header, payload].map(|part| jwt::encode(part.to_string())).join(".");
         let signature = key.sign(&SystemRandom::new(), signed.as_bytes());
@@ -259,53 +263,67 @@ impl AccountTokens {
             self.check_signature(token, || Some(key.clone()))?;
         }
         token.check_times((now / 1000).cast_signed())?;
+
         let objects = &token.claims[OBJECTS];
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let namespace = text(&objects["namespace"]);
-        let mut bound = Vec::new();
-        for (claim, resource, namespace) in [
-            ("serviceaccount", service_account::RESOURCE, namespace.as_str()),
-            ("pod", "pods", &namespace),
-            ("secret", "secrets", &namespace),
-            ("node", "nodes", ""),
-        ] {
-            // In the token of a pod, the claim `node` is informational: the token is not bound to the node.
-            let Some(named) = objects
-                .get(claim)
-                .filter(|_| claim != "node" || objects.get("pod").is_none())
-            else {
-                continue;
-            };
-            let object = BoundObject {
-                claim,
-                key: Key::new(resource, namespace, &text(&named["name"])),
-                uid: text(&named["uid"]),
-            };
-            if object.end(state) <= now {
-                return Err(TokenError::Gone(claim));
-            }
-            bound.push(object);
-        }
-        let mut extra = BTreeMap::from([(
-            format!("{EXTRA}credential-id"),
-            vec![format!("JTI={}", text(&token.claims["jti"]))],
-        )]);
-        for claim in ["pod", "node"].into_iter().filter(|claim| objects.get(claim).is_some()) {
-            extra.extend(
-                ["name", "uid"].map(|field| (format!("{EXTRA}{claim}-{field}"), vec![text(&objects[claim][field])])),
-            );
-        }
+        let validity = Validity {
+            expires: token.expires(),
+            objects: bound_objects(objects, state, now)?,
+            key: key.map(|key| key.id.clone()),
+        };
+
+        let user = token.claims["sub"].text().to_owned();
         Ok(Identity {
-            uid: text(&objects["serviceaccount"]["uid"]),
-            extra,
-            token: Some(Arc::new(Validity {
-                expires: token.expires(),
-                objects: bound,
-                key: key.map(|key| key.id.clone()),
-            })),
-            ..Identity::new(text(&token.claims["sub"]), groups_in(&namespace))
+            uid: objects["serviceaccount"]["uid"].text().to_owned(),
+            extra: extra_of(token),
+            token: Some(Arc::new(validity)),
+            ..Identity::new(user, groups_in(objects["namespace"].text()))
         })
     }
+}
+
+/// Returns the objects in the claim [`OBJECTS`] with which a token ends. Fails if one of them has ended.
+fn bound_objects(objects: &Value, state: &Snapshot, now: u64) -> Result<Vec<BoundObject>, TokenError> {
+    let namespace = objects["namespace"].text();
+    let mut bound = Vec::new();
+    for (claim, resource, namespace) in [
+        ("serviceaccount", service_account::RESOURCE, namespace),
+        ("pod", "pods", namespace),
+        ("secret", "secrets", namespace),
+        ("node", "nodes", ""),
+    ] {
+        // In the token of a pod, the claim `node` is informational: the token is not bound to the node.
+        let binds = claim != "node" || objects.get("pod").is_none();
+        let Some(named) = objects.get(claim).filter(|_| binds) else {
+            continue;
+        };
+
+        let object = BoundObject {
+            claim,
+            key: Key::new(resource, namespace, named["name"].text()),
+            uid: named["uid"].text().to_owned(),
+        };
+        if object.end(state) <= now {
+            return Err(TokenError::Gone(claim));
+        }
+        bound.push(object);
+    }
+    Ok(bound)
+}
+
+/// Returns the `extra` of a token's user: the id of the token, and its pod and node.
+fn extra_of(token: &Jwt) -> BTreeMap<String, Vec<String>> {
+    let id = format!("JTI={}", token.claims["jti"].text());
+    let mut extra = BTreeMap::from([(format!("{EXTRA}credential-id"), vec![id])]);
+
+    for claim in ["pod", "node"] {
+        let Some(named) = token.claims[OBJECTS].get(claim) else {
+            continue;
+        };
+        for field in ["name", "uid"] {
+            extra.insert(format!("{EXTRA}{claim}-{field}"), vec![named[field].text().to_owned()]);
+        }
+    }
+    extra
 }
 
 /// Returns the groups of the ServiceAccounts in a namespace.

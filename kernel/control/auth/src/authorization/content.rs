@@ -1,7 +1,7 @@
 //! The rights that depend on what a write changes.
 use super::{escalation, node_restriction, workers};
 use crate::pki::Identity;
-use sampan_api::{ApiError, Key, Object, Operation, Write, storage};
+use sampan_api::{ApiError, Key, Object, Operation, Write, storage, views::PersistentVolumeClaim};
 use sampan_state::{Snapshot, merge_patch};
 use serde_json::{Value, json};
 
@@ -33,6 +33,7 @@ pub fn check_planned(who: &Identity, write: &mut Write, state: &Snapshot) -> Res
     if !is_restricted && !is_of_stored_node {
         return Ok(());
     }
+
     let merged = |patch: &Value| {
         let mut merged = state.require(key)?.to_value();
         merge_patch(&mut merged, patch);
@@ -46,10 +47,11 @@ pub fn check_planned(who: &Identity, write: &mut Write, state: &Snapshot) -> Res
         Operation::Merge(patch) => merged(patch)?,
         Operation::ReplaceStatus(object) if key.resource == storage::CLAIMS => object.clone(),
         Operation::MergeStatus(patch) if key.resource == storage::CLAIMS => {
-            merged(&json!({"status": patch["status"]}))?
+            merged(&json!({"status": patch[PersistentVolumeClaim::STATUS]}))?
         }
         _ => return Ok(()),
     };
+
     let stored = state.require(key)?;
     if is_restricted {
         let found = stored.metadata.resource_version;

@@ -4,6 +4,7 @@ use crate::pki::{Identity, MASTERS};
 use sampan_api::{
     ApiError, Key, Object, Reason,
     rbac::{self, ALL, Action, ResourceAction, Rule},
+    views::ClusterRole,
 };
 use sampan_state::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +49,7 @@ pub fn check(
     }
     let mut rules = rbac::rules_of(next)?;
     // The selector of an aggregated role can pull in any rule, so the user needs all rights.
-    let aggregates = |role: &Object| !role.field_value("aggregationRule").is_null();
+    let aggregates = |role: &Object| !role.field_value(ClusterRole::AGGREGATION_RULE.name).is_null();
     if key.resource == rbac::CLUSTER_ROLES && (aggregates(next) || stored.is_some_and(aggregates)) {
         let all = || vec![ALL.to_owned()];
         rules.push(Rule {

@@ -2,8 +2,13 @@
 //! taints keep pods, and with them their Secrets, off a node.
 use crate::pki::Identity;
 use sampan_api::{
-    ApiError, Cause, Key, Object, Operation, Reason, Write, dual_stack, json::FieldValue, pod_model::well_known,
+    ApiError, Cause, Key, Object, Operation, Reason, Write, dual_stack,
+    json::FieldValue,
+    pod_model::well_known,
     storage,
+    views::{
+        List, MemberStatus, NodeSpec, NodeStatus, ObjectMeta, PersistentVolumeClaimStatus as ClaimStatus, Taint, View,
+    },
 };
 use sampan_replica::peers;
 use sampan_state::Snapshot;
@@ -14,10 +19,10 @@ const REPORTED: [&str; 4] = ["pods", storage::CLAIMS, storage::VOLUMES, storage:
 
 /// The fields of a claim's status that an expansion on the node changes.
 const OF_EXPANSION: [&str; 4] = [
-    "capacity",
-    "conditions",
-    "allocatedResources",
-    "allocatedResourceStatuses",
+    ClaimStatus::CAPACITY.name,
+    ClaimStatus::CONDITIONS.name,
+    ClaimStatus::ALLOCATED_RESOURCES.name,
+    ClaimStatus::ALLOCATED_RESOURCE_STATUSES.name,
 ];
 
 /// The labels of Kubernetes' domains that a kubelet may set.
@@ -52,7 +57,8 @@ fn is_always_allowed(patch: &Value) -> bool {
         map.is_object() && map.entries().all(|(name, value)| holds(name, value))
     }
     let is_free = |field: &str, value: &Value| {
-        field == "annotations" || (field == "labels" && all(value, |label, _| !is_reserved(label)))
+        field == ObjectMeta::ANNOTATIONS.name
+            || (field == ObjectMeta::LABELS.name && all(value, |label, _| !is_reserved(label)))
     };
     all(patch, |field, value| field == "metadata" && all(value, is_free))
 }
@@ -79,6 +85,7 @@ pub fn check(
         }
         _ => None,
     };
+
     let Some((node, what)) = who.node().zip(changed) else {
         return Ok(());
     };
@@ -93,7 +100,7 @@ pub fn check(
 pub fn runs_agent(name: &str, state: &Snapshot) -> Option<bool> {
     let member = state.get(&Key::new(peers::RESOURCE, "", name));
     member.map_or(Some(false), |member| {
-        member.field_value("status")["runsAgent"].as_bool()
+        MemberStatus::new(&member.field_value("status")).runs_agent()
     })
 }
 
@@ -124,36 +131,50 @@ pub fn is_reserved(label: &str) -> bool {
 /// Returns a changed part of a Node that its agent may not change.
 fn protected_in_node(stored: Option<&Object>, next: &Object, is_of_server: bool) -> Option<String> {
     let empty = Object::default();
-    let (old, new) = (&stored.unwrap_or(&empty).metadata, &next.metadata);
+    let old = &stored.unwrap_or(&empty).metadata;
+    let new = &next.metadata;
+
     let labels = old.labels.keys().chain(new.labels.keys());
     let mut reserved = labels.filter(|label| is_reserved(label) && !(is_of_server && *label == CONTROL_PLANE));
     if let Some(label) = reserved.find(|label| old.labels.get(*label) != new.labels.get(*label)) {
         return Some(format!("the label {label}"));
     }
-    // The servers add `timeAdded` to a stored taint that lacks it.
-    let taints = |node: &Object| {
-        let parts = |taint: &Value| ["key", "value", "effect", "timeAdded"].map(|field| taint[field].text().to_owned());
-        Vec::from_iter(node.field_value("spec")["taints"].items().iter().map(parts))
-    };
-    let keeps_taints = |stored: &Object| {
-        let (old, new) = (taints(stored), taints(next));
-        let is_kept =
-            |(old, new): (&[String; 4], &[String; 4])| old == new || (old[3].is_empty() && old[..3] == new[..3]);
-        // A join creates the Node that a kubelet would create, with taints of its choice.
-        let adds = old.len() < new.len() && stored.field_value("status")["nodeInfo"].is_null();
-        (old.len() == new.len() || adds) && old.iter().zip(&new).all(is_kept)
-    };
+
     // Its absence would let the node add taints again.
-    let has_info = |node: &Object| !node.field_value("status")["nodeInfo"].is_null();
     if stored.is_some_and(has_info) && !has_info(next) {
         return Some("status.nodeInfo by removing it".to_owned());
     }
+
     first_changed([
-        ("taints", !stored.is_none_or(keeps_taints)),
+        ("taints", !stored.is_none_or(|stored| keeps_taints(stored, next))),
         ("ownerReferences", old.owner_references != new.owner_references),
         // A finalizer would keep the node from being deleted.
         ("finalizers", old.finalizers != new.finalizers),
     ])
+}
+
+fn has_info(node: &Object) -> bool {
+    NodeStatus::new(&node.field_value("status")).has(NodeStatus::NODE_INFO)
+}
+
+fn keeps_taints(stored: &Object, next: &Object) -> bool {
+    let specs = [stored, next].map(|node| node.field_value("spec"));
+    let [old, new] = specs.each_ref().map(|spec| NodeSpec::new(spec).taints());
+
+    // Taints that cannot be read must not count as none.
+    if List::<Taint<'_>>::SHAPE.check(old.json()).is_err() {
+        return old == new;
+    }
+
+    // A join creates the Node that a kubelet would create, with taints of its choice.
+    let adds = old.len() < new.len() && !has_info(stored);
+    (old.len() == new.len() || adds) && old.iter().zip(new).all(|(old, new)| is_kept(old, new))
+}
+
+/// The servers add `timeAdded` to a stored taint that lacks it.
+fn is_kept(old: Taint<'_>, new: Taint<'_>) -> bool {
+    let keeps_time = old.time_added().is_none_or(str::is_empty) || old.time_added() == new.time_added();
+    keeps_time && old.key() == new.key() && old.value() == new.value() && old.effect() == new.effect()
 }
 
 /// Returns a changed part of an object that is not the node's to report.
@@ -178,4 +199,17 @@ fn first_changed(parts: [(&str, bool); 3]) -> Option<String> {
     parts
         .into_iter()
         .find_map(|(name, is_changed)| is_changed.then(|| name.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_cannot_remove_taints_that_are_unreadable() {
+        let node = |taints: Value| Object::default().with_field("spec", &serde_json::json!({"taints": taints}));
+        let stored = node(serde_json::json!({"key": "dedicated", "effect": "NoSchedule"}));
+        assert!(keeps_taints(&stored, &stored));
+        assert!(!keeps_taints(&stored, &node(Value::Null)));
+    }
 }

@@ -1,11 +1,17 @@
 //! The fixed rights of node agents: those of Kubernetes' Node authorizer, and what the network and volumes need.
 use super::{Verb, proxy_reads};
 use sampan_api::{
-    Key, Object, Revision, Selection, ingress_references, json::FieldValue, plugin, pod_model::references,
-    service_account::DEFAULT_ACCOUNT, storage, wasm_annotations,
+    Key, Object, Revision, Selection, ingress_references, plugin,
+    pod_model::references,
+    service_account::DEFAULT_ACCOUNT,
+    storage,
+    views::{
+        PersistentVolumeClaimSpec, PersistentVolumeSpec, PersistentVolumeStatus, PodSpec, SecretReference,
+        VolumeAttachmentSpec,
+    },
+    wasm_annotations,
 };
 use sampan_state::Snapshot;
-use serde_json::Value;
 
 /// The objects of a resource that an agent may access.
 #[derive(Clone, Copy, Debug)]
@@ -145,6 +151,7 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
         let beside = state.pods_on(node).filter(|pod| pod.namespace == key.namespace);
         !key.name.is_empty() && beside.filter_map(|pod| state.get(pod)).any(|pod| names(&pod))
     };
+
     match which {
         ObjectScope::All => true,
         ObjectScope::ForPlugins => widened_at(&key.resource, state).is_some(),
@@ -166,18 +173,17 @@ fn is_among(which: ObjectScope, node: &str, key: &Key, state: &Snapshot) -> bool
         ObjectScope::NamedByOwnPods => own_pod(&|pod| names_secret(pod, &key.name)),
         ObjectScope::OwnAccounts => own_pod(&|pod| {
             let is_it = |named: &str| *key.name == *named || (named.is_empty() && *key.name == *DEFAULT_ACCOUNT);
-            is_it(pod.field_value("spec")["serviceAccountName"].text())
+            is_it(PodSpec::new(&pod.field_value("spec")).service_account_name())
         }),
-        ObjectScope::ClaimsOfNeededData => state.get(key).is_some_and(|claim| {
-            let volume = Key::new(storage::VOLUMES, "", claim.field_value("spec")["volumeName"].text());
-            is_among(ObjectScope::NeededData, node, &volume, state)
-        }),
+        ObjectScope::ClaimsOfNeededData => state
+            .get(key)
+            .is_some_and(|claim| is_among(ObjectScope::NeededData, node, &volume_of(&claim), state)),
         ObjectScope::OwnClaims => state.claims_on(node).any(|claim| claim == key),
         ObjectScope::NamedByOwnVolumes => {
             let mut claims = state.claims_on(node).filter_map(|claim| state.get(claim));
             !key.name.is_empty() && claims.any(|claim| volume_needs(&claim, key, state))
         }
-        ObjectScope::OwnAttachments => state.get(key).is_none_or(|attachment| bound_to(&attachment, node)),
+        ObjectScope::OwnAttachments => state.get(key).is_none_or(|attachment| attaches_to(&attachment, node)),
         ObjectScope::ForProxy => proxy_reads::allows(key, state),
     }
 }
@@ -193,43 +199,69 @@ fn has_data(node: &str, object: &Object) -> bool {
 /// Returns whether a node has, gets or uses the data of a volume or a snapshot.
 pub fn needs_data(node: &str, object: &Object, state: &Snapshot) -> bool {
     let is_claimed = || {
-        let named = object.field_value("spec")["claimRef"].take();
-        let key = Key::new(storage::CLAIMS, named["namespace"].text(), named["name"].text());
+        let spec = object.field_value("spec");
+        let named = PersistentVolumeSpec::new(&spec).claim_ref();
+        let key = Key::new(storage::CLAIMS, named.namespace(), named.name());
         state.claims_on(node).any(|own| *own == key)
-            && state.get(&key).is_some_and(|claim| named["uid"] == claim.metadata.uid)
+            && state.get(&key).is_some_and(|claim| named.uid() == claim.metadata.uid)
     };
-    has_data(node, object)
-        || storage::move_target(object) == Some(node)
-        || object
+    let is_attached = || {
+        let status = object.field_value("status");
+        !PersistentVolumeStatus::new(&status).attachments().nodes().json()[node].is_null()
+    };
+    let has_opened = || {
+        object
             .metadata
             .annotations
             .get(OPENED_ON)
             .is_some_and(|name| name == node)
+    };
+
+    has_data(node, object)
+        || storage::move_target(object) == Some(node)
+        || has_opened()
         || is_claimed()
-        || !object.field_value("status")["attachments"]["nodes"][node].is_null()
+        || is_attached()
+}
+
+fn volume_of(claim: &Object) -> Key {
+    let spec = claim.field_value("spec");
+    Key::new(
+        storage::VOLUMES,
+        "",
+        PersistentVolumeClaimSpec::new(&spec).volume_name(),
+    )
 }
 
 /// Returns whether the driver of a claim's volume needs the Secret on a node.
 fn volume_needs(claim: &Object, secret: &Key, state: &Snapshot) -> bool {
-    let volume = state.get(&Key::new(
-        storage::VOLUMES,
-        "",
-        claim.field_value("spec")["volumeName"].text(),
-    ));
+    let volume = state.get(&volume_of(claim));
     let Some(volume) = volume.filter(|volume| volume.may_mention("spec", &secret.name)) else {
         return false;
     };
+
     let spec = volume.field_value("spec");
-    let key_of = |named: &Value| Key::new("secrets", named["namespace"].text(), named["name"].text());
-    let fields = ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"];
-    let is_named = fields.into_iter().any(|field| key_of(&spec["csi"][field]) == *secret);
+    let spec = PersistentVolumeSpec::new(&spec);
+    let csi = spec.csi();
+    let of_node = [
+        csi.node_stage_secret_ref(),
+        csi.node_publish_secret_ref(),
+        csi.node_expand_secret_ref(),
+    ];
+    let key_of = |named: SecretReference<'_>| Key::new("secrets", named.namespace(), named.name());
+    let is_named = of_node.into_iter().any(|named| key_of(named) == *secret);
+
     // A claim can name any volume, also one that an earlier claim of its name has released.
-    is_named && spec["claimRef"]["uid"] == claim.metadata.uid
+    is_named && spec.claim_ref().uid() == claim.metadata.uid
 }
 
 pub fn bound_to(pod: &Object, node: &str) -> bool {
     // The pods of most other nodes are not parsed.
-    pod.may_mention("spec", node) && pod.field_value("spec")["nodeName"] == *node
+    pod.may_mention("spec", node) && PodSpec::new(&pod.field_value("spec")).node_name() == node
+}
+
+fn attaches_to(attachment: &Object, node: &str) -> bool {
+    VolumeAttachmentSpec::new(&attachment.field_value("spec")).node_name() == node
 }
 
 /// Returns whether a pod names a Secret: in a volume, in the environment, for pulling images, or for its key-value store.
@@ -239,19 +271,22 @@ fn names_secret(pod: &Object, name: &str) -> bool {
     if store.is_some_and(|(secret, _)| secret == name) {
         return true;
     }
+
     let spec = pod.field_value("spec");
-    let of_drivers = spec["volumes"]
-        .items()
+    let spec = PodSpec::new(&spec);
+    let of_drivers = spec
+        .volumes()
         .iter()
-        .map(|volume| &volume["csi"]["nodePublishSecretRef"]);
-    let mut named = spec["imagePullSecrets"].items().iter().chain(of_drivers);
-    named.any(|secret| secret["name"] == *name) || references::secrets(&spec).any(|secret| secret == name)
+        .map(|volume| volume.csi().node_publish_secret_ref());
+    let mut named = spec.image_pull_secrets().iter().chain(of_drivers);
+    named.any(|secret| secret.name() == name) || references::secrets(spec.json()).any(|secret| secret == name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use sampan_api::{Operation, Write};
+    use serde_json::Value;
 
     fn with_spec(spec: &serde_json::Value) -> Object {
         Object::default().with_field("spec", spec)

@@ -5,6 +5,7 @@ use sampan_api::{
     Key, Object, Selection,
     ingress_references::{self, Content, GATEWAY_GROUP, GATEWAYS, LISTENER_SETS},
     json::FieldValue,
+    views::Secret,
 };
 use sampan_state::Snapshot;
 use serde_json::Value;
@@ -34,11 +35,17 @@ fn may_name(object: &Object, name: &str) -> bool {
 
 /// A reference opens no object that has another purpose, such as the token of a ServiceAccount with its `ca.crt`.
 fn has(object: &Object, content: Content) -> bool {
-    let has_key = |name: &str| !object.field_value("data")[name].is_null();
-    match (content, object.field_value("type").text()) {
-        (Content::Certificate, TLS) | (Content::Passwords, "" | "Opaque") => true,
-        (Content::Authority, "" | "Opaque" | TLS) => has_key("ca.crt"),
-        (Content::PasswordFile, "" | "Opaque") => has_key("auth"),
+    let has_key = |name: &str| !object.field_value(Secret::DATA.name)[name].is_null();
+    let given = object.field_value(Secret::TYPE.name);
+    if !given.is_null() && !given.is_string() {
+        return false;
+    }
+
+    // A ConfigMap has no type, and reads as `Opaque`.
+    match (content, Secret::TYPE.read(&given)) {
+        (Content::Certificate, TLS) | (Content::Passwords, "Opaque") => true,
+        (Content::Authority, "Opaque" | TLS) => has_key("ca.crt"),
+        (Content::PasswordFile, "Opaque") => has_key("auth"),
         _ => false,
     }
 }
@@ -50,9 +57,7 @@ fn granted(key: &Key, state: &Snapshot) -> Vec<Selection> {
     } else {
         "ConfigMap"
     };
-    let covers = |to: &Value| {
-        to["group"] == "" && to["kind"] == kind && to["name"].as_str().is_none_or(|name| *name == *key.name)
-    };
+    let covers = |to: &Value| covers(to, kind, &key.name);
     let referrers = |from: &Value| {
         let resource = match (from["group"].text(), from["kind"].text()) {
             (GATEWAY_GROUP, "Gateway") => GATEWAYS,
@@ -62,10 +67,32 @@ fn granted(key: &Key, state: &Snapshot) -> Vec<Selection> {
         let namespace = from["namespace"].as_str().filter(|name| !name.is_empty())?;
         Some(Selection::within(resource, namespace))
     };
+
     let grants = Selection::within(GRANTS, &key.namespace);
     let specs = state.list(&grants).map(|(_, grant)| grant.field_value("spec"));
     let covering = specs.filter(|spec| spec["to"].items().iter().any(covers));
     covering
         .flat_map(|spec| Vec::from_iter(spec["from"].items().iter().filter_map(referrers)))
         .collect()
+}
+
+/// Returns whether an item of a ReferenceGrant's `to` covers an object. One without a name covers all of its kind.
+fn covers(to: &Value, kind: &str, name: &str) -> bool {
+    to["group"] == "" && to["kind"] == kind && (to["name"].is_null() || to["name"] == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_of_the_wrong_type_opens_no_secret() {
+        use serde_json::json;
+
+        let has_passwords = |of: Value| has(&Object::default().with_field("type", &of), Content::Passwords);
+        assert!(has_passwords(Value::Null) && has_passwords(json!("")) && !has_passwords(json!(["other"])));
+
+        let is_covered = |name: Value| covers(&json!({"group": "", "kind": "Secret", "name": name}), "Secret", "a");
+        assert!(is_covered(Value::Null) && is_covered(json!("a")) && !is_covered(json!(["b"])));
+    }
 }

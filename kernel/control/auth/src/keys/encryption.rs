@@ -3,7 +3,7 @@
 //! The request is `status.encryption.retire` of a Member, and names the key that must go. So it waits for a server that is down,
 //! and a server that has crashed knows whether it has made a new key already. The server removes the field when it is done.
 use crate::keys::{ENCRYPTED_LEVEL, disk::DiskKeys};
-use sampan_api::{ApiError, Key, Object, Operation, Plan, Selection, Write};
+use sampan_api::{ApiError, Key, Object, Operation, Plan, Selection, Write, views::MemberStatus};
 use sampan_replica::{ReplicaHandle, peers};
 use sampan_state::features;
 use sampan_tasks::backoff::Backoff;
@@ -37,7 +37,7 @@ struct Status {
 
 impl Status {
     fn of(member: &Object) -> Self {
-        serde_json::from_value(member.field_value("status")["encryption"].take()).unwrap_or_default()
+        serde_json::from_value(member.field_value("status")[MemberStatus::ENCRYPTION].take()).unwrap_or_default()
     }
 }
 

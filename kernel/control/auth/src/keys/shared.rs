@@ -13,6 +13,7 @@ use sampan_api::{
     ApiError, Object, Operation, Selection, Write,
     json::FieldValue,
     rpc::{PushKeysRequest, keys_client::KeysClient},
+    views::{ClusterStatus, MemberStatus},
 };
 use sampan_replica::{
     ReplicaHandle,
@@ -58,7 +59,9 @@ fn parse(text: &str) -> Option<ById> {
 /// Returns the purposes of all keys, by their ids.
 fn purposes(state: &Snapshot) -> Value {
     let cluster = state.get(&features::key());
-    cluster.map_or(Value::Null, |cluster| cluster.field_value("status")["keys"].take())
+    cluster.map_or(Value::Null, |cluster| {
+        cluster.field_value("status")[ClusterStatus::KEYS].take()
+    })
 }
 
 /// Returns the ids of the keys with a purpose.
@@ -69,10 +72,8 @@ pub fn listed(state: &Snapshot, purpose: &str) -> Vec<String> {
 }
 
 fn reported(member: &Object) -> Vec<String> {
-    member.field_value("status")["keys"]
-        .strings()
-        .map(str::to_owned)
-        .collect()
+    let status = member.field_value("status");
+    MemberStatus::new(&status).keys().iter().map(str::to_owned).collect()
 }
 
 /// Returns the members that have not reported a key as being on their disks.

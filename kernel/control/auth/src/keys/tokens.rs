@@ -7,8 +7,11 @@ use ring::{
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ALGORITHM, EcdsaKeyPair, KeyPair},
 };
 use sampan_api::{
-    ApiError, Operation, Reason, Selection, Write, rpc::RotateTokenKeyResponse, service_account::SECRET_TYPE,
+    ApiError, Object, Operation, Reason, Selection, Write,
+    rpc::RotateTokenKeyResponse,
+    service_account::SECRET_TYPE,
     time::Timestamp,
+    views::{ClusterStatus, MemberStatus, Secret},
 };
 use sampan_replica::{clock, peers};
 use sampan_state::{Snapshot, features};
@@ -70,7 +73,7 @@ impl From<TokenKey> for TokenKeys {
 impl TokenKeys {
     /// Reads a cluster's keys; `None` while the authority's key signs its tokens.
     pub fn of(state: &Snapshot) -> Option<Self> {
-        let stored = state.get(&features::key())?.field_value("status")["tokenKeys"].take();
+        let stored = state.get(&features::key())?.field_value("status")[ClusterStatus::TOKEN_KEYS].take();
         let mut keys = serde_json::from_value::<Vec<TokenKey>>(stored).ok()?.into_iter();
         Some(TokenKeys {
             signing: keys.next()?,
@@ -170,7 +173,7 @@ fn token_secrets(state: &Snapshot) -> Vec<String> {
     let secrets = Selection::of("secrets");
     let found = state
         .list(&secrets)
-        .filter(|(_, secret)| secret.field_value("type") == SECRET_TYPE);
+        .filter(|(_, secret)| secret.field_value(Secret::TYPE.name) == SECRET_TYPE);
     found
         .map(|(key, _)| format!("{}/{}", key.namespace, key.name))
         .collect()
@@ -182,9 +185,9 @@ async fn wait_for_servers(shared: &SharedKeys, id: &str) -> Result<(), ApiError>
     let (own, deadline) = (replica.status().member, tokio::time::Instant::now() + SHARE_TIMEOUT);
     loop {
         let state = replica.snapshot();
-        let serves = |id| {
-            peers::member(&state, id).is_some_and(|(_, member)| member.field_value("status")["unavailable"] != true)
-        };
+        let is_available =
+            |member: &Object| MemberStatus::new(&member.field_value("status")).unavailable() != Some(true);
+        let serves = |id| peers::member(&state, id).is_some_and(|(_, member)| is_available(&member));
         let Some(peer) = lacking(&state, id)
             .into_iter()
             .find(|peer| peer.id != own && serves(peer.id))

@@ -1,6 +1,7 @@
 //! The identity in a client certificate: the subject's common name is the user, its organisations are the groups.
 use super::Validity;
 use rustls_pki_types::CertificateDer;
+use sampan_api::views::UserInfo;
 use sampan_tls::Lineage;
 pub use sampan_tls::NODE_PREFIX;
 use std::{collections::BTreeMap, sync::Arc};
@@ -136,12 +137,12 @@ impl Identity {
 
     /// Returns Kubernetes' UserInfo as JSON.
     pub fn user_info(&self) -> serde_json::Value {
-        let mut info = serde_json::json!({"username": self.user, "groups": self.groups});
+        let mut info = serde_json::json!({UserInfo::USERNAME: self.user, UserInfo::GROUPS: self.groups});
         if !self.uid.is_empty() {
-            info["uid"] = self.uid.as_str().into();
+            info[UserInfo::UID] = self.uid.as_str().into();
         }
         if !self.extra.is_empty() {
-            info["extra"] = serde_json::json!(self.extra);
+            info[UserInfo::EXTRA] = serde_json::json!(self.extra);
         }
         info
     }

@@ -1,6 +1,11 @@
 //! Finds the servers, nodes, users and pods that the next step of a rotation would lock out.
 use crate::pki::{RECOVERY_PREFIX, Step};
-use sampan_api::{Object, Selection, rbac::Subject, rpc};
+use sampan_api::{
+    Object, Selection,
+    rbac::Subject,
+    rpc,
+    views::{PodSpec, PodStatus},
+};
 use sampan_state::Snapshot;
 use sampan_tls::{Certificate, Validity};
 use std::collections::BTreeMap;
@@ -109,15 +114,15 @@ pub(super) fn pods(state: &Snapshot, trusted_since: u64) -> Vec<rpc::Awaited> {
     };
     let is_awaited = |pod: &Object| {
         let spec = pod.field_value("spec");
-        pod.metadata
-            .creation_timestamp
-            .is_some_and(|at| at.as_millis() < trusted_since)
-            && spec["serviceAccountName"]
-                .as_str()
-                .is_some_and(|name| name != "default" || has_role(&pod.metadata.namespace))
-            && spec["automountServiceAccountToken"] != false
-            && pod.field_value("status")["phase"] == "Running"
+        let spec = PodSpec::new(&spec);
+        let meta = &pod.metadata;
+        meta.creation_timestamp.is_some_and(|at| at.as_millis() < trusted_since)
+            && spec.has(PodSpec::SERVICE_ACCOUNT_NAME)
+            && (spec.service_account_name() != "default" || has_role(&meta.namespace))
+            && spec.automount_service_account_token() != Some(false)
+            && PodStatus::new(&pod.field_value("status")).phase() == "Running"
     };
+
     let reason =
         "it may have read only the old authority, which is from before version 0.4 and cannot sign the new one";
     let all = Selection::of("pods");

@@ -1,6 +1,6 @@
 //! The record of the last rotation, in the status of the Cluster object. It has nothing secret.
 use crate::pki::{Authority, Step, pem_of, signer::Signer};
-use sampan_api::{ApiError, Operation, Reason, Write};
+use sampan_api::{ApiError, Operation, Reason, Write, views::ClusterStatus};
 use sampan_state::{Snapshot, features};
 use sampan_tls::Certificate;
 use serde::{Deserialize, Serialize};
@@ -54,7 +54,7 @@ impl Record {
     }
 
     fn stored(state: &Snapshot) -> Option<Self> {
-        let stored = state.get(&features::key())?.field_value("status")["authority"].take();
+        let stored = state.get(&features::key())?.field_value("status")[ClusterStatus::AUTHORITY].take();
         serde_json::from_value(stored).ok()
     }
 
