@@ -7,7 +7,10 @@
 //! Keeps the invariant V7 of `docs/internals/storage.md`.
 use super::{Storage, StorageError, drivers::Driver};
 use sampan_api::{
-    Key, Object, Operation, Reason, Write, json::FieldValue, pod_model::well_known::OUT_OF_SERVICE, storage,
+    Key, Object, Operation, Reason, Write,
+    pod_model::well_known::OUT_OF_SERVICE,
+    storage,
+    views::{NodeSpec, PersistentVolumeStatus, VolumeAttachments, VolumeAttachmentsBuilder},
 };
 use sampan_node_plugins::storage::{Backing, Layout};
 use serde_json::{Value, json};
@@ -25,9 +28,35 @@ pub(super) struct Attachment {
     _lock: OwnedMutexGuard<()>,
 }
 
+/// Returns the size that a node has reported for the data of a volume or a snapshot.
+pub(super) fn reported_bytes(object: &Object) -> Option<u64> {
+    let status = object.field_value("status");
+    PersistentVolumeStatus::new(&status).data().bytes()?.try_into().ok()
+}
+
+/// Reads the attachments in a volume's status. Those that cannot be read must not count as none: a node may still write.
+fn attachments_in<'a>(status: &'a Value, volume: &str) -> Result<VolumeAttachments<'a>, StorageError> {
+    VolumeAttachments::checked(PersistentVolumeStatus::new(status).attachments().json()).map_err(|error| {
+        let error = error.within("status.attachments");
+        StorageError::Refused(format!("cannot read the volume {volume}: {error}: correct its status"))
+    })
+}
+
+fn epoch_of(attachments: VolumeAttachments<'_>, node: &str) -> Option<u64> {
+    attachments.nodes().json()[node].as_u64()
+}
+
+fn is_out_of_service(node: &Object) -> bool {
+    let spec = node.field_value("spec");
+    NodeSpec::new(&spec)
+        .taints()
+        .iter()
+        .any(|taint| taint.key() == OUT_OF_SERVICE)
+}
+
 /// Returns the layout of a remote volume, which all nodes know from its status.
 pub(super) fn remote_layout(volume: &Object) -> Option<Layout> {
-    let bytes = volume.field_value("status")["data"]["bytes"].as_u64()?;
+    let bytes = reported_bytes(volume)?;
     storage::is_remote(volume).then_some(Layout {
         backing: Backing::Remote,
         bytes,
@@ -52,17 +81,21 @@ impl Storage {
     ) -> Result<Attachment, StorageError> {
         let name = driver.volume.name.clone();
         let lock = self.attachment_lock(&name).lock_owned().await;
-        let (key, noted) = (Key::new(storage::VOLUMES, "", &name), layout.clone());
+        let key = Key::new(storage::VOLUMES, "", &name);
+
+        let noted = layout.clone();
         self.blocking(move |storage| Ok(storage.store.lock(&name)?.note_attachment(&noted)?))
             .await?;
         // This wakes the detaching task, which must check the volume even if no pod gets it.
         self.unpublished.notify_one();
+
         let epoch = loop {
             match self.record_attachment(&key, is_exclusive).await {
                 Err(StorageError::Api(error)) if error.reason == Reason::Conflict => {}
                 epoch => break epoch?,
             }
         };
+
         let driver = driver.clone();
         self.blocking(move |_| driver.attach(&layout, epoch)).await?;
         Ok(Attachment { epoch, _lock: lock })
@@ -71,24 +104,20 @@ impl Storage {
     async fn record_attachment(&self, key: &Key, is_exclusive: bool) -> Result<u64, StorageError> {
         let volume = self.plane.get(key).await?;
         let volume = volume.ok_or_else(|| StorageError::Missing(key.name.to_string()))?;
-        let known = volume.field_value("status")["attachments"].take();
-        let others = known["nodes"].as_object().filter(|_| is_exclusive);
-        let mut others: Vec<&String> = others.into_iter().flat_map(serde_json::Map::keys).collect();
-        others.retain(|other| **other != self.node);
+        let status = volume.field_value("status");
+        let known = attachments_in(&status, &key.name)?;
+
         // A node that is attached for its readers gets no writer while other nodes are attached.
-        if let Some(epoch) = known["nodes"][&self.node].as_u64().filter(|_| others.is_empty()) {
+        let others = Vec::from_iter(known.nodes().keys().filter(|other| is_exclusive && *other != self.node));
+        if let Some(epoch) = epoch_of(known, &self.node).filter(|_| others.is_empty()) {
             return Ok(epoch);
         }
-        let epoch = known["epoch"].as_u64().unwrap_or_default().saturating_add(1);
+
+        let epoch = u64::try_from(known.epoch().unwrap_or(0)).unwrap_or(0) + 1;
         let mut nodes = json!({&self.node: epoch});
         for other in others {
             let node = self.plane.get(&Key::new("nodes", "", other)).await?;
-            let is_off = |node: Object| {
-                let taints = node.field_value("spec")["taints"].take();
-                let mut taints = taints.items().iter();
-                taints.any(|taint| taint["key"] == OUT_OF_SERVICE)
-            };
-            if !node.is_none_or(is_off) {
+            if !node.as_ref().is_none_or(is_out_of_service) {
                 return Err(StorageError::Refused(format!(
                     "Multi-Attach error for volume \"{}\": it is for one node, and {other} uses it; end the pods there, \
                      or taint that node with {OUT_OF_SERVICE} if it is off",
@@ -97,14 +126,16 @@ impl Storage {
             }
             nodes[other] = Value::Null;
         }
-        self.write_attachments(&volume, json!({"epoch": epoch, "nodes": nodes}))
-            .await?;
+
+        let patch = VolumeAttachments::builder().epoch(epoch).nodes(nodes);
+        self.write_attachments(&volume, patch).await?;
         Ok(epoch)
     }
 
-    async fn write_attachments(&self, volume: &Object, patch: Value) -> Result<(), StorageError> {
+    async fn write_attachments(&self, volume: &Object, patch: VolumeAttachmentsBuilder) -> Result<(), StorageError> {
         let key = Key::new(storage::VOLUMES, "", &volume.metadata.name);
-        let write = Write::new(key, Operation::MergeStatus(json!({"status": {"attachments": patch}})));
+        let status = PersistentVolumeStatus::builder().attachments(patch).build();
+        let write = Write::new(key, Operation::MergeStatus(json!({"status": status})));
         let write = write.expecting(volume.metadata.resource_version);
         Ok(self.plane.commit(write).await?)
     }
@@ -142,6 +173,7 @@ impl Storage {
         if !unmounted.await? {
             return Ok(false);
         }
+
         let volume = loop {
             let volume = self.plane.get(&Key::new(storage::VOLUMES, "", name)).await?;
             let Some(volume) = volume else { break None };
@@ -150,6 +182,7 @@ impl Storage {
                 ended => break ended.map(|()| Some(volume))?,
             }
         };
+
         let is_own = volume.is_some_and(|volume| volume.metadata.labels.get(storage::NODE_LABEL) == Some(&self.node));
         let name = name.to_owned();
         self.blocking(move |storage| Ok(storage.store.lock(&name)?.forget_attachment(is_own)?))
@@ -176,17 +209,37 @@ impl Storage {
     }
 
     async fn end_attachment(self: &Arc<Self>, volume: &Object) -> Result<(), StorageError> {
-        let epoch = volume.field_value("status")["attachments"]["nodes"][&self.node].as_u64();
+        let status = volume.field_value("status");
+        let epoch = epoch_of(PersistentVolumeStatus::new(&status).attachments(), &self.node);
         let Some((epoch, layout)) = epoch.zip(remote_layout(volume)) else {
             return Ok(());
         };
+
         let driver = self.drivers.of(volume).await?;
         // A driver that fails or is gone must not keep the volume from other nodes.
         if let Err(StorageError::Refused(why)) = self.blocking(move |_| driver.detach(&layout, epoch)).await {
             self.record_claim_event(volume, true, "FailedDetachVolume", why.clone());
             return Err(StorageError::Refused(why));
         }
-        self.write_attachments(volume, json!({"nodes": {&self.node: null}}))
-            .await
+
+        let patch = VolumeAttachments::builder().nodes(json!({&self.node: null}));
+        self.write_attachments(volume, patch).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_attachments_do_not_count_as_none() {
+        assert!(attachments_in(&Value::Null, "v").unwrap().nodes().is_empty());
+
+        let status = json!({"attachments": {"epoch": 1, "nodes": ["other"]}});
+        let error = attachments_in(&status, "v").unwrap_err().to_string();
+        assert!(
+            error.contains("status.attachments.nodes: expected an object"),
+            "{error}"
+        );
     }
 }

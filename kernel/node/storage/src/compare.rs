@@ -8,6 +8,7 @@ use sampan_api::{
     plugin::PluginSpec,
     rpc::{self, EntryDiff, NodeDiff, TableDiff},
     storage,
+    views::{PersistentVolumeSpec, StorageClass},
 };
 use sampan_node_plugins::storage::{AccessMode, Backing, Layout, Volume};
 use std::{sync::Arc, time::Instant};
@@ -18,7 +19,8 @@ const SAMPLE_BYTES: u64 = 1 << 30;
 impl Storage {
     /// Returns the answers that would differ with a plugin; at most `most` of them in detail. Changes nothing.
     pub async fn compare(self: &Arc<Self>, name: &str, spec: &PluginSpec, most: usize) -> NodeDiff {
-        let (mut diff, started) = (NodeDiff::default(), Instant::now());
+        let started = Instant::now();
+        let mut diff = NodeDiff::default();
         match self.differences(name, spec).await {
             Ok(found) => diff = found,
             Err(StorageError::Driver(why)) => diff.refused = why,
@@ -32,10 +34,12 @@ impl Storage {
     async fn differences(self: &Arc<Self>, name: &str, spec: &PluginSpec) -> Result<NodeDiff, StorageError> {
         let candidate = self.drivers.candidate(name, spec).await?;
         let active = self.drivers.in_slot(&spec.slot, candidate.volume.clone()).await?;
+
         let all = |resource: &str| self.plane.list(rpc::Selection::of(resource));
         let (mut classes, mut volumes) = futures::try_join!(all(storage::CLASSES), all(storage::VOLUMES))?;
-        classes.retain(|class| class.field_value("provisioner") == spec.slot);
-        volumes.retain(|volume| volume.field_value("spec")["csi"]["driver"] == spec.slot);
+        classes.retain(|class| class.field_value(StorageClass::PROVISIONER.name) == spec.slot);
+        volumes.retain(|volume| PersistentVolumeSpec::new(&volume.field_value("spec")).csi().driver() == spec.slot);
+
         self.blocking(move |storage| {
             let mut diff = NodeDiff {
                 decides: active.plugin().unwrap_or_default().to_owned(),
@@ -59,7 +63,7 @@ fn sample(class: &Object) -> Volume {
         name: class.metadata.name.clone(),
         bytes: SAMPLE_BYTES,
         access_modes: vec![AccessMode::ReadWriteOnce],
-        mount_options: serde_json::from_value(class.field_value("mountOptions")).unwrap_or_default(),
+        mount_options: serde_json::from_value(class.field_value(StorageClass::MOUNT_OPTIONS.name)).unwrap_or_default(),
         ..drivers::of_class(class)
     }
 }
@@ -84,7 +88,9 @@ fn table(
                 answer => answer,
             };
             let [now, then] = [ask(&active), then].map(|text| text.unwrap_or_else(|error| format!("refused: {error}")));
-            (counts.now, counts.then) = (counts.now + 1, counts.then + 1);
+
+            counts.now += 1;
+            counts.then += 1;
             if now != then {
                 counts.changed += 1;
                 diff.entries.push(EntryDiff {
@@ -97,10 +103,12 @@ fn table(
             }
             Ok(())
         };
+
         if existing.is_none() {
             compare("capacity", &|driver| Ok(driver.capacity()?.text()))?;
             compare("create", &|driver| Ok(driver.create(None)?.text()))?;
         }
+
         let Some(layout) = existing.or_else(|| active.create(None).ok()) else {
             continue;
         };

@@ -13,6 +13,7 @@ use sampan_api::{
     Object,
     plugin::{PluginSpec, World},
     storage,
+    views::{PersistentVolumeSpec, StorageClass},
 };
 use sampan_node_plugins::{
     LoadError, PluginHost,
@@ -36,8 +37,9 @@ impl Drivers {
 
     /// Returns the driver that a PersistentVolume has now.
     pub async fn of(self: &Arc<Self>, volume: &Object) -> Result<Driver, StorageError> {
-        let slot = &volume.field_value("spec")["csi"]["driver"];
-        self.in_slot(slot.as_str().unwrap_or_default(), argument(volume)).await
+        let spec = volume.field_value("spec");
+        let slot = PersistentVolumeSpec::new(&spec).csi().driver();
+        self.in_slot(slot, argument(volume)).await
     }
 
     pub async fn in_slot(self: &Arc<Self>, slot: &str, volume: Volume) -> Result<Driver, StorageError> {
@@ -63,24 +65,26 @@ impl Drivers {
 /// Returns a PersistentVolume as drivers receive it.
 pub fn argument(volume: &Object) -> Volume {
     let spec = volume.field_value("spec");
+    let spec = PersistentVolumeSpec::new(&spec);
     let mode = |mode| match mode {
-        "ReadWriteOncePod" => AccessMode::ReadWriteOncePod,
-        "ReadOnlyMany" => AccessMode::ReadOnlyMany,
-        "ReadWriteMany" => AccessMode::ReadWriteMany,
+        PersistentVolumeSpec::ACCESS_MODES_READ_WRITE_ONCE_POD => AccessMode::ReadWriteOncePod,
+        PersistentVolumeSpec::ACCESS_MODES_READ_ONLY_MANY => AccessMode::ReadOnlyMany,
+        PersistentVolumeSpec::ACCESS_MODES_READ_WRITE_MANY => AccessMode::ReadWriteMany,
         _ => AccessMode::ReadWriteOnce,
     };
+
     Volume {
         name: volume.metadata.name.clone(),
-        bytes: storage::bytes(&spec["capacity"]).unwrap_or_default(),
-        access_modes: storage::access_modes(&spec).into_iter().map(mode).collect(),
-        parameters: sorted(spec["csi"]["volumeAttributes"].clone()),
-        mount_options: serde_json::from_value(spec["mountOptions"].clone()).unwrap_or_default(),
+        bytes: storage::bytes(spec.capacity().json()).unwrap_or_default(),
+        access_modes: storage::access_modes(spec.json()).into_iter().map(mode).collect(),
+        parameters: sorted(spec.csi().volume_attributes().json().clone()),
+        mount_options: serde_json::from_value(spec.mount_options().json().clone()).unwrap_or_default(),
     }
 }
 
 /// Returns a volume that has only the parameters of a StorageClass.
 pub fn of_class(class: &Object) -> Volume {
-    with_parameters(sorted(class.field_value("parameters")))
+    with_parameters(sorted(class.field_value(StorageClass::PARAMETERS.name)))
 }
 
 fn with_parameters(parameters: Vec<(String, String)>) -> Volume {

@@ -1,9 +1,17 @@
 //! Watches the volumes and snapshots of this node, with one task for each, and reports on their data in `status.data`.
 //!
 //! Keeps the invariant V2 of `docs/internals/storage.md`.
-use super::{Storage, StorageError, attach::remote_layout};
+use super::{
+    Storage, StorageError,
+    attach::{remote_layout, reported_bytes},
+};
 use futures::future::OptionFuture;
-use sampan_api::{Key, Object, Operation, Reason, Write, rpc, storage};
+use sampan_api::{
+    Key, Object, Operation, Reason, Write, rpc, storage,
+    views::{
+        PersistentVolumeSpec, PersistentVolumeStatus, VolumeDataStatus, VolumeDataStatusBuilder, VolumeSnapshotSpec,
+    },
+};
 use sampan_client::{WatchEvent, list_and_watch};
 use sampan_node_plugins::storage::{Backing, Layout};
 use sampan_tasks::supervision::supervised;
@@ -27,6 +35,40 @@ const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 /// An object's generation, whether its data is to be deleted, whether it is moving, and the parameters that it is to get. Other
 /// changes need no work.
 type Request = (i64, bool, bool, Option<String>);
+
+/// What the node tells in `status.data`, which volumes and snapshots share.
+#[derive(Clone)]
+enum Report {
+    Bytes(u64),
+    Deleted,
+    Error(String),
+}
+
+impl Report {
+    fn is_in(&self, known: VolumeDataStatus<'_>) -> bool {
+        let has_error = known.has(VolumeDataStatus::ERROR);
+        match self {
+            Report::Bytes(bytes) => !has_error && known.json()[VolumeDataStatus::BYTES] == *bytes,
+            Report::Deleted => !has_error && known.deleted() == Some(true),
+            Report::Error(error) => known.error() == error,
+        }
+    }
+
+    /// A success removes an earlier error.
+    fn to_patch(&self) -> VolumeDataStatusBuilder {
+        let data = VolumeDataStatus::builder().error(None::<&str>);
+        match self {
+            Report::Bytes(bytes) => data.bytes(*bytes),
+            Report::Deleted => data.deleted(true),
+            Report::Error(error) => data.error(error),
+        }
+    }
+}
+
+fn data_write(key: Key, data: VolumeDataStatusBuilder) -> Write {
+    let status = PersistentVolumeStatus::builder().data(data).build();
+    Write::new(key, Operation::MergeStatus(json!({"status": status})))
+}
 
 impl Storage {
     pub async fn follow(self: Arc<Self>) {
@@ -95,10 +137,13 @@ impl Storage {
 
     /// Wakes the pods that wait for the claim of a volume, if that is bound.
     fn announce_binding(&self, volume: &Object) {
-        if self.bindings.receiver_count() > 0 && volume.field_value("status")["phase"] == "Bound" {
-            let claim = volume.field_value("spec")["claimRef"].take();
-            let [namespace, name] = ["namespace", "name"].map(|field| claim[field].as_str().unwrap_or_default());
-            let _ = self.bindings.send(Key::new(storage::CLAIMS, namespace, name));
+        let is_bound = || PersistentVolumeStatus::new(&volume.field_value("status")).phase() == "Bound";
+        if self.bindings.receiver_count() > 0 && is_bound() {
+            let spec = volume.field_value("spec");
+            let claim = PersistentVolumeSpec::new(&spec).claim_ref();
+            let _ = self
+                .bindings
+                .send(Key::new(storage::CLAIMS, claim.namespace(), claim.name()));
         }
     }
 
@@ -144,34 +189,40 @@ impl Storage {
         else {
             return Ok(());
         };
+
         let result = self.reconcile_data(&object).await;
         self.room_changed.notify_one();
-        let (field, value) = match &result {
+        let report = match &result {
             Ok(Some(report)) => report.clone(),
             Ok(None) | Err(StorageError::Api(_)) => return result.map(drop),
-            Err(error) => ("error", error.to_string().into()),
+            Err(error) => Report::Error(error.to_string()),
         };
-        let mut data = json!({"error": null});
-        data[field] = value;
-        let known = &object.field_value("status")["data"];
-        if known[field] != data[field] || known["error"] != data["error"] {
-            if field == "bytes" && known["bytes"].is_null() && object.kind == "PersistentVolume" {
+
+        let has_volume = matches!(report, Report::Bytes(_)) && object.kind == "PersistentVolume";
+        let status = object.field_value("status");
+        let known = PersistentVolumeStatus::new(&status).data();
+        if !report.is_in(known) {
+            let mut data = report.to_patch();
+            if has_volume && !known.has(VolumeDataStatus::BYTES) {
                 data = self.first_report(&object, data).await?;
             }
-            let write = Write::new(key.clone(), Operation::MergeStatus(json!({"status": {"data": data}})));
-            self.plane
-                .commit(write.expecting(object.metadata.resource_version))
-                .await?;
+            let write = data_write(key.clone(), data).expecting(object.metadata.resource_version);
+            self.plane.commit(write).await?;
         }
+
         // The annotations and the name of a snapshot are its user's, and may be those of any volume.
-        if field == "bytes" && object.kind == "PersistentVolume" {
+        if has_volume {
             self.modify(key.clone(), &object).await?;
         }
         result.map(drop)
     }
 
     /// Completes the report on a new volume, and tells its claim if the size is not enforced.
-    async fn first_report(self: &Arc<Self>, volume: &Object, mut data: Value) -> Result<Value, StorageError> {
+    async fn first_report(
+        self: &Arc<Self>,
+        volume: &Object,
+        mut data: VolumeDataStatusBuilder,
+    ) -> Result<VolumeDataStatusBuilder, StorageError> {
         let name = volume.metadata.name.clone();
         let layout = self.blocking(move |storage| Ok(storage.existing(&name)?.1)).await?;
         let why = match layout.backing {
@@ -179,15 +230,14 @@ impl Storage {
             Backing::Remote => "the volume can use all space of its file server",
             _ => return Ok(data),
         };
+
         if layout.backing == Backing::Remote {
             match self.topology(volume, layout).await {
-                Ok(labels) => (data["remote"], data["topology"]) = (true.into(), labels),
+                Ok(labels) => data = data.remote(true).topology(labels),
                 Err(error) => {
                     let key = Key::new(storage::VOLUMES, "", &volume.metadata.name);
-                    let status = json!({"status": {"data": {"error": error.to_string()}}});
-                    self.plane
-                        .commit(Write::new(key, Operation::MergeStatus(status)))
-                        .await?;
+                    let failure = VolumeDataStatus::builder().error(error.to_string());
+                    self.plane.commit(data_write(key, failure)).await?;
                     return Err(error);
                 }
             }
@@ -211,8 +261,8 @@ impl Storage {
         keys.into_iter().map(label).collect()
     }
 
-    /// Returns the field of `status.data` to report, with its value.
-    async fn reconcile_data(self: &Arc<Self>, object: &Object) -> Result<Option<(&'static str, Value)>, StorageError> {
+    /// Creates, expands or deletes the data, as the object asks.
+    async fn reconcile_data(self: &Arc<Self>, object: &Object) -> Result<Option<Report>, StorageError> {
         let meta = &object.metadata;
         let is_snapshot = object.kind == "VolumeSnapshot";
         // Names of volumes have no underscore.
@@ -221,7 +271,14 @@ impl Storage {
         } else {
             meta.name.clone()
         };
-        if is_discarded(object) && object.field_value("status")["data"]["deleted"] == true {
+
+        let is_deleted = || {
+            PersistentVolumeStatus::new(&object.field_value("status"))
+                .data()
+                .deleted()
+                == Some(true)
+        };
+        if is_discarded(object) && is_deleted() {
             return Ok(None);
         }
         if let Some(layout) = remote_layout(object) {
@@ -229,6 +286,7 @@ impl Storage {
             self.blocking(move |storage| Ok(storage.store.lock(&name)?.adopt(&layout)?))
                 .await?;
         }
+
         if is_discarded(object) {
             let driver = if is_snapshot {
                 None
@@ -240,42 +298,60 @@ impl Storage {
                 None => Ok(storage.store.lock(&name)?.delete()?),
             })
             .await?;
-            return Ok(Some(("deleted", true.into())));
+            return Ok(Some(Report::Deleted));
         }
+
         let spec = object.field_value("spec");
-        if !is_snapshot && spec["csi"].is_null() {
-            return Ok(None);
-        }
+        let spec = PersistentVolumeSpec::new(&spec);
         if !is_snapshot {
+            if !spec.csi().is_set() {
+                return Ok(None);
+            }
             let volume = object.clone();
             self.blocking(move |storage| storage.own(&volume)).await?;
         }
+
+        let bytes = self
+            .provide(object, name, storage::bytes(spec.capacity().json()))
+            .await?;
+        Ok(Some(Report::Bytes(bytes)))
+    }
+
+    /// Makes the data called `name` exist, with at least the wanted size. Returns its size.
+    async fn provide(
+        self: &Arc<Self>,
+        object: &Object,
+        name: String,
+        wanted: Option<u64>,
+    ) -> Result<u64, StorageError> {
+        let meta = &object.metadata;
         let source = meta.annotations.get(storage::SOURCE).cloned();
         let data = name.clone();
-        let bytes = match self.blocking(move |storage| Ok(storage.store.layout(&data)?)).await? {
-            Some(layout) if Some(layout.bytes) >= storage::bytes(&spec["capacity"]) => layout.bytes,
-            // An empty volume in its place would hide the loss.
-            None if object.field_value("status")["data"]["bytes"].is_u64() => return Err(StorageError::Missing(name)),
-            _ if is_snapshot => {
-                let source = source.unwrap_or_default();
-                let volume = self.plane.get(&Key::new(storage::VOLUMES, "", &source)).await?;
-                let volume = volume.ok_or(StorageError::Missing(source))?;
-                check_source(object, &volume)?;
-                let driver = self.drivers.of(&volume).await?;
-                self.blocking(move |storage| storage.snapshot(&name, &driver)).await?
-            }
-            // A volume that a user wrote names existing data, and the name may be mistyped.
-            None if !meta.annotations.contains_key(PROVISIONED_BY) => {
-                let driver = self.drivers.of(object).await?;
-                self.blocking(move |storage| storage.find_remote(&driver)).await?
-            }
-            _ => {
-                let driver = self.drivers.of(object).await?;
-                self.blocking(move |storage| storage.provision(&driver, source.as_deref()))
-                    .await?
-            }
-        };
-        Ok(Some(("bytes", bytes.into())))
+        Ok(
+            match self.blocking(move |storage| Ok(storage.store.layout(&data)?)).await? {
+                Some(layout) if Some(layout.bytes) >= wanted => layout.bytes,
+                // An empty volume in its place would hide the loss.
+                None if reported_bytes(object).is_some() => return Err(StorageError::Missing(name)),
+                _ if object.kind == "VolumeSnapshot" => {
+                    let source = source.unwrap_or_default();
+                    let volume = self.plane.get(&Key::new(storage::VOLUMES, "", &source)).await?;
+                    let volume = volume.ok_or(StorageError::Missing(source))?;
+                    check_source(object, &volume)?;
+                    let driver = self.drivers.of(&volume).await?;
+                    self.blocking(move |storage| storage.snapshot(&name, &driver)).await?
+                }
+                // A volume that a user wrote names existing data, and the name may be mistyped.
+                None if !meta.annotations.contains_key(PROVISIONED_BY) => {
+                    let driver = self.drivers.of(object).await?;
+                    self.blocking(move |storage| storage.find_remote(&driver)).await?
+                }
+                _ => {
+                    let driver = self.drivers.of(object).await?;
+                    self.blocking(move |storage| storage.provision(&driver, source.as_deref()))
+                        .await?
+                }
+            },
+        )
     }
 }
 
@@ -285,11 +361,16 @@ fn is_discarded(object: &Object) -> bool {
 
 /// Checks that a volume is that of a snapshot's claim. The annotation that names it is no proof: users can write it.
 fn check_source(snapshot: &Object, volume: &Object) -> Result<(), StorageError> {
-    let claim = volume.field_value("spec")["claimRef"].take();
-    let wanted = snapshot.field_value("spec")["source"]["persistentVolumeClaimName"].take();
-    if claim["namespace"] == snapshot.metadata.namespace && claim["name"] == wanted {
+    let of_volume = volume.field_value("spec");
+    let claim = PersistentVolumeSpec::new(&of_volume).claim_ref();
+    let of_snapshot = snapshot.field_value("spec");
+    let wanted = VolumeSnapshotSpec::new(&of_snapshot)
+        .source()
+        .persistent_volume_claim_name();
+    if claim.namespace() == snapshot.metadata.namespace && claim.name() == wanted && !wanted.is_empty() {
         return Ok(());
     }
+
     Err(StorageError::Refused(format!(
         "the volume {} does not belong to the snapshot's claim: delete the snapshot and create it again",
         volume.metadata.name

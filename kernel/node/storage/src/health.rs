@@ -2,7 +2,7 @@
 //! failures of the node.
 use super::{Storage, StorageError};
 use rustix::fs::{StatVfsMountFlags, statvfs};
-use sampan_api::{Key, failures::Failure, json::FieldValue, storage};
+use sampan_api::{Key, failures::Failure, storage, views::PersistentVolumeSpec};
 use sampan_client::FailureSource;
 use sampan_node_plugins::storage::{Layout, Probe};
 use std::{
@@ -79,6 +79,7 @@ impl Storage {
         if health.judged.as_ref().is_some_and(is_known) {
             return Ok(());
         }
+
         // Its last pod may have gone during the probe.
         if probe.failure.is_some()
             && !self
@@ -88,21 +89,25 @@ impl Storage {
         {
             return Ok(());
         }
+
         let Some(volume) = self.plane.get(&Key::new(storage::VOLUMES, "", name)).await? else {
             return Ok(());
         };
         let driver = self.drivers.of(&volume).await?;
         health.judged = Some((summary, Instant::now()));
         let problem = self.blocking(move |_| driver.health(&layout, probe)).await?;
-        let claim = volume.field_value("spec")["claimRef"].take();
+
+        let spec = volume.field_value("spec");
+        let claim = PersistentVolumeSpec::new(&spec).claim_ref();
         let failure = problem.clone().map(|problem| {
             Failure::new("VolumeConditionAbnormal", problem).about(
                 "PersistentVolumeClaim",
-                claim["namespace"].text(),
-                claim["name"].text(),
+                claim.namespace(),
+                claim.name(),
             )
         });
         let was_abnormal = std::mem::replace(&mut health.failure, failure).is_some();
+
         let on_this_node = |what: &str| format!("on the node {}, {what}", self.node);
         match problem {
             Some(problem) => self.record_claim_event(&volume, true, "VolumeConditionAbnormal", on_this_node(&problem)),

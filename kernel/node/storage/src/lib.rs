@@ -53,7 +53,7 @@ use crate::csi::{Csi, CsiError};
 use drivers::Drivers;
 use kubelet_pods::KubeletPods;
 use parking_lot::Mutex;
-use sampan_api::{ApiError, Key, Object};
+use sampan_api::{ApiError, Key, Object, views::PersistentVolumeSpec};
 use sampan_client::{BatchWriter, ControlPlane, NodeEvent, ObjectReference};
 use sampan_node_plugins::PluginHost;
 use sampan_shim::RuntimeCgroup;
@@ -231,18 +231,18 @@ impl Storage {
 
     /// Records an event of a volume's claim.
     fn record_claim_event(&self, volume: &Object, warning: bool, reason: &'static str, message: String) {
-        let claim = volume.field_value("spec")["claimRef"].take();
-        let [namespace, name, uid] =
-            ["namespace", "name", "uid"].map(|key| claim[key].as_str().unwrap_or_default().to_owned());
-        if name.is_empty() {
+        let spec = volume.field_value("spec");
+        let claim = PersistentVolumeSpec::new(&spec).claim_ref();
+        if claim.name().is_empty() {
             return;
         }
+
         let about = ObjectReference {
             api_version: "v1",
             kind: "PersistentVolumeClaim",
-            namespace,
-            name,
-            uid,
+            namespace: claim.namespace().to_owned(),
+            name: claim.name().to_owned(),
+            uid: claim.uid().to_owned(),
         };
         let event = NodeEvent::warning(about, reason, message);
         self.writer.event(NodeEvent { warning, ..event });

@@ -1,7 +1,10 @@
 //! Asks a volume's driver for the parameters of another VolumeAttributesClass, and reports in `status.modification`. The
 //! volume keeps its parameters until the controller has read that report, so a refusal changes nothing.
 use super::{Storage, StorageError};
-use sampan_api::{Key, Object, Operation, Write, storage};
+use sampan_api::{
+    Key, Object, Operation, Write, storage,
+    views::{PersistentVolumeStatus, VolumeModification},
+};
 use serde::Deserialize;
 use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc};
@@ -20,6 +23,7 @@ impl Storage {
         let Some(Target { class, parameters }) = target.and_then(|text| serde_json::from_str(text).ok()) else {
             return Ok(());
         };
+
         let mut driver = self.drivers.of(volume).await?;
         let before = std::mem::replace(&mut driver.volume.parameters, parameters.into_iter().collect());
         let name = class.clone();
@@ -28,10 +32,17 @@ impl Storage {
             Ok(entry.modify(&driver.modify(&current, before, &name)?)?)
         });
         let result = work.await;
-        let report = json!({"class": class, "error": result.as_ref().err().map(ToString::to_string)});
-        let known = volume.field_value("status")["modification"].take();
-        if known["class"] != report["class"] || known["error"] != report["error"] {
-            let write = Write::new(key, Operation::MergeStatus(json!({"status": {"modification": report}})));
+
+        let error = result.as_ref().err().map(ToString::to_string);
+        let status = volume.field_value("status");
+        let known = PersistentVolumeStatus::new(&status).modification();
+        let is_known = known.has(VolumeModification::CLASS)
+            && known.class() == class
+            && known.error() == error.as_deref().unwrap_or_default();
+        if !is_known {
+            let report = VolumeModification::builder().class(class).error(error);
+            let status = PersistentVolumeStatus::builder().modification(report).build();
+            let write = Write::new(key, Operation::MergeStatus(json!({"status": status})));
             self.plane
                 .commit(write.expecting(volume.metadata.resource_version))
                 .await?;

@@ -13,9 +13,9 @@ use futures::{FutureExt, future::join_all};
 use k8s_openapi::api::core::v1::{self as core, Pod};
 use sampan_api::{
     Key, Object,
-    json::FieldValue,
     pod_model::well_known::NO_MOMENT,
     storage::{self, PodClaim, Topology},
+    views::{PersistentVolumeClaimStatus, PersistentVolumeSpec, PodSpec},
 };
 use sampan_client::is_unanswered;
 use sampan_node_plugins::storage::{Backing, PublishPlan};
@@ -51,7 +51,8 @@ impl Storage {
     /// # Errors
     /// With the volume that the pod cannot have now.
     pub async fn publish(self: &Arc<Self>, pod: &Pod, dir: &Path) -> Result<(), MountError> {
-        let (claims, mut mounts) = (claims(pod), Vec::new());
+        let claims = claims(pod);
+        let mut mounts = Vec::new();
         for (name, source) in exports(pod) {
             mounts.push((name, self.publish_nfs(pod, name, source, Vec::new()).boxed()));
         }
@@ -65,6 +66,7 @@ impl Storage {
             let source = Source::Inline { name, csi: json!(csi) };
             mounts.push((name, self.publish_csi(pod, name, source, false, dir).boxed()));
         }
+
         let (names, mounts): (Vec<&str>, Vec<_>) = mounts.into_iter().unzip();
         // A failure cancels no other mount, whose driver would go on without the volume's lock.
         let mut results = join_all(mounts).await.into_iter().zip(names);
@@ -79,6 +81,7 @@ impl Storage {
                 ..MountError::new(name, error)
             })
         })?;
+
         self.show_to_readers(pod)
             .await
             .map_err(|error| MountError::new("the kubelet's directory", error))
@@ -125,8 +128,11 @@ impl Storage {
             Err(StorageError::Api(error)) if is_unanswered(&error) => error,
             published => return published,
         };
-        let (uid, name) = (pod.metadata.uid.clone().unwrap_or_default(), named.volume.clone());
-        let (dir, group) = (dir.to_owned(), FsGroup::of(pod).filter(|_| !self.rootless));
+
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let name = named.volume.clone();
+        let dir = dir.to_owned();
+        let group = FsGroup::of(pod).filter(|_| !self.rootless);
         let remounted = self.blocking(move |storage| storage.store.remount(&dir, &name, &uid, group));
         if !remounted.await? {
             return Err(cause.into());
@@ -143,27 +149,26 @@ impl Storage {
                 named.key.name
             )));
         }
+
         let spec: core::PersistentVolumeClaimSpec = claim.field("spec")?;
-        let name = spec.volume_name.unwrap_or_default();
-        let keys = [Key::new(storage::VOLUMES, "", &name), Key::new("nodes", "", &self.node)];
-        let (volume, node) = futures::try_join!(self.plane.get(&keys[0]), self.plane.get(&keys[1]))?;
-        let volume = volume.filter(|volume| volume.field_value("spec")["claimRef"]["uid"] == claim.metadata.uid);
-        let volume = volume.ok_or(StorageError::Unbound(claim.metadata.name))?;
-        if !node.is_some_and(|node| Topology::of_volume(&volume).contains(&node)) {
-            return Err(StorageError::Refused(format!(
-                "the volume {name} is on another node: leave the pod's nodeName out"
-            )));
-        }
+        let volume = self.volume_of(&claim, &spec.volume_name.unwrap_or_default()).await?;
         let volume_spec = volume.field_value("spec");
-        check_mode(pod, &named.volume, volume_spec["volumeMode"] == "Block")?;
+        let volume_spec = PersistentVolumeSpec::new(&volume_spec);
+        check_mode(
+            pod,
+            &named.volume,
+            volume_spec.volume_mode() == PersistentVolumeSpec::VOLUME_MODE_BLOCK,
+        )?;
+
         let of_volume: core::PersistentVolumeSpec = volume.field("spec")?;
         if let Some(source) = &of_volume.nfs {
             let options = of_volume.mount_options.clone().unwrap_or_default();
             self.publish_nfs(pod, &named.volume, source, options).await?;
         }
+
         let access_modes = spec.access_modes.unwrap_or_default();
         let has_driver = storage::has_driver(&volume);
-        if !has_driver && volume_spec["csi"].is_object() {
+        if !has_driver && volume_spec.csi().is_set() {
             // The driver mounts a claim once for a pod, however many of its volumes name it.
             let is_written = claims(pod)
                 .iter()
@@ -175,18 +180,18 @@ impl Storage {
             };
             return self.publish_csi(pod, &named.volume, source, named.read_only, dir).await;
         }
+
         let driver = if has_driver {
             Some(self.drivers.of(&volume).await?)
         } else {
             None
         };
-        let allows = |mode: &str| access_modes.iter().any(|known| known == mode);
-        let is_reader = allows("ReadOnlyMany") && (named.read_only || access_modes.len() == 1);
-        let is_exclusive = !allows("ReadWriteMany") && !is_reader;
+        let is_exclusive = needs_one_node(&access_modes, named.read_only);
         let attachment = match driver.as_ref().zip(remote_layout(&volume)) {
             Some((driver, layout)) => Some(self.attach(driver, layout, is_exclusive).await?),
             None => None,
         };
+
         let usage = Use {
             pod_uid: pod.metadata.uid.clone().unwrap_or_default(),
             epoch: attachment.as_ref().map_or(0, |attachment| attachment.epoch),
@@ -207,12 +212,33 @@ impl Storage {
         Ok(())
     }
 
+    /// Returns the volume that a claim names, if it is bound to that claim and this node can reach it.
+    async fn volume_of(&self, claim: &Object, name: &str) -> Result<Object, StorageError> {
+        let keys = [Key::new(storage::VOLUMES, "", name), Key::new("nodes", "", &self.node)];
+        let (volume, node) = futures::try_join!(self.plane.get(&keys[0]), self.plane.get(&keys[1]))?;
+
+        let is_of_claim = |volume: &Object| {
+            PersistentVolumeSpec::new(&volume.field_value("spec")).claim_ref().uid() == claim.metadata.uid
+        };
+        let volume = volume.filter(is_of_claim);
+        let volume = volume.ok_or_else(|| StorageError::Unbound(claim.metadata.name.clone()))?;
+
+        if !node.is_some_and(|node| Topology::of_volume(&volume).contains(&node)) {
+            return Err(StorageError::Refused(format!(
+                "the volume {name} is on another node: leave the pod's nodeName out"
+            )));
+        }
+        Ok(volume)
+    }
+
     async fn bound(&self, key: &Key) -> Result<Object, StorageError> {
+        let is_bound =
+            |claim: &Object| PersistentVolumeClaimStatus::new(&claim.field_value("status")).phase() == "Bound";
         let mut delay = FIRST_POLL_DELAY;
         let mut bindings = self.bindings.subscribe();
         loop {
             match self.plane.get(key).await? {
-                Some(claim) if claim.field_value("status")["phase"] == "Bound" => return Ok(claim),
+                Some(claim) if is_bound(&claim) => return Ok(claim),
                 _ if delay > LAST_POLL_DELAY => return Err(StorageError::Unbound(key.name.to_string())),
                 _ => {}
             }
@@ -227,6 +253,7 @@ impl Storage {
         let name = &usage.volume.metadata.name;
         let spec: core::PersistentVolumeSpec = usage.volume.field("spec")?;
         let is_block = spec.volume_mode.as_deref() == Some("Block");
+
         let entry = self.store.lock(name)?;
         self.fences.check(&usage.volume)?;
         entry.own()?;
@@ -236,30 +263,17 @@ impl Storage {
                 "volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned(),
             ));
         }
+
         let mut read_only = usage.claim.read_only
             || usage.access_modes == ["ReadOnlyMany"]
             || spec.nfs.as_ref().is_some_and(|nfs| nfs.read_only == Some(true))
-            || spec.csi.is_some_and(|csi| csi.read_only == Some(true));
+            || spec.csi.as_ref().is_some_and(|csi| csi.read_only == Some(true));
         let (path, local) = match driver {
             Some(driver) => self.stage(&entry, driver, usage, &mut read_only)?,
             None if spec.nfs.is_some() => (std::fs::read_link(usage.dir.join(&usage.claim.volume))?, None),
-            None => {
-                let local = spec.local.map(|local| core::HostPathVolumeSource {
-                    path: local.path,
-                    type_: Some(if is_block { "BlockDevice" } else { "Directory" }.to_owned()),
-                });
-                let source = local.or(spec.host_path.clone()).unwrap_or_default();
-                let path = host_path(name, &source).map_err(|error| StorageError::Refused(error.to_string()))?;
-                let (kind, has_node_affinity) = (source.type_, spec.node_affinity.is_some());
-                (
-                    path,
-                    Some(LocalMount::Path {
-                        kind,
-                        has_node_affinity,
-                    }),
-                )
-            }
+            None => node_path(name, &spec, is_block).map(|(path, local)| (path, Some(local)))?,
         };
+
         let record = ClaimedVolume {
             volume: name.clone(),
             namespace: usage.claim.key.namespace.to_string(),
@@ -271,12 +285,11 @@ impl Storage {
         };
         record.write(&usage.dir, &usage.claim.volume)?;
         drop(entry);
+
         // As in Kubernetes, a hostPath and an export keep their owners, and so does a volume that several nodes write to.
         let is_shared = usage.epoch > 0 && usage.access_modes.iter().any(|mode| mode == "ReadWriteMany");
-        if let Some(group) = usage
-            .group
-            .filter(|_| !read_only && !is_shared && !is_block && spec.host_path.is_none() && spec.nfs.is_none())
-        {
+        let keeps_owners = is_shared || spec.host_path.is_some() || spec.nfs.is_some();
+        if let Some(group) = usage.group.filter(|_| !read_only && !is_block && !keeps_owners) {
             group.apply(&record.path)?;
         }
         Ok(())
@@ -296,22 +309,50 @@ impl Storage {
         let mut layout = layout.ok_or_else(|| StorageError::Missing(name.clone()))?;
         // Some expansions succeed only between two pods. The volume's own task reports the result.
         layout.bytes = self.expand(entry, driver, &layout).unwrap_or(layout.bytes);
-        let (staging, plan) = (
-            driver.stage(&layout, usage.epoch)?,
-            driver.publish(&layout, &usage.pod_uid)?,
-        );
+
+        let staging = driver.stage(&layout, usage.epoch)?;
+        let plan = driver.publish(&layout, &usage.pod_uid)?;
         let files = match layout.backing {
             Backing::Remote => entry.mount_remote(&staging)?,
             _ => entry.mount(&layout, &staging.plan.mount_flags)?,
         };
+
         *read_only |= plan == PublishPlan::BindReadOnly;
-        let (flags, has_overlay) = (&staging.plan.mount_flags, plan == PublishPlan::Overlay && !*read_only);
+        let flags = &staging.plan.mount_flags;
+        let has_overlay = plan == PublishPlan::Overlay && !*read_only;
         let local = (layout.backing != Backing::Remote).then(|| LocalMount::of_driver(flags, has_overlay));
         if has_overlay {
             return Ok((entry.overlay(&files, &usage.pod_uid, flags)?, local));
         }
         Ok((files, local))
     }
+}
+
+/// Returns whether no other node may have a volume that a pod uses with these access modes.
+fn needs_one_node(access_modes: &[String], read_only: bool) -> bool {
+    let allows = |mode: &str| access_modes.iter().any(|known| known == mode);
+    let is_reader = allows("ReadOnlyMany") && (read_only || access_modes.len() == 1);
+    !allows("ReadWriteMany") && !is_reader
+}
+
+/// Returns the checked path of a `local` or `hostPath` volume, and what repeats its mount.
+fn node_path(
+    name: &str,
+    spec: &core::PersistentVolumeSpec,
+    is_block: bool,
+) -> Result<(PathBuf, LocalMount), StorageError> {
+    let local = spec.local.as_ref().map(|local| core::HostPathVolumeSource {
+        path: local.path.clone(),
+        type_: Some(if is_block { "BlockDevice" } else { "Directory" }.to_owned()),
+    });
+    let source = local.or(spec.host_path.clone()).unwrap_or_default();
+    let path = host_path(name, &source).map_err(|error| StorageError::Refused(error.to_string()))?;
+
+    let mount = LocalMount::Path {
+        kind: source.type_,
+        has_node_affinity: spec.node_affinity.is_some(),
+    };
+    Ok((path, mount))
 }
 
 /// Checks that containers use a block volume only as a device, and a file system only as a mount.
@@ -321,13 +362,22 @@ fn check_mode(pod: &Pod, name: &str, is_block: bool) -> Result<(), StorageError>
     } else {
         ("Filesystem", "volumeMounts", "volumeDevices")
     };
+
     let spec = json!(pod.spec);
-    let containers = ["containers", "initContainers", "ephemeralContainers"].map(|list| spec[list].items());
-    let mut uses = containers
-        .into_iter()
-        .flatten()
-        .flat_map(|container| container[wrong].items());
-    if uses.any(|one| one["name"] == name) {
+    let spec = PodSpec::new(&spec);
+    let lasting = spec.containers().iter().chain(spec.init_containers());
+    let lasting = lasting.map(|container| (container.volume_mounts(), container.volume_devices()));
+    let ephemeral = spec.ephemeral_containers().iter();
+    let ephemeral = ephemeral.map(|container| (container.volume_mounts(), container.volume_devices()));
+
+    let is_misused = lasting.chain(ephemeral).any(|(mounts, devices)| {
+        if is_block {
+            mounts.iter().any(|mount| mount.name() == name)
+        } else {
+            devices.iter().any(|device| device.name() == name)
+        }
+    });
+    if is_misused {
         return Err(StorageError::Refused(format!(
             "it has the volumeMode {mode}: name it in {right}, not in {wrong}"
         )));

@@ -5,7 +5,15 @@ use crate::csi::{
     publication::Publication,
     requests::text_of,
 };
-use sampan_api::{Key, Object, Operation, Write, json::FieldValue, rpc, storage, time::Timestamp};
+use sampan_api::{
+    Key, Object, Operation, Write, rpc, storage,
+    time::Timestamp,
+    views::{
+        CSIPersistentVolumeSource, PersistentVolumeClaimCondition as ClaimCondition,
+        PersistentVolumeClaimConditionBuilder, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus as ClaimStatus,
+        PersistentVolumeClaimStatusBuilder, PersistentVolumeSpec,
+    },
+};
 use sampan_client::{NodeEvent, WatchEvent, list_and_watch, unix_millis};
 use sampan_tasks::backoff::Backoff;
 use serde_json::{Value, json};
@@ -27,6 +35,9 @@ const RESIZE_CONDITIONS: [&str; 4] = [
     NODE_ERROR,
 ];
 const NODE_ERROR: &str = "NodeResizeError";
+
+/// The key of a volume's size among its resources.
+const STORAGE: &str = "storage";
 
 /// With this status of a claim, the resizer takes a corrected size.
 const INFEASIBLE: &str = "NodeResizeInfeasible";
@@ -53,23 +64,28 @@ impl Csi {
         let follow = async {
             // The capacity that the claim may lack.
             let mut wanted = None::<Value>;
-            let (mut polls, mut retries, mut delay) = (POLL_DELAYS, RETRY_DELAYS, Duration::ZERO);
+            let mut polls = POLL_DELAYS;
+            let mut retries = RETRY_DELAYS;
+            let mut delay = Duration::ZERO;
             loop {
                 tokio::select! {
                     change = receiver.recv() => match change {
                         Some(WatchEvent::Applied(volume)) => {
-                            wanted = Some(volume.field_value("spec")["capacity"].take());
-                            (polls, retries) = (POLL_DELAYS, RETRY_DELAYS);
+                            wanted = Some(volume.field_value("spec")[PersistentVolumeSpec::CAPACITY].take());
+                            polls = POLL_DELAYS;
+                            retries = RETRY_DELAYS;
                         }
                         Some(_) => continue,
                         None => return,
                     },
                     () = sleep(delay), if wanted.is_some() => {}
                 }
+
                 let Some(capacity) = &wanted else { continue };
                 let lock = self.lock(record).await;
                 let result = self.expand(record, capacity).await;
                 drop(lock);
+
                 delay = polls.failed();
                 match result {
                     Ok(Expansion::Grown) => self.measure(record).await,
@@ -92,13 +108,17 @@ impl Csi {
         let Some(claim) = self.plane.get(&key).await? else {
             return Ok(Expansion::Needless);
         };
-        let (status, bytes) = (claim.field_value("status"), storage::bytes(capacity));
-        if storage::bytes(&status["capacity"]) >= bytes {
+
+        let status = claim.field_value("status");
+        let status = ClaimStatus::new(&status);
+        let bytes = storage::bytes(capacity);
+        if storage::bytes(status.capacity().json()) >= bytes {
             return Ok(Expansion::Needless);
         }
-        if record.read_only || !waits_for_node(&status) || !self.is_live(record).await {
+        if record.read_only || !waits_for_node(status) || !self.is_live(record).await {
             return Ok(Expansion::Waiting);
         }
+
         if let Err(error) = self.grow(record, bytes.unwrap_or_default()).await {
             let is_infeasible = is_infeasible(&error, &claim);
             self.report_failure(record, &claim, &error.to_string(), is_infeasible)
@@ -106,10 +126,15 @@ impl Csi {
             let is_refused = is_infeasible || error.code() == Some(Code::FailedPrecondition);
             return if is_refused { Ok(Expansion::Refused) } else { Err(error) };
         }
-        let status = json!({"capacity": capacity, "allocatedResourceStatuses": null,
-            "conditions": conditions_without(&status, &RESIZE_CONDITIONS)});
-        self.write_status(&claim, status).await?;
-        let message = format!("volume \"{}\" has grown to {}", record.name, capacity["storage"].text());
+
+        let grown = ClaimStatus::builder()
+            .capacity(capacity.clone())
+            .allocated_resource_statuses(Value::Null)
+            .conditions(conditions_without(status, &RESIZE_CONDITIONS));
+        self.write_status(&claim, grown).await?;
+
+        let size = capacity[STORAGE].as_str().unwrap_or_default();
+        let message = format!("volume \"{}\" has grown to {size}", record.name);
         let event = NodeEvent::warning(record.pod.reference(), "FileSystemResizeSuccessful", message);
         self.writer.event(NodeEvent {
             warning: false,
@@ -123,7 +148,10 @@ impl Csi {
         if !driver.can(Ability::ExpandVolume) {
             return Ok(());
         }
-        let secrets = self.secrets(record, "nodeExpandSecretRef").await?;
+
+        let secrets = self
+            .secrets(record, CSIPersistentVolumeSource::NODE_EXPAND_SECRET_REF)
+            .await?;
         let request = ExpandRequest {
             volume_id: record.handle().to_owned(),
             volume_path: text_of(&record.target),
@@ -148,29 +176,32 @@ impl Csi {
         is_infeasible: bool,
     ) -> Result<(), CsiError> {
         let status = claim.field_value("status");
+        let status = ClaimStatus::new(&status);
         // A resizer that has not set this field would never reset it.
-        let marks_infeasible = is_infeasible && status["allocatedResourceStatuses"]["storage"].is_string();
-        if !marks_infeasible
-            && status["conditions"]
-                .items()
-                .iter()
-                .any(|known| known["message"] == message)
-        {
+        let marks_infeasible = is_infeasible && status.allocated_resource_statuses().json()[STORAGE].is_string();
+        let is_known = status.conditions().iter().any(|known| known.message() == message);
+        if is_known && !marks_infeasible {
             return Ok(());
         }
         self.warn(record, "FileSystemResizeFailed", message);
-        let mut conditions = conditions_without(&status, &[NODE_ERROR]);
-        conditions.push(json!({"type": NODE_ERROR, "status": "True", "message": message,
-            "lastTransitionTime": Timestamp::from_millis(unix_millis())}));
-        let mut status = json!({"conditions": conditions});
+
+        let failure = ClaimCondition::builder()
+            .type_(NODE_ERROR)
+            .status("True")
+            .message(message)
+            .last_transition_time(Timestamp::from_millis(unix_millis()).to_string());
+        let mut conditions = conditions_without(status, &[NODE_ERROR]);
+        conditions.push(failure);
+
+        let mut patch = ClaimStatus::builder().conditions(conditions);
         if marks_infeasible {
-            status["allocatedResourceStatuses"] = json!({"storage": INFEASIBLE});
+            patch = patch.allocated_resource_statuses(json!({STORAGE: INFEASIBLE}));
         }
-        self.write_status(claim, status).await
+        self.write_status(claim, patch).await
     }
 
-    async fn write_status(&self, claim: &Object, status: Value) -> Result<(), CsiError> {
-        let write = Write::new(claim.key()?, Operation::MergeStatus(json!({"status": status})));
+    async fn write_status(&self, claim: &Object, status: PersistentVolumeClaimStatusBuilder) -> Result<(), CsiError> {
+        let write = Write::new(claim.key()?, Operation::MergeStatus(json!({"status": status.build()})));
         Ok(self
             .plane
             .commit(write.expecting(claim.metadata.resource_version))
@@ -179,28 +210,32 @@ impl Csi {
 }
 
 /// Returns whether the resizer has done its part of an expansion, by the status of the claim.
-fn waits_for_node(status: &Value) -> bool {
-    let mut conditions = status["conditions"].items().iter();
-    match status["allocatedResourceStatuses"]["storage"].text() {
+fn waits_for_node(status: ClaimStatus<'_>) -> bool {
+    let mut conditions = status.conditions().iter();
+    match status.allocated_resource_statuses().get(STORAGE).unwrap_or_default() {
         "NodeResizePending" | "NodeResizeInProgress" => true,
         INFEASIBLE => false,
-        _ => conditions.any(|condition| condition["type"] == "FileSystemResizePending"),
+        _ => conditions.any(|condition| condition.type_() == "FileSystemResizePending"),
     }
 }
 
 /// Returns whether the node gives up a size: the driver refuses it, or fails at one that the user has corrected since.
 fn is_infeasible(error: &CsiError, claim: &Object) -> bool {
-    let requested = storage::bytes(&claim.field_value("spec")["resources"]["requests"]);
-    let allocated = storage::bytes(&claim.field_value("status")["allocatedResources"]);
+    let spec = claim.field_value("spec");
+    let requested = storage::bytes(PersistentVolumeClaimSpec::new(&spec).resources().requests().json());
+    let status = claim.field_value("status");
+    let allocated = storage::bytes(ClaimStatus::new(&status).allocated_resources().json());
+
     matches!(
         error.code(),
         Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound)
     ) || (error.is_final() && allocated.is_some() && allocated != requested)
 }
 
-fn conditions_without(status: &Value, types: &[&str]) -> Vec<Value> {
-    let all = status["conditions"].items().iter();
-    all.filter(|condition| !types.contains(&condition["type"].text()))
-        .cloned()
-        .collect()
+fn conditions_without(status: ClaimStatus<'_>, types: &[&str]) -> Vec<PersistentVolumeClaimConditionBuilder> {
+    let kept = status
+        .conditions()
+        .iter()
+        .filter(|condition| !types.contains(&condition.type_()));
+    kept.map(ClaimCondition::to_builder).collect()
 }

@@ -1,9 +1,14 @@
 //! Asks a driver for the node's limit of volumes at the interval `nodeAllocatableUpdatePeriodSeconds` of its CSIDriver.
 use crate::csi::{Csi, driver::Driver};
-use sampan_api::{rpc, storage};
+use sampan_api::{rpc, storage, views::CSIDriverSpec};
 use sampan_client::{WatchEvent, list_and_watch};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
+
+/// Returns the interval in which a driver's limit may change.
+pub(crate) fn update_seconds(spec: CSIDriverSpec<'_>) -> Option<u64> {
+    spec.node_allocatable_update_period_seconds()?.try_into().ok()
+}
 
 impl Csi {
     /// Keeps the limit of a registered driver current, until the future is dropped.
@@ -15,9 +20,7 @@ impl Csi {
             loop {
                 tokio::select! {
                     change = receiver.recv() => seconds = match change {
-                        Some(WatchEvent::Applied(object)) => {
-                            object.field_value("spec")["nodeAllocatableUpdatePeriodSeconds"].as_u64()
-                        }
+                        Some(WatchEvent::Applied(object)) => update_seconds(CSIDriverSpec::new(&object.field_value("spec"))),
                         Some(WatchEvent::Synced(all)) if !all.is_empty() => continue,
                         Some(_) => None,
                         None => return,

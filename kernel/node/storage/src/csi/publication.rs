@@ -4,7 +4,7 @@
 use crate::csi::{effects::Calls, mounts};
 use data_encoding::HEXLOWER;
 use rustix::mount::{UnmountFlags, unmount};
-use sampan_api::json::FieldValue;
+use sampan_api::views::{CSIDriverSpec, PersistentVolumeSpec};
 use sampan_atomic_file::Fsync;
 use sampan_client::ObjectReference;
 use serde::{Deserialize, Serialize};
@@ -66,12 +66,21 @@ impl Publication {
         digest(&format!("{}/{}", self.pod.uid, self.name))
     }
 
+    pub fn spec(&self) -> PersistentVolumeSpec<'_> {
+        PersistentVolumeSpec::new(&self.spec)
+    }
+
+    /// Without a CSIDriver this has the defaults.
+    pub fn driver_spec(&self) -> CSIDriverSpec<'_> {
+        CSIDriverSpec::new(&self.driver_spec)
+    }
+
     pub fn driver(&self) -> &str {
-        self.spec["csi"]["driver"].text()
+        self.spec().csi().driver()
     }
 
     pub fn handle(&self) -> &str {
-        self.spec["csi"]["volumeHandle"].text()
+        self.spec().csi().volume_handle()
     }
 
     /// Returns the volume's name in the status of a node.
@@ -84,11 +93,11 @@ impl Publication {
     }
 
     pub fn is_block(&self) -> bool {
-        self.spec["volumeMode"] == "Block"
+        self.spec().volume_mode() == PersistentVolumeSpec::VOLUME_MODE_BLOCK
     }
 
     pub fn needs_attachment(&self) -> bool {
-        self.claim.is_some() && self.driver_spec["attachRequired"] != false
+        self.claim.is_some() && self.driver_spec().attach_required()
     }
 
     pub fn attachment_name(&self, node: &str) -> String {

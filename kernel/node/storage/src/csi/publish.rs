@@ -7,13 +7,17 @@ use crate::csi::{
     calls::Step,
     driver::{Driver, shortened},
     effects::Calls,
+    limit::update_seconds,
     mounts::{self, at_path},
     node::InUse,
     protocol::csi::{Ability, StageRequest},
     publication::{PodIdentity, Publication, digest},
     requests::{Texts, texts},
 };
-use sampan_api::{Key, Object, Reason, json::FieldValue, storage};
+use sampan_api::{
+    Key, Object, Reason, storage,
+    views::{CSIPersistentVolumeSource, PersistentVolumeSpec, SecretReference, VolumeAttachmentStatus},
+};
 use sampan_client::Backoff;
 use sampan_mount_table::is_mount_point;
 use sampan_tasks::spawn_blocking;
@@ -65,16 +69,19 @@ impl Source<'_> {
                 read_only,
             ),
             Source::Inline { name, mut csi } => {
-                csi["volumeHandle"] = format!("csi-{}", digest(&format!("{}{name}", pod.uid))).into();
-                csi["nodePublishSecretRef"]["namespace"] = pod.namespace.as_str().into();
+                csi[CSIPersistentVolumeSource::VOLUME_HANDLE] =
+                    format!("csi-{}", digest(&format!("{}{name}", pod.uid))).into();
+                csi[CSIPersistentVolumeSource::NODE_PUBLISH_SECRET_REF][SecretReference::NAMESPACE] =
+                    pod.namespace.as_str().into();
                 (name, None, json!({"accessModes": ["ReadWriteOnce"], "csi": csi}), false)
             }
         };
+
         Publication {
             pod,
             name: name.to_owned(),
             claim: claim.map(str::to_owned),
-            read_only: read_only || spec["csi"]["readOnly"] == true,
+            read_only: read_only || PersistentVolumeSpec::new(&spec).csi().read_only(),
             spec,
             ..Publication::default()
         }
@@ -94,22 +101,27 @@ impl Csi {
             .get(&Key::new(storage::CSI_DRIVERS, "", &driver.name))
             .await?;
         record.driver_spec = described.map(|object| object.field_value("spec")).unwrap_or_default();
-        let (mode, modes) = (record.lifecycle_mode(), &record.driver_spec["volumeLifecycleModes"]);
-        if !(modes.strings().any(|one| one == mode) || (modes.items().is_empty() && record.claim.is_some())) {
+
+        let mode = record.lifecycle_mode();
+        let modes = record.driver_spec().volume_lifecycle_modes();
+        if !(modes.contains(mode) || (modes.is_empty() && record.claim.is_some())) {
             return Err(driver.fault(format!("needs a CSIDriver with {mode} in volumeLifecycleModes")));
         }
+
         let is_staged = record.claim.is_some() && driver.can(Ability::StageUnstageVolume);
         record.place(&self.config.kubelet_dir, is_staged);
         let _lock = self.lock(&record).await;
         let record = self.note(record).await?;
+
         let attached = self.attach(&record).await;
         if matches!(attached, Err(CsiError::AttachLimit(_))) {
             self.update_limit(&driver).await;
         }
         let context = attached?;
+
         self.stage(&record, &driver, context.clone()).await?;
         self.mount(&record, &driver, context).await?;
-        self.expand(&record, &record.spec["capacity"]).await?;
+        self.expand(&record, record.spec().capacity().json()).await?;
         self.start_upkeep(&record);
         Ok(Published {
             path: record.target.clone(),
@@ -127,6 +139,7 @@ impl Csi {
                 "volume uses the ReadWriteOncePod access mode and is already in use by another pod".to_owned(),
             ));
         }
+
         // The paths stay, even if the kubelet's directory was changed.
         let known = self.in_use.lock().get(&record.id()).map(|known| known.record.clone());
         if let Some(other) = known.as_ref().or(others.first()) {
@@ -137,8 +150,10 @@ impl Csi {
                 let message = format!("the pod has another CSI volume of the name {}: rename one", record.name);
                 return Err(CsiError::Refused(message));
             }
-            (record.target, record.link) = (known.target.clone(), known.link.clone());
+            record.target = known.target.clone();
+            record.link = known.link.clone();
         }
+
         std::fs::create_dir_all(self.volumes_dir(&record))?;
         record.calls = Calls {
             boot: self.config.boot.clone(),
@@ -149,7 +164,9 @@ impl Csi {
         let mut in_use = InUse::new(record.clone());
         in_use.staged_as_mount = self.staged_as_mount(&record);
         self.in_use.lock().insert(record.id(), in_use);
-        let (config, stored) = (self.config.clone(), record.clone());
+
+        let config = self.config.clone();
+        let stored = record.clone();
         let prepared = spawn_blocking(move || stored.prepare(&config.records_dir, &config.node)).await;
         prepared.map_err(io::Error::from)??;
         Ok(record)
@@ -160,7 +177,9 @@ impl Csi {
         if !record.needs_attachment() {
             return Ok(Texts::new());
         }
-        let (begun, mut backoff) = (Instant::now(), Backoff::default());
+
+        let begun = Instant::now();
+        let mut backoff = Backoff::default();
         backoff.limit(MAX_POLL_DELAY);
         while let Err(error) = self.report_volumes().await {
             if error.reason != Reason::Conflict || begun.elapsed() > ATTACH_WAIT {
@@ -180,20 +199,21 @@ impl Csi {
         if !record.needs_attachment() {
             return Ok(Texts::new());
         }
+
         let name = record.attachment_name(&self.config.node);
         let attachment = self.plane.get(&Key::new(storage::ATTACHMENTS, "", &name)).await?;
         let attachment = attachment.filter(|attachment| attachment.metadata.deletion_timestamp.is_none());
+        let status = attachment.map(|attachment| attachment.field_value("status"));
+
         // As in Kubernetes, only a driver whose limit can change fails a pod: with another, the next pod would come here, too.
-        let has_changing_limit = record.driver_spec["nodeAllocatableUpdatePeriodSeconds"].is_u64();
-        let why = match attachment.map(|attachment| attachment.field_value("status")) {
-            Some(status) if status["attached"] == true => return Ok(texts(&status["attachmentMetadata"])),
-            Some(status)
-                if has_changing_limit
-                    && status["attachError"]["errorCode"] == i32::from(tonic::Code::ResourceExhausted) =>
-            {
+        let has_changing_limit = update_seconds(record.driver_spec()).is_some();
+        let exhausted = Some(i32::from(tonic::Code::ResourceExhausted).into());
+        let why = match status.as_ref().map(VolumeAttachmentStatus::new) {
+            Some(status) if status.attached() => return Ok(texts(status.attachment_metadata())),
+            Some(status) if has_changing_limit && status.attach_error().error_code() == exhausted => {
                 return Err(CsiError::AttachLimit(record.driver().to_owned()));
             }
-            Some(status) if status["attachError"].is_object() => shortened(status["attachError"]["message"].text()),
+            Some(status) if status.attach_error().is_set() => shortened(status.attach_error().message()),
             Some(_) => format!("the VolumeAttachment {name} waits for its attacher"),
             None => "it has no VolumeAttachment for this node, and may still be on another".to_owned(),
         };
@@ -214,14 +234,17 @@ impl Csi {
             return Ok(());
         }
         self.set_staged_as_mount(record, None);
-        let secrets = self.secrets(record, "nodeStageSecretRef").await?;
+
+        let secrets = self
+            .secrets(record, CSIPersistentVolumeSource::NODE_STAGE_SECRET_REF)
+            .await?;
         let request = StageRequest {
             volume_id: record.handle().to_owned(),
             publish_context,
             staging_target_path: record.staging_text(),
             volume_capability: Some(record.capability(driver)),
             secrets,
-            volume_context: texts(&record.spec["csi"]["volumeAttributes"]),
+            volume_context: texts(record.spec().csi().volume_attributes()),
         };
         let call = driver.call("NodeStageVolume", |mut node| async move {
             node.node_stage_volume(request).await

@@ -2,7 +2,10 @@
 //!
 //! Keeps the invariant X3 of `docs/internals/storage.md`.
 use crate::csi::{Csi, CsiError, driver::Driver};
-use sampan_api::{ApiError, Key, Object, Operation, Reason, Write, json::FieldValue, storage};
+use sampan_api::{
+    ApiError, Key, Object, Operation, Reason, Write, storage,
+    views::{CSINodeDriver, NodeStatus, VolumeNodeResources},
+};
 use sampan_client::Backoff;
 use serde_json::{Value, json};
 use std::{
@@ -70,11 +73,18 @@ impl Csi {
         if entries.is_empty() && known.is_none() {
             return Ok(());
         }
-        let ids = Value::from_iter(entries.iter().map(|(name, entry)| (*name, entry["nodeID"].clone()))).to_string();
+
+        let ids = Value::from_iter(
+            entries
+                .iter()
+                .map(|(name, entry)| (*name, entry[CSINodeDriver::NODE_ID].clone())),
+        )
+        .to_string();
         if known != Some(&ids) {
             let annotation = Operation::Merge(json!({"metadata": {"annotations": {NODE_IDS: ids}}}));
             self.plane.commit(Write::new(self.node_key(), annotation)).await?;
         }
+
         let name = &self.config.node;
         let key = Key::new(storage::CSI_NODES, "", name);
         let owner = json!({"apiVersion": "v1", "kind": "Node", "name": name, "uid": node.metadata.uid});
@@ -105,13 +115,17 @@ impl Csi {
         let mut records = self.records();
         records.retain(|record| record.needs_attachment());
         let names: BTreeSet<String> = records.iter().map(|record| record.unique_name()).collect();
-        if node.field_value("status")["volumesInUse"]
-            .strings()
+        let status = node.field_value("status");
+        if NodeStatus::new(&status)
+            .volumes_in_use()
+            .iter()
             .eq(names.iter().map(String::as_str))
         {
             return Ok(());
         }
-        let status = json!({"status": {"volumesInUse": (!names.is_empty()).then_some(&names)}});
+
+        let in_use = (!names.is_empty()).then(|| Vec::from_iter(names));
+        let status = json!({"status": NodeStatus::builder().volumes_in_use(in_use).build()});
         // A write that has timed out may still arrive, and must not undo a later one.
         let write = Write::new(self.node_key(), Operation::MergeStatus(status));
         self.plane.commit(write.expecting(node.metadata.resource_version)).await
@@ -120,9 +134,14 @@ impl Csi {
 
 fn entry(driver: &Driver) -> Value {
     let keys = Vec::from_iter(driver.topology().into_keys());
-    let mut entry = json!({"name": driver.name, "nodeID": driver.info.node_id, "topologyKeys": keys});
+    let mut entry = json!({
+        CSINodeDriver::NAME: driver.name,
+        CSINodeDriver::NODE_ID: driver.info.node_id,
+        CSINodeDriver::TOPOLOGY_KEYS: keys,
+    });
     if driver.info.max_volumes_per_node > 0 {
-        entry["allocatable"] = json!({"count": driver.info.max_volumes_per_node.min(i32::MAX.into())});
+        let count = driver.info.max_volumes_per_node.min(i32::MAX.into());
+        entry[CSINodeDriver::ALLOCATABLE] = json!({VolumeNodeResources::COUNT: count});
     }
     entry
 }

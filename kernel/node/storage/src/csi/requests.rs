@@ -6,17 +6,23 @@ use crate::csi::{
     publication::Publication,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use sampan_api::{Key, json::FieldValue, storage};
-use serde_json::{Map, Value, json};
+use sampan_api::{
+    Key,
+    views::{
+        CSIDriverSpec, CSIPersistentVolumeSource, Field, Map, PersistentVolumeSpec, Secret, SecretReference,
+        TokenRequestStatus,
+    },
+};
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::Path};
 
 const TOKENS: &str = "csi.storage.k8s.io/serviceAccount.tokens";
 
 pub type Texts = BTreeMap<String, String>;
 
-pub fn texts(map: &Value) -> Texts {
-    map.entries()
-        .map(|(key, value)| (key.clone(), value.text().to_owned()))
+pub fn texts(map: Map<'_, &str>) -> Texts {
+    map.iter()
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .collect()
 }
 
@@ -31,19 +37,20 @@ impl Publication {
 
     pub fn capability(&self, driver: &Driver) -> VolumeCapability {
         let counts_writers = driver.can(Ability::SingleNodeMultiWriter);
-        let mode = match self.spec["accessModes"][0].text() {
-            "ReadOnlyMany" => Mode::MultiNodeReaderOnly,
-            "ReadWriteMany" => Mode::MultiNodeMultiWriter,
+        let mode = match self.spec().access_modes().first().unwrap_or_default() {
+            PersistentVolumeSpec::ACCESS_MODES_READ_ONLY_MANY => Mode::MultiNodeReaderOnly,
+            PersistentVolumeSpec::ACCESS_MODES_READ_WRITE_MANY => Mode::MultiNodeMultiWriter,
             _ if !counts_writers => Mode::SingleNodeWriter,
-            "ReadWriteOncePod" => Mode::SingleNodeSingleWriter,
+            PersistentVolumeSpec::ACCESS_MODES_READ_WRITE_ONCE_POD => Mode::SingleNodeSingleWriter,
             _ => Mode::SingleNodeMultiWriter,
         };
+
         let group = self.pod.fs_group.filter(|_| driver.can(Ability::VolumeMountGroup));
         VolumeCapability {
             block: self.is_block().then_some(Empty {}),
             mount: (!self.is_block()).then(|| MountVolume {
-                fs_type: self.spec["csi"]["fsType"].text().to_owned(),
-                mount_flags: self.spec["mountOptions"].strings().map(str::to_owned).collect(),
+                fs_type: self.spec().csi().fs_type().to_owned(),
+                mount_flags: self.spec().mount_options().iter().map(str::to_owned).collect(),
                 volume_mount_group: group.map(|group| group.to_string()).unwrap_or_default(),
             }),
             access_mode: Some(AccessMode { mode: mode.into() }),
@@ -55,22 +62,22 @@ impl Publication {
         if self.read_only || self.is_block() || driver.can(Ability::VolumeMountGroup) {
             return false;
         }
-        match self.driver_spec["fsGroupPolicy"].text() {
-            "None" => false,
-            "File" => true,
+        match self.driver_spec().fs_group_policy() {
+            CSIDriverSpec::FS_GROUP_POLICY_NONE => false,
+            CSIDriverSpec::FS_GROUP_POLICY_FILE => true,
             _ => {
-                let modes = storage::access_modes(&self.spec);
-                !self.spec["csi"]["fsType"].text().is_empty()
-                    && modes.iter().any(|mode| mode.starts_with("ReadWriteOnce"))
+                let modes = self.spec().access_modes();
+                !self.spec().csi().fs_type().is_empty() && modes.iter().any(|mode| mode.starts_with("ReadWriteOnce"))
             }
         }
     }
 
     /// Returns the volume's attributes. Users write those, so the facts about the pod replace any of the same name.
     fn context(&self) -> Texts {
-        let mut context = texts(&self.spec["csi"]["volumeAttributes"]);
-        if self.driver_spec["podInfoOnMount"] == true {
-            let (pod, is_inline) = (&self.pod, self.claim.is_none().to_string());
+        let mut context = texts(self.spec().csi().volume_attributes());
+        if self.driver_spec().pod_info_on_mount() {
+            let pod = &self.pod;
+            let is_inline = self.claim.is_none().to_string();
             let facts = [
                 ("pod.name", &pod.name),
                 ("pod.namespace", &pod.namespace),
@@ -86,14 +93,25 @@ impl Publication {
 
 impl Csi {
     /// Returns the content of the Secret that a field of the volume's source names.
-    pub(crate) async fn secrets(&self, record: &Publication, field: &str) -> Result<Texts, CsiError> {
-        let [namespace, name] = ["namespace", "name"].map(|key| record.spec["csi"][field][key].text());
+    pub(crate) async fn secrets<'a>(
+        &self,
+        record: &'a Publication,
+        field: Field<CSIPersistentVolumeSource<'a>, SecretReference<'a>>,
+    ) -> Result<Texts, CsiError> {
+        let named = field.read(&record.spec().csi().json()[field]);
+        let namespace = named.namespace();
+        let name = named.name();
         if name.is_empty() {
             return Ok(Texts::new());
         }
+
         let refused = |what: &str| CsiError::Refused(format!("the Secret {namespace}/{name} of {field} {what}"));
         let secret = self.plane.get(&Key::new("secrets", namespace, name)).await?;
-        let mut content = texts(&secret.ok_or_else(|| refused("does not exist"))?.field_value("data"));
+        let data = secret
+            .ok_or_else(|| refused("does not exist"))?
+            .field_value(Secret::DATA.name);
+
+        let mut content = texts(Secret::DATA.read(&data));
         for (key, value) in &mut content {
             let text = STANDARD
                 .decode(value.as_bytes())
@@ -120,23 +138,13 @@ impl Csi {
             volume_context: record.context(),
             secrets: Texts::new(),
         };
-        request.secrets = self.secrets(record, "nodePublishSecretRef").await?;
-        let (pod, mut tokens) = (&record.pod, Map::new());
-        for wanted in record.driver_spec["tokenRequests"].items() {
-            let audience = wanted["audience"].text();
-            let (of, seconds) = (
-                [&pod.namespace, &pod.name, &pod.uid],
-                wanted["expirationSeconds"].as_i64(),
-            );
-            let status = self
-                .plane
-                .pod_token(of.map(String::as_str), &pod.account, audience, seconds)
-                .await?;
-            let token = json!({"token": status["token"], "expirationTimestamp": status["expirationTimestamp"]});
-            tokens.insert(audience.to_owned(), token);
-        }
+        request.secrets = self
+            .secrets(record, CSIPersistentVolumeSource::NODE_PUBLISH_SECRET_REF)
+            .await?;
+
+        let tokens = self.tokens(record).await?;
         if !tokens.is_empty() {
-            let place = if record.driver_spec["serviceAccountTokenInSecrets"] == true {
+            let place = if record.driver_spec().service_account_token_in_secrets() == Some(true) {
                 &mut request.secrets
             } else {
                 &mut request.volume_context
@@ -144,6 +152,24 @@ impl Csi {
             place.insert(TOKENS.to_owned(), Value::Object(tokens).to_string());
         }
         Ok(request)
+    }
+
+    /// Returns the tokens of the pod that the driver asks for, by their audiences.
+    async fn tokens(&self, record: &Publication) -> Result<serde_json::Map<String, Value>, CsiError> {
+        let pod = &record.pod;
+        let of = [&pod.namespace, &pod.name, &pod.uid].map(String::as_str);
+
+        let mut tokens = serde_json::Map::new();
+        for wanted in record.driver_spec().token_requests() {
+            let audience = wanted.audience();
+            let seconds = wanted.expiration_seconds();
+            let status = self.plane.pod_token(of, &pod.account, audience, seconds).await?;
+
+            let status = TokenRequestStatus::new(&status);
+            let token = json!({"token": status.token(), "expirationTimestamp": status.expiration_timestamp()});
+            tokens.insert(audience.to_owned(), token);
+        }
+        Ok(tokens)
     }
 }
 

@@ -45,7 +45,7 @@ impl Csi {
     }
 
     async fn republish(&self, record: &Publication) -> Result<(), CsiError> {
-        if record.driver_spec["requiresRepublish"] != true {
+        if !record.driver_spec().requires_republish() {
             return Ok(());
         }
         let _lock = self.lock(record).await;
@@ -94,8 +94,8 @@ fn usage(stats: &StatsResponse) -> Option<Usage> {
         let found = stats.usage.iter().find(|usage| usage.unit() == unit)?;
         Some([found.total, found.available, found.used].map(|number| u64::try_from(number).unwrap_or(0)))
     };
-    let ([capacity, available, used], [_, inodes_free, inodes_used]) =
-        (of(Unit::Bytes)?, of(Unit::Inodes).unwrap_or_default());
+    let [capacity, available, used] = of(Unit::Bytes)?;
+    let [_, inodes_free, inodes_used] = of(Unit::Inodes).unwrap_or_default();
     Some(Usage {
         capacity,
         available,
