@@ -6,8 +6,8 @@ use network_annotations::service::{ANNOUNCED, EXCLUDED_NODE};
 use sampan_api::{
     DEFAULT_NAMESPACE, Key, Object,
     failures::{Failure, NOT_ANNOUNCED},
-    json::FieldValue,
     pod_model::conditions,
+    views::{Condition, NodeSpec, ServiceSpec, ServiceStatus},
 };
 use sampan_client::{NodeEvent, ObjectReference};
 use sampan_data_plane::{
@@ -113,7 +113,8 @@ impl AnnouncedAddresses {
 
     /// Lets any other candidate take the addresses, since this node stops. Returns whether it has any.
     pub fn leave(&mut self) -> bool {
-        (self.is_leaving, self.due) = (true, None);
+        self.is_leaving = true;
+        self.due = None;
         self.wanted
             .values_mut()
             .for_each(|fitness| *fitness = Fitness::default());
@@ -132,8 +133,10 @@ impl AnnouncedAddresses {
             return Vec::new();
         }
         self.due = (!self.wanted.is_empty()).then(|| Instant::now() + INTERVAL);
+
         let mut rows = Rows::new(&self.data_plane, networks);
-        let (reported, mut events) = (std::mem::take(&mut self.failed), Vec::new());
+        let reported = std::mem::take(&mut self.failed);
+        let mut events = Vec::new();
         let mut failures = Vec::new();
         for (&address, &fitness) in &self.wanted {
             let Err(error) = rows.add(address, fitness) else {
@@ -151,6 +154,7 @@ impl AnnouncedAddresses {
                 events.extend(self.events(address, NOT_ANNOUNCED, &message));
             }
         }
+
         self.data_plane.commit(rows.changes);
         self.failures = Some(failures);
         self.store();
@@ -187,14 +191,16 @@ impl AnnouncedAddresses {
         if !are_known || self.is_leaving || !std::mem::take(&mut self.is_stale) {
             return false;
         }
+
         let before = std::mem::take(&mut self.wanted);
         let node = objects
             .get(&self.node)
             .filter(|node| !node.metadata.labels.contains_key(EXCLUDED_NODE));
         let Some(node) = node else { return !before.is_empty() };
+
         let best = Fitness {
             endpoints: Endpoints::Ready,
-            is_schedulable: node.field_value("spec")["unschedulable"] != true,
+            is_schedulable: !NodeSpec::new(&node.field_value("spec")).unschedulable(),
             agent_timeout: AGENT_TIMEOUT,
         };
         for (key, service) in &self.services {
@@ -229,14 +235,19 @@ impl AnnouncedService {
         let status = service
             .may_mention("status", "AnnouncedAddresses")
             .then(|| service.field_value("status"))?;
-        let listed = status["loadBalancer"]["ingress"].items();
+        let listed = ServiceStatus::new(&status).load_balancer().ingress();
+
         // A plugin of an earlier version changes the addresses, and leaves the condition.
-        let texts = conditions::find(&status, ANNOUNCED)?["message"].text().split(',');
-        let texts = texts.filter(|text| listed.iter().any(|one| one["ip"] == *text));
+        let texts = Condition::new(conditions::find(&status, ANNOUNCED)?)
+            .message()
+            .split(',');
+        let texts = texts.filter(|text| listed.iter().any(|one| one.ip() == *text));
+
+        let spec = service.field_value("spec");
         Some(AnnouncedService {
             uid: service.metadata.uid.clone(),
             addresses: texts.filter_map(|text| text.parse().ok()).collect(),
-            is_local: service.field_value("spec")["externalTrafficPolicy"] == "Local",
+            is_local: ServiceSpec::new(&spec).external_traffic_policy() == ServiceSpec::EXTERNAL_TRAFFIC_POLICY_LOCAL,
         })
     }
 }

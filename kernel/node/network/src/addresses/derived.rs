@@ -2,13 +2,19 @@
 //! serves it: the proxy as the endpoint of its Services, and the addresses at which NAT delivers to a load balancer.
 use crate::{
     IngressAddresses,
-    objects::{endpoints, kube_dns::NodeEndpoint},
+    objects::{
+        cordoned, endpoints,
+        kube_dns::{NodeEndpoint, slice_port},
+    },
 };
 use network_annotations::service::{PROXY, PROXY_GATEWAY, PROXY_INGRESS};
-use sampan_api::{Key, Object, json::FieldValue};
+use sampan_api::{
+    Key, Object,
+    views::{IntOrString, NodeStatus, ServicePort, ServiceSpec, ServiceStatus},
+};
 use sampan_client::WatchEvent;
 use sampan_node_plugins::{ObjectChange, ObjectIndex};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -41,7 +47,8 @@ impl DerivedObjects {
 
     /// Applies an event of a resource to the objects, with all that follows from it. Returns their changes.
     pub fn take(&mut self, resource: &str, event: WatchEvent, objects: &mut ObjectIndex) -> Vec<ObjectChange> {
-        let (mut changes, mut derived) = (objects.take(resource, event), Vec::new());
+        let mut changes = objects.take(resource, event);
+        let mut derived = Vec::new();
         for ObjectChange { key, object } in changes.iter().filter(|_| resource == "services") {
             let ports = object
                 .as_deref()
@@ -51,6 +58,7 @@ impl DerivedObjects {
                 let slices = self.endpoint.slices_of(key, ports).into_iter();
                 derived.extend(slices.flat_map(|slice| objects.take(endpoints::RESOURCE, slice)));
             }
+
             self.balancers.remove(key);
             if let Some(service) = object
                 .as_ref()
@@ -90,54 +98,49 @@ impl DerivedObjects {
     /// Returns the ports of the EndpointSlice of a Service that leads to the proxy. No Service reaches another port of the node.
     fn proxy_ports(&self, service: &Object) -> Option<Vec<Value>> {
         let kind = service.metadata.annotations.get(PROXY)?.as_str();
-        let one = |port: &Value| {
-            let leads_to = |number: u16, name: &str| {
-                port["protocol"] == "TCP" && (port["targetPort"] == number || port["targetPort"] == name)
+        let one = |port: ServicePort<'_>| {
+            let leads_to = |number: i64, name: &str| {
+                let targets = [IntOrString::Int(number), IntOrString::String(name)];
+                port.json()[ServicePort::PROTOCOL] == ServicePort::PROTOCOL_TCP
+                    && port.target_port().is_some_and(|target| targets.contains(&target))
             };
             let number = match kind {
-                PROXY_GATEWAY => port["nodePort"].as_u64()?,
+                PROXY_GATEWAY if port.has(ServicePort::NODE_PORT) => port.node_port(),
                 PROXY_INGRESS if leads_to(80, "http") => self.ingress.http.first()?.port().into(),
                 PROXY_INGRESS if leads_to(443, "https") => self.ingress.https.first()?.port().into(),
                 _ => return None,
             };
-            Some(json!({"name": port["name"].text(), "protocol": port["protocol"], "port": number}))
+            Some(slice_port(port, number))
         };
-        Some(
-            service.field_value("spec")["ports"]
-                .items()
-                .iter()
-                .filter_map(one)
-                .collect(),
-        )
+
+        let spec = service.field_value("spec");
+        Some(ServiceSpec::new(&spec).ports().iter().filter_map(one).collect())
     }
 
     fn behind_nat(&self, service: &Object) -> WatchEvent {
-        let (mut service, mut status) = (Box::new(service.clone()), service.field_value("status"));
-        let mut listed = status["loadBalancer"]["ingress"].items().to_vec();
-        let shown = parsed(listed.iter().map(|one| &one["ip"]));
+        let status = service.field_value("status");
+        let listed = ServiceStatus::new(&status).load_balancer().ingress();
+        let shown = parsed(listed.iter().map(|one| one.ip()));
         let own = self.translations.iter().filter(|(public, _)| shown.contains(public));
         let added = &BTreeSet::from_iter(own.map(|(_, private)| *private)) - &shown;
+
+        let mut service = Box::new(service.clone());
         if !added.is_empty() {
-            listed.extend(added.iter().map(|address| json!({"ip": address, "ipMode": "VIP"})));
-            status["loadBalancer"]["ingress"] = listed.into();
-            service.set_field("status", &status);
+            cordoned::append_addresses(&mut service, status, added.iter().map(IpAddr::to_string));
         }
         WatchEvent::Applied(service)
     }
 }
 
-fn parsed<'a>(texts: impl Iterator<Item = &'a Value>) -> BTreeSet<IpAddr> {
-    texts.filter_map(|text| text.as_str()?.parse().ok()).collect()
+fn parsed<'a>(texts: impl Iterator<Item = &'a str>) -> BTreeSet<IpAddr> {
+    texts.filter_map(|text| text.parse().ok()).collect()
 }
 
 /// Pairs each address of a node that the machine lacks with those that it has: the node's, or else all.
 fn translations(node: &Object, machine: &[IpAddr]) -> Vec<(IpAddr, IpAddr)> {
-    let shown = parsed(
-        node.field_value("status")["addresses"]
-            .items()
-            .iter()
-            .map(|one| &one["address"]),
-    );
+    let status = node.field_value("status");
+    let shown = parsed(NodeStatus::new(&status).addresses().iter().map(|one| one.address()));
+
     let mut pairs = Vec::new();
     for public in shown.iter().filter(|address| !machine.contains(address)) {
         let own = machine

@@ -41,7 +41,7 @@ use limits::ReachedLimits;
 use pacing::Pacing;
 pub use parts::ControllerParts;
 use sampan_api::{ingress_limits::IngressLimits, ingress_references, plugin::World};
-use sampan_client::BatchWriter;
+use sampan_client::{BatchWriter, WatchEvent};
 use sampan_data_plane::{AvoidedAddresses, Changes, DataPlane, Event, tables::StartingPods};
 use sampan_node_plugins::{
     Assignments, ClusterBounds, ObjectChange, ObjectIndex, PluginHost,
@@ -212,26 +212,16 @@ impl NetworkController {
     }
 
     fn run(mut self) {
-        let mut look = Instant::now() + VERIFY_INTERVAL;
+        let mut next_verify = Instant::now() + VERIFY_INTERVAL;
         let mut pace = Pacing::new(Instant::now());
-        loop {
-            let wake = if self.host_network.has_pending_work() && !self.adopting {
-                look.min(Instant::now() + RETRY_DELAY)
-            } else {
-                look
-            };
-            let wake = self.next_round(wake);
-            let first = self.inputs.recv_timeout(wake.saturating_duration_since(Instant::now()));
-            if matches!(first, Err(RecvTimeoutError::Disconnected)) {
-                return;
-            }
-            let mut queued: Vec<ControllerEvent> = first.into_iter().chain(self.inputs.try_iter()).collect();
+        while let Some(mut queued) = self.receive(next_verify) {
             // Neither the node's start nor a new pod waits.
             let is_paced = self.waiting.is_empty() && self.health.is_established();
             if is_paced {
                 pace.gather(&self.inputs, &mut queued);
             }
             let began = (is_paced && queued.iter().all(pacing::may_wait)).then(pacing::thread_time);
+
             let mut avoided = None;
             for input in queued {
                 match input {
@@ -240,44 +230,75 @@ impl NetworkController {
                     input => self.take(input),
                 }
             }
+
             self.tampering.check(|part| self.host_network.repair(part));
-            let mut ops = self.reconcile();
-            if Instant::now() >= look {
-                self.host_network.verify();
-                self.share_name_servers();
-                self.data_plane
-                    .postpone_upgrade("the node needs a server to compile its filters anew");
-                self.away_peers.report(self.data_plane.overlay().peers);
-                self.listeners.repeat();
-                look = Instant::now() + VERIFY_INTERVAL;
+            let ops = self.reconcile();
+            if Instant::now() >= next_verify {
+                self.verify_periodically();
+                next_verify = Instant::now() + VERIFY_INTERVAL;
             }
-            if self.host_network.start_missing() {
-                self.listeners.repeat();
-                self.direct_routes.routes_changed();
-            }
-            let entries = || self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
-            self.waking.hold(&ops, entries());
-            let avoided = avoided.map(|addresses| self.avoidance.set(addresses, entries()));
-            ops.extend(avoided.into_iter().flatten());
-            self.publish();
-            self.settle(&ops);
-            self.waking.release();
-            self.report_repair();
-            self.publish();
-            self.announce();
-            self.upgrade();
-            self.health.set(Part::Waking, self.waking.failure().cloned());
+            self.apply_round(ops, avoided);
+
             if let Some(began) = began {
                 pace.charge(pacing::thread_time().saturating_sub(began), Instant::now());
             }
             // The time of shadows is not charged: a slow one would make later changes wait ten times as long.
             self.slots.finish_round(&self.objects, &self.cluster_bounds);
             self.ingresses.finish_round(&self.objects, &self.cluster_bounds);
+
             self.persist();
             for look in std::mem::take(&mut self.looks) {
                 look(&self);
             }
         }
+    }
+
+    /// Waits for events, at most until the next round is due. Returns None once all senders are dropped.
+    fn receive(&self, next_verify: Instant) -> Option<Vec<ControllerEvent>> {
+        let latest = if self.host_network.has_pending_work() && !self.adopting {
+            next_verify.min(Instant::now() + RETRY_DELAY)
+        } else {
+            next_verify
+        };
+        let wake = self.next_round(latest);
+
+        match self.inputs.recv_timeout(wake.saturating_duration_since(Instant::now())) {
+            Err(RecvTimeoutError::Disconnected) => None,
+            first => Some(first.into_iter().chain(self.inputs.try_iter()).collect()),
+        }
+    }
+
+    /// Does the work of each [`VERIFY_INTERVAL`].
+    fn verify_periodically(&mut self) {
+        self.host_network.verify();
+        self.share_name_servers();
+        self.data_plane
+            .postpone_upgrade("the node needs a server to compile its filters anew");
+        self.away_peers.report(self.data_plane.overlay().peers);
+        self.listeners.repeat();
+    }
+
+    /// Brings a round's operations to the kernel and the data plane. `avoided` is given if those addresses have changed.
+    fn apply_round(&mut self, mut ops: Vec<Op>, avoided: Option<AvoidedAddresses>) {
+        if self.host_network.start_missing() {
+            self.listeners.repeat();
+            self.direct_routes.routes_changed();
+        }
+
+        let entries = || self.slots.sums().flat_map(|(_, datapath)| datapath.entries());
+        self.waking.hold(&ops, entries());
+        let avoided = avoided.map(|addresses| self.avoidance.set(addresses, entries()));
+        ops.extend(avoided.into_iter().flatten());
+
+        self.publish();
+        self.settle(&ops);
+        self.waking.release();
+        self.report_repair();
+
+        self.publish();
+        self.announce();
+        self.upgrade();
+        self.health.set(Part::Waking, self.waking.failure().cloned());
     }
 
     /// Returns the time at which a part has work to do, or else `latest`.
@@ -301,17 +322,7 @@ impl NetworkController {
     fn take(&mut self, input: ControllerEvent) {
         match input {
             ControllerEvent::Plugin(PluginEvent::Revision { resource, events }) => {
-                let changes = events
-                    .into_iter()
-                    .flat_map(|event| self.derived.take(&resource, event, &mut self.objects));
-                let changes = changes.collect();
-                self.update(changes);
-                if resource == "nodes" {
-                    self.follow_addresses();
-                }
-                if ingress_references::RESOURCES.contains(&resource.as_str()) {
-                    self.ingress_routes.references_changed();
-                }
+                self.take_revision(&resource, events)
             }
             ControllerEvent::Plugin(PluginEvent::Assigned(assignments)) => {
                 self.assignments = assignments;
@@ -361,6 +372,19 @@ impl NetworkController {
             }
             ControllerEvent::DataPlane(event) => self.take_report(event),
             ControllerEvent::Plugin(PluginEvent::Failed) | ControllerEvent::Avoided(_) | ControllerEvent::Stop(_) => {}
+        }
+    }
+
+    fn take_revision(&mut self, resource: &str, events: Vec<WatchEvent>) {
+        let take = |event| self.derived.take(resource, event, &mut self.objects);
+        let changes = events.into_iter().flat_map(take).collect();
+        self.update(changes);
+
+        if resource == "nodes" {
+            self.follow_addresses();
+        }
+        if ingress_references::RESOURCES.contains(&resource) {
+            self.ingress_routes.references_changed();
         }
     }
 
@@ -420,7 +444,8 @@ impl NetworkController {
 
     /// Starts the plugins that the Plugin objects assign to slots, and lets all plugins handle their changes.
     fn reconcile(&mut self) -> Vec<Op> {
-        let (mut ops, mut onward) = (Vec::new(), Vec::new());
+        let mut ops = Vec::new();
+        let mut onward = Vec::new();
         if self.assignments.is_synced {
             ops = self.slots.assign(&self.assignments, &self.me);
             onward = self.ingresses.assign(&self.assignments, &self.me);
@@ -428,6 +453,7 @@ impl NetworkController {
             self.filter_plugins
                 .reconcile(&self.assignments, &self.objects, &mut self.changes);
         }
+
         for resource in self.slots.all_watches().chain(self.ingresses.all_watches()) {
             self.informers.want(resource);
         }
@@ -435,15 +461,18 @@ impl NetworkController {
             self.informers.want_whole(plugin, resources);
         }
         self.informers.narrow(&mut self.objects);
+
         if !self.adopting && self.objects.is_synced("nodes") {
             let has_policies = self.isolation.has_policies();
             self.ipam.stale.lock().settle(has_policies, Instant::now());
         }
+
         ops.extend(self.slots.ask(&self.objects, &self.cluster_bounds));
         onward.extend(self.ingresses.ask(&self.objects, &self.cluster_bounds));
         self.store_plans(&ops, &onward);
         self.limits.apply(&ops, &onward);
         self.limits.report(&self.health);
+
         self.node_ports.checks.reconcile(&self.objects);
         self.node_ports.loopback.apply(&ops);
         self.node_ports
@@ -452,8 +481,10 @@ impl NetworkController {
         let host_ports = host_ports::datapath(self.host_network.pods().with_host_ports());
         ops.extend(self.host_ports.changes_to(&host_ports));
         self.host_ports = host_ports;
+
         self.serve_ingresses(&onward);
-        let (bounds, pods) = (self.cluster_bounds.bounds(), self.host_network.pods().with_host_ports());
+        let bounds = self.cluster_bounds.bounds();
+        let pods = self.host_network.pods().with_host_ports();
         self.host_port_conflicts.report(pods, bounds, &self.slots);
         ops
     }
@@ -470,6 +501,7 @@ impl NetworkController {
                 .for_each(|waits| waits.send(()).unwrap_or_default());
             return;
         }
+
         let of_slots = self.slots.sums().map(|(_, datapath)| datapath);
         let peers = self.peers.changed(of_slots, ops);
         if let Some(ports) = self.machine_ports.changed(&self.objects) {
@@ -479,6 +511,7 @@ impl NetworkController {
         if let Some(listeners) = self.listeners.changed(peers.as_deref()) {
             self.host_network.set_listeners(listeners);
         }
+
         let whole = || self.avoidance.of_datapath(sum(&self.host_ports, &self.slots));
         self.host_network.settle(&self.avoidance.of_ops(ops), whole);
         if let Some(peers) = peers {
@@ -486,6 +519,7 @@ impl NetworkController {
             self.direct_routes.routes_changed();
         }
         self.probe_direct_routes();
+
         if let Some(waits) = self.adopted.take() {
             let _ = waits.send(());
         }

@@ -57,36 +57,38 @@ impl ControllerParts<'_> {
         informers: Informers,
         (inputs, receiver): (Sender<ControllerEvent>, Receiver<ControllerEvent>),
     ) -> NetworkController {
-        let (config, plane, plugin_host, writer) = (self.config, self.plane, self.plugin_host, self.writer);
-        let (node_address, data_plane, range, health) = (self.node_address, self.data_plane, self.range, self.health);
-        let changed = inputs.clone();
+        let Self {
+            config, plane, health, ..
+        } = self;
+        let data_plane = self.data_plane;
+
         let (persister, restored) = NetworkPersister::open(config.data.join(crate::plugins::persist::FILE));
         let inherits = !persister.knows_rules() && host_network.has_table();
         // A table without a data plane may be left from a data directory that was removed.
         if restored.slots.sums().next().is_some() || (inherits && !data_plane.is_empty::<Services>()) {
             health.establish();
         }
-        let (compiler, cache) = (config.compiler.clone(), config.cache.clone());
-        let filter_plugins = FilterPlugins::new(plugin_host, data_plane, writer.clone(), compiler, cache);
+
+        let filter_plugins = self.filter_plugins();
         let node_ports = self.node_ports(&restored.slots);
-        let mut ingress_listeners = IngressListeners::new(&config.ingress, data_plane);
-        ingress_listeners.further = FurtherAddresses::new(config, range);
+        let ingress_listeners = self.ingress_listeners();
+
         NetworkController {
-            me: identity(config, range),
+            me: identity(config, self.range),
             ingress_limits: *config.ingress_limits.borrow(),
             inherits,
             cluster: ranges_of(config.ranges.pods),
             inputs: receiver,
             objects: ObjectIndex::default(),
             cluster_bounds: ClusterBounds::new(&config.name, config.ranges.services).rootless(config.is_rootless),
-            plugin_host: plugin_host.clone(),
+            plugin_host: self.plugin_host.clone(),
             assignments: Arc::default(),
             data_plane: data_plane.clone(),
             changes: Changes::default(),
             avoidance: Avoidance::default(),
             node_ports,
-            host_port_conflicts: HostPortConflicts::new(writer, &node_address.listening),
-            gateway_sockets: GatewaySockets::new(range.gateway().iter().collect()),
+            host_port_conflicts: HostPortConflicts::new(self.writer, &self.node_address.listening),
+            gateway_sockets: GatewaySockets::new(self.range.gateway().iter().collect()),
             ingress_ports: IngressPorts::new(&config.ingress, restored.reserved.ingress),
             slots: restored.slots,
             ingresses: restored.ingresses,
@@ -94,8 +96,8 @@ impl ControllerParts<'_> {
             ingress_routes: IngressRoutes::new(config, plane, data_plane),
             cluster_addresses: None,
             ingress_listeners,
-            node_address: node_address.clone(),
-            machine: MachineAddresses::follow(move || drop(changed.send(ControllerEvent::MachineAddresses))),
+            node_address: self.node_address.clone(),
+            machine: machine_addresses(inputs.clone()),
             derived: DerivedObjects::new(&config.name, host_network.gateways(), &config.ingress),
             announced: AnnouncedAddresses::restore(&config.name, &config.data, data_plane),
             tampering: tampering(&host_network, inputs.clone()),
@@ -107,7 +109,7 @@ impl ControllerParts<'_> {
             dns_names: self.dns_names,
             host_network,
             peers: restored.peers,
-            direct_routes: DirectRoutes::new(range.gateway().v4, health.clone()),
+            direct_routes: DirectRoutes::new(self.range.gateway().v4, health.clone()),
             away_peers: AwayPeers::start(plane.clone(), health.clone()),
             persister,
             waiting: Vec::new(),
@@ -118,10 +120,22 @@ impl ControllerParts<'_> {
             listed_at: None,
             adopting: true,
             adopted: None,
-            listeners: Listeners::new(plane, &node_address.listening),
+            listeners: Listeners::new(plane, &self.node_address.listening),
             machine_ports: MachinePorts::resuming(restored.reserved.machines),
-            writer: writer.clone(),
+            writer: self.writer.clone(),
         }
+    }
+
+    fn filter_plugins(&self) -> FilterPlugins {
+        let compiler = self.config.compiler.clone();
+        let cache = self.config.cache.clone();
+        FilterPlugins::new(self.plugin_host, self.data_plane, self.writer.clone(), compiler, cache)
+    }
+
+    fn ingress_listeners(&self) -> IngressListeners {
+        let mut listeners = IngressListeners::new(&self.config.ingress, self.data_plane);
+        listeners.further = FurtherAddresses::new(self.config, self.range);
+        listeners
     }
 
     fn node_ports(&self, stored: &Slots<NetworkPlugin>) -> NodePorts {
@@ -130,6 +144,10 @@ impl ControllerParts<'_> {
         let checks = HealthChecks::new(&self.config.name, self.config.ranges.is_dual());
         NodePorts::new(loopback, checks, self.data_plane, self.health)
     }
+}
+
+fn machine_addresses(inputs: Sender<ControllerEvent>) -> MachineAddresses {
+    MachineAddresses::follow(move || drop(inputs.send(ControllerEvent::MachineAddresses)))
 }
 
 fn tampering(network: &HostNetwork, inputs: Sender<ControllerEvent>) -> Tampering {

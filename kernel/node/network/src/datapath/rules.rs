@@ -236,65 +236,63 @@ fn entering_overlay(overlay: &[u8], pods: &Range) -> Vec<Expression> {
 
 /// Returns the rules for packets that leave with an address of this node (masquerading).
 pub(super) fn leaving(settings: &Settings) -> Result<Vec<Vec<Expression>>, InvalidInterface> {
-    let marked = bits(Expression::Meta(Meta::Mark, SCRATCH), MASQUERADE_MARK, false);
-    let unmark = vec![
-        Expression::Meta(Meta::Mark, SCRATCH),
-        Expression::Bits(SCRATCH, number(!MASQUERADE_MARK), number(0)),
-        Expression::SetMark(SCRATCH),
-    ];
-    let masquerade = || vec![Expression::Masquerade];
     let mut rules = Vec::new();
     if let Some(overlay) = &settings.overlay_interface {
         let overlay = interface(overlay)?;
         rules.extend(settings.pod_ranges.iter().map(|pods| entering_overlay(&overlay, pods)));
     }
     for name in &settings.direct_interfaces {
-        for pods in settings
-            .pod_ranges
-            .iter()
-            .filter(|pods| pods.address.family() == Family::V4)
-        {
-            let registers = PacketRegisters(Family::V4);
-            let to_pod = vec![
-                registers.load_destination(),
-                Expression::In(named("cluster", Family::V4), registers.destination()),
-            ];
-            rules.push(rule([
-                registers.is_family(),
-                to_pod,
-                entering_overlay(&interface(name)?, pods),
-            ]));
+        let ranges = settings.pod_ranges.iter();
+        for pods in ranges.filter(|pods| pods.address.family() == Family::V4) {
+            rules.push(rule([is_to_pod(Family::V4), entering_overlay(&interface(name)?, pods)]));
         }
     }
+
+    let masquerade = || vec![Expression::Masquerade];
+    let marked = bits(Expression::Meta(Meta::Mark, SCRATCH), MASQUERADE_MARK, false);
+    let unmark = vec![
+        Expression::Meta(Meta::Mark, SCRATCH),
+        Expression::Bits(SCRATCH, number(!MASQUERADE_MARK), number(0)),
+        Expression::SetMark(SCRATCH),
+    ];
     rules.push(rule([marked, unmark, masquerade()]));
+
+    for family in FAMILIES {
+        let translated = bits(Expression::Status(SCRATCH), STATUS_DNAT, false);
+        rules.push(rule([translated, is_hairpin(family), masquerade()]));
+        if settings.masquerade {
+            rules.push(rule([leaves_cluster(settings, family)?, masquerade()]));
+        }
+    }
+    Ok(rules)
+}
+
+fn is_to_pod(family: Family) -> Vec<Expression> {
+    let registers = PacketRegisters(family);
+    let to_pod = vec![
+        registers.load_destination(),
+        Expression::In(named("cluster", family), registers.destination()),
+    ];
+    rule([registers.is_family(), to_pod])
+}
+
+/// Matches the packets from this node's pods to other addresses than those of pods, through a real interface.
+fn leaves_cluster(settings: &Settings, family: Family) -> Result<Vec<Expression>, InvalidInterface> {
+    let registers = PacketRegisters(family);
+    let outward = vec![
+        registers.load_source(),
+        Expression::In(named("own", family), registers.source()),
+        registers.load_destination(),
+        Expression::NotIn(named("cluster", family), registers.destination()),
+    ];
+
     let not_through = |name: Vec<u8>| {
         vec![
             Expression::Meta(Meta::OutputName, Register(8)),
             Expression::Unequal(Register(8), name),
         ]
     };
-    for family in FAMILIES {
-        let registers = PacketRegisters(family);
-        let translated = bits(Expression::Status(SCRATCH), STATUS_DNAT, false);
-        rules.push(rule([translated, is_hairpin(family), masquerade()]));
-        if settings.masquerade {
-            let outward = vec![
-                registers.load_source(),
-                Expression::In(named("own", family), registers.source()),
-                registers.load_destination(),
-                Expression::NotIn(named("cluster", family), registers.destination()),
-            ];
-            let prefix = settings.pod_interface_prefix.as_bytes().to_vec();
-            let no_pod = not_through(prefix);
-            let no_loopback = not_through(interface("lo")?);
-            rules.push(rule([
-                registers.is_family(),
-                outward,
-                no_pod,
-                no_loopback,
-                masquerade(),
-            ]));
-        }
-    }
-    Ok(rules)
+    let no_pod = not_through(settings.pod_interface_prefix.as_bytes().to_vec());
+    let no_loopback = not_through(interface("lo")?);
+    Ok(rule([registers.is_family(), outward, no_pod, no_loopback]))
 }

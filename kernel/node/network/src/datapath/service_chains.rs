@@ -68,6 +68,7 @@ impl Shape {
                 port: registers.backend_port(),
             }]
         };
+
         let is_heard = silent::is_heard(self.family).filter(|_| self.places > 1);
         let draws = if is_heard.is_some() { DRAWS } else { 1 };
         let is_heard = || is_heard.clone().unwrap_or_default();
@@ -80,6 +81,7 @@ impl Shape {
             let find = Expression::Map(set("places"), registers.destination(), registers.backend());
             rule([registers.load_frontend(self.at_node), vec![place, find], is_heard()])
         };
+
         let counted = Expression::In(named(COUNTED, self.family), registers.destination());
         let mut rules = vec![
             no_priority(),
@@ -88,6 +90,7 @@ impl Shape {
         if self.masquerade {
             rules.push(mark());
         }
+
         if self.affinity > 0 {
             let map = named("affinity", self.family);
             let note = || Expression::Note {
@@ -105,6 +108,7 @@ impl Shape {
                 Expression::Map(map.clone(), registers.source(), registers.backend()),
                 Expression::In(set("members"), registers.destination()),
             ];
+
             rules.push(rule([
                 vec![registers.load_source()],
                 registers.load_frontend(self.at_node),
@@ -120,6 +124,7 @@ impl Shape {
                 go(),
             ]));
         }
+
         // With session affinity: the map is full.
         rules.extend(std::iter::repeat_n(rule([draw(), go()]), draws));
         // The number of places is being changed, or each draw was silent. The client retransmits.

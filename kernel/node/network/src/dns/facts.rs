@@ -1,7 +1,10 @@
 //! Reads the parts of Services, EndpointSlices and nodes that DNS names are made of.
 use crate::objects::endpoints;
 use k8s_openapi::api::{core::v1::ServiceSpec, discovery::v1::EndpointPort};
-use sampan_api::{ApiError, Object, json::FieldValue};
+use sampan_api::{
+    ApiError, Object,
+    views::{EndpointSlice, NodeStatus},
+};
 use sampan_data_plane::dns::zone::{Endpoint, NodeFacts, Port, ServiceAddressing, ServiceFacts, SliceFacts, dashed};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -45,11 +48,11 @@ fn port_of(name: Option<&str>, protocol: Option<&str>, number: i32) -> Port {
 /// A node's name has its internal addresses. In a pod a loopback address would be the pod itself.
 pub fn of_node(node: &Object) -> NodeFacts {
     let status = node.field_value("status");
-    let internal = status["addresses"]
-        .items()
+    let internal = NodeStatus::new(&status)
+        .addresses()
         .iter()
-        .filter(|one| one["type"] == "InternalIP");
-    let addresses = internal.filter_map(|one| one["address"].text().parse::<IpAddr>().ok());
+        .filter(|one| one.type_() == "InternalIP");
+    let addresses = internal.filter_map(|one| one.address().parse::<IpAddr>().ok());
     NodeFacts {
         uid: node.metadata.uid.clone(),
         addresses: addresses.filter(|address| !address.is_loopback()).collect(),
@@ -59,11 +62,12 @@ pub fn of_node(node: &Object) -> NodeFacts {
 /// None for a slice without a Service, or with host names instead of addresses.
 pub fn of_slice(slice: &Object) -> Result<Option<SliceFacts>, ApiError> {
     let service = slice.metadata.labels.get(endpoints::SERVICE_NAME).cloned();
-    let Some(service) = service.filter(|_| slice.field_value("addressType") != "FQDN") else {
+    let has_names = || slice.field_value(EndpointSlice::ADDRESS_TYPE.name) == EndpointSlice::ADDRESS_TYPE_FQDN;
+    let Some(service) = service.filter(|_| !has_names()) else {
         return Ok(None);
     };
     let ports = slice
-        .field::<Vec<EndpointPort>>("ports")?
+        .field::<Vec<EndpointPort>>(EndpointSlice::PORTS.name)?
         .into_iter()
         .filter_map(|port| {
             let (name, protocol) = (port.name.as_deref(), port.protocol.as_deref());

@@ -10,7 +10,12 @@ mod occupied;
 use crate::{config::IngressAddresses, datapath::Listener, host_ports, local_pod::HostPort};
 use k8s_openapi::api::core::v1::Pod;
 use occupied::OccupiedPorts;
-use sampan_api::{Key, Object, ingress_references::INGRESSES, json::FieldValue, pod_model};
+use sampan_api::{
+    Key, Object,
+    ingress_references::INGRESSES,
+    pod_model,
+    views::{Condition, IngressSpec, List, PodSpec, PodStatus, ServicePort, ServiceSpec, ServiceStatus},
+};
 use sampan_client::{NodeEvent, ObjectReference};
 use sampan_data_plane::sockets;
 use sampan_node_plugins::{
@@ -105,7 +110,8 @@ impl IngressPorts {
     /// Applies a change of an object of any resource. `bounds` must have it already.
     pub fn update(&mut self, ObjectChange { key, object }: &ObjectChange, bounds: &Bounds) {
         let is_here = || {
-            let (namespace, name) = (key.namespace.to_string(), key.name.to_string());
+            let namespace = key.namespace.to_string();
+            let name = key.name.to_string();
             bounds.pods.contains(&PodKey { namespace, name })
         };
         let mut claims = match (&*key.resource, object.as_deref()) {
@@ -118,6 +124,7 @@ impl IngressPorts {
             }
             _ => Vec::new(),
         };
+
         claims.retain(|claim| self.configured.contains(&claim.port));
         if claims.is_empty() {
             let before = self.claims.remove(key).into_iter().flatten();
@@ -137,7 +144,8 @@ impl IngressPorts {
         let ports: BTreeSet<u16> = sockets.iter().map(SocketAddr::port).collect();
         self.held = Some(self.held.as_ref().map_or_else(|| ports.clone(), |held| held & &ports));
         self.occupied.retain(|port| ports.contains(&port));
-        (self.wanted, self.stale) = (sockets, true);
+        self.wanted = sockets;
+        self.stale = true;
     }
 
     /// Returns whether an Ingress names a host.
@@ -185,6 +193,7 @@ impl IngressPorts {
         self.former_claims
             .retain_mut(|former| now < *former.expires.get_or_insert(now + REPLACEMENT_TIME));
         let Some(held) = &mut self.held else { return Vec::new() };
+
         let wanted = self.wanted.iter().map(SocketAddr::port);
         if std::mem::take(&mut self.is_resuming) {
             // The previous agent left these ports to others, whose pods may be restarting now.
@@ -193,6 +202,7 @@ impl IngressPorts {
             }
         }
         held.retain(|port| !self.occupied.contains(*port));
+
         let mut holders = BTreeMap::new();
         for socket in &self.wanted {
             let wins =
@@ -203,12 +213,14 @@ impl IngressPorts {
             holders.extend(holder.map(|key| (socket.port(), key.clone())));
         }
         self.occupied.retain(|port| !holders.contains_key(&port));
+
         if objects.is_synced("services") && objects.is_synced("pods") {
             let is_taken = |port: u16| self.wanted.iter().any(|at| at.port() == port && is_in_use(*at));
             self.occupied.release(now, is_taken);
             held.extend(wanted.filter(|port| !self.occupied.contains(*port)));
         }
         held.retain(|port| !holders.contains_key(port));
+
         self.stale |= holders != self.holders;
         self.holders = holders;
         let sockets = self.wanted.iter().filter(|socket| held.contains(&socket.port()));
@@ -220,7 +232,9 @@ impl IngressPorts {
         if !std::mem::take(&mut self.stale) {
             return Vec::new();
         }
-        let (before, mut events) = (std::mem::take(&mut self.reported), Vec::new());
+
+        let before = std::mem::take(&mut self.reported);
+        let mut events = Vec::new();
         for (port, holder) in &self.holders {
             let kind = if &*holder.resource == "pods" { "pod" } else { "Service" };
             let message = format!(
@@ -244,9 +258,10 @@ impl IngressPorts {
 
 fn hosts(ingress: &Object) -> Vec<HostName> {
     let spec = ingress.field_value("spec");
-    let of_rules = items(&spec["rules"]).map(|rule| HostName::of_rule(rule["host"].text()));
+    let spec = IngressSpec::new(&spec);
+    let of_rules = spec.rules().iter().map(|rule| HostName::of_rule(rule.host()));
     of_rules
-        .chain(spec["defaultBackend"].is_object().then_some(HostName::Any))
+        .chain(spec.default_backend().is_set().then_some(HostName::Any))
         .collect()
 }
 
@@ -254,37 +269,46 @@ fn event(key: &Key, (uid, message): &(String, String)) -> NodeEvent {
     NodeEvent::warning(ObjectReference::ingress(key, uid), "PortConflict", message.clone())
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 fn of_service(service: &Object) -> Vec<Claim> {
-    let (spec, mut status) = (service.field_value("spec"), service.field_value("status"));
-    if spec["type"] != "LoadBalancer" {
-        status = Value::Null;
-    }
-    let balanced = items(&status["loadBalancer"]["ingress"]).map(|one| &one["ip"]);
-    let addresses = items(&spec["externalIPs"]).chain(balanced);
-    let addresses: Vec<IpAddr> = addresses.filter_map(|address| address.as_str()?.parse().ok()).collect();
+    let spec = service.field_value("spec");
+    let spec = ServiceSpec::new(&spec);
+    let is_balancer = spec.type_() == ServiceSpec::TYPE_LOAD_BALANCER;
+    let status = if is_balancer {
+        service.field_value("status")
+    } else {
+        Value::Null
+    };
+    let status = ServiceStatus::new(&status);
+
+    let balanced = status.load_balancer().ingress().iter().map(|one| one.ip());
+    let addresses = spec.external_ips().iter().chain(balanced);
+    let addresses: Vec<IpAddr> = addresses.filter_map(|address| address.parse().ok()).collect();
+    let conditions = List::<Condition<'_>>::new(status.conditions());
+
     let mut claims = Vec::new();
-    for port in items(&spec["ports"]).filter(|port| port["protocol"].as_str().is_none_or(|by| by == "TCP")) {
-        let mut claim = |field: &str, address, is_recorded| {
-            let number = port[field].as_u64().and_then(|number| u16::try_from(number).ok());
-            claims.extend(number.map(|port| Claim {
+    let mut claim = |number: i64, address, is_recorded| {
+        if let Ok(port @ 1..) = u16::try_from(number) {
+            claims.push(Claim {
                 port,
                 address,
                 is_recorded,
                 ..Claim::default()
-            }));
-        };
-        let record = format!("{RECORDED_PORT}{}", port["port"]);
-        if items(&status["conditions"]).any(|condition| condition["type"] == record) {
-            claim("port", None, true);
+            });
         }
-        addresses
-            .iter()
-            .for_each(|address| claim("port", Some(*address), false));
-        claim("nodePort", None, false);
+    };
+    for port in spec
+        .ports()
+        .iter()
+        .filter(|port| port.protocol() == ServicePort::PROTOCOL_TCP)
+    {
+        let record = format!("{RECORDED_PORT}{}", port.port());
+        if conditions.iter().any(|condition| condition.type_() == record) {
+            claim(port.port(), None, true);
+        }
+        for address in &addresses {
+            claim(port.port(), Some(*address), false);
+        }
+        claim(port.node_port(), None, false);
     }
     claims
 }
@@ -296,11 +320,12 @@ fn is_on_host(pod: &Object, node: &str) -> bool {
         return false;
     }
     let spec = pod.field_value("spec");
-    spec["hostNetwork"] == true && spec["nodeName"] == node
+    let spec = PodSpec::new(&spec);
+    spec.host_network() && spec.node_name() == node
 }
 
 fn has_ended(pod: &Object) -> bool {
-    pod_model::is_finished(pod.field_value("status")["phase"].text())
+    pod_model::is_finished(PodStatus::new(&pod.field_value("status")).phase())
 }
 
 /// With `hostNetwork`, the server makes each `containerPort` a `hostPort`.

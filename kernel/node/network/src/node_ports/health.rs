@@ -1,6 +1,6 @@
 //! `healthCheckNodePort`: tells a load balancer outside of the cluster whether this node has ready endpoints of a Service.
 use crate::objects::endpoints::{self, is_ready};
-use sampan_api::Key;
+use sampan_api::{Key, views::ServiceSpec};
 use sampan_data_plane::tables::PortTarget;
 use sampan_node_plugins::{ObjectChange, ObjectIndex};
 use std::{
@@ -53,13 +53,15 @@ impl HealthChecks {
                     .as_ref()
                     .map(|service| service.field_value("spec"))
                     .unwrap_or_default();
-                self.has_changed |= if spec["type"] == "LoadBalancer" {
+                let spec = ServiceSpec::new(&spec);
+
+                self.has_changed |= if spec.type_() == ServiceSpec::TYPE_LOAD_BALANCER {
                     self.balancers.insert(key.clone())
                 } else {
                     self.balancers.remove(key)
                 };
-                match spec["healthCheckNodePort"].as_u64().map(u16::try_from) {
-                    Some(Ok(number @ 1..)) => self.by_service.entry(key.clone()).or_default().number = number,
+                match u16::try_from(spec.health_check_node_port()) {
+                    Ok(number @ 1..) => self.by_service.entry(key.clone()).or_default().number = number,
                     _ => self.has_changed |= self.by_service.remove(key).is_some(),
                 }
             }

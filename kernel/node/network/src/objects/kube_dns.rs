@@ -3,7 +3,10 @@
 //! Its endpoint differs on each node, so the cluster has no EndpointSlice for it. The node adds one to its own copy of the
 //! objects, and every network plugin, also an older one, serves the Service like any other.
 use super::endpoints;
-use sampan_api::{Key, Object, json::FieldValue};
+use sampan_api::{
+    Key, Object,
+    views::{EndpointPort, IntOrString, ServicePort, ServiceSpec},
+};
 use sampan_client::WatchEvent;
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +29,7 @@ fn after(event: &WatchEvent) -> Option<Option<&Object>> {
     let is_named = |service: &Object| service.metadata.name == NAME && service.metadata.namespace == NAMESPACE;
     match event {
         WatchEvent::Applied(service) if is_named(service) => {
-            let has_selector = service.field_value("spec")["selector"].entries().next().is_some();
+            let has_selector = !ServiceSpec::new(&service.field_value("spec")).selector().is_empty();
             let is_marked = service.metadata.labels.get(LABEL).is_some_and(|value| value == "true");
             Some((is_marked && !has_selector).then_some(&**service))
         }
@@ -36,20 +39,29 @@ fn after(event: &WatchEvent) -> Option<Option<&Object>> {
 }
 
 /// Returns the ports of a Service that lead to the port of DNS.
-fn ports(spec: &Value) -> impl Iterator<Item = &Value> {
-    spec["ports"].items().iter().filter(|port| port["targetPort"] == PORT)
+fn ports(spec: ServiceSpec<'_>) -> impl Iterator<Item = ServicePort<'_>> {
+    let target = Some(IntOrString::Int(PORT.into()));
+    spec.ports().iter().filter(move |port| port.target_port() == target)
+}
+
+/// Returns the port of an EndpointSlice that serves a port of its Service at this number.
+pub fn slice_port(port: ServicePort<'_>, number: i64) -> Value {
+    json!({
+        EndpointPort::NAME: port.name(),
+        EndpointPort::PROTOCOL: port.json()[ServicePort::PROTOCOL],
+        EndpointPort::PORT: number,
+    })
 }
 
 /// Returns the addresses at which the Service leads to the node's DNS server, if these events of the Services concern it.
 pub fn addresses(events: &[WatchEvent]) -> Option<Vec<SocketAddr>> {
     let service = events.iter().rev().find_map(after)?;
     let spec = service.map(|service| service.field_value("spec")).unwrap_or_default();
+    let spec = ServiceSpec::new(&spec);
+
     let mut all = Vec::new();
-    for address in spec["clusterIPs"]
-        .strings()
-        .filter_map(|text| text.parse::<IpAddr>().ok())
-    {
-        let numbers = ports(&spec).filter_map(|port| u16::try_from(port["port"].number()).ok());
+    for address in spec.cluster_ips().iter().filter_map(|text| text.parse::<IpAddr>().ok()) {
+        let numbers = ports(spec).filter_map(|port| u16::try_from(port.port()).ok());
         all.extend(numbers.map(|number| SocketAddr::new(address, number)));
     }
     all.dedup();
@@ -78,8 +90,12 @@ impl NodeEndpoint {
         let Some(service) = events.iter().rev().find_map(after) else {
             return Vec::new();
         };
-        let port = |port: &Value| json!({"name": port["name"].text(), "protocol": port["protocol"], "port": PORT});
-        let service = service.map(|service| (service, ports(&service.field_value("spec")).map(port).collect()));
+
+        let service = service.map(|service| {
+            let spec = service.field_value("spec");
+            let ports = ports(ServiceSpec::new(&spec)).map(|port| slice_port(port, PORT.into()));
+            (service, ports.collect())
+        });
         self.slices_of(&Key::new("services", NAMESPACE, NAME), service)
     }
 

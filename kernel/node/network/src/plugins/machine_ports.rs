@@ -3,12 +3,16 @@
 //!
 //! Keeps the invariant N11 of `docs/internals/networking.md`.
 use crate::{datapath::Listener, listening::word, objects::endpoints};
-use sampan_api::{DEFAULT_NAMESPACE, Key, Object, json::FieldValue, pod_model::well_known};
+use sampan_api::{
+    DEFAULT_NAMESPACE, Key, Object,
+    pod_model::well_known,
+    views::{EndpointPort, EndpointSlice, ListeningPort, NodeStatus},
+};
 use sampan_node_plugins::{
     ObjectChange, ObjectIndex,
     network::{Bounds, Protocol},
 };
-use serde_json::Value;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -74,8 +78,16 @@ fn of_node(key: &Key, node: &Object, bounds: &Bounds) -> BTreeSet<Listener> {
         .get(&*key.name)
         .into_iter()
         .flat_map(|known| &known.addresses);
-    let ports = &node.field_value("status")["daemonEndpoints"]["ports"];
-    addresses.flat_map(|address| at((*address).into(), ports)).collect()
+    let status = node.field_value("status");
+    let ports = NodeStatus::new(&status).daemon_endpoints().ports().iter();
+    let ports = ports.filter(|port| port.has(ListeningPort::PORT));
+
+    let at = |address| {
+        ports
+            .clone()
+            .filter_map(move |port| listener(address, port.port(), port.protocol()))
+    };
+    addresses.flat_map(|address| at((*address).into())).collect()
 }
 
 fn of_servers(_: &Key, slice: &Object, _: &Bounds) -> BTreeSet<Listener> {
@@ -87,21 +99,30 @@ fn of_servers(_: &Key, slice: &Object, _: &Bounds) -> BTreeSet<Listener> {
     {
         return BTreeSet::new();
     }
-    let (endpoints, ports) = (slice.field_value("endpoints"), slice.field_value("ports"));
-    let endpoints = endpoints.items().iter();
-    let addresses = endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()?.parse().ok());
-    addresses.flat_map(|address| at(address, &ports)).collect()
+
+    let endpoints = slice.field_value(EndpointSlice::ENDPOINTS.name);
+    let endpoints = EndpointSlice::ENDPOINTS.read(&endpoints).iter();
+    let addresses = endpoints.filter_map(|endpoint| endpoint.addresses().first()?.parse().ok());
+
+    let ports = slice.field_value(EndpointSlice::PORTS.name);
+    let ports = EndpointSlice::PORTS.read(&ports).iter();
+    let ports = ports.filter(|port| port.has(EndpointPort::PROTOCOL));
+
+    let at = |address| {
+        ports
+            .clone()
+            .filter_map(move |port| listener(address, port.port()?, port.protocol()))
+    };
+    addresses.flat_map(at).collect()
 }
 
-/// Returns the sockets at an address for a list of objects with `port` and `protocol`.
-fn at(address: IpAddr, ports: &Value) -> impl Iterator<Item = Listener> {
-    ports.items().iter().filter_map(move |port| {
-        let number = u16::try_from(port["port"].as_u64()?).ok()?;
-        let protocol = [Protocol::Tcp, Protocol::Udp]
-            .into_iter()
-            .find(|known| port["protocol"] == word(*known))?;
-        Some((SocketAddr::new(address, number), protocol))
-    })
+/// Returns None unless it is a port of TCP or UDP.
+fn listener(address: IpAddr, port: i64, protocol: &str) -> Option<Listener> {
+    let port = u16::try_from(port).ok()?;
+    let protocol = [Protocol::Tcp, Protocol::Udp]
+        .into_iter()
+        .find(|known| word(*known) == protocol)?;
+    Some((SocketAddr::new(address, port), protocol))
 }
 
 #[cfg(test)]

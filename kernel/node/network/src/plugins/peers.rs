@@ -1,6 +1,9 @@
 //! The overlay's peers: the nodes that routes lead through, at the ports in their Node objects.
 use ipnet::IpNet;
-use sampan_api::{Object, ranges};
+use sampan_api::{
+    Object, ranges,
+    views::{DaemonEndpoint, NodeStatus},
+};
 use sampan_node_plugins::{
     ObjectChange,
     network::{Datapath, Entry, Op, Range, Table},
@@ -74,8 +77,11 @@ fn cidr(range: Range) -> Option<IpNet> {
 }
 
 fn port(node: &Object) -> u16 {
-    let port = node.field_value("status")["daemonEndpoints"]["overlayEndpoint"]["Port"].as_u64();
-    let port = port.and_then(|port| u16::try_from(port).ok());
+    let status = node.field_value("status");
+    let endpoint = NodeStatus::new(&status).daemon_endpoints().overlay_endpoint();
+    let port = u16::try_from(endpoint.port())
+        .ok()
+        .filter(|_| endpoint.has(DaemonEndpoint::PORT));
     port.unwrap_or(ranges::OVERLAY_PORT)
 }
 

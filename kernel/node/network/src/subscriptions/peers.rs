@@ -4,12 +4,12 @@
 use crate::subscriptions::resources::{NAMESPACES, PODS};
 use sampan_api::{
     LabelSelector, Object,
-    json::FieldValue,
     pod_model::{self, well_known::NAMESPACE_NAME as NAME_LABEL},
     rpc,
+    views::{self, IntOrString, NetworkPolicyEgressRule, NetworkPolicyPeer, NetworkPolicySpec, PodSpec, PodStatus},
 };
 use sampan_client::WatchEvent;
-use serde_json::Value;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Limit of a node's watches of peers. Beyond it they lose their labels, and then their namespaces.
@@ -29,8 +29,10 @@ pub struct PeerSelection {
 
 impl PeerSelection {
     pub fn new(namespace: &str, labels: &str) -> Self {
-        let (namespace, labels) = (namespace.to_owned(), labels.to_owned());
-        PeerSelection { namespace, labels }
+        PeerSelection {
+            namespace: namespace.to_owned(),
+            labels: labels.to_owned(),
+        }
     }
 
     /// A pod without an address is in no table.
@@ -157,12 +159,14 @@ fn apply<T: PartialEq>(known: &mut ByNamespace<T>, event: &WatchEvent, read: fn(
 
 /// Returns the labels of a pod to which policies apply.
 fn subject(pod: &Object) -> Option<Labels> {
-    let has_ended = pod_model::is_finished(pod.field_value("status")["phase"].text());
-    (!has_ended && pod.field_value("spec")["hostNetwork"] != true).then(|| Labels::clone(&pod.metadata.labels))
+    let has_ended = pod_model::is_finished(PodStatus::new(&pod.field_value("status")).phase());
+    let is_subject = !has_ended && !PodSpec::new(&pod.field_value("spec")).host_network();
+    is_subject.then(|| Labels::clone(&pod.metadata.labels))
 }
 
 fn namespace(object: &Object) -> (String, Labels) {
-    let (name, mut labels) = (object.metadata.name.clone(), Labels::clone(&object.metadata.labels));
+    let name = object.metadata.name.clone();
+    let mut labels = Labels::clone(&object.metadata.labels);
     labels.entry(NAME_LABEL.to_owned()).or_insert_with(|| name.clone());
     (name, labels)
 }
@@ -170,37 +174,42 @@ fn namespace(object: &Object) -> (String, Labels) {
 /// Returns None for a policy that names no pods as peers.
 fn policy(object: &Object) -> Option<Policy> {
     let spec = object.field_value("spec");
-    let sources = spec["ingress"].items().iter().flat_map(|rule| rule["from"].items());
-    let destinations = spec["egress"].items().iter().flat_map(|rule| rule["to"].items());
+    let spec = NetworkPolicySpec::new(&spec);
+
+    let sources = spec.ingress().iter().flat_map(|rule| rule.from());
+    let destinations = spec.egress().iter().flat_map(|rule| rule.to());
     let mut peers = Vec::from_iter(sources.chain(destinations).filter_map(peer));
-    // The destination gives a named port its number, so such a rule depends on all pods unless only selectors name its peers.
-    let names_all = |rule: &Value| {
-        let peers = rule["to"].items();
-        let is_unselected = peers.is_empty() || peers.iter().any(|peer| !peer["ipBlock"].is_null());
-        is_unselected && rule["ports"].items().iter().any(|port| port["port"].is_string())
-    };
-    if spec["egress"].items().iter().any(names_all) {
+    if spec.egress().iter().any(depends_on_all_pods) {
         peers.push(Peer {
             namespaces: Some(LabelSelector::default()),
             labels: String::new(),
         });
     }
     peers.shrink_to_fit();
-    let subjects = selector(&spec["podSelector"]);
+
+    let subjects = selector(spec.pod_selector());
     (!peers.is_empty()).then_some(Policy { subjects, peers })
 }
 
-fn peer(peer: &Value) -> Option<Peer> {
-    let (namespaces, pods) = (&peer["namespaceSelector"], &peer["podSelector"]);
-    (!namespaces.is_null() || !pods.is_null()).then(|| Peer {
-        namespaces: (!namespaces.is_null()).then(|| selector(namespaces)),
+/// The destination gives a named port its number, so such a rule depends on all pods unless only selectors name its peers.
+fn depends_on_all_pods(rule: NetworkPolicyEgressRule<'_>) -> bool {
+    let is_unselected = rule.to().is_empty() || rule.to().iter().any(|peer| peer.ip_block().is_set());
+    let mut ports = rule.ports().iter();
+    is_unselected && ports.any(|port| matches!(port.port(), Some(IntOrString::String(_))))
+}
+
+fn peer(peer: NetworkPolicyPeer<'_>) -> Option<Peer> {
+    let namespaces = peer.namespace_selector();
+    let pods = peer.pod_selector();
+    (namespaces.is_set() || pods.is_set()).then(|| Peer {
+        namespaces: namespaces.is_set().then(|| selector(namespaces)),
         labels: selector(pods).to_string(),
     })
 }
 
 /// Reads a selector. One that is absent, or that a server would refuse or read differently, selects everything.
-fn selector(json: &Value) -> LabelSelector {
-    let read = LabelSelector::from_json(&serde_json::from_value(json.clone()).unwrap_or_default());
+fn selector(given: views::LabelSelector<'_>) -> LabelSelector {
+    let read = LabelSelector::from_json(&serde_json::from_value(given.json().clone()).unwrap_or_default());
     let has_text = |read: &LabelSelector| LabelSelector::parse(&read.to_string()).is_ok_and(|again| again == *read);
     read.ok().filter(has_text).unwrap_or_default()
 }
@@ -209,7 +218,7 @@ fn selector(json: &Value) -> LabelSelector {
 mod tests {
     use super::*;
     use crate::subscriptions::resources::POLICIES;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn only_a_policy_that_selects_or_selected_an_own_pod_counts_as_a_change() {

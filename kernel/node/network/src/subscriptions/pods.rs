@@ -12,7 +12,7 @@ use crate::subscriptions::{
     resources::{NAMESPACES, PODS, POLICIES},
     update::{Subscriber, Update},
 };
-use sampan_api::{Key, Object};
+use sampan_api::{Key, Object, views::PodSpec};
 use sampan_client::WatchEvent;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,10 +77,11 @@ impl JoinedPods {
 
     /// Applies a list or a revision of a selection.
     pub fn take_peers(&mut self, selection: PeerSelection, events: Vec<WatchEvent>) {
-        let (pods, mut changed) = (self.peers.entry(selection).or_default(), Vec::new());
+        let pods = self.peers.entry(selection).or_default();
+        let mut changed = Vec::new();
         for event in events {
             match event {
-                WatchEvent::Applied(pod) if pod.field_value("spec")["nodeName"] != *self.node => {
+                WatchEvent::Applied(pod) if PodSpec::new(&pod.field_value("spec")).node_name() != &*self.node => {
                     changed.push(key_of(&pod));
                     pods.insert(key_of(&pod), pod);
                 }

@@ -2,7 +2,7 @@
 //!
 //! The owner of a socket is not known here. So a port that was in use is released only when it has been free for some time,
 //! and no such pod of the node is starting or has just started.
-use sampan_api::{Key, Object, json::FieldValue};
+use sampan_api::{Key, Object, views::PodStatus};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
@@ -30,16 +30,18 @@ struct PodState {
 impl PodState {
     fn of(pod: &Object) -> Self {
         let status = pod.field_value("status");
-        let containers = status["containerStatuses"].items();
-        let first = status["initContainerStatuses"].items();
-        let restarts = containers.iter().chain(first).map(|one| one["restartCount"].number());
+        let status = PodStatus::new(&status);
+        let containers = status.container_statuses();
+        let first = status.init_container_statuses();
+
+        let restarts = containers.iter().chain(first).map(|one| one.restart_count());
         PodState {
             uid: pod.metadata.uid.clone(),
             restarts: restarts.collect(),
-            is_running: status["phase"] == "Running"
+            is_running: status.phase() == "Running"
                 && pod.metadata.deletion_timestamp.is_none()
-                && containers.iter().all(|one| one["state"]["running"].is_object())
-                && first.iter().all(|one| one["state"]["waiting"].is_null()),
+                && containers.iter().all(|one| one.state().running().is_set())
+                && first.iter().all(|one| !one.state().waiting().is_set()),
         }
     }
 }
@@ -113,11 +115,13 @@ impl OccupiedPorts {
             return;
         }
         self.next_probe = Some(now + PROBE_INTERVAL);
+
         let is_restarting = self.last_restart.is_some_and(|last| now < last + START_TIME);
         let wait = if is_restarting { MAX_FREE } else { MIN_FREE };
         self.ports.retain(|number, port| {
             if is_in_use(*number) {
-                (port.was_in_use, port.free_since) = (true, None);
+                port.was_in_use = true;
+                port.free_since = None;
                 return true;
             }
             now < *port.free_since.get_or_insert(now) + wait
