@@ -7,6 +7,10 @@ use sampan_api::{
     ApiError, Object,
     definition::{self, Conversion, Definition, Names, Version},
     is_name, kinds, storage,
+    views::{
+        CustomResourceDefinitionNames as GivenNames, CustomResourceDefinitionSpec as GivenSpec,
+        CustomResourceDefinitionStatus, WebhookConversion,
+    },
 };
 use sampan_kinds::{schema::Path, validate};
 use sampan_webhooks::ClientConfig;
@@ -37,6 +41,7 @@ pub fn admit(stored: Option<&Object>, next: &mut Object) -> Result<(), ApiError>
         complete_names(&mut value);
         next.set_field("spec", &value);
     }
+
     let Some(spec) = Definition::of(next) else {
         report.required("spec", "");
         return Err(validate::invalid(next, report.causes));
@@ -44,14 +49,16 @@ pub fn admit(stored: Option<&Object>, next: &mut Object) -> Result<(), ApiError>
     if !is_unchanged {
         group(next, &spec, &mut report);
         names(&spec.names, &mut report);
-        versions(&spec, &value["versions"], &mut report);
+        versions(&spec, GivenSpec::new(&value), &mut report);
         conversion(&spec, &mut report);
     }
+
     if let Some(stored) = stored {
         immutable(stored, &spec, &mut report);
         // A write changes either the spec or the status.
         let status = if is_unchanged { &*next } else { stored }.field_value("status");
-        for (at, name) in status["storedVersions"].as_array().into_iter().flatten().enumerate() {
+        let stored_versions = CustomResourceDefinitionStatus::new(&status).stored_versions();
+        for (at, name) in stored_versions.as_slice().iter().enumerate() {
             if !spec.versions.iter().any(|version| *name == version.name) {
                 report.invalid(
                     format_args!("status.storedVersions[{at}]"),
@@ -65,13 +72,20 @@ pub fn admit(stored: Option<&Object>, next: &mut Object) -> Result<(), ApiError>
 }
 
 fn complete_names(spec: &mut Value) {
-    let Some(Value::Object(names)) = spec.get_mut("names") else {
+    let Some(Value::Object(names)) = spec.get_mut(GivenSpec::NAMES.name) else {
         return;
     };
-    let Some(kind) = names.get("kind").and_then(Value::as_str).map(str::to_owned) else {
+    let Some(kind) = names
+        .get(GivenNames::KIND.name)
+        .and_then(Value::as_str)
+        .map(str::to_owned)
+    else {
         return;
     };
-    for (name, default) in [("singular", kind.to_lowercase()), ("listKind", format!("{kind}List"))] {
+    for (name, default) in [
+        (GivenNames::SINGULAR.name, kind.to_lowercase()),
+        (GivenNames::LIST_KIND.name, format!("{kind}List")),
+    ] {
         if names.get(name).is_none_or(|given| *given == "") {
             names.insert(name.to_owned(), default.into());
         }
@@ -156,7 +170,7 @@ fn names(names: &Names, report: &mut Report) {
     }
 }
 
-fn versions(spec: &Definition, values: &Value, report: &mut Report) {
+fn versions(spec: &Definition, given: GivenSpec<'_>, report: &mut Report) {
     let all = Path::Field(&Path::Root, "spec.versions");
     let names: Vec<&str> = spec.versions.iter().map(|version| &*version.name).collect();
     if spec.versions.iter().filter(|version| version.storage).count() != 1 {
@@ -169,14 +183,18 @@ fn versions(spec: &Definition, values: &Value, report: &mut Report) {
     if names.iter().collect::<HashSet<_>>().len() != names.len() {
         report.invalid(all, &json!(names), "must contain unique version names");
     }
+
     for (at, version) in spec.versions.iter().enumerate() {
-        let (path, schema) = (all.item(at), &values[at]["schema"]["openAPIV3Schema"]);
+        let path = all.item(at);
+        let written = given.versions().get(at);
+        let schema = written.map_or(&Value::Null, |version| version.schema().open_api_v3_schema());
         label(path.field("name"), &version.name, report);
         if schema.is_null() {
             report.required(path.field("schema.openAPIV3Schema"), "");
         } else {
             structural::check(schema, path.field("schema.openAPIV3Schema"), report);
         }
+
         if let Some(warning) = &version.deprecation_warning {
             let field = path.field("deprecationWarning");
             if !version.deprecated {
@@ -186,6 +204,7 @@ fn versions(spec: &Definition, values: &Value, report: &mut Report) {
                 report.invalid(field, &json!(warning), detail);
             }
         }
+
         columns(version, path.field("additionalPrinterColumns"), report);
         scale(version, path.field("subresources.scale"), report);
         selectable_fields(version, schema, path.field("selectableFields"), report);
@@ -194,10 +213,12 @@ fn versions(spec: &Definition, values: &Value, report: &mut Report) {
 
 /// Returns the paths of the unknown keys in the schemas of a definition, such as a misspelt `maxLength`.
 pub fn unknown_keys(object: &Object) -> Vec<String> {
-    let (spec, all) = (object.field_value("spec"), Path::Field(&Path::Root, "spec.versions"));
+    let spec = object.field_value("spec");
+    let all = Path::Field(&Path::Root, "spec.versions");
+
     let mut unknown = Vec::new();
-    for (at, version) in spec["versions"].as_array().into_iter().flatten().enumerate() {
-        let schema = &version["schema"]["openAPIV3Schema"];
+    for (at, version) in GivenSpec::new(&spec).versions().iter().enumerate() {
+        let schema = version.schema().open_api_v3_schema();
         structural::unknown_keys(schema, all.item(at).field("schema.openAPIV3Schema"), &mut unknown);
     }
     unknown
@@ -291,7 +312,9 @@ fn conversion(spec: &Definition, report: &mut Report) {
         }
         return;
     }
-    match ClientConfig::deserialize(&webhook["clientConfig"]) {
+
+    let webhook = WebhookConversion::new(webhook);
+    match ClientConfig::deserialize(webhook.client_config().json()) {
         Ok(config) => config.check(&format!("{PATH}.clientConfig"), &mut report.causes),
         Err(_) => report.required(
             format_args!("{PATH}.clientConfig"),
@@ -302,7 +325,7 @@ fn conversion(spec: &Definition, report: &mut Report) {
         let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
         report.invalid(
             format_args!("{PATH}.conversionReviewVersions"),
-            &webhook["conversionReviewVersions"],
+            webhook.conversion_review_versions().json(),
             detail,
         );
     }

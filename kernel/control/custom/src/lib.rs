@@ -14,6 +14,7 @@ pub use converters::Converters;
 use sampan_api::{
     ApiError, Object, Reason,
     definition::{self, Definition, ScalePaths, Version},
+    views::{CustomResourceDefinitionSpec, CustomResourceDefinitionVersion},
 };
 use sampan_patch::field_manager::{CustomSchema, CustomVersion};
 use sampan_state::{CustomKind, Snapshot};
@@ -209,7 +210,9 @@ impl KindVersion {
         self.schema.get_or_init(|| {
             let compile = || {
                 let spec = self.source.field_value("spec");
-                Arc::new(Node::root(&spec["versions"][self.at]["schema"]["openAPIV3Schema"]))
+                let version =
+                    CustomResourceDefinitionVersion::new(&spec[CustomResourceDefinitionSpec::VERSIONS][self.at]);
+                Arc::new(Node::root(version.schema().open_api_v3_schema()))
             };
             let shared = self
                 .kind

@@ -3,7 +3,7 @@ use super::{
     Converters, KindVersion,
     converters::{ConversionError, accept},
 };
-use sampan_api::{ApiError, Object, json::FieldValue};
+use sampan_api::{ApiError, Object, json::FieldValue, views::WebhookConversion};
 use sampan_webhooks::ClientConfig;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,12 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_REVIEW_BYTES: usize = 3 << 20;
 
 /// Returns the first version of ConversionReview that both the webhook and this server understand.
-pub fn review_version(webhook: &Value) -> Option<&str> {
-    let versions = webhook["conversionReviewVersions"].as_array()?;
-    versions
-        .iter()
-        .filter_map(Value::as_str)
-        .find(|version| REVIEW_VERSIONS.contains(version))
+pub fn review_version(webhook: WebhookConversion<'_>) -> Option<&str> {
+    let mut versions = webhook.conversion_review_versions().iter();
+    versions.find(|version| REVIEW_VERSIONS.contains(version))
 }
 
 /// Converts objects of other versions to `target`.
@@ -60,8 +57,10 @@ async fn review(
     target: &KindVersion,
     objects: &mut [&mut Object],
 ) -> Result<(), ConversionError> {
-    let (webhook, wanted) = (&target.definition().conversion.webhook, target.api_version());
-    let config = ClientConfig::deserialize(&webhook["clientConfig"])?;
+    let webhook = WebhookConversion::new(&target.definition().conversion.webhook);
+    let config = ClientConfig::deserialize(webhook.client_config().json())?;
+    let wanted = target.api_version();
+
     let uid = sampan_state::names::uid(rand::random(), rand::random(), 0);
     let review = json!({
         "apiVersion": format!("apiextensions.k8s.io/{}", review_version(webhook).unwrap_or("v1")),
@@ -69,6 +68,7 @@ async fn review(
         "request": {"uid": uid, "desiredAPIVersion": wanted, "objects": objects},
     });
     let answer = converters.webhooks.call(&config, &review, TIMEOUT).await?;
+
     let response = &answer["response"];
     if response["uid"] != uid {
         return Err(ConversionError::NoUid);
@@ -79,10 +79,12 @@ async fn review(
             .unwrap_or("its result is not Success");
         return Err(ConversionError::Refused(message.chars().take(1024).collect()));
     }
+
     let converted = response["convertedObjects"].items();
     if converted.len() != objects.len() {
         return Err(ConversionError::Count(converted.len(), objects.len()));
     }
+
     let results = objects
         .iter()
         .zip(converted)

@@ -1,6 +1,9 @@
 //! Serves the kind HorizontalPodAutoscaler in `autoscaling/v1`, from the stored objects of `autoscaling/v2`.
 use crate::{backend::Backend, body, status::Failure};
-use sampan_api::{ApiError, Reason, kinds, rpc};
+use sampan_api::{
+    ApiError, Reason, kinds, rpc,
+    views::{HorizontalPodAutoscaler, ObjectMeta},
+};
 use sampan_kinds::horizontal_pod_autoscaler::v1::{
     API_VERSION,
     patch::{add_changes, take_changes},
@@ -39,9 +42,12 @@ pub async fn patch(api: &Backend, request: rpc::PatchRequest) -> Result<rpc::Wri
                 ..Default::default()
             };
             let stored = body::parse(&api.objects().get(get).await?.into_inner().json)?;
-            if patch["metadata"]["resourceVersion"].is_null() {
-                let revision = stored["metadata"]["resourceVersion"].as_str();
-                request.expect = revision.and_then(|text| text.parse().ok()).unwrap_or_default();
+            if !HorizontalPodAutoscaler::new(&patch)
+                .metadata()
+                .has(ObjectMeta::RESOURCE_VERSION)
+            {
+                let revision = HorizontalPodAutoscaler::new(&stored).metadata().resource_version();
+                request.expect = revision.parse().unwrap_or_default();
             }
             add_changes(&mut patch, &changes, stored)?;
         }

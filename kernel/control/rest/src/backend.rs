@@ -9,6 +9,7 @@ use sampan_api::{
         self, cluster_client::ClusterClient, extensions_client::ExtensionsClient, objects_client::ObjectsClient,
         runtime_client::RuntimeClient, write_request,
     },
+    views::SubjectAccessReviewStatus,
 };
 use sampan_tls::ClientCertificate;
 use sampan_traces::{SharedSpan, TRACEPARENT};
@@ -151,7 +152,8 @@ impl Backend {
             ..Default::default()
         };
         let reviewed = self.objects().create(request).await?.into_inner();
-        Ok(reviewed.object.unwrap_or_default().object()?.field_value("status")["allowed"] == true)
+        let status = reviewed.object.unwrap_or_default().object()?.field_value("status");
+        Ok(SubjectAccessReviewStatus::new(&status).allowed())
     }
 
     /// Checks the right to a path that the gateway answers by itself.

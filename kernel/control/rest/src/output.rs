@@ -15,7 +15,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
-use sampan_api::{ApiError, rpc};
+use sampan_api::{ApiError, rpc, views::ObjectMeta};
 use sampan_kinds::go_types::table::{Message, Table};
 use sampan_printers::Moment;
 use serde::{Deserialize, de::IgnoredAny};
@@ -161,7 +161,7 @@ impl Output {
             Form::Metadata => return self.metadata_of(&json),
             Form::Table(columns, _) => columns,
         };
-        let revision = parse(&self.metadata_of(&json)?)?["metadata"]["resourceVersion"].take();
+        let revision = parse(&self.metadata_of(&json)?)?["metadata"][ObjectMeta::RESOURCE_VERSION].take();
         let definitions = with_columns.then(|| columns.definitions());
         let head = json!({"kind": "Table", "apiVersion": self.meta, "metadata": {"resourceVersion": revision},
             "columnDefinitions": definitions});

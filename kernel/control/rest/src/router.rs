@@ -36,11 +36,13 @@ pub async fn route(
     let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
     let has_credentials = api.has_credentials();
     let first = next_segment(&mut path);
+
     // Each answer below `/api` and `/apis` needs a call, which authenticates.
     let lacks_path = |open: &Vec<String>| !open.iter().any(|open| open == uri.path());
     if !matches!(first, "api" | "apis") && config.anonymous_paths.as_ref().is_some_and(lacks_path) {
         api.admit().await?;
     }
+
     match (first, path) {
         ("version", "" | "/") if is_get => return version(&api, has_credentials).await,
         _ if is_get && health::ENDPOINTS.contains(&first) => {
@@ -61,6 +63,7 @@ pub async fn route(
         }
         _ => {}
     }
+
     let api_version = match first {
         "api" | "apis" if path.len() <= 1 && is_get => {
             return discovery::root(&api, first == "api", request.headers()).await;
@@ -198,6 +201,7 @@ async fn resource(
     if target.kind.resource == bindings::RESOURCE {
         (target.kind, target.subresource) = (kind_of(&api, "v1", "pods").await?, "binding".to_owned());
     }
+
     let handshake = if verb == "watch" {
         watch::handshake(&mut request)?
     } else {
@@ -216,12 +220,14 @@ async fn resource(
         target,
         query,
     };
+
     match verb {
         "get" => return read::get(&call).await,
         "list" => return read::list(call).await,
         "watch" => return watch::watch(call, handshake).await,
         _ => {}
     }
+
     let is_apply = verb == "patch" && call.content_type == write::APPLY;
     let authorized_verb = if is_apply { "apply" } else { verb };
     measurement.set_verb(authorized_verb);
@@ -234,6 +240,7 @@ async fn resource(
     if verb == "create" && call.target.subresource.is_empty() && body::is_small_json(&call.content_type, &incoming) {
         return write::create_in_one_call(&call, body::collect(incoming).await?, wanted).await;
     }
+
     let body = body::read_authorized(&call.api, wanted, incoming).await?;
     match verb {
         "create" if call.target.subresource == "eviction" => delete::evict(&call, body).await,

@@ -1,9 +1,8 @@
 //! The kind Table of `meta.k8s.io`: the columns and cells that `kubectl get` prints.
-use sampan_api::{kinds, rpc};
+use sampan_api::{kinds, rpc, views::ObjectMeta};
 use sampan_printers::{
     Moment,
     columns::{Column, CustomColumns, Fields, WHOLE},
-    json::text,
 };
 use serde_json::{Value, json};
 
@@ -70,7 +69,7 @@ impl Columns {
     pub fn cells(&self, object: &Value, now: Moment) -> Vec<Value> {
         match self {
             Columns::BuiltIn(columns, _) => columns.iter().map(|column| (column.cell)(object, now).into()).collect(),
-            Columns::Custom(columns) => [text(object, "/metadata/name").into()]
+            Columns::Custom(columns) => [ObjectMeta::new(&object["metadata"]).name().into()]
                 .into_iter()
                 .chain(columns.cells(object, now))
                 .collect(),

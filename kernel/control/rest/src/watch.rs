@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use http::StatusCode;
 use rand::RngExt;
-use sampan_api::{Revision, local_watch::LocalWatch, rpc};
+use sampan_api::{Revision, local_watch::LocalWatch, rpc, views::ObjectMeta};
 use serde_json::json;
 use std::{
     ops::Range,
@@ -172,7 +172,7 @@ impl Encoder {
             let mut metadata = json!({"resourceVersion": event.revision.to_string()});
             let initial = std::mem::replace(&mut self.initial, Initial::Done);
             if initial == Initial::SendAndMark {
-                metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
+                metadata[ObjectMeta::ANNOTATIONS] = json!({"k8s.io/initial-events-end": "true"});
             }
             if self.has_bookmarks {
                 // The first object has the columns again, for clients that skip bookmarks.

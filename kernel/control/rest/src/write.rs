@@ -10,11 +10,11 @@ use crate::{
 };
 use bytes::Bytes;
 use http::StatusCode;
-use sampan_api::rpc::write_request::Call as Write;
 use sampan_api::{
     kinds,
     rpc::{self, FieldValidation, PatchType, write_response::Outcome},
 };
+use sampan_api::{rpc::write_request::Call as Write, views::ObjectMeta};
 use sampan_kinds::schema;
 use serde_json::{Value, json};
 
@@ -50,9 +50,11 @@ fn object_for(target: &Target, json: Bytes, head: Option<Head>, is_apply: bool) 
         }
         Err(error) => return unfit(format!("the body cannot be handled as a {kind}: {error}")),
     };
+
     let names = head.metadata.unwrap_or_default();
     let [given_version, given_kind, name, namespace] =
         [head.api_version, head.kind, names.name, names.namespace].map(Option::unwrap_or_default);
+
     if !["", api_version].contains(&&*given_version) {
         return unfit(format!(
             "the API version in the data ({given_version}) does not match the expected API version ({api_version})"
@@ -68,6 +70,7 @@ fn object_for(target: &Target, json: Bytes, head: Option<Head>, is_apply: bool) 
             "the namespace of the provided object does not match the namespace sent on the request".to_owned(),
         );
     }
+
     let adds_name = is_apply && name.is_empty();
     if !adds_name
         && !target.name.is_empty()
@@ -79,15 +82,18 @@ fn object_for(target: &Target, json: Bytes, head: Option<Head>, is_apply: bool) 
             target.name
         ));
     }
+
     let is_autoscaler = autoscalers::is_translated(&target.kind);
     let is_translated = is_autoscaler || events::is_translated(&target.kind);
     if !given_version.is_empty() && !given_kind.is_empty() && !is_translated && !adds_name {
         return Ok(json);
     }
+
     let mut object = body::parse(&json)?;
-    (object["apiVersion"], object["kind"]) = (api_version.into(), kind.into());
+    object["apiVersion"] = api_version.into();
+    object["kind"] = kind.into();
     if adds_name && matches!(object["metadata"], Value::Null | Value::Object(_)) {
-        object["metadata"]["name"] = target.name.as_str().into();
+        object["metadata"][ObjectMeta::NAME] = target.name.as_str().into();
     }
     if is_autoscaler {
         autoscalers::to_stored(&mut object)?;

@@ -1,5 +1,9 @@
 //! The summary of a snapshot file.
-use sampan_api::{Object, framing::Batch};
+use sampan_api::{
+    Object,
+    framing::Batch,
+    views::{AuthorityRotation, ClusterStatus, MemberSpec, MemberStatus},
+};
 use sampan_state::{CheckpointError, CheckpointItem, Header, features};
 use serde_json::Value;
 use std::{borrow::Cow, collections::BTreeMap};
@@ -44,11 +48,12 @@ pub struct Member {
 impl Member {
     fn of(object: &Object) -> Option<Self> {
         let spec = object.field_value("spec");
+        let protections = object.field_value("status")[MemberStatus::PROTECTIONS].take();
         Some(Member {
-            id: spec["id"].as_u64()?,
+            id: spec[MemberSpec::ID].as_u64()?,
             name: object.metadata.name.clone(),
-            address: spec["address"].as_str()?.to_owned(),
-            protections: serde_json::from_value(object.field_value("status")["protections"].take()).unwrap_or_default(),
+            address: spec[MemberSpec::ADDRESS].as_str()?.to_owned(),
+            protections: serde_json::from_value(protections).unwrap_or_default(),
         })
     }
 }
@@ -136,6 +141,9 @@ impl Summary {
         }
         let header = self.header.clone().unwrap_or_default();
         let status = self.status.clone().unwrap_or_default();
+        let status = ClusterStatus::new(&status);
+        let rotation = status.authority();
+
         Contents {
             cluster_name: name_in(&header.cluster).to_owned(),
             cluster: header.cluster,
@@ -144,8 +152,11 @@ impl Summary {
             term: header.term,
             voters: header.members.map(|members| members.voters).unwrap_or_default(),
             members: self.members.clone(),
-            level: status["level"].as_u64().unwrap_or_default(),
-            is_rotating: status["authority"]["step"].as_str().is_some_and(|step| step != "Done"),
+            level: status
+                .level()
+                .and_then(|level| level.try_into().ok())
+                .unwrap_or_default(),
+            is_rotating: rotation.has(AuthorityRotation::STEP) && rotation.step() != "Done",
             objects,
             blobs,
             blob_bytes: self.blob_bytes,

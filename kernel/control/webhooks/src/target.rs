@@ -2,7 +2,7 @@
 //! route to the addresses of Services and pods.
 use super::{ClientConfig, ServiceReference, WebhookError, config::parse_url};
 use rand::seq::IteratorRandom;
-use sampan_api::Key;
+use sampan_api::{Key, views::ServiceSpec};
 use sampan_kinds::service::endpoints;
 use sampan_state::Snapshot;
 
@@ -60,9 +60,11 @@ fn route_to(reference: &ServiceReference, port: u16, state: &Snapshot) -> Result
     let service = state.get(&Key::new("services", namespace, name));
     let service = service.ok_or_else(|| WebhookError::NoService(name.clone()))?;
     let spec = service.field_value("spec");
-    if let (Some("ExternalName"), Some(host)) = (spec["type"].as_str(), spec["externalName"].as_str()) {
-        return Ok(Route::Host(host.to_owned(), port));
+    let spec = ServiceSpec::new(&spec);
+    if spec.type_() == ServiceSpec::TYPE_EXTERNAL_NAME && spec.has(ServiceSpec::EXTERNAL_NAME) {
+        return Ok(Route::Host(spec.external_name().to_owned(), port));
     }
+
     let ready = endpoints::ready(state, &service, |_, number| number == port);
     let ready = ready.ok_or_else(|| WebhookError::NoPort(name.clone(), port))?;
     let chosen = ready.into_iter().choose(&mut rand::rng());

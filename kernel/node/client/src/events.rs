@@ -1,6 +1,6 @@
 //! Kubernetes events. A repeated event increases the count of one object.
 use crate::Millis;
-use sampan_api::{DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Write, kinds, time::Timestamp};
+use sampan_api::{DEFAULT_NAMESPACE, Key, Object, Operation, Plan, Write, kinds, time::Timestamp, views::Event};
 use serde_json::json;
 use std::{
     borrow::Cow,
@@ -136,22 +136,25 @@ impl EventCorrelator {
         let mut object = kind
             .map(|kind| Object::new(kind, &key.namespace, &key.name))
             .unwrap_or_default();
+
         object.set_field(
-            "involvedObject",
+            Event::INVOLVED_OBJECT.name,
             &json!({
                 "apiVersion": about.api_version, "kind": about.kind, "namespace": about.namespace, "name": about.name,
                 "uid": about.uid, "fieldPath": event.field_path,
             }),
         );
-        object.set_field("type", if event.warning { "Warning" } else { "Normal" });
-        object.set_field("reason", &*event.reason);
-        object.set_field("message", &shortened(&event.message));
-        object.set_field("count", &1);
-        object.set_field("firstTimestamp", &time);
-        object.set_field("lastTimestamp", &time);
-        object.set_field("source", &json!({"component": "kubelet", "host": self.node}));
-        object.set_field("reportingComponent", "kubelet");
-        object.set_field("reportingInstance", self.node.as_str());
+        object.set_field(Event::TYPE.name, if event.warning { "Warning" } else { "Normal" });
+        object.set_field(Event::REASON.name, &*event.reason);
+        object.set_field(Event::MESSAGE.name, &shortened(&event.message));
+
+        object.set_field(Event::COUNT.name, &1);
+        object.set_field(Event::FIRST_TIMESTAMP.name, &time);
+        object.set_field(Event::LAST_TIMESTAMP.name, &time);
+
+        object.set_field(Event::SOURCE.name, &json!({"component": "kubelet", "host": self.node}));
+        object.set_field(Event::REPORTING_COMPONENT.name, "kubelet");
+        object.set_field(Event::REPORTING_INSTANCE.name, self.node.as_str());
         object
     }
 

@@ -1,7 +1,10 @@
 //! Keeps a node's write of a pod's status from overwriting what others have written since the node saw the pod.
 //!
 //! Keeps the invariant N25 of `docs/internals/node.md`.
-use sampan_api::{Object, Revision, pod_model::conditions};
+use sampan_api::{
+    Object, Revision,
+    views::{PodCondition, PodStatus},
+};
 use serde_json::Value;
 use std::{collections::HashMap, ops::RangeInclusive};
 
@@ -51,14 +54,25 @@ impl OwnRevisions {
 
 /// Gives a status the revision of the stored pod, and its conditions of other writers.
 pub(super) fn rebase(object: &mut Object, stored: &Object) {
-    let is_own =
-        |one: &&Value| NODE_CONDITIONS.iter().any(|kind| one["type"] == *kind) || one["reason"] == TERMINATED_BY_NODE;
-    let (mut status, stored_status) = (object.field_value("status"), stored.field_value("status"));
-    let own: Vec<&Value> = conditions::all(&status).iter().filter(is_own).collect();
-    let others = conditions::all(&stored_status).iter().filter(|other| !is_own(other));
-    let others = others.filter(|other| own.iter().all(|one| one["type"] != other["type"]));
-    let all: Vec<Value> = own.iter().copied().chain(others).cloned().collect();
-    status["conditions"] = all.into();
+    let is_own = |one: &PodCondition<'_>| NODE_CONDITIONS.contains(&one.type_()) || one.reason() == TERMINATED_BY_NODE;
+
+    let mut status = object.field_value("status");
+    let own = Vec::from_iter(PodStatus::new(&status).conditions().iter().filter(is_own));
+
+    let stored_status = stored.field_value("status");
+    let others = PodStatus::new(&stored_status)
+        .conditions()
+        .iter()
+        .filter(|other| !is_own(other));
+    let others = others.filter(|other| own.iter().all(|one| one.type_() != other.type_()));
+
+    let all: Value = own
+        .iter()
+        .copied()
+        .chain(others)
+        .map(|one| one.json().clone())
+        .collect();
+    status[PodStatus::CONDITIONS] = all;
     object.set_field("status", &status);
     object.metadata.resource_version = stored.metadata.resource_version;
 }

@@ -2,6 +2,7 @@
 use crate::{Node, authorization, response::Refusal};
 use http::{StatusCode, header::AUTHORIZATION, request::Parts};
 use parking_lot::Mutex;
+use sampan_api::views::{SubjectAccessReviewStatus, TokenReviewStatus, UserInfo};
 use sampan_tls::{Certificate, Validity};
 use serde_json::{Value, json};
 use std::{
@@ -134,12 +135,15 @@ async fn authorize(node: &Node, credential: &Credential, subresources: Subresour
         }
         Credential::Token(token) => {
             let status = review(node, "authentication.k8s.io/v1", "TokenReview", json!({"token": token})).await?;
-            if status["authenticated"] != true {
+            let status = TokenReviewStatus::new(&status);
+            if !status.authenticated() {
                 return Err(unauthorized());
             }
-            status["user"].clone()
+            status.user().json().clone()
         }
     };
+    let who = UserInfo::new(&who);
+
     // All other paths only read.
     let verb = if subresources == ["checkpoint"] {
         "create"
@@ -148,12 +152,15 @@ async fn authorize(node: &Node, credential: &Credential, subresources: Subresour
     };
     for subresource in subresources {
         let on = json!({"verb": verb, "resource": "nodes", "subresource": subresource, "name": node.name});
-        let spec = json!({"user": who["username"], "groups": who["groups"], "resourceAttributes": on});
-        if review(node, "authorization.k8s.io/v1", "SubjectAccessReview", spec).await?["allowed"] == true {
+        let spec = json!({"user": who.username(), "groups": who.groups().json(), "resourceAttributes": on});
+        let status = review(node, "authorization.k8s.io/v1", "SubjectAccessReview", spec).await?;
+        if SubjectAccessReviewStatus::new(&status).allowed() {
             return Ok(());
         }
     }
-    let (user, tried) = (who["username"].as_str().unwrap_or_default(), subresources.join(" "));
+
+    let user = who.username();
+    let tried = subresources.join(" ");
     let message = format!("Forbidden (user={user}, verb={verb}, resource=nodes, subresource(s)=[{tried}])");
     Err((StatusCode::FORBIDDEN, message))
 }

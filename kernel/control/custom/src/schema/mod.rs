@@ -12,7 +12,7 @@ mod validate;
 use pattern::Pattern;
 use report::Report;
 use rules::{Place, Rules};
-use sampan_api::{ApiError, Object, json::FieldValue};
+use sampan_api::{ApiError, Object, json::FieldValue, views::ObjectMeta};
 use sampan_kinds::schema::Path;
 use sampan_patch::field_manager::{CustomSchema, ListType};
 use serde_json::{Map, Value, json};
@@ -252,7 +252,7 @@ fn content(object: &Object) -> Result<Value, ApiError> {
         name => json!({ "name": name }),
     };
     if !meta.generate_name.is_empty() {
-        metadata["generateName"] = json!(meta.generate_name);
+        metadata[ObjectMeta::GENERATE_NAME] = json!(meta.generate_name);
     }
     let own = [json!(object.api_version), json!(object.kind), metadata];
     fields.extend(RESOURCE_FIELDS.map(str::to_owned).into_iter().zip(own));

@@ -34,25 +34,11 @@ fn of_items<'a>(name: &str, mut items: Vec<V<'a>>, rest: &[V<'a>], budget: &mut 
                 .iter()
                 .try_fold(first, |sum, item| operators::apply(Operator::Add, &sum, item, budget))?
         }
-        ("min" | "max", []) => {
-            let first = items
-                .pop()
-                .ok_or_else(|| EvalError::failed(format!("{name} called on empty list")))?;
-            let better = if name == "min" {
-                Ordering::Less
-            } else {
-                Ordering::Greater
-            };
-            items.into_iter().try_fold(first, |best, item| {
-                item.compare(&best, budget)
-                    .map(|order| if order == better { item } else { best })
-            })?
-        }
+        ("min", []) => extreme(name, Ordering::Less, items, budget)?,
+        ("max", []) => extreme(name, Ordering::Greater, items, budget)?,
         ("indexOf" | "lastIndexOf", [wanted]) => {
-            let same = items
-                .iter()
-                .map(|item| item.equals(wanted, budget))
-                .collect::<Evaluated<Vec<_>>>()?;
+            let same = items.iter().map(|item| item.equals(wanted, budget));
+            let same = same.collect::<Evaluated<Vec<_>>>()?;
             let at = if name == "indexOf" {
                 same.iter().position(|same| *same)
             } else {
@@ -60,23 +46,8 @@ fn of_items<'a>(name: &str, mut items: Vec<V<'a>>, rest: &[V<'a>], budget: &mut 
             };
             at.map_or(V::Int(-1), V::count)
         }
-        ("slice", [V::Int(start), V::Int(end)]) => {
-            let range = usize::try_from(*start).ok().zip(usize::try_from(*end).ok());
-            let part = range.and_then(|(start, end)| items.get(start..end));
-            V::list(
-                part.ok_or_else(|| EvalError::failed(format!("cannot slice({start}, {end})")))?
-                    .to_vec(),
-            )
-        }
-        ("distinct", []) => {
-            let mut distinct = Vec::new();
-            for item in items {
-                if !item.is_in(&distinct, budget)? {
-                    distinct.push(item);
-                }
-            }
-            V::list(distinct)
-        }
+        ("slice", [V::Int(start), V::Int(end)]) => V::list(sliced(&items, *start, *end)?),
+        ("distinct", []) => V::list(distinct(items, budget)?),
         ("flatten", []) => V::list(flattened(items, 1, budget)?),
         ("flatten", [V::Int(depth @ 0..)]) => V::list(flattened(items, *depth, budget)?),
         ("sets.contains" | "sets.equivalent" | "sets.intersects", [other]) => {
@@ -84,6 +55,34 @@ fn of_items<'a>(name: &str, mut items: Vec<V<'a>>, rest: &[V<'a>], budget: &mut 
         }
         _ => return Err(EvalError::NoOverload),
     })
+}
+
+/// Returns the item that compares as `better` with all others. `name` is the function's.
+fn extreme<'a>(name: &str, better: Ordering, mut items: Vec<V<'a>>, budget: &mut Budget) -> Evaluated<V<'a>> {
+    let first = items
+        .pop()
+        .ok_or_else(|| EvalError::failed(format!("{name} called on empty list")))?;
+    items.into_iter().try_fold(first, |best, item| {
+        let order = item.compare(&best, budget)?;
+        Ok(if order == better { item } else { best })
+    })
+}
+
+fn sliced<'a>(items: &[V<'a>], start: i64, end: i64) -> Evaluated<Vec<V<'a>>> {
+    let range = usize::try_from(start).ok().zip(usize::try_from(end).ok());
+    let part = range.and_then(|(start, end)| items.get(start..end));
+    part.map(<[_]>::to_vec)
+        .ok_or_else(|| EvalError::failed(format!("cannot slice({start}, {end})")))
+}
+
+fn distinct<'a>(items: Vec<V<'a>>, budget: &mut Budget) -> Evaluated<Vec<V<'a>>> {
+    let mut distinct = Vec::new();
+    for item in items {
+        if !item.is_in(&distinct, budget)? {
+            distinct.push(item);
+        }
+    }
+    Ok(distinct)
 }
 
 fn compare_sets<'a>(name: &str, items: &[V<'a>], others: &[V<'a>], budget: &mut Budget) -> Evaluated<bool> {

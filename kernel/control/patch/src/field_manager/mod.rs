@@ -60,6 +60,7 @@ impl<V: CustomVersion> Apply<'_, V> {
         if let Some(path) = merge::find_duplicate(shape, &manifest) {
             return Err(ApiError::bad_request(format!("{path}: duplicate entries for this key")));
         }
+
         let claimed = FieldSet::of_manifest(shape, &manifest);
         let Some(stored) = stored else {
             let mut object = self.manifest.clone();
@@ -70,11 +71,13 @@ impl<V: CustomVersion> Apply<'_, V> {
             owners.store(&mut object);
             return Ok(object.into());
         };
+
         let mut live = Document::from(stored);
         // The record is written anew, and may be as large as the rest.
         live.metadata.managed_fields.clear();
         schema::set_defaults(&mut live);
         let mut live = live.to_value();
+
         let mut owners = Owners::before_apply(stored, || FieldSet::all(shape, &live), self.now);
         let mut applied = std::mem::take(&mut owners.entry(self.manager, ManagedOperation::Apply).fields);
         let claims_the_same = applied == claimed;
@@ -89,12 +92,14 @@ impl<V: CustomVersion> Apply<'_, V> {
         let mut owned = claimed.clone();
         owners.0.iter().for_each(|owner| owned.extend(&owner.fields));
         merge::prune(shape, &mut merged, &applied, &owned);
+
         let mut next = Document::from_value(merged)?;
         schema::set_defaults(&mut next);
         if self.custom.is_none() && stored.kind == "Pod" {
             // A selector is owned as a whole, so what the server has merged into it would be a conflict.
             sampan_kinds::pod::keep_merged_label_keys(&Document::from(stored), &mut next);
         }
+
         let merged = next.to_value();
         go_types::align(&mut live, &merged);
         if owners.0.iter().any(|owner| !owner.fields.is_empty()) {
@@ -103,6 +108,7 @@ impl<V: CustomVersion> Apply<'_, V> {
             }
             owners.release_changed(shape, &live, &merged);
         }
+
         let owner = owners.entry(self.manager, ManagedOperation::Apply);
         // A repeated apply keeps its time, so that it writes nothing.
         let time = owner.time.filter(|_| claims_the_same && merged == live);

@@ -164,11 +164,9 @@ impl Operations {
 
     /// Returns the method of a verb or of a stream, and its operation.
     fn operation(&self, verb: &str) -> (String, Value) {
-        let (write, anything, text) = (
-            [DRY_RUN, MANAGER, VALIDATION],
-            json!({"type": "object"}),
-            json!({"type": "string"}),
-        );
+        let write = [DRY_RUN, MANAGER, VALIDATION];
+        let anything = json!({"type": "object"});
+        let text = json!({"type": "string"});
         let command = ("command", "string", "The program, and one more for each argument.");
         let (method, action, query, answer) = match verb {
             "get" => ("get", "get", Vec::new(), &self.object),
@@ -188,6 +186,7 @@ impl Operations {
             "attach" => ("get", "connect", COMMAND.to_vec(), &text),
             _ => ("get", "connect", Vec::new(), &text),
         };
+
         let in_query = |(name, of, description): Parameter| {
             self.typed(json!({"name": name, "in": "query", "description": description}), of)
         };
@@ -197,6 +196,7 @@ impl Operations {
             "patch" => Some((self.patches, &anything)),
             _ => None,
         };
+
         let (code, description) = if verb == "create" {
             ("201", "Created")
         } else {
@@ -208,6 +208,7 @@ impl Operations {
             "x-kubernetes-action": action,
             KIND_EXTENSION: self.kind,
         });
+
         if self.version == Version::V2 {
             operation["produces"] = json!([produced]);
             operation["responses"][code]["schema"] = answer.clone();

@@ -199,6 +199,7 @@ async fn over_spdy(pod: Pod, reads: &mut Reads, writes: &Writes) -> Option<()> {
     let mut error_streams = HashMap::<String, u32>::new();
     let mut connections = HashMap::<u32, Forwarded>::new();
     let mut tasks = JoinSet::new();
+
     loop {
         let event = tokio::select! {
             event = session.next() => event?,
@@ -207,9 +208,11 @@ async fn over_spdy(pod: Pod, reads: &mut Reads, writes: &Writes) -> Option<()> {
                 continue;
             }
         };
+
         match event {
             Event::Opened(stream, headers) => {
-                let (id, kind) = (headers.get("requestID"), headers.get("streamType"));
+                let id = headers.get("requestID");
+                let kind = headers.get("streamType");
                 let has_room = error_streams.len() + connections.len() < MAX_CONNECTIONS;
                 if kind == "error" && has_room && id.len() <= MAX_REQUEST_ID_BYTES {
                     error_streams.insert(id.to_owned(), stream);
@@ -219,22 +222,14 @@ async fn over_spdy(pod: Pod, reads: &mut Reads, writes: &Writes) -> Option<()> {
                     && let Some(errors) = error_streams.remove(id)
                 {
                     session.accept(stream).await?;
-                    let ((input, queued), reset) = (mpsc::channel(QUEUE_LENGTH), CancellationToken::new());
-                    tasks.spawn(carry(
-                        pod.clone(),
-                        port,
-                        [stream, errors],
-                        queued,
-                        reset.clone(),
-                        writes.clone(),
-                    ));
-                    connections.insert(
-                        stream,
-                        Forwarded {
-                            input: Some(input),
-                            reset,
-                        },
-                    );
+
+                    let (input, queued) = mpsc::channel(QUEUE_LENGTH);
+                    let reset = CancellationToken::new();
+                    let streams = [stream, errors];
+                    tasks.spawn(carry(pod.clone(), port, streams, queued, reset.clone(), writes.clone()));
+
+                    let input = Some(input);
+                    connections.insert(stream, Forwarded { input, reset });
                 } else {
                     session.refuse(stream).await?;
                 }

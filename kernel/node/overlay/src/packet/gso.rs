@@ -38,6 +38,7 @@ pub(crate) fn segment_packet(
         arena.put_slice(parts[1]);
         emit(arena.split().freeze());
     };
+
     if offload.segments == Segments::One && packet.len() <= room {
         if offload.unfinished && ip.headers(packet).is_none() {
             return Err(SegmentError::Malformed);
@@ -50,6 +51,7 @@ pub(crate) fn segment_packet(
         lay(kind, [packet, &[]]);
         return Ok(());
     }
+
     let headers = ip.headers(packet);
     match (offload.segments, ip.protocol, headers) {
         (Segments::One | Segments::Tcp, TCP, Some(headers)) if headers < room => {

@@ -66,7 +66,9 @@ pub fn check(pod: &Pod, container: &Container, enforced: impl Fn(Restriction) ->
 /// # Errors
 /// If a security context is invalid.
 pub fn requested(pod: &Pod, container: &Container) -> Result<Vec<Restriction>, ConfigError> {
-    let (settings, apparmor) = (security::settings(pod, container)?, security::apparmor(pod, container)?);
+    let settings = security::settings(pod, container)?;
+    let apparmor = security::apparmor(pod, container)?;
+
     let of_pod = pod.spec.as_ref().and_then(|spec| spec.security_context.clone());
     let PodSecurityContext {
         se_linux_options: label_of_pod,
@@ -85,6 +87,7 @@ pub fn requested(pod: &Pod, container: &Container) -> Result<Vec<Restriction>, C
         se_linux_change_policy: _,
         windows_options: _,
     } = of_pod.unwrap_or_default();
+
     let SecurityContext {
         se_linux_options: own_label,
         // In `settings` and `apparmor`, as above.
@@ -120,6 +123,7 @@ pub fn requested(pod: &Pod, container: &Container) -> Result<Vec<Restriction>, C
             has_annotation(INGRESS_BANDWIDTH) || has_annotation(EGRESS_BANDWIDTH),
         ),
     ];
+
     Ok(all
         .into_iter()
         .filter_map(|(one, is_asked)| is_asked.then_some(one))

@@ -36,16 +36,10 @@ pub fn restore(
         .as_ref()
         .map(|at| millis(at, now))
         .or(actual.start_time);
-    actual.ips = status.pod_ips.iter().flatten().map(|one| one.ip.clone()).collect();
-    if let Some(ip) = status
-        .pod_ip
-        .clone()
-        .filter(|ip| !ip.is_empty() && actual.ips.is_empty())
-    {
-        actual.ips.push(ip);
-    }
+    actual.ips = addresses(status);
     conditions(&mut actual, status, now);
     actual.initialized = actual.conditions.get("Initialized").is_some_and(|(holds, _)| *holds);
+
     // Earlier versions report no sums of a pod.
     let reported = status.resources.as_ref().map(|resources| Size::of(Some(resources)));
     actual.resize = Resize::new(reported.unwrap_or_else(|| desired.size.clone()));
@@ -60,8 +54,10 @@ pub fn restore(
             actual.containers[index] = container(desired, index, seen, actual.resize.applied(), now);
         }
     }
+
     actual.sandbox = if shim_lives { Sandbox::Ready } else { Sandbox::Lost };
     adopt(desired, &mut actual, survivors, now);
+
     let phase = status.phase.as_deref();
     let has_finished = phase.is_some_and(is_finished);
     if !shim_lives {
@@ -74,6 +70,7 @@ pub fn restore(
             apply_report::reset_init_containers(desired, &mut actual);
         }
     }
+
     if has_finished {
         actual.terminal = Some(Terminal {
             succeeded: phase == Some("Succeeded"),
@@ -83,6 +80,14 @@ pub fn restore(
         actual.stop = Some(Stop::new(StopCause::Finished, now, 0));
     }
     actual
+}
+
+fn addresses(status: &core::PodStatus) -> Vec<String> {
+    let mut all = Vec::from_iter(status.pod_ips.iter().flatten().map(|one| one.ip.clone()));
+    if all.is_empty() {
+        all.extend(status.pod_ip.clone().filter(|ip| !ip.is_empty()));
+    }
+    all
 }
 
 fn conditions(actual: &mut Actual, status: &core::PodStatus, now: Millis) {

@@ -65,7 +65,6 @@ fn container_status(
     spec: &ContainerSpec,
     container: &Container,
 ) -> core::ContainerStatus {
-    let mut started = container.started;
     let mut state = core::ContainerState::default();
     match &container.state {
         State::Running { since } => {
@@ -78,12 +77,15 @@ fn container_status(
             state.waiting = Some(waiting(desired, actual, spec, reason))
         }
     }
+
     // An init container is ready when it has succeeded.
+    let mut started = container.started;
     let mut ready = container.ready && spec.role != Role::Ephemeral;
     if spec.role == Role::Init {
         ready = container.state.ended().is_some_and(Terminated::has_succeeded);
         started = container.state.is_running();
     }
+
     let image = if container.image.name.is_empty() {
         &spec.image
     } else {
@@ -94,6 +96,7 @@ fn container_status(
     } else {
         &spec.size
     };
+
     core::ContainerStatus {
         resources: Some(size.resources()),
         allocated_resources: spec.size.resources().requests,
@@ -230,39 +233,7 @@ pub(super) fn phase(desired: &Desired, actual: &Actual) -> &'static str {
 }
 
 fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) -> Vec<core::PodCondition> {
-    let finished = is_finished(phase);
-    let unready: Vec<&str> = names(desired, actual, |spec, c| {
-        matches!(spec.role, Role::Sidecar | Role::Main) && !c.ready
-    });
-    let incomplete: Vec<&str> = names(desired, actual, |spec, c| match spec.role {
-        Role::Init => c.state.ended().is_none_or(|ended| !ended.has_succeeded()),
-        Role::Sidecar => !c.started,
-        Role::Main | Role::Ephemeral => false,
-    });
-    let because = |reason: &str, message: String| (Some(reason.to_owned()), Some(message));
-    let nothing = (None, None);
-    let completed = finished.then(|| {
-        (
-            Some(format!("Pod{}", if phase == "Succeeded" { "Completed" } else { phase })),
-            None,
-        )
-    });
-    let initialized = match incomplete.as_slice() {
-        _ if actual.initialized => (true, nothing.clone()),
-        [] => (true, nothing.clone()),
-        list => {
-            let message = format!("containers with incomplete status: [{}]", list.join(" "));
-            (false, because("ContainersNotInitialized", message))
-        }
-    };
-    let containers_ready = match (&completed, unready.as_slice()) {
-        (Some(completed), _) => (false, completed.clone()),
-        (None, []) => (true, nothing.clone()),
-        (None, list) => {
-            let message = format!("containers with unready status: [{}]", list.join(" "));
-            (false, because("ContainersNotReady", message))
-        }
-    };
+    let containers_ready = containers_ready(desired, actual, phase);
     let gate = containers_ready.0.then(|| unmet_readiness_gate(desired)).flatten();
     let ready = match gate {
         Some(gate) => {
@@ -271,34 +242,77 @@ fn conditions(desired: &Desired, actual: &mut Actual, phase: &str, now: Millis) 
         }
         None => containers_ready.clone(),
     };
-    let network = (actual.sandbox == Sandbox::Ready, nothing);
     let named = [
-        ("PodReadyToStartContainers", network),
-        ("Initialized", initialized),
+        (
+            "PodReadyToStartContainers",
+            (actual.sandbox == Sandbox::Ready, NO_CAUSE),
+        ),
+        ("Initialized", initialized(desired, actual)),
         ("Ready", ready),
         ("ContainersReady", containers_ready),
     ];
+
     let scheduled = scheduled(desired, actual);
-    let mut list: Vec<_> = named
-        .into_iter()
-        .map(|(name, value)| condition(actual, name, value, now))
-        .collect();
+    let mut list = Vec::from(named.map(|(name, value)| condition(actual, name, value, now)));
     list.push(scheduled);
     list.extend(changes(desired, actual, now));
     for condition in &mut list {
         condition.observed_generation = desired.pod.metadata.generation;
     }
     list.extend(foreign(desired));
-    let mut ended = actual.containers.iter().filter_map(|container| container.state.ended());
-    // A pod that starts again after the shutdown was not evicted.
-    let is_shut_down = phase == "Failed" && ended.any(|run| run.reason == Terminated::INTERRUPTED);
-    let shutdown = is_shut_down.then(|| "The pod was terminated because its node shut down.".to_owned());
-    if let Some(message) = actual.disruption.clone().or(shutdown) {
+
+    if let Some(message) = disruption(actual, phase) {
         list.retain(|condition| condition.type_ != "DisruptionTarget");
         let value = (true, because(TERMINATED_BY_NODE, message));
         list.push(condition(actual, "DisruptionTarget", value, now));
     }
     list
+}
+
+const NO_CAUSE: ReasonAndMessage = (None, None);
+
+fn because(reason: &str, message: String) -> ReasonAndMessage {
+    (Some(reason.to_owned()), Some(message))
+}
+
+fn initialized(desired: &Desired, actual: &Actual) -> (bool, ReasonAndMessage) {
+    let incomplete = names(desired, actual, |spec, c| match spec.role {
+        Role::Init => c.state.ended().is_none_or(|ended| !ended.has_succeeded()),
+        Role::Sidecar => !c.started,
+        Role::Main | Role::Ephemeral => false,
+    });
+    if actual.initialized || incomplete.is_empty() {
+        return (true, NO_CAUSE);
+    }
+
+    let message = format!("containers with incomplete status: [{}]", incomplete.join(" "));
+    (false, because("ContainersNotInitialized", message))
+}
+
+fn containers_ready(desired: &Desired, actual: &Actual, phase: &str) -> (bool, ReasonAndMessage) {
+    if is_finished(phase) {
+        let reason = format!("Pod{}", if phase == "Succeeded" { "Completed" } else { phase });
+        return (false, (Some(reason), None));
+    }
+
+    let unready = names(desired, actual, |spec, c| {
+        matches!(spec.role, Role::Sidecar | Role::Main) && !c.ready
+    });
+    if unready.is_empty() {
+        return (true, NO_CAUSE);
+    }
+
+    let message = format!("containers with unready status: [{}]", unready.join(" "));
+    (false, because("ContainersNotReady", message))
+}
+
+/// Returns why the node has ended the pod, if it has.
+fn disruption(actual: &Actual, phase: &str) -> Option<String> {
+    let mut ended = actual.containers.iter().filter_map(|container| container.state.ended());
+    // A pod that starts again after the shutdown was not evicted.
+    let is_shut_down = phase == "Failed" && ended.any(|run| run.reason == Terminated::INTERRUPTED);
+    let shutdown = is_shut_down.then(|| "The pod was terminated because its node shut down.".to_owned());
+    actual.disruption.clone().or(shutdown)
 }
 
 /// Returns the conditions of a resize that is not complete, and of the restart of all containers.

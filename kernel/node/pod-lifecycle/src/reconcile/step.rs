@@ -185,6 +185,7 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
     let spec = &desired.containers[index];
     let ended = actual.containers[index].state.ended();
     let due = ended.map_or(0, |ended| actual.restart_time(index, ended.finished_at));
+
     let container = &mut actual.containers[index];
     match &container.state {
         State::Starting(_) | State::Running { .. } => return,
@@ -194,35 +195,20 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
             if restarts(spec, ended) != RestartDecision::Run {
                 return;
             }
+            container.last = Some(ended.clone());
             if now < due {
-                let message = format!(
-                    "back-off {} restarting failed container={} pod={}",
-                    span(due - ended.finished_at),
-                    spec.name,
-                    desired.full_name()
-                );
-                let event = format!(
-                    "Back-off restarting failed container {} in pod {}",
-                    spec.name,
-                    desired.full_name()
-                );
-                container.last = Some(ended.clone());
-                let reason = "CrashLoopBackOff".to_owned();
-                container.state = State::Waiting(Waiting {
-                    reason,
-                    message,
-                    not_before: due,
-                });
+                let (waiting, event) = backing_off(desired, spec, ended.finished_at, due);
+                container.state = State::Waiting(waiting);
                 step.warn(Some(index), "BackOff", event);
                 return step.wake(due);
             }
-            container.last = Some(ended.clone());
             container.state = State::default();
         }
     }
     if container.pull != Pull::Ready {
         return;
     }
+
     // A container that ran gets a new attempt number. One that could not be created keeps its number.
     if container.ran {
         container
@@ -231,6 +217,7 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
         container.attempt += 1;
         container.ran = false;
     }
+
     let waited = match std::mem::take(&mut container.state) {
         State::Waiting(waiting) => waiting,
         _ => Waiting::default(),
@@ -243,6 +230,21 @@ fn start_one(desired: &Desired, actual: &mut Actual, index: Index, now: Millis, 
         index,
         attempt: container.attempt,
     });
+}
+
+/// Returns the state of a container that may not restart before `due`, and the message of its event.
+fn backing_off(desired: &Desired, spec: &ContainerSpec, finished_at: Millis, due: Millis) -> (Waiting, String) {
+    let name = &spec.name;
+    let pod = desired.full_name();
+    let delay = span(due - finished_at);
+
+    let waiting = Waiting {
+        reason: "CrashLoopBackOff".to_owned(),
+        message: format!("back-off {delay} restarting failed container={name} pod={pod}"),
+        not_before: due,
+    };
+    let event = format!("Back-off restarting failed container {name} in pod {pod}");
+    (waiting, event)
 }
 
 /// Returns whether a container has ended and will not run again in this sandbox.

@@ -210,25 +210,26 @@ impl Forwarder {
             let cause = "the node's /etc/resolv.conf names no name server";
             self.failures.record(outcomes, &|| Subject::NameServer(None), cause);
         }
-        let (first, deadline) = (
-            servers.first(Instant::now()),
-            tokio::time::Instant::now() + RESOLVE_TIMEOUT,
-        );
+
+        let first = servers.first(Instant::now());
+        let deadline = tokio::time::Instant::now() + RESOLVE_TIMEOUT;
         let index = |attempt: usize| (first + attempt) % servers.all.len();
         let fail = |attempt, cause: Option<&str>| self.count_failure(&servers, index(attempt), cause);
-        let (mut attempts, mut waiting) = (0..servers.all.len() * ATTEMPTS_PER_SERVER, FuturesUnordered::new());
+
+        let mut attempts = 0..servers.all.len() * ATTEMPTS_PER_SERVER;
+        let mut waiting = FuturesUnordered::new();
         // The last attempt and the time at which it is late, until it has failed.
-        let (mut current, mut last) = (None, None);
+        let mut current = None;
+        let mut last = None;
         loop {
             if current.is_none()
                 && let Some(attempt) = attempts.next()
             {
-                waiting.push(
-                    exchange(&servers.all[index(attempt)], question, &self.metrics)
-                        .map(move |result| (attempt, result)),
-                );
+                let asked = exchange(&servers.all[index(attempt)], question, &self.metrics);
+                waiting.push(asked.map(move |result| (attempt, result)));
                 current = Some((attempt, deadline.min(tokio::time::Instant::now() + LATE_AFTER)));
             }
+
             let until = current.map_or(deadline, |(_, late)| late);
             let (attempt, result) = match timeout_at(until, waiting.next()).await {
                 Ok(Some(ended)) => ended,
@@ -240,6 +241,7 @@ impl Forwarder {
                 }
                 Ok(None) | Err(_) => return last,
             };
+
             // An earlier attempt was counted when it became late.
             let is_current = current.take_if(|(current, _)| *current == attempt).is_some();
             let (answer, bytes) = match result {
@@ -260,6 +262,7 @@ impl Forwarder {
                 last = Some(answer);
                 continue;
             }
+
             servers.answered(first, index(attempt), Instant::now());
             servers.outcomes[index(attempt)].succeeded();
             let mut cache = self.cache.lock();

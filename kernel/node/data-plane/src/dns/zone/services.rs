@@ -73,6 +73,7 @@ impl Zone {
             }
             [path @ .., service, namespace] => (path, *service, *namespace),
         };
+
         let entry = self.entries.get(namespace).and_then(|entries| entries.get(service));
         let Some((entry, facts)) = entry.and_then(|entry| Some((entry, entry.service.as_ref()?))) else {
             if path.is_empty() && (service, namespace) == KUBE_DNS {
@@ -80,6 +81,7 @@ impl Zone {
             }
             return LookupResult::NoName;
         };
+
         match path {
             [] => self.service_itself(name, entry, facts, (service, namespace), kind),
             [protocol] if protocol.starts_with('_') => {
