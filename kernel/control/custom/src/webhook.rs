@@ -6,7 +6,7 @@ use super::{
 use sampan_api::{ApiError, Object, json::FieldValue, views::WebhookConversion};
 use sampan_webhooks::ClientConfig;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Duration;
 
 /// The versions of ConversionReview, which have the same fields.

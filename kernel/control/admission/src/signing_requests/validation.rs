@@ -6,7 +6,6 @@ use sampan_api::{
 };
 use sampan_auth::pki::RequestError;
 use sampan_kinds::certificate_signing_request::{APPROVED, DENIED, FAILED, has_condition};
-
 use std::collections::HashSet;
 use x509_parser::pem::Pem;
 

@@ -57,9 +57,9 @@ impl ControllerParts<'_> {
         informers: Informers,
         (inputs, receiver): (Sender<ControllerEvent>, Receiver<ControllerEvent>),
     ) -> NetworkController {
-        let Self {
-            config, plane, health, ..
-        } = self;
+        let config = self.config;
+        let plane = self.plane;
+        let health = self.health;
         let data_plane = self.data_plane;
 
         let (persister, restored) = NetworkPersister::open(config.data.join(crate::plugins::persist::FILE));

@@ -296,11 +296,8 @@ fn of_service(service: &Object) -> Vec<Claim> {
             });
         }
     };
-    for port in spec
-        .ports()
-        .iter()
-        .filter(|port| port.protocol() == ServicePort::PROTOCOL_TCP)
-    {
+    let is_tcp = |port: &ServicePort<'_>| port.protocol() == ServicePort::PROTOCOL_TCP;
+    for port in spec.ports().iter().filter(is_tcp) {
         let record = format!("{RECORDED_PORT}{}", port.port());
         if conditions.iter().any(|condition| condition.type_() == record) {
             claim(port.port(), None, true);

@@ -12,7 +12,6 @@ use sampan_node_plugins::{
     ObjectChange, ObjectIndex,
     network::{Bounds, Protocol},
 };
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},

@@ -9,7 +9,6 @@ use sampan_api::{
     views::{self, IntOrString, NetworkPolicyEgressRule, NetworkPolicyPeer, NetworkPolicySpec, PodSpec, PodStatus},
 };
 use sampan_client::WatchEvent;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Limit of a node's watches of peers. Beyond it they lose their labels, and then their namespaces.
